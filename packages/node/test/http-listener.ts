@@ -62,7 +62,7 @@ export async function startListener({ settings, holdMs = 60_000, refusal, progra
     isProgram: () => true,
     rpc: {
       router: () => Promise.reject(new Error('this test has no host')),
-      countCall: (_caller, _header, outcome) => void outcomes.push(outcome)
+      received: { add: (_caller, _header, outcome) => void outcomes.push(outcome) }
     },
     health: { windowOf: () => undefined, answered: () => undefined },
     refuseCommands: () => refusal,

@@ -228,13 +228,6 @@ export interface FacadeDescription {
 
 /** The counters of one host. `running`, `waiting` and `sessions` are current values. All others are totals since the host started. */
 export interface HostStats {
-  readonly commands: number
-  readonly queries: number
-  readonly flows: number
-  readonly disallowed: number
-  /** Calls that failed because of the author's code: an unexpected error, an answer that breaks the contract, or a timeout. */
-  readonly faults: number
-  readonly repeats: number
   /** The number of simulation objects that the host stopped using after a failure. */
   readonly withdrawn: number
   /** The contract versions whose simulation objects are still building their state (twin upgrades). */

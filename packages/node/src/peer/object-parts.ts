@@ -21,9 +21,7 @@ import { BundleExchange, bundleSources } from '@instar/network'
 import { BundleStore } from '@instar/network/store'
 import { Cleaner } from '../storage/cleaner.js'
 import { GarbageCollection } from '../operator/control/collect-garbage.js'
-import { CallTally } from '../calls/rpc/call-tally.js'
 import { PeerMetrics } from '../operator/metrics/peer-metrics.js'
-import { CallerRecord } from '../calls/rpc/caller-record.js'
 import { Rpc } from '../calls/rpc/rpc.js'
 import { TimerRunner } from '../calls/timer-runner.js'
 import { monoMs, readNow, wallMs } from '../clock.js'
@@ -164,8 +162,6 @@ function createCallParts(foundation: Foundation, parts: NetworkParts, { host, ou
 
   const timers = new TimerRunner({ engine, host, refuseCommands: () => run.refusal(), wallMs, log, signal })
   events.on('timers', revisions => timers.changed(revisions))
-  const tally = new CallTally()
-  const callers = new CallerRecord(wallMs)
   const rpc = new Rpc({
     overlay,
     hello: () => helloOf(engine, overlay, network),
@@ -182,9 +178,7 @@ function createCallParts(foundation: Foundation, parts: NetworkParts, { host, ou
         )
     },
     onOtherHistory: peer => histories.refused(peer),
-    onOutcome: (header, outcome) => tally.count(header, outcome),
     onUse: version => input({ fact: 'used', version }),
-    onCaller: (version, caller) => callers.note(version, caller),
     refusals,
     now: monoMs,
     log
@@ -200,13 +194,13 @@ function createCallParts(foundation: Foundation, parts: NetworkParts, { host, ou
     state: () => engine.state,
     routes: () => engine.routes(),
     hostStats: () => host.stats(),
-    calls: tally,
+    calls: rpc.received,
     refusals: () => refusals.all(),
     outgoing: () => rpc.counters
   })
   events.on('fault', fault => metrics.fault(fault))
 
-  return { callers, rpc, load, metrics }
+  return { rpc, load, metrics }
 }
 
 // The parts that carry out the core's decisions

@@ -10,17 +10,11 @@ import type { Lane } from '../state/lane.js'
 import { createSession, type Requests, type Serving } from './requests.js'
 import { Queries } from './query.js'
 
-type CallStats = Pick<
-  HostStats,
-  'disallowed' | 'faults' | 'commands' | 'queries' | 'flows' | 'repeats' | 'running' | 'waiting'
->
-
-/** Runs each call of a host as a query, a command or a flow, and counts the calls. */
+/** Runs each call of a host as a query, a command or a flow. */
 export class CallRunner {
   readonly #lane: Lane
   readonly #log: HostLog
   readonly #byKind: { readonly query: Queries; readonly command: Commands; readonly flow: Flows }
-  readonly #counts = { disallowed: 0, faults: 0 }
 
   constructor(requests: Requests, lane: Lane, log: HostLog) {
     const commands = new Commands(requests, lane)
@@ -43,7 +37,7 @@ export class CallRunner {
       if (isTimerCaller(request.caller)) return await this.#byKind.command.runTimer(serving, facade, method, request)
       return await this.#byKind[method.kind].run(serving, facade, method, request)
     } catch (error) {
-      this.#count(error, facade, method)
+      this.#logFault(error, facade, method)
       throw error
     }
   }
@@ -76,24 +70,16 @@ export class CallRunner {
     await serving?.store.idle()
   }
 
-  stats(): CallStats {
-    const { flow, command, query } = this.#byKind
+  stats(): Pick<HostStats, 'running' | 'waiting'> {
+    const { flow, query } = this.#byKind
     return {
-      ...this.#counts,
-      commands: command.begun,
-      queries: query.begun,
-      flows: flow.begun,
-      repeats: command.repeats + flow.repeats,
       running: query.running + flow.running + (this.#lane.busy ? 1 : 0),
       waiting: this.#lane.waiting
     }
   }
 
-  #count(error: unknown, facade: Facade, method: FacadeMethod): void {
-    if (!(error instanceof CallError)) return
-    if (error.code === 'Disallowed') this.#counts.disallowed++
-    if (!isFault(error)) return
-    this.#counts.faults++
+  #logFault(error: unknown, facade: Facade, method: FacadeMethod): void {
+    if (!(error instanceof CallError) || !isFault(error)) return
     const detail = { class: facade.className, version: facade.revision, method: method.name, err: error }
     this.#log.warn(detail, error.message)
   }

@@ -27,7 +27,6 @@ export class Commands {
   readonly #underWay = new InFlightMap<number, Command>()
   /** Counts the commands since the start of the host, except those that were refused immediately. */
   begun = 0
-  repeats = 0
 
   constructor(requests: Requests, lane: Lane) {
     this.#requests = requests
@@ -39,10 +38,7 @@ export class Commands {
     const remainingMs = this.#requests.remainingMs(request)
     // Look for a stored answer before checking the queue limit, so that a retry gets its answer even when the queue is full.
     const once = deduplicateRequest(serving.sessions, this.#requests.deadlines, method, request, remainingMs)
-    if (once instanceof Promise) {
-      this.repeats++
-      return once
-    }
+    if (once instanceof Promise) return once
     try {
       this.#assertRoom(serving)
     } catch (error) {

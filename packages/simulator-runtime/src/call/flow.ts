@@ -20,9 +20,6 @@ export class Flows {
   readonly #requests: Requests
   readonly #own: { readonly commands: Commands; readonly queries: Queries }
   readonly #underWay = new Set<Flow>()
-  /** Counts the flows since the start of the host, except those that were refused immediately. */
-  begun = 0
-  repeats = 0
 
   constructor(requests: Requests, own: { readonly commands: Commands; readonly queries: Queries }) {
     this.#requests = requests
@@ -40,17 +37,13 @@ export class Flows {
     if (method.disallowed !== undefined) throw disallowed(facade, method.name, method.disallowed)
     const args = argumentsOf(facade, method, request)
     const once = deduplicateRequest(serving.sessions, deadlines, method, request, remainingMs)
-    if (once instanceof Promise) {
-      this.repeats++
-      return once
-    }
+    if (once instanceof Promise) return once
     if (this.#underWay.size >= limits.flowsMax || serving.store.broken) {
       once?.drop()
       throw serving.store.broken
         ? upgrading('the state cannot be written; flows wait for a new host')
         : busy(`${limits.flowsMax} flows are under way`)
     }
-    this.begun++
     const ended = new AbortController()
     const scope = this.#requests.scope(request, remainingMs)
     const steps = this.#steps(serving, request, scope.remainingMs, ended.signal)

@@ -9,7 +9,7 @@ export interface Send {
   readonly className: string
   /** The version of the code that made the call (R2). It stays the same, even if this peer upgrades before it sends the call. */
   readonly version: number
-  /** Identifies the called contract even after a fork. Undefined if the class is unknown, or if an older release has stored the call. */
+  /** Identifies the called contract even after a fork. Undefined if the class is unknown. */
   readonly contractId: string | undefined
   readonly method: string
   readonly args: Uint8Array

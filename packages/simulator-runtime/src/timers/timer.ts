@@ -1,4 +1,3 @@
-import { toTimerCaller } from '@instar/core'
 import { decodeValue, encodeValue } from '../codec/codec.js'
 
 /** A scheduled call to one of the object's own commands. All timestamps are in milliseconds since 1970. */
@@ -73,12 +72,10 @@ export function decodeTimer(bytes: Uint8Array): Timer | undefined {
     return undefined
   }
   if (!Array.isArray(record) || record[0] !== format) return undefined
-  const [, name, revision, method, args, dueMs, everyMs, isDate, attempts, nextMs, writtenMs, setBy, sent] =
+  const [, name, revision, method, args, dueMs, everyMs, isDate, attempts, nextMs, writtenMs, caller, sent] =
     record as unknown[]
-  // Records written by earlier releases have no `caller` field.
-  const caller = toTimerCaller(typeof setBy === 'string' ? setBy : '')
   const isWhole =
-    [name, method].every(each => typeof each === 'string') &&
+    [name, method, caller].every(each => typeof each === 'string') &&
     [revision, dueMs, everyMs, attempts, nextMs, writtenMs].every(each => typeof each === 'number') &&
     typeof isDate === 'boolean' &&
     args instanceof Uint8Array

@@ -418,7 +418,6 @@ describe('a command that changes files', () => {
     await expect(failing('mistake')).rejects.toMatchObject({ code: 'OutOfContract', detail: { executed: 'unknown' } })
     await expect(failing('full')).rejects.toMatchObject({ code: 'Upgrading', detail: { executed: 'unknown' } })
     expect(await object.at(1, notes).all()).toEqual(['x', 'x', 'x', 'x'])
-    expect(object.host.stats().faults).toBe(1)
   })
 })
 

@@ -31,7 +31,7 @@ export interface DispatcherInit {
   readonly served: () => Served
   readonly isProgram: () => boolean
   readonly programGate: Pick<ProgramGate, 'enter' | 'opened'>
-  readonly rpc: Pick<Rpc, 'router' | 'countCall'>
+  readonly rpc: Pick<Rpc, 'router'> & { readonly received: Pick<Rpc['received'], 'add'> }
   readonly health: Pick<HealthWatch, 'windowOf' | 'answered'>
   readonly refuseCommands: () => CallError | undefined
   readonly keys: KeyStore
@@ -149,7 +149,7 @@ export class Dispatcher {
           retryAfterMs: 100
         })
       const version = head.version ?? settings.version ?? 0
-      if (thrown instanceof CallError) rpc.countCall(caller, callHeader({ version, className: '' }, ''), thrown.code)
+      if (thrown instanceof CallError) rpc.received.add(caller, callHeader({ version, className: '' }, ''), thrown.code)
       throw thrown
     }
   }
@@ -161,7 +161,7 @@ export class Dispatcher {
     // Treat a WebSocket like a command, because its messages can change the state.
     const refusal = safeVerbs.has(head.verb) && !isWebSocket ? undefined : refuseCommands()
     if (refusal !== undefined) {
-      rpc.countCall(caller, header, refusal.code)
+      rpc.received.add(caller, header, refusal.code)
       throw refusal
     }
     // The name may reach other peers in a failure report, so it leaves out the request's path.
@@ -177,7 +177,7 @@ export class Dispatcher {
       onStatus: status => {
         if (status !== undefined) lease.answered()
         const code = codeOf(status)
-        rpc.countCall(caller, header, code ?? 'ok')
+        rpc.received.add(caller, header, code ?? 'ok')
         health.answered(window, call, code && { code })
       }
     })

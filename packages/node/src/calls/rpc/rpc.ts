@@ -16,14 +16,13 @@ import {
 } from '@instar/rpc'
 import type { Stream } from '@libp2p/interface'
 import type { Logger } from 'pino'
-import { CallCounters } from './call-counters.js'
+import { wallMs } from '../../clock.js'
+import { CallRecord, type CallRecordInit } from './call-record.js'
 import { Outgoing, type CallOut } from './outgoing.js'
-import { createCountCall, createRouter, type CountCall, type Router, type RouterInit } from './router.js'
+import { createRouter, type Router, type RouterInit } from './router.js'
 
-export interface RpcInit extends Pick<
-  RouterInit,
-  'onOutcome' | 'onHigherVersion' | 'onUse' | 'onCaller' | 'notYetRetryAfterMs'
-> {
+export interface RpcInit
+  extends Pick<RouterInit, 'onHigherVersion' | 'notYetRetryAfterMs'>, Pick<CallRecordInit, 'onUse'> {
   readonly overlay: Pick<Overlay, 'peerId' | 'openStream' | 'handle'>
   /** Returns this peer's current hello, the first message on each connection. The remote hello must have the same network id. */
   readonly hello: () => Hello
@@ -48,9 +47,7 @@ const helloSpanMs = 100
 
 /** Sends and receives calls. Two peers use one stream for the calls in both directions. */
 export class Rpc {
-  readonly received = new CallCounters()
-  /** Counts a call that does not pass through the router. */
-  readonly countCall: CountCall
+  readonly received: CallRecord
   /** Handles a call that did not arrive over a libp2p stream, such as an HTTP call. */
   readonly router: Router
   readonly counters: Readonly<RetryCounters>
@@ -68,8 +65,8 @@ export class Rpc {
       ...defined({ limits: init.callerLimits }),
       onRefused: (caller, reason) => init.refusals?.count('call', reason, caller)
     })
-    this.countCall = createCountCall({ ...init, counters: this.received })
-    this.router = createRouter({ ...init, counters: this.received }, this.countCall)
+    this.received = new CallRecord({ newest: () => init.routes().newest, onUse: init.onUse, monoMs: init.now, wallMs })
+    this.router = createRouter({ ...init, record: this.received })
     this.#pool = new ChannelPool({
       open: async (peer, signal) => this.#greet(await overlay.openStream(peer, rpcProtocol, { signal }), peer, signal)
     })

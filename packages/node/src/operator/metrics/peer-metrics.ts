@@ -5,13 +5,13 @@ import type { RetryCounters } from '@instar/rpc'
 import { committedMethod, contractMethod, openSessionMethod } from '@instar/simulator-runtime/codec'
 import type { FacadeDescription } from '@instar/simulator-runtime/host'
 import type * as Prometheus from 'prom-client'
-import type { CallTally } from '../../calls/rpc/call-tally.js'
+import type { CallRecord } from '../../calls/rpc/call-record.js'
 
 export interface MetricsInit {
   readonly state: () => Readonly<PeerState>
   readonly routes: () => Routes
   readonly hostStats: () => Promise<HostStats>
-  readonly calls: CallTally
+  readonly calls: CallRecord
   readonly refusals: () => readonly Refusal[]
   readonly outgoing: () => Readonly<RetryCounters>
 }

@@ -1,6 +1,6 @@
 import { defined, type Need, type Now, type PeerState } from '@instar/core'
 import type { NeededVersion } from '../schema/status.js'
-import type { CallerRecord } from '../../calls/rpc/caller-record.js'
+import type { CallRecord } from '../../calls/rpc/call-record.js'
 
 const shownMax = 10
 
@@ -8,15 +8,15 @@ const shownMax = 10
 export function neededVersions(
   state: Readonly<PeerState>,
   now: Now,
-  callers: CallerRecord,
+  callers: CallRecord,
   needs: readonly Need[]
 ): NeededVersion[] {
   return needs.map(need => neededVersion(state, now, callers, need))
 }
 
-function neededVersion(state: Readonly<PeerState>, now: Now, record: CallerRecord, need: Need): NeededVersion {
+function neededVersion(state: Readonly<PeerState>, now: Now, record: CallRecord, need: Need): NeededVersion {
   const { version, reason, peers, usedAtMs, quietLeftMs, notAfterMs } = need
-  const callers = record.of(version)
+  const callers = record.callersOf(version)
   const classOf = (peer: string): { class?: string } => {
     const known = state.roster.get(peer)?.announcement.class
     return known === undefined ? {} : { class: known }

@@ -27,7 +27,6 @@ import type { Engine } from '../../engine/engine.js'
 import type { PeerConfiguration } from '../settings/options.js'
 import type { Performer } from '../../engine/perform.js'
 import type { StateRehearsals } from '../../engine/state-rehearsals.js'
-import type { CallerRecord } from '../../calls/rpc/caller-record.js'
 import type { Rpc } from '../../calls/rpc/rpc.js'
 import { configProblems } from '../settings/config-control.js'
 import { timerProblems } from './timer-status.js'
@@ -55,7 +54,6 @@ export interface StatusReporterInit {
   readonly rpc: Rpc
   readonly performer: Performer
   readonly stateRehearsals: StateRehearsals
-  readonly callers: CallerRecord
   readonly stateSize: StateSize
   readonly stateDirectory: string
   readonly log: Logger
@@ -126,7 +124,7 @@ export class StatusReporter {
       ].filter(each => each !== undefined),
       banned: overlay.banned(),
       fetches: init.performer.fetches,
-      callers: init.callers,
+      callers: rpc.received,
       pausesMs: this.#pausesMs,
       building: hostStats?.building ?? [],
       transform: this.#transform,

@@ -39,7 +39,7 @@ import type {
   TrustStatus,
   VersionStatus
 } from '../schema/status.js'
-import type { CallerRecord } from '../../calls/rpc/caller-record.js'
+import type { CallRecord } from '../../calls/rpc/call-record.js'
 import { monoMs, readNow } from '../../clock.js'
 import { heldBackProblems } from './held-back.js'
 import { surveyPeers } from './known-peers.js'
@@ -65,7 +65,7 @@ export interface StatusSources {
   readonly problems: readonly string[]
   readonly banned: readonly BannedPeer[]
   readonly fetches: ReadonlyMap<string, FetchProgress>
-  readonly callers: CallerRecord
+  readonly callers: CallRecord
   readonly pausesMs: ReadonlyMap<number, number>
   /** Simulation objects whose own state is still being built (§8). */
   readonly building: readonly BuildProgress[]

@@ -1,7 +1,7 @@
 import { CallError, callErrorCodes, type CallErrorCode, type Routes } from '@instar/core'
 import type { HostCallHeader } from '@instar/host'
 import { describe, expect, it } from 'vitest'
-import { CallCounters } from '../../../src/calls/rpc/call-counters.js'
+import { CallRecord } from '../../../src/calls/rpc/call-record.js'
 import { createRouter, type Router } from '../../../src/calls/rpc/router.js'
 
 const routes: Routes = {
@@ -15,20 +15,23 @@ const call = { signal: new AbortController().signal, remainingMs: 70 }
 
 function setUp(answer: (header: HostCallHeader) => Promise<Uint8Array> = async () => noBytes) {
   const uses: number[] = []
-  const callers: string[] = []
   const pulls: unknown[] = []
-  const counters = new CallCounters()
   let time = 0
+  const record = new CallRecord({
+    newest: () => 1,
+    onUse: version => uses.push(version),
+    monoMs: () => time,
+    wallMs: () => time
+  })
+  const callsOfAlice = () => record.callersOf(1)[0]?.calls ?? 0
   const router: Router = createRouter({
     routes: () => routes,
     host: { call: answer },
-    counters,
-    onUse: version => uses.push(version),
-    onCaller: (_, caller) => callers.push(caller),
+    record,
     onHigherVersion: (peer, version) => pulls.push([peer, version]),
     now: () => time
   })
-  return { router, counters, uses, callers, pulls, advance: (ms: number) => (time += ms) }
+  return { router, record, uses, callsOfAlice, pulls, advance: (ms: number) => (time += ms) }
 }
 
 describe('the router', () => {
@@ -44,7 +47,7 @@ describe('the router', () => {
 
   it('refuses a call that has come through too many peers, and names the last ones', async () => {
     const reached: number[] = []
-    const { router, counters } = setUp(async each => {
+    const { router, record } = setUp(async each => {
       reached.push(each.hops ?? 0)
       return noBytes
     })
@@ -56,7 +59,7 @@ describe('the router', () => {
       detail: { executed: 'no' }
     })
     expect(reached).toEqual([32])
-    expect(counters.perCode()).toEqual({ TooManyHops: 1 })
+    expect([...record.entries()].map(each => each.outcome)).toEqual(['ok', 'TooManyHops'])
   })
 
   it.each([
@@ -73,7 +76,7 @@ describe('the router', () => {
       const router = createRouter({
         routes: () => ({ ...routes, entries }),
         host: { call: () => Promise.reject(new CallError(code, { message: 'refused' })) },
-        counters: new CallCounters(),
+        record: new CallRecord({ newest: () => 1, monoMs: () => 0, wallMs: () => 0 }),
         now: () => 0
       })
       const error = (await router('alice', { ...header, hops }, noBytes, call).catch(
@@ -84,11 +87,11 @@ describe('the router', () => {
   )
 
   it('still counts the calls of a real version after calls of many invented ones', async () => {
-    const { router, counters } = setUp()
+    const { router, record } = setUp()
     for (let version = 2; version < 1000; version++)
       await router('stranger', { ...header, version }, noBytes, call).catch(() => undefined)
     await router('alice', header, noBytes, call)
-    expect(counters.perVersion()).toEqual({ 1: { calls: 1, disallowed: 0, errors: 0 } })
+    expect(record.perVersion()).toEqual({ 1: { calls: 1, disallowed: 0, errors: 0 } })
   })
 
   it('reports used and unknown versions at most once a second', async () => {
@@ -112,15 +115,15 @@ describe('the router', () => {
   it('counts only executed calls as use of a version', async () => {
     const codes = callErrorCodes.filter(code => code !== 'NotYet')
     let code: CallErrorCode | undefined
-    const { router, uses, callers, advance } = setUp(async () => {
+    const { router, uses, callsOfAlice, advance } = setUp(async () => {
       if (code !== undefined) throw new CallError(code, { message: code })
       return noBytes
     })
     const isUse = async (method = 'size'): Promise<boolean> => {
-      const before = [uses.length, callers.length]
+      const before = [uses.length, callsOfAlice()]
       advance(2000)
       await router('alice', { ...header, method }, noBytes, call).catch((error: unknown) => error)
-      expect([uses.length - before[0]!, callers.length - before[1]!]).toEqual(
+      expect([uses.length - before[0]!, callsOfAlice() - before[1]!]).toEqual(
         uses.length > before[0]! ? [1, 1] : [0, 0]
       )
       return uses.length > before[0]!
@@ -136,17 +139,16 @@ describe('the router', () => {
     expect(uses).toHaveLength(1 + used.length)
   })
 
-  it('counts calls, disallowed calls and errors of each version, and each error code', async () => {
+  it('counts calls, disallowed calls and errors of each version', async () => {
     const outcomes = [undefined, 'Disallowed', 'OutOfContract', 'Upgrading'] as const
     let turn = 0
-    const { router, counters } = setUp(async () => {
+    const { router, record } = setUp(async () => {
       const code = outcomes[turn++]
       if (code !== undefined) throw new CallError(code, { message: code })
       return noBytes
     })
     for (const _ of outcomes) await router('alice', header, noBytes, call).catch((error: unknown) => error)
-    expect(counters.perVersion()).toEqual({ 1: { calls: 4, disallowed: 1, errors: 1 } })
-    expect(counters.perCode()).toEqual({ Disallowed: 1, OutOfContract: 1, Upgrading: 1 })
+    expect(record.perVersion()).toEqual({ 1: { calls: 4, disallowed: 1, errors: 1 } })
   })
 
   it('turns other errors into call errors', async () => {

@@ -2,7 +2,7 @@ import { createPeerState, defaultPolicy, defaultTiming, type Routes } from '@ins
 import type { HostStats } from '@instar/host'
 import { createRetryCounters, type CallHeader } from '@instar/rpc'
 import { describe, expect, it } from 'vitest'
-import { CallTally } from '../../../src/calls/rpc/call-tally.js'
+import { CallRecord } from '../../../src/calls/rpc/call-record.js'
 import { PeerMetrics } from '../../../src/operator/metrics/peer-metrics.js'
 
 const routes: Routes = {
@@ -36,7 +36,7 @@ const header = (version: number, method: string): CallHeader => ({
 })
 
 function setUp() {
-  const calls = new CallTally()
+  const calls = new CallRecord({ newest: () => 1, monoMs: () => 0, wallMs: () => 0 })
   const state = createPeerState({
     ...{
       peer: 'me',
@@ -80,9 +80,9 @@ describe('the metrics of a peer', () => {
   it('count calls by class, version, kind and outcome, and name disallowed methods', async () => {
     const { calls, metrics, state } = setUp()
     state.host.crashes = 5
-    calls.count(header(1, 'size'), 'ok')
-    calls.count(header(1, 'size'), 'Disallowed')
-    calls.count(header(1, 'size'), 'Disallowed')
+    calls.add('alice', header(1, 'size'), 'ok')
+    calls.add('alice', header(1, 'size'), 'Disallowed')
+    calls.add('alice', header(1, 'size'), 'Disallowed')
     metrics.fault({ className: 'Set', revision: 1, method: 'size', kind: 'HostStalled' })
     for (let look = 0; look < 2; look++) {
       const text = await metrics.text()
@@ -117,8 +117,8 @@ describe('the metrics of a peer', () => {
   it('use no names from callers as labels, and limit the number of labels', async () => {
     const { calls, metrics } = setUp()
     for (let i = 0; i < 1000; i++) {
-      calls.count(header(1, `method ${i}`), 'UnknownMethod')
-      calls.count(header(i + 2, 'size'), 'NotYet')
+      calls.add('alice', header(1, `method ${i}`), 'UnknownMethod')
+      calls.add('alice', header(i + 2, 'size'), 'NotYet')
     }
     expect([...calls.entries()].length).toBeLessThan(600)
     const lines = (await metrics.text()).split('\n').filter(line => line.startsWith('instar_calls_total'))

@@ -1,0 +1,146 @@
+import { setNewest, type CallErrorCode } from '@instar/core'
+import type { CallHeader } from '@instar/rpc'
+import { isBuiltInMethod } from '@instar/simulator-runtime/codec'
+
+type CallOutcome = 'ok' | CallErrorCode
+
+export interface CallRecordInit {
+  /** Returns the newest version that this peer knows. */
+  readonly newest: () => number
+  /** Runs after a call to the given version was executed (§14), at most once a second per version. */
+  readonly onUse?: ((version: number) => void) | undefined
+  readonly monoMs: () => number
+  readonly wallMs: () => number
+}
+
+interface CallCount {
+  readonly version: number
+  readonly method: string
+  readonly outcome: CallOutcome
+  readonly count: number
+}
+
+interface VersionCounts {
+  calls: number
+  disallowed: number
+  /** Counts the faults of the service. Mistakes of callers, declared errors and retryable errors are left out. */
+  errors: number
+}
+
+interface Caller {
+  readonly peer: string
+  lastMs: number
+  calls: number
+}
+
+interface VersionRecord {
+  readonly methods: Map<string, Map<CallOutcome, number>>
+  /** The most recent caller comes last. */
+  readonly callers: Map<string, Caller>
+  lastCaller: Caller | undefined
+  useReportedMs: number
+}
+
+/** The maximum number of peers that one call can pass through. The limit stops call loops before they overload the peers. */
+export const hopsMax = 32
+/** Callers can invent method names. Beyond these limits, calls are counted under an empty name. */
+const namedMax = { methodsPerVersion: 256, versions: 256 }
+/** The number of recent callers that are kept for each version. */
+const callersMax = 64
+const useSpanMs = 1000
+
+/** These outcomes prove that the method ran. Other calls do not count as use, so they cannot keep an old version in service (§14). */
+const answers: ReadonlySet<CallOutcome> = new Set([
+  'ok',
+  'Failed',
+  'OutOfContract',
+  'OutgoingCallInCommand',
+  'TooManyHops'
+])
+const errors: ReadonlySet<CallOutcome> = new Set([
+  'OutOfContract',
+  'OutgoingCallInCommand',
+  'SessionLost',
+  'AnswerTooOld',
+  'DeadlineExceeded'
+])
+
+/** Records each call to this peer since its start. The status, the metrics, the load and retirement all use this record. */
+export class CallRecord {
+  readonly #init: CallRecordInit
+  readonly #versions = new Map<number, VersionRecord>()
+
+  constructor(init: CallRecordInit) {
+    this.#init = init
+  }
+
+  /** Records an answered or refused call. Callers can invent versions, so all unknown versions are counted as version 0. */
+  add(
+    caller: string,
+    { version, method, hops = 0 }: Pick<CallHeader, 'version' | 'method' | 'hops'>,
+    outcome: CallOutcome
+  ): void {
+    const record = this.#recordOf(outcome === 'ok' || version <= this.#init.newest() ? version : 0)
+    const outcomes = this.#outcomesOf(record, method)
+    outcomes.set(outcome, (outcomes.get(outcome) ?? 0) + 1)
+    // Clients read the contract and open sessions automatically, so these calls do not count as use of the version.
+    if (answers.has(outcome) && hops <= hopsMax && !isBuiltInMethod(method)) this.#addUse(version, record, caller)
+  }
+
+  /** Yields the number of calls for each version, method and outcome. */
+  *entries(): Iterable<CallCount> {
+    for (const [version, { methods }] of this.#versions)
+      for (const [method, outcomes] of methods)
+        for (const [outcome, count] of outcomes) yield { version, method, outcome, count }
+  }
+
+  /** Returns the sums for each known version. */
+  perVersion(): Readonly<Record<string, VersionCounts>> {
+    const sums: Record<string, VersionCounts> = {}
+    for (const { version, outcome, count } of this.entries()) {
+      if (version === 0) continue
+      const sum = (sums[version] ??= { calls: 0, disallowed: 0, errors: 0 })
+      sum.calls += count
+      if (outcome === 'Disallowed') sum.disallowed += count
+      else if (errors.has(outcome)) sum.errors += count
+    }
+    return sums
+  }
+
+  /** Returns the callers that have used a version, most recent first. */
+  callersOf(version: number): ReadonlyArray<Readonly<Caller>> {
+    return Array.from(this.#versions.get(version)?.callers.values() ?? [], each => ({ ...each })).reverse()
+  }
+
+  #recordOf(version: number): VersionRecord {
+    let record = this.#versions.get(version)
+    if (record === undefined) {
+      record = { methods: new Map(), callers: new Map(), lastCaller: undefined, useReportedMs: -Infinity }
+      this.#versions.set(version, record)
+    }
+    return record
+  }
+
+  #outcomesOf(record: VersionRecord, method: string): Map<CallOutcome, number> {
+    const known = record.methods.get(method)
+    if (known !== undefined) return known
+    const isFull = record.methods.size >= namedMax.methodsPerVersion || this.#versions.size > namedMax.versions
+    if (isFull && method !== '') return this.#outcomesOf(record, '')
+    const outcomes = new Map<CallOutcome, number>()
+    record.methods.set(method, outcomes)
+    return outcomes
+  }
+
+  #addUse(version: number, record: VersionRecord, peer: string): void {
+    if (record.lastCaller?.peer !== peer) {
+      record.lastCaller = record.callers.get(peer) ?? { peer, lastMs: 0, calls: 0 }
+      setNewest(record.callers, peer, record.lastCaller, callersMax)
+    }
+    record.lastCaller.lastMs = this.#init.wallMs()
+    record.lastCaller.calls++
+    const nowMs = this.#init.monoMs()
+    if (nowMs - record.useReportedMs < useSpanMs) return
+    record.useReportedMs = nowMs
+    this.#init.onUse?.(version)
+  }
+}
