@@ -100,7 +100,7 @@ export default defineConfig({
     {
       files: ['packages/cli/src/**/*.ts'],
       excludeFiles: [
-        ...['create-io.ts', 'docs-page.ts', 'output/lines.ts'].map(file => `packages/cli/src/${file}`),
+        ...['output/output.ts', 'docs-page.ts', 'output/lines.ts'].map(file => `packages/cli/src/${file}`),
         ...tests
       ],
       rules: {

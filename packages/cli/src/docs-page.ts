@@ -4,8 +4,7 @@ import { exitCodes } from './exit-code.js'
 /** Generates docs/cli.md from the help texts of all commands. */
 export function toDocsPage(program: Command): string {
   const sections = commandsOf(program)
-    // Skip pure command groups such as `instar upgrade`. Keep `instar log`, which has subcommands but also runs on its own.
-    .filter(({ commands, parent, options }) => commands.length === 0 || (parent !== null && options.length > 0))
+    .filter(({ commands, parent }) => commands.length === 0 || parent === null)
     .map(command => section(command))
   return [
     '# The instar command',

@@ -1,6 +1,5 @@
 import { CallError, InstarError } from '@instar/core'
 import { CommanderError } from 'commander'
-import { Refused } from './refused.js'
 
 /** The exit codes of `instar`, for scripts. docs/cli.md lists them. */
 export const exitCodes = {
@@ -35,4 +34,16 @@ export function exitCodeOf(thrown: unknown): number {
   if (usage.has(thrown.code)) return exitCodes.usage[0]
   if (unreachable.has(thrown.code)) return exitCodes.unreachable[0]
   return refused.has(thrown.code) ? exitCodes.refused[0] : exitCodes.failed[0]
+}
+
+/** Thrown if the user answers no, or if the peer rejects a document. */
+export class Refused extends Error {
+  override readonly name = 'Refused'
+  readonly code = 'Refused'
+}
+
+/** Thrown if a check has found a problem. The command itself worked. It exits with code 1. */
+export class CheckFailed extends Error {
+  override readonly name = 'CheckFailed'
+  readonly code = 'CheckFailed'
 }

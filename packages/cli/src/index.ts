@@ -2,5 +2,4 @@ export { createControlClient, type ControlClient } from './control/control-clien
 export { toDocsPage } from './docs-page.js'
 export type { ProcessIo } from './io.js'
 export { createProgram } from './program.js'
-export { run } from './run.js'
-export { runCaptured, type CapturedRun } from './run-captured.js'
+export { run, runCaptured, type CapturedRun } from './run.js'

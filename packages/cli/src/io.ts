@@ -54,3 +54,5 @@ export interface Output {
   style: (style: Style, text: string) => string
   table: (head: readonly string[], rows: ReadonlyArray<readonly string[]>) => Lines
 }
+
+export const passphraseVariable = 'INSTAR_PASSPHRASE'

@@ -2,8 +2,7 @@ import { createInterface } from 'node:readline/promises'
 import { Writable } from 'node:stream'
 import { isatty } from 'node:tty'
 import { defined, InstarError } from '@instar/core'
-import type { Page, ProcessIo } from './io.js'
-import { passphraseVariable } from './options/passphrase.js'
+import { type Page, type ProcessIo, passphraseVariable } from './io.js'
 
 /** Longest line that a command reads from standard input. Tickets are much shorter. */
 const lineCharactersMax = 64 * 1024

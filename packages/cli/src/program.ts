@@ -1,9 +1,114 @@
-import { commandList } from './command-list.js'
+import { createRequire } from 'node:module'
+import { CommanderError } from 'commander'
 import { Command } from './command.js'
-import { exitCodes } from './exit-code.js'
+import { completionScripts } from './completion.js'
 import type { Io } from './io.js'
+import { parseDuration } from './options/values.js'
 import type { Lines } from './output/lines.js'
-import { release } from './release.js'
+
+/** Imports a module with commands. The returned function adds them to their parent. */
+type Load = () => Promise<(parent: Command) => void>
+
+type Entry = { readonly summary: string } & ({ readonly command: Load } | { readonly subcommands: readonly Load[] })
+
+/** The commands of `instar` under their headings, in the order of the help text. */
+const tasks: Readonly<Record<string, Readonly<Record<string, Entry>>>> = {
+  'Set up:': {
+    network: {
+      summary: 'create a network, renew its trust, carry it to offline peers',
+      subcommands: [
+        async () => (await import('./commands/network-create.js')).addNetworkCreate,
+        async () => (await import('./commands/network.js')).addNetworkCommands,
+        async () => (await import('./commands/transfer.js')).addTransferCommands
+      ]
+    },
+    peer: {
+      summary: 'start, stop, steer and repair the local peer',
+      subcommands: [
+        async () => (await import('./commands/peer-start.js')).addPeerStart,
+        async () => (await import('./commands/peer.js')).addPeerCommands,
+        async () => (await import('./commands/policy.js')).addPeerPolicy,
+        async () => (await import('./commands/peer-upgrade.js')).addPeerUpgradeCommands
+      ]
+    },
+    ticket: {
+      summary: 'print a ticket that lets another peer join',
+      command: async () => (await import('./commands/ticket.js')).addTicket
+    },
+    join: {
+      summary: 'join a network with a new peer',
+      command: async () => (await import('./commands/peer-start.js')).addJoin
+    }
+  },
+  'Release:': {
+    release: {
+      summary: 'build, sign and publish a version, and follow its roll-out',
+      command: async () => (await import('./commands/release.js')).addRelease
+    },
+    revert: {
+      summary: 'take the newest release back at every peer',
+      command: async () => (await import('./commands/revert.js')).addRevert
+    },
+    halt: {
+      summary: 'stop a version at every peer, or only at this one',
+      command: async () => (await import('./commands/halt.js')).addHalt
+    },
+    resume: {
+      summary: 'allow a halted or failed version again',
+      command: async () => (await import('./commands/halt.js')).addResume
+    },
+    upgrade: {
+      summary: 'write, check and build an upgrade',
+      subcommands: [
+        async () => (await import('./commands/upgrade-new.js')).addUpgradeNew,
+        async () => (await import('./commands/upgrade-check.js')).addUpgradeCheck,
+        async () => (await import('./commands/release.js')).addUpgradeBuild
+      ]
+    },
+    proposal: {
+      summary: 'review, sign and publish with several signers',
+      subcommands: [async () => (await import('./commands/proposal.js')).addProposalCommands]
+    }
+  },
+  'Observe:': {
+    status: {
+      summary: 'show the peers, or the roll-out of a version',
+      command: async () => (await import('./commands/status.js')).addStatus
+    },
+    why: {
+      summary: 'explain why a peer does not upgrade',
+      command: async () => (await import('./commands/status.js')).addWhy
+    },
+    log: { summary: 'print the log or the audit log', command: async () => (await import('./commands/log.js')).addLog },
+    call: { summary: 'call a method of the service', command: async () => (await import('./commands/call.js')).addCall }
+  },
+  'Manage:': {
+    service: {
+      summary: 'configuration, timers, queued calls and access tokens',
+      subcommands: [
+        async () => (await import('./commands/config.js')).addServiceConfig,
+        async () => (await import('./commands/service.js')).addServiceCommands,
+        async () => (await import('./commands/token.js')).addTokenCommands
+      ]
+    },
+    member: {
+      summary: 'admit, revoke and group peers',
+      subcommands: [
+        async () => (await import('./commands/admit.js')).addAdmit,
+        async () => (await import('./commands/member.js')).addMemberCommands
+      ]
+    },
+    keys: {
+      summary: 'create and rotate signing keys',
+      subcommands: [
+        async () => (await import('./commands/keys.js')).addKeysCommands,
+        async () => (await import('./commands/keys-rotate.js')).addKeysRotate
+      ]
+    }
+  }
+}
+
+const { version } = createRequire(import.meta.url)('../package.json') as { version: string }
 
 /**
  * Creates the command-line parser.
@@ -13,7 +118,11 @@ import { release } from './release.js'
 export async function createProgram(io: Io, argv?: readonly string[]): Promise<Command> {
   const program = new Command(io, 'instar')
     .description('Upgrades a distributed service while it runs, without a central server.')
-    .version(release, '-V, --version', 'print the version of Instar')
+    .option('--data <dir>', "the peer's folder (default: $INSTAR_DATA, or .instar)")
+    .option('--json', 'print one JSON object per line, for scripts')
+    .option('--timeout <duration>', 'give up after this time, such as 10s or 5m', parseDuration)
+    .option('--completion <shell>', 'print a completion script for bash, zsh or fish')
+    .version(version, '-V, --version', 'print the version of Instar')
     .helpCommand(false)
     .showSuggestionAfterError()
     .showHelpAfterError('(to list all commands: instar --help)')
@@ -27,34 +136,36 @@ export async function createProgram(io: Io, argv?: readonly string[]): Promise<C
       getErrHasColors: () => false
     })
     .configureHelp({ helpWidth: 100 })
-    .addHelpText(
-      'after',
-      `
-To try Instar, create a network and start two peers:
-  $ instar network create --class IntSet=./int-set.ts --data ./one --keys ./keys --no-passphrase
-  $ instar peer start --data ./one
-  $ instar ticket --data ./one --keys ./keys | instar join - --data ./two
-
-Exit codes:
-${Object.values(exitCodes)
-  .map(([code, meaning]) => `  ${code}  ${meaning}`)
-  .join('\n')}`
+    .addHelpText('after', '\nTo begin with an example project: instar upgrade new my-service')
+    .addHelpText('afterAll', ({ command }) =>
+      command instanceof Command && command.commands.length === 0
+        ? `\nGlobal options: --data <dir>, --json, --timeout <duration> (default: ${command.defaultTimeout})`
+        : ''
     )
+  program.on('option:completion', (shell: string) => {
+    io.out(completionScripts.get(shell) ?? program.error('error: the shell must be bash, zsh or fish'))
+    throw new CommanderError(0, 'instar.completion', shell)
+  })
 
-  for (const [name, entry] of Object.entries(commandList)) {
-    const isNeeded = argv?.includes(name) ?? true
-    if (isNeeded && 'command' in entry) {
-      const add = await entry.command()
-      add(program)
-      program.commands.at(-1)?.summary(entry.summary)
-      continue
-    }
-    const parent = program.command(name).description(entry.summary).helpCommand(false)
-    if (isNeeded && 'subcommands' in entry) for (const load of entry.subcommands) (await load())(parent)
+  for (const [heading, entries] of Object.entries(tasks)) {
+    program.commandsGroup(heading)
+    for (const [name, entry] of Object.entries(entries))
+      await addEntry(program, name, entry, argv?.includes(name) ?? true)
   }
   // List subcommands by name only. They are loaded lazily, so their arguments are not known yet.
   program.configureHelp({ helpWidth: 100, subcommandTerm: command => command.name() })
   return program
+}
+
+async function addEntry(program: Command, name: string, entry: Entry, isNeeded: boolean): Promise<void> {
+  if (isNeeded && 'command' in entry) {
+    const add = await entry.command()
+    add(program)
+    program.commands.at(-1)?.summary(entry.summary)
+    return
+  }
+  const parent = program.command(name).description(entry.summary).helpCommand(false)
+  if (isNeeded && 'subcommands' in entry) for (const load of entry.subcommands) (await load())(parent)
 }
 
 /** Splits a help text into lines, without the line break that Commander adds at the end. */

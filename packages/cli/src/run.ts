@@ -1,12 +1,11 @@
 import { CallError, InstarError, messageOf } from '@instar/core'
 import { CommanderError } from 'commander'
-import { createIo } from './create-io.js'
-import { exitCodeOf } from './exit-code.js'
+import { completionRequest, completionsOf } from './completion.js'
+import { exitCodeOf, Refused, CheckFailed } from './exit-code.js'
 import type { Io, ProcessIo } from './io.js'
 import type { Lines } from './output/lines.js'
-import { createOutput } from './output/output.js'
+import { createIo, createOutput } from './output/output.js'
 import { createProgram } from './program.js'
-import { Refused, CheckFailed } from './refused.js'
 
 /**
  * Runs a command and returns its exit code. It prints an error as one sentence, or with `--json` as one object.
@@ -17,7 +16,8 @@ export async function run(argv: readonly string[], process: ProcessIo): Promise<
   const io = createIo(process)
   try {
     const program = await createProgram(io, argv)
-    await program.parseAsync([...argv], { from: 'user' })
+    if (argv[0] === completionRequest) for (const word of completionsOf(program, argv.slice(1))) io.out(word)
+    else await program.parseAsync([...argv], { from: 'user' })
     return 0
   } catch (caught) {
     const thrown = await toOperatingError(caught)
@@ -56,4 +56,47 @@ function report(thrown: unknown, asJson: boolean, io: Io): void {
 function stackOf(thrown: unknown): Lines {
   const frames = thrown instanceof Error ? (thrown.stack ?? '').split('\n').filter(line => /^ +at /.test(line)) : []
   return [`instar: ${String(thrown)}`, ...frames]
+}
+
+/** The exit code of a command, and what it printed on standard output and standard error. */
+export interface CapturedRun {
+  readonly code: number
+  readonly out: string
+  readonly err: string
+}
+
+/**
+ * Runs a command in this process, which is much faster than starting a new one. By default, the command has no terminal, no input and no
+ * environment variables.
+ *
+ * @param argv the arguments after `instar`
+ * @param io replaces these defaults, for example the working directory
+ */
+export async function runCaptured(argv: readonly string[], io: Partial<ProcessIo> = {}): Promise<CapturedRun> {
+  let [out, err] = ['', '']
+  const refuse = () =>
+    Promise.reject(new InstarError('BadInput', 'This command asks a question, and there is no terminal.'))
+  const code = await run(argv, {
+    env: {},
+    cwd: process.cwd(),
+    hasColours: false,
+    now: () => Date.now(),
+    canAsk: false,
+    ask: refuse,
+    askSecret: refuse,
+    readLine: async () => '',
+    input: () => [],
+    onInterrupt: () => () => undefined,
+    exit: () => undefined,
+    ...io,
+    out(text) {
+      out += text
+      io.out?.(text)
+    },
+    err(text) {
+      err += text
+      io.err?.(text)
+    }
+  })
+  return { code, out, err }
 }

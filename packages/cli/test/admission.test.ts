@@ -114,14 +114,24 @@ describe('a new network', () => {
   })
 })
 
-describe('instar admit', () => {
+describe('instar member admit', () => {
   it('does nothing with --dry-run', async () => {
-    const { code, last } = await run('admit', someone, '--dry-run')
+    const { code, last } = await run('member', 'admit', someone, '--dry-run')
     expect([code, last?.['dryRun'], peer.certificates]).toEqual([0, true, []])
   })
 
   it('signs a certificate, records it in the ledger, and submits it to the peer', async () => {
-    const { code, last } = await run('admit', someone, '--class', 'counter', '--group', 'north', '--expires', '30d')
+    const { code, last } = await run(
+      'member',
+      'admit',
+      someone,
+      '--class',
+      'counter',
+      '--group',
+      'north',
+      '--expires',
+      '30d'
+    )
     expect(code).toBe(0)
     expect(last).toMatchObject({ peer: someone, groups: ['north'], outcome: 'waits' })
     expect(judgeCertificate(await trusted(), peer.certificates[0]!, Date.now())).toMatchObject({
@@ -135,18 +145,18 @@ describe('instar admit', () => {
 
   it('accepts the last characters of peer ids, and keeps the class and the groups of each peer', async () => {
     showPeers([{ peer: someone, certificate: certificate(40, { groups: ['north'] }) }, { peer: another }])
-    expect(await run('admit', '…c6iDEp', another.slice(-8))).toMatchObject({ code: 0 })
+    expect(await run('member', 'admit', '…c6iDEp', another.slice(-8))).toMatchObject({ code: 0 })
     expect(submitted()).toMatchObject([
       { peer: someone, class: 'counter', groups: ['north'] },
       { peer: another, class: 'counter', groups: [] }
     ])
   })
 
-  it('writes one certificate to a file and several to a folder, for instar certificate add', async () => {
-    expect(await run('admit', someone, '--out', 'peer.json')).toMatchObject({ code: 0 })
-    expect(await run('admit', someone, another, '--out', 'admitted')).toMatchObject({ code: 0 })
+  it('writes one certificate to a file and several to a folder, for instar proposal publish', async () => {
+    expect(await run('member', 'admit', someone, '--out', 'peer.json')).toMatchObject({ code: 0 })
+    expect(await run('member', 'admit', someone, another, '--out', 'admitted')).toMatchObject({ code: 0 })
     const files = ['peer.json', `admitted/${someone}.json`, `admitted/${another}.json`]
-    const { code, out } = await instarHere(folder, ['certificate', 'add', ...files, '--data', 'one', '--json'])
+    const { code, out } = await instarHere(folder, ['proposal', 'publish', ...files, '--data', 'one', '--json'])
     expect([code, objectsOf(out).map(each => each['peer'])]).toEqual([0, [someone, someone, another]])
   })
 
@@ -161,7 +171,7 @@ describe('instar admit', () => {
   })
 })
 
-describe('instar admit --all', () => {
+describe('instar member admit --all', () => {
   it('renews certificates that expire soon or came from an invitation, except those of revoked and silent peers', async () => {
     const peers = ['soon', 'invited', 'after', 'quiet', 'revoked'].map(name => `12D3KooW${name.padEnd(44, 'x')}`)
     const [soon, invited, later, silent, revoked] = peers as [string, string, string, string, string]
@@ -172,11 +182,11 @@ describe('instar admit --all', () => {
       { peer: silent, certificate: certificate(20), lastHeardMs: 31 * day },
       { peer: revoked, certificate: certificate(20), admitted: false, notAdmitted: 'it was revoked' }
     ])
-    const shown = await instarHere(folder, ['admit', '--all', '--data', 'one', '--keys', 'keys'], 'n')
+    const shown = await instarHere(folder, ['member', 'admit', '--all', '--data', 'one', '--keys', 'keys'], 'n')
     expect([shown.code, shown.questions, peer.certificates]).toEqual([4, ['Sign this? [y/N] '], []])
     expect(shown.out).toMatch(new RegExp(`${soon} +counter +north`))
     expect(shown.out).toContain('silent for 30 days: …xxxxxxxx')
-    expect(await run('admit', '--all', '--yes')).toMatchObject({ code: 0 })
+    expect(await run('member', 'admit', '--all', '--yes')).toMatchObject({ code: 0 })
     expect(submitted()).toMatchObject([
       { peer: invited, groups: [] },
       { peer: soon, groups: ['north'] }
@@ -185,31 +195,31 @@ describe('instar admit --all', () => {
       expect(invitation).toBeUndefined()
       expect(expiresMs).toBeGreaterThan(Date.now() + 89 * day)
     }
-    expect(await run('admit', '--all', '--yes', '--within', '50d')).toMatchObject({ code: 0 })
+    expect(await run('member', 'admit', '--all', '--yes', '--within', '50d')).toMatchObject({ code: 0 })
     expect(submitted().map(each => each.peer)).toContain(later)
   })
 
   it('signs nothing if no certificate needs renewal', async () => {
     showPeers([{ peer: someone, certificate: certificate(80) }])
-    expect(await run('admit', '--all')).toMatchObject({ code: 0, last: { admitted: 0 } })
+    expect(await run('member', 'admit', '--all')).toMatchObject({ code: 0, last: { admitted: 0 } })
   })
 })
 
-describe('instar revoke', () => {
+describe('instar member revoke', () => {
   it('excludes peers until --undo readmits them', async () => {
     showPeers([{ peer: someone }, { peer: another }])
     const done = ['--yes', '--wait', '0s']
-    expect(await run('revoke', '…c6iDEp', another, ...done)).toMatchObject({ code: 0 })
+    expect(await run('member', 'revoke', '…c6iDEp', another, ...done)).toMatchObject({ code: 0 })
     expect([...admissionOf(await trusted()).excluded.values()]).toEqual([{ peer: someone }, { peer: another }])
     showPeers([], [{ peer: someone }, { peer: another }])
-    const refused = await run('admit', someone)
+    const refused = await run('member', 'admit', someone)
     expect(refused).toMatchObject({
       code: 2,
-      printed: expect.stringContaining(`instar revoke --undo ${someone}`) as string
+      printed: expect.stringContaining(`instar member revoke --undo ${someone}`) as string
     })
-    expect(await run('revoke', '--undo', '…c6iDEp', ...done)).toMatchObject({ code: 0 })
+    expect(await run('member', 'revoke', '--undo', '…c6iDEp', ...done)).toMatchObject({ code: 0 })
     expect([...admissionOf(await trusted()).excluded.keys()]).toEqual([another])
-    expect(await run('revoke', '--undo', someone, ...done)).toMatchObject({ code: 2 })
+    expect(await run('member', 'revoke', '--undo', someone, ...done)).toMatchObject({ code: 2 })
   })
 
   it('revokes in one command all 333 peers that report a version as failed, and no other peer', async () => {
@@ -233,8 +243,8 @@ describe('instar revoke', () => {
       }
     ])
     const before = [...admissionOf(await trusted()).excluded.keys()]
-    expect(await run('revoke', '--failed', '4', '--yes')).toMatchObject({ code: 2 })
-    expect(await run('revoke', '--failed', '2', '--yes', '--wait', '0s')).toMatchObject({ code: 0 })
+    expect(await run('member', 'revoke', '--failed', '4', '--yes')).toMatchObject({ code: 2 })
+    expect(await run('member', 'revoke', '--failed', '2', '--yes', '--wait', '0s')).toMatchObject({ code: 0 })
     expect([...admissionOf(await trusted()).excluded.keys()].sort()).toEqual([...before, ...liars].sort())
   })
 
@@ -243,15 +253,15 @@ describe('instar revoke', () => {
     showPeers(ids.map((peer, i) => ({ peer, reachable: i < 50 })))
     const before = [...admissionOf(await trusted()).excluded.keys()]
     peer.waitsFor = ids.slice(0, 60)
-    expect(await run('revoke', '--blocking', '2', '--yes')).toMatchObject({ code: 2 })
+    expect(await run('member', 'revoke', '--blocking', '2', '--yes')).toMatchObject({ code: 2 })
     peer.waitsFor = ids.slice(0, 30)
-    expect(await run('revoke', '--blocking', '3', '--yes')).toMatchObject({ code: 2 })
-    expect(await run('revoke', '--blocking', '2', '--yes', '--wait', '0s')).toMatchObject({ code: 0 })
+    expect(await run('member', 'revoke', '--blocking', '3', '--yes')).toMatchObject({ code: 2 })
+    expect(await run('member', 'revoke', '--blocking', '2', '--yes', '--wait', '0s')).toMatchObject({ code: 0 })
     expect([...admissionOf(await trusted()).excluded.keys()].sort()).toEqual([...before, ...ids.slice(0, 30)].sort())
     // The peers of the schedule may be held up by the health gate too, so the command leaves them alone.
     peer.waitsFor = ids.slice(30, 40)
     peer.failedPeers = ids.slice(40, 42)
-    expect(await run('revoke', '--blocking', '2', '--yes', '--wait', '0s')).toMatchObject({ code: 0 })
+    expect(await run('member', 'revoke', '--blocking', '2', '--yes', '--wait', '0s')).toMatchObject({ code: 0 })
     const { excluded } = admissionOf(await trusted())
     expect(ids.slice(30).filter(id => excluded.has(id))).toEqual(peer.failedPeers)
     delete peer.failedPeers
@@ -265,29 +275,29 @@ describe('instar revoke', () => {
       { peer: another, certificate: certificate(20, { invitation: shared }) },
       { peer: guest, certificate: certificate(20, { invitation: shared }) }
     ])
-    const words = ['revoke', someone, another, '--yes', '--wait', '0s', '--data', 'one', '--keys', 'keys']
+    const words = ['member', 'revoke', someone, another, '--yes', '--wait', '0s', '--data', 'one', '--keys', 'keys']
     const { code, out } = await instarHere(folder, words)
     expect([code, [...admissionOf(await trusted()).revoked]]).toEqual([0, [own]])
-    expect(out).toContain(`instar revoke ${shared}`)
+    expect(out).toContain(`instar member revoke ${shared}`)
   })
 })
 
-describe('instar gone', () => {
+describe('instar member gone', () => {
   it('excludes a peer only until its next start', async () => {
     showPeers([{ peer: someone, epoch: 7, reachable: false }])
-    expect(await run('gone', '…c6iDEp', '--yes', '--wait', '0s')).toMatchObject({ code: 0 })
+    expect(await run('member', 'gone', '…c6iDEp', '--yes', '--wait', '0s')).toMatchObject({ code: 0 })
     expect(admissionOf(await trusted()).excluded.get(someone)).toEqual({ peer: someone, upToEpoch: 7 })
   })
 
   it('refuses the local peer, and a peer that has never sent an announcement', async () => {
-    expect(await run('gone', peer.status().peer)).toMatchObject({ code: 2 })
-    expect(await run('gone', another)).toMatchObject({ code: 2 })
+    expect(await run('member', 'gone', peer.status().peer)).toMatchObject({ code: 2 })
+    expect(await run('member', 'gone', another)).toMatchObject({ code: 2 })
   })
 })
 
 describe('the admission document', () => {
   it('contains the members and the limit of a group', async () => {
-    const set = ['group', 'set', 'north', '--yes', '--wait', '0s']
+    const set = ['member', 'group', 'north', '--yes', '--wait', '0s']
     expect(await run(...set, '--add', someone)).toMatchObject({ code: 0 })
     expect(admissionOf(await trusted()).groups.get('north')).toMatchObject({
       configuration: 1,
@@ -311,7 +321,7 @@ describe('a ticket', () => {
   it('contains an invitation with --keys, and is printed with a warning', async () => {
     const { code, printed, last } = await run('ticket', '--expires', '1d')
     expect(code).toBe(0)
-    expect(printed).toContain(`To revoke it: instar revoke ${String(last!['serial'])}`)
+    expect(printed).toContain(`To revoke it: instar member revoke ${String(last!['serial'])}`)
     const { invitation, network } = parseTicket(String(last!['ticket']))
     expect(parseInvitation(Buffer.from(invitation!.document, 'base64'), network)).toMatchObject({
       verdict: 'accept',
@@ -327,7 +337,7 @@ describe('a ticket', () => {
 
   it('can be revoked by the serial of its invitation', async () => {
     const { last } = await run('ticket')
-    expect(await run('revoke', String(last!['serial']), '--yes', '--wait', '0s')).toMatchObject({ code: 0 })
+    expect(await run('member', 'revoke', String(last!['serial']), '--yes', '--wait', '0s')).toMatchObject({ code: 0 })
     expect(admissionOf(await trusted()).revoked.has(String(last!['serial']))).toBe(true)
   })
 })

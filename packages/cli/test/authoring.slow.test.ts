@@ -5,7 +5,7 @@ import { fileURLToPath } from 'node:url'
 import type { Descriptor } from '@instar/core'
 import { readGenesisSeed } from '@instar/node/control'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
-import { runCaptured } from '../src/run-captured.js'
+import { runCaptured } from '../src/run.js'
 import { startFakePeer, type FakePeer } from './fake-peer.js'
 import { instarOn, objectsOf } from './instar.js'
 
@@ -105,8 +105,8 @@ describe('publishing an upgrade', () => {
     expect((await readdir(join(folder, 'out'))).sort()).toEqual(['bundles', 'descriptor.json', 'proposal.json'])
   })
 
-  describe('instar upgrade verify', () => {
-    const verify = (...args: string[]) => instar(folder, 'upgrade', 'verify', ...args)
+  describe('instar proposal show', () => {
+    const verify = (...args: string[]) => instar(folder, 'proposal', 'show', ...args)
 
     it('confirms the same bundle without a peer and without a key', async () => {
       expect(await verify('out/proposal.json', './counter-with-history.ts')).toMatchObject({
@@ -160,7 +160,7 @@ describe('publishing an upgrade', () => {
     const { code, out } = await instar(folder, ...sign, '--dry-run')
     expect(code).toBe(0)
     expect(out).toContain('Warning: There is no record that the upgrade to counter was checked')
-    expect(out).toContain('instar upgrade verify out/proposal.json <modules...>')
+    expect(out).toContain('instar proposal show out/proposal.json <modules...>')
   })
 
   it(
@@ -277,7 +277,7 @@ describe('publishing an upgrade', () => {
       { ...other!, class: 'counter', reachable: false, lastHeardMs: 240_000, versions: [] },
       { ...other!, class: 'another', versions: [], served: [1, 1] }
     ]
-    const plan = ['upgrade', 'plan', 'out/proposal.json', '--data', 'one']
+    const plan = ['proposal', 'show', 'out/proposal.json', '--data', 'one']
     expect(objectsOf((await instar(folder, ...plan, '--json')).out)).toMatchObject([
       {
         version: 2,
@@ -383,7 +383,7 @@ describe('publishing an upgrade', () => {
 
 describe('patching a class', () => {
   const patch = (module: string, ...more: string[]) =>
-    instar(folder, 'upgrade', 'patch', module, '--data', 'one', ...more)
+    instar(folder, 'upgrade', 'build', module, '--data', 'one', ...more)
   const patched = `
     import { defineClass } from '@instar/simulator-runtime'
     import upgrade, { counterV2 } from './counter-with-history.js'

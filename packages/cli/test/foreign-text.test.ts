@@ -79,10 +79,10 @@ function expectHarmless(printed: string): void {
 it.each([
   'status',
   'why',
-  'upgrade status 2',
+  'status 2',
   'log',
   'call contains seven',
-  'call --describe',
+  'call',
   'gc --dry-run',
   'status --json',
   'log --json',

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import { createIo } from '../src/create-io.js'
+import { createIo } from '../src/output/output.js'
 import { commandsOf, helpOf, pathOf, toDocsPage } from '../src/docs-page.js'
 import type { ProcessIo } from '../src/io.js'
 import { createProgram } from '../src/program.js'

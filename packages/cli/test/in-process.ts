@@ -1,4 +1,4 @@
-import { runCaptured, type CapturedRun } from '../src/run-captured.js'
+import { runCaptured, type CapturedRun } from '../src/run.js'
 
 export interface RanHere extends CapturedRun {
   readonly questions: readonly string[]

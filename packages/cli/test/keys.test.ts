@@ -113,7 +113,7 @@ describe('instar keys create', () => {
   })
 })
 
-describe('instar keys export-public', () => {
+describe('instar keys export', () => {
   it('prints a key in a format that can be parsed again and reveals any alteration', async () => {
     await keys([...create, '--role', 'root', '--no-passphrase'])
     const store = await opened()
@@ -177,8 +177,8 @@ describe('instar keys import', () => {
     await writeFile(file('token.pem'), publicKey.export({ format: 'pem', type: 'spki' }))
     const script =
       "process.stdout.write(require('crypto').sign('sha256', fs.readFileSync(0), fs.readFileSync('../held.pem', 'utf8')))"
-    expect(await keys(['import', 'token.pem', ...own, '--sign-timeout', '0s', '--', 'x'])).toMatchObject({ code: 2 })
-    const args = ['import', 'token.pem', ...own, '--sign-timeout', '20s', '--', process.execPath, '-e', script]
+    expect(await keys(['import', 'token.pem', ...own, '--timeout', '0s', '--', 'x'])).toMatchObject({ code: 2 })
+    const args = ['import', 'token.pem', ...own, '--timeout', '20s', '--', process.execPath, '-e', script]
     expect(await keys(args)).toMatchObject({ code: 0 })
     const [signer] = (await opened()).keysFor('targets')
     await signer!.sign(Buffer.from('x'))

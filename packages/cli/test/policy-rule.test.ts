@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest'
-import { parseRule, ruleName } from '../src/options/policy-rule.js'
+import { parseRule, ruleName } from '../src/commands/policy.js'
 
 it('keep-out sets the rule keepOut', () => {
   expect(parseRule('keep-out', ['on'])).toEqual({ keepOut: true })

@@ -33,7 +33,7 @@ beforeAll(async () => {
   const seed = (await readGenesisSeed(join(folder, '.instar')))!
   peer = await startFakePeer(join(folder, '.instar'), seed.network)
   await peer.submit(seed)
-  const { out } = await instar('upgrade build v2.ts --compatible --json --title Two')
+  const { out } = await instar('upgrade build v2.ts --json --title Two')
   descriptor = (JSON.parse(out) as { descriptor: Descriptor }).descriptor
 }, 60_000)
 afterAll(async () => {
@@ -64,7 +64,7 @@ describe('an upgrade to a program', () => {
     [' --files x64', 1, 'differs   serve'],
     [' --files x64 --files arm64', 0, 'match arm64.']
   ])('passes upgrade verify only with the files of all platforms (%j)', async (files, code, text) => {
-    expect(await instar(`upgrade verify upgrade/proposal.json v2.ts${files}`)).toMatchObject({
+    expect(await instar(`proposal show upgrade/proposal.json v2.ts${files}`)).toMatchObject({
       code,
       out: expect.stringContaining(text) as string
     })

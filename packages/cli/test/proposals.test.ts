@@ -104,7 +104,7 @@ const halt = ['halt', '1', '--reason', 'it burns', '--keys', 'own']
 describe('a wrong clock', () => {
   const commands = [
     ['halt', [...halt, '--yes']],
-    ['network refresh', ['network', 'refresh', '--keys', 'own']],
+    ['network renew', ['network', 'renew', '--keys', 'own']],
     ['ticket', ['ticket', '--class', 'Set', '--keys', 'own']]
   ] as const
 
@@ -252,7 +252,7 @@ describe('instar proposal publish', () => {
     const alone = await instar(['proposal', 'publish', 'p.json', '--wait', '300ms'])
     expect(alone.code).toBe(3)
     expect(alone.out).toContain('Waiting up to 300 ms for a timestamp from a peer with online keys')
-    expect(alone.err).toContain('instar network refresh')
+    expect(alone.err).toContain('instar network renew')
     expect((await state()).targets?.version).toBe(2)
     delete peer.changes.trust
     expect(await instar(['proposal', 'publish', 'p.json'])).toMatchObject({
@@ -274,7 +274,7 @@ it('can renew the targets document after a key rotation has made it invalid', as
   await writeFile(join(folder, 'fresh.json'), encodeExportedKey(fresh.keys[0]!))
   const old = own.keysFor('targets')[0]!.key.keyId
   const steps = [
-    ['network', 'rotate', '--add', 'fresh.json', '--remove', old, '-o', 'rotation.json'],
+    ['keys', 'rotate', '--add', 'fresh.json', '--remove', old, '-o', 'rotation.json'],
     ['proposal', 'sign', 'rotation.json', '--keys', 'own', '--yes'],
     ['proposal', 'publish', 'rotation.json', '--keys', 'own'],
     ['network', 'show'],
@@ -299,7 +299,7 @@ describe('instar network', () => {
   it('rotate accepts keys by file or by id prefix, and refuses a rotation that changes nothing or changes two documents', async () => {
     const key = other.keys[0]!
     await writeFile(join(folder, 'key.json'), `${encodeExportedKey(key)}\n`)
-    const rotate = async (...more: readonly string[]) => instar(['network', 'rotate', ...more, '--json'])
+    const rotate = async (...more: readonly string[]) => instar(['keys', 'rotate', ...more, '--json'])
     expect(await rotate()).toMatchObject({ code: 2 })
     // The role already has this key, so nothing would change.
     expect(await rotate('--add', 'key.json')).toMatchObject({ code: 2 })
@@ -319,7 +319,7 @@ describe('instar network', () => {
 
   it("resolve accepts a prefix of a descriptor's hash", async () => {
     const hash = (await state()).named.run[0]!.hash
-    const resolve = async (keep: string) => instar(['network', 'resolve', '1', '--keep', keep, '--dry-run'])
+    const resolve = async (keep: string) => instar(['network', 'resolve', '1', keep, '--dry-run'])
     expect((await resolve(hash.slice(0, 8))).out).toContain(`decides: version 1 is descriptor ${hash} "Genesis"`)
     expect((await resolve('none')).out).toContain('decides: version 1 has no valid descriptor')
     expect(await resolve('abcdef0123')).toMatchObject({ code: 2 })

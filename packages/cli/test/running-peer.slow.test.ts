@@ -44,14 +44,14 @@ describe('the state of a running peer', () => {
     Object.assign(peer.changes, { peers, peerCounts: counts })
     const { out } = await instar(folder, 'status')
     const all = objectsOf((await instar(folder, 'status', '--peers', '--json')).out)
-    const upgrade = (await instar(folder, 'upgrade', 'status', '2')).out
+    const upgrade = (await instar(folder, 'status', '2')).out
     Reflect.deleteProperty(peer.changes, 'peers')
     Reflect.deleteProperty(peer.changes, 'peerCounts')
     expect(out).toContain('peers    1203 known, 12 connected, 7 silent, 3 failing')
     expect(out).toMatch(/peer-0039 [^\n]+\nand 1163 more: instar status --peers\n/)
     expect(all.map(each => each['peer'])).toEqual(peers.map(each => each.peer))
     expect(upgrade).toContain('0 of 1204 peers run it or a later one; 1203 transforming, 1 waiting.')
-    expect(upgrade).toContain('and 1164 more: instar upgrade status 2 --peers')
+    expect(upgrade).toContain('and 1164 more: instar status 2 --peers')
   })
 
   it('status --json prints one object on one line', async () => {
@@ -99,35 +99,35 @@ describe('the state of a running peer', () => {
   it('ticket, log and upgrade status print the answers of the peer', async () => {
     expect((await instar(folder, 'ticket')).out).toMatch(/^instar1[1-9A-HJ-NP-Za-km-z]+\n$/)
     expect((await instar(folder, 'log', '-n', '7')).out).toBe('7 lines were asked for\n')
-    expect((await instar(folder, 'upgrade', 'status')).out).toMatch(/^v2 Colours: 0 of 2 peers run it/)
-    expect((await instar(folder, 'upgrade', 'status', '9')).code).toBe(1)
+    expect((await instar(folder, 'status', 'newest')).out).toMatch(/^v2 Colours: 0 of 2 peers run it/)
+    expect((await instar(folder, 'status', '9')).code).toBe(1)
   })
 })
 
 describe('commands that change a running peer', () => {
   it.each([
-    [['upgrade', 'approve', '2'], ['approve 2']],
-    [['upgrade', 'approve', '2', '--now'], ['approve 2 now']],
-    [['upgrade', 'approve', 'v2', '--dry-run'], []],
-    [['upgrade', 'hold'], ['hold all']],
-    [['upgrade', 'hold', '2'], ['hold 2']],
-    [['upgrade', 'resume', 'all'], ['resume all']],
+    [['peer', 'approve', '2'], ['approve 2']],
+    [['peer', 'approve', '2', '--now'], ['approve 2 now']],
+    [['peer', 'approve', 'v2', '--dry-run'], []],
+    [['halt', '--local'], ['hold all']],
+    [['halt', '--local', '2'], ['hold 2']],
+    [['resume', '--local'], ['resume all']],
     [['gc'], ['gc']],
-    [['policy', 'set', 'hold', 'on'], ['policy {"set":{"hold":true}}']],
-    [['policy', 'set', 'highest-version', 'none'], ['policy {"set":{"highestVersion":null}}']],
+    [['peer', 'policy', 'hold', 'on'], ['policy {"set":{"hold":true}}']],
+    [['peer', 'policy', 'highest-version', 'none'], ['policy {"set":{"highestVersion":null}}']],
     [
-      ['policy', 'set', 'old-states', '2d', '1.5GiB'],
+      ['peer', 'policy', 'old-states', '2d', '1.5GiB'],
       ['policy {"set":{"oldStates":{"keepMs":172800000,"bytesMax":1610612736}}}']
     ],
     [
-      ['policy', 'set', 'windows', 'sat-mon 22:00-06:00 Europe/Berlin', 'wed 01:00-02:00'],
+      ['peer', 'policy', 'windows', 'sat-mon 22:00-06:00 Europe/Berlin', 'wed 01:00-02:00'],
       [
         'policy {"set":{"windows":[{"days":["sat","sun","mon"],"from":"22:00","to":"06:00","zone":"Europe/Berlin"},{"days":["wed"],"from":"01:00","to":"02:00","zone":"UTC"}]}}'
       ]
     ],
-    [['policy', 'unset', 'windows', 'go-now'], ['policy {"unset":["windows","goNow"]}']],
-    [['policy', 'set', 'hold', 'on', '--dry-run'], []],
-    [['upgrade', 'back', '2'], ['rollBack 2']],
+    [['peer', 'policy', '--remove', 'windows', 'go-now'], ['policy {"unset":["windows","goNow"]}']],
+    [['peer', 'policy', 'hold', 'on', '--dry-run'], []],
+    [['halt', '--local', '2'], ['rollBack 2']],
     [['peer', 'stop'], ['stop']]
   ])('instar %j requests %j', async (args, asked) => {
     expect(await instar(folder, ...args)).toMatchObject({ code: 0, err: '' })
@@ -152,16 +152,16 @@ it('status --check exits with 1 if a problem needs an operator', async () => {
   expect(ran.out).toContain('! The disk is nearly full.')
 })
 
-it('policy show prints the value and the source of every rule', async () => {
-  const { out } = await instar(folder, 'policy', 'show')
+it('peer policy prints the value and the source of every rule', async () => {
+  const { out } = await instar(folder, 'peer', 'policy')
   expect(out).toMatch(/^windows +sat 22:00-06:00 Europe\/Berlin +config\.json$/m)
-  expect(out).toMatch(/^highest-version +none +instar policy set$/m)
+  expect(out).toMatch(/^highest-version +none +instar peer policy$/m)
   expect(out).toMatch(/^old-states +kept for 7 d, up to 11 GB +the default$/m)
 })
 
 describe('gc', () => {
   it('lists what it would delete and what it keeps, with reasons', async () => {
-    const { code, out } = await instar(folder, 'gc', '--dry-run')
+    const { code, out } = await instar(folder, 'peer', 'gc', '--dry-run')
     expect(code).toBe(0)
     expect(out).toBe(
       'Would delete 2.1 kB:\n  bundle cccccccccccc…, 2.1 kB: no version names it\nKept:\n  2 bundles, 3.0 kB: everything from version 1 on stays: this peer runs version 1\n'
@@ -169,9 +169,9 @@ describe('gc', () => {
   })
 
   it('reports if there is nothing to delete, and fails if something cannot be deleted', async () => {
-    expect((await instar(folder, 'gc')).out).toMatch(/^There is nothing to delete\.\nKept:/)
+    expect((await instar(folder, 'peer', 'gc')).out).toMatch(/^There is nothing to delete\.\nKept:/)
     peer.stuck.push({ kind: 'file', name: 'scratch/copy-1', bytes: 5, because: 'EBUSY' })
-    const { code, out, err } = await instar(folder, 'gc')
+    const { code, out, err } = await instar(folder, 'peer', 'gc')
     peer.stuck.length = 0
     expect(code).toBe(1)
     expect(out).toMatch(/^Could not be deleted:\n {2}scratch\/copy-1, 5 bytes: EBUSY/)
@@ -181,7 +181,7 @@ describe('gc', () => {
 
 describe('instar call', () => {
   it('lists the methods of a version with --describe, and which are disallowed', async () => {
-    const { out } = await instar(folder, 'call', '--describe', '--at-version', '1')
+    const { out } = await instar(folder, 'call', '--at-version', '1')
     expect(out).toMatch(/^Set v1 at …\S+, served by a past simulation object\n/)
     expect(out).toMatch(/\ncontains +query *\n/)
     expect(out).toMatch(/\nsize +query +disallowed: nobody counts here\n/)
@@ -218,12 +218,15 @@ describe('instar call', () => {
 describe('a wrong command line is explained in one sentence:', () => {
   it.each([
     [['stats'], /unknown command 'stats' \(Did you mean status\?\)/],
-    [['upgrade', 'approve'], /missing required argument 'version'/],
-    [['upgrade', 'approve', 'two'], /A version is a positive whole number\./],
-    [['upgrade', 'hold', 'two'], /Give a version .* or all\./],
-    [['policy', 'set', 'holds', 'on'], /There is no rule holds\. The rules are hold, approve,/],
-    [['policy', 'set', 'windows', 'mun 1-2'], /"mun 1-2" is not a valid value of windows\. Expected: one or more like/],
-    [['policy', 'set', 'hold', 'maybe'], /is not a valid value of hold\. Expected: on \| off\./],
+    [['peer', 'approve'], /missing required argument 'version'/],
+    [['peer', 'approve', 'two'], /A version is a positive whole number\./],
+    [['halt', '--local', 'two'], /Give a version .* or all\./],
+    [['peer', 'policy', 'holds', 'on'], /There is no rule holds\. The rules are hold, approve,/],
+    [
+      ['peer', 'policy', 'windows', 'mun 1-2'],
+      /"mun 1-2" is not a valid value of windows\. Expected: one or more like/
+    ],
+    [['peer', 'policy', 'hold', 'maybe'], /is not a valid value of hold\. Expected: on \| off\./],
     [['status', '--timeout', '5'], /A duration has the form 500ms/],
     [['network', 'create'], /either --class <module>, or --program/],
     [

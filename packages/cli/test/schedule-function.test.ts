@@ -61,9 +61,9 @@ it('signers are told if the code next to the proposal was changed or is missing'
   expect((await instar('proposal show copy/proposal.json')).out).toContain('mine.mjs cannot be shown')
 })
 
-it('upgrade verify succeeds only with the unchanged source of the function', async () => {
+it('proposal show succeeds only with the unchanged source of the function', async () => {
   const verify = async (...modules: string[]): Promise<string> => {
-    const { code, out } = await instar('upgrade verify upgrade/proposal.json', example('v2-twin'), ...modules)
+    const { code, out } = await instar('proposal show upgrade/proposal.json', example('v2-twin'), ...modules)
     return `${code} ${out}`
   }
   expect(await verify('mine.ts')).toMatch(/^0 .*matches mine\.ts/s)

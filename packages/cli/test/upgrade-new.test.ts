@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, expect, it } from 'vitest'
 import { findPackage } from '../src/project/pack-package.js'
-import { projectSettings } from '../src/project/project-settings.js'
+import { projectSettings } from '../src/commands/upgrade-new.js'
 import { instar } from './instar.js'
 
 let folder: string

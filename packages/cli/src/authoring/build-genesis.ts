@@ -4,13 +4,13 @@ import type { BuiltBundle } from '@instar/bundler'
 import { defined, encodeManifest, InstarError, type ClassUpgrade, type Descriptor, type StateKind } from '@instar/core'
 import { createFirstIdentity, instarVersion, storeProgramFiles, writeGenesisSeed } from '@instar/node/control'
 import type { AdmissionPolicy, NewProtection } from '@instar/signer'
-import { admissionLedgerFile, signCertificate } from './admission-keys.js'
+import { admissionLedgerFile, signCertificate } from '../trust/keystore.js'
 import type { BuiltClass } from './build-class.js'
 import type { BuiltProgram } from './build-program.js'
 
 export interface GenesisInit {
   readonly modules: ReadonlyArray<{ readonly name: string | undefined; readonly module: BuiltClass }>
-  readonly name: string
+  readonly title: string
   readonly durability: 'os' | 'disk'
   readonly policy: AdmissionPolicy
   readonly nowMs: number
@@ -56,7 +56,7 @@ export function buildGenesis(init: GenesisInit): Genesis {
         network,
         version: 1,
         previous: network,
-        title: init.name,
+        title: init.title,
         notes: '',
         createdAt: new Date(init.nowMs).toISOString(),
         runtime: `>=${instarVersion}`,
@@ -84,7 +84,7 @@ export function buildGenesis(init: GenesisInit): Genesis {
       }
       await writeGenesisSeed(dataDirectory, {
         network,
-        name: init.name,
+        name: init.title,
         documents: Object.values(created.documents),
         descriptor: created.descriptor,
         bundles: classes.map(({ built }) => ({

@@ -1,3 +1,4 @@
+import type { BuiltBundle, ProgramFiles } from '@instar/bundler'
 import {
   defined,
   appendVersion,
@@ -6,20 +7,18 @@ import {
   soakMsOf,
   type ClassUpgrade,
   type Descriptor,
-  type Health,
-  type Needs,
   type VersionLog
 } from '@instar/core'
-import type { BuiltBundle, ProgramFiles } from '@instar/bundler'
 import { instarVersion, type PeerStatus } from '@instar/node/control'
 import type { Proposal } from '@instar/signer'
-import { withoutUpgrade } from './build-class.js'
-import type { BuiltSchedule } from './build-schedule.js'
+import type { UpgradeTerms } from '../options/upgrade.js'
+import type { ReadTrust } from '../trust/read-trust.js'
+import { assertNotBlocked, livePeersOf } from '../trust/roll-out.js'
+import { withoutUpgrade, type PublishedClasses } from './build-class.js'
+import { type BuiltSchedule, flawOfSchedule } from './build-schedule.js'
 import { changeOf, healthOf, patchOf, type ClassChange } from './class-change.js'
-import type { PublishedClasses } from './published-classes.js'
-import type { ReadTrust } from './read-trust.js'
-import { assertNotBlocked, livePeersOf } from './roll-out.js'
-import { flawOfSchedule } from './schedule-flaws.js'
+import { routelessBundle, routelessClass } from './program-folder.js'
+import { rollbackHint, rollbackModeOf } from './rollback.js'
 import {
   assertNotOlderCode,
   assignStarts,
@@ -27,30 +26,7 @@ import {
   versionsAbove,
   type StartModule
 } from './superseding.js'
-import { rollbackHint, rollbackModeOf } from './rollback.js'
 import { twinHints } from './twin-hints.js'
-import { routelessBundle, routelessClass } from './program-folder.js'
-
-export interface UpgradeTerms {
-  readonly title: string
-  readonly notes: string
-  readonly schedule: BuiltSchedule
-  readonly deadline: string
-  readonly deadlineSpread: number
-  readonly retireAfter: number
-  readonly retireBy?: string | undefined
-  readonly stable: number
-  readonly introduceOver: number
-  readonly health?: Health | undefined
-  readonly probation: number
-  readonly needs?: Needs | undefined
-  /**
-   * Whether acknowledged writes survive only a process crash (`os`) or also a power cut (`disk`). By default, each class keeps its setting.
-   */
-  readonly durability?: ClassUpgrade['durability'] | undefined
-  readonly back?: ClassUpgrade['back'] | undefined
-  readonly nowMs: number
-}
 
 /** What the local peer knows about the network. */
 export interface NetworkView {
@@ -61,9 +37,11 @@ export interface NetworkView {
 }
 
 export interface UpgradeInit extends UpgradeTerms, NetworkView {
-  /** The command. `release` decides for each module whether it is a patch, and whether it keeps the contract. */
-  readonly kind: 'upgrade' | 'patch' | 'release' | 'revert'
-  readonly compatible?: true | undefined
+  readonly title: string
+  readonly schedule: BuiltSchedule
+  readonly nowMs: number
+  /** Whether the new version only brings back earlier code. */
+  readonly reverts?: true
   readonly modules: readonly StartModule[]
   /** The lowest version from which peers upgrade. The new version supersedes all later ones (§4). */
   readonly lowest: number
@@ -102,7 +80,7 @@ export async function buildUpgrade(init: UpgradeInit): Promise<BuiltUpgrade> {
     supersedes: versionsAbove(log, lowest),
     ...defined({
       withoutUpgradeFrom: missing.length === 0 ? undefined : missing,
-      reverts: init.kind === 'revert' || undefined
+      reverts: init.reverts
     }),
     classes: built.map(({ start, module, change }) => ({
       ...defined({ from: start === log.length ? undefined : start }),
@@ -158,11 +136,10 @@ async function assertOneContract(modules: readonly StartModule[]): Promise<void>
 
 /** Determines what a module changes for the peers that run version `start`. */
 async function changeAt(module: StartModule, start: number, init: UpgradeInit): Promise<ClassChange> {
-  const { kind, log, published } = init
+  const { log, published } = init
   const { facts } = module
   const known = new Map([...classesAt(log, start)].map(([name, { state }]) => [name, state]))
   const isNamed = module.from !== undefined
-  const isRepair = init.lowest < log.length
   const patch = async (code: StartModule): Promise<ClassChange> => {
     const change = await patchOf(code, { ...(await published.at(facts.newClass, start)).facts, version: start })
     if (!isNamed) assertNotOlderCode(code, log, start)
@@ -175,18 +152,15 @@ async function changeAt(module: StartModule, start: number, init: UpgradeInit): 
   // The first module of a program that began as a folder only describes routes that the program already has, and names the class.
   if (isFirstContract) {
     const compatible = facts.kind === 'class' || facts.compatible
-    return changeOf({ ...module, facts: { ...facts, oldClass: routelessClass, compatible } }, known, compatible)
+    return changeOf({ ...module, facts: { ...facts, oldClass: routelessClass, compatible } }, known)
   }
-  if (kind === 'patch' && !isNamed) return patch(module)
-  if (facts.kind === 'class' && known.has(facts.newClass) && (kind !== 'upgrade' || isNamed)) return patch(module)
-  if ((kind === 'release' || isRepair) && (await isInstalled(module, start, init))) {
+  if (facts.kind === 'class' && known.has(facts.newClass)) return patch(module)
+  if (await isInstalled(module, start, init)) {
     const change = await patch(withoutUpgrade(module))
     const hint = `Version ${start} already has the contract to which ${module.source} leads. So its peers get only the class, as a patch: no transform runs, and the simulation objects stay as they are.`
     return { ...change, hints: [hint, ...change.hints] }
   }
-  // In a repair, `--compatible` applies only to the modules that keep their contract.
-  const isCompatible = init.compatible === true ? !isRepair || facts.compatible : kind !== 'upgrade' && facts.compatible
-  return changeOf(module, known, isCompatible, start === log.length ? undefined : start)
+  return changeOf(module, known, start === log.length ? undefined : start)
 }
 
 /**

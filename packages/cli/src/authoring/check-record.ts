@@ -1,7 +1,7 @@
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { maybeParseJson, type Descriptor } from '@instar/core'
-import { writeAtomically } from './write-atomically.js'
+import { writeAtomically } from '../files.js'
 
 /**
  * The result of `instar upgrade check` for one bundle. It is stored next to the proposal, in a file named after the bundle id. Signers get

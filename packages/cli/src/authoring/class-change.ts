@@ -18,33 +18,20 @@ export interface ClassChange {
 /**
  * Determines what an upgrade module changes.
  *
- * @param compatible whether the module must keep the contract
- * @throws InstarError `BadInput` if the network does not have the old class, or if the module changes a contract that it must keep
+ * @throws InstarError `BadInput` if the network does not have the old class
  */
 export function changeOf(
   { facts, source, builtProgram }: BuiltClass,
   known: ReadonlyMap<string, StateKind>,
-  compatible: boolean,
   version?: number
 ): ClassChange {
-  const { newClass, oldClass, future, past, transform, state } = facts
-  if (oldClass === undefined && known.has(newClass))
-    throw new InstarError(
-      'BadInput',
-      `The network has the class ${newClass} already: export an upgrade of it from ${source} (defineUpgrade), or patch it (instar upgrade patch).`
-    )
+  const { newClass, oldClass, future, past, transform, state, compatible } = facts
   if (oldClass !== undefined && !known.has(oldClass))
     throw new InstarError(
       'BadInput',
       `${source} upgrades the class ${oldClass}, but ${version === undefined ? 'the newest version of the network' : `version ${version}`} has only ${[...known.keys()].join(', ')}.`
     )
   if (oldClass !== undefined) assertStateFits(source, facts, known.get(oldClass))
-  if (compatible && !facts.compatible)
-    throw new InstarError(
-      'BadInput',
-      `${source} is not compatible, because it changes the contract or has simulation objects: build it without --compatible.`
-    )
-  const hint = `${source} changes no method and has no simulation objects. Add --compatible, so that every peer can serve both versions.`
   return {
     fields: {
       ...defined({ oldClass }),
@@ -55,7 +42,7 @@ export function changeOf(
       state
     },
     ...defined({ reverse: facts.reverse, health: facts.health }),
-    hints: facts.compatible && !compatible ? [hint] : []
+    hints: []
   }
 }
 
@@ -70,11 +57,6 @@ export async function patchOf(
 ): Promise<ClassChange> {
   const { compareContracts } = await import('@instar/bundler')
   const { newClass, contract } = facts
-  if (facts.kind !== 'class')
-    throw new InstarError(
-      'BadInput',
-      `${source} defines an upgrade, but a patch needs only the new class (defineClass): build an upgrade with instar upgrade build.`
-    )
   const { difference, uncompared } = compareContracts(before.contract, contract)
   if (difference !== undefined)
     throw new InstarError(

@@ -1,20 +1,14 @@
-import { realpathSync, statSync } from 'node:fs'
+import { realpathSync } from 'node:fs'
 import { sep } from 'node:path'
 import type { BuiltBundle } from '@instar/bundler'
 import { flawOfProgram, InstarError, type Program } from '@instar/core'
+import { isFolder } from '../files.js'
+import type { ProgramSettings } from '../options/program.js'
 import { inspectClass, type BuiltClass } from './build-class.js'
 import { buildProgramFolder } from './build-program.js'
 
 // A program needs no module of its author. Version 1 gets a generated module without routes, so the peer passes every request on. A later
 // folder takes the module and the settings of the version that it replaces.
-
-/** The settings of a program that the command line can give. */
-export type ProgramSettings = Partial<Pick<Program, 'run' | 'ready' | 'config' | 'readyMs' | 'stopMs'>>
-
-/** Whether a path names a program's folder rather than a module. */
-export function isFolder(path: string): boolean {
-  return statSync(path, { throwIfNoEntry: false })?.isDirectory() === true
-}
 
 /** The name of the class in the generated module. */
 export const routelessClass = 'Program'

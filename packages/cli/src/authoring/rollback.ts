@@ -6,14 +6,10 @@ import {
   type ClassUpgrade,
   type Descriptor
 } from '@instar/core'
+import { Refused } from '../exit-code.js'
 import type { Io } from '../io.js'
-import { Refused } from '../refused.js'
+import type { IrreversibleOptions } from '../options/upgrade.js'
 import type { ClassChange } from './class-change.js'
-
-/** The rollback modes (§8): lossless (`exact`), with a reverse transform, from a copy of the old state, or no rollback. */
-export const rollbackModes = ['exact', 'transform', 'copy', 'none'] as const satisfies ReadonlyArray<
-  ClassUpgrade['back']
->
 
 /**
  * Chooses the rollback mode of a class upgrade. The default is:
@@ -68,11 +64,6 @@ export function rollbackHint({ fields, reverse }: Pick<ClassChange, 'fields' | '
       ? 'callers wait while the state is copied'
       : 'the old state takes disk space until the commit'
   return `The upgrade to ${fields.newClass} can NOT be rolled back. With --back copy, it can roll back to the old state, which sets the writes of the trial aside; ${price}. With --back none, this warning disappears.`
-}
-
-/** The option `--irreversible`. It skips the confirmation prompts for signing and publishing an upgrade without a rollback (§8). */
-export interface IrreversibleOptions {
-  readonly irreversible?: true
 }
 
 /**

@@ -1,16 +1,15 @@
 import { existsSync } from 'node:fs'
-import { dirname, join, resolve } from 'node:path'
-import type { BuiltBundle, SourceDifference } from '@instar/bundler'
-import { codeOfUpgrade, InstarError, type ClassUpgrade, type Descriptor } from '@instar/core'
+import { dirname, join, resolve, relative } from 'node:path'
+import type { BuiltBundle, SourceDifference, ProgramFiles } from '@instar/bundler'
+import { codeOfUpgrade, InstarError, type ClassUpgrade, type Descriptor, defined, type Manifest } from '@instar/core'
 import { bundleFolderOf } from '@instar/node/control'
 import { withPeer } from '../control/connect.js'
-import type { Io } from '../io.js'
-import type { PeerOptions } from '../options/common.js'
-import { dataDirectoryOf } from '../options/data-directory.js'
-import { readProposal } from './proposal-file.js'
-import { readTrust } from './read-trust.js'
-import { readNamedBundle } from './upload-bundles.js'
+import type { Io, Output } from '../io.js'
+import { type PeerOptions, dataDirectoryOf } from '../options/global.js'
+import { readProposal, readTrust } from '../trust/read-trust.js'
 import { routelessBundle } from './program-folder.js'
+import type { VerifiedFunction } from './schedule-code.js'
+import { readNamedBundle, verifyNamedBundle } from './upload-bundles.js'
 
 /** A proposed or published version, and a function that returns the folder of each of its bundles. */
 export interface NamedVersion {
@@ -127,4 +126,152 @@ async function codeIn(folder: string, bundle: string, entry: string): Promise<Bu
   if (!existsSync(folder)) return undefined
   const held = await readNamedBundle(bundle, folder)
   return Buffer.from(held.files.get(entry) ?? [])
+}
+
+/** Whether a program's bundle for one platform matches a folder, and what differs. */
+export interface VerifiedProgram {
+  readonly newClass: string
+  readonly platform: string
+  readonly bundle: string
+  readonly same: boolean
+  /** The folder that matches, or else the most similar one. Absent if no folder was given. */
+  readonly folder?: string
+  /** The paths that differ. Absent if all are equal, or if this machine does not have the bundle. */
+  readonly changed?: readonly string[]
+}
+
+/**
+ * Compares the program bundles of a version with folders that the reviewer names. The folder paths are not read from the author's module,
+ * because that would run the author's code.
+ *
+ * @throws InstarError `BundleBuildFailed`, or `BadInput` if folders are given for a version without a program
+ */
+export async function verifyPrograms(
+  { descriptor, folderOf }: NamedVersion,
+  folders: readonly string[]
+): Promise<readonly VerifiedProgram[]> {
+  const { readProgramFiles } = await import('@instar/bundler')
+  if (folders.length > 0 && descriptor.classes.every(each => each.program === undefined))
+    throw new InstarError('BadInput', `Version ${descriptor.version} has no program: name only modules, and no folder.`)
+  const sources = await Promise.all(folders.map(folder => readProgramFiles(folder)))
+  const verified: VerifiedProgram[] = []
+  for (const { newClass, program } of descriptor.classes)
+    for (const [platform, bundle] of Object.entries(program?.files ?? {}))
+      verified.push({ newClass, platform, bundle, ...(await compare(bundle, folderOf(bundle), sources)) })
+  return verified
+}
+
+async function compare(
+  bundle: string,
+  bundleFolder: string,
+  sources: readonly ProgramFiles[]
+): Promise<Pick<VerifiedProgram, 'same' | 'folder' | 'changed'>> {
+  const match = sources.find(each => each.bundle === bundle)
+  if (match !== undefined) return { same: true, folder: match.folder }
+  if (sources.length === 0 || !existsSync(bundleFolder))
+    return { same: false, ...defined({ folder: sources[0]?.folder }) }
+  const { manifest } = await verifyNamedBundle(bundle, bundleFolder)
+  const [nearest] = sources
+    .map(source => ({ folder: source.folder, changed: changedPaths(manifest, source.manifest) }))
+    .sort((a, b) => a.changed.length - b.changed.length)
+  return { same: false, ...nearest }
+}
+
+function changedPaths(signed: Manifest, reviewed: Manifest): readonly string[] {
+  const a = contentsOf(signed)
+  const b = contentsOf(reviewed)
+  return [...new Set([...a.keys(), ...b.keys()])].filter(path => a.get(path) !== b.get(path)).sort()
+}
+
+function contentsOf({ files, links = [] }: Manifest): ReadonlyMap<string, string> {
+  return new Map([
+    ...files.map(
+      ({ path, sha256, executable }) => [path, `${executable === true ? 'executable' : 'file'} ${sha256}`] as const
+    ),
+    ...links.map(({ path, target }) => [path, `link ${target}`] as const)
+  ])
+}
+
+/** Says for each class and scheduling function whether its bundle matches the source. If one differs, the text also lists common causes. */
+export function verifiedText(
+  classes: readonly VerifiedClass[],
+  functions: readonly VerifiedFunction[],
+  cwd: string,
+  output: Output
+): readonly string[] {
+  const lines = [
+    ...classes.flatMap(each => classLines(each, cwd, output)),
+    ...functions.flatMap(each => functionLines(each, cwd, output))
+  ]
+  return [...classes, ...functions].some(each => each.difference !== undefined) ? [...lines, '', causes] : lines
+}
+
+const changedShownMax = 10
+
+/** Says for each platform of a program whether its bundle matches one of the reviewer's folders. */
+export function verifiedProgramsText(
+  programs: readonly VerifiedProgram[],
+  cwd: string,
+  output: Output
+): readonly string[] {
+  if (programs.length === 0) return []
+  const lines = programs.flatMap(({ newClass, platform, bundle, same, folder, changed = [] }) => {
+    const name = `Files of ${newClass} (${platform}), bundle ${bundle.slice(0, 16)}`
+    if (folder === undefined) return output.style('yellow', `${name}: NOT compared. Name their folder too.`)
+    if (same) return `${name}: match ${relative(cwd, folder)}.`
+    return [
+      output.style('yellow', `${name}: do NOT match ${relative(cwd, folder)}.`),
+      ...changed.slice(0, changedShownMax).map(path => `  differs   ${path}`),
+      ...(changed.length > changedShownMax ? [`  and ${changed.length - changedShownMax} more`] : [])
+    ]
+  })
+  return [
+    ...lines,
+    'Peers run the commands in the proposal, not those in the source. To read them, run this command without sources.'
+  ]
+}
+
+const causes =
+  'Common causes: you have another revision of the source, or another release of Instar or of a dependency than the author. To install the releases of the lockfile, run npm ci --ignore-scripts.'
+
+function classLines(each: VerifiedClass, cwd: string, output: Output): readonly string[] {
+  const { newClass, bundle, same, renamed, difference } = each
+  const say = (text: string): string => `${newClass}, bundle ${bundle.slice(0, 16)}: ${text}`
+  const warn = (text: string): string => output.style('yellow', say(text))
+  if (each.module === undefined) return [warn('NOT compared, because none of the given modules belongs to this class.')]
+  const module = relative(cwd, each.module)
+  if (same) return [say(`matches ${module}.`)]
+  if (renamed !== undefined)
+    return [warn(`the code matches ${module}, but the file name differs: rename the module to ${renamed}.`)]
+  if (difference === undefined)
+    return [
+      warn(`does NOT match ${module}. The published code is not on this machine, so the difference cannot be shown.`)
+    ]
+  return [warn(`does NOT match ${module}.`), ...differenceLines(difference)]
+}
+
+function functionLines(each: VerifiedFunction, cwd: string, output: Output): readonly string[] {
+  const { entry, bundle, same, module, difference } = each
+  const name = `Scheduling function ${entry}, bundle ${bundle.slice(0, 16)}`
+  if (module === undefined)
+    return [output.style('yellow', `${name}: NOT compared. Add its source file to the modules.`)]
+  if (same) return [`${name}: matches ${relative(cwd, module)}.`]
+  const warning = output.style('yellow', `${name}: does NOT match ${relative(cwd, module)}.`)
+  if (difference === undefined) return [warning]
+  const first = { ...difference, at: `${entry}:${difference.line}` }
+  return [warning, ...differenceLines({ modules: [], packages: [], first })]
+}
+
+function differenceLines({ modules, packages, first }: SourceDifference): readonly string[] {
+  return [
+    ...(modules.length === 0 ? [] : [`  changed modules    ${modules.join(', ')}`]),
+    ...(packages.length === 0 ? [] : [`  changed packages   ${packages.join(', ')} (another release, or other parts)`]),
+    ...(first === undefined
+      ? ['  Only variable names differ. This can still change the behaviour.']
+      : [
+          `  first difference   ${first.at}`,
+          `    in the bundle    ${first.inBundle}`,
+          `    from the source  ${first.fromSource}`
+        ])
+  ]
 }

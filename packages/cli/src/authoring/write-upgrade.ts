@@ -1,27 +1,23 @@
 import { join, resolve } from 'node:path'
 import { bundleBytes, classesAt, encodeDescriptor, encodeManifest, InstarError, type Descriptor } from '@instar/core'
 import { withPeer } from '../control/connect.js'
+import { isFolder, writeAtomically } from '../files.js'
 import type { Io } from '../io.js'
-import { dataDirectoryOf } from '../options/data-directory.js'
-import type { PeerOptions } from '../options/common.js'
+import { dataDirectoryOf, type PeerOptions } from '../options/global.js'
 import { keysDirectoryOf } from '../options/keystore.js'
-import type { RepairOptions } from '../options/repair.js'
-import type { UpgradeOptions } from '../options/upgrade.js'
+import type { ProgramSettings } from '../options/program.js'
+import type { RepairOptions, UpgradeOptions } from '../options/upgrade.js'
+import { writeProposal, readTrust } from '../trust/read-trust.js'
+import { badVersionsOf } from '../trust/roll-out.js'
+import { buildClass, type BuiltClass, PublishedClasses } from './build-class.js'
 import { buildSchedule } from './build-schedule.js'
-import { buildUpgrade, type BuiltUpgrade, type NetworkView, type UpgradeInit } from './build-upgrade.js'
-import { writeProposal } from './proposal-file.js'
-import { readTrust } from './read-trust.js'
-import { buildClass, type BuiltClass } from './build-class.js'
-import { assertOutside, buildFolder, isFolder, type ProgramSettings } from './program-folder.js'
-import { PublishedClasses } from './published-classes.js'
-import { badVersionsOf } from './roll-out.js'
-import { lowestStartOf, type StartModule } from './superseding.js'
+import { buildUpgrade, type BuiltUpgrade, type NetworkView } from './build-upgrade.js'
+import { assertOutside, buildFolder } from './program-folder.js'
 import { functionsIn } from './schedule-code.js'
-import { writeAtomically } from './write-atomically.js'
+import { lowestStartOf, type StartModule } from './superseding.js'
 
 export interface BuildOptions extends UpgradeOptions, RepairOptions {
   readonly title: string
-  readonly compatible?: true
   readonly keys?: string
   readonly program?: ProgramSettings
 }
@@ -30,13 +26,8 @@ export interface BuildOptions extends UpgradeOptions, RepairOptions {
  * Builds an upgrade or a patch. Writes the proposal, the descriptor and the bundles to the folder of `--out`, and prints the next command.
  * A dry run writes nothing.
  */
-export async function writeUpgrade(
-  kind: 'upgrade' | 'patch',
-  modules: readonly string[],
-  options: BuildOptions,
-  io: Io
-): Promise<void> {
-  const built = await buildNext(kind, modules, await readNetwork(options, io), options, io)
+export async function writeUpgrade(modules: readonly string[], options: BuildOptions, io: Io): Promise<void> {
+  const built = await buildNext(modules, await readNetwork(options, io), options, io)
   const out = resolve(io.cwd, options.out)
   const isDry = options.dryRun === true
   if (!isDry) await writeBuilt(out, built)
@@ -66,7 +57,6 @@ export function readNetwork(options: PeerOptions, io: Io): Promise<NetworkView> 
 
 /** Builds the next version from modules or a program's folder. By default, it supersedes a failed or halted version. Writes no files. */
 export async function buildNext(
-  kind: UpgradeInit['kind'],
   paths: readonly string[],
   view: NetworkView,
   options: BuildOptions,
@@ -98,7 +88,7 @@ export async function buildNext(
     modules.push({ ...module, from: version })
   }
   const schedule = await buildSchedule(options.schedule, io)
-  const built = await buildUpgrade({ ...options, ...view, kind, modules, lowest, schedule, nowMs: io.now() })
+  const built = await buildUpgrade({ ...options, ...view, modules, lowest, schedule, nowMs: io.now() })
   return bad === undefined ? built : { ...built, hints: [`${bad.cause}. This release supersedes it.`, ...built.hints] }
 }
 

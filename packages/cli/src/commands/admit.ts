@@ -1,22 +1,20 @@
 import { durationWords, InstarError } from '@instar/core'
 import { Option } from 'commander'
-import { admissionKeysOf, assertClassIsKnown } from '../authoring/admission-keys.js'
-import { dueAdmittees, namedAdmittees, type Admittee } from '../authoring/admittees.js'
-import { admittanceWords, issueToFiles, issueToPeers } from '../authoring/issue-certificates.js'
-import { readTrustAfter } from '../authoring/trust-after.js'
-import { readTrust } from '../authoring/read-trust.js'
-import { askToSign } from '../authoring/sign-proposal.js'
 import type { Command } from '../command.js'
 import { withPeer } from '../control/connect.js'
 import type { Io } from '../io.js'
-import { addDryRunOption, addPeerOptions, type WriteOptions } from '../options/common.js'
-import { collect } from '../options/numbers.js'
+import { addDryRunOption, type WriteOptions } from '../options/global.js'
 import { addKeystoreOptions, type KeystoreOptions } from '../options/keystore.js'
+import { collect } from '../options/values.js'
 import { shortPeer } from '../output/peer-name.js'
+import { dueAdmittees, namedAdmittees, type Admittee } from '../signing/admittees.js'
+import { admittanceWords, issueToFiles, issueToPeers } from '../signing/certificates.js'
+import { askToSign } from '../signing/sign-proposal.js'
+import { admissionKeysOf, assertClassIsKnown } from '../trust/keystore.js'
+import { readTrustAfter, readTrust } from '../trust/read-trust.js'
 
 interface Options extends WriteOptions, KeystoreOptions {
   readonly all?: true
-  readonly within: number
   readonly class?: string
   readonly group?: readonly string[]
   readonly expires: number
@@ -27,20 +25,22 @@ interface Options extends WriteOptions, KeystoreOptions {
   readonly yes?: true
 }
 
-export function addAdmit(program: Command): void {
-  const command = program
+const renewWithinMs = 30 * 86_400_000
+
+export function addAdmit(member: Command): void {
+  const command = member
     .command('admit')
     .argument('[peers...]', 'full peer ids, or the short ids that instar status shows')
+    .summary('admit peers, or renew their certificates')
     .description(
-      'Admits peers, so that they take part in upgrade decisions. The command signs a certificate for each peer, using an admission key. The local peer delivers each certificate as soon as the recipient is connected. Use this command to admit peers that joined without an invitation, and to renew certificates before they expire. A certificate is valid for at most 90 days. With --all, the command renews all certificates that expire soon or came from an invitation, but skips peers that have been silent for 30 days. If several keys must sign, the command writes the certificates to files for the next signer (see instar certificate sign). A rotation of the admission keys invalidates all certificates. Before you publish a rotation, sign new certificates with --all --after <rotation>.'
+      'Admits peers, so that they take part in upgrade decisions. The command signs a certificate for each peer, using an admission key. The local peer delivers each certificate as soon as the recipient is connected. Use this command to admit peers that joined without an invitation, and to renew certificates before they expire. A certificate is valid for at most 90 days. With --all, the command renews all certificates that expire within 30 days or came from an invitation, but skips peers that have been silent for 30 days. If several keys must sign, the command writes the certificates to files for the next signer (see instar proposal sign). A rotation of the admission keys invalidates all certificates. Before you publish a rotation, sign new certificates with --all --after <rotation>.'
     )
     .addOption(
-      new Option('--all', 'renew all certificates that expire soon or came from an invitation').conflicts([
+      new Option('--all', 'renew all certificates that expire within 30 days or came from an invitation').conflicts([
         'class',
         'group'
       ])
     )
-    .duration('--within <duration>', 'with --all: renew certificates that expire within this time', '30d')
     .option('--class <name>', 'the class that the peers may run (default: the class that each peer announces)')
     .option('--group <name>', 'a replica group that the peers may join; may be repeated (default: as before)', collect)
     .duration('--expires <duration>', 'how long the certificates are valid, at most 90d', '90d')
@@ -56,9 +56,9 @@ export function addAdmit(program: Command): void {
     )
     .option('-y, --yes', 'with --all: sign without asking for confirmation')
     .examples(
-      'instar admit …vnc6iDEp --keys ./keys',
-      'instar admit --all --keys ./keys',
-      'instar admit 12D3KooWEyoppNCUx8Yx66oV9fJnriXwCcXwDDUA2kj6vnc6iDEp --group north --out peer.json --keys ./keys'
+      'instar member admit …vnc6iDEp --keys ./keys',
+      'instar member admit --all --keys ./keys',
+      'instar member admit 12D3KooWEyoppNCUx8Yx66oV9fJnriXwCcXwDDUA2kj6vnc6iDEp --group north --out peer.json --keys ./keys'
     )
     .run(async (io, names: readonly string[], options: Options) => {
       if (names.length > 0 ? options.all === true : options.all !== true)
@@ -70,7 +70,7 @@ export function addAdmit(program: Command): void {
         )
       await admit(names, options, io)
     })
-  addPeerOptions(addDryRunOption(addKeystoreOptions(command)))
+  addDryRunOption(addKeystoreOptions(command))
 }
 
 async function admit(names: readonly string[], options: Options, io: Io): Promise<void> {
@@ -87,7 +87,7 @@ async function admit(names: readonly string[], options: Options, io: Io): Promis
   if (keys.signers.length < keys.threshold && out === undefined)
     throw new InstarError(
       'BadInput',
-      `A certificate needs signatures of ${keys.threshold} admission keys, and this keystore has ${keys.signers.length}: write the certificates to files with --out <path>. The next signer adds a signature with instar certificate sign.`
+      `A certificate needs signatures of ${keys.threshold} admission keys, and this keystore has ${keys.signers.length}: write the certificates to files with --out <path>. The next signer adds a signature with instar proposal sign.`
     )
   if (options.dryRun === true) {
     for (const each of admittees)
@@ -104,8 +104,8 @@ async function admit(names: readonly string[], options: Options, io: Io): Promis
   else await issueToFiles(issue, { path: out, isFolder: all || admittees.length > 1 }, io)
 }
 
-function showDue({ within, after }: Options, status: Parameters<typeof dueAdmittees>[0], io: Io): readonly Admittee[] {
-  const { due, silent } = dueAdmittees(status, after === undefined ? within : Infinity, io.now())
+function showDue({ after }: Options, status: Parameters<typeof dueAdmittees>[0], io: Io): readonly Admittee[] {
+  const { due, silent } = dueAdmittees(status, after === undefined ? renewWithinMs : Infinity, io.now())
   if (due.length > 0) {
     const rows = due.map(each => [each.peer, each.class, each.groups.join(', '), each.until ?? 'none'])
     io.line(io.table(['PEER', 'CLASS', 'GROUPS', 'CERTIFICATE ENDS'], rows))
@@ -115,6 +115,9 @@ function showDue({ within, after }: Options, status: Parameters<typeof dueAdmitt
       `Not renewed, because they have been silent for 30 days: ${silent.map(shortPeer).join(', ')}. To renew them nevertheless, name them.`
     )
   if (due.length === 0)
-    io.result({ admitted: 0 }, () => `No certificate expires within ${durationWords(within)}: nothing was signed.`)
+    io.result(
+      { admitted: 0 },
+      () => `No certificate expires within ${durationWords(renewWithinMs)}: nothing was signed.`
+    )
   return due
 }

@@ -1,12 +1,12 @@
 import { inspect } from 'node:util'
-import { durationWords, InstarError, type Json } from '@instar/core'
+import { durationWords, type Json } from '@instar/core'
 import type { ContractRequest, DescribedContract } from '@instar/node/control'
 import type { Command } from '../command.js'
 import { withPeer } from '../control/connect.js'
 import type { ControlClient } from '../control/control-client.js'
 import type { Io, Output } from '../io.js'
-import { addPeerOptions, type PeerOptions } from '../options/common.js'
-import { parseVersion } from '../options/numbers.js'
+import type { PeerOptions } from '../options/global.js'
+import { parseVersion } from '../options/values.js'
 import { keepColours, type Lines } from '../output/lines.js'
 import { resolvePeer, shortPeer } from '../output/peer-name.js'
 
@@ -14,7 +14,6 @@ interface Options extends PeerOptions {
   readonly peer?: string
   readonly atVersion?: number
   readonly class?: string
-  readonly describe?: boolean
 }
 
 /** Extra time to wait after the call's timeout, so that the peer's own timeout error can arrive. */
@@ -23,7 +22,10 @@ const graceMs = 1000
 export function addCall(program: Command): void {
   const command = program
     .command('call')
-    .argument('[method]', 'a method of the class')
+    .argument(
+      '[method]',
+      'a method of the class; without it, the command lists the methods, and says which are refused'
+    )
     .argument('[args...]', 'the arguments, each as JSON; an argument that is not valid JSON is passed as a string')
     .description(
       'Calls a method of the service, through the local peer. You can call any version that the target peer serves. During an upgrade, the call waits or is retried until the timeout. Even with retries, the method runs only once.'
@@ -35,23 +37,18 @@ export function addCall(program: Command): void {
       parseVersion
     )
     .option('--class <name>', 'call any reachable peer that runs this class')
-    .option(
-      '--describe',
-      'list the methods of the version instead of calling one; also shows which methods are refused, and why'
-    )
     .examples(
       'instar call insert 7',
       'instar call contains 7 --peer kWq3xYzA',
       'instar call insertColor 7 red --at-version 2',
       `instar call put '{"key":"a"}' --json`,
-      'instar call --describe --at-version 2'
+      'instar call --at-version 2'
     )
     .run(async (io, method: string | undefined, args: readonly string[], options: Options) => {
-      if (options.describe === true) {
-        await describe(method, options, io)
+      if (method === undefined) {
+        await describe(options, io)
         return
       }
-      if (method === undefined) throw new InstarError('BadInput', 'Name a method, or list the methods with --describe.')
       const answer = await ask(options, io, (client, target) =>
         client.call({ ...target, method, args: args.map(parseArgument) })
       )
@@ -64,10 +61,9 @@ export function addCall(program: Command): void {
         return [...lines.slice(0, -1), `${lines.at(-1) ?? ''}  ${io.style('dim', `(${where})`)}`]
       })
     })
-  addPeerOptions(command, '10s')
+  command.timeout('10s')
 }
 
-/** Lists the methods of a version, and why some are disallowed (R8). With `method`, it lists only this method. */
 /** Makes a request to the peer, version and class that the options select. */
 function ask<T>(
   options: Options,
@@ -80,10 +76,9 @@ function ask<T>(
   })
 }
 
-async function describe(method: string | undefined, options: Options, io: Io): Promise<void> {
+async function describe(options: Options, io: Io): Promise<void> {
   const contract = await ask(options, io, (client, target) => client.contract(target))
-  const methods = contract.methods.filter(({ name }) => method === undefined || name === method)
-  io.result({ ...contract, methods }, () => contractText({ ...contract, methods }, io))
+  io.result(contract, () => contractText(contract, io))
 }
 
 const servers = {

@@ -1,94 +1,69 @@
 import { createReadStream } from 'node:fs'
 import { resolve } from 'node:path'
+import { parseEnv } from 'node:util'
 import { InstarError, messageOf } from '@instar/core'
 import { configCharactersMax, configNamePattern, type ConfigChange, type ConfigReport } from '@instar/node/control'
+import { Option } from 'commander'
 import type { Command } from '../command.js'
 import { withPeer } from '../control/connect.js'
 import type { Io } from '../io.js'
-import { addDryRunOption, addPeerOptions, type PeerOptions, type WriteOptions } from '../options/common.js'
-import { dataDirectoryOf } from '../options/data-directory.js'
-import { parseEnvFile } from '../options/env-file.js'
+import { addDryRunOption, type PeerOptions, type WriteOptions, dataDirectoryOf } from '../options/global.js'
 
-type Options = PeerOptions & WriteOptions
-
-export function addConfigList(config: Command): void {
-  const command = config
-    .command('list')
-    .summary('list the names of the values that are set')
-    .description(
-      'Lists the names of the configuration values at a peer. The values themselves are never printed. To see which values a version still needs, run instar status.'
-    )
-    .examples('instar config list --data ./one')
-    .run(async (io, options: PeerOptions) => {
-      const report = await askPeer(io, options)
-      io.result(report, () => (report.names.length === 0 ? 'No value is set.' : report.names))
-    })
-  addPeerOptions(command)
+interface Options extends PeerOptions, WriteOptions {
+  readonly set?: string
+  readonly file?: string
+  readonly remove?: string[]
 }
 
-export function addConfigSet(config: Command): void {
-  const command = config
-    .command('set')
-    .argument('<name>', 'the name of the value, for example SMTP_URL')
-    .summary('set one value, from standard input or a file')
+export function addServiceConfig(service: Command): void {
+  const command = service
+    .command('config')
+    .summary('list, set or remove configuration values and secrets')
     .description(
-      'Sets a value that the service reads from ctx.config. The command reads the value from standard input or a file, and removes a final line break. On a terminal, the command prompts for the value and hides your input. If the peer is running, it refuses a value that the service considers invalid. To apply a valid value, the peer restarts the service, which briefly delays calls. If the peer is stopped, it checks the value at its next start.'
+      'Lists the names of the values that the service reads from ctx.config at this peer, or changes the values. The values themselves are never printed. A running peer refuses a change that the service considers invalid. To apply a change, the peer restarts the service, which briefly delays calls. A stopped peer checks the values at its next start. To see which values a version still needs, run instar status.'
     )
-    .option('--file <path>', 'read the value from this file')
+    .option('--set <name>', 'set this value from a hidden prompt, standard input or --file, without a final line break')
+    .option('--file <path>', 'without --set: set all values of this .env file together; - is standard input')
+    .addOption(new Option('--remove <names...>', 'remove these values').conflicts(['set', 'file']))
     // Handle extra arguments ourselves: Commander's error message would print them, and they may be secrets.
     .allowExcessArguments()
-    .examples('instar config set SMTP_URL --data ./one', 'instar config set TLS_KEY --file ./key.pem --data ./one')
-    .run(async (io, name: string, options: Options & { readonly file?: string }, { args }: Command) => {
-      if (args.length > 1 || name.includes('='))
-        throw new InstarError(
-          'BadInput',
-          'Other users of this machine can read command lines: pass the value on standard input or with --file.'
-        )
-      assertNames([name])
-      const { file } = options
-      const text = await (file === undefined && io.canAsk ? io.askSecret(`${name}: `) : readText(io, file ?? '-'))
-      const value = text.replace(/\r?\n$/, '')
-      // Refuse empty input. It may come from a failed command in a shell pipe, and must not overwrite a working secret.
-      if (value === '')
-        throw new InstarError(
-          'BadInput',
-          `The value for ${name} is empty: to remove it, use instar config unset ${name}.`
-        )
-      await change(io, options, { set: { [name]: value } })
-    })
-  addPeerOptions(addDryRunOption(command))
-}
-
-export function addConfigImport(config: Command): void {
-  const command = config
-    .command('import')
-    .argument('<file>', 'a .env file with lines NAME=value, or - for standard input')
-    .summary('set several values together')
-    .description(
-      'Works like instar config set, but sets all values in a file at once. Use it for values that must change together, such as a user name and its password. Values that are not in the file stay as they are.'
+    .examples(
+      'instar service config',
+      'instar service config --set SMTP_URL',
+      'instar service config --set TLS_KEY --file ./key.pem',
+      'instar service config --file ./production.env',
+      'instar service config --remove SMTP_URL'
     )
-    .examples('instar config import ./production.env --data ./one')
-    .run(async (io, file: string, options: Options) => {
-      const set = parseEnvFile(await readText(io, file))
-      if (Object.keys(set).length === 0)
-        throw new InstarError('BadInput', 'The input contains no values: write one NAME=value on each line.')
-      await change(io, options, { set })
-    })
-  addPeerOptions(addDryRunOption(command))
+  addDryRunOption(command).run(async (io, options: Options) => {
+    if (command.args.length > 0 || options.set?.includes('=') === true)
+      throw new InstarError(
+        'BadInput',
+        'Other users of this machine can read command lines: give only --set <name>, and pass the value on standard input or with --file.'
+      )
+    const wanted = await changeOf(options, io)
+    if (wanted !== undefined) return change(io, options, wanted)
+    const report = await askPeer(io, options)
+    return io.result(report, () => (report.names.length === 0 ? 'No value is set.' : report.names))
+  })
 }
 
-export function addConfigUnset(config: Command): void {
-  const command = config
-    .command('unset')
-    .argument('<name...>', 'the names of the values')
-    .summary('remove values')
-    .description('Removes configuration values. A running peer refuses to remove a value that the service needs.')
-    .examples('instar config unset SMTP_URL --data ./one')
-    .run(async (io, unset: string[], options: Options) => {
-      assertNames(unset)
-      await change(io, options, { unset })
-    })
-  addPeerOptions(addDryRunOption(command))
+async function changeOf({ set: name, file, remove }: Options, io: Io): Promise<ConfigChange | undefined> {
+  assertNames([name ?? remove ?? []].flat())
+  if (remove !== undefined) return { unset: remove }
+  if (name !== undefined) {
+    const text = await (file === undefined && io.canAsk ? io.askSecret(`${name}: `) : readText(io, file ?? '-'))
+    const value = text.replace(/\r?\n$/, '')
+    if (value !== '') return { set: { [name]: value } }
+    // Empty input may come from a failed command in a shell pipe, and must not overwrite a working secret.
+    throw new InstarError(
+      'BadInput',
+      `The value for ${name} is empty: to remove it, use instar service config --remove ${name}.`
+    )
+  }
+  if (file === undefined) return undefined
+  const set = parseEnvFile(await readText(io, file))
+  if (Object.keys(set).length > 0) return { set }
+  throw new InstarError('BadInput', 'The input contains no values: write one NAME=value on each line.')
 }
 
 async function change(io: Io, options: Options, wanted: ConfigChange): Promise<void> {
@@ -144,4 +119,32 @@ async function readText(io: Io, file: string): Promise<string> {
       { cause }
     )
   }
+}
+
+/** Matches an empty line, a comment or NAME=value. A quoted value can span several lines. */
+const entryPattern =
+  /[ \t]*(?:(?:export )?(\w+)[ \t]*=[ \t]*(?:(?:"[^"]*"|'[^']*'|`[^`]*`)[ \t]*|[^\s"'`#][^\n#]*)?)?(?:#[^\n]*)?\n/gy
+
+/**
+ * Parses a .env file. Checks each entry first, because Node's `parseEnv` silently skips malformed lines.
+ *
+ * @throws InstarError BadInput, with the number of the first malformed line. The error omits the line's text, which may be a secret.
+ */
+export function parseEnvFile(content: string): Record<string, string> {
+  const text = `${content.replaceAll('\r\n', '\n')}\n`
+  const values: Record<string, string> = {}
+  let parsedLength = 0
+  for (const [entry, name] of text.matchAll(entryPattern)) {
+    if (name !== undefined) {
+      if (!configNamePattern.test(name)) break
+      values[name] = parseEnv(entry.replace(/^[^=]*=[ \t]*/, 'value=')).value ?? ''
+    }
+    parsedLength += entry.length
+  }
+  if (parsedLength === text.length) return values
+  const line = text.slice(0, parsedLength).split('\n').length
+  throw new InstarError(
+    'BadInput',
+    `Nothing was changed, because line ${line} is malformed: write NAME=value, and close any quotes. A name begins with a letter, and has at most 64 letters, digits and underscores.`
+  )
 }

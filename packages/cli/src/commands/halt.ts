@@ -1,63 +1,129 @@
-import { signAndPublish, type MakeProposal, type SignAndPublishOptions } from '../authoring/sign-and-publish.js'
+import { InstarError, occupiesLimit } from '@instar/core'
+import type { HoldTarget } from '@instar/node/control'
+import { Option } from 'commander'
 import type { Command } from '../command.js'
-import { parseVersion } from '../options/numbers.js'
+import { withPeer } from '../control/connect.js'
+import { Refused } from '../exit-code.js'
+import type { Io } from '../io.js'
 import { addOfferOptions, addWaitOption, addYesOption } from '../options/proposal.js'
+import { parseVersion } from '../options/values.js'
+import { signAndPublish, type MakeProposal, type SignAndPublishOptions } from '../signing/sign-and-publish.js'
 
 interface Options extends SignAndPublishOptions {
-  readonly reason: string
+  readonly local?: true
+  readonly reason?: string
   readonly unload?: true
 }
 
 export function addHalt(program: Command): void {
-  const halt = addOne(program, {
-    order: 'halt',
-    description:
-      'Stops a bad version in the whole network. Peers no longer load the version or upgrade to it. A peer rolls back if it still runs the version on trial. A peer that has already committed the version keeps running it. The halt takes effect within seconds, even if the trust documents have expired. If your keystore has enough halt keys, the command publishes the halt at once. Otherwise it writes a proposal for the other signers.',
-    examples: [
+  addOrder(program, 'halt', haltHere)
+    .description(
+      'Stops a bad version in the whole network. Peers no longer load the version or upgrade to it. A peer rolls back if it still runs the version on trial. A peer that has already committed the version keeps running it: see instar revert. The halt takes effect within seconds, even if the trust documents have expired. If your keystore has too few halt keys, the command writes a proposal for the other signers.\n\nWith --local, only this peer stays away from the version, even after a deadline or a restart. If the version is on trial here, the peer rolls back; the command asks first if that loses writes. Without a version, --local holds all upgrades that have not begun.'
+    )
+    .option(
+      '--unload',
+      'also unload the halted code on peers that have not upgraded yet; those peers then refuse calls to the halted version'
+    )
+    .examples(
       'instar halt 3 --reason "loses colours under load" --keys ./keys',
-      'instar halt 3 --reason "leaks memory" --unload --yes --keys ./keys'
-    ]
-  })
-  halt.option(
-    '--unload',
-    'also unload the halted code on peers that have not upgraded yet; those peers then refuse calls to the halted version'
-  )
+      'instar halt --local 3',
+      'instar halt --local'
+    )
 }
 
 export function addResume(program: Command): void {
-  addOne(program, {
-    order: 'resume',
-    description:
-      'Continues a roll-out that is halted, or paused after a failure. The peers at which the version has failed try it again, but no longer hold up the others. To retry a version at a single peer, use instar upgrade resume.',
-    examples: ['instar resume 3 --reason "it was the disk" --keys ./keys']
-  })
+  addOrder(program, 'resume', resumeHere)
+    .description(
+      'Continues a roll-out that is halted, or paused after a failure. The peers at which the version has failed try it again, but no longer hold up the others.\n\nWith --local, the command undoes instar halt --local, and retries a version that has failed at this peer. Without a version, it also restarts a service that stays down after too many crashes. If two copies of a peer are running, run it without a version at the copy that should continue.'
+    )
+    .examples('instar resume 3 --reason "it was the disk" --keys ./keys', 'instar resume --local 3')
 }
 
-interface Words {
-  readonly order: 'halt' | 'resume'
-  readonly description: string
-  readonly examples: readonly string[]
-}
-
-function addOne(program: Command, { order, description, examples }: Words): Command {
+function addOrder(program: Command, order: 'halt' | 'resume', here: typeof haltHere): Command {
   const command = program
     .command(order)
-    .argument('<version>', `the version to ${order}`, parseVersion)
-    .description(description)
-    .requiredOption('--reason <text>', 'your reason, shown to all operators; at most 300 characters')
+    .argument('[version]', `the version to ${order}; optional with --local`, parseVersion)
+    .addOption(
+      new Option('--local', 'affect only this peer; needs no key').conflicts(['keys', 'reason', 'unload', 'out'])
+    )
+    .option('--reason <text>', 'your reason, shown to all operators; at most 300 characters')
     .option('--keys <dir>', 'a keystore with a halt key; without it, the command writes an unsigned proposal')
-    .examples(...examples)
-    .run(async (io, version: number, options: Options) => {
+    .run(async (io, version: number | undefined, options: Options) => {
+      const { local, reason, unload = false } = options
+      if (local === true) return here(version ?? 'all', options, io)
+      if (version === undefined || reason === undefined)
+        throw new InstarError(
+          'BadInput',
+          `Give a version and --reason to ${order} it at every peer, or --local for this peer only.`
+        )
       const { orderFor, propose } = await import('@instar/signer')
-      const { reason, unload = false } = options
       const make: MakeProposal = async init => {
         const orders = [orderFor(init.trusted, { version, order, reason, unload, nowMs: init.nowMs })]
         return propose('halt', { orders }, init)
       }
-      await signAndPublish(make, options, io)
+      return signAndPublish(make, options, io)
     })
   return addOfferOptions(
     addWaitOption(addYesOption(command), 'until other peers have received the change'),
     `${order}.json`
   )
+}
+
+async function haltHere(target: HoldTarget, options: Options, io: Io): Promise<void> {
+  const { dryRun = false } = options
+  const { running } = await withPeer(options, io, client => client.status())
+  if (target !== 'all' && target <= running.version) {
+    await confirmLoss(target, options, io)
+    if (!dryRun) await withPeer(options, io, client => client.rollBack(target))
+    io.result({ back: target, dryRun }, () => `This peer ${dryRun ? 'would go' : 'goes'} back from v${target}.`)
+    return
+  }
+  if (!dryRun) await withPeer(options, io, client => client.hold(target))
+  // Look only now, because an upgrade can begin until the hold is in force.
+  const { versions } = await withPeer(options, io, client => client.status())
+  const warnings = versions
+    .filter(
+      ({ version, phase }) =>
+        (target === 'all' || target === version) && occupiesLimit(phase) && phase !== 'rollingBack'
+    )
+    .map(
+      ({ version }) =>
+        `The upgrade to v${version} has already begun. To roll it back during its trial: instar halt --local ${version}`
+    )
+  io.result({ hold: target, dryRun, warnings }, () => doneText(target, 'held', dryRun, warnings))
+}
+
+async function resumeHere(target: HoldTarget, options: Options, io: Io): Promise<void> {
+  const { dryRun = false } = options
+  const { warnings = [] } = await withPeer(options, io, client => client.status())
+  if (!dryRun) await withPeer(options, io, client => client.resume(target))
+  io.result({ resume: target, dryRun, warnings }, () => doneText(target, 'allowed', dryRun, warnings))
+}
+
+function doneText(
+  target: HoldTarget,
+  outcome: string,
+  dryRun: boolean,
+  warnings: readonly string[]
+): readonly string[] {
+  return [
+    `${dryRun ? 'Dry run: ' : ''}${target === 'all' ? 'Every version' : `v${target}`} is ${outcome}.`,
+    ...warnings.map(each => `Warning: ${each}`)
+  ]
+}
+
+/** Shows what the rollback would lose at this peer, and asks. @throws Refused if the user declines, InstarError BadInput without a terminal */
+async function confirmLoss(version: number, options: Options, io: Io): Promise<void> {
+  const { versions } = await withPeer(options, io, client => client.why())
+  const trial = versions.find(each => each.version === version && each.phase === 'trial')
+  if (trial?.backLosesWrites !== true) return
+  const words = `The rollback from version ${version} does not keep all writes (${trial.back})`
+  if (options.yes === true || options.dryRun === true) {
+    io.line(`${words}.`)
+    return
+  }
+  if (!io.canAsk)
+    throw new InstarError('BadInput', `${words}, and there is no terminal to ask for confirmation: add --yes.`)
+  if (!/^\s*y(es)?\s*$/i.test(await io.ask(`${words}. Roll back? [y/N] `)))
+    throw new Refused('Nothing was rolled back.')
 }

@@ -4,11 +4,11 @@ import { InvalidArgumentError } from 'commander'
 import type { Command } from '../command.js'
 import { withPeer } from '../control/connect.js'
 import type { Io } from '../io.js'
-import { addPeerOptions, type PeerOptions } from '../options/common.js'
-import { dataDirectoryOf } from '../options/data-directory.js'
+import { type PeerOptions, dataDirectoryOf } from '../options/global.js'
 
 interface LogOptions extends PeerOptions {
-  readonly lines: number
+  readonly limit: number
+  readonly check?: true
   readonly audit?: true
 }
 
@@ -18,52 +18,46 @@ export function addLog(program: Command): void {
     .description(
       'Prints the last lines of the log of a running peer, oldest first. With --audit, it prints the audit log instead, which records what the peer trusted, refused and signed. The audit log can also be read while the peer is stopped.'
     )
-    .option('-n, --lines <count>', 'number of lines', parseLines, 50)
+    .option('-n, --limit <count>', 'number of lines', parseLines, 50)
     .option('--audit', 'print the audit log')
-    .examples('instar log -n 200 --data ./one', 'instar log --audit')
+    .option(
+      '--check',
+      'check the hash chain of the audit log, and name the first line that was changed, removed or moved'
+    )
+    .examples('instar log -n 200 --data ./one', 'instar log --audit', 'instar log --check')
     .run(async (io, options: LogOptions) => {
+      if (options.check === true) {
+        await checkLog(options, io)
+        return
+      }
       const lines =
         options.audit === true
-          ? await auditLines(dataDirectoryOf(options, io), options.lines)
-          : await withPeer(options, io, async client => client.log(options.lines))
+          ? await auditLines(dataDirectoryOf(options, io), options.limit)
+          : await withPeer(options, io, async client => client.log(options.limit))
       for (const line of lines) io.result({ line }, () => line)
     })
-  addPeerOptions(command)
-  addVerify(command)
 }
 
-function addVerify(log: Command): void {
-  const command = log
-    .command('verify')
-    .summary('check that the audit log has not been changed')
-    .description(
-      'Checks the hash chain of the audit log, and names the first line that was changed, removed or moved. The peer keeps a separate record of the last line. The command compares the log with that record, to detect missing lines at the end.'
+async function checkLog(options: PeerOptions, io: Io): Promise<void> {
+  const { checkAudit } = await import('@instar/node/control')
+  const directory = dataDirectoryOf(options, io)
+  const { flaw, head, ...check } = await checkAudit(directory, await runningHead(options, io))
+  if (flaw !== undefined) {
+    const place = flaw.line === 0 ? flaw.file : `${flaw.file}, line ${flaw.line}`
+    throw new InstarError(
+      'AuditDamaged',
+      `The audit log in ${directory} was changed. ${place}: ${flaw.text}. Do not touch the files, and compare them with a backup.`,
+      { detail: { file: flaw.file, line: flaw.line, flaw: flaw.text } }
     )
-    .examples('instar log verify --data ./one')
-    .run(async io => {
-      // Include the options of the parent command `log`. If both commands define an option, Commander stores its value in the parent.
-      const options = command.optsWithGlobals<PeerOptions>()
-      const { checkAudit } = await import('@instar/node/control')
-      const directory = dataDirectoryOf(options, io)
-      const { flaw, head, ...check } = await checkAudit(directory, await runningHead(options, io))
-      if (flaw !== undefined) {
-        const place = flaw.line === 0 ? flaw.file : `${flaw.file}, line ${flaw.line}`
-        throw new InstarError(
-          'AuditDamaged',
-          `The audit log in ${directory} was changed. ${place}: ${flaw.text}. Do not touch the files, and compare them with a backup.`,
-          { detail: { file: flaw.file, line: flaw.line, flaw: flaw.text } }
-        )
-      }
-      io.result({ whole: true, ...check, head }, () => [
-        `The audit log is intact: ${check.lines} lines in ${check.files === 1 ? 'one file' : `${check.files} files`}, line ${check.first ?? 0} to line ${head?.seq ?? 0}.`,
-        ...(check.first === 1
-          ? []
-          : [`Lines before ${check.first ?? 0} were not checked, because their files are not here.`]),
-        ...(check.tornBytes === 0 ? [] : [`The last ${check.tornBytes} bytes are an incomplete line.`]),
-        `head     ${head?.seq ?? 0} ${head?.hash ?? ''}`
-      ])
-    })
-  addPeerOptions(command)
+  }
+  io.result({ whole: true, ...check, head }, () => [
+    `The audit log is intact: ${check.lines} lines in ${check.files === 1 ? 'one file' : `${check.files} files`}, line ${check.first ?? 0} to line ${head?.seq ?? 0}.`,
+    ...(check.first === 1
+      ? []
+      : [`Lines before ${check.first ?? 0} were not checked, because their files are not here.`]),
+    ...(check.tornBytes === 0 ? [] : [`The last ${check.tornBytes} bytes are an incomplete line.`]),
+    `head     ${head?.seq ?? 0} ${head?.hash ?? ''}`
+  ])
 }
 
 async function auditLines(directory: string, linesMax: number): Promise<readonly string[]> {

@@ -4,31 +4,39 @@ import { InstarError } from '@instar/core'
 import { isThere, stateFolderOf } from '@instar/node/control'
 import type { AdmissionPolicy } from '@instar/signer'
 import { Option } from 'commander'
+import { buildClass } from '../authoring/build-class.js'
 import { buildGenesis, type Genesis, type GenesisInit } from '../authoring/build-genesis.js'
+import { assertOutside, buildFolder } from '../authoring/program-folder.js'
 import type { Command } from '../command.js'
-import { adoptHelp, copyHelp, maybeAdopt, type AdoptOptions } from '../options/adopt.js'
-import { addDryRunOption, addJsonOption, type JsonOptions, type WriteOptions } from '../options/common.js'
-import { dataDirectoryOf } from '../options/data-directory.js'
-import { collect } from '../options/numbers.js'
+import type { Io } from '../io.js'
+import { addDryRunOption, type JsonOptions, type WriteOptions, dataDirectoryOf } from '../options/global.js'
 import {
   addNewPassphraseOptions,
   newProtectionOf,
   unencryptedWords,
-  type NewPassphraseOptions
-} from '../options/passphrase.js'
-import { openWords } from './network-policy.js'
-import { buildClass } from '../authoring/build-class.js'
-import { assertOutside, buildFolder } from '../authoring/program-folder.js'
-import type { Io } from '../io.js'
-import { keysDefault, keysDefaultHelp, keysDirectoryOf } from '../options/keystore.js'
-import { addProgramOptions, programSettingsOf, type ProgramOptions } from '../options/program.js'
+  type NewPassphraseOptions,
+  keysDefault,
+  keysDefaultHelp,
+  keysDirectoryOf
+} from '../options/keystore.js'
+import {
+  adoptHelp,
+  copyHelp,
+  maybeAdopt,
+  type AdoptOptions,
+  addProgramOptions,
+  programSettingsOf,
+  type ProgramOptions
+} from '../options/program.js'
+import { collect } from '../options/values.js'
+import { openWords } from './network.js'
 
 interface Options extends AdoptOptions, JsonOptions, WriteOptions, NewPassphraseOptions, ProgramOptions {
   readonly class?: readonly string[]
   readonly program?: string
   readonly data?: string
   readonly keys: string
-  readonly name: string
+  readonly title: string
   readonly durability: 'os' | 'disk'
   readonly policy: AdmissionPolicy
 }
@@ -42,16 +50,15 @@ export function addNetworkCreate(network: Command): void {
     )
     .summary('create a new network')
     .description(
-      'Creates the keys and the trust documents of a new network, builds the classes of version 1, and prepares the data directory of the first peer. Start that peer with instar peer start. The first peer is already admitted; admit other peers with a ticket or with instar admit. Keep the keys safe, because anyone who has them can publish upgrades for all peers. The keys are encrypted with a passphrase.'
+      'Creates the keys and the trust documents of a new network, builds the classes of version 1, and prepares the data directory of the first peer. Start that peer with instar peer start. The first peer is already admitted; admit other peers with a ticket or with instar member admit. Keep the keys safe, because anyone who has them can publish upgrades for all peers. The keys are encrypted with a passphrase.'
     )
     .option('--class <[name=]module>', 'the module that defines a class of version 1; may be repeated', collect)
     .option('--program <dir>', 'instead of --class: the folder of an existing program, which runs unchanged')
   addProgramOptions(command, 'port')
-    .option('--data <dir>', 'data directory of the first peer (default: $INSTAR_DATA, or .instar in this folder)')
     .option('--keys <dir>', `folder for the new private keys ${keysDefaultHelp}`)
     .option('--adopt <dir>', adoptHelp)
     .option('--copy', copyHelp)
-    .option('--name <text>', 'the title of version 1', 'Genesis')
+    .option('--title <text>', 'the title of version 1', 'Genesis')
     .option(
       '--durability <kind>',
       'os: acknowledged writes survive a killed process; disk: they also survive a power cut',
@@ -81,7 +88,7 @@ In a script, where you cannot type a passphrase:
     .run((io, run: readonly string[], options: Options) =>
       create(run, { ...options, keys: keysDirectoryOf(options, io) }, io)
     )
-  addJsonOption(addDryRunOption(addNewPassphraseOptions(command)))
+  addDryRunOption(addNewPassphraseOptions(command))
 }
 
 async function create(run: readonly string[], options: Options, io: Io): Promise<void> {
@@ -121,7 +128,7 @@ async function create(run: readonly string[], options: Options, io: Io): Promise
     `Its private keys are in ${options.keys}. Keep them safe: their holder decides which code all peers run.`,
     ...(protection === 'unencrypted' ? [io.style('yellow', unencryptedWords)] : []),
     ...(options.policy === 'open' ? [io.style('yellow', openWords)] : []),
-    'One stolen key is enough to control this network. Require several signers with instar network rotate: with 3 of 4 keys, one dishonest holder can do no harm.',
+    'One stolen key is enough to control this network. Require several signers with instar keys rotate: with 3 of 4 keys, one dishonest holder can do no harm.',
     '',
     ...nextCommands(options.data ?? directory, options, genesis)
   ])

@@ -1,28 +1,25 @@
 import { join, resolve } from 'node:path'
-import { defined, InstarError, type Labels } from '@instar/core'
+import { defined, InstarError, type Labels, parseTicket, flawOfLabels } from '@instar/core'
 import type { PeerOptions as NodeOptions } from '@instar/node'
 import { isThere } from '@instar/node/control'
 import { InvalidArgumentError } from 'commander'
 import type { Command } from '../command.js'
 import type { Io } from '../io.js'
-import { addJsonOption, dataHelp, type JsonOptions } from '../options/common.js'
-import { dataDirectoryOf } from '../options/data-directory.js'
+import { type JsonOptions, dataDirectoryOf } from '../options/global.js'
+import { addPassphraseOption, passphraseOf, type PassphraseOptions } from '../options/keystore.js'
 import { addListenerOptions, listenersOf, type ListenerOptions } from '../options/listeners.js'
-import { collectLabels } from '../options/labels.js'
-import { collect } from '../options/numbers.js'
-import { addPassphraseOption, passphraseOf, type PassphraseOptions } from '../options/passphrase.js'
-import { addProgramLimitOptions, type ProgramLimitOptions } from '../options/program-limits.js'
-import { runPeer } from '../peer/run-peer.js'
+import { adoptHelp, copyHelp, maybeAdopt, type AdoptOptions } from '../options/program.js'
+import { collect, orNone, parseCount } from '../options/values.js'
+import { runPeer } from './run-peer.js'
 
 interface Options extends JsonOptions, ListenerOptions, PassphraseOptions, ProgramLimitOptions {
   readonly data?: string
   readonly listen?: readonly string[]
-  readonly announce?: readonly string[] | false
+  readonly announce?: readonly string[]
   readonly bootstrap?: readonly string[]
   readonly class?: string
   readonly group?: readonly string[]
-  /** The peer's labels, or `false` to remove all labels (`--no-label`). */
-  readonly label?: Labels | false
+  readonly label?: Labels
   readonly confineHosts?: boolean
   readonly allowPrograms?: boolean
   readonly metrics?: string | false
@@ -37,7 +34,64 @@ export function addPeerStart(peer: Command): void {
     .description(
       'Runs a peer in the foreground and prints its events. Ctrl-C stops the peer once the calls in progress have ended. A second Ctrl-C stops it immediately. In both cases, the peer keeps its state. The peer remembers the options for addresses, HTTP, confinement and metrics, so you need to give them only once.'
     )
-    .option('--data <dir>', dataHelp)
+    .examples(
+      'instar peer start --data ./one',
+      'instar peer start --data ./one --listen /ip4/0.0.0.0/tcp/4001 --group north',
+      'instar peer start --data ./one --listen /ip4/0.0.0.0/tcp/4001 --announce /ip4/192.0.2.7/tcp/4001',
+      'instar peer start --data ./one --label region=eu --label rack=7',
+      'instar peer start --data ./one --metrics 127.0.0.1:9464',
+      'instar peer start --data ./one --online-keys ./online --passphrase-file ./secret --signer 1/2'
+    )
+    .run(async (io, options: Options) => {
+      const dataDirectory = dataDirectoryOf(options, io)
+      await assertBegun(dataDirectory)
+      await runPeer(io, { dataDirectory, ...settingsOf(options, io) })
+    })
+  addSettings(command)
+}
+
+export function addJoin(program: Command): void {
+  const command = program
+    .command('join')
+    .argument(
+      '<ticket>',
+      'a ticket from any peer of the network (see instar ticket), or - to read it from standard input'
+    )
+    .description(
+      'Starts a new peer that joins the network of the ticket. The peer verifies the trust documents, fetches the code and runs until Ctrl-C. For later starts, use instar peer start. If all other peers have changed their addresses, run instar join with a new ticket on the existing data directory: the peer keeps its state and uses the new addresses. If the ticket contains an invitation, the peer is also admitted, until the invitation expires. A ticket with an invitation is a secret, so you must pass it on standard input.'
+    )
+    .option('--adopt <dir>', adoptHelp)
+    .option('--copy', copyHelp)
+    .option('--at-version <number>', 'with --adopt: the version that wrote the imported data (default: 1)', parseCount)
+    .examples('instar ticket --data ./one --keys ./keys | instar join - --data ./two')
+    .run(async (io, argument: string, options: Options & AdoptOptions) => {
+      const ticket = await ticketOf(argument, io)
+      const dataDirectory = dataDirectoryOf(options, io)
+      const settings = settingsOf(options, io)
+      await maybeAdopt(options, dataDirectory, io)
+      await runPeer(io, { dataDirectory, ticket, ...settings })
+    })
+  addSettings(command)
+}
+
+/** Reads the ticket. @throws InstarError BadTicket, or BadInput for an invitation on the command line */
+async function ticketOf(argument: string, io: Io): Promise<string> {
+  if (argument === '-') {
+    const ticket = await (io.canAsk ? io.askSecret('Ticket: ') : io.readLine())
+    parseTicket(ticket)
+    return ticket
+  }
+  // Refuse an invitation as an argument: it is secret, and every user of this machine can read command lines.
+  if (parseTicket(argument).invitation !== undefined)
+    throw new InstarError(
+      'BadInput',
+      'This ticket contains a secret invitation, and other users of this machine can read command lines. Pass it on standard input: instar join - < ticket.txt'
+    )
+  return argument
+}
+
+function addSettings(command: Command): void {
+  command
     .option(
       '--listen <multiaddr>',
       'address to listen on; may be repeated (default: as before, or a free port on all interfaces)',
@@ -45,19 +99,20 @@ export function addPeerStart(peer: Command): void {
     )
     .option(
       '--announce <multiaddr>',
-      'address at which other peers reach this peer, for example behind a router; may be repeated (default: as before, or the addresses that it listens on)',
+      'address at which other peers reach this peer, for example behind a router, or "none"; may be repeated (default: as before, or the addresses that it listens on)',
       collect
     )
-    .option('--no-announce', 'announce only the addresses that the peer listens on')
     .option('--bootstrap <multiaddr>', 'a peer to connect to first; may be repeated', collect)
-    .option('--class <name>', 'the class that the peer runs (default: as before, or the only class of the network)')
+    .option(
+      '--class <name>',
+      'the class that the peer runs (default: as before, the class in the invitation, or the only class of the network)'
+    )
     .option('--group <name>', 'a replica group that the peer belongs to; may be repeated', collect)
     .option(
       '--label <name=value>',
-      'a label that upgrade schedules can use to select peers, for example region=eu; may be repeated (default: as before)',
+      'a label that upgrade schedules can use to select peers, for example region=eu, or "none"; may be repeated (default: as before)',
       collectLabels
     )
-    .option('--no-label', 'remove all labels of the peer')
     .option(
       '--confine-hosts',
       'sandbox the service: it can access only its own files and state, and cannot start processes or threads (default: as before, or off)'
@@ -70,9 +125,9 @@ export function addPeerStart(peer: Command): void {
     .option('--no-allow-programs', 'refuse versions that run as external programs')
     .option(
       '--metrics <[host:]port>',
-      'serve Prometheus metrics over HTTP at /metrics; the default host is 127.0.0.1 (default: as before, or off)'
+      'serve Prometheus metrics over HTTP at /metrics, or "none"; the default host is 127.0.0.1 (default: as before, or none)',
+      orNone
     )
-    .option('--no-metrics', 'serve no metrics')
     .option(
       '--online-keys <dir>',
       'keystore with a snapshot key and a timestamp key; the peer then signs new snapshots and timestamps automatically, so authors do not have to sign them'
@@ -82,38 +137,26 @@ export function addPeerStart(peer: Command): void {
       'if several peers use --online-keys: the number of this peer, such as 1/2 for the first of two',
       parseSigner
     )
-    .examples(
-      'instar peer start --data ./one',
-      'instar peer start --data ./one --listen /ip4/0.0.0.0/tcp/4001 --group north',
-      'instar peer start --data ./one --listen /ip4/0.0.0.0/tcp/4001 --announce /ip4/192.0.2.7/tcp/4001',
-      'instar peer start --data ./one --label region=eu --label rack=7',
-      'instar peer start --data ./one --metrics 127.0.0.1:9464',
-      'instar peer start --data ./one --online-keys ./online --passphrase-file ./secret --signer 1/2'
-    )
-    .run(async (io, options: Options) => {
-      const dataDirectory = dataDirectoryOf(options, io)
-      await assertBegun(dataDirectory)
-      await runPeer(io, {
-        dataDirectory,
-        ...defined({
-          listen: options.listen,
-          announce: options.announce === false ? [] : options.announce,
-          bootstrap: options.bootstrap,
-          className: options.class,
-          ...listenersOf(options),
-          groups: options.group,
-          labels: options.label === false ? {} : options.label,
-          confineHosts: options.confineHosts,
-          allowPrograms: options.allowPrograms,
-          metrics: options.metrics
-        }),
-        programLimits: defined({ memoryMiB: options.programMemory, cpus: options.programCpus }),
-        ...onlineKeysOf(options, io)
-      })
-    })
-  addProgramLimitOptions(command)
-  addListenerOptions(command)
-  addJsonOption(addPassphraseOption(command))
+  addPassphraseOption(addListenerOptions(addProgramLimitOptions(command)))
+}
+
+function settingsOf(options: Options, io: Io): Omit<NodeOptions, 'dataDirectory'> {
+  return {
+    ...defined({
+      listen: options.listen,
+      announce: options.announce?.filter(each => each !== 'none'),
+      bootstrap: options.bootstrap,
+      className: options.class,
+      ...listenersOf(options),
+      groups: options.group,
+      labels: options.label,
+      confineHosts: options.confineHosts,
+      allowPrograms: options.allowPrograms,
+      metrics: options.metrics
+    }),
+    programLimits: defined({ memoryMiB: options.programMemory, cpus: options.programCpus }),
+    ...onlineKeysOf(options, io)
+  }
 }
 
 function onlineKeysOf(options: Options, io: Io): Pick<NodeOptions, 'onlineKeys'> {
@@ -147,4 +190,50 @@ async function assertBegun(dataDirectory: string): Promise<void> {
     'BadInput',
     `There is no peer in ${dataDirectory}: join a network with instar join, or create one with instar network create.`
   )
+}
+
+/** Collects the values of `--label region=eu`. @throws InvalidArgumentError */
+export function collectLabels(text: string, before: Labels = {}): Labels {
+  if (text === 'none') return {}
+  const [, name, value] = /^([^=]+)=(.+)$/.exec(text) ?? []
+  if (name === undefined || value === undefined)
+    throw new InvalidArgumentError('A label has the form <name>=<value>, for example region=eu.')
+  const labels = { ...before, [name]: value }
+  const flaw = flawOfLabels(labels)
+  if (flaw !== undefined) throw new InvalidArgumentError(flaw)
+  return labels
+}
+
+/** The resource limits for external programs. A limit is `false` if the operator removes it. */
+export interface ProgramLimitOptions {
+  readonly programMemory?: number | false
+  readonly programCpus?: number | false
+}
+
+export function addProgramLimitOptions(command: Command): Command {
+  return command
+    .option(
+      '--program-memory <size>',
+      'memory limit for each external program and migration, such as 512M, 4G or none; the peer needs its own delegated cgroup (default: as before, or none)',
+      toMiB
+    )
+    .option(
+      '--program-cpus <number>',
+      'how many processors each external program and migration may use, such as 0.5, 2 or none (no limit); the peer needs its own delegated cgroup (default: as before, or none)',
+      toCpus
+    )
+}
+
+function toMiB(text: string): number | false {
+  if (text === 'none') return false
+  const [, number, unit] = /^(\d{1,6}(?:\.\d+)?)([MG])(?:I?B)?$/.exec(text.toUpperCase()) ?? []
+  const mebibytes = Math.round(Number(number) * (unit === 'G' ? 1024 : 1))
+  if (mebibytes >= 1) return mebibytes
+  throw new InvalidArgumentError('It must be a size such as 512M or 4G, or none.')
+}
+
+function toCpus(text: string): number | false {
+  if (text === 'none') return false
+  if (/^\d{1,4}(\.\d+)?$/.test(text) && Number(text) >= 0.01) return Number(text)
+  throw new InvalidArgumentError('It must be a number of processors such as 0.5 or 2, at least 0.01, or none.')
 }

@@ -1,36 +1,33 @@
-import type { PolicyChange, ShownRule } from '@instar/node/control'
+import {
+  defined,
+  durationWords,
+  InstarError,
+  type Json,
+  type LocalPolicy,
+  type MaintenanceWindow,
+  type PolicyOverrides
+} from '@instar/core'
+import type { PolicyChange, ShownRule, PolicyRule } from '@instar/node/control'
 import type { Command } from '../command.js'
 import { withPeer } from '../control/connect.js'
 import type { Io, Output } from '../io.js'
-import { addDryRunOption, addPeerOptions, type PeerOptions, type WriteOptions } from '../options/common.js'
-import { parseRule, policyRules, ruleName, ruleNamed } from '../options/policy-rule.js'
+import { addDryRunOption, type PeerOptions, type WriteOptions } from '../options/global.js'
+import { parseWindow, windowWords } from '../options/schedule.js'
+import { parseDuration } from '../options/values.js'
+import { toSizeWords } from '../output/size-words.js'
 
-const sources = { default: 'the default', file: 'config.json', operator: 'instar policy set' } as const
+const sources = { default: 'the default', file: 'config.json', operator: 'instar peer policy' } as const
 
-/** Adds the command `policy show`. The local policy of a peer has priority over the schedule of every upgrade. */
-export function addPolicyShow(policy: Command): void {
-  const command = policy
-    .command('show')
-    .summary('show the local policy of a peer')
+export function addPeerPolicy(peer: Command): void {
+  const command = peer
+    .command('policy')
+    .argument('[rule]', 'the rule to set; see the list below')
+    .argument('[value...]', 'its new value')
+    .summary('show or limit when and how this peer upgrades')
     .description(
-      'Shows the local policy: the rules that restrict upgrades at this peer. For each rule, the command shows the value and where the value comes from: the default, config.json, or instar policy set.'
+      'Shows the local policy of a running peer, or sets one rule, for example a maintenance window. The policy has priority over the schedule of every upgrade. A value that you set overrides config.json, and survives restarts. An upgrade that has already started continues. No rule prevents a rollback.'
     )
-    .examples('instar policy show --data ./one')
-    .run(async (io, options: PeerOptions) => {
-      show(await withPeer(options, io, async client => client.policy()), io)
-    })
-  addPeerOptions(command)
-}
-
-export function addPolicySet(policy: Command): void {
-  const command = policy
-    .command('set')
-    .argument('<rule>', `one of ${Object.keys(policyRules).join(', ')}`)
-    .argument('<value...>', 'the new value; see the list of rules below')
-    .summary('set a rule of the local policy')
-    .description(
-      'Sets one rule of the local policy of a running peer, for example a maintenance window. The value overrides config.json until you run instar policy unset, and it survives restarts. An upgrade that has already started continues. No rule prevents a rollback.'
-    )
+    .option('--remove <rules...>', 'return these rules to their values in config.json, or to their defaults')
     .addHelpText(
       'after',
       `
@@ -50,30 +47,29 @@ What each rule does:
   restart-limit       stops restarting the service after the given number of crashes in a row
 
 Examples:
-  $ instar policy set highest-version 3 --data ./one
-  $ instar policy set windows "sat,sun 01:00-05:00 Europe/Berlin" "daily 03:00-03:30" --data ./one
-  $ instar policy set restart-limit 10 --data ./one`
+  $ instar peer policy
+  $ instar peer policy highest-version 3 --data ./one
+  $ instar peer policy windows "sat,sun 01:00-05:00 Europe/Berlin" "daily 03:00-03:30" --data ./one
+  $ instar peer policy --remove windows --data ./one`
     )
-    .run(async (io, name: string, words: readonly string[], options: PeerOptions & WriteOptions) => {
-      await change(io, options, { set: parseRule(name, words) as PolicyChange['set'] }, `${name} would be set.`)
-    })
-  addPeerOptions(addDryRunOption(command))
-}
-
-export function addPolicyUnset(policy: Command): void {
-  const command = policy
-    .command('unset')
-    .argument('<rule...>', `one or more of ${Object.keys(policyRules).join(', ')}`)
-    .summary('undo policy set for some rules')
-    .description(
-      'Removes values that were set with instar policy set. Each rule reverts to its value in config.json, or to its default.'
+    .run(
+      async (
+        io,
+        name: string | undefined,
+        words: readonly string[],
+        options: PeerOptions & WriteOptions & { readonly remove?: readonly string[] }
+      ) => {
+        const { remove = [] } = options
+        if (name === undefined && remove.length === 0)
+          return show(await withPeer(options, io, client => client.policy()), io)
+        const wanted = defined({
+          set: name === undefined ? undefined : (parseRule(name, words) as PolicyChange['set']),
+          unset: options.remove?.map(each => ruleNamed(each).rule)
+        })
+        return change(io, options, wanted, `${[name ?? [], remove].flat().join(' and ')} would be changed.`)
+      }
     )
-    .examples('instar policy unset highest-version windows --data ./one')
-    .run(async (io, names: readonly string[], options: PeerOptions & WriteOptions) => {
-      const unset = names.map(name => ruleNamed(name).rule)
-      await change(io, options, { unset }, `${names.join(' and ')} would be unset.`)
-    })
-  addPeerOptions(addDryRunOption(command))
+  addDryRunOption(command)
 }
 
 async function change(
@@ -98,4 +94,109 @@ function show(rules: readonly ShownRule[], output: Output): void {
       })
     )
   )
+}
+
+interface RuleWords {
+  readonly rule: PolicyRule
+  readonly form: string
+  readonly parse: (words: readonly string[]) => PolicyOverrides
+  readonly show: (value: Json) => string
+}
+
+const isOn = (words: readonly string[]): boolean => one(words, { on: true, off: false })
+const onOff = (value: Json): string => (value === true ? 'on' : 'off')
+
+export const policyRules: Readonly<Record<string, RuleWords>> = {
+  hold: { rule: 'hold', form: 'on | off', parse: words => ({ hold: isOn(words) }), show: onOff },
+  approve: { rule: 'approve', form: 'on | off', parse: words => ({ approve: isOn(words) }), show: onOff },
+  'go-now': { rule: 'goNow', form: 'on | off', parse: words => ({ goNow: isOn(words) }), show: onOff },
+  'highest-version': {
+    rule: 'highestVersion',
+    form: 'a version, or none',
+    parse: words => ({ highestVersion: count(words) }),
+    show: value => `v${JSON.stringify(value)}`
+  },
+  'keep-out': { rule: 'keepOut', form: 'on | off', parse: words => ({ keepOut: isOn(words) }), show: onOff },
+  windows: {
+    rule: 'windows',
+    form: 'one or more like "mon-fri 22:00-06:00 Europe/Berlin", or none',
+    parse: words => ({ windows: isNone(words) ? null : words.map(parseWindow) }),
+    show: value => (value as unknown as readonly MaintenanceWindow[]).map(windowWords).join('; ')
+  },
+  'old-states': {
+    rule: 'oldStates',
+    form: 'a duration and a size, like 7d 10GiB',
+    parse: words => ({ oldStates: parseOldStates(words) }),
+    show: value => oldStatesWords(value as unknown as LocalPolicy['oldStates'])
+  },
+  'restart-limit': {
+    rule: 'restartLimit',
+    form: 'crashes in a row, or none',
+    parse: words => ({ restartLimit: count(words) }),
+    show: value => `${JSON.stringify(value)} in a row`
+  }
+}
+
+/** Returns the policy setting with this name. @throws InstarError BadInput */
+export function ruleNamed(name: string): RuleWords {
+  const found = Object.hasOwn(policyRules, name) ? policyRules[name] : undefined
+  if (found !== undefined) return found
+  throw new InstarError('BadInput', `There is no rule ${name}. The rules are ${Object.keys(policyRules).join(', ')}.`)
+}
+
+/** Parses the value of a policy setting. @throws InstarError BadInput */
+export function parseRule(name: string, words: readonly string[]): PolicyOverrides {
+  const rule = ruleNamed(name)
+  try {
+    return rule.parse(words)
+  } catch (thrown) {
+    throw new InstarError('BadInput', `"${words.join(' ')}" is not a valid value of ${name}. Expected: ${rule.form}.`, {
+      cause: thrown
+    })
+  }
+}
+
+export function ruleName(rule: PolicyRule): string {
+  return Object.entries(policyRules).find(([, words]) => words.rule === rule)?.[0] ?? rule
+}
+
+function isNone(words: readonly string[]): boolean {
+  return words.length === 1 && words[0] === 'none'
+}
+
+function one<T>(words: readonly string[], choices: Readonly<Record<string, T>>): T {
+  const word = words.join(' ')
+  const chosen = Object.hasOwn(choices, word) ? choices[word] : undefined
+  if (chosen === undefined) throw new TypeError('no such choice')
+  return chosen
+}
+
+function count(words: readonly string[]): number | null {
+  if (isNone(words)) return null
+  const digits = words.length === 1 ? /^v?([1-9]\d{0,6})$/.exec(words[0] ?? '')?.[1] : undefined
+  if (digits === undefined) throw new TypeError('no number')
+  return Number(digits)
+}
+
+const unitBytes: Readonly<Record<string, number>> = {
+  B: 1,
+  kB: 1e3,
+  MB: 1e6,
+  GB: 1e9,
+  TB: 1e12,
+  KiB: 2 ** 10,
+  MiB: 2 ** 20,
+  GiB: 2 ** 30,
+  TiB: 2 ** 40
+}
+
+function parseOldStates(words: readonly string[]): LocalPolicy['oldStates'] {
+  const [keep = '', size = '', ...rest] = words
+  const [, digits, unit = ''] = /^(\d+(?:\.\d+)?)([kMGT]?B|[KMGT]iB)$/.exec(size) ?? []
+  if (digits === undefined || rest.length > 0) throw new TypeError('no size')
+  return { keepMs: parseDuration(keep), bytesMax: Math.round(Number(digits) * (unitBytes[unit] ?? 1)) }
+}
+
+function oldStatesWords({ keepMs, bytesMax }: LocalPolicy['oldStates']): string {
+  return `kept for ${durationWords(keepMs)}, up to ${toSizeWords(bytesMax)}`
 }

@@ -1,40 +1,64 @@
 import { resolve } from 'node:path'
-import { discardProposal, type DiscardOptions } from '../authoring/discard-proposal.js'
-import { readProposal } from '../authoring/proposal-file.js'
-import { publishProposals, type PublishOptions } from '../authoring/publish-proposals.js'
-import { scheduleCodeOf } from '../authoring/schedule-code.js'
-import { signProposalFile, type SignProposalOptions } from '../authoring/sign-proposal.js'
-import { readTrustAfter } from '../authoring/trust-after.js'
+import { InstarError } from '@instar/core'
+import type { UpgradeChange } from '@instar/signer'
+import { planUpgrade, planText, type UpgradePlan } from '../authoring/plan-upgrade.js'
+import { scheduleCodeOf, functionsIn, verifyFunction, type VerifiedFunction } from '../authoring/schedule-code.js'
+import {
+  findVersion,
+  verifyBundles,
+  verifyPrograms,
+  verifiedProgramsText,
+  verifiedText
+} from '../authoring/verify-bundles.js'
 import type { Command } from '../command.js'
 import { withPeer } from '../control/connect.js'
-import { addDryRunOption, addPeerOptions, type PeerOptions } from '../options/common.js'
+import { CheckFailed } from '../exit-code.js'
+import { isFolder } from '../files.js'
+import type { Io } from '../io.js'
+import { addDryRunOption, type PeerOptions } from '../options/global.js'
 import { addKeystoreOptions } from '../options/keystore.js'
 import { addAfterOption, addNumberOption, addWaitOption, addYesOption } from '../options/proposal.js'
+import { deliverCertificates, holdsCertificates, readCertificates, signCertificates } from '../signing/certificates.js'
+import { publishProposals, type PublishOptions } from '../signing/publish-proposals.js'
+import {
+  discardProposal,
+  type DiscardOptions,
+  signProposalFile,
+  type SignProposalOptions
+} from '../signing/sign-proposal.js'
+import { readProposal, readTrustAfter, readAnyTrust } from '../trust/read-trust.js'
 
-export function addProposalShow(proposal: Command): void {
-  const command = proposal
-    .command('show')
-    .argument('<proposal>', 'the file of the proposal')
-    .summary('show what a proposal changes, and who has signed it')
-    .description(
-      'Shows what a proposal changes, who has signed it, and which signatures are missing. Use this command to review a proposal before you sign. The command compares the proposal with the documents that your own peer trusts, so a forged file cannot hide a change.'
-    )
-    .examples('instar proposal show rotation.json')
-    .run(async (io, file: string, options: PeerOptions & { readonly after?: readonly string[] }) => {
-      const { describeProposal, isComplete } = await import('@instar/signer')
-      const path = resolve(io.cwd, file)
-      const read = await readProposal(path)
-      const trusted = await withPeer(options, io, client => readTrustAfter(client, options.after ?? [], io))
-      const words = [...describeProposal(read, trusted), ...(await scheduleCodeOf(read, path))]
-      io.result({ kind: read.kind, words, complete: isComplete(read, trusted) }, () => words)
-    })
-  addPeerOptions(addAfterOption(command))
+export function addProposalCommands(proposal: Command): void {
+  for (const add of [addProposalShow, addProposalSign, addProposalDiscard, addProposalPublish]) add(proposal)
 }
 
-export function addProposalSign(proposal: Command): void {
+function addProposalShow(proposal: Command): void {
+  const command = proposal
+    .command('show')
+    .argument('<proposal>', 'a proposal or certificates; with sources, also the number of a published version')
+    .argument(
+      '[sources...]',
+      "the modules of its classes, then its scheduling functions; for a program, your own build's folder for each platform"
+    )
+    .summary('show what a proposal changes, or compare its code with the source')
+    .description(
+      'Shows what a proposal changes, who has signed it, and which signatures are missing. The command compares the proposal with the documents that your own peer trusts, so a forged file cannot hide a change. For an upgrade, it also shows the plan: what each peer would do, what would delay it, and what a rollback loses.\n\nWith sources, the command instead builds them again and compares the result with the proposed code. If they differ, it shows the first difference and exits with 1. It never runs the code, and needs no peer for a proposal file.'
+    )
+    .examples(
+      'instar proposal show upgrade/proposal.json',
+      'instar proposal show upgrade/proposal.json ./color-set.ts ./europe-first.ts',
+      'instar proposal show 3 ./gitea-1.25.5'
+    )
+    .run((io, file: string, sources: readonly string[], options: ShowOptions) =>
+      sources.length > 0 || /^v?\d+$/.test(file) ? compareSources(file, sources, options, io) : show(file, options, io)
+    )
+  addAfterOption(command)
+}
+
+function addProposalSign(proposal: Command): void {
   const command = proposal
     .command('sign')
-    .argument('<proposal>', 'the file of the proposal')
+    .argument('<proposal>', 'the file of the proposal, or certificates from instar member admit --out')
     .summary('review a proposal and sign it')
     .description(
       'Shows what a proposal changes, asks for confirmation, and adds the signatures of your keys. For an upgrade, the command also says whether the code was checked. Before signing, the command rebuilds the proposed document from the trust documents of your own peer, and checks that the result matches the proposal. The keystore remembers each document that you sign, and refuses to sign a different document with the same number.'
@@ -46,11 +70,13 @@ export function addProposalSign(proposal: Command): void {
       'instar proposal sign upgrade/proposal.json --keys ./keys',
       'instar proposal sign targets.json --after rotation.json --keys ./keys'
     )
-    .run(async (io, file: string, options: SignProposalOptions) => signProposalFile(file, options, io))
-  addPeerOptions(addDryRunOption(addNumberOption(addAfterOption(addYesOption(command)))))
+    .run(async (io, file: string, options: SignProposalOptions) =>
+      (await holdsCertificates(file, io)) ? signCertificates(file, options, io) : signProposalFile(file, options, io)
+    )
+  addDryRunOption(addNumberOption(addAfterOption(addYesOption(command))))
 }
 
-export function addProposalDiscard(proposal: Command): void {
+function addProposalDiscard(proposal: Command): void {
   const command = proposal
     .command('discard')
     .argument('<proposal>', 'the file of the old proposal or of its replacement; the command frees its version number')
@@ -62,34 +88,95 @@ export function addProposalDiscard(proposal: Command): void {
     .option('-y, --yes', 'do not ask for confirmation')
     .examples('instar proposal discard upgrade/proposal.json --keys ./keys')
     .run(async (io, file: string, options: DiscardOptions) => discardProposal(file, options, io))
-  addPeerOptions(addDryRunOption(command))
+  addDryRunOption(command)
 }
 
-export function addProposalPublish(proposal: Command): void {
+function addProposalPublish(proposal: Command): void {
   const command = proposal
     .command('publish')
-    .argument('<proposals...>', 'proposal files with enough signatures, in the order in which they must be applied')
+    .argument(
+      '<proposals...>',
+      'proposal files with enough signatures, in the order in which they must be applied; or certificates, which the local peer delivers'
+    )
     .summary('publish signed proposals')
     .description(
       'Publishes proposals that have enough signatures. You can publish through any peer, without a key. For an upgrade, the command uploads the code and then shows how the peers learn of the new version. You can publish several proposals together, such as a key rotation and the documents signed with the new keys. Publishing also needs a new snapshot and timestamp. The command signs these two documents with the keys in --keys, or waits until a peer with online keys has signed them. It is safe to run the command again.'
     )
     .option('--keys <dir>', 'a keystore with the snapshot key and the timestamp key, if you have them')
     .option('--irreversible', 'do not ask before publishing an upgrade that cannot be rolled back')
-    .option('--bundles <dir>', 'for an upgrade: the folder with its code (default: bundles/ beside the proposal)')
     .examples(
       'instar proposal publish upgrade/proposal.json --keys ./keys',
       'instar proposal publish halt.json',
       'instar proposal publish rotation.json targets.json --wait 1m'
     )
     .run(async (io, files: readonly string[], options: PublishOptions) => {
-      const paths = files.map(file => resolve(io.cwd, file))
-      const ready = await Promise.all(paths.map(async path => ({ path, proposal: await readProposal(path) })))
-      await publishProposals(ready, options, io)
+      const ready = []
+      const certificates = []
+      for (const file of files) {
+        const path = resolve(io.cwd, file)
+        if (await holdsCertificates(file, io)) certificates.push(file)
+        else ready.push({ path, proposal: await readProposal(path) })
+      }
+      if (ready.length > 0) await publishProposals(ready, options, io)
+      // Certificates come last, because a proposal may introduce the key that has signed them.
+      for (const path of certificates) await deliverCertificates(path, options, io)
     })
-  addPeerOptions(
-    addDryRunOption(
-      addKeystoreOptions(addWaitOption(command, 'until the change is complete and has reached other peers'))
-    ),
-    '1m'
+    .timeout('1m')
+  addDryRunOption(
+    addKeystoreOptions(addWaitOption(command, 'until the change is complete and has reached other peers'))
   )
+}
+
+type ShowOptions = PeerOptions & { readonly after?: readonly string[] }
+
+async function show(file: string, options: ShowOptions, io: Io): Promise<void> {
+  const { describeProposal, isComplete } = await import('@instar/signer')
+  const path = resolve(io.cwd, file)
+  const read = (await holdsCertificates(file, io)) ? undefined : await readProposal(path)
+  const trusted = await withPeer(options, io, client => readTrustAfter(client, options.after ?? [], io))
+  if (read === undefined) {
+    const words = (await readCertificates(file, trusted.network, io)).map(each => each.words)
+    io.result({ kind: 'certificate', words }, () => words)
+    return
+  }
+  const words = [...describeProposal(read, trusted), ...(await scheduleCodeOf(read, path))]
+  const plan = read.kind === 'upgrade' ? await maybePlan(read.change, options, io) : undefined
+  io.result({ kind: read.kind, words, complete: isComplete(read, trusted), plan }, () =>
+    plan === undefined ? words : [words, '', planText(plan, io)]
+  )
+}
+
+/** An outdated proposal has no plan, but its signers must still be able to read it. */
+async function maybePlan(change: UpgradeChange, options: PeerOptions, io: Io): Promise<UpgradePlan | undefined> {
+  const [{ upgrades }, status] = await withPeer(options, io, client => Promise.all([readAnyTrust(client, io.now()), client.wholeStatus()]))
+  try {
+    return planUpgrade(change, upgrades.map(each => each.descriptor), status)
+  } catch (thrown) {
+    if (!(thrown instanceof InstarError) || thrown.code !== 'ProposalOutdated') throw thrown
+    io.err(`Warning: ${thrown.message}`)
+    return undefined
+  }
+}
+
+/** Builds modules again, and compares them and the folders of a program with the code of a version. @throws CheckFailed */
+async function compareSources(named: string, sources: readonly string[], options: PeerOptions, io: Io): Promise<void> {
+  const found = await findVersion(named, options, io)
+  const paths = sources.map(source => resolve(io.cwd, source))
+  let entries = paths.filter(path => !isFolder(path))
+  const functions: VerifiedFunction[] = []
+  // Search from the end: scheduling functions come last in the module list, and an earlier module may have the same file name.
+  for (const code of functionsIn(found.descriptor).toReversed()) {
+    const verified = await verifyFunction(code, entries, found.folderOf(code.bundle))
+    functions.unshift(verified)
+    entries = entries.filter(each => each !== verified.module)
+  }
+  const classes = await verifyBundles(found, entries)
+  const programs = await verifyPrograms(found, paths.filter(isFolder))
+  const same = [...classes, ...programs, ...functions].every(each => each.same)
+  const { version } = found.descriptor
+  io.result({ version, same, classes, functions, programs }, () => [
+    ...verifiedText(classes, functions, io.cwd, io),
+    ...verifiedProgramsText(programs, io.cwd, io)
+  ])
+  if (!same) throw new CheckFailed(`The code of version ${version} does not match this source.`)
 }

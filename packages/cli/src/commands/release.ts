@@ -1,44 +1,82 @@
 import { parse, resolve } from 'node:path'
-import { isFolder } from '../authoring/program-folder.js'
-import { releaseUpgrade, withKeystore } from '../authoring/release-upgrade.js'
-import { buildNext, readNetwork } from '../authoring/write-upgrade.js'
+import { buildNext, readNetwork, writeUpgrade } from '../authoring/write-upgrade.js'
 import type { Command } from '../command.js'
+import { isFolder } from '../files.js'
+import type { Io } from '../io.js'
 import { addProgramOptions, programSettingsOf, type ProgramOptions } from '../options/program.js'
-import { addReleaseOptions, type ReleaseOptions } from '../options/release.js'
-import { addRepairOptions, type RepairOptions } from '../options/repair.js'
+import {
+  addReleaseOptions,
+  type ReleaseOptions,
+  addRepairOptions,
+  type RepairOptions,
+  addUpgradeOptions,
+  type UpgradeOptions
+} from '../options/upgrade.js'
+import { releaseUpgrade, withKeystore } from '../signing/release-upgrade.js'
 
-interface Options extends ReleaseOptions, RepairOptions, ProgramOptions {
+interface SourceOptions extends RepairOptions, ProgramOptions {
   readonly title?: string
-  readonly compatible?: true
 }
+
+type Words = readonly [string, ...string[]]
 
 export function addRelease(program: Command): void {
   const command = program
     .command('release')
-    .argument(
-      '<modules...>',
-      "one module for each class that changes; or a program's folder, followed by -- and its command if the command changes"
-    )
     .description(
       'Builds the next version, shows the plan, signs and publishes it, and follows the roll-out. A module with only a class, or the folder of a program, becomes a patch. If an earlier release has failed or is halted, the new one supersedes it. The command exits with 0 when all live peers have committed. Otherwise it names the peer, its error and the next command. If more signatures are needed, it leaves a proposal for the other signers and exits with 1.'
     )
-    .option('--title <text>', 'the title that operators see (default: the name of the module or folder)')
-    .option('--compatible', 'refuse a module that changes the contract')
-  addReleaseOptions(addRepairOptions(addProgramOptions(command, 'as before')))
+  addReleaseOptions(addSources(command))
     .examples(
       'instar release ./counter.ts --keys ./keys',
       'instar release ./color-set.ts --title Colours --yes --no-wait',
       'instar release ./gitea-1.25.5',
       'instar release ./notes-2 -- ./notes serve --dir {data} --port {port}'
     )
-    .run(async (io, [first, ...rest]: readonly [string, ...string[]], given: Options) => {
-      const path = resolve(io.cwd, first)
-      const [modules, run, name] = isFolder(path)
-        ? [[first], rest, parse(path).base]
-        : [[first, ...rest], [], parse(path).name]
-      const options = await withKeystore({ title: name, ...given, program: programSettingsOf(given, run) }, io)
+    .run(async (io, words: Words, given: ReleaseOptions & SourceOptions) => {
+      const { modules, ...source } = sourcesOf(words, given, io)
+      const options = await withKeystore({ ...given, ...source }, io)
       const view = await readNetwork(options, io)
       io.line(`Building ${modules.join(', ')}…`)
-      await releaseUpgrade(await buildNext('release', modules, view, options, io), view, options, io)
+      await releaseUpgrade(await buildNext(modules, view, options, io), view, options, io)
     })
+}
+
+export function addUpgradeBuild(upgrade: Command): void {
+  const command = upgrade
+    .command('build')
+    .summary('build the next version as a proposal, without signing it')
+    .description(
+      'Builds the next version as instar release does, but needs no key and publishes nothing. It writes the code (reproducible bundles), a description of the upgrade (the descriptor), and a proposal for instar proposal sign. A module with only a class, or the folder of a program, becomes a patch. The build runs your modules in a sandbox, where they have no access to the network, the environment, or other files.'
+    )
+  addUpgradeOptions(addSources(command))
+    .examples(
+      'instar upgrade build ./color-set.ts --title Colours',
+      'instar upgrade build ./color-set.ts --schedule rolling:2 --deadline 3d --stable 10m -o out',
+      "instar upgrade build ./color-set.ts --schedule 'window:sat 02:00-05:00 Europe/Berlin and rolling:2'",
+      'instar upgrade build ./color-set.ts --schedule ./europe-first.ts',
+      'instar upgrade build ./mend-3.ts --supersedes 3 --from 2=./from-2.ts --title Repair'
+    )
+    .run(async (io, words: Words, given: UpgradeOptions & SourceOptions) => {
+      const { modules, ...source } = sourcesOf(words, given, io)
+      await writeUpgrade(modules, { ...given, ...source }, io)
+    })
+}
+
+function addSources(command: Command): Command {
+  command
+    .argument(
+      '<modules...>',
+      "one module for each class that changes; or a program's folder, followed by -- and its command if the command changes"
+    )
+    .option('--title <text>', 'the title that operators see (default: the name of the module or folder)')
+  return addRepairOptions(addProgramOptions(command, 'as before'))
+}
+
+function sourcesOf([first, ...rest]: Words, options: SourceOptions, io: Io) {
+  const path = resolve(io.cwd, first)
+  const [modules, run, name] = isFolder(path)
+    ? [[first], rest, parse(path).base]
+    : [[first, ...rest], [], parse(path).name]
+  return { modules, title: options.title ?? name, program: programSettingsOf(options, run) }
 }

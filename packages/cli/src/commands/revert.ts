@@ -4,24 +4,24 @@ import { classesAt, entryOf, InstarError, isRevertible, layoutOf, occupiesLimit,
 import type { PeerStatus } from '@instar/node/control'
 import { buildSchedule } from '../authoring/build-schedule.js'
 import { buildUpgrade, type NetworkView } from '../authoring/build-upgrade.js'
-import { releaseUpgrade, withKeystore, type OpenedOptions } from '../authoring/release-upgrade.js'
+import { lowestStartOf, versionsAbove } from '../authoring/superseding.js'
+import { readNetwork } from '../authoring/write-upgrade.js'
+import type { Command } from '../command.js'
+import { CheckFailed } from '../exit-code.js'
+import type { Io } from '../io.js'
+import { addReleaseOptions, type ReleaseOptions } from '../options/upgrade.js'
+import { shortPeer } from '../output/peer-name.js'
+import { releaseUpgrade, withKeystore, type OpenedOptions } from '../signing/release-upgrade.js'
+import { signAndPublish, type MakeProposal } from '../signing/sign-and-publish.js'
 import {
   admittedPeersOf,
   badVersionsOf,
   haltOf,
   isRollingBack,
   livePeersOf,
-  type PeerProgress
-} from '../authoring/roll-out.js'
-import { signAndPublish, type MakeProposal } from '../authoring/sign-and-publish.js'
-import { lowestStartOf, versionsAbove } from '../authoring/superseding.js'
-import { readNetwork } from '../authoring/write-upgrade.js'
-import type { Command } from '../command.js'
-import type { Io } from '../io.js'
-import { addReleaseOptions, type ReleaseOptions } from '../options/release.js'
-import { pollStatus } from '../output/follow-roll-out.js'
-import { shortPeer } from '../output/peer-name.js'
-import { CheckFailed } from '../refused.js'
+  type PeerProgress,
+  pollStatus
+} from '../trust/roll-out.js'
 
 type Options = OpenedOptions & { readonly reason: string }
 
@@ -119,7 +119,7 @@ async function publishPrevious(view: NetworkView, lowest: number, options: Optio
     back: 'exact',
     ...options,
     ...view,
-    kind: 'revert',
+    reverts: true,
     title: `Revert to version ${lowest}`,
     lowest,
     modules: await Promise.all(changed.map(([name]) => published.at(name, lowest))),

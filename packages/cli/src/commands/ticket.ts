@@ -1,14 +1,13 @@
 import { encodeTicket, InstarError, parseTicket, type TicketInvitation } from '@instar/core'
-import { admissionKeysOf, assertClassIsKnown } from '../authoring/admission-keys.js'
-import { localClass } from '../authoring/admittees.js'
-import { readTrust } from '../authoring/read-trust.js'
 import type { Command } from '../command.js'
 import { withPeer } from '../control/connect.js'
 import type { ControlClient } from '../control/control-client.js'
 import type { Io } from '../io.js'
-import { addPeerOptions } from '../options/common.js'
-import { collect } from '../options/numbers.js'
 import { addKeystoreOptions, type KeystoreOptions } from '../options/keystore.js'
+import { collect } from '../options/values.js'
+import { localClass } from '../signing/admittees.js'
+import { admissionKeysOf, assertClassIsKnown } from '../trust/keystore.js'
+import { readTrust } from '../trust/read-trust.js'
 
 interface Options extends KeystoreOptions {
   readonly keys?: string
@@ -21,7 +20,7 @@ export function addTicket(program: Command): void {
   const command = program
     .command('ticket')
     .description(
-      'Prints a ticket for instar join. The ticket contains the network id and the addresses of this peer. With --keys, the ticket also contains an invitation that admits new peers. Keep such a ticket secret: its holder can start any number of admitted peers. When the invitation expires or is revoked with instar revoke <serial>, these peers are no longer admitted. To keep them admitted, run instar admit --all beforehand. Without --keys, the ticket is not secret. A ticket without an invitation is enough for clients, and for peers that you admit later with instar admit.'
+      'Prints a ticket for instar join. The ticket contains the network id and the addresses of this peer. With --keys, the ticket also contains an invitation that admits new peers. Keep such a ticket secret: its holder can start any number of admitted peers. When the invitation expires or is revoked with instar member revoke <serial>, these peers are no longer admitted. To keep them admitted, run instar member admit --all beforehand. Without --keys, the ticket is not secret. A ticket without an invitation is enough for clients, and for peers that you admit later with instar member admit.'
     )
     .option('--keys <dir>', 'add an invitation, signed with the admission key in this keystore')
     .option('--class <name>', 'the class that invited peers run (default: the class of the local peer)')
@@ -45,12 +44,12 @@ export function addTicket(program: Command): void {
         const whole = encodeTicket({ ...parseTicket(ticket), invitation })
         const expires = new Date(expiresMs).toISOString()
         io.err(
-          `Keep this ticket secret: until ${expires}, anyone who has it can start peers that are admitted automatically. To revoke it: instar revoke ${serial}`
+          `Keep this ticket secret: until ${expires}, anyone who has it can start peers that are admitted automatically. To revoke it: instar member revoke ${serial}`
         )
         io.result({ ticket: whole, serial, expires }, () => whole)
       })
     })
-  addPeerOptions(addKeystoreOptions(command))
+  addKeystoreOptions(command)
 }
 
 interface Invited {
@@ -70,7 +69,7 @@ async function invite(client: ControlClient, options: Options & { readonly keys:
   if (signers.length < threshold)
     throw new InstarError(
       'BadInput',
-      `An invitation needs signatures of ${threshold} admission keys, and this keystore has ${signers.length}: admit peers by name instead (instar admit --out, instar certificate sign).`
+      `An invitation needs signatures of ${threshold} admission keys, and this keystore has ${signers.length}: admit peers by name instead (instar member admit --out, instar proposal sign).`
     )
   const terms = { network, class: className, groups: group, nowMs: io.now(), lifeMs: options.expires }
   const { invitation, bearer } = await createInvitation(terms, signers)

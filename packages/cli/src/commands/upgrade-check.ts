@@ -1,14 +1,16 @@
-import { defined } from '@instar/core'
-import { relative, resolve } from 'node:path'
+import { existsSync } from 'node:fs'
+import { mkdtemp, rm } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { relative, resolve, extname, join } from 'node:path'
+import type { CheckCounts, CheckGap, CheckReport, CheckUpgradeInit } from '@instar/check'
+import { defined, InstarError } from '@instar/core'
 import { instarVersion } from '@instar/node/control'
-import type { CheckCounts, CheckGap } from '@instar/check'
-import { checkModules, type CheckedModules } from '../authoring/check-modules.js'
 import { writeCheckRecord } from '../authoring/check-record.js'
 import type { Command } from '../command.js'
+import { Refused } from '../exit-code.js'
 import type { Io } from '../io.js'
-import { addJsonOption, type JsonOptions } from '../options/common.js'
-import { collect, parseCount } from '../options/numbers.js'
-import { Refused } from '../refused.js'
+import type { JsonOptions } from '../options/global.js'
+import { collect, parseCount } from '../options/values.js'
 
 interface Options extends JsonOptions {
   readonly specification?: readonly string[]
@@ -16,12 +18,11 @@ interface Options extends JsonOptions {
   readonly path?: string
   readonly budget: number
   readonly histories: number
-  readonly workers?: number
   readonly out: string
 }
 
 export function addUpgradeCheck(upgrade: Command): void {
-  const command = upgrade
+  upgrade
     .command('check')
     .argument('<genesis>', 'the module of version 1')
     .argument('<upgrades...>', 'all later upgrade modules, in order')
@@ -38,7 +39,6 @@ export function addUpgradeCheck(upgrade: Command): void {
     .option('--path <path>', 'with --seed: repeat only one history; copy the path from the failure report')
     .duration('--budget <duration>', 'start no new history after this time', '60s')
     .option('--histories <number>', 'maximum number of histories to run', parseCount, 400)
-    .option('--workers <number>', 'number of processes (default: one per core)', parseCount)
     .option('-o, --out <dir>', 'the folder of the proposal; if the check passes, the result is saved there', 'upgrade')
     .examples(
       'instar upgrade check ./counter.ts ./counter-with-history.ts',
@@ -56,7 +56,7 @@ export function addUpgradeCheck(upgrade: Command): void {
           entries: [genesis, ...upgrades].map(each => resolve(io.cwd, each)),
           specifications: options.specification?.map(each => resolve(io.cwd, each)),
           budget: { histories: options.histories, timeMs: options.budget },
-          ...defined({ seed: options.seed, path: options.path, workers: options.workers }),
+          ...defined({ seed: options.seed, path: options.path }),
           onProgress: progress.show,
           signal: stopped.signal
         })
@@ -69,7 +69,6 @@ export function addUpgradeCheck(upgrade: Command): void {
         release()
       }
     })
-  addJsonOption(command)
 }
 
 interface Progress {
@@ -118,4 +117,60 @@ async function printReport({ report, bundles, specifications }: CheckedModules, 
   ])
   if (report.failure !== undefined) throw new Refused(`The upgrade is wrong: ${report.failure.text}`)
   if (!report.passed) throw new Refused('No history ran: raise --histories or --budget.')
+}
+
+export interface CheckModulesInit extends Pick<
+  CheckUpgradeInit,
+  'budget' | 'seed' | 'path' | 'workers' | 'onProgress' | 'signal'
+> {
+  /** Paths of the module of version 1 and of all upgrade modules, in order. */
+  readonly entries: readonly string[]
+  /** Specification files that the author named. If undefined, the check uses the specifications next to the modules. */
+  readonly specifications: readonly string[] | undefined
+}
+
+export interface CheckedModules {
+  readonly report: CheckReport
+  readonly bundles: readonly string[]
+  readonly specifications: readonly string[]
+}
+
+/**
+ * Builds the modules like `instar upgrade build`, and checks the resulting bundles.
+ *
+ * @throws InstarError `BundleBuildFailed`, `BadInput`, or the reason of the aborted signal
+ */
+export async function checkModules(init: CheckModulesInit): Promise<CheckedModules> {
+  const { buildBundle, buildSpecification, writeBundle } = await import('@instar/bundler')
+  const { checkUpgrade } = await import('@instar/check')
+  const specifications = init.specifications ?? init.entries.slice(1).flatMap(entry => besideOf(entry) ?? [])
+  const folder = await mkdtemp(join(tmpdir(), 'instar-check-'))
+  try {
+    const built = []
+    for (const [i, entry] of init.entries.entries()) {
+      const bundle = await buildBundle({ entry })
+      await writeBundle(join(folder, String(i)), bundle)
+      built.push({ id: bundle.bundle, path: join(folder, String(i), 'files', bundle.entry) })
+    }
+    const modules = specifications.map((_, i) => join(folder, `specification-${i}.mjs`))
+    for (const [i, file] of specifications.entries()) await buildSpecification(file, modules[i] ?? '')
+    const { budget, seed, path, workers, onProgress, signal } = init
+    const report = await checkUpgrade({
+      versions: built.map(each => each.path),
+      specifications: modules,
+      ...defined({ budget, seed, path, workers, onProgress, signal })
+    })
+    return { report, bundles: built.map(each => each.id), specifications }
+  } catch (error) {
+    if (!(error instanceof TypeError)) throw error
+    // The checker throws a TypeError for mistakes of the author, such as a missing generator or modules in the wrong order.
+    throw new InstarError('BadInput', error.message, { cause: error })
+  } finally {
+    await rm(folder, { recursive: true, force: true })
+  }
+}
+
+function besideOf(entry: string): string | undefined {
+  const stem = entry.slice(0, -extname(entry).length)
+  return ['.ts', '.mts', '.js', '.mjs'].map(end => `${stem}.specification${end}`).find(existsSync)
 }

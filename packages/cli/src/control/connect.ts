@@ -1,8 +1,7 @@
 import { durationWords, errorCodeOf, InstarError } from '@instar/core'
 import { readControlAccess, toPathError } from '@instar/node/control'
 import type { Io } from '../io.js'
-import type { PeerOptions } from '../options/common.js'
-import { dataDirectoryOf } from '../options/data-directory.js'
+import { type PeerOptions, dataDirectoryOf } from '../options/global.js'
 import { createControlClient, type ControlClient } from './control-client.js'
 
 /**

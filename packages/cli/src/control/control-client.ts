@@ -2,7 +2,16 @@ import { request, type IncomingMessage } from 'node:http'
 import { Readable } from 'node:stream'
 import { json } from 'node:stream/consumers'
 import { pipeline } from 'node:stream/promises'
-import { defined, type Json } from '@instar/core'
+import {
+  defined,
+  type Json,
+  CallError,
+  errorCodes,
+  InstarError,
+  isCallErrorCode,
+  type CallErrorDetail,
+  type ErrorCode
+} from '@instar/core'
 import {
   fromBase64,
   toBase64,
@@ -38,8 +47,6 @@ import {
   type TrustDocuments,
   type Why
 } from '@instar/node/control'
-import { readEvents } from './event-reader.js'
-import { toRemoteError } from './remote-error.js'
 
 /** A typed client for the control API of a running peer. If the peer answers with an error, the client throws the same error. */
 export type ControlClient = ReturnType<typeof createControlClient>
@@ -192,4 +199,42 @@ function isAsyncIterable(body: Body | undefined): body is AsyncIterable<Uint8Arr
 function toQuery(fields: object): string {
   const given = Object.entries(fields).filter(([, value]) => value !== undefined)
   return new URLSearchParams(Object.fromEntries(given.map(([name, value]) => [name, String(value)]))).toString()
+}
+
+const dataMark = 'data: '
+
+/** Reads server-sent events. The peer writes each event on one line, so this simple parser is sufficient. */
+export async function* readEvents(stream: Readable): AsyncGenerator<ControlEvent> {
+  // The stream fails when the peer stops. The loop below handles that error; this listener prevents a crash after the loop has ended.
+  stream.on('error', () => undefined)
+  stream.setEncoding('utf8')
+  let rest = ''
+  try {
+    for await (const chunk of stream) {
+      const lines = (rest + String(chunk)).split('\n')
+      rest = lines.pop() ?? ''
+      for (const line of lines)
+        if (line.startsWith(dataMark)) yield JSON.parse(line.slice(dataMark.length)) as ControlEvent
+    }
+  } finally {
+    stream.destroy()
+  }
+}
+
+/** Creates an error from the peer's answer. It has the same class, code and detail as the error that the peer threw. */
+export function toRemoteError(body: unknown, status: number): Error {
+  const { code, message, detail } = readError(body)
+  const instar = errorCodes.find((known): known is ErrorCode => known === code)
+  if (instar !== undefined) return new InstarError(instar, message, { detail: detail as never })
+  if (isCallErrorCode(code)) return new CallError(code, { ...(detail as Partial<CallErrorDetail>), message })
+  return new Error(message || `The peer answered with status ${status}.`)
+}
+
+function readError(body: unknown): { code: string; message: string; detail: object } {
+  const { error } = (body ?? {}) as { error?: { code?: unknown; message?: unknown; detail?: unknown } }
+  return {
+    code: typeof error?.code === 'string' ? error.code : '',
+    message: typeof error?.message === 'string' ? error.message : '',
+    detail: typeof error?.detail === 'object' && error.detail !== null ? error.detail : {}
+  }
 }

@@ -1,8 +1,10 @@
-import type { Keystore } from '@instar/signer'
-import type { Io } from '../io.js'
+import { resolve } from 'node:path'
+import { InstarError } from '@instar/core'
+import type { Keystore, NewProtection, PassphraseSource, MetadataRole, Scheme } from '@instar/signer'
+import { InvalidArgumentError } from 'commander'
 import type { Command } from '../command.js'
-import type { PeerOptions } from './common.js'
-import { addPassphraseOption, type PassphraseOptions } from './passphrase.js'
+import { type Io, passphraseVariable } from '../io.js'
+import type { PeerOptions } from './global.js'
 
 /** Options of a command that signs documents. Such a command needs a running peer. */
 export interface KeystoreOptions extends PeerOptions, PassphraseOptions {
@@ -25,4 +27,118 @@ export function addKeystoreOptions(command: Command): Command {
     '--trust-clock',
     'sign even if the clock of this machine differs from the clocks of other peers'
   )
+}
+
+export interface PassphraseOptions {
+  readonly passphraseFile?: string
+}
+
+/** `passphrase` is false if the user gives `--no-passphrase`, and otherwise true. */
+export interface NewPassphraseOptions extends PassphraseOptions {
+  readonly passphrase: boolean
+}
+
+export function addPassphraseOption(command: Command): Command {
+  return command.option(
+    '--passphrase-file <file>',
+    'read the passphrase of the keys from the first line of this file, which must be private (default: $INSTAR_PASSPHRASE, or a prompt)'
+  )
+}
+
+export function addNewPassphraseOptions(command: Command): Command {
+  return addPassphraseOption(command).option(
+    '--no-passphrase',
+    'do not encrypt the private keys; only for experiments, because anyone who can read the files can sign'
+  )
+}
+
+export const unencryptedWords = 'The private keys are not encrypted: anyone who can read these files can sign.'
+
+/**
+ * Returns a callback that supplies a key's passphrase on demand. The callback reads the passphrase file or the environment, and otherwise
+ * prompts the user.
+ */
+export function passphraseOf(options: PassphraseOptions, io: Io): PassphraseSource {
+  return async ({ file, wrong }) => {
+    const given = await givenPassphrase(options, io)
+    if (given !== undefined) return given
+    if (io.canAsk) return io.askSecret(`${wrong === 0 ? '' : 'The passphrase is wrong. '}Passphrase of ${file}: `)
+    throw new InstarError(
+      'KeyLocked',
+      `${file} is encrypted, and there is no terminal to ask for its passphrase: use --passphrase-file <file> or set ${passphraseVariable}.`,
+      { detail: { path: file } }
+    )
+  }
+}
+
+/**
+ * Returns the passphrase that encrypts new keys, or `unencrypted`. On a terminal, the user types a new passphrase twice.
+ *
+ * @throws InstarError BadInput if there is no passphrase, or if the user types two different ones
+ */
+export async function newProtectionOf(options: NewPassphraseOptions, io: Io): Promise<NewProtection> {
+  const { assertUsablePassphrase } = await import('@instar/signer')
+  if (!options.passphrase) {
+    if (options.passphraseFile === undefined) return 'unencrypted'
+    throw new InstarError(
+      'BadInput',
+      '--passphrase-file and --no-passphrase contradict each other: use only one of them.'
+    )
+  }
+  const passphrase = (await givenPassphrase(options, io)) ?? (await askTwice(io, assertUsablePassphrase))
+  assertUsablePassphrase(passphrase)
+  return { passphrase }
+}
+
+async function givenPassphrase(options: PassphraseOptions, io: Io): Promise<string | undefined> {
+  if (options.passphraseFile !== undefined) {
+    const { readPassphraseFile } = await import('@instar/signer')
+    return readPassphraseFile(resolve(io.cwd, options.passphraseFile))
+  }
+  const set = io.env[passphraseVariable]
+  return set === '' ? undefined : set
+}
+
+async function askTwice(io: Io, check: (passphrase: string) => void): Promise<string> {
+  if (!io.canAsk)
+    throw new InstarError(
+      'BadInput',
+      `The new private keys need a passphrase, and there is no terminal to ask for one: use --passphrase-file <file>, set ${passphraseVariable}, or leave the keys unencrypted with --no-passphrase.`
+    )
+  const first = await io.askSecret('New passphrase for the private keys: ')
+  check(first)
+  if ((await io.askSecret('Repeat the passphrase: ')) === first) return first
+  throw new InstarError('BadInput', 'The two passphrases differ, so nothing was changed. Try again.')
+}
+
+/**
+ * All key roles, in the order in which a keystore lists them. The signer package has the same list, but loading that package would slow
+ * down the help.
+ */
+const roles: Readonly<Record<MetadataRole, string>> = {
+  root: 'authorizes the keys of the other roles',
+  targets: 'signs upgrades; held by the authors',
+  snapshot: 'signs the list of the current trust documents (online key)',
+  timestamp: 'confirms regularly that the trust documents are current (online key)',
+  halt: 'halts and resumes versions',
+  admission: 'admits and revokes peers'
+}
+const schemes: Readonly<Record<Scheme, true>> = { ed25519: true, 'ecdsa-sha2-nistp256': true }
+
+export const roleWords = Object.entries(roles)
+  .map(([role, words]) => `  ${role.padEnd(11)}${words}`)
+  .join('\n')
+
+export function parseRole(text: string): MetadataRole {
+  if (Object.hasOwn(roles, text)) return text as MetadataRole
+  throw new InvalidArgumentError(`The role must be one of ${Object.keys(roles).join(', ')}.`)
+}
+
+export function collectRole(text: string, before: readonly MetadataRole[] = []): readonly MetadataRole[] {
+  return [...before, parseRole(text)]
+}
+
+export function parseScheme(text: string): Scheme {
+  if (Object.hasOwn(schemes, text)) return text as Scheme
+  throw new InvalidArgumentError(`The scheme must be one of ${Object.keys(schemes).join(', ')}.`)
 }

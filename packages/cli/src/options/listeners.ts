@@ -2,7 +2,7 @@ import { defined, InstarError } from '@instar/core'
 import type { PeerOptions } from '@instar/node'
 import { InvalidArgumentError } from 'commander'
 import type { Command } from '../command.js'
-import { parseVersion } from './numbers.js'
+import { orNone, parseVersion } from './values.js'
 
 export interface ListenerOptions {
   readonly http?: string | false
@@ -19,9 +19,9 @@ export function addListenerOptions(command: Command): Command {
   return command
     .option(
       '--http <[host:]port>',
-      'accept HTTP calls to the service at this address; the default host is 127.0.0.1; also resets the --http-* options of earlier starts (default: as before, or off)'
+      'accept HTTP calls to the service at this address, or "none"; the default host is 127.0.0.1; also resets the --http-* options of earlier starts (default: as before, or none)',
+      orNone
     )
-    .option('--no-http', 'do not accept HTTP calls to the service')
     .option(
       '--http-version <version>',
       'the version that answers requests without an Instar-Version header (default: the oldest served version)',
@@ -32,9 +32,9 @@ export function addListenerOptions(command: Command): Command {
     .option('--http-public', "let all HTTP callers in without a token, so that the service's own logins decide")
     .option(
       '--tcp <[host:]port>',
-      'pass TCP connections at this address to a program that does not speak HTTP/1.1; the default host is 127.0.0.1 (default: as before, or off)'
+      'pass TCP connections at this address to a program that does not speak HTTP/1.1, or "none"; the default host is 127.0.0.1 (default: as before, or none)',
+      orNone
     )
-    .option('--no-tcp', 'do not pass TCP connections to the program')
     .option(
       '--tcp-public',
       "allow a --tcp address that other machines can reach; only the service's own logins protect it"

@@ -1,8 +1,9 @@
-import { defined, type Program } from '@instar/core'
-import type { ProgramSettings } from '../authoring/program-folder.js'
+import { resolve } from 'node:path'
+import { defined, type Program, InstarError } from '@instar/core'
+import { stateFolderOf } from '@instar/node/control'
 import type { Command } from '../command.js'
-import { parseDuration } from './duration.js'
-import { collect } from './numbers.js'
+import type { Io } from '../io.js'
+import { parseDuration, collect } from './values.js'
 
 export interface ProgramOptions extends Pick<ProgramSettings, 'ready' | 'config'> {
   readonly startTimeout?: number
@@ -19,7 +20,7 @@ export function addProgramOptions(command: Command, readyDefault: string): Comma
     )
     .option(
       '--config <name>',
-      "for a program's folder: a value that each operator must set with instar config set; may be repeated",
+      "for a program's folder: a value that each operator must set with instar service config --set; may be repeated",
       collect
     )
     .option(
@@ -53,3 +54,34 @@ function parseReady(text: string): Program['ready'] {
   if (text === 'port' || /^\/\S*$/.test(text)) return text
   return (text.match(/(?:"[^"]*"|'[^']*'|\S)+/g) ?? []).map(word => word.replace(/"([^"]*)"|'([^']*)'/g, '$1$2'))
 }
+
+export interface AdoptOptions {
+  readonly adopt?: string
+  readonly copy?: true
+  readonly atVersion?: number
+}
+
+export const adoptHelp =
+  'take over the data folder of an existing service, and keep using it where it is; stop that service first'
+
+export const copyHelp = 'with --adopt: copy the folder into the peer, and leave the original unchanged'
+
+/** Gives the folder that `--adopt` names to the peer. @throws InstarError BadInput */
+export async function maybeAdopt(
+  { adopt, copy, atVersion }: AdoptOptions,
+  dataDirectory: string,
+  io: Io
+): Promise<void> {
+  if (adopt === undefined) {
+    if (atVersion === undefined && copy === undefined) return
+    throw new InstarError('BadInput', `${copy ? '--copy' : '--at-version'} works only together with --adopt: add it.`)
+  }
+  const { adoptDirectory } = await import('@instar/simulator-runtime/host')
+  await adoptDirectory(resolve(io.cwd, adopt), stateFolderOf(dataDirectory), {
+    version: atVersion ?? 1,
+    copies: copy === true
+  })
+}
+
+/** The settings of a program that the command line can give. */
+export type ProgramSettings = Partial<Pick<Program, 'run' | 'ready' | 'config' | 'readyMs' | 'stopMs'>>

@@ -1,7 +1,7 @@
 import type { Command } from '../command.js'
-import { collect, parseCount } from './numbers.js'
+import { addDryRunOption, type PeerOptions, type WriteOptions } from './global.js'
 import { addKeystoreOptions, type KeystoreOptions } from './keystore.js'
-import { addDryRunOption, addPeerOptions, type PeerOptions, type WriteOptions } from './common.js'
+import { collect, parseCount } from './values.js'
 
 export interface OfferOptions extends PeerOptions, WriteOptions {
   readonly out: string
@@ -23,7 +23,7 @@ export interface SpreadingOptions {
 export function addOfferOptions(command: Command, out: string): Command {
   command.option('-o, --out <file>', 'write the proposal to this file', out)
   addNumberOption(command)
-  return addPeerOptions(addDryRunOption(addAfterOption(command)))
+  return addDryRunOption(addAfterOption(command))
 }
 
 export function addNumberOption(command: Command): Command {
@@ -43,7 +43,7 @@ export function addAfterOption(command: Command): Command {
 }
 
 export function addYesOption(command: Command): Command {
-  return addKeystoreOptions(command.option('-y, --yes', 'sign without asking for confirmation'))
+  return addKeystoreOptions(command.option('-y, --yes', 'do not ask for confirmation'))
 }
 
 export function addWaitOption(command: Command, what: string): Command {

@@ -1,14 +1,13 @@
-import { Option } from 'commander'
-import type { UpgradeTerms } from '../authoring/build-upgrade.js'
-import { rollbackModes } from '../authoring/rollback.js'
+import { defined, flawOfHealth, type Health, type Needs, type ClassUpgrade } from '@instar/core'
+import { Option, InvalidArgumentError } from 'commander'
 import type { Command } from '../command.js'
-import { addDryRunOption, addPeerOptions, type PeerOptions, type WriteOptions } from './common.js'
-import { parseMoment } from './duration.js'
-import { healthExample, parseHealth } from './health.js'
-import { needsExample, parseNeeds } from './needs.js'
+import { addDryRunOption, type PeerOptions, type WriteOptions } from './global.js'
+import { keysDefaultHelp } from './keystore.js'
+import { addYesOption, type SigningOptions } from './proposal.js'
 import { parseStrategy, type WrittenStrategy } from './schedule.js'
+import { parseMoment, parseVersion, parseCount, parseDuration } from './values.js'
 
-export interface UpgradeOptions extends PeerOptions, WriteOptions, Omit<UpgradeTerms, 'title' | 'schedule' | 'nowMs'> {
+export interface UpgradeOptions extends PeerOptions, WriteOptions, UpgradeTerms {
   readonly schedule: WrittenStrategy
   readonly out: string
 }
@@ -76,5 +75,176 @@ export function addUpgradeOptions(command: Command): Command {
       ).choices(rollbackModes)
     )
     .option('-o, --out <dir>', 'the folder for proposal.json, descriptor.json and bundles/', 'upgrade')
-  return addPeerOptions(addDryRunOption(command))
+  return addDryRunOption(command)
+}
+
+/** The options that `release` and `revert` share. */
+export interface ReleaseOptions extends UpgradeOptions, SigningOptions, IrreversibleOptions {
+  /** False if the user gives `--no-wait`. */
+  readonly wait: boolean
+}
+
+export function addReleaseOptions(command: Command): Command {
+  command
+    .option('--keys <dir>', `the keystore with your keys ${keysDefaultHelp}`)
+    .option('--no-wait', 'end after publishing, and do not follow the roll-out')
+    .option('--irreversible', 'do not ask before signing an upgrade that cannot be rolled back')
+  return addUpgradeOptions(addYesOption(command))
+}
+
+/** A module or a program's folder for the peers that run one version, as in `--from 1=./from-one.ts`. */
+interface NamedStart {
+  readonly version: number
+  readonly entry: string
+}
+
+/** Options of an upgrade that supersedes bad versions (§4). */
+export interface RepairOptions {
+  readonly supersedes?: number | 'none'
+  readonly from?: readonly NamedStart[]
+}
+
+export function addRepairOptions(command: Command): Command {
+  return command
+    .option(
+      '--supersedes <version>',
+      'replace this bad version and all later versions, so that peers skip them; or "none" (default: the first version that has failed or is halted)',
+      text => (text === 'none' ? text : parseVersion(text))
+    )
+    .option(
+      '--from <version>=<module>',
+      'use this module or folder for the peers that run <version>, whose state it must read or convert; may be repeated',
+      collectStart
+    )
+}
+
+function collectStart(text: string, before: readonly NamedStart[] = []): readonly NamedStart[] {
+  return [...before, parseStart(text)]
+}
+
+function parseStart(text: string): NamedStart {
+  const at = text.indexOf('=')
+  if (at < 1 || at === text.length - 1)
+    throw new InvalidArgumentError('The value must name a version and a module: 2=./from-two.ts.')
+  return { version: parseVersion(text.slice(0, at)), entry: text.slice(at + 1) }
+}
+
+type Words = { -readonly [W in keyof Health]: Health[W] }
+
+/** The parser for each field of a health policy (§15), by the field's name on the command line. */
+const words: Readonly<Record<string, (text: string) => Words>> = {
+  wait: text => ({ waitMs: parseDuration(text) }),
+  retry: text => ({ retry: parseCount(text) }),
+  'retry-after': text => ({ retryAfterMs: parseDuration(text) }),
+  timeout: text => ({ timeoutMs: parseDuration(text) }),
+  'on-failure': text => ({ onFailure: parseOnFailure(text) }),
+  'min-calls': text => ({ minCalls: parseCount(text) }),
+  errors: text => ({ errorPercent: parsePercent(text) }),
+  'idle-commit': text => ({ idleCommitMs: parseDuration(text) }),
+  abort: text => ({ abortPercent: parsePercent(text) }),
+  probe: text => ({ probe: parseProbe(text) })
+}
+
+export const healthExample = 'wait:10s,errors:2%,min-calls:100,idle-commit:1h,probe:size/5s,timeout:6h,on-failure:back'
+
+/** Parses `off`, or a health policy such as `wait:10s,errors:2%,probe:size/5s/1s/3,on-failure:hold`. @throws InvalidArgumentError */
+export function parseHealth(text: string): Health {
+  if (text === 'off') return { off: true }
+  const policy: Words = {}
+  for (const part of text.split(',')) {
+    const [word = '', ...rest] = part.trim().split(':')
+    const parse = words[word]
+    if (parse === undefined || rest.length !== 1)
+      throw new InvalidArgumentError(
+        `A health policy is "off", or a list of <field>:<value>, separated by commas. The fields are ${Object.keys(words).join(', ')}.`
+      )
+    Object.assign(policy, parse(rest[0] ?? ''))
+  }
+  const flaw = flawOfHealth(policy)
+  if (flaw !== undefined) throw new InvalidArgumentError(`This health policy is not valid: ${flaw}.`)
+  return policy
+}
+
+/**
+ * Parses a health probe `<query>/<interval>/<timeout>/<allowed misses in a row>`, for example `size/5s/2s/3`.
+ * The query must have no arguments.
+ */
+function parseProbe(text: string): NonNullable<Health['probe']> {
+  const [method = '', every, timeout, misses, ...rest] = text.split('/')
+  if (method === '' || rest.length > 0)
+    throw new InvalidArgumentError(
+      'A probe has the form <query>[/<interval>[/<timeout>[/<misses in a row>]]], for example size/5s/2s/3.'
+    )
+  return {
+    method,
+    ...defined({
+      everyMs: every === undefined ? undefined : parseDuration(every),
+      timeoutMs: timeout === undefined ? undefined : parseDuration(timeout),
+      missesMax: misses === undefined ? undefined : parseCount(misses)
+    })
+  }
+}
+
+function parseOnFailure(text: string): 'back' | 'hold' {
+  if (text === 'back' || text === 'hold') return text
+  throw new InvalidArgumentError('The value of on-failure must be back or hold.')
+}
+
+function parsePercent(text: string): number {
+  if (/^\d{1,3}%$/.test(text)) return Number(text.slice(0, -1))
+  throw new InvalidArgumentError('A percentage has the form 5%.')
+}
+
+export const needsExample = 'disk=4GiB,memory=512MiB,node=24.1,platform=linux-x64+linux-arm64'
+
+const unitBytes: Readonly<Record<string, number>> = { MiB: 1024 ** 2, GiB: 1024 ** 3, TiB: 1024 ** 4 }
+
+/** Parses an upgrade's system requirements, such as {@link needsExample}. @throws InvalidArgumentError */
+export function parseNeeds(text: string): Needs {
+  const needs: { -readonly [Field in keyof Needs]: Needs[Field] } = {}
+  for (const word of text.split(',')) {
+    const [, name = '', value = ''] = /^([a-z]+)=(.+)$/.exec(word) ?? []
+    if (name === 'disk') needs.diskBytes = parseSize(value)
+    else if (name === 'memory') needs.memoryMiB = Math.ceil(parseSize(value) / 1024 ** 2)
+    else if (name === 'pause') needs.pauseMs = parseDuration(value)
+    else if (name === 'node' && /^\d{1,5}(\.\d{1,5}){0,2}$/.test(value)) needs.node = `>=${value}`
+    else if (name === 'platform' && /^[a-z0-9]+-[a-z0-9]+(\+[a-z0-9]+-[a-z0-9]+)*$/.test(value))
+      needs.platforms = value.split('+')
+    else throw new InvalidArgumentError(`The requirements have the form ${needsExample}.`)
+  }
+  return needs
+}
+
+function parseSize(text: string): number {
+  const [, digits, unit = ''] = /^(\d{1,9})(MiB|GiB|TiB)$/.exec(text) ?? []
+  if (digits === undefined) throw new InvalidArgumentError('A size has the form 512MiB, 4GiB or 1TiB.')
+  return Number(digits) * (unitBytes[unit] ?? 1)
+}
+
+/** The rollback modes (§8): lossless (`exact`), with a reverse transform, from a copy of the old state, or no rollback. */
+export const rollbackModes = ['exact', 'transform', 'copy', 'none'] as const satisfies ReadonlyArray<
+  ClassUpgrade['back']
+>
+
+/** The option `--irreversible`. It skips the confirmation prompts for signing and publishing an upgrade without a rollback (§8). */
+export interface IrreversibleOptions {
+  readonly irreversible?: true
+}
+
+export interface UpgradeTerms {
+  readonly notes: string
+  readonly deadline: string
+  readonly deadlineSpread: number
+  readonly retireAfter: number
+  readonly retireBy?: string | undefined
+  readonly stable: number
+  readonly introduceOver: number
+  readonly health?: Health | undefined
+  readonly probation: number
+  readonly needs?: Needs | undefined
+  /**
+   * Whether acknowledged writes survive only a process crash (`os`) or also a power cut (`disk`). By default, each class keeps its setting.
+   */
+  readonly durability?: ClassUpgrade['durability'] | undefined
+  readonly back?: ClassUpgrade['back'] | undefined
 }

@@ -1,7 +1,7 @@
 import { toPrintableJson } from '@instar/core'
 import Table from 'cli-table3'
-import type { Io, Output } from '../io.js'
-import { cleanLine, paint, type Lines, type Style } from './lines.js'
+import type { Io, Output, ProcessIo } from '../io.js'
+import { cleanLine, paint, type Lines, type Style, toTerminalText } from './lines.js'
 
 export function createOutput(io: Pick<Io, 'out' | 'hasColours'>, options: { readonly json?: true }): Output {
   const isJson = options.json === true
@@ -39,3 +39,23 @@ const noLines = Object.fromEntries(
     ...['left', 'left-mid', 'mid', 'mid-mid', 'right', 'right-mid', 'middle']
   ].map(name => [name, ''])
 )
+
+/** Creates the terminal interface for commands. It removes control characters from all output and prompts. */
+export function createIo(process: ProcessIo): Io {
+  const { openPage } = process
+  const out: Io['out'] = lines => process.out(`${toTerminalText(lines)}\n`)
+  return {
+    ...process,
+    ...createOutput({ ...process, out }, {}),
+    out,
+    err: lines => process.err(`${toTerminalText(lines)}\n`),
+    ask: question => process.ask(toTerminalText(question)),
+    askSecret: question => process.askSecret(toTerminalText(question)),
+    openPage:
+      openPage &&
+      (async () => {
+        const page = await openPage()
+        return { ...page, draw: lines => page.draw(toTerminalText(lines)) }
+      })
+  }
+}

@@ -1,11 +1,9 @@
 import { durationWords, isFailurePhase, isSwitching, type Phase } from '@instar/core'
-import type { NeighbourStatus, PeerCounts, PeerStatus } from '@instar/node/control'
+import type { NeighbourStatus, PeerCounts, PeerStatus, ControlEvent } from '@instar/node/control'
 import type { Output } from '../io.js'
 import type { Lines } from './lines.js'
 import { shortPeer } from './peer-name.js'
 import { toSizeWords } from './size-words.js'
-import { trialSummary } from './trial-text.js'
-import { programLimitsLines } from './program-limits-text.js'
 
 /** Maximum number of rows in a table of peers, unless the user passes `--peers`. */
 export const peerRowsMax = 40
@@ -222,4 +220,76 @@ function setAsideLine({ version, path, isComplete }: NonNullable<PeerStatus['set
   return isComplete
     ? `aside    data of version ${version} is kept in ${path}; delete it by hand when you no longer need it`
     : `aside    data of version ${version} is being written to ${path}; if this line stays, free some disk space`
+}
+
+/** Describes which restrictions the kernel enforces on external programs. */
+export function programLimitsLines({ programLimits }: PeerStatus, output: Output): readonly string[] {
+  if (programLimits === undefined) return []
+  const { memoryMiB, cpus, noNewPrivileges } = programLimits
+  const shown = (words: string, { enforced, reason = '' }: typeof noNewPrivileges): string =>
+    enforced ? words : output.style('red', `${words} NOT enforced (${reason})`)
+  const parts = [
+    memoryMiB === undefined ? 'no memory limit' : shown(`memory limit ${memoryMiB.max} MiB`, memoryMiB),
+    cpus === undefined ? 'no processor limit' : shown(`processor limit ${cpus.max}`, cpus),
+    shown('no new privileges', noNewPrivileges)
+  ]
+  return [`programs ${parts.join(', ')}`]
+}
+
+type Trial = NonNullable<PeerStatus['versions'][number]['trial']>
+
+export function trialSummary({ calls, errors, answered, answeredMin }: Trial): string {
+  if (calls === 0) return 'no calls yet'
+  const enough = answered >= answeredMin ? '' : ` (${answered} of ${answeredMin} required successes)`
+  return `${errors} errors in ${calls} calls${enough}`
+}
+
+/** Describes the results and the remaining time of a trial (§15). */
+export function trialLines(trial: Trial): readonly string[] {
+  const { before, crashes, probes, remarks } = trial
+  const usual = before === undefined ? '' : `; ${before.errorPercent} % of ${before.calls} failed before the switch`
+  return [
+    `trial so far: ${trialSummary(trial)}${usual}`,
+    ...(crashes === 0 ? [] : [`crashes so far: ${crashes}`]),
+    ...(probes === undefined
+      ? []
+      : [`probe ${probes.method}: ${probes.answered} answered, ${probes.missedInARow} missed in a row`]),
+    `time left: ${timesLeft(trial)}`,
+    ...remarks
+  ]
+}
+
+function timesLeft({ stableLeftMs, timeoutLeftMs, idleLeftMs }: Trial): string {
+  return [
+    `${durationWords(stableLeftMs)} until the minimum duration`,
+    ...(idleLeftMs === undefined ? [] : [`${durationWords(idleLeftMs)} until it can succeed without more calls`]),
+    ...(timeoutLeftMs === undefined ? [] : [`${durationWords(timeoutLeftMs)} until it fails`])
+  ].join(', ')
+}
+
+/** Describes an event in one line. Returns undefined for status events, which only repeat what other events have reported. */
+export function eventText(event: ControlEvent, output: Output): string | undefined {
+  const at = event.at.slice(11, 23)
+  switch (event.type) {
+    case 'phase':
+      return `${at} v${event.version} ${colourPhase(event.phase, output)}${event.reason === undefined ? '' : `: ${event.reason}`}`
+    case 'stage': {
+      const done = event.done === undefined || event.total === undefined ? '' : ` ${event.done}/${event.total}`
+      return output.style('dim', `${at} v${event.version}   ${event.stage}${done}`)
+    }
+    case 'peer': {
+      const { peer, running, versions, reachable } = event.peer
+      const pending = versions.map(({ version, phase }) => `, v${version} ${phase}`).join('')
+      return output.style(
+        'dim',
+        `${at} peer ${shortPeer(peer)} runs v${running}${pending}${reachable ? '' : ', unreachable'}`
+      )
+    }
+    case 'problem':
+      return `${at} ${output.style('red', `! ${event.problem}`)}`
+    case 'stopping':
+      return `${at} stopping`
+    case 'status':
+      return undefined
+  }
 }

@@ -3,8 +3,7 @@ import type { FaultReason, GateReason, Why } from '@instar/node/control'
 import type { Output } from '../io.js'
 import type { Lines } from './lines.js'
 import { shortPeer } from './peer-name.js'
-import { colourPhase } from './status-text.js'
-import { trialLines } from './trial-text.js'
+import { colourPhase, trialLines } from './status-text.js'
 
 /** Returns the output of `instar why`: it explains for each version why the peer does or does not upgrade to it (R18). */
 export function whyText(why: Why, output: Output, nowMs: number): Lines {

@@ -1,9 +1,9 @@
 import { fileURLToPath } from 'node:url'
 import type { ScheduleDecision } from '@instar/core'
 import { buildFunction } from '../authoring/build-schedule.js'
-import { defaultNowMs, type Situation } from './situation.js'
+import { defaultNowMs, type Situation } from '../authoring/situation.js'
 
-export type { OtherPeers, Situation } from './situation.js'
+export type { OtherPeers, Situation } from '../authoring/situation.js'
 
 /**
  * Builds a scheduling function as `instar upgrade build` does, for use in tests.

@@ -1,0 +1,148 @@
+import { readFile } from 'node:fs/promises'
+import { resolve } from 'node:path'
+import { InstarError, defined, messageOf } from '@instar/core'
+import type {
+  MetadataRole,
+  Proposal,
+  ProposeInit,
+  ExportedKey,
+  PublicKey,
+  RoleChange,
+  TrustState
+} from '@instar/signer'
+import { InvalidArgumentError } from 'commander'
+import type { Command } from '../command.js'
+import type { Io } from '../io.js'
+import { parseRole } from '../options/keystore.js'
+import { addOfferOptions, type OfferOptions } from '../options/proposal.js'
+import { collect } from '../options/values.js'
+import { offerProposal } from '../signing/sign-and-publish.js'
+
+interface Options extends OfferOptions, RotationOptions {}
+
+export function addKeysRotate(keys: Command): void {
+  const command = keys
+    .command('rotate')
+    .summary('propose to change the keys or the threshold of a role')
+    .description(
+      'Writes a proposal that adds or removes keys, or changes how many of them must sign. Use it when a signer joins or leaves, or when a key is lost or stolen. A change to the role "root", "targets", "snapshot" or "timestamp" must be signed with the root keys. A change to the role "halt" or "admission" must be signed with the targets keys. Removing a key may invalidate documents that were signed with that key. The proposal lists these documents, and they must be signed again. Thresholds of 3 of 4, 4 of 5 and 4 of 6 tolerate one dishonest key holder; 2 of 3 does not.'
+    )
+    .option('--role <role>', 'the role to change (default: the role of the added or removed key)', parseRole)
+    .option('--add <file>', 'add the public key in this file (from instar keys export); may be repeated', collect)
+    .option('--remove <key>', 'remove the key with this id (at least 8 digits); may be repeated', collect)
+    .option('--threshold <role=n>', 'how many keys of a role must sign; may be repeated', collectThreshold)
+    .examples(
+      'instar keys rotate --remove 3fa9c1d2 --add alice.json',
+      'instar keys rotate --role targets --add bob.json --add carol.json --add dave.json --threshold targets=3 -o authors.json'
+    )
+    .run(async (io, options: Options) => offerProposal(init => rotation(init, options, io), options, io))
+  addOfferOptions(command, 'rotation.json')
+}
+
+async function rotation(init: ProposeInit, options: Options, io: Io): Promise<Proposal> {
+  const { propose } = await import('@instar/signer')
+  const changes = await roleChangesOf(options, init.trusted, io)
+  const roles = Object.keys(changes) as MetadataRole[]
+  const delegated = roles.filter(role => role === 'halt' || role === 'admission')
+  if (roles.length === 0)
+    throw new InstarError('BadInput', 'Nothing would change: give --add, --remove or --threshold.')
+  if (delegated.length > 0 && delegated.length < roles.length)
+    throw new InstarError(
+      'BadInput',
+      `The keys of ${roles.join(', ')} are listed in two documents. Create a first proposal without ${delegated.join(' and ')}, and then a second one for ${delegated.join(' and ')} with --after.`
+    )
+  return delegated.length > 0
+    ? propose('targets', { roles: pick(changes, ['halt', 'admission']) }, init)
+    : propose('root', { roles: pick(changes, ['root', 'targets', 'snapshot', 'timestamp']), decisions: [] }, init)
+}
+
+function pick<Role extends MetadataRole>(changes: RoleChanges, roles: readonly Role[]): Pick<RoleChanges, Role> {
+  return Object.fromEntries(Object.entries(changes).filter(([role]) => roles.includes(role as Role))) as Pick<
+    RoleChanges,
+    Role
+  >
+}
+
+export interface RotationOptions {
+  readonly role?: MetadataRole
+  readonly add?: readonly string[]
+  readonly remove?: readonly string[]
+  readonly threshold?: readonly RoleThreshold[]
+}
+
+export type RoleChanges = Readonly<Partial<Record<MetadataRole, RoleChange>>>
+
+const bytesMax = 64 * 1024
+
+/** Returns the keys to add and remove, and the new threshold, for each role that changes. @throws InstarError BadInput */
+export async function roleChangesOf(words: RotationOptions, trusted: TrustState, io: Io): Promise<RoleChanges> {
+  const { authorizedKeys, metadataRoles } = await import('@instar/signer')
+  const added = (await Promise.all((words.add ?? []).map(file => readExportedKeys(resolve(io.cwd, file))))).flat()
+  const add = new Map<MetadataRole, PublicKey[]>()
+  for (const { role: madeFor, key } of added) {
+    const role = words.role ?? madeFor
+    // Skip keys that the role already has.
+    if (authorizedKeys(trusted, role).includes(key.keyId)) continue
+    add.set(role, [...(add.get(role) ?? []), key])
+  }
+  const roles = words.role === undefined ? metadataRoles : [words.role]
+  const remove = (words.remove ?? []).map(digits => keyMeant(digits, roles, trusted, authorizedKeys))
+  const changes = roles.map((role): readonly [MetadataRole, RoleChange] => {
+    const held = authorizedKeys(trusted, role)
+    const threshold = words.threshold?.find(each => each.role === role)?.threshold
+    return [
+      role,
+      {
+        add: add.get(role) ?? [],
+        remove: remove.filter(each => held.includes(each)),
+        ...defined({ threshold })
+      }
+    ]
+  })
+  return Object.fromEntries(
+    changes.filter(([, { add, remove, threshold }]) => add.length + remove.length > 0 || threshold !== undefined)
+  )
+}
+
+/** Returns the key id that starts with the given prefix. @throws InstarError BadInput if no key or several keys match */
+function keyMeant(
+  digits: string,
+  roles: readonly MetadataRole[],
+  trusted: TrustState,
+  keysOf: (state: TrustState, role: MetadataRole) => readonly string[]
+): string {
+  const all = new Set(roles.flatMap(role => keysOf(trusted, role)))
+  const [found, other] = [...all].filter(each => digits.length >= 8 && each.startsWith(digits.toLowerCase()))
+  if (found !== undefined && other === undefined) return found
+  throw new InstarError(
+    'BadInput',
+    `${digits} ${other === undefined ? 'matches no key of this network' : 'matches several keys'}: give at least 8 digits of a key id from instar network show.`
+  )
+}
+
+/** Reads the output of `instar keys export`, which has one key per line. */
+async function readExportedKeys(path: string): Promise<readonly ExportedKey[]> {
+  const { parseExportedKey } = await import('@instar/signer')
+  const text = await readFile(path, 'utf8').catch((cause: unknown) => {
+    throw new InstarError('BadInput', `The public key ${path} cannot be read: ${messageOf(cause)}.`, { cause })
+  })
+  const lines = text.length > bytesMax ? [''] : text.split('\n').filter(line => line.trim() !== '')
+  if (lines.length === 0) throw new InstarError('BadInput', `${path} contains no key.`)
+  return lines.map(parseExportedKey)
+}
+
+export interface RoleThreshold {
+  readonly role: MetadataRole
+  readonly threshold: number
+}
+
+/**
+ * Parses an option such as `targets=2`, which means that two targets keys must sign. The user can repeat the option.
+ *
+ * @throws InvalidArgumentError
+ */
+export function collectThreshold(text: string, before: readonly RoleThreshold[] = []): readonly RoleThreshold[] {
+  const [, role = '', count = ''] = /^([a-z]+)=(\d{1,2})$/.exec(text) ?? []
+  if (count === '') throw new InvalidArgumentError('A threshold has the form targets=2.')
+  return [...before, { role: parseRole(role), threshold: Number(count) }]
+}

@@ -1,0 +1,256 @@
+import { join, resolve } from 'node:path'
+import { InstarError, reportsFailure, durationWords } from '@instar/core'
+import type { PeerStatus, Why } from '@instar/node/control'
+import type { AdmissionChange, AdmissionMetadata, TrustState, Exclusion, GroupConfiguration } from '@instar/signer'
+import type { Command } from '../command.js'
+import { withPeer } from '../control/connect.js'
+import type { Io, Output } from '../io.js'
+import { parseVersion, collect, parseCount } from '../options/values.js'
+import { resolveAnyPeer, shortPeer, resolvePeer } from '../output/peer-name.js'
+import { type SignAndPublishOptions, addAdmissionOptions, changeAdmission } from '../signing/sign-and-publish.js'
+import { admissionLedgerFile } from '../trust/keystore.js'
+
+export function addMemberCommands(member: Command): void {
+  for (const add of [addRevoke, addGone, addGroup]) add(member)
+}
+
+interface RevokeOptions extends SignAndPublishOptions {
+  readonly undo?: true
+  readonly failed?: number
+  readonly blocking?: number
+}
+
+function addRevoke(member: Command): void {
+  const command = member
+    .command('revoke')
+    .argument(
+      '[peers...]',
+      'full peer ids, short ids as shown by instar status, or serial numbers of certificates or invitations'
+    )
+    .summary('revoke peers, certificates or invitations')
+    .description(
+      'Use this if a peer misbehaves or its key was stolen. The revoked peer then has no influence on upgrades, even if it has a valid certificate. It can still connect and make calls. You can also revoke a certificate or an invitation by its serial number. Revoking an invitation revokes all certificates that came from it. Revoking a peer also revokes the invitation that it joined with, unless other peers used the same invitation. If they did, the invitation stays valid, and the command lists those peers. The command signs and publishes the next admission document.'
+    )
+    .option(
+      '--failed <version>',
+      'also revoke all other admitted peers that report a failure of this version',
+      parseVersion
+    )
+    .option(
+      '--blocking <version>',
+      'also revoke the peers that this peer waits for before it upgrades to this version; some schedules name only a sample of them',
+      parseVersion
+    )
+    .option('--undo', 'undo instar member revoke or instar member gone for these peers')
+    .examples(
+      'instar member revoke …vnc6iDEp …LGsjwLE2 --keys ./keys',
+      'instar member revoke 3f0c9a5be1d24c78a6b0d1e2f3a4b5c6 --keys ./keys --yes',
+      'instar member revoke --failed 7 --keys ./keys',
+      'instar member revoke --undo …vnc6iDEp --keys ./keys'
+    )
+    .run(async (io, given: readonly string[], options: RevokeOptions) => {
+      const { failed, blocking } = options
+      if (given.length === 0 && failed === undefined && blocking === undefined)
+        throw new InstarError(
+          'BadInput',
+          'Name the peers or serials to revoke, or give a version with --failed or --blocking.'
+        )
+      const { admissionOf } = await import('@instar/signer')
+      const { status, names } = await withPeer(options, io, async client => {
+        const status = await client.wholeStatus()
+        const names = [...given]
+        if (failed !== undefined) names.push(...failedAt(failed, status))
+        if (blocking !== undefined)
+          names.push(...waitedFor(blocking, await client.why(undefined, knownPeersMax), status))
+        return { status, names }
+      })
+      if (options.undo === true) {
+        await changeAdmission(trusted => undone(names, status, admissionOf(trusted)), options, io)
+        return
+      }
+      const change = revoked(names, status, io)
+      const expired = await expiredSerials(options, status.network, io)
+      const forget = (trusted: TrustState) => [...admissionOf(trusted).revoked].filter(each => expired.has(each))
+      await changeAdmission(trusted => ({ ...change, forget: forget(trusted) }), options, io)
+    })
+  addAdmissionOptions(command, 'revocation.json')
+}
+
+/** Returns the other admitted peers that report a failure of a version. @throws InstarError BadInput if there are no such peers */
+function failedAt(version: number, { peers }: PeerStatus): readonly string[] {
+  const failed = peers.filter(
+    ({ admitted, versions }) => admitted && versions.some(each => each.version === version && reportsFailure(each))
+  )
+  if (failed.length > 0) return failed.map(({ peer }) => peer)
+  throw new InstarError(
+    'BadInput',
+    `Nothing was changed, because no other admitted peer reports a failure of version ${version}.`
+  )
+}
+
+/** No peer knows more peers than this, so `why` lists all of them. */
+const knownPeersMax = 100_000
+
+/**
+ * Returns the other peers for which this peer's upgrade to a version waits.
+ *
+ * @throws InstarError BadInput if there are no such peers, or if they are most of the network, because the version is then still spreading
+ */
+function waitedFor(version: number, { versions }: Why, status: PeerStatus): readonly string[] {
+  const gates = versions.find(each => each.version === version)?.gates ?? []
+  // Take only the first closed gate. The peers that later gates wait for may be honest, and held up by that first gate too.
+  const peers = (gates.find(({ open }) => !open)?.waitsFor ?? []).filter(peer => peer !== status.peer)
+  const size = status.peers.filter(({ admitted }) => admitted).length + 1
+  if (peers.length > 0 && peers.length <= size / 2) return peers
+  const reason =
+    peers.length === 0
+      ? `this peer does not wait for other peers to upgrade to version ${version}: run the command at a peer that waits`
+      : `version ${version} waits for most of the network (${peers.length} of ${size} peers): let the version spread, or name the peers`
+  throw new InstarError('BadInput', `Nothing was changed, because ${reason}.`)
+}
+
+const serialText = /^[0-9a-f]{32}$/
+
+interface Named {
+  readonly serials: readonly string[]
+  readonly peers: readonly string[]
+}
+
+function parseNames(names: readonly string[], status: PeerStatus): Named {
+  const isSerial = (name: string): boolean => serialText.test(name)
+  const peers = names.filter(name => !isSerial(name)).map(name => resolveAnyPeer(name, status))
+  return { serials: [...new Set(names.filter(isSerial))], peers: [...new Set(peers)] }
+}
+
+function revoked(names: readonly string[], status: PeerStatus, output: Output): AdmissionChange {
+  const { serials, peers } = parseNames(names, status)
+  const known = [{ peer: status.peer, certificate: status.admission.certificate }, ...status.peers]
+  /** Returns the other peers that joined with the same invitation. */
+  const guestsOf = (invitation: string): readonly string[] =>
+    known
+      .filter(({ peer, certificate }) => certificate?.invitation === invitation && !peers.includes(peer))
+      .map(({ peer }) => peer)
+  for (const guest of serials.flatMap(guestsOf)) output.line(`This revokes the certificate of ${guest} as well.`)
+  const invitations = known.flatMap(({ peer, certificate }) =>
+    peers.includes(peer) ? (certificate?.invitation ?? []) : []
+  )
+  const shared = [...new Set(invitations)].filter(each => !serials.includes(each) && guestsOf(each).length > 0)
+  for (const invitation of shared)
+    output.line(
+      `The ticket of a revoked peer can still admit new peers, because ${guestsOf(invitation).map(shortPeer).join(', ')} joined with it too. Admit those peers by name (instar member admit --all), then revoke the ticket (instar member revoke ${invitation}).`
+    )
+  const revoke = [...serials, ...invitations.filter(each => !shared.includes(each))]
+  return { revoke: [...new Set(revoke)], exclude: peers.map(peer => ({ peer })) }
+}
+
+/** Builds the admission change for `instar member revoke --undo`. @throws InstarError BadInput if a name is neither revoked nor declared gone */
+function undone(
+  names: readonly string[],
+  status: PeerStatus,
+  { revoked: held, excluded }: AdmissionMetadata
+): AdmissionChange {
+  const { serials, peers } = parseNames(names, status)
+  const counts = [...serials.filter(each => !held.has(each)), ...peers.filter(each => !excluded.has(each))]
+  if (counts.length === 0) return { forget: serials, readmit: peers }
+  throw new InstarError(
+    'BadInput',
+    `Nothing was changed, because these are neither revoked nor declared gone: ${counts.join(', ')}.`
+  )
+}
+
+const dayMs = 86_400_000
+
+/** Returns the serial numbers of this keystore's expired certificates and invitations, which the revocation list no longer needs. */
+async function expiredSerials({ keys }: RevokeOptions, network: string, io: Io): Promise<ReadonlySet<string>> {
+  if (keys === undefined) return new Set()
+  const { openAdmissionLedger } = await import('@instar/signer')
+  const issued = await openAdmissionLedger(join(resolve(io.cwd, keys), admissionLedgerFile)).issued(network)
+  return new Set(issued.filter(({ expiresMs }) => expiresMs < io.now() - dayMs).map(({ serial }) => serial))
+}
+
+function addGone(member: Command): void {
+  const command = member
+    .command('gone')
+    .argument('<peers...>', 'full peer ids, or the short ids that instar status and instar why show')
+    .summary('declare lost peers gone, so that no peer waits for them')
+    .description(
+      'Use this when a machine is lost or switched off for good. The other peers then no longer wait for the lost peer to upgrade, and may stop serving the old version that it ran. The command signs and publishes the next admission document. If the lost peer ever starts again, the other peers automatically stop treating it as gone.'
+    )
+    .examples('instar member gone …vnc6iDEp --keys ./keys')
+    .run(async (io, names: readonly string[], options: SignAndPublishOptions) => {
+      const status = await withPeer(options, io, async client => client.wholeStatus())
+      const peers = [...new Set(names.map(name => resolvePeer(name, status)))]
+      for (const { peer, reachable, lastHeardMs } of status.peers)
+        if (peers.includes(peer) && reachable)
+          io.line(
+            `${shortPeer(peer)} sent an announcement ${durationWords(lastHeardMs)} ago. If it is still running, other peers ignore it until it restarts.`
+          )
+      const exclude = peers.map(peer => lastStartOf(peer, status))
+      await changeAdmission(() => ({ exclude }), options, io)
+    })
+  addAdmissionOptions(command, 'gone.json')
+}
+
+/**
+ * Builds the admission entry that marks a peer as gone. The entry contains the peer's restart counter (epoch), so it stops applying if the
+ * peer starts again.
+ *
+ * @throws InstarError BadInput if the peer cannot be declared gone
+ */
+function lastStartOf(peer: string, { peer: self, peers, admission }: PeerStatus): Exclusion {
+  if (peer === self) throw new InstarError('BadInput', `${shortPeer(peer)} is the local peer, and it is running.`)
+  if (admission.excluded.some(each => each.peer === peer && each.upToEpoch === undefined))
+    throw new InstarError('BadInput', `${shortPeer(peer)} is revoked, so no peer waits for it.`)
+  const known = peers.find(each => each.peer === peer)
+  if (known !== undefined) return { peer, upToEpoch: known.epoch }
+  throw new InstarError('BadInput', `${shortPeer(peer)} has never sent an announcement, so no peer waits for it.`)
+}
+
+interface GroupOptions extends SignAndPublishOptions {
+  readonly add?: readonly string[]
+  readonly remove?: readonly string[]
+  readonly limit?: number
+}
+
+function addGroup(member: Command): void {
+  const command = member
+    .command('group')
+    .argument('<name>', 'the name of the group')
+    .summary('change the members and the limit of a replica group')
+    .description(
+      'Sets which peers belong to a replica group, and how many of them may be down for an upgrade at the same time. Peers do not enforce this limit yet, but schedules such as rolling:1:<group> use the list of members. The command creates the group if it does not exist. It signs and publishes the new settings of the group.'
+    )
+    .option('--add <peer>', 'add the peer with this complete id; may be repeated', collect)
+    .option('--remove <peer>', 'remove the peer with this complete id; may be repeated', collect)
+    .option('--limit <n>', 'how many members may be down at the same time (default: as before, or 1)', parseCount)
+    .examples(
+      'instar member group north --add 12D3KooWEyop… --add 12D3KooWGzCC… --limit 1 --keys ./keys',
+      'instar member group north --remove 12D3KooWGzCC… --keys ./keys'
+    )
+    .run(async (io, name: string, options: GroupOptions) => {
+      await changeAdmission(async trusted => ({ groups: [await changed(name, options, trusted)] }), options, io)
+    })
+  addAdmissionOptions(command, 'group.json')
+}
+
+/** Returns the new members and limit of a group. @throws InstarError BadInput if the options do not fit the group */
+async function changed(
+  group: string,
+  { add = [], remove = [], limit }: GroupOptions,
+  trusted: TrustState
+): Promise<GroupConfiguration> {
+  const { admissionOf, nextGroup } = await import('@instar/signer')
+  const known = admissionOf(trusted).groups.get(group)
+  const notMember = remove.find(each => known?.members.includes(each) !== true)
+  if (notMember !== undefined) throw new InstarError('BadInput', `${notMember} is not in group ${group}.`)
+  const members = [...(known?.members ?? []), ...add].filter(each => !remove.includes(each))
+  if (members.length === 0)
+    throw new InstarError('BadInput', `Group ${group} would be empty: name its members with --add.`)
+  const next = { group, members, limit: limit ?? known?.limit ?? 1 }
+  if (next.limit < 1 || next.limit > members.length)
+    throw new InstarError(
+      'BadInput',
+      `The limit of group ${group} must be between 1 and its number of members, ${members.length}.`
+    )
+  return nextGroup(trusted, next)
+}

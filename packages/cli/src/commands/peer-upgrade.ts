@@ -1,0 +1,115 @@
+import { setTimeout as pause } from 'node:timers/promises'
+import { durationWords } from '@instar/core'
+import type { RehearsalReport } from '@instar/node/control'
+import type { Command } from '../command.js'
+import { withPeer } from '../control/connect.js'
+import type { ControlClient } from '../control/control-client.js'
+import type { Output } from '../io.js'
+import { addDryRunOption, type PeerOptions, type WriteOptions } from '../options/global.js'
+import { parseVersion } from '../options/values.js'
+import type { Lines } from '../output/lines.js'
+import { toSizeWords } from '../output/size-words.js'
+
+export function addPeerUpgradeCommands(peer: Command): void {
+  for (const add of [addPeerApprove, addPeerRehearse]) add(peer)
+}
+
+function addPeerApprove(peer: Command): void {
+  const command = peer
+    .command('approve')
+    .argument('<version>', 'the version to upgrade to', parseVersion)
+    .summary('approve an upgrade on this peer')
+    .description(
+      'Approves an upgrade on this peer. An upgrade with the schedule "manual" waits for this approval. With --now, the peer does not wait for any schedule, for a maintenance window, or for other peers to serve the version. If failures at other peers have paused the roll-out, the approval lets this peer upgrade anyway. A halt, a hold (instar halt --local) or the policy rule "highest-version" can still block the upgrade. If you approve a version during its trial, the peer turns off the health checks of that trial.'
+    )
+    .option('--now', 'do not wait for the schedule')
+    .examples('instar peer approve 2 --data ./one', 'instar peer approve 2 --now --data ./one')
+    .run(async (io, version: number, options: PeerOptions & WriteOptions & { readonly now?: boolean }) => {
+      const { dryRun: isDry = false, now = false } = options
+      await withPeer(options, io, async client => (isDry ? client.status() : client.approve(version, { now })))
+      const what = `v${version} at this peer${now ? ', without waiting for the schedule' : ''}`
+      io.result({ approved: version, now, dryRun: isDry }, () => `${isDry ? 'Would approve' : 'Approved'} ${what}.`)
+    })
+  addDryRunOption(command)
+}
+
+function addPeerRehearse(peer: Command): void {
+  peer
+    .command('rehearse')
+    .argument('[version]', 'the version to try (default: the next one)', parseVersion)
+    .summary('try an upgrade on a copy of the state')
+    .description(
+      'Shows how long calls will wait during an upgrade, how much disk space the upgrade needs, and whether the upgrade works with the real data. The peer continues to serve calls during this test. The command copies the state of the peer, and runs the upgrade on the copied state. The command also tests the conversion back to the old state, if the upgrade has one. Peers run this test automatically before each upgrade that converts the state. --timeout has no effect here; Ctrl-C ends the test.'
+    )
+    .examples('instar peer rehearse --data ./one', 'instar peer rehearse 2 --json | jq .pauseMs')
+    .run(async (io, version: number | undefined, options: PeerOptions) => {
+      const report = await withPeer(
+        options,
+        io,
+        async client => {
+          const rehearsing = client.rehearse(version)
+          await showProgress(client, rehearsing, io)
+          return rehearsing
+        },
+        'endless'
+      )
+      io.result(report, () => reportText(report))
+    })
+}
+
+const lookEveryMs = 500
+
+async function showProgress(client: ControlClient, rehearsing: Promise<unknown>, output: Output): Promise<void> {
+  const over = rehearsing.then(
+    () => true,
+    () => true
+  )
+  let shown = ''
+  while (!(await Promise.race([over, pause(lookEveryMs, false)]))) {
+    const { versions } = await client.status()
+    const stage = versions.map(each => each.progress?.stage ?? '').find(each => /^(copying|rehearsing)/.test(each))
+    if (stage === undefined || stage === shown || output.isJson) continue
+    shown = stage
+    output.line(stage === 'copying' ? 'Copying the state…' : `${stage.replace('rehearsing', 'Run')}…`)
+  }
+}
+
+function backText({ pauseMs, entries, differs }: NonNullable<RehearsalReport['back']>): string {
+  const same = differs === 0 ? 'all as before the upgrade' : `${differs} of them changed`
+  return `  rolling back        about ${durationWords(Math.max(1, pauseMs))}, tested on the copy: ${entries} entries, ${same}`
+}
+
+function roundTripLines({ calls, unchecked, failures }: NonNullable<RehearsalReport['roundTrip']>): string[] {
+  const verdict =
+    failures.length === 0
+      ? `exact: old → new → old on the copy changed no answer (calls compared: ${calls})`
+      : 'by copy, which sets the writes of the trial aside, because old → new → old on the copy failed:'
+  return [
+    `  rolling back        ${verdict}`,
+    ...failures.map(each => `                      ${each}`),
+    ...(unchecked.length === 0 ? [] : [`  not compared        ${unchecked.join(', ')}: no call returned lasting data`])
+  ]
+}
+
+function reportText(report: RehearsalReport): Lines {
+  const { version, entries, files, bytesBefore, bytesAfter, diskBytes, transformMs, pauseMs, elapsedMs, unread } =
+    report
+  if (report.skipped !== undefined)
+    return [
+      `The upgrade to v${version} was NOT tested, because ${report.skipped}.`,
+      `  calls will wait     about ${durationWords(Math.max(1, pauseMs))}, plus the migration and the start of the program`,
+      `  needed on disk      ${toSizeWords(diskBytes)} in addition`
+    ]
+  const filesWords = files === 0 ? '' : ` and ${files} files`
+  return [
+    `The upgrade to v${version} works on a copy of the state of v${report.stateVersion}.`,
+    `  calls will wait     about ${durationWords(Math.max(1, pauseMs))}`,
+    `  transform           ${durationWords(Math.max(1, transformMs))}`,
+    `  state               ${entries} entries${filesWords}, ${toSizeWords(bytesBefore)}; afterwards ${report.entriesAfter} entries, ${toSizeWords(bytesAfter)}`,
+    `  needed on disk      ${toSizeWords(diskBytes)} in addition`,
+    ...(report.back === undefined ? [] : [backText(report.back)]),
+    ...(report.roundTrip === undefined ? [] : roundTripLines(report.roundTrip)),
+    `  took                ${durationWords(elapsedMs)}`,
+    ...(unread.length === 0 ? [] : [`  not checked         ${unread.join(', ')}: the class has no readEntry for it`])
+  ]
+}

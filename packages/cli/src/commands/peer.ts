@@ -1,0 +1,199 @@
+import { durationWords, InstarError, defined, toIsoTime } from '@instar/core'
+import type { RestoreOffer } from '@instar/node'
+import type { Garbage, GarbageReport } from '@instar/node/control'
+import type { Command } from '../command.js'
+import { withPeer } from '../control/connect.js'
+import { Refused } from '../exit-code.js'
+import type { Io } from '../io.js'
+import {
+  type PeerOptions,
+  addDryRunOption,
+  type WriteOptions,
+  type JsonOptions,
+  dataDirectoryOf
+} from '../options/global.js'
+import type { Lines } from '../output/lines.js'
+import { toSizeWords } from '../output/size-words.js'
+
+export function addPeerCommands(peer: Command): void {
+  for (const add of [addPeerStop, addGc, addPeerRestore, addPeerReset]) add(peer)
+}
+
+const progressEveryMs = 5000
+
+function addPeerStop(peer: Command): void {
+  const command = peer
+    .command('stop')
+    .summary('stop a running peer')
+    .description(
+      'Stops a running peer and waits until its process has ended. Calls in progress finish first. Afterwards you can copy its data directory, for example for a backup. At its next start, the peer continues with the same state.'
+    )
+    .examples('instar peer stop --data ./one && cp -a ./one ./backup')
+    .run(async (io, options: PeerOptions) => {
+      const startMs = io.now()
+      const progress = setInterval(() => {
+        io.line(`The peer is still stopping after ${durationWords(io.now() - startMs)}, because calls are running.`)
+      }, progressEveryMs)
+      try {
+        await withPeer(options, io, client => client.stop())
+      } catch (thrown) {
+        throw thrown instanceof InstarError && thrown.code === 'Timeout' ? notEnded(options, io, thrown) : thrown
+      } finally {
+        clearInterval(progress)
+      }
+      io.result({ stopped: true }, () => 'The peer has stopped.')
+    })
+  command.timeout('2m')
+}
+
+function notEnded(options: PeerOptions, io: Io, cause: InstarError): InstarError {
+  const directory = dataDirectoryOf(options, io)
+  return new InstarError(
+    'Timeout',
+    `The peer in ${directory} has not stopped within ${durationWords(options.timeout)}. It continues to stop: wait longer with --timeout, or kill its process, which loses no data.`,
+    { detail: { directory }, cause }
+  )
+}
+
+interface GcOptions extends PeerOptions, WriteOptions {}
+
+function addGc(peer: Command): void {
+  const command = peer
+    .command('gc')
+    .summary('delete unused code and old states')
+    .description(
+      'Frees disk space immediately, and lists what is kept and why. A running peer also cleans up by itself every ten minutes, but that automatic cleanup deletes only data that has been unused for a day. The command deletes three things: code that no upgrade or rollback needs, old states that exceed the limits of the policy rule "old-states", and files left by killed processes. The command keeps files from the last hour, because they may belong to an upgrade that is being published. To delete more old states, first lower the limits with instar peer policy old-states.'
+    )
+    .examples('instar peer gc --dry-run --data ./one', 'instar peer gc --json | jq "[.removed[].bytes] | add"')
+    .run(async (io, options: GcOptions) => {
+      const dryRun = options.dryRun === true
+      // The command has no timeout, because deleting can take long on a slow disk. Ctrl-C ends the command, but the peer continues to
+      // delete.
+      const report = await withPeer(options, io, client => client.collectGarbage({ dryRun }), 'endless')
+      io.result(report, () => garbageText(report))
+      const { length } = report.failed
+      if (length > 0)
+        throw new InstarError(
+          'DataDirectoryDamaged',
+          `${length === 1 ? 'One unused item' : `${length} unused items`} could not be deleted. The peer retries at its next cleanup.`
+        )
+    })
+  addDryRunOption(command)
+}
+
+function garbageText({ dryRun, removed, later, kept, failed }: GarbageReport): Lines {
+  const total = toSizeWords(removed.reduce((sum, each) => sum + each.bytes, 0))
+  const isNothing = removed.length === 0 && failed.length === 0
+  return [
+    ...(isNothing ? ['There is nothing to delete.'] : []),
+    ...part(dryRun ? `Would delete ${total}:` : `Deleted ${total}:`, removed),
+    ...part('Could not be deleted:', failed),
+    ...part('Unused, but too new to delete:', later, each => `; can be deleted from ${each.from}`),
+    ...part('Kept:', kept)
+  ]
+}
+
+function part<Of extends Garbage>(title: string, all: readonly Of[], end: (each: Of) => string = () => ''): string[] {
+  if (all.length === 0) return []
+  return [title, ...all.map(each => `  ${nameOf(each)}, ${toSizeWords(each.bytes)}: ${each.because}${end(each)}`)]
+}
+
+function nameOf({ kind, name }: Garbage): string {
+  if (kind === 'bundle' && /^[0-9a-f]{64}$/.test(name)) return `bundle ${name.slice(0, 12)}…`
+  return kind === 'state' && name.startsWith('version') ? `state of ${name}` : name
+}
+
+interface RestoreOptions extends JsonOptions, WriteOptions {
+  readonly data?: string
+  readonly yes?: true
+}
+
+function addPeerRestore(peer: Command): void {
+  const command = peer
+    .command('restore')
+    .summary('restore the state that a peer had before an upgrade')
+    .description(
+      'Use this as a last resort if an upgrade has damaged the state of a stopped peer. The peer keeps its old state for a while after an upgrade (see the policy rule "old-states"). This command restores that old state. All changes made since the upgrade are LOST. The command shows the time of the old state and asks for confirmation. The command also keeps the current state, so that you can undo the restore. The peer then runs the old version and does not upgrade until you run instar resume --local.'
+    )
+    .argument('[version]', 'the version to restore (if omitted, the command only lists the available states)')
+    .option('--yes', 'do not ask for confirmation')
+    .addHelpText('after', '\nExample:\n  $ instar peer stop --data ./one\n  $ instar peer restore 1 --data ./one')
+    .run(async (io, text: string | undefined, options: RestoreOptions) => {
+      const dataDirectory = dataDirectoryOf(options, io)
+      const version = text === undefined ? undefined : Number(text)
+      if (version !== undefined && (!Number.isSafeInteger(version) || version < 1))
+        throw new Refused(`${text} is not a version.`)
+      const { restorePeer } = await import('@instar/node')
+      const confirm = async (offer: RestoreOffer): Promise<boolean> => {
+        const question = `${lossOf(offer)} Restore the state of version ${offer.version}? [y/N] `
+        return options.yes === true || /^y(es)?$/i.test((await io.ask(question)).trim())
+      }
+      const isOnlyLook = version === undefined || options.dryRun === true
+      const { offer, done } = await restorePeer({
+        dataDirectory,
+        version,
+        now: io.now,
+        ...defined({ confirm: isOnlyLook ? undefined : confirm })
+      })
+      if (isOnlyLook) {
+        io.result({ ...offer, restored: false }, () => [
+          `${offer.peer} runs version ${offer.running}. Available states:`,
+          ...offer.states.map(each => `  version ${each.version}, from ${toIsoTime(each.sinceMs)}`),
+          `To restore version ${offer.version}: instar peer restore ${offer.version}. ${lossOf(offer)}`
+        ])
+        return
+      }
+      if (!done) throw new Refused('Nothing was changed.')
+      io.result(
+        { ...offer, restored: true },
+        () =>
+          `Restored the state of version ${offer.version} from ${toIsoTime(offer.sinceMs)} at ${offer.peer}. The peer will run version ${offer.version} and will not upgrade until you run instar resume --local. To undo the restore: instar peer restore ${offer.running}.`
+      )
+    })
+  addDryRunOption(command)
+}
+
+function lossOf({ running, version, sinceMs }: RestoreOffer): string {
+  const back = running > version ? ` The peer goes from version ${running} back to ${version}.` : ''
+  return `All calls that this peer has answered since ${toIsoTime(sinceMs)} will be LOST.${back} Calls that it has sent to other peers are not undone, and may be sent again. Peers that have retired version ${version} will refuse its calls.`
+}
+
+interface ResetOptions extends JsonOptions, WriteOptions {
+  readonly data?: string
+  readonly yes?: true
+}
+
+function addPeerReset(peer: Command): void {
+  const command = peer
+    .command('reset')
+    .summary('reset a stopped peer to its initial state')
+    .description(
+      'Use this if a peer has the status "diverged": the peer has committed an upgrade that the network has rejected. Also use it if the state and the journal of a peer contradict each other. At its next start, the peer joins the network like a new one, and its service starts from the initial state. The command deletes nothing: it moves the old state and journal to another folder in the data directory. The peer keeps its identity, trust documents, bundles and audit log. It forgets holds and the rules from "instar peer policy". If a rule must apply when the peer joins again, put that rule into config.json.'
+    )
+    .option('--yes', 'do not ask for confirmation')
+    .addHelpText('after', '\nExample:\n  $ instar peer stop --data ./one\n  $ instar peer reset --data ./one')
+    .run(async (io, options: ResetOptions) => {
+      const dataDirectory = dataDirectoryOf(options, io)
+      if (options.dryRun === true) {
+        io.result(
+          { dryRun: true, dataDirectory },
+          () => `Would move the state and the journal in ${dataDirectory} to another folder.`
+        )
+        return
+      }
+      const question = `The object of this peer will start again with its initial state. Reset the peer in ${dataDirectory}? [y/N] `
+      if (options.yes !== true && !/^y(es)?$/i.test((await io.ask(question)).trim()))
+        throw new Refused('Nothing was changed.')
+      const { resetPeer } = await import('@instar/node')
+      const { peer, aside, moved, joinsAsNewcomer } = await resetPeer({ dataDirectory, now: io.now })
+      const next = joinsAsNewcomer
+        ? 'At its next start, the peer connects to another one and joins the network again'
+        : 'The peer knows no other peer. Unless you start it with --bootstrap, it begins at version 1'
+      io.result({ peer, aside, moved, joinsAsNewcomer }, () =>
+        moved.length === 0
+          ? `There was neither a state nor a journal. ${next}.`
+          : `Moved the ${moved.join(' and the ')} of ${peer} to ${aside}. ${next}.`
+      )
+    })
+  addDryRunOption(command)
+}

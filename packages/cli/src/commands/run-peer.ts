@@ -1,0 +1,129 @@
+import { defined } from '@instar/core'
+import type { Peer, PeerOptions } from '@instar/node'
+import { readControlAccess, type ControlEvent } from '@instar/node/control'
+import { createControlClient } from '../control/control-client.js'
+import type { Io, Output } from '../io.js'
+import { eventText, countsText } from '../output/status-text.js'
+
+/** Shells use this exit code for a process that Ctrl-C has ended. */
+const interruptedExitCode = 130
+
+export async function runPeer(io: Io, peerOptions: PeerOptions): Promise<void> {
+  // Install the signal handlers first. In a container this process may be PID 1, which ignores signals that have no handler.
+  const interrupts = new Interrupts(io)
+  try {
+    // Load the large node package only here, so that all other commands start quickly.
+    const { createPeer } = await import('@instar/node')
+    const peer = await createPeer(peerOptions)
+    // The peer can fail before the `await` below. Without this handler, Node would then end the process.
+    peer.stopped.catch(() => undefined)
+    // Ignore errors of `stop` here, because `peer.stopped` reports them too.
+    interrupts.first.then(() => peer.stop()).catch(() => undefined)
+    if (!interrupts.wasInterrupted()) {
+      await serve(peer, peerOptions.dataDirectory, io).catch((thrown: unknown) => {
+        // If Ctrl-C interrupts the start, errors of the start are expected. `peer.stopped` still reports real failures.
+        if (!interrupts.wasInterrupted()) throw thrown
+      })
+    }
+    await peer.stopped
+    io.result({ stopped: true }, () => 'Stopped.')
+    // End the process explicitly, because timers of libp2p would keep it alive for another second.
+    io.exit(0)
+  } finally {
+    interrupts.release()
+  }
+}
+
+async function serve(peer: Peer, dataDirectory: string, output: Output): Promise<void> {
+  await peer.start()
+  await introduce(
+    dataDirectory,
+    defined({ http: peer.httpUrl(), tcp: peer.tcpUrl(), metrics: peer.metricsUrl() }),
+    output
+  )
+  for (const warning of peer.warnings())
+    output.result({ type: 'warning', warning }, () => output.style('yellow', `! ${warning}`))
+  await Promise.race([peer.stopped, follow(dataDirectory, output)])
+}
+
+class Interrupts {
+  readonly #first = Promise.withResolvers<undefined>()
+  /** Resolves at the first Ctrl-C. The second Ctrl-C ends the process at once. */
+  readonly first = this.#first.promise
+  readonly release: () => void
+  #count = 0
+
+  constructor(io: Io) {
+    this.release = io.onInterrupt(() => {
+      if (++this.#count > 1) return io.exit(interruptedExitCode)
+      io.line('Stopping after the running calls have ended. Press Ctrl-C again to stop immediately.')
+      this.#first.resolve(undefined)
+    })
+  }
+
+  wasInterrupted(): boolean {
+    return this.#count > 0
+  }
+}
+
+async function introduce(
+  dataDirectory: string,
+  urls: { http?: string; tcp?: string; metrics?: string },
+  output: Output
+): Promise<void> {
+  const client = createControlClient(await readControlAccess(dataDirectory))
+  const [status, ticket] = [await client.status(), await client.ticket()]
+  const { peer, network, addresses, running } = status
+  const shown = { peer, network, class: status.class, addresses, running: running.version, ticket }
+  output.result({ ...shown, ...urls }, () => [
+    `peer     ${peer}`,
+    status.joined
+      ? `class    ${status.class}, version ${running.version}`
+      : 'joining  it asks other peers for the current version',
+    ...addresses.map(address => `address  ${address}`),
+    ...Object.entries(urls).map(([name, url]) => `${name.padEnd(9)}${url}`),
+    `ticket   ${ticket}`,
+    ...(status.admission.policy === 'open'
+      ? []
+      : [`         (for clients; to admit new peers: instar ticket --data ${dataDirectory} --keys <dir>)`]),
+    '',
+    `Press Ctrl-C to stop. To see its status, run in another terminal: instar status --data ${dataDirectory}`,
+    ''
+  ])
+}
+
+/** Prints the peer's events. Skips `problem` events, because `status` events report the same problems. */
+async function follow(dataDirectory: string, output: Output): Promise<void> {
+  const client = createControlClient(await readControlAccess(dataDirectory))
+  let known: readonly string[] = []
+  const printPeers = createPeerSummary(output)
+  for await (const event of client.events()) {
+    if (event.type === 'status') {
+      const { problems } = event.status
+      for (const problem of problems.filter(each => !known.includes(each)))
+        output.result({ type: 'problem', at: event.at, problem }, () => output.style('red', `! ${problem}`))
+      known = problems
+      printPeers(event)
+    }
+    const text = event.type === 'problem' ? undefined : eventText(event, output)
+    if (text !== undefined) output.result(event, () => text)
+  }
+}
+
+const summaryEveryMs = 60_000
+
+/**
+ * Prints the peer counts when they change, at most once a minute. A large network needs this summary, because events report only some of
+ * its peers.
+ */
+function createPeerSummary(output: Output): (event: Extract<ControlEvent, { type: 'status' }>) => void {
+  let last = ''
+  let lastMs = -Infinity
+  return ({ at, status: { peers, peerCounts } }) => {
+    const text = countsText(peerCounts, output)
+    if (peerCounts.known <= peers.length || text === last || Date.parse(at) - lastMs < summaryEveryMs) return
+    last = text
+    lastMs = Date.parse(at)
+    output.line(`${at.slice(11, 23)} peers: ${text}`)
+  }
+}

@@ -1,0 +1,106 @@
+import { durationWords, InstarError } from '@instar/core'
+import type { TimerTarget, QueuedCallTarget, ShownQueuedCall } from '@instar/node/control'
+import type { Command } from '../command.js'
+import { withPeer } from '../control/connect.js'
+import type { Output } from '../io.js'
+import type { PeerOptions } from '../options/global.js'
+import { parseCount, parseVersion } from '../options/values.js'
+import type { Lines } from '../output/lines.js'
+
+export function addServiceCommands(service: Command): void {
+  for (const add of [addTimers, addOutbox]) add(service)
+}
+
+interface ListOptions extends PeerOptions {
+  readonly limit: number
+  readonly remove?: true
+}
+
+function addTimers(service: Command): void {
+  service
+    .command('timers')
+    .argument('[name]', 'with --remove: the name of one timer')
+    .summary('list or remove the timers that the service has set')
+    .description(
+      'Lists the commands that the object has scheduled with ctx.setTimer, earliest first. A timer with several attempts has a command that keeps failing. To see why, run instar log. Remove a timer if it always fails, or if the peer no longer serves its version. You cannot undo the removal.'
+    )
+    .option('--limit <count>', 'list at most this many timers', parseCount, 100)
+    .option('--remove', 'remove timers without running them')
+    .option('--at-version <version>', 'with --remove: all timers of this version', parseVersion)
+    .examples('instar service timers', 'instar service timers --remove --at-version 2')
+    .run(async (io, named: string | undefined, options: ListOptions & { readonly atVersion?: number }) => {
+      if (options.remove === true) {
+        const target = timersMeant(named, options.atVersion)
+        const cleared = await withPeer(options, io, client => client.clearTimers(target))
+        io.result({ cleared }, () => `Removed ${cleared} ${cleared === 1 ? 'timer' : 'timers'}.`)
+        return
+      }
+      if ((named ?? options.atVersion) !== undefined)
+        throw new InstarError(
+          'BadInput',
+          'A name or a version selects timers to remove: add --remove, or leave it out.'
+        )
+      const timers = await withPeer(options, io, client => client.timers(options.limit))
+      const rows = timers.map(({ name, method, version = 'any', next, everyMs, attempts }) =>
+        [name, method, version, next, everyMs === undefined ? '' : durationWords(everyMs), attempts].map(String)
+      )
+      io.result({ timers }, () =>
+        rows.length === 0
+          ? 'No timer is set.'
+          : io.table(['NAME', 'COMMAND', 'VERSION', 'NEXT', 'EVERY', 'ATTEMPTS'], rows)
+      )
+    })
+}
+
+function timersMeant(name: string | undefined, version: number | undefined): TimerTarget {
+  if (name !== undefined && version === undefined) return { name }
+  if (name === undefined && version !== undefined) return { version }
+  throw new InstarError('BadInput', 'Give either the name of a timer or --at-version.')
+}
+
+function addOutbox(service: Command): void {
+  service
+    .command('outbox')
+    .argument('[ids...]', 'with --remove: the ids of calls')
+    .summary('list or remove the calls that wait to be sent to other peers')
+    .description(
+      'Lists the calls that the object has queued with ctx.after, oldest first. Each receiver gets its calls in this order, so a call that keeps failing holds up the later calls to its receiver. Remove a call if it keeps crashing its receiver, or if the receiver will never return. The command that queued the call is not undone, and you cannot undo the removal. If the peer is just sending the call, the removal waits up to 30 seconds for the result.'
+    )
+    .option('--to <peer>', 'only the calls to this receiver')
+    .option('--limit <count>', 'list at most this many calls', parseCount, 100)
+    .option('--remove', 'remove calls without sending them')
+    .examples('instar service outbox', 'instar service outbox --remove 3f9a1c07b2e4')
+    .run(async (io, ids: readonly string[], options: ListOptions & { readonly to?: string }) => {
+      const { to } = options
+      if (options.remove !== true) {
+        if (ids.length > 0)
+          throw new InstarError('BadInput', 'Ids select calls to remove: add --remove, or leave them out.')
+        const calls = await withPeer(options, io, client => client.queuedCalls(options.limit, to))
+        const none = to === undefined ? 'No call is queued.' : `No call to ${options.to} is queued.`
+        io.result({ calls }, () => (calls.length === 0 ? none : tableOf(calls, io)))
+        return
+      }
+      const target = callsMeant(ids, to)
+      const calls = await withPeer(options, io, client => client.clearQueuedCalls(target), 'endless')
+      io.result({ calls }, () =>
+        calls.length === 0
+          ? 'Removed nothing: no such call is queued. The call may have been delivered meanwhile.'
+          : [`Removed ${calls.length} ${calls.length === 1 ? 'call' : 'calls'}:`, tableOf(calls, io)]
+      )
+    })
+}
+
+function callsMeant(ids: readonly string[], peer: string | undefined): QueuedCallTarget {
+  if (ids.length > 0 && peer === undefined) return { ids: [...ids] }
+  if (ids.length === 0 && peer !== undefined) return { peer }
+  throw new InstarError('BadInput', 'Give either the ids of calls or --to. `instar service outbox` shows both.')
+}
+
+function tableOf(calls: readonly ShownQueuedCall[], output: Output): Lines {
+  const rows = calls.map(({ id, peer, className, method, version, queued, attempts, lastError = '', mayHaveRun }) =>
+    [id, peer, `${className}.${method}`, version, queued, attempts, lastError, mayHaveRun ? 'unknown' : 'no'].map(
+      String
+    )
+  )
+  return output.table(['ID', 'TO', 'COMMAND', 'VERSION', 'QUEUED', 'ATTEMPTS', 'LAST ERROR', 'HAS RUN'], rows)
+}

@@ -1,0 +1,193 @@
+import { resolve } from 'node:path'
+import { closing, InstarError } from '@instar/core'
+import { bundlesFolderOf } from '@instar/node/control'
+import type { Carried, CarriedPeer } from '@instar/node/mirror'
+import { Option } from 'commander'
+import type { Command } from '../command.js'
+import { withPeer } from '../control/connect.js'
+import { isFolder } from '../files.js'
+import type { Io } from '../io.js'
+import { addDryRunOption, type PeerOptions, type WriteOptions, dataDirectoryOf } from '../options/global.js'
+import { parseVersion } from '../options/values.js'
+import type { Lines } from '../output/lines.js'
+import { toSizeWords } from '../output/size-words.js'
+
+export function addTransferCommands(network: Command): void {
+  for (const add of [addExport, addImport]) add(network)
+}
+
+interface ExportOptions extends PeerOptions, WriteOptions {
+  readonly mirror?: true
+  readonly from?: number
+  readonly to?: number
+  readonly bundles: boolean
+}
+
+function addExport(network: Command): void {
+  const command = network
+    .command('export')
+    .argument('<path>', 'the file to write, or the folder of the mirror; it may exist already')
+    .summary('write the upgrades to one file or a mirror, for offline peers')
+    .description(
+      'Writes one file with the upgrades that the local peer knows, and with the status of other peers. A peer without a connection reads the file with instar network import. The local peer may be running or stopped. If it is stopped, its own status is missing from the file.\n\nWith --mirror, the command writes a static TUF repository that any web server can serve. Export it regularly, because readers reject a mirror whose timestamp has expired.'
+    )
+    .addOption(new Option('--mirror', 'write a folder for a web server').conflicts(['from', 'to']))
+    .option('--from <version>', 'first version to export (default: 1)', parseVersion)
+    .option('--to <version>', 'last version to export (default: the newest that the peer knows)', parseVersion)
+    .option('--no-bundles', 'leave out the code')
+    .examples('instar network export network.instar --from 7', 'instar network export --mirror /srv/www/upgrades')
+    .run((io, path: string, options: ExportOptions) =>
+      (options.mirror === true ? writeMirror : writeOneFile)(path, options, io)
+    )
+  addDryRunOption(command)
+}
+
+async function writeOneFile(file: string, options: ExportOptions, io: Io): Promise<void> {
+  const { exportOffline } = await import('@instar/node/mirror')
+  const exported = await withAnyPeer(options, io, async peer =>
+    exportOffline({
+      network: peer.network,
+      trusted: await peer.trustDocuments(),
+      announcements: await peer.announcements(),
+      file: resolve(io.cwd, file),
+      from: options.from,
+      to: options.to,
+      bundles: options.bundles ? bundlesFolderOf(dataDirectoryOf(options, io)) : undefined,
+      now: io.now,
+      dryRun: options.dryRun === true,
+      onStep: step => io.line(`  ${step}`)
+    })
+  )
+  io.result({ file, ...exported }, () => [
+    `${options.dryRun === true ? 'Would write' : 'Wrote'} ${file}: versions ${exported.from} to ${exported.to}, ${count(exported.documents, 'trust document')}, ${count(exported.announcements, 'announcement')}, ${count(exported.bundles.length, 'bundle')}${exported.bytes === 0 ? '' : `, ${toSizeWords(exported.bytes)}`}.`,
+    ...exported.missingBundles.map(
+      id => `The file lacks the bundle ${id.slice(0, 16)}, because this peer does not have it.`
+    )
+  ])
+}
+
+async function writeMirror(directory: string, options: ExportOptions, io: Io): Promise<void> {
+  const { exportMirror } = await import('@instar/node/mirror')
+  const exported = await withAnyPeer(options, io, async peer =>
+    exportMirror({
+      network: peer.network,
+      trusted: await peer.trustDocuments(),
+      directory: resolve(io.cwd, directory),
+      nowMs: io.now(),
+      bundles: options.bundles ? bundlesFolderOf(dataDirectoryOf(options, io)) : undefined,
+      dryRun: options.dryRun === true
+    })
+  )
+  const until = new Date(exported.freshUntilMs).toISOString()
+  io.result({ directory, ...exported }, () => [
+    `${options.dryRun === true ? 'Would write' : 'Wrote'} ${count(exported.written, 'file')} to ${directory}; ${exported.kept} stay as they are. ${count(exported.bundles.length, 'bundle')}.`,
+    `The mirror is valid until ${until}: export it again before then.`,
+    ...exported.missingBundles.map(
+      id => `The mirror lacks the bundle ${id.slice(0, 16)}, because this peer does not have it.`
+    )
+  ])
+}
+
+type ImportOptions = PeerOptions & WriteOptions & { readonly bundles: boolean }
+
+function addImport(network: Command): void {
+  const command = network
+    .command('import')
+    .argument('<source>', 'a file, or the folder or HTTP address of a mirror')
+    .summary('read upgrades from a file or a mirror')
+    .description(
+      'Imports what instar network export wrote. The peer may be running or stopped. Imported data is verified as strictly as data from the network, and the peer keeps its newer documents. If a file shows that enough other peers have committed a version, the peer upgrades directly to that version. You can interrupt the command and run it again.'
+    )
+    .option('--no-bundles', 'for a mirror: leave out the code')
+    .examples('instar network import network.instar', 'instar network import https://upgrades.example.org/')
+    .run((io, source: string, options: ImportOptions) => {
+      const isMirror = /^\w+:\/\//.test(source) || isFolder(resolve(io.cwd, source))
+      return (isMirror ? readMirror : readOneFile)(source, options, io)
+    })
+  addDryRunOption(command)
+}
+
+async function readOneFile(file: string, options: ImportOptions, io: Io): Promise<void> {
+  const { importOffline } = await import('@instar/node/mirror')
+  const dryRun = options.dryRun === true
+  const imported = await withAnyPeer(options, io, peer =>
+    importOffline({
+      peer,
+      file: resolve(io.cwd, file),
+      nowMs: io.now(),
+      dryRun,
+      onStep: step => io.line(`  ${step}`)
+    })
+  )
+  const { index, descriptors, announcements, bytes, ...changes } = imported
+  io.result({ file, network: index.network, from: index.from, to: index.to, ...changes }, () => [
+    `${file}, made ${index.made}: versions ${index.from} to ${index.to}, ${count(descriptors, 'descriptor')}, ${count(announcements, 'announcement')}, ${count(index.bundles.length, 'bundle')}, ${toSizeWords(bytes)}.`,
+    importText(changes, dryRun)
+  ])
+}
+
+async function readMirror(source: string, options: ImportOptions, io: Io): Promise<void> {
+  const { importMirror, openMirror } = await import('@instar/node/mirror')
+  const dryRun = options.dryRun === true
+  const changes = await withAnyPeer(options, io, peer =>
+    importMirror({
+      peer,
+      mirror: openMirror(source, { cwd: io.cwd }),
+      nowMs: io.now(),
+      withBundles: options.bundles,
+      dryRun,
+      onStep: step => io.line(`  ${step}`)
+    })
+  )
+  io.result({ source, ...changes }, () => importText(changes, dryRun))
+}
+
+export function importText(
+  { documents, known, unused, heard, bundles, missingBundles }: Carried,
+  dryRun = false
+): Lines {
+  const verb = dryRun ? 'would accept' : 'accepted'
+  return [
+    `The peer ${verb} ${count(documents, 'new document')}. It knew ${known} already.`,
+    ...(unused === 0
+      ? []
+      : [`It ignored ${count(unused, 'document')} that it cannot verify with its trusted documents.`]),
+    ...(heard === 0 ? [] : [`It received announcements of ${count(heard, 'peer')}.`]),
+    ...(bundles.length === 0
+      ? []
+      : [`It ${dryRun ? 'would receive' : 'received'} ${count(bundles.length, 'bundle')}.`]),
+    ...missingBundles.map(id => `The bundle ${id.slice(0, 16)} is missing, so the peer will fetch it from other peers.`)
+  ]
+}
+
+export function count(amount: number, what: string): string {
+  return `${amount} ${what}${amount === 1 ? '' : 's'}`
+}
+
+/**
+ * Runs an operation with a peer, whether it is running or not. If it is running, the operation uses its control API. Otherwise it uses the
+ * data directory.
+ */
+export async function withAnyPeer<T>(
+  options: PeerOptions,
+  io: Io,
+  operation: (peer: CarriedPeer) => Promise<T>
+): Promise<T> {
+  const asked = { done: false }
+  try {
+    return await withPeer(
+      options,
+      io,
+      async client => {
+        const { network } = await client.status()
+        asked.done = true
+        return operation({ network, ...client })
+      },
+      'endless'
+    )
+  } catch (thrown) {
+    if (asked.done || !(thrown instanceof InstarError) || thrown.code !== 'PeerNotRunning') throw thrown
+  }
+  const { openStoppedPeer } = await import('@instar/node/mirror')
+  return closing(await openStoppedPeer(dataDirectoryOf(options, io)), operation)
+}

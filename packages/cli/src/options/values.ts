@@ -1,0 +1,40 @@
+import { InvalidArgumentError } from 'commander'
+
+/** Parses a version such as `2` or `v2`. @throws InvalidArgumentError */
+export function parseVersion(text: string): number {
+  const digits = text.replace(/^v/, '')
+  if (!/^[1-9]\d{0,6}$/.test(digits)) throw new InvalidArgumentError('A version is a positive whole number.')
+  return Number(digits)
+}
+
+export function parseCount(text: string): number {
+  if (!/^\d{1,10}$/.test(text)) throw new InvalidArgumentError('The value must be a whole number that is not negative.')
+  return Number(text)
+}
+
+export function collect(value: string, before: readonly string[] = []): readonly string[] {
+  return [...before, value]
+}
+
+/** Parses the value of a remembered option. `none` turns the option off. */
+export function orNone(text: string): string | false {
+  return text !== 'none' && text
+}
+
+const unitMs: Readonly<Record<string, number>> = { ms: 1, s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 }
+
+/** Converts a duration such as `500ms`, `10s`, `5m`, `2h` or `7d` to milliseconds. @throws InvalidArgumentError */
+export function parseDuration(text: string): number {
+  const [, digits, unit = ''] = /^(\d+(?:\.\d+)?)(ms|s|m|h|d)$/.exec(text) ?? []
+  if (digits === undefined) throw new InvalidArgumentError('A duration has the form 500ms, 10s, 5m, 2h or 7d.')
+  return Math.round(Number(digits) * (unitMs[unit] ?? 1))
+}
+
+/** Parses an ISO time in UTC, or a duration from now such as `7d`, and returns an ISO time. @throws InvalidArgumentError */
+export function parseMoment(text: string, nowMs: number): string {
+  if (/^\d+(\.\d+)?(ms|s|m|h|d)$/.test(text)) return new Date(nowMs + parseDuration(text)).toISOString()
+  const ms = Date.parse(text)
+  if (!/^\d{4}-\d{2}-\d{2}T.*Z$/.test(text) || Number.isNaN(ms))
+    throw new InvalidArgumentError('A time has the form 2026-03-01T12:00:00Z, or 7d for 7 days from now.')
+  return new Date(ms).toISOString()
+}

@@ -1,0 +1,198 @@
+import { mkdir, readdir, readFile } from 'node:fs/promises'
+import { join, resolve } from 'node:path'
+import { durationWords, certificateBytesMax, InstarError, messageOf } from '@instar/core'
+import type { CertificateAnswer } from '@instar/node/control'
+import type { Certificate, TrustState } from '@instar/signer'
+import { withPeer } from '../control/connect.js'
+import { writeAtomically, isFolder } from '../files.js'
+import type { Io } from '../io.js'
+import type { PeerOptions, WriteOptions } from '../options/global.js'
+import { signCertificate, type AdmissionKeys, admissionKeysOf, recordCertificate } from '../trust/keystore.js'
+import { readTrustAfter } from '../trust/read-trust.js'
+import type { Admittee } from './admittees.js'
+import { askToSign, type SignProposalOptions } from './sign-proposal.js'
+
+export interface Issue {
+  readonly admittees: readonly Admittee[]
+  readonly keys: AdmissionKeys
+  readonly network: string
+  readonly lifeMs: number
+}
+
+export function admittanceWords({ peer, class: name, groups }: Admittee, lifeMs: number): string {
+  return `${peer} as ${name}${groups.length > 0 ? ` in ${groups.join(', ')}` : ''} for ${durationWords(lifeMs)}`
+}
+
+/** Number of certificates delivered concurrently. Sequential delivery would be slow: each unreachable peer costs several seconds. */
+const atOnce = 16
+
+/** Signs certificates and gives them to the local peer, which delivers them. Prints the result for each. */
+export async function issueToPeers(issue: Issue, options: PeerOptions, io: Io): Promise<void> {
+  for (let from = 0; from < issue.admittees.length; from += atOnce) {
+    const signed = await signAll({ ...issue, admittees: issue.admittees.slice(from, from + atOnce) }, io)
+    const answers = signed.map(async ({ bytes }) => withPeer(options, io, client => client.submitCertificate(bytes)))
+    for (const [i, { outcome }] of (await Promise.all(answers)).entries()) {
+      const { admittee, record } = signed[i] as Signed
+      io.result(
+        { ...record, outcome },
+        () =>
+          `Admitted ${admittanceWords(admittee, issue.lifeMs)}, certificate ${record.serial}. ${deliveryWords(outcome)}`
+      )
+    }
+  }
+}
+
+/** Signs certificates and writes them to files. `path` is the file, or a folder that gets one file `<peer>.json` for each certificate. */
+export async function issueToFiles(
+  issue: Issue,
+  { path, isFolder }: { readonly path: string; readonly isFolder: boolean },
+  io: Io
+): Promise<void> {
+  const { signers, threshold } = issue.keys
+  const complete = signers.length >= threshold
+  if (isFolder) await mkdir(resolve(io.cwd, path), { recursive: true })
+  for (const { admittee, record, bytes } of await signAll(issue, io)) {
+    const out = isFolder ? join(path, `${admittee.peer}.json`) : path
+    await writeAtomically(resolve(io.cwd, out), bytes)
+    io.result({ ...record, out, complete }, () =>
+      complete
+        ? `Admitted ${admittanceWords(admittee, issue.lifeMs)}. Deliver the certificate: instar proposal publish ${out}`
+        : `Signed ${out} with ${signers.length} of ${threshold} keys. The next signer runs: instar proposal sign ${out} --keys <dir>`
+    )
+  }
+}
+
+interface Signed {
+  readonly admittee: Admittee
+  readonly bytes: Uint8Array
+  readonly record: Omit<Admittee, 'until'> & { readonly serial: string; readonly expires: string }
+}
+
+async function signAll({ admittees, keys, network, lifeMs }: Issue, io: Io): Promise<readonly Signed[]> {
+  const signed: Signed[] = []
+  for (const admittee of admittees) {
+    const { peer, class: name, groups } = admittee
+    const init = { network, peer, class: name, groups, nowMs: io.now(), lifeMs }
+    const { bytes, certificate } = await signCertificate(init, keys)
+    const { serial, expiresMs } = certificate
+    signed.push({
+      admittee,
+      bytes,
+      record: { peer, serial, class: name, groups, expires: new Date(expiresMs).toISOString() }
+    })
+  }
+  return signed
+}
+
+/** Whether a path names a certificate or a folder of certificates, as `instar member admit --out` writes them. */
+export async function holdsCertificates(path: string, io: Io): Promise<boolean> {
+  try {
+    const [first = path] = await filesIn(path, io)
+    return 'signed' in (JSON.parse(await readFile(resolve(io.cwd, first), 'utf8')) as object)
+  } catch {
+    // The caller then reads the path as a proposal, and reports what is wrong with it.
+    return false
+  }
+}
+
+/** Passes certificates to the local peer, which delivers each as soon as its owner is connected. */
+export async function deliverCertificates(path: string, options: PeerOptions & WriteOptions, io: Io): Promise<void> {
+  for (const file of await filesIn(path, io)) {
+    const bytes = await readCertificateFile(file, io)
+    if (options.dryRun === true) {
+      io.result({ dryRun: true, file }, () => `Would deliver ${file}.`)
+      continue
+    }
+    const answer = await withPeer(options, io, async client => client.submitCertificate(bytes))
+    const { peer, certificate, outcome } = answer
+    io.result(answer, () => `${file} admits ${peer} until ${certificate.expires}. ${deliveryWords(outcome)}`)
+  }
+}
+
+interface CertificateFile {
+  readonly file: string
+  readonly bytes: Uint8Array
+  readonly certificate: Certificate
+  /** Says which peer the certificate admits, and on which terms. */
+  readonly words: string
+}
+
+/** Reads a certificate or a folder of certificates. @throws InstarError BadInput, WrongNetwork */
+export async function readCertificates(path: string, network: string, io: Io): Promise<readonly CertificateFile[]> {
+  const { parseCertificate } = await import('@instar/signer')
+  const read: CertificateFile[] = []
+  for (const file of await filesIn(path, io)) {
+    const bytes = await readCertificateFile(file, io)
+    const certificate = parseCertificate(bytes, network)
+    const { peer, class: name, groups, expiresMs } = certificate
+    const words = `${file} admits ${peer} as ${name}${groups.length > 0 ? ` in ${groups.join(', ')}` : ''} until ${new Date(expiresMs).toISOString()}.`
+    read.push({ file, bytes, certificate, words })
+  }
+  return read
+}
+
+/** Shows certificates, asks for confirmation, and adds the signatures of the keystore's admission keys to their files. */
+export async function signCertificates(path: string, options: SignProposalOptions, io: Io): Promise<void> {
+  const trusted = await withPeer(options, io, client => readTrustAfter(client, options.after ?? [], io))
+  const keys = await admissionKeysOf(options, trusted, io)
+  const files = await readCertificates(path, trusted.network, io)
+  const words = files.map(each => each.words)
+  io.line(words)
+  if (options.dryRun === true) {
+    io.result({ dryRun: true, words }, () => 'Dry run: nothing was signed.')
+    return
+  }
+  await askToSign(options, io)
+  for (const file of files) await signFile(file, trusted, keys, io)
+}
+
+async function signFile(
+  { file, bytes: before, certificate }: CertificateFile,
+  trusted: TrustState,
+  { signers, ledger }: AdmissionKeys,
+  io: Io
+): Promise<void> {
+  const { addSignature, signatureCount } = await import('@instar/signer')
+  const { peer, serial } = certificate
+  await recordCertificate(certificate, ledger, io.now())
+  let bytes = before
+  for (const signer of signers) {
+    if (signatureCount(trusted, bytes).signed >= signatureCount(trusted, bytes).threshold) break
+    bytes = await addSignature(trusted, bytes, signer)
+  }
+  await writeAtomically(resolve(io.cwd, file), bytes)
+  const { signed, threshold } = signatureCount(trusted, bytes)
+  io.result({ peer, serial, signed, threshold }, () =>
+    signed >= threshold
+      ? `Signed by ${signed} of ${threshold} keys. Deliver it: instar proposal publish ${file}`
+      : `Signed by ${signed} of ${threshold} keys. Send ${file} to the next signer.`
+  )
+}
+
+async function filesIn(path: string, io: Io): Promise<readonly string[]> {
+  const at = resolve(io.cwd, path)
+  return isFolder(at) ? (await readdir(at)).sort().map(name => join(path, name)) : [path]
+}
+
+async function readCertificateFile(file: string, io: Io): Promise<Uint8Array> {
+  const path = resolve(io.cwd, file)
+  let bytes: Uint8Array
+  try {
+    bytes = new Uint8Array(await readFile(path))
+  } catch (cause) {
+    throw new InstarError('BadInput', `${path} cannot be read: ${messageOf(cause)}.`, { cause })
+  }
+  if (bytes.byteLength <= certificateBytesMax) return bytes
+  throw new InstarError('BadInput', `${path} is larger than any certificate.`)
+}
+
+export function deliveryWords(outcome: CertificateAnswer['outcome']): string {
+  switch (outcome) {
+    case 'kept':
+      return 'The local peer uses it from now on.'
+    case 'handedOver':
+      return 'It was delivered to the peer.'
+    case 'waits':
+      return 'The peer is not reachable now. The local peer will deliver the certificate as soon as it is connected to it.'
+  }
+}

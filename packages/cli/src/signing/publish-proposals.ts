@@ -1,0 +1,318 @@
+import { dirname, join } from 'node:path'
+import { setTimeout as pause } from 'node:timers/promises'
+import { durationWords, InstarError } from '@instar/core'
+import type { DocumentVerdict, Submission, NeighbourHeads, PeerStatus } from '@instar/node/control'
+import type { FinishedProposals, OnlineKeys, Proposal, TrustState } from '@instar/signer'
+import { askIfIrreversible } from '../authoring/rollback.js'
+import { newBundlesOf, uploadBundles } from '../authoring/upload-bundles.js'
+import { withPeer } from '../control/connect.js'
+import type { ControlClient } from '../control/control-client.js'
+import { Refused } from '../exit-code.js'
+import type { Io, Output } from '../io.js'
+import type { PeerOptions, WriteOptions } from '../options/global.js'
+import type { KeystoreOptions } from '../options/keystore.js'
+import type { SpreadingOptions } from '../options/proposal.js'
+import type { IrreversibleOptions } from '../options/upgrade.js'
+import { maybeOnlineKeysOf, openKeystore } from '../trust/keystore.js'
+import { readAnyTrust, readTrustState, readTrustAfter } from '../trust/read-trust.js'
+
+export interface PublishOptions extends WriteOptions, KeystoreOptions, SpreadingOptions, IrreversibleOptions {
+  /** The keystore to sign with. If it lacks the snapshot and timestamp keys, a peer that holds those keys signs the new timestamp. */
+  readonly keys?: string
+}
+
+/** A proposal that has enough signatures to be published, and its file. */
+export interface ReadyProposal {
+  readonly proposal: Proposal
+  readonly path: string
+}
+
+/**
+ * Publishes fully signed proposals, in the given order, after uploading their bundles.
+ * 1. Fetch the newest documents from all reachable peers, to detect a conflicting document with the same number.
+ * 2. Give the signed documents to the local peer.
+ * 3. Sign a new snapshot and timestamp, if the keystore has the keys for them (the online keys). If not, wait until a peer signs them.
+ *
+ * @throws InstarError ProposalOutdated, ProposalConflict, NotTrusted, or Timeout if no peer signs a new timestamp in time
+ */
+export async function publishProposals(
+  ready: readonly ReadyProposal[],
+  options: PublishOptions,
+  io: Io
+): Promise<void> {
+  const { numberOf } = await import('@instar/signer')
+  const isDry = options.dryRun === true
+  for (const { proposal } of isDry ? [] : ready)
+    if (proposal.kind === 'upgrade') await askIfIrreversible(proposal.change.descriptor, options, io, 'publish')
+  if (!isDry) await uploadAll(ready, options, io)
+  const finished = await withPeer(options, io, async client => {
+    await catchUp(client, io)
+    const finished = await finish(ready, client, options, io)
+    if (isDry) return finished
+    await submitDocuments(client, finished, io)
+    return finished
+  })
+  for (const { record, text } of ready.map(({ proposal }) => publishedWords(proposal, numberOf))) {
+    io.result(isDry ? { ...record, dryRun: true } : record, () =>
+      isDry ? `Would publish ${text}.` : `${upperFirst(text)} is published.`
+    )
+  }
+  if (isDry || options.wait === 0) return
+  await follow(ready, finished, options, io)
+}
+
+/** Lets the local peer fetch the newest documents from its neighbours, and prints a note if some neighbours did not answer. */
+async function catchUp(client: ControlClient, output: Output): Promise<void> {
+  const peers = await client.catchUp()
+  const silent = peers.filter(each => each.heads === undefined)
+  if (silent.length === 0) return
+  output.line(output.style('yellow', `Note: ${silent.length} of ${peers.length} connected peers did not answer.`))
+}
+
+async function finish(
+  ready: readonly ReadyProposal[],
+  client: ControlClient,
+  options: PublishOptions,
+  io: Io
+): Promise<Finished> {
+  const { finishProposals } = await import('@instar/signer')
+  const proposals = ready.map(each => each.proposal)
+  const trusted = await readTrustState(client)
+  const signed = await finishProposals(proposals, trusted, undefined, io.now())
+  // Apply all proposals before searching the keystore for the snapshot and timestamp keys, because a proposal can replace those keys.
+  const onlineKeys = await onlineKeysAt(options, signed, io)
+  if (onlineKeys === undefined) return { ...signed, joined: false }
+  const joined = await finishProposals(proposals, trusted, onlineKeys, io.now())
+  return { ...joined, joined: joined.state.targets !== undefined }
+}
+
+interface Finished extends FinishedProposals {
+  /** Whether this command signed the new timestamp itself. If false, the command waits for a peer to sign the timestamp. */
+  readonly joined: boolean
+}
+
+async function onlineKeysAt(
+  options: PublishOptions,
+  { state }: FinishedProposals,
+  io: Io
+): Promise<OnlineKeys | undefined> {
+  const { keys } = options
+  return keys === undefined ? undefined : maybeOnlineKeysOf(await openKeystore({ ...options, keys }, io), state)
+}
+
+/** Uploads the bundles of all upgrades. `--timeout` does not limit the upload, because the files of a program can take minutes. */
+async function uploadAll(ready: readonly ReadyProposal[], options: PublishOptions, io: Io): Promise<void> {
+  const proposals = ready.map(each => each.proposal)
+  if (proposals.every(each => each.kind !== 'upgrade')) return
+  const { finishProposals } = await import('@instar/signer')
+  // Check the proposals before the slow upload, so that the author learns at once if they cannot be published.
+  await withPeer(options, io, async client => {
+    await client.catchUp()
+    await finishProposals(proposals, await readTrustState(client), undefined, io.now())
+  })
+  for (const { proposal, path } of ready)
+    await withPeer(options, io, client => upload(proposal, path, client, options, io), 'endless')
+}
+
+async function upload(
+  proposal: Proposal,
+  path: string,
+  client: ControlClient,
+  options: PublishOptions,
+  io: Io
+): Promise<void> {
+  if (proposal.kind !== 'upgrade') return
+  const folder = join(dirname(path), 'bundles')
+  const { log } = await readAnyTrust(client, io.now())
+  await uploadBundles(client, newBundlesOf(proposal.change.descriptor, log, folder), folder, (id, uploaded) =>
+    io.result({ bundle: id, uploadedFiles: uploaded }, () =>
+      uploaded === 0 ? `The peer already has bundle ${id.slice(0, 16)}.` : `Uploaded bundle ${id.slice(0, 16)}.`
+    )
+  )
+}
+
+function publishedWords(
+  proposal: Proposal,
+  numberOf: (proposal: Proposal) => number
+): { readonly record: object; readonly text: string } {
+  if (proposal.kind === 'upgrade') {
+    const { version, title } = proposal.change.descriptor
+    return { record: { published: version }, text: `version ${version}, ${title},` }
+  }
+  const number = numberOf(proposal)
+  return { record: { published: proposal.kind, number }, text: `${proposal.kind} ${number}` }
+}
+
+async function follow(
+  ready: readonly ReadyProposal[],
+  { state, joined }: Finished,
+  options: PublishOptions,
+  io: Io
+): Promise<void> {
+  const upgrade = ready.map(each => each.proposal).find(each => each.kind === 'upgrade')
+  if (upgrade === undefined) await tellWhoHeard(state, options, io)
+  else await tellWhoKnows(upgrade.change.descriptor.version, options, io)
+  const { rolesToSign } = await import('@instar/signer')
+  const missing = rolesToSign(state, io.now()).filter(role => role !== 'snapshot' && role !== 'timestamp')
+  for (const role of missing) {
+    io.line(
+      `No upgrade starts until the holders of the ${role} keys sign the next document: instar network renew --role ${role}`
+    )
+  }
+  // Do not wait for a new timestamp while another required document is still unsigned.
+  if (joined || missing.length > 0) return
+  if (!(await watchJoin(options, io, options.wait)))
+    throw new InstarError(
+      'Timeout',
+      `The proposal is published, but no peer with online keys signed a new timestamp within ${durationWords(options.wait)}. Until then, no upgrade starts. Start a peer with --online-keys, or ask a holder of the online keys to run instar network renew --keys <dir>.`,
+      { detail: { published: ready.length } }
+    )
+}
+
+async function tellWhoHeard(state: TrustState, options: PublishOptions, io: Io): Promise<void> {
+  const { heard, connected } = await pollNeighbourHeads(
+    options,
+    io,
+    peer => isNeighbourUpToDate(peer, state),
+    options.wait
+  )
+  io.result({ heard, connected }, () =>
+    connected === 0
+      ? 'No other peer is connected. Other peers will receive it when they connect.'
+      : `${heard} of ${connected} connected peers have received it.`
+  )
+}
+
+async function tellWhoKnows(version: number, options: PublishOptions, io: Io): Promise<void> {
+  const { known, peers } = await watchSpread(options, io, version, options.wait)
+  io.result({ version, known, peers }, () =>
+    known === peers
+      ? `${peers === 0 ? 'This peer knows no other peers' : `All ${peers} other peers know the version`}. To follow the upgrade: instar status --watch`
+      : `${known} of ${peers} other peers know the version after ${durationWords(options.wait)}. To follow the upgrade: instar status --watch`
+  )
+}
+
+function upperFirst(text: string): string {
+  return text.slice(0, 1).toUpperCase() + text.slice(1)
+}
+
+/** Lets the peer catch up, and returns what it trusts once the proposals of `--after` are published. */
+export function readNewestTrust(
+  options: PeerOptions & { readonly after?: readonly string[] },
+  io: Io
+): Promise<TrustState> {
+  return withPeer(options, io, async client => {
+    await catchUp(client, io)
+    return readTrustAfter(client, options.after ?? [], io)
+  })
+}
+
+/** Sends documents to a peer and prints for each whether the peer accepts it. @throws Refused if the peer does not accept a document */
+export async function submitDocuments(client: ControlClient, submission: Submission, output: Output): Promise<void> {
+  const verdicts = await client.submit(submission)
+  for (const verdict of verdicts) output.result(verdict, () => `  ${verdictWords(verdict)}`)
+  const refused = verdicts.find(isRefusal)
+  if (refused !== undefined) throw new Refused(`The peer refused ${verdictWords(refused)}.`)
+}
+
+/** Whether the peer refused a document. A document that the peer already has does not count as refused. */
+function isRefusal({ verdict, code }: DocumentVerdict): boolean {
+  return verdict === 'reject' || (verdict === 'ignore' && code !== 'Known')
+}
+
+function verdictWords({ document, verdict, code, detail }: DocumentVerdict): string {
+  const why = [code, detail].filter(part => part !== undefined).join(': ')
+  return `${document}: ${verdict}${why === '' ? '' : ` (${why})`}`
+}
+
+export interface Heard {
+  readonly heard: number
+  readonly connected: number
+}
+
+const lookEveryMs = 250
+
+/** Polls the connected peers for their newest trust documents, until all peers satisfy the condition or `waitMs` has passed. */
+export async function pollNeighbourHeads(
+  options: PeerOptions,
+  io: Io,
+  isThere: (peer: NeighbourHeads) => boolean,
+  waitMs: number
+): Promise<Heard> {
+  let heard: Heard = { heard: 0, connected: 0 }
+  try {
+    await withPeer({ ...options, timeout: waitMs }, io, async client => {
+      for (;;) {
+        const peers = await client.catchUp()
+        heard = { heard: peers.filter(isThere).length, connected: peers.length }
+        if (heard.heard === heard.connected) return
+        await pause(lookEveryMs)
+      }
+    })
+  } catch (thrown) {
+    // On timeout, return the most recent peer counts.
+    if ((thrown as { code?: unknown }).code !== 'Timeout') throw thrown
+  }
+  return heard
+}
+
+/** Whether a neighbour has the newest `root`, `targets`, `halt` and `admission` documents. */
+export function isNeighbourUpToDate({ heads }: NeighbourHeads, state: TrustState): boolean {
+  const newest = { root: state.roots.at(-1), targets: state.targets, halt: state.halt, admission: state.admission }
+  return Object.entries(newest).every(
+    ([role, document]) => document === undefined || (heads?.[role]?.version ?? 0) >= document.version
+  )
+}
+
+/** Waits until a fresh signed timestamp confirms the peer's trust documents. Returns false if that takes longer than `waitMs`. */
+export async function watchJoin(options: PeerOptions, io: Io, waitMs: number): Promise<boolean> {
+  let isWaiting = false
+  try {
+    return await withPeer({ ...options, timeout: waitMs }, io, async client => {
+      for await (const event of client.events()) {
+        if (event.type !== 'status') continue
+        const { freshUntil } = event.status.trust
+        if (freshUntil !== undefined) {
+          io.result({ freshUntil }, () => `The trust documents are fresh until ${freshUntil}.`)
+          return true
+        }
+        if (!isWaiting) io.line(`Waiting up to ${durationWords(waitMs)} for a timestamp from a peer with online keys …`)
+        isWaiting = true
+      }
+      return false
+    })
+  } catch (thrown) {
+    if ((thrown as { code?: unknown }).code === 'Timeout') return false
+    throw thrown
+  }
+}
+
+export interface Spread {
+  /** How many of the reachable admitted peers (`peers`) have learned of the version. */
+  readonly known: number
+  readonly peers: number
+}
+
+/** Waits until all reachable admitted peers know a version, or until `waitMs` is over. */
+export async function watchSpread(options: PeerOptions, io: Io, version: number, waitMs: number): Promise<Spread> {
+  let spread: Spread = { known: 0, peers: 0 }
+  try {
+    await withPeer({ ...options, timeout: waitMs }, io, async client => {
+      for await (const event of client.events()) {
+        if (event.type !== 'status') continue
+        spread = spreadOf(event.status, version)
+        if (spread.known === spread.peers) return
+      }
+    })
+  } catch (thrown) {
+    // On timeout, return the most recent peer counts.
+    if ((thrown as { code?: unknown }).code !== 'Timeout') throw thrown
+  }
+  return spread
+}
+
+function spreadOf({ peerCounts, versions }: PeerStatus, version: number): Spread {
+  const peers = peerCounts.admitted - peerCounts.silent
+  // The status omits retired versions. Treat such a version as known to all peers.
+  return { known: versions.find(each => each.version === version)?.spread.known ?? peers, peers }
+}

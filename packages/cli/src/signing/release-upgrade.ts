@@ -1,0 +1,117 @@
+import { rm } from 'node:fs/promises'
+import { join, resolve } from 'node:path'
+import { bundlesOfUpgrade, InstarError, isOnSameState } from '@instar/core'
+import type { BuiltUpgrade, NetworkView } from '../authoring/build-upgrade.js'
+import { checksOf } from '../authoring/check-record.js'
+import { peerPlanText, planUpgrade } from '../authoring/plan-upgrade.js'
+import { askIfIrreversible } from '../authoring/rollback.js'
+import { writeBuilt } from '../authoring/write-upgrade.js'
+import { withPeer } from '../control/connect.js'
+import { CheckFailed } from '../exit-code.js'
+import { isFolder } from '../files.js'
+import type { Io } from '../io.js'
+import { keysDirectoryOf, type KeystoreOptions } from '../options/keystore.js'
+import type { ReleaseOptions } from '../options/upgrade.js'
+import { openKeystore } from '../trust/keystore.js'
+import { writeProposal, readTrust } from '../trust/read-trust.js'
+import { followRollOut, assertNotBlocked } from '../trust/roll-out.js'
+import { publishProposals } from './publish-proposals.js'
+import { addSignatures, askToSign, availableSigners, missingSignatures } from './sign-proposal.js'
+
+/** The options of a release, with its opened keystore. */
+export type OpenedOptions = ReleaseOptions & Required<Pick<KeystoreOptions, 'keystore'>> & { readonly keys: string }
+
+/** Opens the keystore before the slow build, and only once, so that the user types the passphrase once. */
+export async function withKeystore<Options extends ReleaseOptions>(
+  options: Options,
+  io: Io
+): Promise<Options & OpenedOptions> {
+  const keys = keysDirectoryOf(options, io)
+  if (!isFolder(resolve(io.cwd, keys)))
+    throw new InstarError('BadInput', `There are no keys in ${keys}: name their folder with --keys or INSTAR_KEYS.`)
+  return { ...options, keys, keystore: await openKeystore({ ...options, keys }, io) }
+}
+
+/**
+ * Shows the plan of a built upgrade, signs and publishes it, and follows its roll-out.
+ *
+ * @throws CheckFailed if more signatures are needed, or if the roll-out fails
+ */
+export async function releaseUpgrade(
+  built: BuiltUpgrade,
+  view: NetworkView,
+  options: OpenedOptions,
+  io: Io
+): Promise<void> {
+  const { isComplete } = await import('@instar/signer')
+  const { descriptor, log } = built
+  const { version } = descriptor
+  const out = resolve(io.cwd, options.out)
+  await showPlan(built, view, out, io)
+  if (options.dryRun === true) {
+    io.result({ dryRun: true, version }, () => 'Dry run: nothing was signed.')
+    return
+  }
+
+  await writeBuilt(out, built)
+  if (!(await askIfIrreversible(descriptor, options, io, 'sign'))) await askToSign(options, io)
+  // The build and the question take time, in which a version can fail or another author can publish.
+  const trusted = await withPeer(options, io, async client => {
+    await client.catchUp()
+    assertNotBlocked(log, await client.wholeStatus())
+    return (await readTrust(client, io.now())).trusted.state
+  })
+  const signers = await availableSigners(built.proposal, trusted, options.keystore)
+  const proposal = await addSignatures(built.proposal, trusted, signers, options.keystore, io)
+  const path = join(out, 'proposal.json')
+  await writeProposal(path, proposal)
+  const file = join(options.out, 'proposal.json')
+  const publish = `instar proposal publish ${file} --keys ${options.keys}`
+  if (!isComplete(proposal, trusted)) {
+    const missing = await missingSignatures(proposal, trusted)
+    io.result({ version, complete: false, proposal: path, missing }, () => [
+      `Send the folder ${options.out} to the other signers. Each of them runs:`,
+      `  instar proposal sign ${file} --keys <dir>`,
+      'Then publish it:',
+      `  ${publish}`
+    ])
+    throw new CheckFailed(`Version ${version} is not published yet, because it needs ${missing}.`)
+  }
+
+  await publishProposals([{ proposal, path }], { ...options, irreversible: true, wait: 0 }, io).catch(
+    (thrown: unknown) => {
+      io.line(`Version ${version} is signed. To try again: ${publish}`)
+      throw thrown
+    }
+  )
+  // The peer has the bundles now. Their copies would fill the folder release by release.
+  for (const id of descriptor.classes.flatMap(bundlesOfUpgrade))
+    await rm(join(out, 'bundles', id), { recursive: true, force: true })
+  if (options.wait) await followRollOut(log, options, io)
+  else io.line(`To see its progress: instar status ${version}`)
+}
+
+async function showPlan(built: BuiltUpgrade, { trust, status }: NetworkView, out: string, io: Io): Promise<void> {
+  const { describeProposal } = await import('@instar/signer')
+  const { descriptor, bundles, proposal } = built
+  const known = trust.upgrades.map(each => each.descriptor)
+  const plan = planUpgrade({ descriptor, manifests: bundles.map(each => each.manifest) }, known, status)
+  // `instar upgrade check` has nothing to test in a patch, and cannot test a program.
+  const classes = descriptor.classes.filter(each => each.program === undefined && !isOnSameState(each))
+  const checks = await checksOf({ ...descriptor, classes }, out)
+  const hints = [...new Set([...built.hints, ...checks.map(each => each.text)])]
+  io.result({ version: descriptor.version, descriptor, plan, hints }, () => [
+    describeProposal(proposal, trust.trusted.state),
+    '',
+    // The problems of a superseded version end with this release.
+    peerPlanText(
+      {
+        ...plan,
+        blockers: plan.blockers.filter(each => !descriptor.supersedes.some(bad => each.startsWith(`Version ${bad} `)))
+      },
+      io
+    ),
+    '',
+    hints.map(hint => io.style('yellow', `Note: ${hint}`))
+  ])
+}

@@ -1,0 +1,149 @@
+import { resolve } from 'node:path'
+import { defined, InstarError } from '@instar/core'
+import type { Keystore, Proposal, ProposeInit, TrustState, AdmissionChange } from '@instar/signer'
+import type { Command } from '../command.js'
+import { withPeer } from '../control/connect.js'
+import type { Io } from '../io.js'
+import {
+  type OfferOptions,
+  type SigningOptions,
+  type SpreadingOptions,
+  addOfferOptions,
+  addWaitOption,
+  addYesOption
+} from '../options/proposal.js'
+import { openKeystore } from '../trust/keystore.js'
+import { writeProposal, readTrustAfter } from '../trust/read-trust.js'
+import { publishProposals, readNewestTrust } from './publish-proposals.js'
+import { addSignatures, askToSign, availableSigners } from './sign-proposal.js'
+
+export interface SignAndPublishOptions extends OfferOptions, SigningOptions, SpreadingOptions {}
+
+/**
+ * Creates a proposal. `number` overrides the document number, in case the keystore has already signed a document with the default number.
+ */
+export type MakeProposal = (init: ProposeInit) => Promise<Proposal>
+
+/**
+ * Shows a proposal, asks for confirmation and signs it. If the proposal then has enough signatures, it is published. If not, it stays in a
+ * file for the other signers.
+ *
+ * The signed proposal is always saved before publishing, because the keystore never signs the same document number twice. If publishing
+ * fails, the user can retry with the saved file.
+ */
+export async function signAndPublish(make: MakeProposal, options: SignAndPublishOptions, io: Io): Promise<void> {
+  const trusted = await readNewestTrust(options, io)
+  const proposal = await make({ trusted, nowMs: io.now(), ...defined({ number: options.number }) })
+  const { describeProposal, isComplete } = await import('@instar/signer')
+  io.line([...describeProposal(proposal, trusted), ''])
+  if (options.dryRun === true) {
+    io.result({ dryRun: true, kind: proposal.kind, out: options.out }, () => 'Dry run: nothing was signed.')
+    return
+  }
+  const path = resolve(io.cwd, options.out)
+  const signed = await sign(make, proposal, trusted, options, io)
+  await writeProposal(path, signed)
+  const complete = isComplete(signed, trusted)
+  const record = { kind: signed.kind, out: options.out, signatures: signed.signatures.length, complete }
+  io.result(record, () =>
+    complete
+      ? `Signed the proposal and saved it to ${options.out}.`
+      : [
+          `Wrote the proposal to ${options.out} with ${signed.signatures.length} signature(s). The next signer runs:`,
+          `  instar proposal sign ${options.out} --keys <dir>`
+        ]
+  )
+  if (complete) await publishProposals([{ proposal: signed, path }], options, io)
+}
+
+const numbersTried = 8
+
+async function sign(
+  make: MakeProposal,
+  proposal: Proposal,
+  trusted: TrustState,
+  options: SignAndPublishOptions,
+  io: Io
+): Promise<Proposal> {
+  const { keys } = options
+  if (keys === undefined) return proposal
+  const keystore = await openKeystore({ ...options, keys }, io)
+  const signers = await availableSigners(proposal, trusted, keystore)
+  if (signers.length === 0)
+    throw new InstarError(
+      'KeyNotAuthorized',
+      `${keys} contains no key that may sign this proposal (${proposal.kind}). Without --keys, the command writes the proposal for other signers.`
+    )
+  await askToSign(options, io)
+  return signOnFreeNumber(make, proposal, trusted, keystore, io)
+}
+
+/**
+ * Signs a proposal, moving on to the next document number if the keystore has already signed this one. Otherwise an unpublished proposal
+ * with the same number could block an urgent halt.
+ */
+async function signOnFreeNumber(
+  make: MakeProposal,
+  proposal: Proposal,
+  trusted: TrustState,
+  keystore: Keystore,
+  io: Io
+): Promise<Proposal> {
+  const { numberOf } = await import('@instar/signer')
+  let next = proposal
+  for (let tried = 1; ; tried++) {
+    try {
+      return await addSignatures(next, trusted, await availableSigners(next, trusted, keystore), keystore, io)
+    } catch (thrown) {
+      if (!isTaken(thrown) || tried === numbersTried) throw thrown
+      next = await make({ trusted, nowMs: io.now(), number: numberOf(next) + 1 })
+    }
+  }
+}
+
+function isTaken(thrown: unknown): boolean {
+  return thrown instanceof InstarError && thrown.code === 'ProposalConflict'
+}
+
+/**
+ * Creates a proposal based on the local peer's current trust documents. Shows what the proposal changes, and writes it to a file for the
+ * signers.
+ */
+export async function offerProposal(make: MakeProposal, options: OfferOptions, io: Io): Promise<void> {
+  const { describeProposal } = await import('@instar/signer')
+  const trusted = await withPeer(options, io, client => readTrustAfter(client, options.after ?? [], io))
+  const proposal = await make({ trusted, nowMs: io.now(), ...defined({ number: options.number }) })
+  const words = describeProposal(proposal, trusted)
+  const isDry = options.dryRun === true
+  if (!isDry) await writeProposal(resolve(io.cwd, options.out), proposal)
+  const after = (options.after ?? []).map(file => ` --after ${file}`).join('')
+  io.result({ dryRun: isDry, kind: proposal.kind, out: options.out, words }, () => [
+    ...words,
+    '',
+    ...(isDry
+      ? [`Would write it to ${options.out}.`]
+      : [
+          `Wrote the proposal to ${options.out}. Each signer runs:`,
+          `  instar proposal sign ${options.out} --keys <dir>${after}`
+        ])
+  ])
+}
+
+/** Signs and publishes the next admission document, or writes a proposal for other signers. See {@link signAndPublish}. */
+export async function changeAdmission(
+  change: (trusted: TrustState) => AdmissionChange | Promise<AdmissionChange>,
+  options: SignAndPublishOptions,
+  io: Io
+): Promise<void> {
+  const { propose } = await import('@instar/signer')
+  await signAndPublish(async init => propose('admission', await change(init.trusted), init), options, io)
+}
+
+/** Adds the options of a command that changes the admission document. @param out default file name of the proposal */
+export function addAdmissionOptions(command: Command, out: string): Command {
+  command.option(
+    '--keys <dir>',
+    'a keystore with an admission key; without it, the command writes an unsigned proposal'
+  )
+  return addOfferOptions(addWaitOption(addYesOption(command), 'until other peers have received the change'), out)
+}

@@ -1,0 +1,241 @@
+import { existsSync } from 'node:fs'
+import { dirname, join, resolve } from 'node:path'
+import { appendVersion, defined, InstarError, type Descriptor, descriptorHash } from '@instar/core'
+import type { Keystore, Ledger, Proposal, Signer, TrustState, DiscardedProposal, LedgerEntry } from '@instar/signer'
+import { checksOf } from '../authoring/check-record.js'
+import { askIfIrreversible } from '../authoring/rollback.js'
+import { scheduleCodeOf } from '../authoring/schedule-code.js'
+import { newBundlesOf, verifyNamedBundle } from '../authoring/upload-bundles.js'
+import { withPeer } from '../control/connect.js'
+import { Refused } from '../exit-code.js'
+import type { Io } from '../io.js'
+import type { WriteOptions, PeerOptions } from '../options/global.js'
+import type { SigningOptions } from '../options/proposal.js'
+import type { IrreversibleOptions } from '../options/upgrade.js'
+import { openKeystore } from '../trust/keystore.js'
+import { readProposal, writeProposal, readAnyTrust } from '../trust/read-trust.js'
+import { assertNotBlocked } from '../trust/roll-out.js'
+import { readNewestTrust } from './publish-proposals.js'
+
+export interface SignProposalOptions extends WriteOptions, SigningOptions, IrreversibleOptions {
+  readonly keys: string
+  readonly rebase?: true
+  readonly after?: readonly string[]
+  /** The document number for the rebuilt proposal. Valid only together with `rebase`. */
+  readonly number?: number
+}
+
+/** Shows a proposal, asks for confirmation, and adds the signatures of all suitable keys in the keystore to the file. */
+export async function signProposalFile(file: string, options: SignProposalOptions, io: Io): Promise<void> {
+  const { describeProposal, isComplete, rebaseProposal } = await import('@instar/signer')
+  const path = resolve(io.cwd, file)
+  const read = await readProposal(path)
+  const keystore = await openKeystore(options, io)
+  // Fetch the newest documents first, because a newer document at another peer would make this proposal outdated.
+  const trusted = await readNewestTrust(options, io)
+  const { number } = options
+  if (number !== undefined && options.rebase !== true)
+    throw new InstarError(
+      'BadInput',
+      '--number changes the document and removes its signatures: use it together with --rebase.'
+    )
+  const init = { trusted, nowMs: io.now(), ...defined({ number }) }
+  const proposal = options.rebase === true ? rebaseProposal(read, init) : read
+  const signers = await availableSigners(proposal, trusted, keystore)
+  if (signers.length === 0)
+    throw new InstarError(
+      'KeyNotAuthorized',
+      `${options.keys} contains no key that may sign this proposal (${proposal.kind}).`
+    )
+  if (proposal.kind === 'upgrade') await assertInstallable(proposal.change.descriptor, path, options, io)
+  const words = [...describeProposal(proposal, trusted), ...(await scheduleCodeOf(proposal, path))]
+  io.line(words)
+  io.line()
+  const checks = proposal.kind === 'upgrade' ? await checksOf(proposal.change.descriptor, dirname(path)) : []
+  for (const { text, isWarning } of checks) io.line(isWarning ? io.style('yellow', `Warning: ${text}`) : text)
+  if (proposal.kind === 'upgrade')
+    io.line([`To compare its code with the source that you reviewed: instar proposal show ${file} <modules...>`, ''])
+  if (options.dryRun === true) {
+    io.result(
+      { dryRun: true, words, checks },
+      () => `Would sign the proposal with ${signers.length} key(s) of ${options.keys}.`
+    )
+    return
+  }
+  const isConfirmed =
+    proposal.kind === 'upgrade' && (await askIfIrreversible(proposal.change.descriptor, options, io, 'sign'))
+  if (!isConfirmed) await askToSign(options, io)
+  const signed = await addSignatures(proposal, trusted, signers, keystore, io)
+  await writeProposal(path, signed)
+  const complete = isComplete(signed, trusted)
+  const record = { kind: signed.kind, signatures: signed.signatures.length, complete, checks }
+  io.result(signed.kind === 'upgrade' ? { version: signed.change.descriptor.version, ...record } : record, () =>
+    complete
+      ? ['Signed. The proposal has enough signatures. To publish it:', `  ${publishCommand(file, options)}`]
+      : `Signed. The proposal has ${signed.signatures.length} signature(s) and needs more: send ${file} to the next signer.`
+  )
+}
+
+/**
+ * Checks that the upgrade is not blocked, and verifies the bundles beside the proposal. A missing bundle folder is not an error, because a
+ * signer may receive only the proposal file.
+ */
+async function assertInstallable(
+  descriptor: Descriptor,
+  path: string,
+  options: SignProposalOptions,
+  io: Io
+): Promise<void> {
+  const [{ log }, status] = await withPeer(options, io, client =>
+    Promise.all([readAnyTrust(client, io.now()), client.wholeStatus()])
+  )
+  // Signing itself refuses a descriptor that does not follow the newest version.
+  if (descriptor.version === log.length + 1 && descriptor.previous === log.at(-1)?.chainId)
+    assertNotBlocked(appendVersion(log, descriptor), status)
+  const folder = join(dirname(path), 'bundles')
+  if (!existsSync(folder)) return
+  for (const id of newBundlesOf(descriptor, log, folder)) await verifyNamedBundle(id, join(folder, id))
+}
+
+/** Says how many signatures a proposal still needs, and which keys can give them. */
+export async function missingSignatures(proposal: Proposal, trusted: TrustState): Promise<string> {
+  const { quorumsOf } = await import('@instar/signer')
+  return quorumsOf(proposal, trusted)
+    .map(({ keyIds, signed, threshold }) => {
+      const others = keyIds.filter(id => !signed.some(each => each.keyId === id)).map(id => id.slice(0, 8))
+      return `${threshold - signed.length} more signature(s) from the holders of the keys ${others.join(', ')}`
+    })
+    .join(', and ')
+}
+
+/** Returns the signers of a keystore that may sign this proposal. */
+export async function availableSigners(
+  proposal: Proposal,
+  trusted: TrustState,
+  keystore: Keystore
+): Promise<readonly Signer[]> {
+  const { signersOf } = await import('@instar/signer')
+  const named = signersOf(proposal, trusted)
+  return keystore.keys.flatMap(({ key, signer }) => (signer !== undefined && named.includes(key.keyId) ? [signer] : []))
+}
+
+/** Asks the user for confirmation. @throws Refused if the answer is no, InstarError BadInput without a terminal */
+export async function askToSign(options: SigningOptions, io: Io): Promise<void> {
+  if (options.yes === true) return
+  if (!/^\s*y(es)?\s*$/i.test(await io.ask('Sign this? [y/N] '))) throw new Refused('Nothing was signed.')
+}
+
+/**
+ * Signs a proposal with several keys. Each signature is first recorded in the keystore's ledger, so that a key never signs two documents
+ * with the same number.
+ */
+export async function addSignatures(
+  proposal: Proposal,
+  trusted: TrustState,
+  signers: readonly Signer[],
+  keystore: Keystore,
+  io: Io
+): Promise<Proposal> {
+  const { openLedger, signProposal } = await import('@instar/signer')
+  const ledger = openLedger(join(keystore.directory, 'ledger'))
+  let signed = proposal
+  for (const signer of signers) signed = await signProposal(signed, { trusted, signer, ledger, nowMs: io.now() })
+  return signed.kind === 'upgrade' ? withDiscarded(signed, ledger) : signed
+}
+
+/** Records in the proposal which earlier proposals for this version were discarded, to inform the next signers. */
+async function withDiscarded(proposal: Extract<Proposal, { kind: 'upgrade' }>, ledger: Ledger): Promise<Proposal> {
+  const entries = (await ledger.signedFor(proposal.network, proposal.change.descriptor.version)).discarded
+  if (entries.length === 0) return proposal
+  const own = discardedOf(entries, proposal)
+  const others = (proposal.discarded ?? []).filter(({ hash }) => !own.some(each => each.hash === hash))
+  return { ...proposal, discarded: [...others, ...own] }
+}
+
+function publishCommand(file: string, { after = [], keys }: SignProposalOptions): string {
+  return ['instar proposal publish', ...after, file, '--keys', keys].join(' ')
+}
+
+export interface DiscardOptions extends PeerOptions, WriteOptions {
+  readonly keys: string
+  readonly yes?: true
+}
+
+type UpgradeProposal = Extract<Proposal, { kind: 'upgrade' }>
+
+/**
+ * Discards an unpublished upgrade that this keystore has signed, so that its keys can sign another upgrade for the same version.
+ *
+ * @param file the signed proposal, or the proposal that replaces it
+ * @throws InstarError BadInput if the version is published, or if the keys have not signed any upgrade for it
+ */
+export async function discardProposal(file: string, options: DiscardOptions, io: Io): Promise<void> {
+  const { openLedger, thresholdOf } = await import('@instar/signer')
+  const read = await readProposal(resolve(io.cwd, file))
+  if (read.kind !== 'upgrade')
+    throw new InstarError(
+      'BadInput',
+      `${file} proposes no upgrade (${read.kind}). Its document can have another number: sign it with --rebase --number.`
+    )
+  const { version } = read.change.descriptor
+  const trusted = await readNewestTrust(options, io)
+  await assertUnpublished(read, trusted)
+  const ledger = openLedger(join(resolve(io.cwd, options.keys), 'ledger'))
+  const { signed } = await ledger.signedFor(read.network, version)
+  if (signed.length === 0)
+    throw new InstarError(
+      'BadInput',
+      `The keys in the folder ${options.keys} have signed nothing for version ${version}.`
+    )
+  const given = discardedOf(signed, read)
+  io.line([
+    ...given.flatMap(each => describe(each, read, thresholdOf(trusted, 'targets'))),
+    `You cannot take a signature back. Anyone who has a copy with enough signatures can still publish it. If another version ${version} is published too, the version is forked: no peer upgrades to it until the root keys decide. So ask the other signers to discard it as well, and delete all copies.`
+  ])
+  const record = { version, discarded: given }
+  if (options.dryRun === true) {
+    io.result({ dryRun: true, ...record }, () => `Dry run: the signatures for version ${version} were not discarded.`)
+    return
+  }
+  if (options.yes !== true && !/^\s*y(es)?\s*$/i.test(await io.ask('Discard it? [y/N] ')))
+    throw new Refused('Nothing was discarded.')
+  const signersOf = (hash: string): readonly string[] => given.find(each => each.hash === hash)?.keyIds ?? []
+  await ledger.discard(read.network, version, io.now(), signersOf)
+  io.result(record, () => `The keys in the folder ${options.keys} can sign another version ${version} now.`)
+}
+
+async function assertUnpublished({ change: { descriptor } }: UpgradeProposal, trusted: TrustState): Promise<void> {
+  const { nextVersionFields } = await import('@instar/signer')
+  const { version } = descriptor
+  if (version >= nextVersionFields(trusted).version) return
+  throw new InstarError(
+    'BadInput',
+    `Version ${version} is published, so it cannot be discarded. To stop it: instar halt ${version}. To replace it, build an upgrade with --supersedes ${version}.`
+  )
+}
+
+function describe({ hash, keyIds }: DiscardedProposal, read: UpgradeProposal, threshold: number): readonly string[] {
+  const { version, title } = read.change.descriptor
+  const name = descriptorHash(read.change.descriptor) === hash ? ` "${title}"` : ''
+  const signers = keyIds.map(each => each.slice(0, 8)).join(', ')
+  return [
+    `version ${version}${name} (descriptor ${hash.slice(0, 8)})`,
+    `  known signatures: ${keyIds.length} of the ${threshold} that it needs (${signers})`
+  ]
+}
+
+/** Lists the discarded proposals and who signed them, according to the keystore's ledger and the proposal file. */
+export function discardedOf(entries: readonly LedgerEntry[], read: UpgradeProposal): readonly DiscardedProposal[] {
+  const keysOf = new Map<string, Set<string>>()
+  const add = (hash: string, keyIds: readonly string[]): void =>
+    void keysOf.set(hash, new Set([...(keysOf.get(hash) ?? []), ...keyIds]))
+  for (const { hash, keyId, others = [] } of entries) add(hash, [...others, keyId])
+  for (const { hash, keyIds } of read.discarded ?? []) if (keysOf.has(hash)) add(hash, keyIds)
+  const own = descriptorHash(read.change.descriptor)
+  if (keysOf.has(own))
+    add(
+      own,
+      read.signatures.map(each => each.keyId)
+    )
+  return [...keysOf].map(([hash, keyIds]) => ({ hash, keyIds: [...keyIds].sort() }))
+}

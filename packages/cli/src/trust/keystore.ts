@@ -1,0 +1,142 @@
+import { resolve, join } from 'node:path'
+import { durationWords, InstarError } from '@instar/core'
+import type {
+  Keystore,
+  OnlineKeys,
+  TrustState,
+  AdmissionLedger,
+  Certificate,
+  CertificateInit,
+  Signer
+} from '@instar/signer'
+import { withPeer } from '../control/connect.js'
+import { Refused } from '../exit-code.js'
+import type { Io } from '../io.js'
+import { type KeystoreOptions, passphraseOf } from '../options/keystore.js'
+
+/**
+ * Opens the keystore of `--keys` for signing. It asks for the passphrase only when a key signs.
+ *
+ * @throws Refused if the clock of this machine is wrong
+ */
+export async function openKeystore(options: KeystoreOptions & { readonly keys: string }, io: Io): Promise<Keystore> {
+  if (options.keystore !== undefined) return options.keystore
+  const { loadKeystore } = await import('@instar/signer')
+  const keystore = await loadKeystore(resolve(io.cwd, options.keys), { passphrase: passphraseOf(options, io) })
+  await assertClock(options, io)
+  return keystore
+}
+
+/** Maximum allowed clock skew. Peers use the same limit. */
+const toleranceMs = 5 * 60_000
+
+/**
+ * Refuses to sign if this machine's clock is wrong, because the signed document would expire too late or too early. It compares the clock
+ * with those of the local peer and its neighbours.
+ *
+ * @throws Refused if the clock differs by more than 5 minutes, unless `trustClock` is set
+ */
+export async function assertClock(options: KeystoreOptions, io: Io): Promise<void> {
+  if (options.trustClock === true) return
+  const { clock } = await withPeer(options, io, async client => client.status())
+  const aheadMs = io.now() - Date.parse(clock.now) + (clock.aheadMs ?? 0)
+  if (Math.abs(aheadMs) <= toleranceMs) return
+  const others = clock.aheadMs === undefined ? 'that of the peer' : 'those of most neighbours of the peer'
+  throw new Refused(
+    `The clock of this machine is ${durationWords(Math.abs(aheadMs))} ${aheadMs > 0 ? 'ahead of' : 'behind'} ${others}, so nothing was signed. Set the clock, or use --trust-clock if the other clocks are wrong.`
+  )
+}
+
+/** Returns the snapshot and timestamp keys of a keystore, or undefined if either key is missing or not accepted by the network. */
+export async function maybeOnlineKeysOf(keystore: Keystore, trusted: TrustState): Promise<OnlineKeys | undefined> {
+  const { authorizedKeys } = await import('@instar/signer')
+  const find = (role: 'snapshot' | 'timestamp') => {
+    const authorized = authorizedKeys(trusted, role)
+    return keystore.keysFor(role).find(({ key }) => authorized.includes(key.keyId))
+  }
+  const [snapshot, timestamp] = [find('snapshot'), find('timestamp')]
+  return snapshot === undefined || timestamp === undefined ? undefined : { snapshot, timestamp }
+}
+
+/** Like {@link maybeOnlineKeysOf}, but throws if a key is missing. @throws InstarError KeyNotAuthorized */
+export async function onlineKeysOf(keystore: Keystore, trusted: TrustState): Promise<OnlineKeys> {
+  const keys = await maybeOnlineKeysOf(keystore, trusted)
+  if (keys !== undefined) return keys
+  throw new InstarError(
+    'KeyNotAuthorized',
+    `${keystore.directory} lacks a snapshot key or a timestamp key of this network: ask a holder of the online keys to run the command.`
+  )
+}
+
+/** A keystore's keys for signing peer certificates, and its ledger of issued certificates. */
+export interface AdmissionKeys {
+  /** The keystore's admission keys, at most `threshold` of them. With fewer than `threshold`, other keystores must add signatures. */
+  readonly signers: readonly Signer[]
+  readonly threshold: number
+  readonly ledger: AdmissionLedger
+}
+
+export const admissionLedgerFile = 'admissions'
+
+/**
+ * Reads the admission keys from a keystore.
+ *
+ * @throws InstarError KeyNotAuthorized if the keystore has no admission key of this network
+ */
+export async function admissionKeysOf(
+  options: KeystoreOptions & { readonly keys: string },
+  trusted: TrustState,
+  io: Io
+): Promise<AdmissionKeys> {
+  const { authorizedKeys, openAdmissionLedger, thresholdOf } = await import('@instar/signer')
+  const keystore = await openKeystore(options, io)
+  const holders = authorizedKeys(trusted, 'admission')
+  const threshold = thresholdOf(trusted, 'admission')
+  const signers = keystore.keys.flatMap(({ key, signer }) =>
+    signer !== undefined && holders.includes(key.keyId) ? [signer] : []
+  )
+  if (signers.length === 0)
+    throw new InstarError(
+      'KeyNotAuthorized',
+      holders.length === 0
+        ? 'This network has no admission key yet: the holders of the targets keys add one with instar keys rotate --add <file>.'
+        : `${options.keys} contains no admission key of this network.`,
+      { detail: { role: 'admission' } }
+    )
+  const ledger = openAdmissionLedger(join(keystore.directory, admissionLedgerFile))
+  return { signers: signers.slice(0, threshold), threshold, ledger }
+}
+
+/** Signs a certificate and records it in the keystore's ledger. @throws InstarError BadInput */
+export async function signCertificate(
+  init: CertificateInit,
+  { signers, ledger }: Pick<AdmissionKeys, 'signers' | 'ledger'>
+): Promise<{ readonly bytes: Uint8Array; readonly certificate: Certificate }> {
+  const { issueCertificate, parseCertificate } = await import('@instar/signer')
+  const bytes = await issueCertificate(init, signers)
+  const certificate = parseCertificate(bytes, init.network)
+  await recordCertificate(certificate, ledger, init.nowMs)
+  return { bytes, certificate }
+}
+
+/**
+ * Records a certificate in the keystore's ledger. Call this before handing out the certificate, so that a crash cannot leave a valid
+ * certificate unrecorded.
+ */
+export async function recordCertificate(
+  { network, peer, class: name, groups, serial, expiresMs }: Certificate,
+  ledger: AdmissionLedger,
+  atMs: number
+): Promise<void> {
+  await ledger.record({ network, kind: 'certificate', serial, peer, class: name, groups: [...groups], expiresMs, atMs })
+}
+
+/** Refuses a class name that the network does not have, which is usually a typing error. @throws InstarError BadInput */
+export function assertClassIsKnown(
+  className: string,
+  upgrades: readonly { readonly descriptor: { readonly classes: readonly { readonly newClass: string }[] } }[]
+): void {
+  const known = [...new Set(upgrades.flatMap(({ descriptor }) => descriptor.classes.map(each => each.newClass)))]
+  if (known.includes(className)) return
+  throw new InstarError('BadInput', `The network has no class ${className}. Its classes are ${known.join(', ')}.`)
+}

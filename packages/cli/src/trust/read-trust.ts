@@ -1,0 +1,104 @@
+import { readFile } from 'node:fs/promises'
+import { resolve, join } from 'node:path'
+import {
+  appendVersion,
+  InstarError,
+  parseDescriptor,
+  type Descriptor,
+  type VersionLog,
+  errorCodeOf,
+  messageOf
+} from '@instar/core'
+import type { TrustState, Proposal } from '@instar/signer'
+import type { ControlClient } from '../control/control-client.js'
+import { writeAtomically } from '../files.js'
+import type { Io } from '../io.js'
+
+/** The trust documents of the local peer. The command verifies them itself and does not rely on the peer (R19). */
+export interface ReadTrust {
+  readonly network: string
+  readonly trusted: { readonly state: TrustState; readonly freshUntilMs: number }
+  readonly upgrades: readonly ReadUpgrade[]
+  readonly log: VersionLog
+  readonly lines: readonly string[]
+}
+
+interface ReadUpgrade {
+  readonly version: number
+  readonly descriptor: Descriptor
+  readonly bytes: Uint8Array
+  readonly forked: boolean
+}
+
+/**
+ * Reads and verifies a peer's trust documents. The result may list no versions, because a key rotation can invalidate the document that
+ * lists them (`targets`).
+ */
+export async function readTrustState(client: ControlClient): Promise<TrustState> {
+  const { restoreTrust } = await import('@instar/signer')
+  const { network } = await client.status()
+  const { documents, descriptors } = await client.trustDocuments()
+  return restoreTrust(network, [...documents, ...descriptors])
+}
+
+/** Reads the trust documents and all versions of a peer. @throws InstarError NotTrusted if the peer knows no complete version */
+export async function readTrust(client: ControlClient, nowMs: number): Promise<ReadTrust> {
+  const trust = await readAnyTrust(client, nowMs)
+  if (trust.upgrades.length > 0) return trust
+  throw new InstarError(
+    'NotTrusted',
+    'The peer has no complete version yet: try again when it has synced. If a key rotation has made the targets document invalid, have it signed again first (instar network renew --role targets).'
+  )
+}
+
+/** Like {@link readTrust}, but succeeds even if the peer trusts no version. Used by commands that show or repair trust documents. */
+export async function readAnyTrust(client: ControlClient, nowMs: number): Promise<ReadTrust> {
+  const { explainTrust, freshUntilMs, trustedUpgrades } = await import('@instar/signer')
+  const state = await readTrustState(client)
+  const upgrades = trustedUpgrades(state).map(({ version, descriptorBytes, forked }) => {
+    const descriptor = parseDescriptor(descriptorBytes)
+    if (descriptor.verdict !== 'accept')
+      throw new InstarError('NotTrusted', `The descriptor of version ${version} cannot be read: ${descriptor.detail}.`)
+    return { version, descriptor: descriptor.value, bytes: descriptorBytes, forked }
+  })
+  const { network } = state
+  const log = upgrades.map(each => each.descriptor).reduce<VersionLog>(appendVersion, [])
+  return {
+    network,
+    log,
+    trusted: { state, freshUntilMs: freshUntilMs(state) },
+    upgrades,
+    lines: explainTrust(state, nowMs)
+  }
+}
+
+/**
+ * Predicts the peer's trust documents after the given proposals are published, so that an author can prepare the next proposal early.
+ *
+ * @param after files of the signed proposals, in the order of publication
+ */
+export async function readTrustAfter(client: ControlClient, after: readonly string[], io: Io): Promise<TrustState> {
+  const { finishProposals } = await import('@instar/signer')
+  const trusted = await readTrustState(client)
+  const proposals = await Promise.all(after.map(file => readProposal(resolve(io.cwd, file))))
+  const { state } = await finishProposals(proposals, trusted, undefined, io.now())
+  return state
+}
+
+/** Reads a proposal from a file. @throws InstarError `BadInput` if the file cannot be read or is not a proposal */
+export async function readProposal(path: string): Promise<Proposal> {
+  const { parseProposal } = await import('@instar/signer')
+  const bytes = await readFile(path).catch((cause: unknown) => {
+    const isFolder = errorCodeOf(cause) === 'EISDIR'
+    const message = isFolder
+      ? `${path} is a folder: give the proposal file in it, ${join(path, 'proposal.json')}.`
+      : `The proposal ${path} cannot be read: ${messageOf(cause)}.`
+    throw new InstarError('BadInput', message, { cause })
+  })
+  return parseProposal(bytes)
+}
+
+export async function writeProposal(path: string, proposal: Proposal): Promise<void> {
+  const { encodeProposal } = await import('@instar/signer')
+  await writeAtomically(path, encodeProposal(proposal))
+}

@@ -1,0 +1,213 @@
+import { setTimeout } from 'node:timers/promises'
+import {
+  entryOf,
+  findLineage,
+  InstarError,
+  lacksUpgrade,
+  reportsFailure,
+  supersederOf,
+  type VersionLog,
+  comparePhases,
+  occupiesLimit
+} from '@instar/core'
+import type { NeighbourStatus, PeerStatus } from '@instar/node/control'
+import { withPeer } from '../control/connect.js'
+import { CheckFailed } from '../exit-code.js'
+import type { Io } from '../io.js'
+import type { PeerOptions } from '../options/global.js'
+import { shortPeer } from '../output/peer-name.js'
+
+// These functions read from a peer's status how far the published versions have come, and what that means for the next version.
+
+/** The progress of one peer, in the form in which peers announce it. */
+export type PeerProgress = Pick<
+  NeighbourStatus,
+  'peer' | 'class' | 'running' | 'floor' | 'served' | 'versions' | 'reachable'
+>
+
+/** Returns the local peer and all admitted peers. Announcements of other peers do not count (R21). */
+export function admittedPeersOf(status: PeerStatus): readonly PeerProgress[] {
+  const running = status.running.version
+  const { crashLoop } = status.host
+  const versions = status.versions.flatMap(({ version, phase, reason, trial }): PeerProgress['versions'] => {
+    if (trial?.failure !== undefined) return [{ version, phase, reason: trial.failure, hasFailed: true }]
+    if (phase !== 'committed') return [{ version, phase, reason }]
+    return version === running && crashLoop !== undefined
+      ? [{ version, phase, reason: crashLoop, hasFailed: true }]
+      : []
+  })
+  const self = { ...status, running, versions, reachable: true }
+  return [...(status.joined ? [self] : []), ...status.peers.filter(each => each.admitted)]
+}
+
+/** Like {@link admittedPeersOf}, but without silent peers. */
+export function livePeersOf(status: PeerStatus): readonly PeerProgress[] {
+  return admittedPeersOf(status).filter(each => each.reachable)
+}
+
+/** Describes how a version has failed at a peer, or returns undefined. */
+export function failureAt({ peer, versions }: PeerProgress, version: number): string | undefined {
+  const failed = versions.find(each => each.version === version && reportsFailure(each))
+  if (failed === undefined) return undefined
+  return `Version ${version} failed at peer ${shortPeer(peer)}: ${(failed.reason ?? failed.phase).replace(/\.$/, '')}`
+}
+
+/** Whether a peer is rolling back, and no attempt has failed so far. */
+export function isRollingBack({ versions }: PeerProgress): boolean {
+  return versions.some(({ phase, reason = '' }) => phase === 'rollingBack' && !reason.includes('the rollback failed'))
+}
+
+/** Describes the halt of a version, or returns undefined. */
+export function haltOf({ trust }: PeerStatus, version: number): string | undefined {
+  const halt = trust.halts.find(each => each.version === version)
+  return halt && `Version ${version} is halted: ${halt.reason}`
+}
+
+/** A version that is halted or has failed. `cause` is a sentence without a full stop. */
+export interface BadVersion {
+  readonly version: number
+  readonly cause: string
+}
+
+/** Returns the bad versions that no version supersedes, lowest first. A version no longer counts once the local peer is past it. */
+export function badVersionsOf(log: VersionLog, status: PeerStatus): readonly BadVersion[] {
+  // A failure still counts if its peer has gone silent, because the version may be the cause.
+  const peers = admittedPeersOf(status)
+  return log.slice(Math.max(1, status.floor - 1)).flatMap(({ version }) => {
+    const cause = haltOf(status, version) ?? peers.map(each => failureAt(each, version)).find(Boolean)
+    return cause === undefined || supersederOf(log, version) !== undefined ? [] : [{ version, cause }]
+  })
+}
+
+/** Whether the last version of the log has no upgrade for this peer. */
+export function isWithoutUpgrade(log: VersionLog, peer: PeerProgress): boolean {
+  const lineage = findLineage(log, peer.class, peer.running)
+  return lineage !== undefined && lacksUpgrade(log, lineage, peer.running, log.length)
+}
+
+/**
+ * Checks that nothing known keeps the live peers from installing a new version.
+ *
+ * @param log all versions, with the new one as the last
+ * @throws InstarError BadInput
+ */
+export function assertNotBlocked(log: VersionLog, status: PeerStatus): void {
+  const { version: next, supersedes, reverts } = entryOf(log, log.length).descriptor
+  const peers = livePeersOf(status)
+  for (const { version, cause } of badVersionsOf(log, status).filter(each => each.version < next)) {
+    const behind = peers.filter(each => each.floor < version)
+    // The authors may go on without the peers that have failed, once all other peers have committed.
+    if (behind.length < peers.length && behind.every(each => failureAt(each, version) !== undefined)) continue
+    throw new InstarError(
+      'BadInput',
+      `${cause}. Version ${next} would wait behind it: build again with --supersedes ${version}, or first finish the roll-out with instar resume ${version}.`
+    )
+  }
+  const left = reverts ? undefined : peers.find(each => isWithoutUpgrade(log, each))
+  if (left === undefined) return
+  const before = next - supersedes.length - 1
+  throw new InstarError(
+    'BadInput',
+    `Peer ${shortPeer(left.peer)} runs ${left.class} at version ${left.running}, whose state may have another layout than at version ${before}. Add --from ${left.running}=<module or folder> with code that reads or converts that state. If your code already expects that state, add --from ${before}=<module> instead.`
+  )
+}
+
+/** Yields the status with all peers, again and again. The pause grows with the number of peers. */
+export async function* pollStatus(options: PeerOptions, io: Io): AsyncGenerator<PeerStatus> {
+  for (;;) {
+    const status = await withPeer(options, io, client => client.wholeStatus())
+    yield status
+    await setTimeout(300 + status.peers.length)
+  }
+}
+
+/**
+ * Prints the progress of the log's last version until all live peers have committed it.
+ *
+ * @throws CheckFailed with the peer, its error and the next command, if the roll-out cannot finish
+ */
+export async function followRollOut(log: VersionLog, options: PeerOptions, io: Io): Promise<void> {
+  const version = log.length
+  io.line('Following the roll-out. It continues if you press Ctrl-C.')
+  let shown = ''
+  let unhinderedAtMs = io.now()
+  for await (const status of pollStatus(options, io)) {
+    const peers = livePeersOf(status)
+    const pending = peers.filter(each => each.floor < version || failureAt(each, version) !== undefined)
+    const counts = { version, committed: peers.length - pending.length, peers: peers.length }
+    const obstacle = obstacleOf(log, status, pending)
+    if (obstacle === undefined) unhinderedAtMs = io.now()
+    else if (obstacle.isSettled || io.now() - unhinderedAtMs > options.timeout) {
+      const { peer, error, next } = obstacle
+      const words = `${counts.committed} of ${peers.length} peers have committed version ${version}.`
+      io.result({ ...counts, done: false, peer, error, next }, () => words)
+      throw new CheckFailed(`${error}. ${next}`)
+    }
+    if (pending.length === 0) {
+      const silent = admittedPeersOf(status).filter(each => !each.reachable && each.floor < version).length
+      const later = silent === 0 ? '' : ` ${silent} silent peer(s) will get it when they return.`
+      const words = `Version ${version} is committed at ${peers.length} of ${peers.length} live peers.${later}`
+      io.result({ ...counts, done: true, silent }, () => io.style('green', words))
+      return
+    }
+    const step = stepOf(pending, version)
+    // A reason can contain a countdown or a counter, which is not worth a new line.
+    const key = `${counts.committed} ${step?.replace(/[\d.]+/g, '')}`
+    if (step === undefined || key === shown) continue
+    shown = key
+    io.result({ ...counts, step }, () => `  ${counts.committed} of ${peers.length} committed; ${step}`)
+  }
+}
+
+interface Obstacle {
+  readonly peer?: string
+  readonly error: string
+  readonly next: string
+  /** False while the peer may still change its version. The command then waits up to `--timeout`, so that the next command sees the result. */
+  readonly isSettled: boolean
+}
+
+function obstacleOf(log: VersionLog, status: PeerStatus, pending: readonly PeerProgress[]): Obstacle | undefined {
+  const version = log.length
+  if (
+    pending.some(({ versions }) => versions.some(each => each.version === version && each.phase === 'superseded')) &&
+    status.newest > version
+  )
+    return {
+      error: `A later version supersedes version ${version}`,
+      next: 'See instar status newest.',
+      isSettled: true
+    }
+  const revert = log.at(-1)?.descriptor.reverts ? '' : ', or take the version back with instar revert'
+  const next = `Release a fix with instar release${revert}.`
+  const needed = log.map(each => each.version).filter(each => supersederOf(log, each) === undefined)
+  for (const at of pending) {
+    const { peer, running, floor } = at
+    const back = at.versions.find(each => each.phase === 'rollingBack')
+    for (const each of needed.filter(above => above > floor || above === version)) {
+      const error = haltOf(status, each) ?? failureAt(at, each)
+      if (error !== undefined) return { peer, error, next, isSettled: back === undefined }
+    }
+    // A revert's reverse transform can take long, so only a failed attempt counts.
+    if (isWithoutUpgrade(log, at) && !isRollingBack(at))
+      return {
+        peer,
+        error: `Peer ${shortPeer(peer)} stays at version ${running}: ${back?.reason ?? `version ${version} has no upgrade from it`}`,
+        next: `If its operator's policy does not delay it, write an upgrade from version ${running}, and run instar release <module> --supersedes ${running} --from ${running}=<upgrade>.`,
+        isSettled: false
+      }
+  }
+  return undefined
+}
+
+/** Describes what the most advanced peer is doing. Returns undefined if no peer has anything to report. */
+function stepOf(pending: readonly PeerProgress[], version: number): string | undefined {
+  const [first] = pending
+    .flatMap(({ peer, versions }) => versions.filter(each => each.version === version).map(each => ({ ...each, peer })))
+    .filter(({ phase, reason }) => reason !== undefined || occupiesLimit(phase))
+    .sort((a, b) => comparePhases(b.phase, a.phase))
+  if (first === undefined) return undefined
+  // Every switch passes these phases, even if it has no transform.
+  const phase = ['draining', 'transforming', 'activating'].includes(first.phase) ? 'switching' : first.phase
+  return `${shortPeer(first.peer)} ${phase}${first.reason === undefined ? '' : `: ${first.reason}`}`
+}

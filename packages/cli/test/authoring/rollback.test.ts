@@ -1,0 +1,94 @@
+import { defined, type ClassUpgrade, type Descriptor } from '@instar/core'
+import { describe, expect, it } from 'vitest'
+import type { ClassChange } from '../../src/authoring/class-change.js'
+import { askIfIrreversible, rollbackHint, rollbackModeOf } from '../../src/authoring/rollback.js'
+
+type Change = Pick<ClassChange, 'fields' | 'reverse'>
+
+const change = (transform: ClassUpgrade['transform'], loses?: string, compatible = false): Change => ({
+  fields: { oldClass: 'old', newClass: 'new', compatible, transform, state: 'managed' },
+  ...(loses !== undefined && { reverse: { loses } })
+})
+
+const patch = change('none', undefined, true)
+
+describe('rollbackModeOf', () => {
+  it.each([
+    [change('mapping'), undefined, { back: 'exact' }],
+    [change('mapping'), 'none', { back: 'none' }],
+    [change('whole', 'colours'), undefined, { back: 'transform', loses: 'colours' }],
+    [change('whole', 'colours'), 'copy', { back: 'copy' }],
+    [change('entries'), 'copy', { back: 'copy' }],
+    [change('none'), 'copy', { back: 'copy' }],
+    [change('none'), undefined, { back: 'none' }],
+    [patch, undefined, { back: 'exact' }],
+    [patch, 'copy', { back: 'copy' }],
+    [patch, 'none', { back: 'none' }],
+    [change('whole'), undefined, { back: 'none' }]
+  ] as const)('for %j with --back %s returns %j', (of, chosen, back) => {
+    expect(rollbackModeOf(of, chosen)).toEqual(back)
+  })
+
+  it.each([
+    [change('mapping'), 'copy', /it is a twin/],
+    [change('whole'), 'exact', /only a twin/],
+    [change('whole'), 'transform', /has no reverse transform/]
+  ] as const)('for %j refuses --back %s', (of, chosen, sentence) => {
+    expect(() => rollbackModeOf(of, chosen)).toThrow(sentence)
+  })
+
+  it('comes with a warning if there is no rollback', () => {
+    expect(rollbackHint(change('whole'))).toMatch(/NOT be rolled back.*--back copy.*the old state takes disk space/)
+    expect(rollbackHint(change('none'))).toMatch(/callers wait while the state is copied/)
+    expect(rollbackHint(change('mapping'))).toBeUndefined()
+    expect(rollbackHint(patch)).toBeUndefined()
+    expect(rollbackHint(change('whole', 'colours'))).toBeUndefined()
+  })
+})
+
+describe('publishing an upgrade without a rollback', () => {
+  const upgrade = (back: ClassUpgrade['back'], oldClass?: string): Descriptor =>
+    ({
+      version: 7,
+      classes: [{ newClass: 'orders', back, ...defined({ oldClass }) }]
+    }) as unknown as Descriptor
+
+  const person = (...answers: string[]) => {
+    const asked: string[] = []
+    const ask = async (question: string): Promise<string> => {
+      asked.push(question)
+      return answers[asked.length - 1] ?? ''
+    }
+    return { asked, io: { canAsk: true, ask } }
+  }
+  const noTerminal = { canAsk: false, ask: () => Promise.reject(new Error('there is no terminal')) }
+
+  it.each([
+    [['y', '7'], 2, undefined],
+    [['n'], 1, /Nothing was published/],
+    [['y', 'y'], 2, /Nothing was published/],
+    [['', ''], 1, /Nothing was published/]
+  ])('needs two confirmations: %j', async (answers, times, refusal) => {
+    const { asked, io } = person(...answers)
+    const asking = askIfIrreversible(upgrade('none', 'old'), {}, io, 'publish')
+    if (refusal === undefined) await asking
+    else await expect(asking).rejects.toThrow(refusal)
+    expect(asked).toHaveLength(times)
+    expect(asked[0]).toContain('Version 7 cannot be rolled back for orders')
+  })
+
+  it('needs --irreversible without a terminal', async () => {
+    await expect(askIfIrreversible(upgrade('none', 'old'), {}, noTerminal, 'publish')).rejects.toThrow(
+      /add --irreversible/
+    )
+    await askIfIrreversible(upgrade('none', 'old'), { irreversible: true }, noTerminal, 'publish')
+  })
+
+  it.each(['exact', 'transform', 'copy'] as const)('needs no confirmation for the rollback mode %s', async back => {
+    await askIfIrreversible(upgrade(back, 'old'), {}, noTerminal, 'publish')
+  })
+
+  it('needs no confirmation for a new class', async () => {
+    await askIfIrreversible(upgrade('none'), {}, noTerminal, 'publish')
+  })
+})
