@@ -15,7 +15,7 @@ afterEach(async () => {
 const reason = 'slow\u001b[31m\u001b[1A\n! the disk burns\r! the disk burns\u202e'
 const shown = 'slow [31m [1A ! the disk burns ! the disk burns '
 
-test('a reason that an unknown peer announces is printed on one line by status, upgrade status and why', async () => {
+test('a reason that an unknown peer announces is printed on one line by status and why', async () => {
   network = await createLocalNetwork({ classes: [intSetModule(1)], policy: 'open' })
   const [peer] = (await network.startPeers(['peer'])) as [LocalPeer]
   const { network: id, running, class: name } = await peer.status()
@@ -25,7 +25,7 @@ test('a reason that an unknown peer announces is printed on one line by status, 
   const heard = await peer.until('hears the stranger', ({ peers }) => peers.some(each => each.versions.length > 0))
   expect(heard.peers[0]?.versions).toMatchObject([{ reason }])
 
-  for (const command of [['status'], ['upgrade', 'status', '1'], ['why', stranger.id]]) {
+  for (const command of [['status'], ['status', '1'], ['why', stranger.id]]) {
     const { out } = await runInstar([...command, '--data', peer.dataDirectory])
     expect(out).toContain(shown.trimEnd())
     expect(out.replaceAll('\n', '')).not.toMatch(/[\p{Cc}\p{Bidi_Control}]/u)

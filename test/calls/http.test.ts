@@ -5,7 +5,7 @@ import { network } from '../fixtures/network.js'
 import { ask, at, key, peer, runs, serves, start } from './http.js'
 
 const token = async (...words: string[]) =>
-  (await runInstar(['token', ...words, '--data', peer.dataDirectory])).out.trim()
+  (await runInstar(['service', 'token', ...words, '--data', peer.dataDirectory])).out.trim()
 
 test('a class is called as JSON, and its tokens and Idempotency-Keys survive SIGKILL', async () => {
   await start('counter')

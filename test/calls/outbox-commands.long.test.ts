@@ -18,18 +18,18 @@ beforeEach(async () => {
 afterEach(() => network.stop())
 
 const at = (peer: LocalPeer) => client.object(branch, peer.id, { version: 1, deadlineMs: 60_000 })
-const run = (...args: string[]) => runInstar(['outbox', ...args, '--data', sender.dataDirectory])
+const run = (...args: string[]) => runInstar(['service', 'outbox', ...args, '--data', sender.dataDirectory])
 const outbox = async (...args: string[]) => (await run(...args)).out
-const listed = async () => (JSON.parse(await outbox('list', '--json')) as { calls: ShownQueuedCall[] }).calls
+const listed = async () => (JSON.parse(await outbox('--json')) as { calls: ShownQueuedCall[] }).calls
 
 test('an operator removes the calls to a receiver that is gone', async () => {
   await receiver.kill()
   for (const amount of [1, 2]) await at(sender).pay(receiver.id, amount)
-  expect(await outbox('list')).toMatch(new RegExp(`${receiver.id} +Branch.deposit +1 `))
-  expect(await outbox('list', '--to', sender.id)).toContain(`No call to ${sender.id} is queued.`)
-  expect((await run('clear')).err).toContain('Give either the ids of calls or --to.')
-  expect(await outbox('clear', 'unknown')).toContain('Removed nothing')
-  expect(await outbox('clear', '--to', receiver.id)).toContain('Removed 2 calls')
+  expect(await outbox()).toMatch(new RegExp(`${receiver.id} +Branch.deposit +1 `))
+  expect(await outbox('--to', sender.id)).toContain(`No call to ${sender.id} is queued.`)
+  expect((await run('--remove')).err).toContain('Give either the ids of calls or --to.')
+  expect(await outbox('--remove', 'unknown')).toContain('Removed nothing')
+  expect(await outbox('--remove', '--to', receiver.id)).toContain('Removed 2 calls')
   await sender.kill()
   await sender.start()
   await sender.until('serves', ({ host }) => host.outbox !== undefined)
@@ -42,10 +42,10 @@ test('an operator removes a call that crashes a busy receiver, and the next call
     while (!quiet.signal.aborted) await at(receiver).balance().then(pauseBetweenCalls, pauseBetweenCalls)
   })()
   for (const amount of [13, 5]) await at(sender).pay(receiver.id, amount)
-  await sender.until('warns', ({ problems }) => problems.some(each => each.includes('instar outbox clear')))
+  await sender.until('warns', ({ problems }) => problems.some(each => each.includes('instar service outbox --remove')))
   const [first] = await listed()
   expect(first).toMatchObject({ method: 'deposit', lastError: 'MethodBanned' })
-  expect(await outbox('clear', first!.id)).toContain('Removed 1 call:')
+  expect(await outbox('--remove', first!.id)).toContain('Removed 1 call:')
   await sender.until('has no problem', ({ problems }) => problems.length === 0)
   quiet.abort()
   await traffic

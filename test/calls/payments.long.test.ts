@@ -43,13 +43,12 @@ describe('a call that a command sends after its commit', () => {
     const [sender, receiver] = peers as [LocalPeer, LocalPeer]
     await connect()
     await network.upgrade(sender, {
-      command: 'patch',
       modules: [fixtureModule('branch-v2')],
       schedule: 'eager',
       stable: '1h'
     })
     for (const peer of peers) await peer.until('runs version 2', ({ running }) => running.version === 2)
-    await runInstar(['upgrade', 'back', '2', '--yes', '--data', receiver.dataDirectory])
+    await runInstar(['halt', '--local', '2', '--yes', '--data', receiver.dataDirectory])
     await receiver.until('serves only version 1', ({ served }) => served?.[1] === 1)
     await at(sender).pay(receiver.id, 5)
     await delivered(sender, 1)

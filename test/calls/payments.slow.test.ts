@@ -30,7 +30,6 @@ test('flows between two peers continue while both are upgraded in turn, without 
   }
   const callers = [transferFrom(one, two), transferFrom(two, one), transferFrom(one, two)]
   await network.upgrade(one, {
-    command: 'patch',
     modules: [fixtureModule('branch-v2')],
     schedule: 'rolling:1',
     stable: '0s',

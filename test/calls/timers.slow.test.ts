@@ -20,7 +20,8 @@ async function start(): Promise<void> {
 }
 
 const at = (version: number) => client.object(alarms, peer.id, { version, deadlineMs: 60_000 })
-const timer = async (...words: string[]) => (await runInstar(['timer', ...words, '--data', peer.dataDirectory])).out
+const timer = async (...words: string[]) =>
+  (await runInstar(['service', 'timers', ...words, '--data', peer.dataDirectory])).out
 const reaches = (phase: string) =>
   peer.until(phase, ({ versions }) => versions.some(each => each.version === 2 && each.phase === phase))
 const patiently = { timeout: 60_000 }
@@ -41,7 +42,7 @@ test('timers run once despite SIGKILL, call the version that set them, and delay
   await expect.poll(async () => (await at(2).rung()).at(-1), patiently).toBe('tick at version 1')
 
   expect(needed[0]?.reason).toContain('timers of the object will call it')
-  expect(await timer('list')).toMatch(/tick +ring +1 /)
+  expect(await timer()).toMatch(/tick +ring +1 /)
   await at(2).cancel('tick')
   await peer.until('has retired version 1', ({ served }) => served?.[0] === 2)
 })
@@ -50,6 +51,6 @@ test('the operator is told about timers whose version has reached its retirement
   await at(1).once('tomorrow', 86_400_000)
   await network.upgrade(peer, { modules: [fixtureModule('alarms/v2')], deadline: '5s', retireBy: '10s' })
   await peer.until('reports the timer', ({ problems }) => problems.join().includes('timers of version 1 cannot run'))
-  expect(await timer('clear', '--at-version', '1')).toBe('Removed 1 timer.\n')
+  expect(await timer('--remove', '--at-version', '1')).toBe('Removed 1 timer.\n')
   await peer.until('reports it no more', ({ problems }) => !problems.join().includes('timers'))
 })

@@ -57,7 +57,7 @@ test('the packed command installs alone, and the steps that `upgrade new` prints
 
   // A colleague with a clone installs the project from its lockfile, and gets the same bundle.
   await terminal.run('npm ci --ignore-scripts')
-  await terminal.run('"$CLONE/bin/instar" upgrade verify upgrade/proposal.json counter-with-history.ts')
+  await terminal.run('"$CLONE/bin/instar" proposal show upgrade/proposal.json counter-with-history.ts')
   expect(requests).toEqual([])
 })
 

@@ -255,7 +255,7 @@ it(`the runbook: ${amongPeers}`, async () => {
   const stops: (() => Promise<void>)[] = []
   try {
     await taken.start()
-    const admit = ['admit', taken.id, '--keys', keysDirectory, '--data', own.dataDirectory]
+    const admit = ['member', 'admit', taken.id, '--keys', keysDirectory, '--data', own.dataDirectory]
     expect(await runInstar(admit)).toMatchObject({ code: 0 })
     await network.upgrade(own, { modules: [twinModule], title: 'evil', stable: '1h' })
     await taken.until('has the code on trial', ({ running }) => running.version === 2)
@@ -325,7 +325,11 @@ async function readMirror(at: World): Promise<void> {
     await at.peer.submit({ documents })
   }
   const env = { INSTAR_DATA: join(at.folder, 'peer') }
-  const { code, err } = await runStep('instar mirror export mirror', { folder: at.folder, env, more: () => [] })
+  const { code, err } = await runStep('instar network export --mirror mirror', {
+    folder: at.folder,
+    env,
+    more: () => []
+  })
   if (code !== 0) throw new Error(err)
   const state = await at.state()
   const versions = trustedUpgrades(state).map(each => [`upgrades/${each.version}`, each.descriptorBytes] as const)
@@ -371,7 +375,9 @@ async function createWorld(who: Readonly<Record<string, Partial<Record<MetadataR
   await peer.submit({ documents: Object.values(created.documents), descriptor: created.descriptor })
   const state = async () => restoreTrust(created.network, (await peer.trustDocuments()).documents)
   const env = { INSTAR_DATA: join(folder, 'peer') }
-  expect(await runStep('instar mirror export mirror', { folder, env, more: () => [] })).toMatchObject({ code: 0 })
+  expect(await runStep('instar network export --mirror mirror', { folder, env, more: () => [] })).toMatchObject({
+    code: 0
+  })
   const server = await serveFolder(join(folder, 'mirror'))
   const oldReader = await createMirrorReader(join(folder, 'mirror'), server.url, folder)
   await oldReader.read(['upgrades/1', 'admission/policy'])

@@ -13,7 +13,7 @@ let network: LocalNetwork
 afterEach(() => network.stop())
 
 const refresh = (at: LocalPeer, clock?: FakedClock, ...more: string[]): ReturnType<typeof runInstar> =>
-  runInstar(['network', 'refresh', '--keys', network.keysDirectory, '--data', at.dataDirectory, ...more], clock?.env)
+  runInstar(['network', 'renew', '--keys', network.keysDirectory, '--data', at.dataDirectory, ...more], clock?.env)
 
 const freshForDays = async (peer: LocalPeer): Promise<number> =>
   (Date.parse((await peer.status()).trust.freshUntil!) - Date.now()) / dayMs

@@ -41,7 +41,7 @@ describe.each(languages)('the notes service in %s', needs('python3'), language =
     await callers.round(2)
     // A peer that has rolled back no longer serves version 2.
     await callers.during(async () => {
-      expect(await runInstar(['upgrade', 'back', '2', '--yes', '--data', peer.dataDirectory])).toMatchObject({
+      expect(await runInstar(['halt', '--local', '2', '--yes', '--data', peer.dataDirectory])).toMatchObject({
         code: 0
       })
       await peer.until('runs version 1', status => status.running.version === 1 && isServing(status))
@@ -113,7 +113,7 @@ it.each(languages)(
     const first = await readFile(join(source, 'v1.ts'), 'utf8')
     await writeFile(join(source, 'v3.ts'), first.replace(/\bv1\b/g, 'v2').replace("'1'", "'2'"))
     for (const version of [2, 3]) {
-      const kind = version === 3 ? { command: 'patch' as const } : { probation: '300ms', retireAfter: '1h' }
+      const kind = version === 3 ? {} : { probation: '300ms', retireAfter: '1h' }
       await network.upgrade(other, {
         ...kind,
         modules: [join(source, `v${version}.ts`)],

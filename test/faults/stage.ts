@@ -8,8 +8,6 @@ import { keepTemplate } from './template.js'
 
 /** The state that a peer must be in before a test case injects its fault. */
 export interface Setting {
-  /** The `instar upgrade` subcommand that creates the upgrade. Defaults to `build`. */
-  readonly command?: 'patch'
   readonly module: string
   readonly back?: 'copy' | 'transform'
   readonly stable: string
@@ -56,7 +54,7 @@ export async function createStage({ module, from, timing, ...upgrade }: Setting)
   const peer = network.addPeer('peer')
   await peer.start({ timing: { retryMinMs: 200, retryMaxMs: 1000, upgradeAttemptsMax: 5, ...timing } })
   await peer.until('serves', isServing)
-  const known = createCallers(upgrade.command === 'patch')
+  const known = createCallers(module.endsWith('-patch'))
   for (let i = 0; i < linesBefore; i++) await known.add(peer)
   const proposal = await network.buildUpgrade(peer, {
     ...upgrade,

@@ -136,11 +136,11 @@ describe('a peer that is two versions behind', () => {
   describe('and has only an offline bundle', () => {
     beforeAll(async () => {
       const file = join(network.directory, 'network.instar')
-      await instar('bundle', 'export', file, '--data', inTime.dataDirectory)
+      await instar('network', 'export', file, '--data', inTime.dataDirectory)
       await inTime.stop()
       await startLate()
       await late.stop()
-      await instar('bundle', 'import', file, '--data', late.dataDirectory)
+      await instar('network', 'import', file, '--data', late.dataDirectory)
       startLate = await keepTemplate(late)
     })
 

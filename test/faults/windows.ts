@@ -97,7 +97,6 @@ export const rollbackModes: Readonly<Record<string, Window>> = {
     moments: switchBack
   },
   'rolling back from a patch': {
-    command: 'patch',
     module: 'ledger/v1-patch',
     stable: '1h',
     from: 'trial',

@@ -19,7 +19,7 @@ const refused = async (peer: LocalPeer): Promise<void> =>
   expect(call(peer, 'increment', 500)).rejects.toMatchObject({ code: 'Copied', detail: { executed: 'no' } })
 const says = (words: string) => (status: PeerStatus) => status.problems.some(each => each.includes(words))
 const check = async (peer: LocalPeer) => (await runInstar(['status', '--check', '--data', peer.dataDirectory])).code
-const choose = async (peer: LocalPeer) => runInstar(['upgrade', 'resume', '--data', peer.dataDirectory])
+const choose = async (peer: LocalPeer) => runInstar(['resume', '--local', '--data', peer.dataDirectory])
 
 /** Restarts a peer and waits until its neighbour sees the restart. By then, the peer has detected any running copy of itself. */
 async function restart(peer: LocalPeer, neighbour: LocalPeer): Promise<void> {

@@ -80,7 +80,7 @@ test('its status is short, and its list of peers is complete', async () => {
   const ask = async (...words: string[]) => (await runInstar([...words, '--data', peer.dataDirectory])).out
   const [status, upgrade, list] = [
     await ask('status'),
-    await ask('upgrade', 'status'),
+    await ask('status', 'newest'),
     await ask('status', '--peers', '--json')
   ]
   expect(status).toContain(`peers    ${count} known\n`)

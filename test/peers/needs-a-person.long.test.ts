@@ -23,7 +23,7 @@ afterAll(async () => {
 })
 
 async function runProposed(problem: string, command: 'gone' | 'revoke'): Promise<void> {
-  const words = new RegExp(`\`instar (${command} [^\`]*) --keys <dir>\``).exec(problem)?.[1]?.split(' ') ?? []
+  const words = new RegExp(`\`instar (member ${command} [^\`]*) --keys <dir>\``).exec(problem)?.[1]?.split(' ') ?? []
   const to = ['--data', first.dataDirectory, '--keys', network.keysDirectory, '--yes', '--wait', '0s']
   const { code, err } = await runInstar([...words, ...to, '--out', `${network.directory}/${command}.json`])
   expect([code, words.length > 1], `${problem}: ${err}`).toEqual([0, true])
@@ -61,18 +61,18 @@ test('the status names a killed peer and the command that declares it gone, and 
   await first.until('knows the third', ({ peerCounts }) => peerCounts.admitted === 2)
   await third.kill()
   const name = shortName(third)
-  await untilProblem(first, new RegExp(`cannot reach ${name}. It has been silent since .*\`instar gone ${name}`))
+  await untilProblem(first, new RegExp(`cannot reach ${name}. It has been silent since .*\`instar member gone ${name}`))
   expect((await first.status()).peers.find(({ peer }) => peer === third.id)).toMatchObject({ reachable: false })
   const { code, out } = await runInstar(['status', '--check', '--json', '--data', first.dataDirectory])
-  expect([code, out.includes(`instar gone ${name}`)]).toEqual([1, true])
+  expect([code, out.includes(`instar member gone ${name}`)]).toEqual([1, true])
 
   // Use a twin upgrade, which needs no new process to upgrade or to roll back.
   await network.upgrade(second, { modules: [twinModule], schedule: 'manual', deadline: '1h', stable: '1h' })
   const waits = await untilProblem(first, new RegExp(`^Version 2 waits here for ${name}. It has been silent since`))
   expect(waits).toMatch(/The wait ends at \S+Z at the latest/)
-  await untilProblem(first, /^Version 2 is due here by .*`instar upgrade approve 2`/)
+  await untilProblem(first, /^Version 2 is due here by .*`instar peer approve 2`/)
   const [version] = (await first.control.why()).versions
-  expect(version?.deadline?.then).toMatch(/nothing changes.*`instar upgrade approve 2`/)
+  expect(version?.deadline?.then).toMatch(/nothing changes.*`instar peer approve 2`/)
   expect(version?.gates.find(({ gate }) => gate === 'schedule')?.ends).toMatch(/until \S+Z at the latest/)
 
   await runProposed(waits, 'gone')
@@ -90,7 +90,7 @@ test('the status names peers whose failures stop a version, and `why` names the 
   }
   await untilProblem(third, /^Version 2 has failed at …\w+(,| and) …\w+: .*`instar resume 2`/)
   const { out } = await runInstar(['why', '--data', third.dataDirectory])
-  expect(out).toMatch(/health +closed .*`instar revoke \S+ \S+ --keys <dir>` excludes all of them/i)
+  expect(out).toMatch(/health +closed .*`instar member revoke \S+ \S+ --keys <dir>` excludes all of them/i)
   await runProposed(out, 'revoke')
   await third.until('ignores their reports', ({ problems }) => !problems.join().includes('has failed at'))
   await third.control.approve(2, { now: true })

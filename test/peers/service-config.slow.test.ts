@@ -13,7 +13,7 @@ afterEach(() => network.stop())
 const password = 'correct-horse-battery'
 const urlOf = (server: string): string => `smtp://mail:${password}@${server}`
 const config = (words: string[], input?: string) =>
-  runInstar(['config', ...words, '--data', peer.dataDirectory], {}, input)
+  runInstar(['service', 'config', ...words, '--data', peer.dataDirectory], {}, input)
 const reports = (words: string) => peer.until(words, ({ problems }) => problems.some(each => each.includes(words)))
 
 test('a service waits for its secret, gets a new one without a failed call, and does not show it', async () => {
@@ -21,7 +21,7 @@ test('a service waits for its secret, gets a new one without a failed call, and 
   peer = network.addPeer('one')
   await peer.start()
   await reports('SMTP_URL is not set for Mailer version 1')
-  expect((await config(['set', 'SMTP_URL'], `${urlOf('old')}\n`)).out).toBe(
+  expect((await config(['--set', 'SMTP_URL'], `${urlOf('old')}\n`)).out).toBe(
     'Stored SMTP_URL. The service uses the new configuration.\n'
   )
 
@@ -40,7 +40,7 @@ test('a service waits for its secret, gets a new one without a failed call, and 
   await expect(peer.control.changeConfig({ unset: ['SMTP_URL'] })).rejects.toThrow('SMTP_URL is not set')
   await expect(object.leak()).rejects.toThrow('cannot reach [SMTP_URL]')
 
-  expect((await config(['set', 'SMPT_URL'], 'misspelled')).out).toContain(
+  expect((await config(['--set', 'SMPT_URL'], 'misspelled')).out).toContain(
     'Stored SMPT_URL. The running version does not read SMPT_URL.'
   )
 
@@ -56,18 +56,18 @@ test('a service waits for its secret, gets a new one without a failed call, and 
 test('a new version waits for its configuration value while the old one serves, also after a restart', async () => {
   network = await createLocalNetwork({ classes: [fixtureModule('mailer')] })
   peer = network.addPeer('one')
-  expect((await config(['import', '-'], `# mail\nSMTP_URL="${urlOf('old')}"\nRETRIES=5\n`)).code).toBe(0)
+  expect((await config(['--file', '-'], `# mail\nSMTP_URL="${urlOf('old')}"\nRETRIES=5\n`)).code).toBe(0)
   await peer.start({ words: ['--confine-hosts'] })
   await network.upgrade(peer, { modules: [fixtureModule('mailer-v2')], schedule: 'manual' })
   await reports('Version 2 waits for its configuration: SENDER is not set')
-  await config(['set', 'SENDER'], 'no address')
+  await config(['--set', 'SENDER'], 'no address')
   await reports('Version 2 waits for its configuration: SENDER is not valid')
-  await config(['set', 'SENDER'], 'ada@example.org')
+  await config(['--set', 'SENDER'], 'ada@example.org')
   await peer.until('serves version 2', ({ served }) => served?.[1] === 2)
 
   // Stop the peer first, because a running peer would refuse to unset a value that version 2 needs.
   await peer.stop()
-  await config(['unset', 'SENDER'])
+  await config(['--remove', 'SENDER'])
   await peer.start()
   await reports('Version 2 waits for its configuration: SENDER is not set')
   const client = await network.client()
@@ -76,11 +76,11 @@ test('a new version waits for its configuration value while the old one serves, 
     server: 'old'
   })
 
-  await config(['set', 'SENDER'], 'ben@example.org')
+  await config(['--set', 'SENDER'], 'ben@example.org')
   await peer.control.approve(2)
   await peer.until('runs version 2', ({ running }) => running.version === 2)
   expect(await client.object(mailerV2, peer.id, { version: 2 }).sender()).toBe('ben@example.org')
-  expect((await config(['list'])).out).toBe('RETRIES\nSENDER\nSMTP_URL\n')
+  expect((await config([])).out).toBe('RETRIES\nSENDER\nSMTP_URL\n')
 })
 
 async function filesWith(text: string): Promise<string[]> {

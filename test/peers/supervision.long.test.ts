@@ -69,7 +69,7 @@ describe('the host of a peer', () => {
 
   test('that reaches its restart limit stays down until the operator resumes it', async () => {
     const instar = async (...words: string[]) => runInstar([...words, '--data', peer.dataDirectory])
-    expect(await instar('policy', 'set', 'restart-limit', '3')).toMatchObject({ code: 0 })
+    expect(await instar('peer', 'policy', 'restart-limit', '3')).toMatchObject({ code: 0 })
     // The peer refuses a call that has already crashed a host, so these three calls cause only one crash.
     const { host: before } = await peer.status()
     for (let times = 0; times < 3; times++)
@@ -98,7 +98,7 @@ describe('the host of a peer', () => {
     const audit = await Promise.all((await readdir(folder)).map(async name => readFile(join(folder, name), 'utf8')))
     for (const event of ['policyChanged', 'hostKeptDown']) expect(audit.join('')).toContain(`"event":"${event}"`)
 
-    expect(await instar('upgrade', 'resume')).toMatchObject({ code: 0 })
+    expect(await instar('resume', '--local')).toMatchObject({ code: 0 })
     expect(await call('add')).toBeGreaterThan(3)
   })
 })

@@ -7,7 +7,7 @@ import { etcdctl, instarAt, startCluster } from '../fixtures/etcd/cluster.js'
 import { exampleModule } from '../fixtures/modules.js'
 import { needs } from '../fixtures/needs.js'
 
-const patch = { command: 'patch', modules: [exampleModule('etcd/v2')], health: 'probe:health' } as const
+const patch = { modules: [exampleModule('etcd/v2')], health: 'probe:health' } as const
 const patiently = { timeout: 120_000 }
 
 async function untilRuns(peer: LocalPeer, server: string, cluster: string): Promise<void> {
@@ -53,18 +53,18 @@ describe('three members of etcd, with a client that reads and writes', needs('th
     await untilRuns(first, '3.5', '3.4')
     await client.untilMoreWrites()
     expect(await directoriesOf(first)).toEqual(directories)
-    await instarAt(first, 'upgrade', 'back', '2')
+    await instarAt(first, 'halt', '--local', '2')
     await untilRuns(first, '3.4', '3.4')
     await client.untilMoreWrites()
 
-    await instarAt(first, 'upgrade', 'resume', '2')
+    await instarAt(first, 'resume', '--local', '2')
     // The first peer needs no new approval, because its earlier one is still valid.
     await untilRuns(first, '3.5', '3.4')
     for (const peer of peers.slice(1)) await approve(peer, 2)
     for (const peer of peers) await untilRuns(peer, '3.5', '3.5')
     // The rollback fails, although no peer has committed the version yet. etcd 3.4 refuses the files once all cluster members have
     // upgraded, as etcd's manual documents.
-    await instarAt(last, 'upgrade', 'back', '2')
+    await instarAt(last, 'halt', '--local', '2')
     await last.until('reports the refusal', ({ problems }) => problems.join().includes('cannot be downgraded'))
     await untilRuns(last, '3.5', '3.5')
     await network.upgrade(first, { ...patch, supersedes: 2, schedule: 'manual' })

@@ -40,7 +40,7 @@ test('a program is adopted, upgraded and rolled back while both versions are cal
   notes.push(await old.add({ body: { text: 'written during the trial' } }))
   expect(await old.list({})).toEqual(notes)
 
-  expect(await runInstar(['upgrade', 'back', '2', '--yes', '--data', peer.dataDirectory])).toMatchObject({ code: 0 })
+  expect(await runInstar(['halt', '--local', '2', '--yes', '--data', peer.dataDirectory])).toMatchObject({ code: 0 })
   await peer.until('runs version 1', status => status.running.version === 1)
   expect(await old.list({})).toEqual(notes)
   expect(await readdir(original)).toEqual(['latest', 'notes.db'])

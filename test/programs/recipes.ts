@@ -28,12 +28,12 @@ async function adopt(software: Software): Promise<Servers> {
   const { client, servers: machines } = await createMachines()
   const [one, two] = [new Server(machines[0], software), new Server(machines[1], software)]
   await Promise.all([one.useByHand(), two.useByHand()])
-  await one.machine.run(`${one.command('network create')} && ${one.command('config set')}`)
+  await one.machine.run(`${one.command('network create')} && ${one.command('service config --set')}`)
   await one.start(one.command('peer start'))
   const ticket = gitea.commands.find(each => each.startsWith('instar ticket'))!
   await one.machine.run(`${ticket} && mv ticket.txt ${two.machine.folder}`)
   await two.start(two.command('join'))
-  await two.machine.run(two.command('config set'))
+  await two.machine.run(two.command('service config --set'))
   for (const server of [one, two]) {
     await server.logIn(client)
     await server.expectIntact(software.versions[0])
@@ -98,7 +98,7 @@ async function freeze(servers: Servers, software: Software): Promise<void> {
 
 async function cleanAndRestart(servers: Servers): Promise<void> {
   const cleaning = servers.map(async server => {
-    expect(await server.machine.run('instar policy set old-states 0s 0B && instar gc')).toMatch(
+    expect(await server.machine.run('instar peer policy old-states 0s 0B && instar peer gc')).toMatch(
       /Deleted.*\n +state of version 1/
     )
     await server.restart()

@@ -37,8 +37,8 @@ test('a program is adopted, released, repaired and reverted without a module', {
   // No new code runs before the switch, so the probation does not apply.
   expect(await author.succeed('release two --yes --stable 0s --probation 1h')).not.toMatch(/probation|R13|test process/)
   expect(await http(peer, '/')).toBe('two adopted')
-  await author.succeed('upgrade verify 3 --files two')
-  await author.fail(1, 'upgrade verify 3 --files one')
+  await author.succeed('proposal show 3 two')
+  await author.fail(1, 'proposal show 3 one')
   expect(await author.fail(2, `release one ${quickly}`)).toContain('is the code of version 1')
 
   await author.succeed(`release three --back exact ${quickly}`)
@@ -58,7 +58,7 @@ test(
     expect(await author.fail(2, `release two ${command} {WORD}`)).toContain('add --config WORD')
     await author.succeed(`release two ${quickly} --no-wait --config WORD ${command} {WORD}`)
     await peer.until('waits for the value', ({ versions }) => versions.some(each => each.reason?.includes('WORD')))
-    await author.succeed('config set WORD --file word')
+    await author.succeed('service config --set WORD --file word')
     await peer.until('has committed', ({ floor }) => floor === 2)
 
     expect(await author.fail(1, `revert ${quickly}`)).toContain('keep version 2')

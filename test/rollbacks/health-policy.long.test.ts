@@ -42,7 +42,7 @@ describe('a version that fails three of ten calls', () => {
     await takeUp(peer!)
     await askAll(await callerOf(peer!))
     const { problems } = await peer!.until('is held', status => isPhase('trial')(status) && status.problems.length > 0)
-    expect(problems).toEqual([expect.stringMatching(/is on trial here and failed: .* `instar upgrade back 2`/)])
+    expect(problems).toEqual([expect.stringMatching(/is on trial here and failed: .* `instar halt --local 2`/)])
     await peer!.control.approve(2)
     await untilPhase(peer!, 'committed')
     expect((await peer!.status()).problems).toEqual([])
@@ -55,7 +55,6 @@ describe('a version that fails its probe, and is held on trial', () => {
     const peers = await network.startPeers(['first', 'second', 'third'])
     const [first, second, third] = peers as [LocalPeer, LocalPeer, LocalPeer]
     await network.upgrade(first, {
-      command: 'patch',
       modules: [fixtureModule('faulty/counter-cannot-read')],
       schedule: 'manual',
       stable: '10m',
@@ -72,7 +71,7 @@ describe('a version that fails its probe, and is held on trial', () => {
     const { out } = await runInstar(['status', '--data', third.dataDirectory])
     expect(out.match(/v2 failed on trial/g)).toHaveLength(2)
 
-    expect(await runInstar(['policy', 'set', 'restart-limit', '3', '--data', first.dataDirectory])).toMatchObject({
+    expect(await runInstar(['peer', 'policy', 'restart-limit', '3', '--data', first.dataDirectory])).toMatchObject({
       code: 0
     })
     let killed: number | undefined

@@ -36,7 +36,6 @@ it('commits a version although some calls had failed before the upgrade', async 
   await object.balance()
   await expect(object.deposit(1)).rejects.toMatchObject({ code: 'OutOfContract' })
   await network.upgrade(peer, {
-    command: 'patch',
     modules: [fixtureModule('branch-v2')],
     schedule: 'eager',
     stable: '2s'

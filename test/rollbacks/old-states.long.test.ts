@@ -69,14 +69,14 @@ describe('peer restore', () => {
     expect(lines.join('').match(/"event":"restored"/g)).toHaveLength(2)
     expect(await instar('why', ...at)).toContain('Its operator has put all future versions on hold')
 
-    expect(await instar('gc', ...at)).toMatch(
+    expect(await instar('peer', 'gc', ...at)).toMatch(
       /^There is nothing to delete\.\nKept:\n {2}2 bundles, .*\n {2}state of version 1, left at .*until/
     )
-    await instar('policy', 'set', 'old-states', '0s', '1GiB', ...at)
+    await instar('peer', 'policy', 'old-states', '0s', '1GiB', ...at)
     const gone = /state of version 1, left at .*its data is set aside/
-    expect(await instar('gc', '--dry-run', ...at)).toMatch(gone)
-    expect(await instar('gc', ...at)).toMatch(gone)
-    expect(await instar('gc', ...at)).toMatch(/^There is nothing to delete\./)
+    expect(await instar('peer', 'gc', '--dry-run', ...at)).toMatch(gone)
+    expect(await instar('peer', 'gc', ...at)).toMatch(gone)
+    expect(await instar('peer', 'gc', ...at)).toMatch(/^There is nothing to delete\./)
     await expect.poll(() => instar('status', ...at), { timeout: 60_000 }).toContain('data of version 1 is kept in')
     expect(await again.at2.value()).toBe(4)
   })

@@ -47,7 +47,7 @@ const halt = (peer: LocalPeer): Promise<string> =>
 
 const signedWords = async (): Promise<string> => {
   const folder = join(network.directory, 'upgrade-1')
-  return instar(['upgrade', 'plan', join(folder, 'proposal.json'), '--data', network.peers[0]!.dataDirectory])
+  return instar(['proposal', 'show', join(folder, 'proposal.json'), '--data', network.peers[0]!.dataDirectory])
 }
 
 describe('a failed trial', () => {

@@ -22,7 +22,7 @@ async function start(module: string, words: readonly string[] = []): Promise<voi
 /** Publishes version 2, and returns the result of the peer's test of upgrade and rollback. */
 async function publish(module: string) {
   const modules = [fixtureModule(`shelf/${module}`)]
-  await network.upgrade(peer, { modules, compatible: true, back: 'exact', schedule: 'manual', stable: '1h' })
+  await network.upgrade(peer, { modules, back: 'exact', schedule: 'manual', stable: '1h' })
   const { versions } = await peer.until('has rehearsed', status => status.versions.at(-1)?.rehearsed !== undefined)
   return versions.at(-1)?.rehearsed?.roundTrip
 }
@@ -59,7 +59,7 @@ describe('a directory class', () => {
   test('keeps the calls of the trial if the round trip has passed', async () => {
     const object = await startShelf()
     expect(await publish('v2-harmless')).toMatchObject({ failures: [] })
-    expect(await instar('upgrade', 'rehearse')).toMatch(/rolling back +exact.*\n +not compared +has/)
+    expect(await instar('peer', 'rehearse')).toMatch(/rolling back +exact.*\n +not compared +has/)
     await upgradeAndRollBack(() => object.put('b', 'second'))
     expect(await object.read('b')).toBe('second')
   })

@@ -48,9 +48,9 @@ test.each(['managed', 'files', 'program'])(
     await start(kind)
     await add('old ')
     const modules = [fixtureModule(`diary/${kind}-fragile`)]
-    await network.upgrade(peer, { command: 'patch', modules, back: 'copy', stable: '1h', health: 'probe:check/1s' })
+    await network.upgrade(peer, { modules, back: 'copy', stable: '1h', health: 'probe:check/1s' })
     for (const attempt of [1, 2]) {
-      if (attempt === 2) await instar('upgrade', 'resume', '2')
+      if (attempt === 2) await instar('resume', '--local', '2')
       await reaches('trial')
       await add(`poison ${attempt}`)
       await reaches('rolledBack')
@@ -59,9 +59,9 @@ test.each(['managed', 'files', 'program'])(
     await peer.kill()
     await peer.start()
     await serves()
-    await instar('policy', 'set', 'old-states', '0s', '1GiB')
+    await instar('peer', 'policy', 'old-states', '0s', '1GiB')
     await expect.poll(pathsAside, patience).toHaveLength(2)
-    expect(await instar('gc')).toContain('writes of version 2 that were set aside')
+    expect(await instar('peer', 'gc')).toContain('writes of version 2 that were set aside')
 
     const paths = await pathsAside()
     const texts = await Promise.all(paths.map(path => readFile(kind === 'managed' ? path : join(path, 'text'), 'utf8')))
@@ -86,11 +86,11 @@ async function adoptDiary(files: Record<string, string> = {}): Promise<string> {
 
 function release(name: string, options: Partial<Parameters<LocalNetwork['upgrade']>[1]> = {}) {
   const modules = [fixtureModule(`diary/program-${name}`)]
-  return network.upgrade(peer, { command: 'patch', modules, schedule: 'manual', stable: '1h', ...options })
+  return network.upgrade(peer, { modules, schedule: 'manual', stable: '1h', ...options })
 }
 
 const rehearsed = () => peer.until('has rehearsed', ({ versions }) => versions.at(-1)?.rehearsed !== undefined)
-const plan = () => instar('upgrade', 'plan', join(network.directory, 'upgrade-1/proposal.json'))
+const plan = () => instar('proposal', 'show', join(network.directory, 'upgrade-1/proposal.json'))
 
 test(
   'adopted data stays at its path through an upgrade and gc, and rehearsals do not touch it',
@@ -106,8 +106,8 @@ test(
     await release('broken')
     await reaches('failed')
     expect(await readdir(folder)).not.toContain('broken.index')
-    await instar('policy', 'set', 'old-states', '0s', '1GiB')
-    expect(await instar('gc')).toMatch(/Deleted.*\n +state of version 1/)
+    await instar('peer', 'policy', 'old-states', '0s', '1GiB')
+    expect(await instar('peer', 'gc')).toMatch(/Deleted.*\n +state of version 1/)
     await peer.kill()
     await peer.start()
     await serves()
@@ -160,8 +160,8 @@ test(
     await peer.control.rollBack(2)
     await reaches('rolledBack')
     expect(await read()).toBe('old new')
-    await instar('policy', 'set', 'highest-version', '1')
-    for (const text of [await plan(), await instar('upgrade', 'resume', '2')])
+    await instar('peer', 'policy', 'highest-version', '1')
+    for (const text of [await plan(), await instar('resume', '--local', '2')])
       expect(text).toContain('including the new fragile.index')
     await peer.stop()
     await instar('peer', 'restore', '1', '--yes')

@@ -339,13 +339,13 @@ describe('the status of a waiting peer', () => {
     hear(peer, lie, certificate)
     wait(simulation, hour)
     expect(problemsOf(peer)).toContain(lie.peer.slice(-8))
-    expect(problemsOf(peer)).toMatch(/has failed at.*instar resume 2.*instar revoke/)
+    expect(problemsOf(peer)).toMatch(/has failed at.*instar resume 2.*instar member revoke/)
   })
 
   it('suggests one command that excludes the peers if they are too many to list', () => {
     const peer = network(1, eager).peers[0]!
     for (let i = 0; i < 21; i++) hear(peer, claim(peer, `liar ${i}`, 2, 'failed'), certificate)
-    expect(problemsOf(peer)).toContain('`instar revoke --failed 2 --keys <dir>` excludes all of them')
+    expect(problemsOf(peer)).toContain('`instar member revoke --failed 2 --keys <dir>` excludes all of them')
   })
 
   it.each<[string, Strategy, RegExp]>([

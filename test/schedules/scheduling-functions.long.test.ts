@@ -89,7 +89,7 @@ test('a peer answers all calls while its function loops, and its operator can ov
   const [version] = (await peer.control.why()).versions
   expect(version?.gates.at(-1)?.reason).toContain('loops.mjs: it did not end within')
 
-  await instar('upgrade', 'approve', '2', '--now', '--data', peer.dataDirectory)
+  await instar('peer', 'approve', '2', '--now', '--data', peer.dataDirectory)
   await committed(peer)
 })
 
@@ -111,13 +111,13 @@ test('peers in three time zones obtain a function in three different ways, and m
   await network.upgrade(one, { modules: [twinModule], schedule })
   await waits(one, reason)
   const [file, mirror] = [join(folder, 'network.instar'), join(folder, 'mirror')]
-  await instar('gc', '--data', one.dataDirectory)
-  await instar('bundle', 'export', file, '--data', one.dataDirectory)
-  await instar('mirror', 'export', mirror, '--bundles', '--data', one.dataDirectory)
+  await instar('peer', 'gc', '--data', one.dataDirectory)
+  await instar('network', 'export', file, '--data', one.dataDirectory)
+  await instar('network', 'export', '--mirror', mirror, '--data', one.dataDirectory)
   await one.stop()
 
-  await instar('bundle', 'import', file, '--data', two.dataDirectory)
-  await instar('mirror', 'import', mirror, '--bundles', '--data', three.dataDirectory)
+  await instar('network', 'import', file, '--data', two.dataDirectory)
+  await instar('network', 'import', mirror, '--data', three.dataDirectory)
   // Run one peer at a time, so that each must use its imported copy of the scheduling function instead of downloading it.
   for (const [peer, TZ] of [
     [two, zones[1]],

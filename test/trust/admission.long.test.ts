@@ -42,9 +42,9 @@ test('in an open network, a revoked peer is ignored and delays no upgrade until 
     LocalPeer
   ]
   for (const at of [first, second]) await countsAt(at, liar, true)
-  await instar(first, 'revoke', shortName(liar), ...signed('revocation.json'))
+  await instar(first, 'member', 'revoke', shortName(liar), ...signed('revocation.json'))
   for (const at of [first, second]) await countsAt(at, liar, false)
-  await liar.until('it knows why', ({ problems }) => problems.join().includes(`instar revoke --undo ${liar.id}`))
+  await liar.until('it knows why', ({ problems }) => problems.join().includes(`instar member revoke --undo ${liar.id}`))
 
   // Kill the peer to show that the upgrade no longer waits for it. If the peer were still admitted, the upgrade would wait ten minutes
   // (§1).
@@ -53,7 +53,7 @@ test('in an open network, a revoked peer is ignored and delays no upgrade until 
   for (const peer of [first, second])
     await peer.until('runs version 2', ({ running, floor }) => running.version === 2 && floor === 2)
 
-  await instar(first, 'revoke', '--undo', shortName(liar), ...signed('undone.json'))
+  await instar(first, 'member', 'revoke', '--undo', shortName(liar), ...signed('undone.json'))
   await liar.start()
   for (const at of [first, second]) await countsAt(at, liar, true)
 })
@@ -73,7 +73,7 @@ test('no peer waits for one that was declared gone, and that peer takes part aga
   )
   expect(waiting.running.version).toBe(1)
 
-  await instar(first, 'gone', shortName(away), ...signed('gone.json'))
+  await instar(first, 'member', 'gone', shortName(away), ...signed('gone.json'))
   for (const peer of [first, second]) {
     await peer.until('has retired version 1', ({ running, served }) => running.version === 2 && served?.[0] === 2)
     await countsAt(peer, away, false)

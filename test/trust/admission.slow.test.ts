@@ -22,14 +22,14 @@ test('a network admits its first peer and those with an invitation; other peers 
   await set.insert(1)
   expect(await set.contains(1)).toBe(true)
   await stranger.until('it says what to do', ({ problems }) =>
-    problems.join().includes(`instar admit ${stranger.id} --class IntSet`)
+    problems.join().includes(`instar member admit ${stranger.id} --class IntSet`)
   )
-  const admitted = await instar(first, 'admit', shortName(stranger), '--expires', '20d')
+  const admitted = await instar(first, 'member', 'admit', shortName(stranger), '--expires', '20d')
   expect(admitted.at(-1)).toMatchObject({ peer: stranger.id, outcome: 'handedOver' })
   await countsAt(first, stranger, true)
 
   // One command renews all certificates that came from an invitation or expire soon.
-  const renewed = await instar(first, 'admit', '--all', '--yes')
+  const renewed = await instar(first, 'member', 'admit', '--all', '--yes')
   expect(renewed.map(each => each['peer']).sort()).toEqual([guest.id, stranger.id].sort())
   const inDays = (days: number) => Date.now() + days * 86_400_000
   await first.until('both are admitted by name for longer', ({ peers }) =>
@@ -40,5 +40,5 @@ test('a network admits its first peer and those with an invitation; other peers 
         Date.parse(certificate.expires) > inDays(80)
     )
   )
-  expect(await instar(first, 'admit', '--all', '--yes')).toEqual([{ admitted: 0 }])
+  expect(await instar(first, 'member', 'admit', '--all', '--yes')).toEqual([{ admitted: 0 }])
 })

@@ -30,8 +30,8 @@ test('a halt and certificate-only admission stay in force while the authors’ k
 
   const old = (await loadKeystore(network.keysDirectory)).keysFor('targets')[0]!.key.keyId
   await run('instar keys create --role targets --keys ./new --no-passphrase')
-  await writeFile(join(network.directory, 'new.json'), await run('instar keys export-public --keys ./new'))
-  await run(`instar network rotate --role targets --remove ${old} --add new.json -o r.json`)
+  await writeFile(join(network.directory, 'new.json'), await run('instar keys export --keys ./new'))
+  await run(`instar keys rotate --role targets --remove ${old} --add new.json -o r.json`)
   await run('instar proposal sign r.json --keys ./keys')
   await run('instar proposal publish r.json --keys ./keys')
   // Start the new peer before the new targets document is published.

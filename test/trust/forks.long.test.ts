@@ -124,7 +124,7 @@ describe('two conflicting descriptors for version 2', () => {
   }, 240_000)
 
   test('do not lose a queued call between the two sides, even if the root rejects the version that has queued it', async () => {
-    const upgrade = { command: 'patch', modules: [fixtureModule('branch-v2')] } as const
+    const upgrade = { modules: [fixtureModule('branch-v2')] } as const
     futures = await makeTwoFutures({ first: '1h', second: '1h' }, { first: fixtureModule('branch'), upgrade })
     const { network, first, second, descriptors } = futures
     await startTogether([first, second])

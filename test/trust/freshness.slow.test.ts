@@ -31,7 +31,6 @@ test('expired trust is reported and delays upgrades, but stops no running servic
 
   // Publish an upgrade without the keys for snapshots and timestamps, as most authors do.
   const folder = await network.buildUpgrade(plain, {
-    command: 'patch',
     modules: [fixtureModule('counter-by-ten')],
     title: 'by ten'
   })
@@ -65,7 +64,7 @@ test('expired trust is reported and delays upgrades, but stops no running servic
 })
 
 test('the audit log of a running and of a stopped peer can be verified, and the result names a changed line', async () => {
-  const verify = async (peer: LocalPeer) => runInstar(['log', 'verify', '--data', peer.dataDirectory, '--json'])
+  const verify = async (peer: LocalPeer) => runInstar(['log', '--check', '--data', peer.dataDirectory, '--json'])
   const running = await verify(signer)
   expect(running).toMatchObject({ code: 0, err: '' })
   expect(JSON.parse(running.out)).toMatchObject({ whole: true, first: 1, tornBytes: 0 })

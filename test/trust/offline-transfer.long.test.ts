@@ -13,19 +13,19 @@ test('a disconnected peer gets an upgrade offline: from a file while it is stopp
     await peer.until('serves version 1', status => status.served !== undefined)
     await peer.stop()
   }
-  await network.upgrade(one!, { command: 'patch', modules: [fixtureModule('counter-by-ten')] })
+  await network.upgrade(one!, { modules: [fixtureModule('counter-by-ten')] })
   await one!.until('serves version 2', status => status.served?.[1] === 2)
   const [file, mirror] = [join(network.directory, 'network.instar'), join(network.directory, 'mirror')]
-  expect(await instar('bundle', 'export', file, '--from', '2', '--data', one!.dataDirectory)).toMatchObject({
+  expect(await instar('network', 'export', file, '--from', '2', '--data', one!.dataDirectory)).toMatchObject({
     descriptors: 1
   })
-  expect(await instar('mirror', 'export', mirror, '--bundles', '--data', one!.dataDirectory)).toMatchObject({
+  expect(await instar('network', 'export', '--mirror', mirror, '--data', one!.dataDirectory)).toMatchObject({
     kept: 0,
     missingBundles: []
   })
   await one!.stop()
 
-  const importing = ['bundle', 'import', file, '--data', two!.dataDirectory]
+  const importing = ['network', 'import', file, '--data', two!.dataDirectory]
   expect(await instar(...importing, '--dry-run')).toMatchObject({ unused: 0, bundles: [expect.any(String)] })
   expect(await instar(...importing)).toMatchObject({ unused: 0, bundles: [expect.any(String)] })
   await two!.start()
@@ -35,7 +35,7 @@ test('a disconnected peer gets an upgrade offline: from a file while it is stopp
 
   await three!.start()
   expect((await three!.status()).newest).toBe(1)
-  expect(await instar('mirror', 'import', mirror, '--bundles', '--data', three!.dataDirectory)).toMatchObject({
+  expect(await instar('network', 'import', mirror, '--data', three!.dataDirectory)).toMatchObject({
     unused: 0,
     bundles: [expect.any(String)]
   })
@@ -49,12 +49,12 @@ test('a network can be exported from a peer and imported again, whether the peer
   const [file, mirror] = [join(network.directory, 'network.instar'), join(network.directory, 'mirror')]
   for (const running of [true, false]) {
     if (!running) await one!.stop()
-    expect(await instar('bundle', 'export', file, ...data)).toMatchObject({ from: 1, to: 1, missingBundles: [] })
-    expect(await instar('mirror', 'export', mirror, '--bundles', ...data)).toMatchObject({
+    expect(await instar('network', 'export', file, ...data)).toMatchObject({ from: 1, to: 1, missingBundles: [] })
+    expect(await instar('network', 'export', '--mirror', mirror, ...data)).toMatchObject({
       bundles: [expect.any(String)]
     })
-    expect(await instar('bundle', 'import', file, ...data)).toMatchObject({ documents: 0, unused: 0 })
-    expect(await instar('mirror', 'import', mirror, '--bundles', ...data)).toMatchObject({ documents: 0, unused: 0 })
+    expect(await instar('network', 'import', file, ...data)).toMatchObject({ documents: 0, unused: 0 })
+    expect(await instar('network', 'import', mirror, ...data)).toMatchObject({ documents: 0, unused: 0 })
   }
 })
 

@@ -38,8 +38,8 @@ test('a class that stores files is upgraded during calls, and keeps all acknowle
     stable: '0s',
     retireAfter: '1h'
   })
-  const plan = await runInstar(['upgrade', 'plan', join(folder, 'proposal.json'), '--data', peer!.dataDirectory])
-  expect(plan.out).toMatch(/state +built during the upgrade.*kept in FILES/)
+  const plan = await runInstar(['proposal', 'show', join(folder, 'proposal.json'), '--data', peer!.dataDirectory])
+  expect(plan.out).toMatch(/state: built during the upgrade.*kept in FILES/)
   await network.publish(peer!, folder)
   await peer!.until('serves version 2', status => status.served?.[1] === 2)
   expect((await peer!.control.why()).facades).toMatchObject([

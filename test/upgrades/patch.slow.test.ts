@@ -14,7 +14,6 @@ test('a patch changes the code of an object while both versions are called, and 
   const callers = peers.map(peer => callUntil(peer, stop.signal))
 
   await network.upgrade(peers[0]!, {
-    command: 'patch',
     modules: [fixtureModule('counter-by-ten')],
     schedule: 'manual',
     stable: '0s',

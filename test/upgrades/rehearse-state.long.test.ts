@@ -48,7 +48,7 @@ describe('a rehearsal on a copy of the state', () => {
     const again = await untilPhase(peer!, 'waiting')
     expect(rehearsed(again)?.at).toBe(at)
 
-    const ran = await runInstar(['upgrade', 'rehearse', '2', '--json', '--data', peer!.dataDirectory])
+    const ran = await runInstar(['peer', 'rehearse', '2', '--json', '--data', peer!.dataDirectory])
     expect(ran).toMatchObject({ code: 0 })
     expect(JSON.parse(ran.out)).toMatchObject({ version: 2, stateVersion: 1 })
     expect(rehearsed(await peer!.status())?.at).not.toBe(at)

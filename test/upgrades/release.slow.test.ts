@@ -85,7 +85,7 @@ test('a failed release names the peer and its error, and the next release supers
 test('no command runs old code on a newer layout with the same contract', { timeout }, async () => {
   const { author, read } = await startTotals(1)
   await author.succeed(`release move.ts --back copy ${quickly}`)
-  for (const command of ['upgrade patch', 'release --yes']) {
+  for (const command of ['upgrade build', 'release --yes']) {
     expect(await author.fail(2, `${command} first.ts`)).toContain('is the code of version 1')
     expect(await author.fail(2, `${command} fixed.ts --supersedes 2`)).toMatch(/another layout.*--from 2=/)
   }
@@ -104,7 +104,7 @@ test(
     await author.succeed(`release reversible.ts --retire-after 0s ${quickly}`)
     await peers[0].until('has retired version 1', ({ served }) => served?.[0] === 2)
     await http(peers[0], '/add', [7])
-    await author.succeed('gc')
+    await author.succeed('peer gc')
     await author.succeed(`revert ${quickly}`)
     expect(await read()).toEqual(['first 157', 'first 150'])
   }
@@ -166,12 +166,12 @@ test('a rollback by hand asks before it loses writes, and blocks the versions be
   await author.succeed(`release move.ts --back copy ${quickly} --stable 1h --no-wait`)
   await reach(peers[0], 2, 'trial')
   await author.succeed(`release moved-patch.ts ${quickly} --no-wait`)
-  await author.succeed('upgrade patch moved-patch.ts')
+  await author.succeed('upgrade build moved-patch.ts')
 
-  expect(await author.fail(2, 'upgrade back 2')).toMatch(/does not keep all writes.*--yes/)
-  await author.fail(4, 'upgrade back 2', 'n')
+  expect(await author.fail(2, 'halt --local 2')).toMatch(/does not keep all writes.*--yes/)
+  await author.fail(4, 'halt --local 2', 'n')
   expect(await read()).toEqual(['moved 150'])
-  await author.succeed('upgrade back 2', 'y')
+  await author.succeed('halt --local 2', 'y')
   await reach(peers[0], 2, 'rolledBack')
 
   expect(await author.succeed('why')).toContain('It is blocked by version 2, which has failed here')

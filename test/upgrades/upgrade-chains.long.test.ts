@@ -59,12 +59,12 @@ class Chain {
       await peer.control.approve(running)
       await peer.until('commits', now => !isOnTrial(now))
     } else if (step === 'back' && isOnTrial(status)) {
-      await this.#instar('upgrade', 'back', `${running}`, '--yes')
+      await this.#instar('halt', '--local', `${running}`, '--yes')
       await peer.until('rolls back', now => now.running.version < running)
     } else if (step === 'upgrade' && next !== undefined) {
       // Only a repair of the running version can start during its trial.
       if (!this.#repairs.has(next) || next !== running + 1) await this.take('commit')
-      await this.#instar('upgrade', 'resume', `${next}`)
+      await this.#instar('resume', '--local', `${next}`)
       await peer.control.approve(next)
       await peer.until('upgrades', now => now.running.version >= next)
     }
@@ -103,7 +103,7 @@ class Chain {
     // The build would supersede a version that was rolled back, but these modules are written to follow it.
     for (const { version: failed, phase } of pendingOf(await this.peer.status()))
       if (phase === 'rolledBack' && !(isRepair && failed === newest)) await this.peer.control.resume(failed)
-    await this.network.upgrade(this.peer, { modules: [module!], compatible, ...options, ...repair })
+    await this.network.upgrade(this.peer, { modules: [module!], ...options, ...repair })
     this.#shapes.push(after)
     if (isRepair) this.#repairs.add(version)
   }
@@ -169,14 +169,14 @@ describe('no acknowledged command is lost', () => {
   test.each<[string, Step[]]>([
     ['if a twin follows a pending transform', [{ publish: 'transform' }, { publish: 'twin' }, 'upgrade', 'upgrade']],
     ['if a transform follows a twin', [{ publish: 'twin' }, 'upgrade', { publish: 'transform' }, 'upgrade']],
-    ['if a past twin misses a trial', [{ publish: 'twin' }, 'upgrade', { publish: 'direct' }, 'upgrade', 'back']],
+    ['if a past twin misses a trial', [{ publish: 'twin' }, 'upgrade', { publish: 'direct' }, 'halt', '--local']],
     [
       'if a rollback changes the module of a repair',
       [{ publish: 'direct' }, 'upgrade', { repair: ['direct', 'twin'] }, 'back', 'upgrade']
     ],
     [
       'if a version follows one that was rolled back',
-      [{ publish: 'direct' }, 'upgrade', 'back', { publish: 'patch' }, 'upgrade']
+      [{ publish: 'direct' }, 'halt', '--local', { publish: 'patch' }, 'upgrade']
     ]
   ])('%s', (_, steps) => expectNothingLost(steps))
 
@@ -206,10 +206,12 @@ test('an author learns how an upgrade affects an older twin', { timeout: 120_000
       const call = `upgradeOf('${kind}', { contract: 2, format: 2 }, { contract: 2, format: ${format} })`
       const module = await writeModule(chain.folder, kind, call)
       const out = join(chain.folder, kind)
-      expect(await instar('upgrade', 'build', module, '--compatible', '--title', kind, '--out', out)).toMatchObject({
+      expect(await instar('upgrade', 'build', module, '--title', kind, '--out', out)).toMatchObject({
         hints: expect.arrayContaining([expect.stringContaining(hint)]) as unknown
       })
-      expect(await instar('upgrade', 'plan', join(out, 'proposal.json'))).toMatchObject({ peers: [{ servesAfter }] })
+      expect(await instar('proposal', 'show', join(out, 'proposal.json'))).toMatchObject({
+        plan: { peers: [{ servesAfter }] }
+      })
     }
   })
 )

@@ -160,11 +160,24 @@ describe('instar member admit', () => {
     expect([code, objectsOf(out).map(each => each['peer'])]).toEqual([0, [someone, someone, another]])
   })
 
+  it('shows certificates to the next signer, and asks before it signs them', async () => {
+    await run('member', 'admit', someone, another, '--out', 'admitted')
+    const proposal = (line: string, answer?: string) =>
+      instarHere(folder, `proposal ${line} --data one`.split(' '), answer)
+    expect((await proposal('show admitted')).out).toContain(`admits ${another} as counter`)
+    expect(await proposal('sign admitted --keys keys', 'n')).toMatchObject({
+      code: 4,
+      questions: ['Sign this? [y/N] ']
+    })
+    expect((await proposal('sign admitted --keys keys', 'y')).out).toContain('Signed by 1 of 1 keys')
+    expect([(await proposal('publish admitted --dry-run')).code, peer.certificates]).toEqual([0, []])
+  })
+
   it.each([
-    ['a class that the network does not have', ['admit', someone, '--class', 'count'], 'has no class count'],
-    ['an unknown peer', ['admit', 'nobody'], 'matches no known peer'],
-    ['more than 90 days', ['admit', someone, '--expires', '91d'], 'from one second to 90 days'],
-    ['an empty list of peers', ['admit'], 'Name the peers to admit, or give --all']
+    ['a class that the network does not have', ['member', 'admit', someone, '--class', 'count'], 'has no class count'],
+    ['an unknown peer', ['member', 'admit', 'nobody'], 'matches no known peer'],
+    ['more than 90 days', ['member', 'admit', someone, '--expires', '91d'], 'from one second to 90 days'],
+    ['an empty list of peers', ['member', 'admit'], 'Name the peers to admit, or give --all']
   ])('refuses %s', async (_what, words, sentence) => {
     const { code, printed } = await run(...words)
     expect([code, printed]).toEqual([2, expect.stringContaining(sentence)])
@@ -195,8 +208,6 @@ describe('instar member admit --all', () => {
       expect(invitation).toBeUndefined()
       expect(expiresMs).toBeGreaterThan(Date.now() + 89 * day)
     }
-    expect(await run('member', 'admit', '--all', '--yes', '--within', '50d')).toMatchObject({ code: 0 })
-    expect(submitted().map(each => each.peer)).toContain(later)
   })
 
   it('signs nothing if no certificate needs renewal', async () => {

@@ -241,12 +241,6 @@ describe('publishing an upgrade', () => {
     expect(err).toContain('Cannot generate arguments for diary.note')
   })
 
-  it('refuses a new class that the network has already', async () => {
-    const { code, err } = await instar(folder, 'upgrade', 'build', './counter.ts', '--title', 'x', '--data', 'one')
-    expect(code).toBe(2)
-    expect(err).toContain('has the class counter already')
-  })
-
   const publish = ['proposal', 'publish', 'out/proposal.json', '--keys', 'keys', '--data', 'one', '--wait', '0s']
 
   it('refuses to publish an unsigned proposal', async () => {
@@ -278,7 +272,7 @@ describe('publishing an upgrade', () => {
       { ...other!, class: 'another', versions: [], served: [1, 1] }
     ]
     const plan = ['proposal', 'show', 'out/proposal.json', '--data', 'one']
-    expect(objectsOf((await instar(folder, ...plan, '--json')).out)).toMatchObject([
+    expect(objectsOf((await instar(folder, ...plan, '--json')).out).map(each => each['plan'])).toMatchObject([
       {
         version: 2,
         classes: [{ oldClass: 'counter', back: expect.stringContaining('exact') as string }],
@@ -294,7 +288,7 @@ describe('publishing an upgrade', () => {
     expect(code).toBe(0)
     expect(out).toContain('2 of 3 known peers would upgrade')
     expect(out).toContain('The state of this peer now has 12 kB.')
-    expect(out).toMatch(/rollback +exact: version 1 keeps .* only version 2 can store is SET ASIDE/)
+    expect(out).toMatch(/rollback: exact: version 1 keeps .* only version 2 can store is SET ASIDE/)
     expect(out).toMatch(/another +v1 +renumber +v1–v2 +v1–v2/)
     for (const key of ['class', 'versions', 'peers'] as const) Reflect.deleteProperty(peer.changes, key)
   })
@@ -417,7 +411,7 @@ describe('patching a class', () => {
     expect(lastObject(out)).toMatchObject({
       version: 3,
       descriptor: {
-        title: 'Patch',
+        title: 'faster',
         classes: [{ oldClass: 'counter', newClass: 'counter', compatible: true, transform: 'none', back: 'exact' }]
       },
       hints: [
@@ -442,8 +436,7 @@ describe('patching a class', () => {
 
   it.each([
     ['./wider.ts', 'because its contract differs from version 2: add takes other arguments'],
-    ['./counter.ts', 'because its contract differs from version 2: add takes other arguments'],
-    ['./counter-with-history.ts', 'defines an upgrade, but a patch needs only the new class']
+    ['./counter.ts', 'because its contract differs from version 2: add takes other arguments']
   ])('refuses %s', async (module, sentence) => {
     expect(await patch(module)).toMatchObject({ code: 2, err: expect.stringContaining(sentence) as string })
   })

@@ -12,25 +12,25 @@ beforeEach(async () => {
 })
 afterEach(() => rm(directory, { recursive: true }))
 
-const config = (...words: string[]) => instarHere(directory, ['config', ...words, '--data', directory])
+const config = (...words: string[]) => instarHere(directory, ['service', 'config', ...words, '--data', directory])
 
 it('changes the values of a stopped peer', { timeout: 60_000 }, async () => {
   await writeFile(join(directory, 'key'), 'one\ntwo\n')
   await writeFile(join(directory, 'env'), 'USER=ada\nPORT=25\n')
-  await config('set', 'KEY', '--file', 'key')
-  await config('import', 'env')
-  await config('unset', 'PORT')
-  await config('unset', 'USER', '--dry-run')
+  await config('--set', 'KEY', '--file', 'key')
+  await config('--file', 'env')
+  await config('--remove', 'PORT')
+  await config('--remove', 'USER', '--dry-run')
   expect(JSON.parse(await readFile(join(directory, 'service-config.json'), 'utf8'))).toEqual({
     KEY: 'one\ntwo',
     USER: 'ada'
   })
-  expect((await config('list')).out).toBe('KEY\nUSER\n')
+  expect((await config()).out).toBe('KEY\nUSER\n')
 })
 
 it('imports comments, empty values and values of several lines', async () => {
   await writeFile(join(directory, 'env'), '  # X=1\r\n\r\nexport A = "a#\nb" # note\nB=\nC=c=d # note')
-  await config('import', 'env')
+  await config('--file', 'env')
   expect(JSON.parse(await readFile(join(directory, 'service-config.json'), 'utf8'))).toEqual({
     A: 'a#\nb',
     B: '',
@@ -42,22 +42,22 @@ it.each(['sesame', 'KEY: sesame', '=sesame', '1sesame=', 'KEY="sesame', 'KEY="op
   'imports nothing from a file with the line `%s`',
   async line => {
     await writeFile(join(directory, 'env'), `A="one\ntwo"\n${line}\nB=2\n`)
-    const { err } = await config('import', 'env')
+    const { err } = await config('--file', 'env')
     expect(err).toContain('line 3 is malformed')
     expect(err).not.toContain('sesame')
-    expect((await config('list')).out).toBe('No value is set.\n')
+    expect((await config()).out).toBe('No value is set.\n')
   }
 )
 
 it.each([
-  ['set KEY sesame', 'pass the value on standard input'],
-  ['set KEY=sesame', 'pass the value on standard input'],
-  ['set smtp://sesame', 'must begin with a letter'],
-  ['set KEY', 'is empty'],
-  ['set KEY --file nowhere', 'nowhere cannot be read'],
-  ['set KEY --file /dev/zero', 'more than 65536 characters'],
-  ['unset KEY', 'KEY is not set']
-])('refuses `config %s` without printing a secret', async (words, message) => {
+  ['--set KEY sesame', 'pass the value on standard input'],
+  ['--set KEY=sesame', 'pass the value on standard input'],
+  ['--set smtp://sesame', 'must begin with a letter'],
+  ['--set KEY', 'is empty'],
+  ['--set KEY --file nowhere', 'nowhere cannot be read'],
+  ['--set KEY --file /dev/zero', 'more than 65536 characters'],
+  ['--remove KEY', 'KEY is not set']
+])('refuses `service config %s` without printing a secret', async (words, message) => {
   const { code, err } = await config(...words.split(' '))
   expect(code).toBe(2)
   expect(err).toContain(message)

@@ -83,7 +83,7 @@ it.each([
   'log',
   'call contains seven',
   'call',
-  'gc --dry-run',
+  'peer gc --dry-run',
   'status --json',
   'log --json',
   'call contains seven --json'

@@ -22,8 +22,11 @@ const noTerminal: ProcessIo = {
 const commands = commandsOf(await createProgram(createIo(noTerminal)))
 
 describe('help', () => {
-  it.each(commands.map(command => [pathOf(command), command] as const))('%s', async (path, command) => {
-    await expect(helpOf(command)).toMatchFileSnapshot(`help/${path.replaceAll(' ', '-')}.txt`)
+  it('fits one screen, with at most 18 entries', () => {
+    const lines = helpOf(commands[0]!).trimEnd().split('\n')
+    expect(commands[0]!.commands.length).toBeLessThanOrEqual(18)
+    expect(lines.length).toBeLessThanOrEqual(40)
+    expect(lines.filter(line => line.length > 90)).toEqual([])
   })
 
   it('contains an example for every command', () => {

@@ -117,12 +117,12 @@ describe('instar keys export', () => {
   it('prints a key in a format that can be parsed again and reveals any alteration', async () => {
     await keys([...create, '--role', 'root', '--no-passphrase'])
     const store = await opened()
-    const { out } = await keys(['export-public', '--keys', 'own', '--role', 'root'])
+    const { out } = await keys(['export', '--keys', 'own', '--role', 'root'])
     const [root] = store.keysFor('root')
     expect(parseExportedKey(out)).toEqual({ role: 'root', key: root!.key })
-    const { out: by } = await keys(['export-public', root!.key.keyId.slice(0, 9), '--keys', 'own'])
+    const { out: by } = await keys(['export', root!.key.keyId.slice(0, 9), '--keys', 'own'])
     expect(by).toBe(out)
-    expect(await keys(['export-public', 'ffffffffff', '--keys', 'own'])).toMatchObject({ code: 1 })
+    expect(await keys(['export', 'ffffffffff', '--keys', 'own'])).toMatchObject({ code: 1 })
     for (const changed of [
       out.replace('"root"', '"toor"'),
       out.replace(/"keyId":"./, '"keyId":"x'),

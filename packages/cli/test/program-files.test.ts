@@ -60,10 +60,10 @@ describe('an upgrade to a program', () => {
   })
 
   it.each([
-    ['', 1, 'NOT compared. Name their folder with --files.'],
-    [' --files x64', 1, 'differs   serve'],
-    [' --files x64 --files arm64', 0, 'match arm64.']
-  ])('passes upgrade verify only with the files of all platforms (%j)', async (files, code, text) => {
+    ['', 1, 'NOT compared. Name their folder too.'],
+    [' x64', 1, 'differs   serve'],
+    [' x64 arm64', 0, 'match arm64.']
+  ])('passes proposal show only with the files of all platforms (%j)', async (files, code, text) => {
     expect(await instar(`proposal show upgrade/proposal.json v2.ts${files}`)).toMatchObject({
       code,
       out: expect.stringContaining(text) as string

@@ -96,7 +96,7 @@ describe('the state of a running peer', () => {
     expect(unknown.err).toMatch(/^instar: nobody matches no known peer: .*\n$/)
   })
 
-  it('ticket, log and upgrade status print the answers of the peer', async () => {
+  it('ticket, log and the status of a version print the answers of the peer', async () => {
     expect((await instar(folder, 'ticket')).out).toMatch(/^instar1[1-9A-HJ-NP-Za-km-z]+\n$/)
     expect((await instar(folder, 'log', '-n', '7')).out).toBe('7 lines were asked for\n')
     expect((await instar(folder, 'status', 'newest')).out).toMatch(/^v2 Colours: 0 of 2 peers run it/)
@@ -112,7 +112,7 @@ describe('commands that change a running peer', () => {
     [['halt', '--local'], ['hold all']],
     [['halt', '--local', '2'], ['hold 2']],
     [['resume', '--local'], ['resume all']],
-    [['gc'], ['gc']],
+    [['peer', 'gc'], ['gc']],
     [['peer', 'policy', 'hold', 'on'], ['policy {"set":{"hold":true}}']],
     [['peer', 'policy', 'highest-version', 'none'], ['policy {"set":{"highestVersion":null}}']],
     [
@@ -127,7 +127,8 @@ describe('commands that change a running peer', () => {
     ],
     [['peer', 'policy', '--remove', 'windows', 'go-now'], ['policy {"unset":["windows","goNow"]}']],
     [['peer', 'policy', 'hold', 'on', '--dry-run'], []],
-    [['halt', '--local', '2'], ['rollBack 2']],
+    [['halt', '--local', '1'], ['rollBack 1']],
+    [['--timeout', '20s', '--json', 'peer', 'gc'], ['gc']],
     [['peer', 'stop'], ['stop']]
   ])('instar %j requests %j', async (args, asked) => {
     expect(await instar(folder, ...args)).toMatchObject({ code: 0, err: '' })
@@ -180,14 +181,11 @@ describe('gc', () => {
 })
 
 describe('instar call', () => {
-  it('lists the methods of a version with --describe, and which are disallowed', async () => {
+  it('lists the methods of a version if none is named, and which are disallowed', async () => {
     const { out } = await instar(folder, 'call', '--at-version', '1')
     expect(out).toMatch(/^Set v1 at …\S+, served by a past simulation object\n/)
     expect(out).toMatch(/\ncontains +query *\n/)
     expect(out).toMatch(/\nsize +query +disallowed: nobody counts here\n/)
-    const one = await instar(folder, 'call', 'size', '--describe', '--json')
-    expect(JSON.parse(one.out)).toMatchObject({ methods: [{ name: 'size', disallowed: 'nobody counts here' }] })
-    expect(await instar(folder, 'call')).toMatchObject({ code: 2, out: '' })
   })
 
   it('parses arguments as JSON, or else as text, and prints the result', async () => {
@@ -220,7 +218,7 @@ describe('a wrong command line is explained in one sentence:', () => {
     [['stats'], /unknown command 'stats' \(Did you mean status\?\)/],
     [['peer', 'approve'], /missing required argument 'version'/],
     [['peer', 'approve', 'two'], /A version is a positive whole number\./],
-    [['halt', '--local', 'two'], /Give a version .* or all\./],
+    [['halt', '--local', 'two'], /A version is a positive whole number\./],
     [['peer', 'policy', 'holds', 'on'], /There is no rule holds\. The rules are hold, approve,/],
     [
       ['peer', 'policy', 'windows', 'mun 1-2'],

@@ -8,7 +8,7 @@ export function dataPaths(root: string) {
     root,
     identityKey: join(root, 'identity.key'),
     config: join(root, 'config.json'),
-    /** The values of `instar config set`, which can be secrets. */
+    /** The values of `instar service config --set`, which can be secrets. */
     serviceConfig: join(root, 'service-config.json'),
     store: join(root, 'store'),
     journal: join(root, 'journal'),

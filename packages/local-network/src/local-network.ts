@@ -20,10 +20,8 @@ export interface LocalNetworkInit {
   readonly policy?: 'open' | 'certificate'
 }
 
-/** Options of `instar upgrade build` or `instar upgrade patch`, in the same form as on the command line. */
+/** Options of `instar upgrade build`, in the same form as on the command line. */
 export interface PublishInit {
-  /** The command that builds the upgrade. Default `build`. */
-  readonly command?: 'build' | 'patch'
   readonly modules: readonly string[]
   readonly title?: string
   /** When the peers upgrade. Default `eager`: as soon as possible. */
@@ -41,7 +39,6 @@ export interface PublishInit {
   readonly health?: string
   readonly retireAfter?: string
   readonly retireBy?: string
-  readonly compatible?: boolean
   /** The first faulty version that peers should skip. This upgrade replaces that version and all later ones. */
   readonly supersedes?: number
   /** Modules for peers that do not run the previous version, keyed by the version that those peers run. */
@@ -59,7 +56,6 @@ const upgradeOptions = [
   'health',
   'retireAfter',
   'retireBy',
-  'compatible',
   'supersedes'
 ] as const
 
@@ -116,10 +112,10 @@ export class LocalNetwork {
     // A peer that has just joined may not have received the network's versions yet.
     await via.until('knows a version', ({ running }) => running.chainId !== '')
     const folder = join(this.directory, `upgrade-${++this.#proposals}`)
-    const { command = 'build', modules, from = {} } = upgrade
+    const { modules, from = {} } = upgrade
     const given = Object.fromEntries(upgradeOptions.map(name => [name, upgrade[name]]))
     const places = { data: via.dataDirectory, out: folder, from: Object.entries(from).map(each => each.join('=')) }
-    await instar(['upgrade', command, ...modules, ...toOptions({ ...upgradeDefaults, ...defined(given), ...places })])
+    await instar(['upgrade', 'build', ...modules, ...toOptions({ ...upgradeDefaults, ...defined(given), ...places })])
     const proposal = join(folder, 'proposal.json')
     await instar(['proposal', 'sign', proposal, ...this.#dataAndKeys(via), '--yes', '--irreversible'])
     return folder

@@ -6,7 +6,7 @@ export interface ScheduleFacts {
   readonly version: number
   /** The current wall clock time, in milliseconds since 1970. */
   readonly now: number
-  /** Whether the operator of this peer has approved the version (`instar upgrade approve`). */
+  /** Whether the operator of this peer has approved the version (`instar peer approve`). */
   readonly approved: boolean
   readonly self: SelfFacts
   /** The other peers. */

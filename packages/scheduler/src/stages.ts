@@ -37,7 +37,7 @@ export function waitForStage(
   const own = stageOf(stages, facts.self)
   const words = { name, stage: `${name}: stage ${own + 1} of ${stages.length + 1}` }
   let decision = waitOfStage(own, stages, facts, words)
-  // The peers of a stage that has not begun are not to blame, so name what they wait for. `instar revoke --blocking` excludes these peers.
+  // The peers of a stage that has not begun are not to blame, so name what they wait for. `instar member revoke --blocking` excludes these peers.
   for (let index = own - 1; index > 0 && kindOf(decision) === 'peers'; index--) {
     const before = waitOfStage(index, stages, facts, words)
     if (before === undefined || kindOf(before) === 'time') break

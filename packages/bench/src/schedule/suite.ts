@@ -52,7 +52,7 @@ async function measure(body: string | undefined, durationMs: number, signal: Abo
     const entries = await fill(object, 64 * 1024, signal)
     const schedule = body === undefined ? 'manual' : join(network.directory, 'schedule.ts')
     if (body !== undefined) await writeFile(schedule, `export default facts => { ${body} }`)
-    await network.upgrade(peer, { command: 'patch', modules: [fixture('store-patch')], schedule })
+    await network.upgrade(peer, { modules: [fixture('store-patch')], schedule })
     await peer.until('waits', ({ versions }) => versions.some(({ reason = '' }) => /manual|did not end/.test(reason)))
     const caller = new PacedCaller(callsPerSecond, i => object.read(i % entries))
     try {

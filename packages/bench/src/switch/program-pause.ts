@@ -89,7 +89,6 @@ async function upgrade(build: Build, adopt: string, signal: AbortSignal): Promis
     const peer = network.addPeer('program')
     await peer.start({ words: ['--allow-programs', '--http', '0'] })
     await network.upgrade(peer, {
-      command: 'patch',
       modules: [fixture('busy-program-next')],
       schedule: 'manual',
       stable: '1h'

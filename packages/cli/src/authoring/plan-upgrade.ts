@@ -212,15 +212,7 @@ function classLines(each: ClassPlan): readonly string[] {
     return [
       `new class ${newClass}${startWords(from)} (${fetched}): it runs only on peers that you start with --class ${newClass}`
     ]
-  return [
-    `${oldClass} → ${newClass}${startWords(from)} (${fetched})`,
-    `  before the upgrade  ${each.before}`,
-    `  after it            ${each.after}`,
-    `  state               ${each.state}`,
-    `  disk                ${disk}`,
-    `  rollback            ${each.back}`,
-    `  trial               ${each.health}`
-  ]
+  return [`${oldClass} → ${newClass}${startWords(from)} (${fetched})`, `  disk: ${disk}`]
 }
 
 function startWords(from: number | undefined): string {

@@ -157,11 +157,11 @@ export async function verifyPrograms(
   const verified: VerifiedProgram[] = []
   for (const { newClass, program } of descriptor.classes)
     for (const [platform, bundle] of Object.entries(program?.files ?? {}))
-      verified.push({ newClass, platform, bundle, ...(await compare(bundle, folderOf(bundle), sources)) })
+      verified.push({ newClass, platform, bundle, ...(await compareFiles(bundle, folderOf(bundle), sources)) })
   return verified
 }
 
-async function compare(
+async function compareFiles(
   bundle: string,
   bundleFolder: string,
   sources: readonly ProgramFiles[]

@@ -13,7 +13,7 @@ interface LogOptions extends PeerOptions {
 }
 
 export function addLog(program: Command): void {
-  const command = program
+  program
     .command('log')
     .description(
       'Prints the last lines of the log of a running peer, oldest first. With --audit, it prints the audit log instead, which records what the peer trusted, refused and signed. The audit log can also be read while the peer is stopped.'

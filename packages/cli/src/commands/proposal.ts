@@ -148,9 +148,15 @@ async function show(file: string, options: ShowOptions, io: Io): Promise<void> {
 
 /** An outdated proposal has no plan, but its signers must still be able to read it. */
 async function maybePlan(change: UpgradeChange, options: PeerOptions, io: Io): Promise<UpgradePlan | undefined> {
-  const [{ upgrades }, status] = await withPeer(options, io, client => Promise.all([readAnyTrust(client, io.now()), client.wholeStatus()]))
+  const [{ upgrades }, status] = await withPeer(options, io, client =>
+    Promise.all([readAnyTrust(client, io.now()), client.wholeStatus()])
+  )
   try {
-    return planUpgrade(change, upgrades.map(each => each.descriptor), status)
+    return planUpgrade(
+      change,
+      upgrades.map(each => each.descriptor),
+      status
+    )
   } catch (thrown) {
     if (!(thrown instanceof InstarError) || thrown.code !== 'ProposalOutdated') throw thrown
     io.err(`Warning: ${thrown.message}`)

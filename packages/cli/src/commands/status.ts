@@ -20,7 +20,7 @@ interface Options extends PeerOptions {
 }
 
 export function addStatus(program: Command): void {
-  const command = program
+  program
     .command('status')
     .argument('[version]', 'show the roll-out of this version, or of the "newest"', text =>
       text === 'newest' ? text : parseVersion(text)

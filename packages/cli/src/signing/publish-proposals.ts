@@ -111,16 +111,10 @@ async function uploadAll(ready: readonly ReadyProposal[], options: PublishOption
     await finishProposals(proposals, await readTrustState(client), undefined, io.now())
   })
   for (const { proposal, path } of ready)
-    await withPeer(options, io, client => upload(proposal, path, client, options, io), 'endless')
+    await withPeer(options, io, client => upload(proposal, path, client, io), 'endless')
 }
 
-async function upload(
-  proposal: Proposal,
-  path: string,
-  client: ControlClient,
-  options: PublishOptions,
-  io: Io
-): Promise<void> {
+async function upload(proposal: Proposal, path: string, client: ControlClient, io: Io): Promise<void> {
   if (proposal.kind !== 'upgrade') return
   const folder = join(dirname(path), 'bundles')
   const { log } = await readAnyTrust(client, io.now())

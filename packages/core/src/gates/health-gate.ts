@@ -42,7 +42,7 @@ export function healthGate(state: PeerState, version: number, now: Now): GateSta
     return closed(
       'health',
       '§1',
-      `version ${version} failed here (${own.phase}): ${cause}; \`instar upgrade resume ${version}\` tries it again`,
+      `version ${version} failed here (${own.phase}): ${cause}; \`instar resume --local ${version}\` tries it again`,
       [state.config.peer],
       { kind: 'failures' }
     )

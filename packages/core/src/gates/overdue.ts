@@ -54,7 +54,7 @@ export function deadlineOf(state: Readonly<PeerState>, progress: VersionProgress
     return {
       version,
       atMs,
-      then: `nothing changes: the peer still waits for \`instar upgrade approve ${version}\``,
+      then: `nothing changes: the peer still waits for \`instar peer approve ${version}\``,
       needsApproval: true
     }
   return {

@@ -82,11 +82,11 @@ export function policyGate(
 ): GateState {
   const { hold, highestVersion, windows } = effectivePolicy(state)
   if (hold || held)
-    return closed('schedule', '§1', 'an operator has put it on hold; `instar upgrade resume` ends the hold', [], {
+    return closed('schedule', '§1', 'an operator has put it on hold; `instar resume --local` ends the hold', [], {
       kind: 'approval'
     })
   if (highestVersion !== undefined && version > highestVersion) {
-    const reason = `the policy of this peer allows no version above ${highestVersion}; \`instar policy set highest-version\` raises that`
+    const reason = `the policy of this peer allows no version above ${highestVersion}; \`instar peer policy highest-version\` raises that`
     return closed('schedule', '§1', reason, [], { kind: 'approval' })
   }
   // A version that does not change this peer's class causes no downtime, so it needs no maintenance window.
@@ -94,7 +94,7 @@ export function policyGate(
   const opensMs = nextOpeningMs(windows, now.wallMs)
   const opens =
     opensMs === undefined
-      ? 'none will ever open: set others with `instar policy set windows`'
+      ? 'none will ever open: set others with `instar peer policy windows`'
       : `the next opens at ${new Date(opensMs).toISOString()}`
   return closed('schedule', '§1', `no maintenance window of this peer is open; ${opens}`, [], {
     kind: 'time',
@@ -112,7 +112,7 @@ export function downtimeGate(state: PeerState, { version, rehearsal, approved, g
   const allowedMs = (state.lineage && upgradeAt(state.log, state.lineage, version))?.needs?.pauseMs ?? 0
   if (pauseMs <= Math.max(holdMs, allowedMs) || approved || goNow || effectivePolicy(state).windows !== undefined)
     return open
-  const reason = `the upgrade would take longer than the ${durationWords(holdMs)} that callers can wait; \`instar upgrade approve ${version}\` or a maintenance window allows it`
+  const reason = `the upgrade would take longer than the ${durationWords(holdMs)} that callers can wait; \`instar peer approve ${version}\` or a maintenance window allows it`
   return closed('schedule', '§8', reason, [], { kind: 'approval' })
 }
 

@@ -6,7 +6,7 @@ import { walkGate } from './upgrade/catch-up.js'
 
 const gatedPhases: ReadonlySet<Phase> = new Set<Phase>(['introducing', 'introduced', 'waiting', 'halted', 'forked'])
 
-/** Returns the gates that decide about a version in its current phase. `instar revoke --blocking` excludes the peers that these gates name. */
+/** Returns the gates that decide about a version in its current phase. `instar member revoke --blocking` excludes the peers that these gates name. */
 export function gatesInForce(state: Readonly<PeerState>, progress: VersionProgress, now: Now): readonly NamedGate[] {
   const { version, phase } = progress
   if (version <= state.running) return []

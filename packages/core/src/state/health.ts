@@ -141,7 +141,7 @@ function missingCalls(watch: TrialWatch, policy: HealthPolicy, elapsedMs: number
   const isInDoubt = isSuspect(watch, policy) || (watch.wasSuspect && calls < policy.minCalls)
   // The text omits live call counts, because each change would trigger a new announcement.
   if (isInDoubt && (errors >= errorsMin || elapsedMs < doubtMsMax))
-    return 'calls have failed, but too few for a verdict: waiting for more calls or `instar upgrade approve`'
+    return 'calls have failed, but too few for a verdict: waiting for more calls or `instar peer approve`'
   if (watch.answered >= policy.minCalls || elapsedMs >= policy.idleCommitMs) return undefined
   return `fewer than ${policy.minCalls} calls have succeeded; it can be committed anyway ${durationWords(policy.idleCommitMs)} after the switch`
 }

@@ -7,7 +7,7 @@ export interface ScheduleInputs {
   readonly version: number
   /** Wall clock, milliseconds since 1970. */
   readonly nowMs: number
-  /** Whether the operator of this peer has approved the version (`instar upgrade approve`). */
+  /** Whether the operator of this peer has approved the version (`instar peer approve`). */
   readonly approved: boolean
   /** How long the new version must run on trial before the peer commits it. */
   readonly stableMs: number

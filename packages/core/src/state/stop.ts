@@ -30,7 +30,7 @@ export function isLeftBehind({ log, lineage, running }: Readonly<PeerState>, rep
 
 /** The message shown if the operator's `keepOut` policy forbids loading a version's code. */
 export const keptOutReason =
-  'the policy of this peer does not load held versions; `instar policy set keep-out off` allows it'
+  'the policy of this peer does not load held versions; `instar peer policy keep-out off` allows it'
 
 /** Whether the operator forbids this peer to load any code of the version, even for a rehearsal (policy `keepOut`). */
 export function isKeptOut(state: Readonly<PeerState>, version: number): boolean {

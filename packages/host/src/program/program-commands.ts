@@ -173,7 +173,10 @@ async function launch(
   const isRehearsal = copyOf !== undefined
   const missing = job.program.config.find(name => config[name] === undefined)
   if (missing !== undefined)
-    throw new InstarError('ConfigNeeded', `${missing} is not set for version ${version}: use \`instar config set\`.`)
+    throw new InstarError(
+      'ConfigNeeded',
+      `${missing} is not set for version ${version}: use \`instar service config --set\`.`
+    )
   const cwd = await job.folderOf(job.program.bundle)
   const data = await realpath(dataFolderOf(copyOf ?? stateDirectory))
   const { argv, env } = toCommandLine(words, { data, port, config, isRehearsal })

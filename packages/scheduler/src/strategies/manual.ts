@@ -9,5 +9,5 @@ export function manual(): ScheduleFunction {
   return ({ approved, version }) =>
     approved
       ? go('manual: approved by an operator of this peer')
-      : wait(`manual: waits for \`instar upgrade approve ${version}\` on this peer`, { kind: 'approval', lookAgainMs })
+      : wait(`manual: waits for \`instar peer approve ${version}\` on this peer`, { kind: 'approval', lookAgainMs })
 }

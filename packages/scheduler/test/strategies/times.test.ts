@@ -25,7 +25,7 @@ describe('manual', () => {
     expect(ask(manual(), self())).toMatchObject({
       decision: 'wait',
       kind: 'approval',
-      reason: 'manual: waits for `instar upgrade approve 2` on this peer'
+      reason: 'manual: waits for `instar peer approve 2` on this peer'
     })
   })
 

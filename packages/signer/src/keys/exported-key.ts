@@ -36,7 +36,7 @@ export function parseExportedKey(text: string): ExportedKey {
   } catch (cause) {
     throw new InstarError(
       'BadInput',
-      'This is not an exported public key, or it was changed on the way: ask for the line that `instar keys export-public` prints.',
+      'This is not an exported public key, or it was changed on the way: ask for the line that `instar keys export` prints.',
       { cause }
     )
   }

@@ -57,7 +57,7 @@ export class Configs {
   /** @throws InstarError ConfigNeeded */
   assertFits(code: LoadedCode): void {
     const flaw = this.flawIn(code)
-    if (flaw !== undefined) throw new InstarError('ConfigNeeded', `${flaw}: use \`instar config set\`.`)
+    if (flaw !== undefined) throw new InstarError('ConfigNeeded', `${flaw}: use \`instar service config --set\`.`)
   }
 
   #validate(validator: StandardSchemaV1): StandardSchemaV1.Result<unknown> {

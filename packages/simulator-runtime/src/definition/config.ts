@@ -1,6 +1,6 @@
 import type { StandardSchemaV1 } from '@standard-schema/spec'
 
-/** The configuration values that the operator of a peer has set with `instar config set`, by name. */
+/** The configuration values that the operator of a peer has set with `instar service config --set`, by name. */
 export type ConfigValues = Readonly<Record<string, string>>
 
 /** The options with which a class declares its configuration. */

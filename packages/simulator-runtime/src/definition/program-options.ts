@@ -13,7 +13,7 @@ export interface ProgramOptions {
    * with 0. `'port'` only checks that the port is open, and cannot detect a frozen program.
    */
   readonly ready: string | readonly string[]
-  /** The names of the values that the operator must set with `instar config set`. The program also gets them as environment variables. */
+  /** The names of the values that the operator must set with `instar service config --set`. The program also gets them as environment variables. */
   readonly config?: readonly string[]
   /** The port of a program that always listens on the same port. Default: the peer chooses a free port at each start. */
   readonly port?: number

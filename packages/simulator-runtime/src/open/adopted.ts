@@ -73,7 +73,7 @@ export async function findAdopted(
     ? `${plan.className} does not keep its state in files: delete ${stateDirectory}`
     : space === unfinished
       ? 'their adoption was interrupted: repeat the command with --adopt'
-      : `they have version ${space.slice(prefix.length)}, but this peer begins with version ${version}: join again with data of that version and --adopt-version ${version}`
+      : `they have version ${space.slice(prefix.length)}, but this peer begins with version ${version}: join again with data of that version and --at-version ${version}`
   throw new InstarError('HostFailed', `The adopted data cannot be used, because ${flaw}.`)
 }
 

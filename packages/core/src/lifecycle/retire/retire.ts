@@ -144,7 +144,7 @@ function timerReason({ host, log, lineage }: PeerState, version: number): string
   if (lineage === undefined || host.goal === undefined) return 'the host has not yet reported whether timers need it'
   // A timer delays the retirement only if the host can still serve the version.
   const isNeeded = version >= host.goal.low && host.timerRevisions.includes(classAt(log, lineage, version).revision)
-  return isNeeded ? 'timers of the object will call it (`instar timer list`)' : undefined
+  return isNeeded ? 'timers of the object will call it (`instar service timers`)' : undefined
 }
 
 function toPeerBehind({ config }: PeerState, entry: RosterEntry, now: Now): PeerBehind {

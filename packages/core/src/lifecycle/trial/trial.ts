@@ -115,8 +115,8 @@ function rollsBackByItself(state: PeerState, version: number, { unreadable }: Tr
 
 function heldWords(state: PeerState, version: number, cause: string): string {
   const remedies = canRollBack(state, version)
-    ? `\`instar upgrade back ${version}\` rolls it back, \`approve ${version}\` keeps it`
-    : `it cannot be rolled back, so publish a repair; \`instar upgrade approve ${version}\` keeps it`
+    ? `\`instar halt --local ${version}\` rolls it back, \`instar peer approve ${version}\` keeps it`
+    : `it cannot be rolled back, so publish a repair; \`instar peer approve ${version}\` keeps it`
   return `it is held on trial because it failed: ${cause}; it needs a person: ${remedies}, \`resume ${version}\` checks again`
 }
 

@@ -41,7 +41,7 @@ export function authenticate(
 }
 
 function unauthorized(reason: string, otherWay = ''): Refusal {
-  const message = `${reason}. The operator makes a token with \`instar token create\`.${otherWay}`
+  const message = `${reason}. The operator makes a token with \`instar service token create\`.${otherWay}`
   return new Refusal('Unauthorized', message, ['www-authenticate', 'Bearer realm="instar"'])
 }
 

@@ -62,7 +62,10 @@ export class Tokens {
     return this.#inTurn(async () => {
       const others = [...this.#byHash].filter(([, token]) => token.name !== name)
       if (others.length === this.#byHash.size)
-        throw new InstarError('BadInput', `This peer has no token ${name}: \`instar token list\` shows the names.`)
+        throw new InstarError(
+          'BadInput',
+          `This peer has no token ${name}: \`instar service token list\` shows the names.`
+        )
       await this.#write(others)
       await this.#onRevoked?.(name)
       await this.#directory.audit.append({ event: 'tokenRevoked', name })

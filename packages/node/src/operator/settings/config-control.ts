@@ -21,7 +21,7 @@ export interface ConfigControlInit {
 /** How long a configuration change waits for the new host process. This is shorter than the default timeout of the `instar` command. */
 const switchMsMax = 20_000
 
-/** The operations behind `instar config` for a running peer. */
+/** The operations behind `instar service config` for a running peer. */
 export class ConfigControl {
   readonly #init: ConfigControlInit
   #lastChange: Promise<unknown> = Promise.resolve()

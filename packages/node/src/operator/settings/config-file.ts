@@ -35,12 +35,15 @@ export class ConfigFile {
   after({ set = {}, unset = [] }: ConfigChange): ConfigValues {
     const unknown = unset.find(name => !Object.hasOwn(this.#values, name))
     if (unknown !== undefined)
-      throw new InstarError('BadInput', `${unknown} is not set at this peer: \`instar config list\` shows the names.`)
+      throw new InstarError(
+        'BadInput',
+        `${unknown} is not set at this peer: \`instar service config\` shows the names.`
+      )
     const entries = Object.entries({ ...this.#values, ...set }).filter(([name]) => !unset.includes(name))
     if (entries.length > valuesMax)
       throw new InstarError(
         'BadInput',
-        `A peer stores at most ${valuesMax} values: remove some with \`instar config unset\`.`
+        `A peer stores at most ${valuesMax} values: remove some with \`instar service config --remove\`.`
       )
     return Object.fromEntries(entries)
   }

@@ -32,7 +32,7 @@ export function assertMayGoNow(state: Readonly<PeerState>, version: number): voi
   const isAbove = highestVersion !== undefined && version > highestVersion
   if (!isHeld && !isAbove) return
   const why = isHeld
-    ? `The operator holds version ${version} on this peer, and "go now" does not end that: run \`instar upgrade resume\` first.`
-    : `The policy of this peer allows no version above ${highestVersion}, and "go now" does not change that: run \`instar policy set highest-version\` first.`
+    ? `The operator holds version ${version} on this peer, and "go now" does not end that: run \`instar resume --local\` first.`
+    : `The policy of this peer allows no version above ${highestVersion}, and "go now" does not change that: run \`instar peer policy highest-version\` first.`
   throw new InstarError('BadInput', why)
 }

@@ -105,14 +105,14 @@ function remedyOf(status: AdmissionStatus, state: Readonly<PeerState>): string {
   const exclusion = status.excluded.find(each => each.peer === peer)
   if (exclusion === undefined) return admitCommand(status, state)
   return exclusion.upToEpoch === undefined
-    ? `a holder of an admission key runs \`instar revoke --undo ${peer} --keys <dir>\``
+    ? `a holder of an admission key runs \`instar member revoke --undo ${peer} --keys <dir>\``
     : 'it starts again'
 }
 
 function admitCommand({ certificate }: AdmissionStatus, state: Readonly<PeerState>): string {
   const { peer, groups } = state.config
   const all = [...new Set([...(certificate?.groups ?? []), ...groups])].map(group => ` --group ${group}`)
-  return `a holder of an admission key runs \`instar admit ${peer} --class ${className(state) ?? '<name>'}${all.join('')} --keys <dir>\``
+  return `a holder of an admission key runs \`instar member admit ${peer} --class ${className(state) ?? '<name>'}${all.join('')} --keys <dir>\``
 }
 
 /** Warns about certificates that expire soon. Other peers' certificates are included, so that any peer's status shows all due renewals. */
@@ -133,7 +133,7 @@ function renewal({ certificate }: AdmissionStatus, state: Readonly<PeerState>, n
   if (first === undefined) return []
   const { certificates, their } = named(ending, state.config.peer)
   return [
-    `${certificates} at ${toIsoTime(first.untilMs)}, in ${leftWords(first.untilMs - now.wallMs)}: after that, other peers ignore ${their} announcements. A holder of an admission key renews every certificate that ends soon: \`instar admit --all --keys <dir>\`.`
+    `${certificates} at ${toIsoTime(first.untilMs)}, in ${leftWords(first.untilMs - now.wallMs)}: after that, other peers ignore ${their} announcements. A holder of an admission key renews every certificate that ends soon: \`instar member admit --all --keys <dir>\`.`
   ]
 }
 

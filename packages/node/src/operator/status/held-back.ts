@@ -62,7 +62,7 @@ function deadlineNear(state: Readonly<PeerState>, progress: VersionProgress, now
   if (leftMs <= 0 || leftMs > warningMs) return []
   if (needsApproval)
     return [
-      `Version ${version} is due here by ${toIsoTime(atMs)}, and needs your approval: \`instar upgrade approve ${version}\` lets this peer upgrade. The deadline does not replace your approval.`
+      `Version ${version} is due here by ${toIsoTime(atMs)}, and needs your approval: \`instar peer approve ${version}\` lets this peer upgrade. The deadline does not replace your approval.`
     ]
   const { phase, readyMs = now.wallMs } = progress
   // Warn only after half of the time until the deadline has passed, so that a short deadline does not cause an immediate warning.
@@ -71,6 +71,6 @@ function deadlineNear(state: Readonly<PeerState>, progress: VersionProgress, now
   // The deadline overrides only the schedule, so warn only if the schedule would block the upgrade past the deadline.
   if (gate?.gate !== 'schedule' || (gate.cause.untilMs ?? Infinity) <= atMs) return []
   return [
-    `Version ${version} still waits here, and its deadline is near. At ${toIsoTime(atMs)}, ${then}. \`instar why\` shows what it waits for, and \`instar upgrade hold ${version}\` keeps it waiting.`
+    `Version ${version} still waits here, and its deadline is near. At ${toIsoTime(atMs)}, ${then}. \`instar why\` shows what it waits for, and \`instar halt --local ${version}\` keeps it waiting.`
   ]
 }

@@ -89,7 +89,7 @@ function waitProblem({ versions }: Readonly<PeerState>, waits: readonly PeerWait
   const { version } = first
   const peers = held.map(({ peer }) => peer)
   const isRehearsed = versions.get(version)?.phase !== 'rehearsing'
-  const here = isRehearsed ? `, \`instar upgrade approve ${version} --now\` at this peer alone` : ''
+  const here = isRehearsed ? `, \`instar peer approve ${version} --now\` at this peer alone` : ''
   const untilMs = Math.max(...held.map(each => each.untilMs))
   const words = `Version ${version} waits here for ${silentWords(peers, silent)} The wait ends at ${until(untilMs)} at the latest. ${admissionCommand('gone', peers)} ends it now at every peer${here}.`
   return [{ peers, words }]
@@ -138,10 +138,10 @@ function silentWords(peers: readonly string[], silent: Silent): string {
 /** The maximum number of peers listed in a suggested command, to keep the message readable. */
 const commandPeersMax = 20
 
-/** Formats an `instar gone` or `instar revoke` command line for the given peers, to suggest to the operator. */
+/** Formats an `instar member gone` or `instar member revoke` command line for the given peers, to suggest to the operator. */
 function admissionCommand(command: 'gone' | 'revoke', peers: readonly string[]): string {
   const names = peers.slice(0, commandPeersMax).map(peer => `…${peer.slice(-8)}`)
-  return `\`instar ${command} ${names.join(' ')} --keys <dir>\``
+  return `\`instar member ${command} ${names.join(' ')} --keys <dir>\``
 }
 
 /**
@@ -150,7 +150,7 @@ function admissionCommand(command: 'gone' | 'revoke', peers: readonly string[]):
 export function revokeCommand(version: number, peers?: readonly string[]): string {
   return peers !== undefined && peers.length <= commandPeersMax
     ? admissionCommand('revoke', peers)
-    : `\`instar revoke --failed ${version} --keys <dir>\``
+    : `\`instar member revoke --failed ${version} --keys <dir>\``
 }
 
 /** Formats a time, rounded down to the minute. Seconds would make the problem text change often, and each change triggers a new report. */

@@ -223,7 +223,7 @@ function problemsOf(state: Readonly<PeerState>, from: StatusSources): string[] {
   const loop = crashLoopOf(state, monoMs())
   if (loop !== undefined) {
     const help = loop.staysDown
-      ? ' `instar upgrade resume` starts it again.'
+      ? ' `instar resume --local` starts it again.'
       : ' Release a repair, or run `instar revert`.'
     const phaseWords = state.versions.get(state.running)?.phase === 'trial' ? 'on trial' : 'committed'
     problems.push(`Version ${state.running} is ${phaseWords}, and ${crashLoopWords(loop)}.${help}`)
@@ -239,13 +239,13 @@ function problemsOf(state: Readonly<PeerState>, from: StatusSources): string[] {
       )
     if (phase === 'introduceFailed' || phase === 'failed' || phase === 'rolledBack') {
       problems.push(
-        `Version ${version} does not work here (${phase}): ${cause ?? 'no cause is known'}. \`instar upgrade resume ${version}\` tries it again.`
+        `Version ${version} does not work here (${phase}): ${cause ?? 'no cause is known'}. \`instar resume --local ${version}\` tries it again.`
       )
     } else if (phase === 'rollingBack' && attempt > 0) {
       problems.push(`Version ${version} cannot be rolled back here: ${reason ?? 'no cause is known'}.`)
     } else if (trial?.failure !== undefined) {
       problems.push(
-        `Version ${version} is on trial here and failed: ${trial.failure}. It needs a person: \`instar upgrade back ${version}\` rolls it back if that is possible; \`instar upgrade approve ${version}\` keeps it; a repair replaces it.`
+        `Version ${version} is on trial here and failed: ${trial.failure}. It needs a person: \`instar halt --local ${version}\` rolls it back if that is possible; \`instar peer approve ${version}\` keeps it; a repair replaces it.`
       )
     } else if (lack !== undefined) {
       problems.push(`Version ${version} is blocked at this peer: ${lack.words}.`)
@@ -288,7 +288,7 @@ function whyNotJoined(state: Readonly<PeerState>, { policy }: AdmissionStatus): 
   const since = findLineage(state.log, asked ?? known[0] ?? '')?.since ?? 0
   const { highestVersion = Infinity } = effectivePolicy(state)
   if (highestVersion < since)
-    return `It has not joined yet: its class begins at version ${since}, and the policy of this peer allows no version above ${highestVersion}; \`instar policy set highest-version\` raises that.`
+    return `It has not joined yet: its class begins at version ${since}, and the policy of this peer allows no version above ${highestVersion}; \`instar peer policy highest-version\` raises that.`
   const flaw = asked === undefined ? 'The network has several classes' : `The network has no class ${asked}`
   return `${flaw}; it knows ${known.join(', ')}: start the peer with --class and one of them.`
 }

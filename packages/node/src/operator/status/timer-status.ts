@@ -4,7 +4,7 @@ import type { ShownTimer } from '../schema/timers.js'
 import type { Engine } from '../../engine/engine.js'
 import { routeOf } from '../../calls/timer-runner.js'
 
-/** Converts a timer to the form that `instar timer list` shows. */
+/** Converts a timer to the form that `instar service timers` shows. */
 export function toShownTimer({ revision, nextMs, everyMs, name, method, attempts }: TimerInfo): ShownTimer {
   return {
     name,
@@ -26,6 +26,6 @@ export function timerProblems(engine: Pick<Engine, 'state' | 'routes'>): string[
     .filter(revision => revision !== anyRevision && routeOf(engine, revision) === undefined)
     .map(
       version =>
-        `The timers of version ${version} cannot run while this peer does not serve that version. \`instar timer list\` shows them, and \`instar timer clear --at-version ${version}\` removes them.`
+        `The timers of version ${version} cannot run while this peer does not serve that version. \`instar service timers\` shows them, and \`instar service timers --remove --at-version ${version}\` removes them.`
     )
 }

@@ -166,7 +166,7 @@ function blockedWords(state: Readonly<PeerState>, { version, phase, reason }: Ve
   return undefined
 }
 
-/** Replaces the sample of peers in a schedule's decision by all of these peers, so that one `instar revoke --blocking` excludes them. */
+/** Replaces the sample of peers in a schedule's decision by all of these peers, so that one `instar member revoke --blocking` excludes them. */
 function withAllPeers(state: Readonly<PeerState>, progress: VersionProgress, gate: GateState, now: Now): GateState {
   if (gate.open || gate.rule !== 'R15' || progress.schedule?.decision !== 'wait') return gate
   return { ...gate, waitsFor: waitedForBySchedule(state, progress, now) }

@@ -63,7 +63,7 @@ const status = (own: ByCertificate, over: Partial<AdmissionStatus> = {}): Admiss
 test('the status warns of all certificates that expire soon, with the command that renews them', () => {
   const state = stateWith({ 'one-that-ends-first': { daysLeft: 3 }, 'one-with-months': { daysLeft: 80 } })
   expect(admissionProblems(status(certificate(80)), state, now)).toEqual([
-    `The certificate of …ds-first ends at ${new Date(now.wallMs + 3 * day).toISOString()}, in 3 d: after that, other peers ignore its announcements. A holder of an admission key renews every certificate that ends soon: \`instar admit --all --keys <dir>\`.`
+    `The certificate of …ds-first ends at ${new Date(now.wallMs + 3 * day).toISOString()}, in 3 d: after that, other peers ignore its announcements. A holder of an admission key renews every certificate that ends soon: \`instar member admit --all --keys <dir>\`.`
   ])
   expect(admissionProblems(status(certificate(20)), state, now).join()).toContain(
     'The certificates of …ds-first, this peer end soon, the first at'
@@ -80,8 +80,8 @@ test('there is no warning for a peer that has been silent for 30 days, or in an 
 test('a peer that is not admitted shows the command that admits it', () => {
   const remedy = (over: Partial<AdmissionStatus>, groups: string[] = []) =>
     admissionProblems(status(certificate(80), { admitted: false, ...over }), stateWith({}, groups), now).join()
-  expect(remedy({}, ['north'])).toContain(`instar admit ${self} --class Counter --group north --keys <dir>`)
-  expect(remedy({ excluded: [{ peer: self }] })).toContain(`instar revoke --undo ${self} --keys <dir>`)
+  expect(remedy({}, ['north'])).toContain(`instar member admit ${self} --class Counter --group north --keys <dir>`)
+  expect(remedy({ excluded: [{ peer: self }] })).toContain(`instar member revoke --undo ${self} --keys <dir>`)
   expect(remedy({ excluded: [{ peer: self, upToEpoch: 3 }] })).toContain('until it starts again')
 })
 

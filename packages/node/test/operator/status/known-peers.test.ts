@@ -111,7 +111,7 @@ test('the pages together contain each peer once, sorted by id', () => {
   }
 })
 
-test('shows a past failure of a version that is still pending here, so that `instar revoke --failed` finds its reporter', () => {
+test('shows a past failure of a version that is still pending here, so that `instar member revoke --failed` finds its reporter', () => {
   const state = stateOf()
   const pastFailures = [{ version: 2, phase: 'rolledBack' as const }]
   hear(state, 'ahead', 1, { announces: { ...inPhase('superseded').announces, pastFailures } })

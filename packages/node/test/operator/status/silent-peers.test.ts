@@ -42,7 +42,7 @@ test('a peer counts as silent if it cannot be dialled for half a minute, but not
   const state = stateOf(3)
   expect(silenceProblems(state, now, lost(1, 10 * second), nothing)).toEqual([])
   expect(silenceProblems(state, now, lost(1, 45 * second), nothing)).toEqual([
-    'This peer cannot reach …peer0001. It has been silent since 2026-03-01T11:59Z. If it does not come back, `instar gone …peer0001 --keys <dir>` stops the other peers from waiting.'
+    'This peer cannot reach …peer0001. It has been silent since 2026-03-01T11:59Z. If it does not come back, `instar member gone …peer0001 --keys <dir>` stops the other peers from waiting.'
   ])
 })
 
@@ -67,7 +67,7 @@ test('in an open network, a silent peer is reported too, and only once if someth
   expect(silenceProblems(state, now, contacts, nothing).join()).toContain('cannot reach …peer0001')
   const waits = [{ version: 2, peer: nameOf(1), untilMs: now.wallMs + 9 * minute }]
   expect(silenceProblems(state, now, contacts, { waits, needs: [] })).toEqual([
-    'Version 2 waits here for …peer0001. It has been silent since 2026-03-01T11:59Z. The wait ends at 2026-03-01T12:09Z at the latest. `instar gone …peer0001 --keys <dir>` ends it now at every peer, `instar upgrade approve 2 --now` at this peer alone.'
+    'Version 2 waits here for …peer0001. It has been silent since 2026-03-01T11:59Z. The wait ends at 2026-03-01T12:09Z at the latest. `instar member gone …peer0001 --keys <dir>` ends it now at every peer, `instar peer approve 2 --now` at this peer alone.'
   ])
 })
 
@@ -78,7 +78,7 @@ test('reports silent peers for which old versions are still served, and when tha
   })
   const needs = [need(1, 3), need(2, 3, 1), need(3, 3, 1, 2)]
   expect(silenceProblems(stateOf(3), now, lost(2, 45 * second), { waits: [], needs })).toEqual([
-    'Versions 2 to 3 are still served here for 2 peers (…peer0001, …peer0002). They are silent, the first since 2026-03-01T11:59Z. That ends at 2026-03-01T12:20Z at the latest. `instar gone …peer0001 …peer0002 --keys <dir>` ends it now.'
+    'Versions 2 to 3 are still served here for 2 peers (…peer0001, …peer0002). They are silent, the first since 2026-03-01T11:59Z. That ends at 2026-03-01T12:20Z at the latest. `instar member gone …peer0001 …peer0002 --keys <dir>` ends it now.'
   ])
 })
 
@@ -95,5 +95,5 @@ test('a peer that reaches no other peer reports that, and reports no others as s
 test('does not suggest declaring a connected peer gone, even if its announcement looks old', () => {
   const later = { wallMs: now.wallMs + 60 * minute, monoMs: now.monoMs + 60 * minute }
   const contacts = { ...lost(0, 0), connected: new Set([nameOf(1)]) }
-  expect(silenceProblems(stateOf(2), later, contacts, nothing).join()).toContain('`instar gone …peer0002 --keys')
+  expect(silenceProblems(stateOf(2), later, contacts, nothing).join()).toContain('`instar member gone …peer0002 --keys')
 })
