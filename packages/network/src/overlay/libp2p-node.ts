@@ -2,7 +2,7 @@ import { createHash } from 'node:crypto'
 import { defined, messageOf } from '@instar/core'
 import { gossipsub, StrictNoSign, type GossipSub, type GossipSubComponents } from '@chainsafe/libp2p-gossipsub'
 import { createTopicScoreParams } from '@chainsafe/libp2p-gossipsub/score'
-import { connectionParts } from '@instar/rpc'
+import { connectionParts, forgetGossip } from '@instar/rpc'
 import { identify } from '@libp2p/identify'
 import type { ConnectionGater, Libp2p, PeerId, PrivateKey } from '@libp2p/interface'
 import { ping } from '@libp2p/ping'
@@ -170,16 +170,9 @@ function pacedGossipsub(init: NodeInit, now: () => number): (components: GossipS
     })
 }
 
-/** The private caches in which gossipsub remembers the messages that it has received. */
-type SeenCaches = Record<'seenCache' | 'fastMsgIdCache', { readonly entries: Map<string, unknown> }>
-
-/** Makes gossipsub forget that it has received a message, so that it checks the next copy. gossipsub has no public method for this. */
+/** Makes gossipsub forget that it has received a message, so that it checks the next copy. */
 export function forgetMessage(pubsub: GossipSub, topic: string, data: Uint8Array): void {
-  const { seenCache, fastMsgIdCache } = pubsub as unknown as SeenCaches
-  const fastId = Buffer.from(messageId(topic, data)).toString('latin1')
-  const { value: id = '' } = (fastMsgIdCache.entries.get(fastId) ?? {}) as { value?: string }
-  seenCache.entries.delete(id)
-  fastMsgIdCache.entries.delete(fastId)
+  forgetGossip(pubsub, Buffer.from(messageId(topic, data)).toString('latin1'))
 }
 
 function messageId(topic: string, data: Uint8Array | undefined): Uint8Array {

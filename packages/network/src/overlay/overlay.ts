@@ -1,4 +1,5 @@
 import { defined, messageOf } from '@instar/core'
+import { gossipScoreOf } from '@instar/rpc'
 import type { Connection, Stream } from '@libp2p/interface'
 import { peerIdFromString } from '@libp2p/peer-id'
 import { multiaddr } from '@multiformats/multiaddr'
@@ -100,8 +101,7 @@ export class Overlay {
 
   /** The score that gossipsub gives a neighbour. Rejected messages lower it. */
   gossipScore(peer: string): number {
-    // The types of gossipsub omit `getScore`.
-    return (this.#node.services.pubsub as unknown as { getScore(id: string): number }).getScore(peer)
+    return gossipScoreOf(this.#node.services.pubsub, peer)
   }
 
   neighbours(): ReadonlySet<string> {

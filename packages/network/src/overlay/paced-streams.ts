@@ -1,5 +1,6 @@
 import type { GossipSubComponents } from '@chainsafe/libp2p-gossipsub'
 import { TokenBuckets } from '@instar/core'
+import { limitWindow } from '@instar/rpc'
 import type { Connection, Stream, StreamHandler } from '@libp2p/interface'
 import { gossipLimits } from './limits.js'
 
@@ -31,7 +32,7 @@ export function pacedRegistrar(registrar: Registrar, now: () => number): Registr
 function pacedBy(handler: StreamHandler, waitMsAfter: (peer: string, bytes: number) => number): StreamHandler {
   return async (stream: Stream, connection: Connection) => {
     const peer = connection.remotePeer.toString()
-    limitWindow(stream)
+    limitWindow(stream, gossipLimits.windowBytesMax)
     await handler(stream, connection)
     // Add our listener only after gossipsub has added its own, because buffered data goes to the first listener.
     setImmediate(() => {
@@ -41,15 +42,6 @@ function pacedBy(handler: StreamHandler, waitMsAfter: (peer: string, bytes: numb
       })
     })
   }
-}
-
-/**
- * Limits how much data the sender can send while the stream is paused. Sets a yamux property that libp2p's stream type does not declare. If
- * the property is missing, the muxer's default applies.
- */
-function limitWindow(stream: Stream & { maxStreamWindowSize?: number }): void {
-  if (typeof stream.maxStreamWindowSize === 'number')
-    stream.maxStreamWindowSize = Math.min(stream.maxStreamWindowSize, gossipLimits.windowBytesMax)
 }
 
 function pauseFor(stream: Stream, waitMs: number): void {

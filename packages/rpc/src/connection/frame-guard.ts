@@ -1,7 +1,8 @@
 import { TokenBucket } from '@instar/core'
-import type { MessageStream, StreamMessageEvent } from '@libp2p/interface'
+import type { MessageStream, StreamMessageEvent, StreamMuxer } from '@libp2p/interface'
 import { readUint32 } from '../frame/frame.js'
 import { connectionLimits } from './limits.js'
+import { filterInboundData } from './private-fields.js'
 
 /**
  * Ends a connection that sends abusive Yamux frames: frames longer than the window, or too many new streams or pings per second.
@@ -22,6 +23,24 @@ export function guardFrames(connection: MessageStream, now: () => number = () =>
     connection.abort(new Error(`the other end broke the rules of the muxer: ${fault}`))
   })
   return connection
+}
+
+/**
+ * Limits how many bytes the other end can send on two kinds of stream: streams without a protocol yet, and streams of libp2p's built-in
+ * protocols. libp2p buffers up to 4 MiB for each such stream, so many connections could exhaust the memory.
+ */
+export function boundFirstBytes<T extends StreamMuxer>(muxer: T): T {
+  const { firstBytesMax } = connectionLimits
+  filterInboundData(muxer, stream => {
+    let total = 0
+    return bytes => {
+      if (stream.protocol === '' || stream.protocol.startsWith('/ipfs/')) total += bytes
+      if (total <= firstBytesMax) return true
+      stream.abort(new Error(`more than ${firstBytesMax} bytes for ${stream.protocol || 'no protocol'}`))
+      return false
+    }
+  })
+  return muxer
 }
 
 /**

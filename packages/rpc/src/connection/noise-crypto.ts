@@ -1,6 +1,6 @@
 import { createCipheriv, createDecipheriv, createSecretKey, type KeyObject } from 'node:crypto'
-import type { ICryptoInterface } from '@chainsafe/libp2p-noise'
-import { asCrypto, defaultCrypto } from '@chainsafe/libp2p-noise/crypto'
+import type { ICryptoInterface } from '@libp2p/noise'
+import { asCrypto, defaultCrypto } from '@libp2p/noise/crypto'
 
 /**
  * Noise's crypto functions, with a ChaCha20-Poly1305 implementation that caches keys. Without the cache, OpenSSL would import the key for

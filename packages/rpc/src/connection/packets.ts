@@ -1,4 +1,5 @@
 import type { MessageStream } from '@libp2p/interface'
+import { replacePacketDecoder, socketOf } from './private-fields.js'
 
 type Pieces = Uint8Array | Iterable<Uint8Array>
 
@@ -46,26 +47,35 @@ export function createPacketDecoder(): (pieces: Pieces) => Generator<Uint8Array>
   }
 }
 
-interface PacketReader {
-  buffer: { readonly byteLength: number; subarray(): Uint8Array }
-  decode(pieces: Pieces): Generator<Uint8Array>
+/**
+ * Gives a Noise connection a faster packet decoder. The original decoder throws and catches an error whenever it runs out of bytes, which
+ * doubles the cost of a short packet.
+ */
+export function readByPackets(secured: MessageStream): MessageStream {
+  replacePacketDecoder(secured, createPacketDecoder())
+  return secured
 }
 
 /**
- * Gives a Noise connection a faster packet decoder. The original decoder throws and catches an error whenever it runs out of bytes, which
- * doubles the cost of a short packet. If Noise's private decoder field is missing, this function does nothing.
+ * Makes the connection send each message with one system call. By default, the TCP transport writes the length, data and tag of a Noise
+ * packet separately, which takes three to five system calls. This function copies small messages into one buffer, and sends large messages
+ * with one vectored write.
  */
-export function readByPackets(secured: MessageStream): MessageStream {
-  const { decoder } = secured as { readonly decoder?: Partial<PacketReader> }
-  if (typeof decoder?.decode !== 'function' || decoder.buffer === undefined) return secured
-  const decode = createPacketDecoder()
-  const { buffer } = decoder
-  let begun = false
-  decoder.decode = function* (pieces) {
-    // The start of a packet may have arrived together with the handshake. The original decoder has then buffered those bytes.
-    if (!begun && buffer.byteLength > 0) yield* decode(buffer.subarray())
-    begun = true
-    yield* decode(pieces)
+export function combineWrites(connection: MessageStream): MessageStream {
+  const send = connection.send.bind(connection)
+  const socket = socketOf(connection)
+  connection.send = data => {
+    if (data instanceof Uint8Array) return send(data)
+    if (socket === undefined || data.byteLength < gatheredBytesMin) return send(data.subarray())
+    socket.cork()
+    try {
+      return send(data)
+    } finally {
+      socket.uncork()
+    }
   }
-  return secured
+  return connection
 }
+
+/** Below this message size, copying into one buffer is cheaper than a vectored write. */
+const gatheredBytesMin = 16 * 1024

@@ -1,7 +1,7 @@
 import { randomBytes } from 'node:crypto'
 import { Socket } from 'node:net'
-import { noise } from '@chainsafe/libp2p-noise'
-import { yamux } from '@chainsafe/libp2p-yamux'
+import { noise } from '@libp2p/noise'
+import { yamux } from '@libp2p/yamux'
 import type { Stream } from '@libp2p/interface'
 import { tcp } from '@libp2p/tcp'
 import { createLibp2p } from 'libp2p'
@@ -80,7 +80,7 @@ test('one end can send many times its window without receiving any data', async 
   expect((await arrived).byteLength).toBe(count * message.byteLength)
 })
 
-test('the installed version of libp2p TCP exposes its socket, which large writes need', async () => {
+test('a large message is sent with one vectored write', async () => {
   const corked = vi.spyOn(Socket.prototype, 'cork')
   running.push(() => corked.mockRestore())
   const server = await createNode(plainParts(), ['/ip4/127.0.0.1/tcp/0'])
@@ -95,7 +95,7 @@ test('the installed version of libp2p TCP exposes its socket, which large writes
   expect(corked.mock.calls.length).toBeGreaterThan(before)
 })
 
-test('the packet decoder of the installed version of Noise can be replaced', async () => {
+test('connections use the faster packet decoder', async () => {
   const secured: unknown[] = []
   const parts = connectionParts()
   const spied = parts.connectionEncrypters.map(create => (components: Parameters<typeof create>[0]) => {

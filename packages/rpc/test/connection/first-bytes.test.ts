@@ -2,7 +2,7 @@ import type { Stream, StreamMuxer } from '@libp2p/interface'
 import { createLibp2p } from 'libp2p'
 import { expect, test } from 'vitest'
 import { connectionParts } from '../../src/connection/connection-parts.js'
-import { boundFirstBytes } from '../../src/connection/first-bytes.js'
+import { boundFirstBytes } from '../../src/connection/frame-guard.js'
 import { connectionLimits } from '../../src/connection/limits.js'
 
 /** Opens one stream through the guarded muxer and records the sizes of the chunks that get through. */

@@ -1,5 +1,5 @@
 import { randomBytes } from 'node:crypto'
-import { defaultCrypto } from '@chainsafe/libp2p-noise/crypto'
+import { defaultCrypto } from '@libp2p/noise/crypto'
 import { Uint8ArrayList } from 'uint8arraylist'
 import { expect, test } from 'vitest'
 import { noiseCrypto } from '../../src/connection/noise-crypto.js'

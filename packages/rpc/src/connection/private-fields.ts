@@ -1,0 +1,77 @@
+// All code that touches private fields of libp2p and its modules. Each function does nothing if its field is missing, so a peer keeps
+// running with an unexpected version. private-fields.test.ts fails in that case.
+
+import { Socket } from 'node:net'
+import type { MessageStream, Stream, StreamMuxer } from '@libp2p/interface'
+
+/** Returns the socket of a TCP connection. A relayed connection has none. */
+export function socketOf(connection: MessageStream): Socket | undefined {
+  const { socket } = connection as { readonly socket?: unknown }
+  return socket instanceof Socket ? socket : undefined
+}
+
+type Decode = (pieces: Uint8Array | Iterable<Uint8Array>) => Generator<Uint8Array>
+
+interface NoiseDecoder {
+  readonly buffer?: { readonly byteLength: number; subarray(): Uint8Array }
+  decode?: Decode
+}
+
+/** Replaces the function with which a Noise connection splits received bytes into packets. */
+export function replacePacketDecoder(secured: MessageStream, decode: Decode): void {
+  const { decoder } = secured as { readonly decoder?: NoiseDecoder }
+  if (decoder?.decode === undefined || decoder.buffer === undefined) return
+  const { buffer } = decoder
+  let begun = false
+  decoder.decode = function* (pieces) {
+    // The start of a packet may have arrived together with the handshake. The original decoder has then buffered those bytes.
+    if (!begun && buffer.byteLength > 0) yield* decode(buffer.subarray())
+    begun = true
+    yield* decode(pieces)
+  }
+}
+
+interface YamuxStream extends Stream {
+  onData?: (data: { readonly byteLength: number }) => void
+  maxStreamWindowSize?: number
+}
+
+/** Creates a filter for each stream that the other end opens. The stream buffers received bytes only if its filter returns true. */
+export function filterInboundData(
+  muxer: StreamMuxer & { onRemoteStream?: (stream: YamuxStream) => void },
+  createFilter: (stream: Stream) => (bytes: number) => boolean
+): void {
+  const open = muxer.onRemoteStream?.bind(muxer)
+  muxer.onRemoteStream = stream => {
+    const take = stream.onData?.bind(stream)
+    const accepts = createFilter(stream)
+    stream.onData = data => {
+      if (accepts(data.byteLength)) take?.(data)
+    }
+    open?.(stream)
+  }
+}
+
+/** Limits the flow-control window of one stream: the bytes that the other end can still send after the stream has paused. */
+export function limitWindow(stream: YamuxStream, bytesMax: number): void {
+  if (stream.maxStreamWindowSize !== undefined)
+    stream.maxStreamWindowSize = Math.min(stream.maxStreamWindowSize, bytesMax)
+}
+
+interface Gossipsub {
+  readonly seenCache?: { readonly entries?: Map<string, unknown> }
+  readonly fastMsgIdCache?: { readonly entries?: Map<string, { readonly value?: string }> }
+  getScore?(peer: string): number
+}
+
+/** Makes gossipsub forget a received message, so that it checks the next copy. `fastId` is the result of its `fastMsgIdFn`. */
+export function forgetGossip(pubsub: object, fastId: string): void {
+  const { seenCache, fastMsgIdCache }: Gossipsub = pubsub
+  seenCache?.entries?.delete(fastMsgIdCache?.entries?.get(fastId)?.value ?? '')
+  fastMsgIdCache?.entries?.delete(fastId)
+}
+
+/** Returns the score that gossipsub gives a neighbour. */
+export function gossipScoreOf(pubsub: object, peer: string): number {
+  return (pubsub as Gossipsub).getScore?.(peer) ?? 0
+}
