@@ -2,7 +2,7 @@
 # Gitea runs behind a proxy. Its settings have an explicit ROOT_URL and HTTP_PORT = 80, and it is started with `--port`.
 # Guess:  the option changes only the port on which Gitea listens, or at most the port in ROOT_URL.
 # Seen:   Gitea 1.25.5 replaces the first "80" anywhere in ROOT_URL, even in the host name: git80.example.org becomes git38471.example.org.
-# So:     with `--port {port}`, HTTP_PORT must be a number that does not occur in ROOT_URL (docs/recipes.md).
+# So:     with `--port {port}`, HTTP_PORT must be a number that does not occur in ROOT_URL (docs/start/gitea.md).
 # Needs:  micromamba, git, curl, and the free port 38471.
 set -euo pipefail
 cd "$(mktemp -d)"

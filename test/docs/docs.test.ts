@@ -2,7 +2,7 @@
 
 import { existsSync, globSync, readFileSync } from 'node:fs'
 import { dirname, join, resolve } from 'node:path'
-import { callErrorCodes, defaultTiming, errorCodes, phases } from '@instar/core'
+import { callErrorCodes, errorCodes, phases } from '@instar/core'
 import { describe, expect, test } from 'vitest'
 
 const root = join(import.meta.dirname, '../..')
@@ -121,17 +121,6 @@ describe('lists', () => {
     const words = block.replace('aside:', '').match(/\w+/g)
     expect(words).toEqual([...phases])
   })
-
-  test("the operators' guide explains every waiting time, and no other", () => {
-    const section =
-      read('docs/guide-operators.md')
-        .split(/^#{2,3} /m)
-        .find(each => each.startsWith('timing\n')) ?? ''
-    const fields = [...section.matchAll(/^\| (`[^|]+)\|/gm)].flatMap(
-      ([, cell = '']) => cell.match(/(?<=`)\w+(?=`)/g) ?? []
-    )
-    expect(fields.sort()).toEqual(Object.keys(defaultTiming).sort())
-  })
 })
 
 describe('links', () => {
@@ -146,33 +135,5 @@ describe('links', () => {
       'README.md links to nowhere.md',
       'README.md links to docs/model.md#nothing'
     ])
-  })
-})
-
-describe.each(['docs/guide-authors.md', 'docs/programs.md', 'packages/examples/chat-tutorial.md'])('%s', page => {
-  const excerpts = [...read(page).matchAll(/^```ts\n\/\/ (packages\/\S+)\n([\s\S]*?)^```/gm)].map(
-    ([, path = '', code = '']) => ({ path, code })
-  )
-
-  test('shows code that compiles: each excerpt is in the file that it names', () => {
-    expect(excerpts.length).toBeGreaterThan(0)
-    for (const { path, code } of excerpts) {
-      // `// …` in an excerpt stands for lines that it leaves out. All other lines must match the file exactly.
-      for (const part of code.split(/^\s*\/\/ …\n/m)) expect(read(path)).toContain(part.trim())
-    }
-  })
-})
-
-describe("the operators' guide", () => {
-  test('explains problems that peers really report', () => {
-    const section =
-      read('docs/guide-operators.md')
-        .split(/^## /m)
-        .find(each => each.startsWith('Problems\n')) ?? ''
-    const sentences = [...section.matchAll(/^\| ([^|]+) \|/gm)].map(([, sentence = '']) => sentence).slice(2)
-    expect(sentences.length).toBeGreaterThan(8)
-    const said = sources.map(read).join('\n').toLowerCase()
-    const parts = sentences.flatMap(sentence => sentence.split('…')).map(part => part.trim().toLowerCase())
-    expect(parts.filter(part => part.length > 5 && !said.includes(part.replace(/^, or /, '')))).toEqual([])
   })
 })

@@ -14,11 +14,10 @@ const timeout = 900_000
 
 test('the chat tutorial works as written, with the packed library and the packed client', { timeout }, async () => {
   const { terminal, folder, requests } = await openTerminal()
-  const readme = await readFile(join(clone, 'README.md'), 'utf8')
   await terminal.run('cd "$CLONE"')
-  await follow(terminal, /^## Install\n[\s\S]*?^##/m.exec(readme)![0])
+  await follow(terminal, await readFile(join(clone, 'docs/start/install.md'), 'utf8'))
   await terminal.run(`cd "${folder}"`)
-  await follow(terminal, await readFile(join(clone, 'packages/examples/chat-tutorial.md'), 'utf8'))
+  await follow(terminal, await readFile(join(clone, 'docs/start/chat.md'), 'utf8'))
 
   const node = await oldNode(terminal)
   const tooOld = 'Node.js 22.22.2 or newer; this is 20.'

@@ -1,4 +1,4 @@
-// These tests run every command of docs/runbooks.md. Before each chapter, the test causes the incident that the chapter describes. The
+// These tests run every command of docs/operating/runbooks.md. Before each chapter, the test causes the incident that the chapter describes. The
 // commands must repair the damage. Clients that read the network's mirror before the incident must still be able to read it afterwards.
 import { mkdir, mkdtemp, readFile, rm, symlink } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
@@ -38,10 +38,10 @@ import { createMirrorReader, serveFolder, type MirrorReader, type ServedMirror }
 import { intSetModule, twinModule } from '../fixtures/modules.js'
 import { chaptersOf, runStep, type Shell } from '../fixtures/runbook.js'
 
-const page = await readFile(new URL('../../docs/runbooks.md', import.meta.url), 'utf8')
+const page = await readFile(new URL('../../docs/operating/runbooks.md', import.meta.url), 'utf8')
 const chapters = chaptersOf(page)
 
-/** A test network with the keys that docs/runbooks.md expects. Its only peer is a fake, but verifies documents with the real code. */
+/** A test network with the keys that docs/operating/runbooks.md expects. Its only peer is a fake, but verifies documents with the real code. */
 interface World {
   readonly folder: string
   readonly peer: FakePeer

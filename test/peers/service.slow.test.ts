@@ -1,4 +1,4 @@
-// These tests run a peer as a service: in the same way as systemd and containers do, with the examples from docs/running-as-a-service.md.
+// These tests run a peer as a service: in the same way as systemd and containers do, with the examples from docs/operating/peers.md.
 // They also test a forwarded port, commands by another user, and `instar peer stop`.
 
 import { execFile, spawn, type ChildProcess } from 'node:child_process'
@@ -17,7 +17,7 @@ import { hostsOf } from '../fixtures/processes.js'
 
 const clone = join(import.meta.dirname, '../..')
 const command = join(clone, 'bin/instar')
-const page = await readFile(join(clone, 'docs/running-as-a-service.md'), 'utf8')
+const page = await readFile(join(clone, 'docs/operating/peers.md'), 'utf8')
 /** The `PATH` that systemd passes to programs. */
 const plainPath = '/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin'
 const loopback = ['--listen', '/ip4/127.0.0.1/tcp/0']

@@ -1,4 +1,4 @@
-// Follows the recipes of docs/recipes.md on two machines, while a third machine uses the software through its own client.
+// Follows the recipes of docs/start/ on two machines, while a third machine uses the software through its own client.
 
 import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'

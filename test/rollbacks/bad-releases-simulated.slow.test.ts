@@ -1,4 +1,4 @@
-// These tests run the real core and the default schedule on ten peers, in simulated time. They check the rules of docs/health.md.
+// These tests run the real core and the default schedule on ten peers, in simulated time. They check the rules of docs/concepts/health.md.
 // `bad-releases.test.ts` repeats the most important cases with real peers.
 import { reportsFailure, timeIn, type ClassUpgrade, type PeerFacts, type PeerState, type Phase } from '@instar/core'
 import { evaluate } from '@instar/scheduler'

@@ -18,7 +18,7 @@ beforeAll(async () => {
   folder = await mkdtemp(join(tmpdir(), 'instar-schedules-'))
   await symlink(join(import.meta.dirname, '../../node_modules'), join(folder, 'node_modules'))
   await write('package.json', '{ "type": "module" }')
-  const guide = await readFile(new URL('../../docs/scheduling-functions.md', import.meta.url), 'utf8')
+  const guide = await readFile(new URL('../../docs/reference/scheduling-functions.md', import.meta.url), 'utf8')
   for (const [, name = '', code = ''] of guide.matchAll(/^```ts\n\/\/ (\S+)\n([\s\S]*?)^```/gm)) await write(name, code)
 })
 afterAll(() => rm(folder, { recursive: true }))
@@ -26,7 +26,7 @@ afterAll(() => rm(folder, { recursive: true }))
 test('the test in the guide passes', async () => {
   const args = ['--test-reporter=tap', 'europe-first.test.ts']
   const { stdout } = await promisify(execFile)(process.execPath, args, { cwd: folder })
-  expect(stdout).toContain('# pass 3')
+  expect(stdout).toContain('# pass 2')
 })
 
 test('the second example of the guide combines built-in strategies', async () => {

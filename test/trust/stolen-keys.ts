@@ -12,7 +12,7 @@ import { intSetModule } from '../fixtures/modules.js'
 import { createNetwork, network } from '../fixtures/network.js'
 import { chaptersOf, runStep } from '../fixtures/runbook.js'
 
-const chapters = chaptersOf(await readFile(new URL('../../docs/runbooks.md', import.meta.url), 'utf8'))
+const chapters = chaptersOf(await readFile(new URL('../../docs/operating/runbooks.md', import.meta.url), 'utf8'))
 export const timeoutMs = 180_000
 
 /** Starts two peers of a network whose keys are divided among several people. */

@@ -74,13 +74,13 @@ function draw(progress: readonly number[]): string {
   return columns.map(share => heights[Math.ceil(share * 8)]).join('')
 }
 
-it('docs/schedules.md shows how the strategies roll out', async () => {
+it('docs/reference/schedules.md shows how the strategies roll out', async () => {
   const common = { seed: 1, peersCount: 200, stepMs: hourMs / 2, trialMs: hourMs, endMs: 24 * hourMs }
   const lines = pictures.map(([title, init]) => {
     const { progress } = rollOut({ ...common, churn: 0, hasLiars: false, ...init })
     return `${title.padEnd(28)}${draw(progress)}`.trimEnd()
   })
-  const page = await readFile(new URL('../../../docs/schedules.md', import.meta.url), 'utf8')
-  // If this assertion fails, copy the new chart into docs/schedules.md.
+  const page = await readFile(new URL('../../../docs/reference/schedules.md', import.meta.url), 'utf8')
+  // If this assertion fails, copy the new chart into docs/reference/schedules.md.
   expect(page).toContain(lines.join('\n'))
 })

@@ -56,8 +56,8 @@ export function defineClass<C extends Contract, Config = unknown>(
   options?: ClassOptions<Config>
 ): ClassDefinition<C>
 /**
- * Defines a class that keeps its state in files. It has `ctx.directory` instead of `ctx.state`. Such classes have limits: see "Files of
- * your own" in docs/guide-authors.md.
+ * Defines a class that keeps its state in files. It has `ctx.directory` instead of `ctx.state`. Such classes have limits: see "Keep files of
+ * your own" in docs/authoring/classes.md.
  */
 export function defineClass<C extends Contract, Config = unknown>(
   contract: C,

@@ -17,7 +17,7 @@ export interface Migration {
 }
 
 /**
- * Defines a class that is an existing program; see docs/programs.md. Use the result like that of `defineClass`.
+ * Defines a class that is an existing program; see docs/authoring/programs.md. Use the result like that of `defineClass`.
  *
  * @throws TypeError if a method of the contract is not an HTTP route, or if the options contradict each other
  */

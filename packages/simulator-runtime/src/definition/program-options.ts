@@ -25,7 +25,7 @@ export interface ProgramOptions {
   readonly rehearse?: boolean | readonly string[]
   /**
    * Set this if the program is a cluster member, such as an etcd node, that must never lose writes it has acknowledged. All versions then
-   * share one data directory, and no rehearsal (dry run of the upgrade) starts the program. See docs/replicated-programs.md.
+   * share one data directory, and no rehearsal (dry run of the upgrade) starts the program. See docs/authoring/replicated-programs.md.
    */
   readonly replicated?: boolean
   /** How long the program may take to end after SIGTERM, before the peer kills it. Default: 10 seconds. */

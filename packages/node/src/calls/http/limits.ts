@@ -1,6 +1,6 @@
 const mebibyte = 1024 * 1024
 
-/** The limits of the HTTP listener. docs/http.md lists them for users. */
+/** The limits of the HTTP listener. */
 export const defaultHttpLimits = {
   /** The maximum body size for a request that goes to the host process or has an Idempotency-Key. */
   jsonBytesMax: 4 * mebibyte,

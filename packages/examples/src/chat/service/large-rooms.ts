@@ -1,0 +1,44 @@
+import { defineClass, defineUpgrade, type ObjectContext } from '@instar/simulator-runtime'
+import { rooms } from './contracts.ts'
+
+/** Keys are sorted as text, so all of them have the same length. */
+const keyOf = (index: number): string => String(index).padStart(12, '0')
+
+/** A migration of version 1. Each room is a sublevel with one entry for each message, and `Counts` has the size of each room. */
+class LargeRooms {
+  readonly #ctx: ObjectContext
+
+  constructor(ctx: ObjectContext) {
+    this.#ctx = ctx
+  }
+
+  async post(room: string, text: string): Promise<void> {
+    const counts = this.#ctx.state.sublevel<string, number>('Counts')
+    const count = (await counts.get(room)) ?? 0
+    await this.#ctx.state.sublevel(room).put(keyOf(count), text)
+    await counts.put(room, count + 1)
+  }
+
+  read(room: string): Promise<string[]> {
+    return this.#ctx.state.sublevel<string, string>(room).values().all()
+  }
+}
+
+export default defineUpgrade({
+  from: rooms,
+  to: defineClass(rooms, LargeRooms),
+  transform: {
+    entries: async ({ key: room, value }, { newState }) => {
+      const texts = value as string[]
+      for (const [index, text] of texts.entries()) await newState.sublevel(room).put(keyOf(index), text)
+      await newState.sublevel('Counts').put(room, texts.length)
+    }
+  },
+  reverse: {
+    loses: 'nothing',
+    transform: async ({ newState, oldState }) => {
+      for await (const room of newState.sublevel('Counts').keys())
+        await oldState.put(room, await newState.sublevel(room).values().all())
+    }
+  }
+})

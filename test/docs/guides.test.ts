@@ -1,0 +1,62 @@
+// These tests compare the pages for authors and operators with the code that they quote.
+
+import { globSync, readFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { defaultTiming } from '@instar/core'
+import { expect, test } from 'vitest'
+
+const root = join(import.meta.dirname, '../..')
+const read = (path: string): string => readFileSync(join(root, path), 'utf8')
+const guides = globSync('docs/{start,concepts,authoring,operating,reference}/*.md', { cwd: root })
+const sources = globSync('packages/*/src/**/*.ts', { cwd: root }).map(read).join('\n').toLowerCase()
+
+test('the index links to every page', () => {
+  const index = read('docs/README.md')
+  expect(guides.filter(page => !index.includes(`](${page.slice('docs/'.length)})`))).toEqual([])
+})
+
+test('the code in the guides compiles: each excerpt is in the file that it names', () => {
+  const text = ['README.md', ...guides].map(read).join('\n')
+  const excerpts = [...text.matchAll(/^```ts\n\/\/ ((?:packages|test)\/\S+)\n([\s\S]*?)^```/gm)]
+  expect(excerpts.length).toBeGreaterThan(20)
+  for (const [, path = '', code = ''] of excerpts) {
+    // `// …` in an excerpt stands for lines that it leaves out.
+    for (const part of withoutDocstrings(code).split(/^\s*\/\/ …\n/m))
+      expect(withoutDocstrings(read(path))).toContain(part.trim())
+  }
+})
+
+test('the README shows the commands of the Gitea recipe', () => {
+  const commands = read('README.md').match(/^instar .*\n/gm) ?? []
+  expect(commands).toHaveLength(3)
+  for (const command of commands) expect(read('docs/start/gitea.md')).toContain(command)
+})
+
+test('the reference explains every field of `timing`, and no other', () => {
+  const fields = firstColumn('docs/reference/configuration.md', 'timing').flatMap(namesIn)
+  expect(fields.sort()).toEqual(Object.keys(defaultTiming).sort())
+})
+
+test('peers really report the problems and metrics that operators are told to watch', () => {
+  const page = 'docs/operating/monitoring.md'
+  const parts = [
+    ...firstColumn(page, 'Problems').flatMap(sentence => sentence.split('…')),
+    ...firstColumn(page, 'Metrics').flatMap(namesIn)
+  ]
+  expect(parts.filter(part => !sources.includes(part.trim().toLowerCase()))).toEqual([])
+})
+
+function withoutDocstrings(code: string): string {
+  return code.replaceAll(/^ *\/\*\*[\s\S]*?\*\/\n/gm, '')
+}
+
+function namesIn(cell: string): string[] {
+  return cell.match(/(?<=`)\w+(?=`)/g) ?? []
+}
+
+/** Reads the first cell of each row of the table under a heading. Throws if there is no such table. */
+function firstColumn(page: string, heading: string): string[] {
+  const sections = read(page).split(/^## /m)
+  const section = sections.find(each => each.startsWith(`${heading}\n`))!
+  return section.match(/(?<=^\| )[^|]+/gm)!.slice(1)
+}
