@@ -58,6 +58,13 @@ export default {
       to: { path: '^packages/node/', reachable: true }
     },
     {
+      name: 'peer-never-loads-tuf-js',
+      comment: 'Only the commands for mirrors need tuf-js. A peer verifies documents with @instar/signer.',
+      severity: 'error',
+      from: { path: '^packages/node/src/(index|control)[.]ts$' },
+      to: { path: 'node_modules/tuf-js/', reachable: true }
+    },
+    {
       name: 'no-deep-imports',
       comment: 'Import another package through its exports, not from its source files.',
       severity: 'error',

@@ -42,17 +42,10 @@ export { importPublicKey, schemes, type PublicKey, type Scheme } from './metadat
 export { createKeyPair, importKeyPair, type KeyPair, type Signer } from './keys/signer.js'
 export { assertUsablePassphrase, type PassphraseSource } from './keys/unlocking.js'
 export type { AdmissionMetadata, AdmissionPolicy, Exclusion, GroupConfiguration } from './metadata/admission.js'
-export { metadataRoles, type MetadataRole } from './metadata/document.js'
+export { delegatedRoles, documentBytesMax, metadataRoles, type MetadataRole } from './metadata/document.js'
 export type { Expiry } from './metadata/expiry.js'
 export type { HaltOrder } from './metadata/halt.js'
-export {
-  RepositoryClient,
-  type FoundTarget,
-  type RefreshedRepository,
-  type RepositoryFetcher,
-  type RepositoryStore
-} from './repository/client.js'
-export { repositoryOf } from './repository/exported.js'
+export { repositoryOf } from './trust/repository.js'
 export { admissionOf, sameAdmission } from './trust/admission.js'
 export { explainTrust } from './trust/explain.js'
 export { decisionsOf, forksOf } from './trust/forks.js'

@@ -28,14 +28,6 @@ import { parseLedger } from '../../../packages/signer/dist/keys/ledger.js'
 import { toKeyJson, readKeyJson } from '../../../packages/signer/dist/metadata/public-key.js'
 import { canonicalHash, flawOfValues } from '../../../packages/signer/dist/metadata/canonical.js'
 import { parseShape } from '../../../packages/signer/dist/metadata/document.js'
-import {
-  delegatorOf,
-  judgeFirstRoot,
-  judgeNextRoot,
-  judgeSnapshot,
-  judgeTargets,
-  judgeTimestamp
-} from '../../../packages/signer/dist/repository/trusted-set.js'
 import { seed, type Decoder } from '../decoder.js'
 import { bytesOf, ecdsaKeyPairOf, keyPairOf } from '../keys.js'
 import { nowMs, type FuzzedNetwork } from '../network.js'
@@ -88,7 +80,6 @@ export function signerDecoders(net: FuzzedNetwork): readonly Decoder[] {
       mayThrow: isBadInput
     },
     ...admissionDecoders(net),
-    ...repositoryDecoders(net),
     ...keyDecoders(isBadInput)
   ]
 }
@@ -187,59 +178,6 @@ function admissionDecoders({
     }
   ]
 }
-
-/** Decoders for the documents of a TUF repository, as Instar reads them from a mirror. */
-function repositoryDecoders(net: FuzzedNetwork): readonly Decoder[] {
-  const [rootBytes = new Uint8Array()] = net.documents
-  const root = judgeFirstRoot(rootBytes)
-  if (root.verdict !== 'accept') throw new Error(`the first root is refused: ${root.code}`)
-  const delegator = delegatorOf(root.value, 'targets')
-  // The snapshot omits hashes. Otherwise a mutated document would fail the hash check before its content is parsed.
-  const named = (version: number) => [`${version}.json`, { version, byteLength: undefined, hashes: undefined }] as const
-  const meta = new Map<string, { version: number; byteLength: undefined; hashes: undefined }>([1, 2].map(named))
-  const snapshot = { version: 1, expiresMs: 0, bytes: rootBytes, model: { meta } }
-  const decode = (bytes: Uint8Array): unknown => [
-    judgeFirstRoot(bytes).verdict,
-    judgeNextRoot(root.value, bytes).verdict,
-    judgeTimestamp(root.value, bytes).verdict,
-    judgeSnapshot(root.value, bytes).verdict,
-    ['1', '2'].map(name => judgeTargets(snapshot, name, delegator, bytes).verdict)
-  ]
-  const covers = repositoryReaders
-  return [
-    { name: 'repository document', covers, seeds: net.documents.filter(isTopLevel), decode },
-    {
-      name: 'repository document by its holders',
-      covers,
-      seeds: net.nextBodies.filter(isTopLevel),
-      seal: body => net.sign(body),
-      decode
-    }
-  ]
-}
-
-/** Whether the document belongs to one of TUF's top-level roles. Halt and admission documents belong to delegated roles. */
-function isTopLevel(document: Uint8Array): boolean {
-  return !Buffer.from(document).includes('"instar":{"role"')
-}
-
-const repositoryReaders = [
-  'readRepositoryDocument',
-  'readRootModel',
-  'readTimestampModel',
-  'readSnapshotModel',
-  'readTargetsModel',
-  'readMetaFile',
-  'readFileFacts',
-  'readRepositoryKey',
-  'readKeys',
-  'readRoleKeys',
-  'judgeFirstRoot',
-  'judgeNextRoot',
-  'judgeTimestamp',
-  'judgeSnapshot',
-  'judgeTargets'
-].map(name => `signer:${name}`)
 
 function keyDecoders(isBadInput: (thrown: unknown) => boolean): readonly Decoder[] {
   const pairs = [keyPairOf('own'), ecdsaKeyPairOf('own')]

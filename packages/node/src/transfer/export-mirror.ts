@@ -5,11 +5,11 @@ import { isDeepStrictEqual } from 'node:util'
 import { InstarError, maybeParseJson, parseManifest } from '@instar/core'
 import { onDisk, replaceFile, syncDirectory } from '@instar/disk'
 import { firstFlaw, pathInside } from '@instar/network/store'
-import { RepositoryClient, repositoryOf, restoreTrust } from '@instar/signer'
+import { repositoryOf, restoreTrust, type TrustState } from '@instar/signer'
 import type { TrustDocuments } from '../operator/schema/control-types.js'
 import { bundlesOf } from './bundles-of.js'
-import { createDirectoryFetcher } from './directory-fetcher.js'
-import { directoriesOf } from './open-mirror.js'
+import { createDirectoryFetcher } from './mirror-fetcher.js'
+import { readRepository } from './read-repository.js'
 
 export interface ExportMirrorInit {
   readonly network: string
@@ -54,7 +54,7 @@ export async function exportMirror(init: ExportMirrorInit): Promise<ExportedMirr
   let written = 0
   for (const [path, bytes] of constant) if (await writeConstant(directory, path, bytes, dryRun)) written++
   const bundles = await exportBundles(init)
-  if (!dryRun) await readAsNewClient(directory, timestamp, nowMs)
+  if (!dryRun) await readAsNewClient(directory, timestamp, state)
   if (await writeChanged(join(directory, 'metadata', 'timestamp.json'), timestamp, dryRun)) written++
   return { written, kept: constant.size + 1 - written, freshUntilMs, ...bundles }
 }
@@ -135,20 +135,14 @@ async function exportBundle(from: string, to: string, id: string, dryRun = false
  *
  * @throws InstarError MirrorRefused
  */
-async function readAsNewClient(directory: string, timestamp: Uint8Array, nowMs: number): Promise<void> {
-  const written = createDirectoryFetcher(directoriesOf(directory))
-  const stored = new Map([['root.json', await readFile(join(directory, 'metadata', '1.root.json'))]])
-  const client = new RepositoryClient({
-    fetcher: {
+async function readAsNewClient(directory: string, timestamp: Uint8Array, state: TrustState): Promise<void> {
+  const written = createDirectoryFetcher(directory)
+  await readRepository({
+    mirror: {
       fetch: async (place, path, bytesMax) =>
         place === 'metadata' && path.join('/') === 'timestamp.json' ? timestamp : written.fetch(place, path, bytesMax)
     },
-    nowMs,
-    store: {
-      read: async file => stored.get(file),
-      write: async (file, bytes) => void stored.set(file, Buffer.from(bytes))
-    }
+    root: await readFile(join(directory, 'metadata', '1.root.json')),
+    known: state.descriptors
   })
-  await client.refresh()
-  await client.delegated()
 }

@@ -1,9 +1,10 @@
 import { InstarError, manifestBytesMax, parseManifest } from '@instar/core'
-import { RepositoryClient, emptyTrust, restoreTrust, trust } from '@instar/signer'
+import { documentBytesMax, emptyTrust, restoreTrust, trust } from '@instar/signer'
 import { bundlesOf } from './bundles-of.js'
 import { Carrier, type Carried } from './carrier.js'
 import type { CarriedPeer } from './carried-peer.js'
-import type { MirrorFetcher } from './mirror-place.js'
+import type { MirrorFetcher } from './mirror-fetcher.js'
+import { readRepository } from './read-repository.js'
 
 export interface ImportMirrorInit {
   readonly peer: CarriedPeer
@@ -13,8 +14,6 @@ export interface ImportMirrorInit {
   readonly dryRun?: boolean
   readonly onStep?: (step: string) => void
 }
-
-const rootBytesMax = 64 * 1024
 
 /**
  * Reads a mirror as the TUF standard describes, starting from the newest root document that the peer trusts. Then sends the verified
@@ -26,28 +25,15 @@ export async function importMirror(init: ImportMirrorInit): Promise<Carried> {
   const { peer, mirror, nowMs } = init
   const trusted = await peer.trustDocuments()
   const state = restoreTrust(peer.network, [...trusted.documents, ...trusted.descriptors])
-  const first = state.roots.at(-1)?.bytes ?? (await fetchFirstRoot(mirror, peer.network, nowMs))
-  const stored = new Map([['root.json', first]])
-  const client = new RepositoryClient({
-    fetcher: mirror,
-    nowMs,
-    store: { read: async file => stored.get(file), write: async (file, bytes) => void stored.set(file, bytes) }
+  const root = state.roots.at(-1)?.bytes ?? (await fetchFirstRoot(mirror, peer.network, nowMs))
+  const { metadata, descriptors } = await readRepository({
+    mirror,
+    root,
+    known: state.descriptors,
+    onStep: init.onStep
   })
-  init.onStep?.('metadata')
-  const { roots, timestamp, snapshot, targets } = await client.refresh()
-  const delegated = await client.delegated()
   const carrier = new Carrier(peer, state, nowMs, init.dryRun)
-  const metadata = [...roots, targets, ...delegated, snapshot, timestamp]
-  for (const { bytes } of metadata) await carrier.carry(bytes)
-
-  const descriptors: Uint8Array[] = []
-  const upgrades = [...targets.model.targets].filter(([path]) => path.startsWith('upgrades/'))
-  for (const [path, facts] of upgrades) {
-    const held = state.descriptors.get(facts.hashes?.get('sha256') ?? '')
-    if (held === undefined) init.onStep?.(path)
-    descriptors.push(held?.bytes ?? (await client.download({ path, facts })))
-  }
-  for (const bytes of descriptors) await carrier.carry(bytes)
+  for (const bytes of [...metadata, ...descriptors]) await carrier.carry(bytes)
   await carrier.end()
   if (init.withBundles === true) {
     for (const id of bundlesOf(descriptors).keys()) {
@@ -60,7 +46,7 @@ export async function importMirror(init: ImportMirrorInit): Promise<Carried> {
 
 /** Fetches the first root document for a peer that has none. Every peer knows the network id, which is the hash of this document. */
 async function fetchFirstRoot(mirror: MirrorFetcher, network: string, nowMs: number): Promise<Uint8Array> {
-  const bytes = await mirror.fetch('metadata', ['1.root.json'], rootBytesMax)
+  const bytes = await mirror.fetch('metadata', ['1.root.json'], documentBytesMax.root)
   const verdict = bytes && trust(emptyTrust(network), bytes, nowMs).verdict
   if (bytes !== undefined && verdict?.verdict === 'accept') return bytes
   const flaw = verdict === undefined ? 'it has no 1.root.json' : `its first root document belongs to another network`

@@ -7,14 +7,13 @@ import { join, resolve } from 'node:path'
 import { promisify } from 'node:util'
 import { dataPaths } from '@instar/disk'
 import { Updater } from 'tuf-js'
-import { afterEach, beforeAll, describe, expect, it } from 'vitest'
+import { afterEach, beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest'
 import { makeNetwork, type TestNetwork } from '../../../network/test/authors.js'
 import { knows, stoppedPeer, theBundle, within } from '../carried.js'
 import { temporaryDirectory } from '../../../network/test/peers.js'
 import { exportMirror, type ExportedMirror } from '../../src/transfer/export-mirror.js'
-import { createHttpFetcher } from '../../src/transfer/http-fetcher.js'
+import { openMirror } from '../../src/transfer/mirror-fetcher.js'
 import { importMirror } from '../../src/transfer/import-mirror.js'
-import { openMirror } from '../../src/transfer/open-mirror.js'
 
 let net: TestNetwork
 let documents: readonly Uint8Array[]
@@ -113,6 +112,22 @@ describe('a static mirror', () => {
     expect(await importTo(peer, source)).toMatchObject({ documents: 0, bundles: [] })
   })
 
+  it('brings a new peer every root document, and not only the newest', async () => {
+    const renewed = await makeNetwork()
+    const { signed } = renewed.state().roots[0]!
+    const roots = [
+      await renewed.sign('root', { ...signed, version: 2 }),
+      await renewed.sign('root', { ...signed, version: 3 })
+    ]
+    const from = await stoppedPeer(renewed.network, [...renewed.documents, ...roots, ...(await renewed.refresh())])
+    const directory = await temporaryDirectory()
+    await exportFrom(from, directory)
+    expect(await readdir(join(directory, 'metadata'))).toContain('3.root.json')
+    const peer = await stoppedPeer(renewed.network)
+    await importTo(peer, directory)
+    expect(await knows(peer)).toEqual(await knows(from))
+  })
+
   it('keeps its files when exported again, and the timestamp is written last', async () => {
     const directory = await copyOfMirror()
     expect(await exportFrom(author, directory)).toMatchObject({ written: 0 })
@@ -172,6 +187,35 @@ describe('a malicious mirror', () => {
     expect(await within(peer, each => each.bundle(theBundle))).toMatchObject({ complete: false })
   })
 
+  it('freeze: an expired mirror is refused', async () => {
+    const peer = await stoppedPeer(net.network)
+    vi.useFakeTimers({ toFake: ['Date'], now: exported.freshUntilMs + 1000 })
+    onTestFinished(() => void vi.useRealTimers())
+    await expect(importTo(peer, mirror)).rejects.toThrow(/timestamp.json .* is expired/)
+  })
+
+  it('mix and match: an older targets document under the new name is refused, and nothing is imported', async () => {
+    const directory = await copyOfMirror()
+    await writeFile(join(directory, 'metadata', '2.targets.json'), documents[1]!)
+    const peer = await stoppedPeer(net.network)
+    await expect(importTo(peer, directory)).rejects.toMatchObject({
+      code: 'MirrorRefused',
+      detail: { file: 'metadata/2.targets.json' }
+    })
+    expect(await knows(peer)).toMatchObject({ documents: 0 })
+  })
+
+  it('a server that fails halfway is reported as unreachable, and not as a forgery', async () => {
+    const timestamp = await readFile(join(mirror, 'metadata', 'timestamp.json'))
+    const url = await listen(({ url: path = '' }, response) => {
+      if (path.includes('timestamp')) response.end(timestamp)
+      else response.writeHead(path.includes('root') ? 404 : 503).end()
+    })
+    await expect(importTo(await stoppedPeer(net.network, documents), url)).rejects.toMatchObject({
+      code: 'Unreachable'
+    })
+  })
+
   it('link tricks: links out of the directory are refused, and so are pipes', async () => {
     const timestamp = (directory: string) => join(directory, 'metadata', 'timestamp.json')
     const peer = await stoppedPeer(net.network)
@@ -204,13 +248,12 @@ describe('a malicious mirror', () => {
       more()
     })
     const peer = await stoppedPeer(net.network, documents)
-    await expect(importTo(peer, url)).rejects.toThrow('longer than the 512000 bytes')
+    await expect(importTo(peer, url)).rejects.toThrow('longer than the 65536 bytes')
     expect(sent).toBeLessThan(64 * 1024 * 1024)
   })
 
   it('slow retrieval: a silent server and a very slow one both time out', async () => {
-    const fetcherOf = (url: string) =>
-      createHttpFetcher({ metadataUrl: url, targetsUrl: url, timeouts: { silenceMs: 200, wholeMs: 600 } })
+    const fetcherOf = (url: string) => openMirror(url, { cwd: '/', timeouts: { silenceMs: 200, wholeMs: 600 } })
     const silent = await listen(() => undefined)
     await expect(fetcherOf(silent).fetch('metadata', ['timestamp.json'], 100)).rejects.toMatchObject({
       code: 'Timeout'
@@ -226,19 +269,17 @@ describe('a malicious mirror', () => {
 
   it('follows no redirect, and distinguishes a server error from a missing file', async () => {
     const url = await listen((request, response) => {
-      const status = { '/a': 302, '/b': 500, '/c': 404, '/d': 403 }[request.url ?? ''] ?? 200
+      const status = { '/a': 302, '/b': 500, '/c': 404, '/d': 403 }[request.url?.replace('/metadata', '') ?? ''] ?? 200
       response.writeHead(status, status === 302 ? { location: '/elsewhere' } : {}).end('x')
     })
-    const fetcher = createHttpFetcher({ metadataUrl: url, targetsUrl: url })
+    const fetcher = openMirror(url, { cwd: '/' })
     await expect(fetcher.fetch('metadata', ['a'], 10)).rejects.toMatchObject({ code: 'MirrorRefused' })
     await expect(fetcher.fetch('metadata', ['b'], 10)).rejects.toMatchObject({ code: 'Unreachable' })
     expect(await fetcher.fetch('metadata', ['c'], 10)).toBeUndefined()
     expect(await fetcher.fetch('metadata', ['d'], 10)).toBeUndefined()
     expect(await fetcher.fetch('metadata', ['e'], 10)).toEqual(new Uint8Array(Buffer.from('x')))
-    expect(() => createHttpFetcher({ metadataUrl: 'file:///etc', targetsUrl: url })).toThrow(
-      'not the address of a mirror'
-    )
-    const unreachable = createHttpFetcher({ metadataUrl: 'http://127.0.0.1:1', targetsUrl: url })
+    expect(() => openMirror('http://[/', { cwd: '/' })).toThrow('not the address of a mirror')
+    const unreachable = openMirror('http://127.0.0.1:1', { cwd: '/' })
     await expect(unreachable.fetch('metadata', ['e'], 10)).rejects.toMatchObject({ code: 'Unreachable' })
   })
 })

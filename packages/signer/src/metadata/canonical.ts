@@ -28,25 +28,24 @@ export function hashOf(bytes: Uint8Array): string {
  * Returns why a value has no safe canonical form, or undefined if it has one. The caller must limit the depth of the value first. These
  * values are refused:
  * - Numbers that are not safe integers, because other tools would read them differently.
- * - Control characters, because the canonical form does not escape them. Line breaks in public keys are the only exception. For other TUF
- *   repositories, pass `allowed`, because TUF itself permits control characters.
+ * - Control characters, because the canonical form does not escape them. Line breaks in public keys are the only exception.
  * - Lone surrogates, because they are encoded like U+FFFD. Two different bodies would then have the same signature.
  */
-export function flawOfValues(value: Json, controlCharacters: 'refused' | 'allowed' = 'refused'): string | undefined {
-  if (typeof value === 'string') return flawOfText(value, controlCharacters)
+export function flawOfValues(value: Json): string | undefined {
+  if (typeof value === 'string') return flawOfText(value)
   if (typeof value === 'number') {
     return Number.isSafeInteger(value) && !Object.is(value, -0) ? undefined : 'a number is not a safe integer'
   }
   if (value === null || typeof value === 'boolean') return undefined
   if (isArray(value)) {
     for (const each of value) {
-      const flaw = flawOfValues(each, controlCharacters)
+      const flaw = flawOfValues(each)
       if (flaw !== undefined) return flaw
     }
     return undefined
   }
   for (const key of Object.keys(value)) {
-    const flaw = flawOfText(key, controlCharacters) ?? flawOfValues(value[key] as Json, controlCharacters)
+    const flaw = flawOfText(key) ?? flawOfValues(value[key] as Json)
     if (flaw !== undefined) return flaw
   }
   return undefined
@@ -57,8 +56,8 @@ const controlCharacter = /[\u0000-\u001f\u007f]/
 /** Matches a PEM public key, the only string in a document that may contain line breaks. Such keys are never shown to users. */
 const publicKeyText = /^-----BEGIN PUBLIC KEY-----\n[A-Za-z0-9+/=\n]{1,2000}\n-----END PUBLIC KEY-----\n?$/
 
-function flawOfText(text: string, controlCharacters: 'refused' | 'allowed'): string | undefined {
-  const printable = controlCharacters === 'allowed' || !controlCharacter.test(text) || publicKeyText.test(text)
+function flawOfText(text: string): string | undefined {
+  const printable = !controlCharacter.test(text) || publicKeyText.test(text)
   return text.isWellFormed() && printable ? undefined : 'a text has a control character or half a surrogate pair'
 }
 

@@ -2,9 +2,8 @@ import { accept, ignore, type Verdict } from '@instar/core'
 import { canonicalBytes, field, hashOf, isObject, type JsonObject } from '../metadata/canonical.js'
 import { delegatedRoles } from '../metadata/document.js'
 import { upgradePath } from '../metadata/targets.js'
-import { freshUntilMs } from '../trust/reading.js'
-import type { TrustState } from '../trust/state.js'
-import { fetchedPathOf } from './target-path.js'
+import { freshUntilMs } from './reading.js'
+import type { TrustState } from './state.js'
 
 /** The documents that a peer trusts, as files of an ordinary TUF repository with consistent snapshots. */
 export interface RepositoryFiles {
@@ -83,6 +82,8 @@ function valuesOf(signed: JsonObject | undefined): readonly (readonly [string, U
 }
 
 function setTarget(files: Map<string, Uint8Array>, path: string, bytes: Uint8Array): void {
-  const place = fetchedPathOf(path, { hashes: new Map([['sha256', hashOf(bytes)]]) }, true)
-  if (place !== undefined) files.set(['targets', ...place].join('/'), bytes)
+  // Prevent path traversal: `..`, empty segments and backslashes could escape the folder of the mirror.
+  if (path.split('/').some(part => /^\.{0,2}$|[\\\u0000-\u001f]/.test(part))) return
+  // In a consistent snapshot, the name of a target's file starts with its hash.
+  files.set(`targets/${path}`.replace(/[^/]+$/, `${hashOf(bytes)}.$&`), bytes)
 }

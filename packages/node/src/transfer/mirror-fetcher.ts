@@ -1,0 +1,198 @@
+import { buffer } from 'node:stream/consumers'
+import { InstarError, chunkBytes, closing, errorCodeOf, messageOf } from '@instar/core'
+import { resolve, join, sep } from 'node:path'
+import { constants } from 'node:fs'
+import { open, realpath, type FileHandle } from 'node:fs/promises'
+
+/**
+ * The directories of a mirror. `metadata` and `targets` form a TUF repository. `bundles` contains the code that the repository refers to.
+ */
+export type MirrorPlace = 'metadata' | 'targets' | 'bundles'
+
+export interface MirrorFetcher {
+  /** Reads a file. Returns undefined if the file is missing. @throws InstarError MirrorRefused, Unreachable, Timeout */
+  fetch(place: MirrorPlace, path: readonly string[], bytesMax: number): Promise<Uint8Array | undefined>
+  /** Streams a file to `use`, so the file need not fit in memory. Returns undefined if the file is missing. */
+  stream<T>(
+    place: MirrorPlace,
+    path: readonly string[],
+    bytesMax: number,
+    use: (parts: AsyncIterable<Uint8Array>) => Promise<T>
+  ): Promise<T | undefined>
+}
+
+/** Builds a complete fetcher from a `stream` function. */
+function toMirrorFetcher(stream: MirrorFetcher['stream']): MirrorFetcher {
+  const join = async (parts: AsyncIterable<Uint8Array>): Promise<Uint8Array> => new Uint8Array(await buffer(parts))
+  return { stream, fetch: (place, path, bytesMax) => stream(place, path, bytesMax, join) }
+}
+
+export function fileRefused(file: string, flaw: string): InstarError {
+  return new InstarError('MirrorRefused', `The file ${file} of the mirror was refused: ${flaw}.`, { detail: { file } })
+}
+
+/** Opens a mirror. `source` is its http address or its directory. @throws InstarError BadInput */
+export function openMirror(source: string, options: HttpOptions & { readonly cwd: string }): MirrorFetcher {
+  return /^https?:\/\//i.test(source)
+    ? createHttpFetcher(source, options)
+    : createDirectoryFetcher(resolve(options.cwd, source))
+}
+
+/**
+ * Reads a mirror from an untrusted directory, such as a USB stick. Refuses symbolic links that point outside the directory. Also refuses
+ * pipes and devices, because reading them could block forever.
+ */
+export function createDirectoryFetcher(mirror: string): MirrorFetcher {
+  return toMirrorFetcher(async (place, path, bytesMax, use) => {
+    const directory = join(mirror, place)
+    const shown = join(directory, ...path)
+    if (path.some(name => name === '' || name === '.' || name === '..' || /[/\\\0]/.test(name))) {
+      throw fileRefused(shown, 'its path is not valid')
+    }
+    const fail = (cause: unknown): never => {
+      if (cause instanceof InstarError) throw cause
+      throw new InstarError('Unreachable', `The mirror's file ${shown} cannot be read: ${messageOf(cause)}.`, { cause })
+    }
+    const file = await openInside(directory, path).catch((thrown: unknown) =>
+      ['ENOENT', 'ENOTDIR'].includes(errorCodeOf(thrown)) ? undefined : fail(thrown)
+    )
+    if (file === undefined) return undefined
+    return closing(file, async () => {
+      const stat = await file.stat().catch(fail)
+      if (!stat.isFile()) throw fileRefused(shown, 'it is not an ordinary file')
+      if (stat.size > bytesMax) throw fileRefused(shown, `it is longer than the ${bytesMax} bytes that are allowed`)
+      return await use(readAtMost(file, stat.size, fail))
+    })
+  })
+}
+
+async function openInside(directory: string, path: readonly string[]): Promise<FileHandle> {
+  const found = await realpath(join(directory, ...path))
+  const inside = (await realpath(directory)) + sep
+  if (!found.startsWith(inside)) throw fileRefused(found, 'a link leads out of the mirror')
+  // Without `O_NONBLOCK`, opening a pipe would wait for a writer.
+  return open(found, constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK)
+}
+
+async function* readAtMost(
+  file: FileHandle,
+  size: number,
+  fail: (cause: unknown) => never
+): AsyncGenerator<Uint8Array> {
+  for (let at = 0; at < size;) {
+    const part = new Uint8Array(Math.min(chunkBytes, size - at))
+    const { bytesRead } = await file.read(part, 0, part.byteLength, at).catch(fail)
+    if (bytesRead === 0) return
+    at += bytesRead
+    yield part.subarray(0, bytesRead)
+  }
+}
+
+interface HttpOptions {
+  readonly signal?: AbortSignal | undefined
+  readonly timeouts?: Timeouts
+}
+
+interface Timeouts {
+  /** The maximum time without receiving data, before or during a response. */
+  readonly silenceMs: number
+  /** The base timeout for downloading one file. Extra time is added in proportion to the file's size. */
+  readonly wholeMs: number
+}
+
+const defaultTimeouts: Timeouts = { silenceMs: 15_000, wholeMs: 30_000 }
+
+/** The lowest accepted speed: 16 bytes per millisecond, about 16 KiB per second. */
+const bytesPerMsMin = 16
+
+/**
+ * Reads a mirror over HTTP. The server is untrusted, so each download has size and time limits, and redirects are not followed.
+ *
+ * @throws InstarError BadInput for a malformed address
+ */
+function createHttpFetcher(source: string, init: HttpOptions): MirrorFetcher {
+  const base = baseOf(source)
+  const { silenceMs, wholeMs } = init.timeouts ?? defaultTimeouts
+  return toMirrorFetcher(async (place, path, bytesMax, use) => {
+    const url = new URL([place, ...path].map(encodeURIComponent).join('/'), base)
+    const silent = new AbortController()
+    const tooLate = AbortSignal.timeout(wholeMs + Math.ceil(bytesMax / bytesPerMsMin))
+    const signal = AbortSignal.any([silent.signal, tooLate, ...(init.signal === undefined ? [] : [init.signal])])
+    const timer = setTimeout(() => silent.abort(), silenceMs)
+    const toError = (thrown: unknown): unknown =>
+      toFetchError(thrown, url, init.signal?.aborted === true, signal.aborted)
+    try {
+      const response = await fetch(url, { redirect: 'manual', signal }).catch((thrown: unknown) => {
+        throw toError(thrown)
+      })
+      if (missingStatus.includes(response.status)) return undefined
+      assertSuccess(response, url)
+      return await use(partsOf(response, { url, bytesMax, onData: () => timer.refresh(), toError }))
+    } finally {
+      clearTimeout(timer)
+      // Abort the request, in case its response was rejected before being fully read.
+      silent.abort()
+    }
+  })
+}
+
+function baseOf(text: string): URL {
+  const url = URL.parse(text.replace(/\/*$/, '/'))
+  if (url !== null) return url
+  throw new InstarError('BadInput', `${text} is not the address of a mirror: give an http or https address.`)
+}
+
+/** The HTTP status codes that mean a missing file. Some file servers use 403 instead of 404. */
+const missingStatus = [403, 404, 410]
+
+function assertSuccess(response: Response, url: URL): void {
+  if (response.status >= 300 && response.status < 400) {
+    throw fileRefused(url.href, 'it answers with a redirect, which is not followed; give the address that it leads to')
+  }
+  if (response.status !== 200) {
+    throw new InstarError(
+      'Unreachable',
+      `The mirror answers ${url.href} with status ${response.status}; try again later.`
+    )
+  }
+}
+
+interface Download {
+  readonly url: URL
+  readonly bytesMax: number
+  readonly onData: () => void
+  readonly toError: (thrown: unknown) => unknown
+}
+
+async function* partsOf(response: Response, { url, bytesMax, onData, toError }: Download): AsyncGenerator<Uint8Array> {
+  let total = 0
+  const body: AsyncIterable<Uint8Array> | null = response.body
+  try {
+    for await (const part of body ?? []) {
+      onData()
+      total += part.byteLength
+      if (total > bytesMax) throw fileRefused(url.href, `it is longer than the ${bytesMax} bytes that are allowed`)
+      yield part
+    }
+  } catch (thrown) {
+    throw toError(thrown)
+  }
+}
+
+function toFetchError(thrown: unknown, url: URL, stopped: boolean, late: boolean): unknown {
+  if (thrown instanceof InstarError) return thrown
+  if (stopped) return new InstarError('Stopped', 'Reading the mirror was stopped.', { cause: thrown })
+  if (late) {
+    return new InstarError(
+      'Timeout',
+      `The mirror sends ${url.href} too slowly: try again later, or use another mirror.`,
+      {
+        cause: thrown
+      }
+    )
+  }
+  const cause = thrown instanceof Error && thrown.cause instanceof Error ? thrown.cause : thrown
+  return new InstarError('Unreachable', `The mirror cannot be reached at ${url.href}: ${messageOf(cause)}.`, {
+    cause: thrown
+  })
+}

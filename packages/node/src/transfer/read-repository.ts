@@ -1,0 +1,122 @@
+// tuf-js reads a mirror in the strict order of the TUF standard, so that the mirror cannot mix old and new files. Its result is only a
+// first check: the peer verifies each document again. A running peer never loads this module.
+import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { InstarError, messageOf, toOneLine } from '@instar/core'
+import { onDisk } from '@instar/disk'
+import { delegatedRoles, documentBytesMax, type TrustState } from '@instar/signer'
+import { Updater, type Fetcher } from 'tuf-js'
+import { DownloadHTTPError } from 'tuf-js/dist/error.js'
+import { fileRefused, type MirrorFetcher } from './mirror-fetcher.js'
+
+export interface ReadRepositoryInit {
+  readonly mirror: Pick<MirrorFetcher, 'fetch'>
+  /** The root document that the reader trusts already. */
+  readonly root: Uint8Array
+  /** These descriptors are not downloaded again. */
+  readonly known: TrustState['descriptors']
+  readonly onStep?: ((step: string) => void) | undefined
+}
+
+/** The verified documents of a mirror, in the order in which a peer accepts them. */
+export interface Repository {
+  readonly metadata: readonly Uint8Array[]
+  readonly descriptors: readonly Uint8Array[]
+}
+
+/** tuf-js parses a document before it verifies the signatures, so it gets the low size limits of a peer (§5). */
+const config = {
+  rootMaxLength: documentBytesMax.root,
+  timestampMaxLength: documentBytesMax.timestamp,
+  snapshotMaxLength: documentBytesMax.snapshot,
+  targetsMaxLength: documentBytesMax.targets
+}
+
+/** Reads and verifies all documents of a mirror, by the system clock. @throws InstarError MirrorRefused, Unreachable, Timeout */
+export async function readRepository(init: ReadRepositoryInit): Promise<Repository> {
+  const folder = await onDisk(tmpdir(), () => mkdtemp(join(tmpdir(), 'instar-mirror-')))
+  const fetcher = new TufFetcher(init.mirror, folder)
+  try {
+    return await readInto(folder, fetcher, init)
+  } catch (thrown) {
+    throw fetcher.explain(thrown)
+  } finally {
+    await rm(folder, { recursive: true, force: true })
+  }
+}
+
+async function readInto(
+  folder: string,
+  fetcher: TufFetcher,
+  { root, known, onStep }: ReadRepositoryInit
+): Promise<Repository> {
+  await onDisk(folder, () => writeFile(join(folder, 'root.json'), root))
+  const updater = new Updater({
+    metadataDir: folder,
+    targetDir: folder,
+    metadataBaseUrl: 'mirror://metadata',
+    targetBaseUrl: 'mirror://targets',
+    fetcher,
+    config
+  })
+  onStep?.('metadata')
+  await updater.refresh()
+  // tuf-js loads the document of a delegated role when it searches for one of that role's paths.
+  for (const role of delegatedRoles) await updater.getTargetInfo(`${role}/any`)
+  const verified = (role: string) => readFile(join(folder, `${role}.json`))
+  const documents = await Promise.all(['targets', ...delegatedRoles, 'snapshot', 'timestamp'].map(verified))
+
+  const { signed } = JSON.parse(String(documents[0])) as { readonly signed: { readonly targets: object } }
+  const descriptors: Uint8Array[] = []
+  for (const path of Object.keys(signed.targets)) {
+    const target = /^upgrades\/\d+$/.test(path) ? await updater.getTargetInfo(path) : undefined
+    if (target === undefined) continue
+    const held = known.get(target.hashes['sha256'] ?? '')
+    if (held === undefined) onStep?.(path)
+    descriptors.push(held?.bytes ?? (await readFile(await updater.downloadTarget(target))))
+  }
+  return { metadata: [root, ...fetcher.roots, ...documents], descriptors }
+}
+
+/** Lets tuf-js read through a `MirrorFetcher`, which also reads directories, follows no redirects, and gives up on slow servers. */
+class TufFetcher implements Fetcher {
+  /** All fetched root documents. tuf-js stores only the newest one, but the peer needs the whole chain. */
+  readonly roots: Uint8Array[] = []
+  readonly #mirror: ReadRepositoryInit['mirror']
+  readonly #folder: string
+  #lastFile = 'root.json'
+  #failure: unknown
+
+  constructor(mirror: ReadRepositoryInit['mirror'], folder: string) {
+    this.#mirror = mirror
+    this.#folder = folder
+  }
+
+  async downloadBytes(url: string, bytesMax: number): Promise<Buffer> {
+    const { hostname, pathname } = new URL(url)
+    const place = hostname === 'metadata' ? 'metadata' : 'targets'
+    this.#lastFile = place + pathname
+    const bytes = await this.#mirror.fetch(place, pathname.slice(1).split('/'), bytesMax).catch((thrown: unknown) => {
+      this.#failure = thrown
+      throw thrown
+    })
+    if (bytes === undefined) throw new DownloadHTTPError('it is not there', 404)
+    if (pathname.endsWith('.root.json')) this.roots.push(bytes)
+    return Buffer.from(bytes)
+  }
+
+  async downloadFile<T>(url: string, bytesMax: number, use: (file: string) => Promise<T>): Promise<T> {
+    const file = join(this.#folder, 'download')
+    const bytes = await this.downloadBytes(url, bytesMax)
+    await onDisk(file, () => writeFile(file, bytes))
+    return use(file)
+  }
+
+  /** Returns the error for the user. tuf-js drops the code of a failed download, and does not name the file that it refuses. */
+  explain(thrown: unknown): InstarError {
+    const cause = this.#failure ?? thrown
+    if (cause instanceof InstarError) return cause
+    return fileRefused(this.#lastFile, toOneLine(messageOf(cause).replace(/^Unable to load .*?Error: /, '')))
+  }
+}
