@@ -2,14 +2,14 @@
 // Imports between a listed and an unlisted package are forbidden.
 const arrows = {
   core: [],
-  signer: ['core'],
+  signer: ['core', 'disk'],
   scheduler: ['core'],
-  'simulator-runtime': ['core'],
+  'simulator-runtime': ['core', 'disk'],
   check: ['core', 'simulator-runtime'],
   bundler: ['core', 'simulator-runtime', 'check'],
   rpc: ['core'],
-  disk: ['core', 'simulator-runtime'],
-  network: ['core', 'disk', 'signer', 'simulator-runtime', 'rpc'],
+  disk: ['core'],
+  network: ['core', 'disk', 'signer', 'rpc'],
   host: ['core', 'disk', 'simulator-runtime', 'rpc'],
   node: ['core', 'disk', 'signer', 'scheduler', 'simulator-runtime', 'rpc', 'network', 'host'],
   client: ['core', 'rpc', 'simulator-runtime'],

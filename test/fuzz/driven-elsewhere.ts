@@ -39,10 +39,10 @@ export const driven: Readonly<Record<string, string>> = {
   'simulator-runtime:readForRollback': 'entries that the class has just written; patch.test.ts has unreadable ones',
   'core:judgeHealth': noBytes,
   'core:judgeSimulations': noBytes,
-  'simulator-runtime:parseBatch': ownLog,
-  'simulator-runtime:readLogRecords': ownLog,
-  'simulator-runtime:readManifest': 'CURRENT, then parseManifest',
-  'simulator-runtime:openVerified': opens,
-  'simulator-runtime:readUnwritten': ownLog,
+  'disk:parseBatch': ownLog,
+  'disk:readLogRecords': ownLog,
+  'disk:readManifest': 'CURRENT, then parseManifest',
+  'disk:openVerified': opens,
+  'disk:readUnwritten': ownLog,
   'simulator-runtime:openSession': 'parseSessionName and decodeValue, after a call'
 }

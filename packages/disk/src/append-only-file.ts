@@ -1,7 +1,7 @@
 import type { FileHandle } from 'node:fs/promises'
 import { errorCodeOf, InstarError, messageOf } from '@instar/core'
 import { toDiskError } from './disk-errors.js'
-import { writeAllSynced } from './durable-file.js'
+import { writeSynced } from './durable-file.js'
 
 /**
  * An append-only file. A successful write is fully on disk, and a failed write leaves no bytes behind. Operations run in call order.
@@ -41,7 +41,7 @@ export class AppendOnlyFile {
   async append(bytes: Uint8Array): Promise<void> {
     if (this.#handle === undefined) throw new InstarError('Stopped', `${this.#name} is not open.`)
     try {
-      await writeAllSynced(this.#handle, bytes)
+      await writeSynced(this.#handle, bytes)
     } catch (thrown) {
       await this.#removePartialWrite(this.#handle, thrown)
       throw toDiskError(this.path, thrown)
@@ -71,8 +71,7 @@ export class AppendOnlyFile {
 
   async #removePartialWrite(handle: FileHandle, thrown: unknown): Promise<void> {
     try {
-      await handle.truncate(this.bytes)
-      await handle.sync()
+      await writeSynced(handle, () => handle.truncate(this.bytes))
       // After an I/O error, refuse further writes until a restart. The file's content is unknown, because the kernel may report lost data
       // as written.
       if (errorCodeOf(thrown) === 'EIO') this.#broken = unknownContent(this.path, thrown)

@@ -1,32 +1,39 @@
+// Only this file syncs files to disk. A test checks that.
 import { open, rename, rm, type FileHandle } from 'node:fs/promises'
 import { dirname } from 'node:path'
 import { closing } from '@instar/core'
 
-/** Writes all bytes at the current position, and waits until they are on disk. */
-export async function writeAllSynced(file: FileHandle, bytes: Uint8Array): Promise<void> {
-  await file.writeFile(bytes)
+/** The data to write at the current position, or a function that changes the file. */
+type Content = string | Uint8Array | ((file: FileHandle) => Promise<void>)
+
+/** Changes an open file, and waits until its data and its size are on disk. All synced writes of files pass through this function. */
+export async function writeSynced(file: FileHandle, content: Content): Promise<void> {
+  await (typeof content === 'function' ? content(file) : file.writeFile(content))
   await file.datasync()
 }
 
-/** Runs fsync on a directory. Otherwise a power cut could undo the creation or renaming of a file in it. */
-export async function syncDirectory(path: string): Promise<void> {
+/** Syncs an existing file or directory. Until a directory is synced, a power cut can undo the creation or renaming of a file in it. */
+export async function syncPath(path: string | Buffer): Promise<void> {
   await closing(await open(path, 'r'), handle => handle.sync())
 }
 
-/**
- * Replaces a small file in one atomic step. After a crash, the file has either the old or the new content. After an error, it has the old
- * content.
- */
-export async function replaceFile(path: string, bytes: Uint8Array, mode: number): Promise<void> {
+/** Writes a private file in place, and waits until the file and its name are on disk. */
+export async function writeFileSynced(path: string, content: Content, flag: 'w' | 'wx' | 'a'): Promise<void> {
+  await closing(await open(path, flag, 0o600), file => writeSynced(file, content))
+  await syncPath(dirname(path))
+}
+
+/** Replaces a file in one atomic step. After a crash, the file has the old or the new content. A failed write keeps the old content. */
+export async function replaceFile(path: string, content: Content, mode: number): Promise<void> {
   const temporary = `${path}.new`
   const file = await open(temporary, 'w', mode)
   try {
-    await closing(file, () => writeAllSynced(file, bytes))
+    await closing(file, () => writeSynced(file, content))
     await rename(temporary, path)
   } catch (thrown) {
     // Ignore a failed cleanup, because the original error is more useful.
     await rm(temporary, { force: true }).catch(() => undefined)
     throw thrown
   }
-  await syncDirectory(dirname(path))
+  await syncPath(dirname(path))
 }

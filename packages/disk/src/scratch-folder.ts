@@ -1,8 +1,8 @@
 import { randomBytes } from 'node:crypto'
-import { mkdir } from 'node:fs/promises'
+import { mkdir, chmod, readdir, rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import { removeDirectory } from '@instar/simulator-runtime/host'
 import { onDisk } from './disk-errors.js'
+import { errorCodeOf } from '@instar/core'
 
 /**
  * Manages the temporary folders of rehearsals. A folder counts as in use until its rehearsal removes it, however old it is. The cleanup may
@@ -43,5 +43,27 @@ export class ScratchFolder {
 
   isInUse(name: string): boolean {
     return this.#inUse.has(name)
+  }
+}
+
+/** Deletes a directory, even if a class or a program has write-protected some of its folders. */
+export async function removeDirectory(path: string | Buffer): Promise<void> {
+  try {
+    await rm(path, { recursive: true, force: true })
+  } catch (error) {
+    if (errorCodeOf(error) !== 'EACCES') throw error
+    await makeWritable(path.toString())
+    await rm(path, { recursive: true, force: true })
+  }
+}
+
+async function makeWritable(path: string): Promise<void> {
+  try {
+    await chmod(path, 0o700)
+    for (const each of await readdir(path, { withFileTypes: true }))
+      if (each.isDirectory()) await makeWritable(join(path, each.name))
+  } catch (error) {
+    // Ignore a missing folder: an `rm` that has failed may still be deleting other folders in the background.
+    if (errorCodeOf(error) !== 'ENOENT') throw error
   }
 }

@@ -7,6 +7,7 @@ import {
   type OldState,
   type StateMeta
 } from '@instar/core'
+import type { Database } from '@instar/disk/level'
 import type { ConfigValues } from './definition/config.js'
 import { CallRunner } from './call/call-runner.js'
 import { Deadlines } from './deadlines.js'
@@ -37,7 +38,6 @@ import { Preparation } from './build/preparation.js'
 import { ProgramClient } from './call/program-client.js'
 import { copyState, type CopiedState, type CopyProgress } from './rehearse/copy-state.js'
 import { Layer } from './state/layer.js'
-import type { Database } from './level/open-verified.js'
 import type { OutboxControl } from './outbox/queued-call.js'
 import type { TimerControl } from './timers/timers.js'
 import { takenOver } from './open/take-over.js'

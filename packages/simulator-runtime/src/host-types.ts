@@ -1,8 +1,8 @@
 import type { FailedCall, CodeRef, ErrorCode, HostPlan, InstarError, StateMeta } from '@instar/core'
+import type { Database } from '@instar/disk/level'
 import type { ServedMethod } from './codec/served-contract.js'
 import type { Method, MethodKind } from './contract/contract.js'
 import type { ConfigValues } from './definition/config.js'
-import type { Database } from './level/open-verified.js'
 import { HttpFailed } from './definition/call-refusal.js'
 import type { Occupation } from './directory/data-folder.js'
 

@@ -20,10 +20,6 @@ export { anyRevision } from './timers/timer.js'
 export type { DueTimers, TimerControl, TimerInfo, TimerSelection } from './timers/timers.js'
 export { rest, restFactor } from './state/rest.js'
 export { damagedState, stateError, unbuildable } from './state/database.js'
-export { readManifest } from './level/manifest.js'
-export { TableVerifier } from './level/table.js'
-export { syncOlderLogs } from './state/sync-older-logs.js'
-export { openVerified } from './level/open-verified.js'
 export { readStateMeta } from './state/meta.js'
 export { restoreState } from './open/restore-state.js'
 export { adoptDirectory } from './open/adopted.js'
@@ -35,5 +31,5 @@ export {
   takeSnapshot,
   takesSnapshot
 } from './directory/data-folder.js'
-export { dataFolderOf, removeDirectory, syncDirectory } from './directory/directories.js'
+export { dataFolderOf, syncTree } from './directory/directories.js'
 export { listSetAside } from './state/set-aside.js'

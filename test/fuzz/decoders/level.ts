@@ -2,8 +2,8 @@ import { mkdtemp, readdir, readFile, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { crc32c } from '@instar/core'
-import { parseManifest } from '../../../packages/simulator-runtime/dist/level/manifest.js'
-import { judgeTable } from '../../../packages/simulator-runtime/dist/level/table.js'
+import { parseManifest } from '../../../packages/disk/dist/level/manifest.js'
+import { judgeTable } from '../../../packages/disk/dist/level/table.js'
 import { openDatabase, writeTables } from '../../../packages/simulator-runtime/dist/state/database.js'
 import type { Decoder } from '../decoder.js'
 
@@ -15,14 +15,14 @@ export async function levelDecoders(): Promise<readonly Decoder[]> {
   return [
     {
       name: 'table of LevelDB',
-      covers: ['simulator-runtime:judgeTable'],
+      covers: ['disk:judgeTable'],
       seeds: seedsOf(/ldb$/),
       decode: bytes => judgeTable(Buffer.from(bytes)) ?? 'accept',
       seal: withIndexChecksums
     },
     {
       name: 'manifest of LevelDB',
-      covers: ['simulator-runtime:parseManifest'],
+      covers: ['disk:parseManifest'],
       seeds: seedsOf(/^MANIFEST/),
       decode: bytes => parseManifest(Buffer.from(bytes)),
       mayThrow: isRangeError

@@ -1,13 +1,8 @@
 import { rm } from 'node:fs/promises'
 import { pathToFileURL } from 'node:url'
 import { messageOf, type CodeRef, createThrottle } from '@instar/core'
-import {
-  HostRuntime,
-  damagedState,
-  readManifest,
-  type HostRuntimeInit,
-  type StateProgress
-} from '@instar/simulator-runtime/host'
+import { HostRuntime, damagedState, type HostRuntimeInit, type StateProgress } from '@instar/simulator-runtime/host'
+import { readManifest } from '@instar/disk/level'
 import { moduleKey, type HostEvents, type LoadRequest, type StageReport } from '../protocol/host-protocol.js'
 import { toFailure } from '../protocol/host-requests.js'
 

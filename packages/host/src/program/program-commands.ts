@@ -2,14 +2,7 @@ import { realpath } from 'node:fs/promises'
 import { resolve } from 'node:path'
 import { InstarError, invariant, rehearsalCommandOf, type ProgramPlan } from '@instar/core'
 import type { ConfigValues } from '@instar/simulator-runtime'
-import {
-  dataFolderOf,
-  isOccupant,
-  occupy,
-  stateError,
-  syncDirectory,
-  takeSnapshot
-} from '@instar/simulator-runtime/host'
+import { dataFolderOf, isOccupant, occupy, stateError, syncTree, takeSnapshot } from '@instar/simulator-runtime/host'
 import { describeProcessExit, type ProcessExit } from '../protocol/watch-report.js'
 import { createRedaction } from '../protocol/redaction.js'
 import { toCommandLine } from './command-line.js'
@@ -134,7 +127,7 @@ export async function runMigration(
     // Some file systems round the times of files down to two seconds.
     const sinceMs = Date.now() - 2000
     await untilSuccess(job, await launch(job, words, { source: 'migration' }))
-    await syncDirectory(dataFolderOf(stateDirectory), signal, sinceMs)
+    await syncTree(dataFolderOf(stateDirectory), signal, sinceMs)
   } catch (thrown) {
     // Do not leave this to the next host, which cannot open its database if the migration has filled the disk.
     if (await isOccupant(stateDirectory, spaces.to))

@@ -12,13 +12,19 @@ import {
   type RoundTripPlans,
   type RehearsedState
 } from '@instar/core'
-import { sizeOfFolder, spareBytes, FreeSpaceWatch, type FreeSpace, type ScratchFolder } from '@instar/disk'
+import {
+  sizeOfFolder,
+  spareBytes,
+  FreeSpaceWatch,
+  type FreeSpace,
+  type ScratchFolder,
+  removeDirectory
+} from '@instar/disk'
 import type { ConfigValues } from '@instar/simulator-runtime'
 import {
   dataFolderOf,
   occupy,
   prepareSnapshot,
-  removeDirectory,
   takesSnapshot,
   type CopiedState,
   type RehearsalRun

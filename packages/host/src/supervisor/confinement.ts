@@ -38,7 +38,7 @@ export function confinement(read: readonly string[], write: readonly string[]): 
 function installation(): string[] {
   const resolver = createRequire(import.meta.url)
   const own = dirname(dirname(dirname(fileURLToPath(import.meta.url))))
-  const siblings = ['@instar/core', '@instar/rpc', '@instar/simulator-runtime'].map(name =>
+  const siblings = ['@instar/core', '@instar/disk', '@instar/rpc', '@instar/simulator-runtime'].map(name =>
     dirname(realpathSync(resolver.resolve(`${name}/package.json`)))
   )
   return [own, ...siblings].flatMap(root => [root, ...dependenciesAbove(root)])

@@ -1,7 +1,8 @@
 import { setTimeout as wait } from 'node:timers/promises'
 import { InstarError, defined, type FoundState } from '@instar/core'
-import { damagedState, rest, TableVerifier, readStateMeta } from '@instar/simulator-runtime/host'
+import { damagedState, rest, readStateMeta } from '@instar/simulator-runtime/host'
 import type { Logger } from 'pino'
+import { TableVerifier } from '@instar/disk/level'
 
 interface StateTablesInit {
   readonly directory: string

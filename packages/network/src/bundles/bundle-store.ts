@@ -1,7 +1,7 @@
 import { mkdir, readdir, rename, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { InstarError, messageOf, parseManifest, type CodeRef, type Manifest } from '@instar/core'
-import { onDisk, syncDirectory } from '@instar/disk'
+import { onDisk, syncPath } from '@instar/disk'
 import { chunkOf, pathInside, readChunkAt, readRange, sha256 } from './bundle-folder.js'
 import type { LocalCopies } from './lay-out-files.js'
 import { PartialBundle } from './partial-bundle.js'
@@ -164,7 +164,7 @@ export class BundleStore {
     await onDisk(partial, async () => {
       await rm(partial, { recursive: true, force: true })
       await rename(this.#finalFolderOf(bundle), partial)
-      await syncDirectory(this.#init.directory)
+      await syncPath(this.#init.directory)
     })
     this.#init.onDamaged?.(bundle, detail)
   }

@@ -1,7 +1,7 @@
 import { mkdir, open, readdir, rename, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { bundleBytes, closing, InstarError, type Manifest, type ManifestFile } from '@instar/core'
-import { onDisk, replaceFile, syncDirectory } from '@instar/disk'
+import { onDisk, replaceFile, syncPath } from '@instar/disk'
 import {
   firstFlawOfProgram,
   forEachFile,
@@ -122,14 +122,12 @@ export class PartialBundle {
       throw new InstarError('BundleInvalid', `The bundle ${bundle} cannot be used: ${flaw}.`, { detail: { bundle } })
     }
     await onDisk(folder, async () => {
-      await forEachFile(manifest.files, async file =>
-        closing(await open(pathInside(folder, file.path), 'r'), each => each.sync())
-      )
+      await forEachFile(manifest.files, file => syncPath(pathInside(folder, file.path)))
       await syncTree(folder)
       await rm(join(directory, bundle), { recursive: true, force: true })
       await rename(folder, join(directory, bundle))
-      await syncDirectory(partials)
-      await syncDirectory(directory)
+      await syncPath(partials)
+      await syncPath(directory)
     })
     onFinished(bundle, verified)
   }
@@ -140,5 +138,5 @@ async function syncTree(folder: string): Promise<void> {
   for (const entry of await readdir(folder, { withFileTypes: true })) {
     if (entry.isDirectory()) await syncTree(join(folder, entry.name))
   }
-  await syncDirectory(folder)
+  await syncPath(folder)
 }

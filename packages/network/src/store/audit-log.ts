@@ -1,7 +1,7 @@
-import { mkdir, open, rename, rm } from 'node:fs/promises'
+import { mkdir, open, rm } from 'node:fs/promises'
 import { basename, join } from 'node:path'
-import { closing, defined } from '@instar/core'
-import { AppendOnlyFile, onDisk, syncDirectory, writeAllSynced } from '@instar/disk'
+import { defined } from '@instar/core'
+import { AppendOnlyFile, onDisk, syncPath, replaceFile } from '@instar/disk'
 import { auditFileName, auditFiles, readAuditFile, type AuditFile } from './audit-files.js'
 import { encodeLine, noHash, type AuditEntry, type AuditHead } from './audit-line.js'
 import { Refusals } from './audit-refusals.js'
@@ -32,7 +32,7 @@ interface Found {
 
 async function inspectNewestFile(directory: string, known: AuditHead | undefined): Promise<Found> {
   const files = await auditFiles(directory)
-  for (const { path } of files) await rm(temporaryPath(path), { force: true })
+  for (const { path } of files) await rm(`${path}.new`, { force: true })
   const file = files.at(-1)
   if (file === undefined) {
     const none = { file: undefined, bytes: 0, set: 0 }
@@ -70,10 +70,6 @@ function damaged(head: AuditHead, what: string, text: string): Pick<Found, 'head
     mark: { event: 'damaged', what, flaw: text },
     problem: `The audit log is not what this peer wrote (${what}: ${text}). The log continues in a new file; \`instar log --check\` shows the damaged place.`
   }
-}
-
-function temporaryPath(path: string): string {
-  return `${path}.new`
 }
 
 const fileBytesDefault = 4 * 1024 * 1024
@@ -128,7 +124,7 @@ export class AuditLog {
       const handle = await open(file.path, 'a', 0o600)
       if (mark !== undefined) await handle.truncate(bytes)
       // Flush the existing lines, because the previous process may have crashed before its fsync.
-      await handle.sync()
+      await syncPath(file.path)
       await this.#file.switchTo(file.path, handle, bytes)
     })
     if (mark !== undefined) await this.append(mark)
@@ -172,11 +168,7 @@ export class AuditLog {
     const first = { ...entry, ...defined({ before: seq === 0 ? undefined : hash }), set: this.#set }
     const { text, head } = this.#encode([first])
     await onDisk(path, async () => {
-      await closing(await open(temporaryPath(path), 'w', 0o600), async next => {
-        await writeAllSynced(next, Buffer.from(text))
-        await rename(temporaryPath(path), path)
-        await syncDirectory(this.#init.directory)
-      })
+      await replaceFile(path, text, 0o600)
       await this.#file.switchTo(path, await open(path, 'a', 0o600), Buffer.byteLength(text))
     })
     this.#newest = head

@@ -1,7 +1,7 @@
 import { chmod, mkdir, readFile, rm, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { defined, InstarError } from '@instar/core'
-import { dataPaths, type DataPaths, isLocked, onDisk, toDiskError, syncDirectory, assertNotRootIn } from '@instar/disk'
+import { dataPaths, type DataPaths, isLocked, onDisk, toDiskError, syncPath, assertNotRootIn } from '@instar/disk'
 import type { PrivateKey } from '@libp2p/interface'
 import { AuditLog } from './audit-log.js'
 import { readOrMakeIdentity } from './identity.js'
@@ -61,7 +61,7 @@ export async function openDataDirectory(
 async function makeDirectory(root: string): Promise<void> {
   const made = await mkdir(root, { recursive: true, mode: 0o700 })
   if (made === undefined) await chmod(root, 0o700)
-  else await syncDirectory(dirname(made))
+  else await syncPath(dirname(made))
 }
 
 async function lockedStore(paths: DataPaths): Promise<Store> {

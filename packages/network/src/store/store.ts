@@ -1,7 +1,7 @@
 import { InstarError, sha256Hex } from '@instar/core'
 import { onDisk } from '@instar/disk'
-import { openVerified, syncOlderLogs, TableVerifier } from '@instar/simulator-runtime/host'
 import { Level } from 'level'
+import { openVerified, syncOlderLogs, TableVerifier } from '@instar/disk/level'
 import type { AuditHead } from './audit-line.js'
 import { damaged, decodeRecord, encodeRecord } from './stored-record.js'
 

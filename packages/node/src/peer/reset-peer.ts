@@ -1,7 +1,7 @@
 import { mkdir, rename } from 'node:fs/promises'
 import { basename, join } from 'node:path'
 import { closing, errorCodeOf, InstarError } from '@instar/core'
-import { dataPaths, onDisk, syncDirectory, isThere } from '@instar/disk'
+import { dataPaths, onDisk, syncPath, isThere } from '@instar/disk'
 import { openDataDirectory } from '@instar/network/store'
 import { peerIdFromPrivateKey } from '@libp2p/peer-id'
 import { toRecord } from '../engine/engine.js'
@@ -47,8 +47,8 @@ export async function resetPeer({ dataDirectory, now = Date.now }: ResetInit): P
       // to start.
       for (const path of [paths.state, paths.httpKeys, paths.journal])
         if (await moveInto(aside, path)) moved.push(basename(path))
-      await syncDirectory(aside)
-      await syncDirectory(paths.root)
+      await syncPath(aside)
+      await syncPath(paths.root)
     })
     const joinsAsNewcomer = (await store.readKnownPeers()).length > 0
     const reset = toRecord({ type: 'reset', atMs: at.getTime() })

@@ -1,7 +1,7 @@
 import { open, readFile, rename, rm } from 'node:fs/promises'
 import { dirname } from 'node:path'
 import { decodeJournal, encodeJournalRecord, InstarError, unlessMissing, type Json } from '@instar/core'
-import { AppendOnlyFile, onDisk, syncDirectory, writeAllSynced } from '@instar/disk'
+import { AppendOnlyFile, onDisk, syncPath, writeSynced } from '@instar/disk'
 
 /** The format number of the entries that this release writes (§16). */
 const bodyFormat = 1
@@ -51,8 +51,8 @@ export class Journal {
     await onDisk(path, async () => {
       const handle = await open(path, 'a', 0o600)
       if (read.outcome === 'torn') await handle.truncate(read.bytes)
-      await handle.sync()
-      await syncDirectory(dirname(path))
+      await syncPath(path)
+      await syncPath(dirname(path))
       await file.switchTo(path, handle, read.bytes)
     })
     const records = read.records.map(({ type, body }) => ({ type, body }))
@@ -83,7 +83,7 @@ export class Journal {
         await rm(temporary, { force: true })
         const next = await open(temporary, 'a', 0o600)
         try {
-          await writeAllSynced(next, encoded)
+          await writeSynced(next, encoded)
           await rename(temporary, this.#path)
         } catch (thrown) {
           await next.close()
@@ -92,7 +92,7 @@ export class Journal {
         }
         await this.#file.switchTo(this.#path, next, encoded.length)
         this.#nextSeq += entries.length
-        await syncDirectory(dirname(this.#path))
+        await syncPath(dirname(this.#path))
       })
     })
   }

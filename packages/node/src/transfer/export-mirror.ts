@@ -3,7 +3,7 @@ import { chmod, copyFile, mkdir, readFile, rename, rm } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
 import { InstarError, maybeParseJson, parseManifest } from '@instar/core'
-import { onDisk, replaceFile, syncDirectory } from '@instar/disk'
+import { onDisk, replaceFile, syncPath } from '@instar/disk'
 import { firstFlaw, pathInside } from '@instar/network/store'
 import { repositoryOf, restoreTrust, type TrustState } from '@instar/signer'
 import type { TrustDocuments } from '../operator/schema/control-types.js'
@@ -124,7 +124,7 @@ async function exportBundle(from: string, to: string, id: string, dryRun = false
     await replaceFile(join(aside, 'manifest.json'), bytes ?? new Uint8Array(), 0o644)
     await rm(to, { recursive: true, force: true })
     await rename(aside, to)
-    await syncDirectory(dirname(to))
+    await syncPath(dirname(to))
   })
   return true
 }

@@ -1,8 +1,8 @@
 import { createHash } from 'node:crypto'
-import { open, readFile, rename, rm, type FileHandle } from 'node:fs/promises'
-import { dirname, join } from 'node:path'
+import { readFile, type FileHandle } from 'node:fs/promises'
+import { join } from 'node:path'
 import { InstarError, parseDescriptor, parseManifest } from '@instar/core'
-import { onDisk, syncDirectory } from '@instar/disk'
+import { onDisk, replaceFile } from '@instar/disk'
 import { chunksOf, firstFlaw, readChunkAt } from '@instar/network/store'
 import type { CarriedAnnouncement, TrustDocuments } from '../operator/schema/control-types.js'
 import { bundlesOf } from './bundles-of.js'
@@ -66,32 +66,19 @@ export async function exportOffline(init: ExportOfflineInit): Promise<ExportedOf
   const result = { from, to, ...counts, bundles: found.held, missingBundles: found.missing }
   if (init.dryRun === true) return { ...result, bytes: 0 }
 
-  const temporary = `${file}.new`
-  const bytes = await onDisk(file, async () => {
-    const handle = await open(temporary, 'w', 0o644)
-    try {
-      const writer = new Writer(handle)
-      const made = new Date(init.now()).toISOString()
-      await writer.write({ kind: 'index', network, from, to, made, bundles: [...found.held] })
-      for (const each of trusted.documents) await writer.write({ kind: 'document' }, each)
-      for (const { envelope, ageMs } of init.announcements)
-        await writer.write({ kind: 'announcement', ageMs }, envelope)
-      for (const each of descriptors) await writer.write({ kind: 'descriptor' }, each)
-      for (const id of found.held) await writeBundle(writer, init, id)
-      await writer.end()
-      await handle.sync()
-      return writer.bytes
-    } catch (thrown) {
-      await rm(temporary, { force: true })
-      throw thrown
-    } finally {
-      await handle.close()
-    }
-  })
-  await onDisk(file, async () => {
-    await rename(temporary, file)
-    await syncDirectory(dirname(file))
-  })
+  let bytes = 0
+  const write = async (handle: FileHandle): Promise<void> => {
+    const writer = new Writer(handle)
+    const made = new Date(init.now()).toISOString()
+    await writer.write({ kind: 'index', network, from, to, made, bundles: [...found.held] })
+    for (const each of trusted.documents) await writer.write({ kind: 'document' }, each)
+    for (const { envelope, ageMs } of init.announcements) await writer.write({ kind: 'announcement', ageMs }, envelope)
+    for (const each of descriptors) await writer.write({ kind: 'descriptor' }, each)
+    for (const id of found.held) await writeBundle(writer, init, id)
+    await writer.end()
+    bytes = writer.bytes
+  }
+  await onDisk(file, () => replaceFile(file, write, 0o644))
   return { ...result, bytes }
 }
 

@@ -1,8 +1,8 @@
-import { open, readFile } from 'node:fs/promises'
-import { dirname } from 'node:path'
-import { closing, errorCodeOf, InstarError, maybeParseJson, messageOf } from '@instar/core'
+import { readFile, type FileHandle } from 'node:fs/promises'
+import { errorCodeOf, InstarError, maybeParseJson, messageOf } from '@instar/core'
 import type * as z from 'zod'
-import { assertPrivate, syncDirectory } from './private-file.js'
+import { writeFileSynced } from '@instar/disk'
+import { assertPrivate } from './private-file.js'
 
 /**
  * Reads a private file that consists of lines. The text is empty if the file does not exist.
@@ -44,10 +44,9 @@ export function parseLines<T>(text: string, schema: z.ZodType<T>, file: string, 
  */
 export async function appendLines(file: string, text: string, values: readonly object[]): Promise<void> {
   const whole = text.slice(0, text.lastIndexOf('\n') + 1)
-  await closing(await open(file, 'a', 0o600), async handle => {
+  const append = async (handle: FileHandle): Promise<void> => {
     if (whole.length < text.length) await handle.truncate(Buffer.byteLength(whole))
     await handle.appendFile(values.map(each => `${JSON.stringify({ format: 1, ...each })}\n`).join(''))
-    await handle.sync()
-  })
-  await syncDirectory(dirname(file))
+  }
+  await writeFileSynced(file, append, 'a')
 }

@@ -1,6 +1,6 @@
-import { chmod, mkdir, open, stat } from 'node:fs/promises'
-import { dirname } from 'node:path'
-import { closing, InstarError } from '@instar/core'
+import { chmod, mkdir, stat } from 'node:fs/promises'
+import { InstarError } from '@instar/core'
+import { writeFileSynced } from '@instar/disk'
 
 /** The permission bits of group and others. A private file has none of them. */
 const othersMask = 0o077
@@ -26,14 +26,5 @@ export async function makePrivateDirectory(path: string): Promise<void> {
 
 /** Writes a new file (mode 0600) and syncs it to disk. Never replaces a file. */
 export async function writePrivateFile(path: string, text: string): Promise<void> {
-  await closing(await open(path, 'wx', 0o600), async file => {
-    await file.writeFile(text)
-    await file.sync()
-  })
-  await syncDirectory(dirname(path))
-}
-
-/** Syncs a directory. Otherwise a crash can lose a new file in it, even if the file itself was synced. */
-export async function syncDirectory(path: string): Promise<void> {
-  await closing(await open(path, 'r'), handle => handle.sync())
+  await writeFileSynced(path, text, 'wx')
 }

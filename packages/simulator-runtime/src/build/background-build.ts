@@ -1,11 +1,11 @@
 import { InstarError, messageOf } from '@instar/core'
+import { syncOlderLogs } from '@instar/disk/level'
 import type { Deadlines } from '../deadlines.js'
 import type { Lane } from '../state/lane.js'
 import type { HostRuntimeLimits, BuildState } from '../host-types.js'
 import type { ByteKey, Layer } from '../state/layer.js'
 import { CommandAccess } from '../state/request-access.js'
-import { toOperations, type Store } from '../state/store.js'
-import { syncOlderLogs } from '../state/sync-older-logs.js'
+import { writeLayerSynced, type Store } from '../state/store.js'
 import { prefixRange } from '../state/view.js'
 import { BuildAccess } from './build-access.js'
 import { BuildGauge } from './build-gauge.js'
@@ -64,7 +64,7 @@ export class BackgroundBuild {
     }
     this.#built = new BuildAccess(store.db, assertOpen, layer =>
       store.aside(async () => {
-        await store.db.batch(toOperations(layer), { sync: true })
+        await writeLayerSynced(store.db, layer)
         await syncOlderLogs(store.db)
       })
     )

@@ -1,8 +1,8 @@
+import type { Database } from '@instar/disk/level'
 import type { Access, EntrySource } from '../state/access.js'
 import { entriesOf, Layer, toBytes, type ByteKey, type KeyRange } from '../state/layer.js'
 import { MergedEntries, storedEntries } from '../state/merged-entries.js'
-import type { Database } from '../level/open-verified.js'
-import { toOperations } from '../state/store.js'
+import { writeLayerSynced } from '../state/store.js'
 
 /** Flush to disk when this many bytes are buffered, so that a large state never has to fit into memory. */
 const batchBytesMax = 1024 * 1024
@@ -79,7 +79,7 @@ export class BuildAccess implements Access {
     this.#db = db
     this.#assertOpen = assertOpen
     // Sync every batch. Syncing only the last one would not be enough, because LevelDB can start a new log without syncing the old one.
-    this.#write = write ?? (layer => db.batch(toOperations(layer), { sync: true }))
+    this.#write = write ?? (layer => writeLayerSynced(db, layer))
   }
 
   read(key: ByteKey): Buffer | undefined {

@@ -1,6 +1,6 @@
+import type { Database } from '@instar/disk/level'
 import { sizeOnDisk } from '../state/database.js'
 import type { ByteKey } from '../state/layer.js'
-import type { Database } from '../level/open-verified.js'
 import { afterPrefix } from '../state/view.js'
 import type { Cursor } from './cursor.js'
 import type { BuildState } from '../host-types.js'

@@ -15,7 +15,8 @@ import { chmod, constants, copyFile, lchown, mkdir, open, rename, rm, statfs, sy
 import { dirname } from 'node:path'
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { closing, errorCodeOf } from '@instar/core'
-import { isOfService, removeDirectory, syncOne } from './directories.js'
+import { removeDirectory, syncPath } from '@instar/disk'
+import { isOfService } from './directories.js'
 
 export interface DirectoryCopyInit {
   readonly from: string
@@ -121,7 +122,7 @@ export class DirectoryCopy {
     for (const { path, stats } of this.#isLast ? entries : [])
       if (stats.isDirectory() && (stats.mode & 0o700) !== 0o700) await chmod(this.#target(path), stats.mode & 0o7777)
     const unsynced = [...touched].filter(path => path === '/' || this.marks.has(path))
-    if (this.#init.isDurable === true) await this.#each(unsynced, filesAtOnce, path => syncOne(this.#target(path)))
+    if (this.#init.isDurable === true) await this.#each(unsynced, filesAtOnce, path => syncPath(this.#target(path)))
     const files = entries.filter(({ stats }) => !stats.isDirectory())
     this.size.files = files.length
     this.size.bytes = files.reduce((sum, { stats }) => sum + stats.size, 0)
@@ -184,7 +185,7 @@ export class DirectoryCopy {
   async #copyFile({ path, stats, mark }: Entry, isNew: boolean): Promise<boolean> {
     const [source, target] = [this.#source(path), this.#target(path)]
     // Flush the file if a later round relies on its mark.
-    if (this.#init.isLive === true && !this.#isLast && mark !== unsure) await syncOne(source)
+    if (this.#init.isLive === true && !this.#isLast && mark !== unsure) await syncPath(source)
     if (isNew && stats.size <= chunkBytes) {
       await copyFile(source, target, constants.COPYFILE_FICLONE)
       return true

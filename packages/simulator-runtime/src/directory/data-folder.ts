@@ -9,6 +9,7 @@ import { chmod, lstat, mkdir, readdir, readFile, rename, rm, writeFile } from 'n
 import { dirname, join } from 'node:path'
 import { deserialize, serialize } from 'node:v8'
 import { errorCodeOf, InstarError, invariant, unlessMissing, type HostPlan } from '@instar/core'
+import { removeDirectory, syncPath } from '@instar/disk'
 import { DirectoryCopy, type Marks } from './copy-directory.js'
 import {
   dataFolderOf,
@@ -19,9 +20,7 @@ import {
   inside,
   isOfService,
   makeDirectory,
-  removeDirectory,
   setOccupant,
-  syncOne,
   type Occupant
 } from './directories.js'
 
@@ -56,7 +55,7 @@ export async function occupy(stateDirectory: string, { space, keep }: Occupation
   if (before !== undefined && hasFiles && keep?.includes(before) === false) {
     // Delete first, because a failed migration may have filled the disk.
     for (const name of await entriesOf(data)) await removeDirectory(inside(data, name))
-    await syncOne(data)
+    await syncPath(data)
   } else if (before !== undefined) {
     await makeDirectory(stateDirectory, before)
     await move(stateDirectory, { phase: 'out', space: before }, signal)
@@ -122,7 +121,7 @@ export async function takeSnapshot(
       isDurable: true
     }).finish()
     await rename(files, kept)
-    for (const path of [dirname(kept), stateDirectory]) await syncOne(path)
+    for (const path of [dirname(kept), stateDirectory]) await syncPath(path)
     await setOccupant(stateDirectory, { phase: 'at', space: to })
   } finally {
     await discardSnapshot(stateDirectory)
@@ -151,7 +150,7 @@ function snapshotPaths(stateDirectory: string): { readonly files: string; readon
 async function move(stateDirectory: string, { phase, space }: Occupant, signal: AbortSignal): Promise<void> {
   const [data, own] = [dataFolderOf(stateDirectory), directoryOf(stateDirectory, space)]
   const [from, to] = phase === 'in' ? [own, data] : [data, own]
-  for (const path of [dirname(own), stateDirectory]) await syncOne(path)
+  for (const path of [dirname(own), stateDirectory]) await syncPath(path)
   await setOccupant(stateDirectory, { phase, space })
   const unfinished = join(to, '.instar-moving')
   await removeDirectory(unfinished)
@@ -164,11 +163,11 @@ async function move(stateDirectory: string, { phase, space }: Occupant, signal: 
       await new DirectoryCopy({ from, to: unfinished, only: name, signal, isDurable: true }).finish()
       invariant(await isRenamed(inside(unfinished, name), target), 'a folder is on the file system of its parent')
     }
-    await syncOne(to)
+    await syncPath(to)
     await removeDirectory(source)
   }
   await removeDirectory(unfinished)
-  for (const path of [to, from]) await syncOne(path)
+  for (const path of [to, from]) await syncPath(path)
   await setOccupant(stateDirectory, { phase: phase === 'in' ? 'at' : 'gone', space })
   if (phase === 'in') await removeDirectory(own)
 }

@@ -2,9 +2,10 @@
 // other state has the directory `files/<name of the state>`. Directories that the record `meta` does not mention are deleted.
 
 import { lstatSync, readlinkSync } from 'node:fs'
-import { chmod, lstat, mkdir, open, readdir, rename, rm, writeFile } from 'node:fs/promises'
+import { lstat, mkdir, readdir, rename, writeFile } from 'node:fs/promises'
 import { basename, isAbsolute, join, resolve } from 'node:path'
-import { closing, errorCodeOf, InstarError, invariant, unlessMissing } from '@instar/core'
+import { InstarError, invariant, unlessMissing } from '@instar/core'
+import { syncPath, removeDirectory } from '@instar/disk'
 
 const folder = 'files'
 const ownerOnly = 0o700
@@ -49,8 +50,8 @@ export async function setOccupant(stateDirectory: string, { phase, space }: Occu
   await mkdir(record, { recursive: true, mode: ownerOnly })
   const [before] = await readdir(record)
   await (before === undefined ? writeFile(path, '') : rename(join(record, before), path))
-  await syncOne(record)
-  if (before === undefined) await syncOne(stateDirectory)
+  await syncPath(record)
+  if (before === undefined) await syncPath(stateDirectory)
 }
 
 /** Returns the path of a state's files while it is not the occupant. Validates the state's name to prevent path traversal. */
@@ -92,12 +93,11 @@ export async function openDirectory(stateDirectory: string, space: string): Prom
  *
  * @param sinceMs skips the entries that have not changed since this wall clock time
  */
-export async function syncDirectory(path: string | Buffer, signal: AbortSignal, sinceMs = 0): Promise<void> {
+export async function syncTree(path: string | Buffer, signal: AbortSignal, sinceMs = 0): Promise<void> {
   signal.throwIfAborted()
   const found = lstatSync(path)
-  if (found.isDirectory())
-    for (const name of await entriesOf(path)) await syncDirectory(inside(path, name), signal, sinceMs)
-  if ((found.isDirectory() || found.isFile()) && found.ctimeMs >= sinceMs) await syncOne(path)
+  if (found.isDirectory()) for (const name of await entriesOf(path)) await syncTree(inside(path, name), signal, sinceMs)
+  if ((found.isDirectory() || found.isFile()) && found.ctimeMs >= sinceMs) await syncPath(path)
 }
 
 /** Lists the service's entries in a directory. The names are bytes, because they need not be valid UTF-8. */
@@ -121,31 +121,4 @@ export async function deleteOtherDirectories(
     if (isNamed(space)) continue
     await removeDirectory(join(stateDirectory, folder, space))
   }
-}
-
-/** Deletes a directory, even if a class or a program has write-protected some of its folders. */
-export async function removeDirectory(path: string | Buffer): Promise<void> {
-  try {
-    await rm(path, { recursive: true, force: true })
-  } catch (error) {
-    if (errorCodeOf(error) !== 'EACCES') throw error
-    await makeWritable(path.toString())
-    await rm(path, { recursive: true, force: true })
-  }
-}
-
-async function makeWritable(path: string): Promise<void> {
-  try {
-    await chmod(path, ownerOnly)
-    for (const each of await readdir(path, { withFileTypes: true }))
-      if (each.isDirectory()) await makeWritable(join(path, each.name))
-  } catch (error) {
-    // Ignore a missing folder: an `rm` that has failed may still be deleting other folders in the background.
-    if (errorCodeOf(error) !== 'ENOENT') throw error
-  }
-}
-
-/** Syncs one file, or the list of one directory. */
-export async function syncOne(path: string | Buffer): Promise<void> {
-  await closing(await open(path, 'r'), handle => handle.sync())
 }

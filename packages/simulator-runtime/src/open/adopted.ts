@@ -5,17 +5,10 @@ import { createReadStream, existsSync } from 'node:fs'
 import { lstat, mkdir, readdir, readFile, readlink, realpath, stat, symlink, writeFile } from 'node:fs/promises'
 import { isAbsolute, join, relative, resolve, sep } from 'node:path'
 import { InstarError, messageOf, unlessMissing, type HostPlan } from '@instar/core'
+import { removeDirectory, syncPath } from '@instar/disk'
 import { readStateMeta } from '../state/meta.js'
 import { DirectoryCopy } from '../directory/copy-directory.js'
-import {
-  claimName,
-  dataFolderOf,
-  findOccupant,
-  isOfService,
-  removeDirectory,
-  setOccupant,
-  syncOne
-} from '../directory/directories.js'
+import { claimName, dataFolderOf, findOccupant, isOfService, setOccupant } from '../directory/directories.js'
 
 const prefix = 'adopted.'
 const unfinished = 'adopting'
@@ -52,7 +45,7 @@ export async function adoptDirectory(
     if (how.copies) await new DirectoryCopy({ from: root, to: data, signal, isDurable: true }).finish()
     if ([...before].join() !== [...(await listFiles(root, how.copies))].join())
       throw new Error('its files are changing, so stop the service first')
-    await syncOne(state)
+    await syncPath(state)
     await setOccupant(state, { phase: 'at', space: `${prefix}${how.version}` })
   } catch (cause) {
     throw new InstarError('BadInput', `The folder ${source} cannot be adopted: ${messageOf(cause)}.`, { cause })

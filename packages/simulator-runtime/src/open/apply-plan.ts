@@ -9,7 +9,7 @@ import {
   findDirectory,
   makeDirectory,
   openDirectory,
-  syncDirectory
+  syncTree
 } from '../directory/directories.js'
 import {
   startProgram,
@@ -104,7 +104,7 @@ async function beginState(init: ApplyPlanInit): Promise<StoredMeta> {
     await useFilesOf(init, meta.spaces.object)
     const path = dataFolderOf(init.directory)
     await directory.initialize?.(path)
-    await syncDirectory(path, init.signal)
+    await syncTree(path, init.signal)
   }
   const layer = new Layer()
   await initialize(init, [code.object], { [code.object.revision]: meta.spaces.object }, layer)

@@ -1,9 +1,9 @@
 import { closing, defined, InstarError, type StateMeta } from '@instar/core'
+import { TableVerifier } from '@instar/disk/level'
 import { undoneAnswers } from '../sessions/session-records.js'
-import { toOperations } from '../state/store.js'
+import { writeLayerSynced } from '../state/store.js'
 import { openDatabase } from '../state/database.js'
 import { keep } from './kept-states.js'
-import { TableVerifier } from '../level/table.js'
 import { putMeta, readMeta } from '../state/meta.js'
 import { markUnique, unmarkUnique } from '../state/set-aside.js'
 
@@ -60,7 +60,7 @@ export async function restoreState({
     const left = { ...stored.meta, spaces: { object: spaces.object, past: {}, future: {} } }
     const marked = markUnique(unmarkUnique(meta, chosen.spaces.object), [spaces.object], left.current)
     putMeta(layer, { className, meta: keep(marked, left, nowMs) })
-    await db.batch(toOperations(layer), { sync: true })
+    await writeLayerSynced(db, layer)
     return meta
   })
 }

@@ -1,7 +1,7 @@
 import { InstarError, type ReverseStep, type StateMeta } from '@instar/core'
 import { reverseMapping } from '../build/state-mapping.js'
 import { withCopyOf } from '../directory/copy-directory.js'
-import { syncDirectory } from '../directory/directories.js'
+import { syncTree } from '../directory/directories.js'
 import { migration, startProgram, write, type ApplyPlanInit } from './step.js'
 import { View } from '../state/view.js'
 import { initialState } from '../state/initial-state.js'
@@ -63,6 +63,6 @@ async function workOf(
     await withCopyOf(newDirectory, signal, async copy =>
       code.transform?.(statesOf(oldDirectory ?? viewOf(built, made), copy ?? viewOf(access, spaces.object), others))
     )
-    if (oldDirectory !== undefined) await syncDirectory(oldDirectory, signal)
+    if (oldDirectory !== undefined) await syncTree(oldDirectory, signal)
   }
 }

@@ -1,9 +1,9 @@
 import type { StateMeta, UpgradeStep } from '@instar/core'
+import type { Database } from '@instar/disk/level'
 import type { HostRuntimeInit, ProgramRequest } from '../host-types.js'
-import type { Database } from '../level/open-verified.js'
 import type { LoadedCode } from '../code/load-code.js'
 import { Layer } from '../state/layer.js'
-import { toOperations } from '../state/store.js'
+import { writeLayerSynced } from '../state/store.js'
 import { putMeta, type StoredMeta } from '../state/meta.js'
 import { occupy } from '../directory/data-folder.js'
 import { makeDirectory } from '../directory/directories.js'
@@ -34,7 +34,7 @@ interface RehearsalHooks {
 export async function write(init: ApplyPlanInit, stored: StoredMeta, layer = new Layer()): Promise<StoredMeta> {
   init.signal.throwIfAborted()
   putMeta(layer, stored)
-  await init.db.batch(toOperations(layer), { sync: true })
+  await writeLayerSynced(init.db, layer)
   return stored
 }
 

@@ -5,7 +5,7 @@ import { Cursor } from '../build/cursor.js'
 import type { StateMapping } from '../build/state-mapping.js'
 import { MappingRun } from '../build/mapping-run.js'
 import { withCopyOf } from '../directory/copy-directory.js'
-import { findDirectory, makeDirectory, syncDirectory } from '../directory/directories.js'
+import { findDirectory, makeDirectory, syncTree } from '../directory/directories.js'
 import { useFilesOf, type ApplyPlanInit } from './step.js'
 import type { Access } from '../state/access.js'
 import { partsOf } from '../state/merged-entries.js'
@@ -31,7 +31,7 @@ export function whole(
     await withCopyOf(directories.old, signal, async copy =>
       transform(statesOf(copy ?? viewOf(old, spaces.old), directories.new ?? viewOf(built, spaces.new), others))
     )
-    if (directories.new !== undefined) await syncDirectory(directories.new, signal)
+    if (directories.new !== undefined) await syncTree(directories.new, signal)
   }
 }
 

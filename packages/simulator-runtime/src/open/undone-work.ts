@@ -1,7 +1,7 @@
 import type { StateMeta } from '@instar/core'
+import type { Database } from '@instar/disk/level'
 import { Layer } from '../state/layer.js'
 import { partsOf, storedEntries } from '../state/merged-entries.js'
-import type { Database } from '../level/open-verified.js'
 import { prefixRange } from '../state/view.js'
 import { prefixOf, undoSpaceOf } from '../state/spaces.js'
 

@@ -1,4 +1,5 @@
 import { closing, invariant, type StateMeta } from '@instar/core'
+import type { Database, Snapshot } from '@instar/disk/level'
 import type { BackgroundBuildInit } from '../build/background-build.js'
 import { rest, restFactor } from '../state/rest.js'
 import { DirectoryCopy } from '../directory/copy-directory.js'
@@ -8,8 +9,7 @@ import { markDirectory, putMeta, readMeta } from '../state/meta.js'
 import { listSpaces, prefixOf } from '../state/spaces.js'
 import type { ProgramControl } from '../host-types.js'
 import { Layer, toBytes } from '../state/layer.js'
-import type { Database, Snapshot } from '../level/open-verified.js'
-import { toOperations } from '../state/store.js'
+import { writeLayerSynced } from '../state/store.js'
 import { afterPrefix } from '../state/view.js'
 
 export interface CopyInit extends Pick<BackgroundBuildInit, 'store' | 'lane' | 'calls' | 'signal'> {
@@ -81,7 +81,7 @@ export async function copyState(init: CopyInit): Promise<CopiedState> {
     const { before: _before, prepared: _prepared, kept: _kept, walked: _walked, unique: _unique, ...meta } = taken.meta
     const record = new Layer()
     putMeta(record, { className: taken.className, meta })
-    await copy.batch(toOperations(record), { sync: true })
+    await writeLayerSynced(copy, record)
     await markDirectory(init.to)
     return { ...progress, meta, lastRoundMs, isTorn }
   } finally {

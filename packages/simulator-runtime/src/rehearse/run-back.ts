@@ -1,4 +1,5 @@
 import { InstarError, messageOf, type HostPlan, type StateMeta, closing } from '@instar/core'
+import type { Database } from '@instar/disk/level'
 import type { HostRuntimeInit } from '../host-types.js'
 import { applyPlanToState } from '../open/apply-plan.js'
 import type { LoadedCode } from '../code/load-code.js'
@@ -9,7 +10,6 @@ import { open, opendir, lstat, readlink } from 'node:fs/promises'
 import { join } from 'node:path'
 import { findDirectory } from '../directory/directories.js'
 import { partsOf, storedEntries } from '../state/merged-entries.js'
-import type { Database } from '../level/open-verified.js'
 import { prefixRange } from '../state/view.js'
 
 /** The results of a rehearsed rollback, run right after the upgrade. */

@@ -1,11 +1,11 @@
 import { defined, invariant, type HostPlan, type StateMeta } from '@instar/core'
+import type { Database } from '@instar/disk/level'
 import { defaultLimits } from '../default-limits.js'
 import type { HostRuntimeInit } from '../host-types.js'
 import { applyPlanToState } from '../open/apply-plan.js'
 import { openDatabase, stateError, type Place } from '../state/database.js'
 import { loadCode, type LoadedCode } from '../code/load-code.js'
 import { readMeta } from '../state/meta.js'
-import type { Database } from '../level/open-verified.js'
 import { runBack, type BackRun } from './run-back.js'
 import { examineSpace, verifyStep } from './examine-state.js'
 

@@ -1,9 +1,9 @@
 import { hash } from 'node:crypto'
 import { CallError, defined, isCallErrorCode, type CallErrorDetail, InFlightMap, invariant } from '@instar/core'
+import type { Database } from '@instar/disk/level'
 import { decodeValue, encodeValue } from '../codec/codec.js'
 import { Layer, type ByteKey, toBytes } from '../state/layer.js'
 import { storedEntries } from '../state/merged-entries.js'
-import type { Database } from '../level/open-verified.js'
 
 export type Outcome = Uint8Array | CallError
 

@@ -1,8 +1,8 @@
 import { hash, randomBytes } from 'node:crypto'
 import { CallError, InFlightMap } from '@instar/core'
+import type { Database } from '@instar/disk/level'
 import type { HostRuntimeLimits } from '../host-types.js'
 import type { ByteKey, Layer } from '../state/layer.js'
-import type { Database } from '../level/open-verified.js'
 import { busy } from '../code/failures.js'
 import {
   RecordGroups,

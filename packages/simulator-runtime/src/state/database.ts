@@ -1,8 +1,7 @@
 import { errorCodeOf, InstarError, messageOf, type ErrorCode } from '@instar/core'
 import { Level } from 'level'
+import { type Database, openVerified, type Patience, type TableVerifier } from '@instar/disk/level'
 import { toBytes, type ByteKey } from './layer.js'
-import { type Database, openVerified, type Patience } from '../level/open-verified.js'
-import type { TableVerifier } from '../level/table.js'
 
 /**
  * Opens the state database of a peer and verifies that no stored batch is missing.

@@ -1,7 +1,7 @@
 import { errorCodeOf, InstarError, messageOf } from '@instar/core'
+import type { Database } from '@instar/disk/level'
 import type { Initialize } from '../definition/define-class.js'
 import { Layer, type ByteKey } from './layer.js'
-import type { Database } from '../level/open-verified.js'
 import { CommandAccess } from './request-access.js'
 import { Store } from './store.js'
 import { View } from './view.js'

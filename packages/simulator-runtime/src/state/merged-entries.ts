@@ -1,7 +1,7 @@
 import { defined } from '@instar/core'
+import type { Database, Snapshot } from '@instar/disk/level'
 import type { EntrySource } from './access.js'
 import { toBytes, type ByteKey, type KeyRange } from './layer.js'
-import type { Database, Snapshot } from '../level/open-verified.js'
 
 type Writes = ReadonlyArray<[key: ByteKey, value: Buffer | null]>
 

@@ -1,11 +1,10 @@
 import { closing, InstarError, sha256Hex, unlessMissing, type StateMeta } from '@instar/core'
-import { open, readFile, stat } from 'node:fs/promises'
+import { readFile, stat } from 'node:fs/promises'
 import { join } from 'node:path'
-import { syncOne } from '../directory/directories.js'
+import { writeFileSynced } from '@instar/disk'
+import { type Database, type Snapshot, TableVerifier } from '@instar/disk/level'
 import { toBytes, type ByteKey, type Layer } from './layer.js'
-import type { Database, Snapshot } from '../level/open-verified.js'
 import { openDatabase } from './database.js'
-import { TableVerifier } from '../level/table.js'
 
 const metaKey: ByteKey = 'meta'
 /** The name of a marker file in the directory of the database. LevelDB ignores files that it does not know. */
@@ -41,11 +40,7 @@ export function putMeta(layer: Layer, { className, meta }: StoredMeta): void {
 /** Creates the marker file. From then on, an empty database in this directory is treated as damaged. */
 export async function markDirectory(directory: string): Promise<void> {
   if (await isMarked(directory)) return
-  await closing(await open(join(directory, markName), 'w'), async file => {
-    await file.writeFile('This directory contains the state of an Instar object.\n')
-    await file.sync()
-  })
-  await syncOne(directory)
+  await writeFileSynced(join(directory, markName), 'This directory contains the state of an Instar object.\n', 'w')
 }
 
 async function isMarked(directory: string): Promise<boolean> {

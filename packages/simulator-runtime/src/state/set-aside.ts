@@ -7,8 +7,9 @@ import { existsSync, readdirSync } from 'node:fs'
 import { mkdir, open, rename, statfs, type FileHandle } from 'node:fs/promises'
 import { dirname, join, resolve } from 'node:path'
 import { closing, InstarError, invariant, type StateMeta } from '@instar/core'
+import { syncPath, writeSynced } from '@instar/disk'
 import { rest, restFactor } from './rest.js'
-import { dataFolderOf, findDirectory, syncOne } from '../directory/directories.js'
+import { dataFolderOf, findDirectory } from '../directory/directories.js'
 import type { Place } from './database.js'
 import { toBytes } from './layer.js'
 import { partsOf, storedEntries } from './merged-entries.js'
@@ -56,13 +57,13 @@ export async function setAside(place: Place, space: string, version: number, sig
   if (files === undefined && !hasEntries) return
   const path = join(directory, folder, `version-${version}.${space}`)
   await mkdir(dirname(path), { recursive: true, mode: 0o700 })
-  await syncOne(directory)
+  await syncPath(directory)
   if (files !== undefined) await rename(files, path)
   if (hasEntries) {
     await closing(await open(`${path}.jsonl${partial}`, 'w', 0o600), file => writeEntries(place, space, file, signal))
     await rename(`${path}.jsonl${partial}`, `${path}.jsonl`)
   }
-  await syncOne(dirname(path))
+  await syncPath(dirname(path))
 }
 
 /** Lists the data that is set aside in a state directory. It needs no host. */
@@ -77,20 +78,21 @@ export function listSetAside(stateDirectory: string): SetAside[] {
 
 async function writeEntries({ db, directory }: Place, space: string, file: FileHandle, signal: AbortSignal) {
   try {
-    for await (const part of partsOf(storedEntries(db, prefixRange(prefixOf(space))))) {
-      signal.throwIfAborted()
-      const begunMs = performance.now()
-      const lines = part
-        .map(([key, value]) => ({ ...field('key', toBytes(withinSpace(key))), ...field('value', value) }))
-        .map(entry => `${JSON.stringify(entry)}\n`)
-        .join('')
-      await rest(performance.now() - begunMs, restFactor)
-      const { bavail, bsize } = await statfs(directory)
-      if (bavail * bsize < lines.length + spareBytes)
-        throw new InstarError('DiskFull', `The disk that holds ${directory} has no room for the data to set aside.`)
-      await file.appendFile(lines)
-    }
-    await file.sync()
+    await writeSynced(file, async () => {
+      for await (const part of partsOf(storedEntries(db, prefixRange(prefixOf(space))))) {
+        signal.throwIfAborted()
+        const begunMs = performance.now()
+        const lines = part
+          .map(([key, value]) => ({ ...field('key', toBytes(withinSpace(key))), ...field('value', value) }))
+          .map(entry => `${JSON.stringify(entry)}\n`)
+          .join('')
+        await rest(performance.now() - begunMs, restFactor)
+        const { bavail, bsize } = await statfs(directory)
+        if (bavail * bsize < lines.length + spareBytes)
+          throw new InstarError('DiskFull', `The disk that holds ${directory} has no room for the data to set aside.`)
+        await file.appendFile(lines)
+      }
+    })
   } catch (error) {
     // Free the disk space, but keep the empty file, so that the status reports the waiting state.
     await file.truncate()

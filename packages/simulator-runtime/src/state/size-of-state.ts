@@ -1,7 +1,7 @@
 import type { KeptState, OldState, StateMeta } from '@instar/core'
 import { lstatSync } from 'node:fs'
+import type { Database } from '@instar/disk/level'
 import { entriesOf, findDirectory, inside } from '../directory/directories.js'
-import type { Database } from '../level/open-verified.js'
 import { afterPrefix } from './view.js'
 import { sizeOnDisk } from './database.js'
 import { listSpaces, prefixOf } from './spaces.js'

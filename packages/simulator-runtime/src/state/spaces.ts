@@ -1,6 +1,6 @@
 import type { StateMeta, StateSpaces } from '@instar/core'
+import type { Database } from '@instar/disk/level'
 import { toBytes, type ByteKey } from './layer.js'
-import type { Database } from '../level/open-verified.js'
 import { afterPrefix } from './view.js'
 
 const dataPrefix: ByteKey = 'd!'

@@ -1,6 +1,5 @@
+import { type Database, type Snapshot, syncOlderLogs } from '@instar/disk/level'
 import { toBytes, Layer, type ByteKey } from './layer.js'
-import type { Database, Snapshot } from '../level/open-verified.js'
-import { syncOlderLogs } from './sync-older-logs.js'
 
 /**
  * The stored state at one point in time, shared by queries. The queries read the live database until the next write. After that, they read
@@ -211,7 +210,7 @@ export class Store {
 
 type Operation = { type: 'put'; key: Buffer; value: Buffer } | { type: 'del'; key: Buffer }
 
-export function toOperations(layer: Layer): Operation[] {
+function toOperations(layer: Layer): Operation[] {
   const operations: Operation[] = []
   for (const [key, value] of layer.entries) {
     operations.push(value === null ? { type: 'del', key: toBytes(key) } : { type: 'put', key: toBytes(key), value })
@@ -227,4 +226,9 @@ function closeSnapshot(epoch: Epoch): void {
   // Ignore a failure, because nothing depends on closing the snapshot.
   void epoch.snapshot?.close().catch(() => undefined)
   epoch.snapshot = undefined
+}
+
+/** Writes a layer in one synced batch, without the queue of a {@link Store}. */
+export function writeLayerSynced(db: Database, layer: Layer): Promise<void> {
+  return db.batch(toOperations(layer), { sync: true })
 }

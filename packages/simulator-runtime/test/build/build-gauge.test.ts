@@ -3,10 +3,10 @@ import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, expect, it } from 'vitest'
+import type { Database } from '@instar/disk/level'
 import { BuildGauge } from '../../src/build/build-gauge.js'
 import { Cursor } from '../../src/build/cursor.js'
 import { openDatabase, writeTables } from '../../src/state/database.js'
-import type { Database } from '../../src/level/open-verified.js'
 
 let directory: string
 let db: Database

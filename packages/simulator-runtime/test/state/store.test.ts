@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
+import type { Database } from '@instar/disk/level'
 import { Layer } from '../../src/state/layer.js'
-import type { Database } from '../../src/level/open-verified.js'
 import { Store } from '../../src/state/store.js'
 
 /** Creates a database in which the test decides when each write completes or fails. */

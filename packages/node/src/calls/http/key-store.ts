@@ -1,7 +1,7 @@
 import { decodeValue, encodeValue } from '@instar/simulator-runtime/codec'
-import { openVerified, syncOlderLogs, TableVerifier } from '@instar/simulator-runtime/host'
 import { InstarError } from '@instar/core'
 import { Level } from 'level'
+import { openVerified, syncOlderLogs, TableVerifier } from '@instar/disk/level'
 import type { Answer } from './problem.js'
 
 /** What the peer knows about the request with one Idempotency-Key. */

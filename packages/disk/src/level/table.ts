@@ -2,9 +2,9 @@ import { readFile, stat } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { setImmediate } from 'node:timers/promises'
 import { unlessMissing, crc32c } from '@instar/core'
+import { snappyUncompressor } from 'hysnappy'
 import { readManifest, type Damaged } from './manifest.js'
 import { ByteReader, unmask } from './log.js'
-import { decompressSnappy } from './snappy.js'
 
 // This module verifies the checksums of LevelDB's tables before the database is opened. Tables never change after they are written, so each
 // file is checked only once.
@@ -162,7 +162,7 @@ function* blocksOf(bytes: Buffer, metaIndex: Handle, index: Handle): Generator<H
 function* handlesIn(bytes: Buffer, index: Handle): Generator<Handle> {
   assertWhole(bytes, index)
   const stored = bytes.subarray(index.offset, index.offset + index.size)
-  const block = bytes.readUInt8(index.offset + index.size) === compressed ? decompressSnappy(stored) : stored
+  const block = bytes.readUInt8(index.offset + index.size) === compressed ? decompress(stored) : stored
   if (block === undefined) throw new Flaw(`the index at byte ${index.offset} cannot be read`)
   // An index block ends with a list of restart points (offsets where a search can begin), followed by their count.
   const restarts = block.readUInt32LE(block.length - 4)
@@ -174,6 +174,24 @@ function* handlesIn(bytes: Buffer, index: Handle): Generator<Handle> {
     const valueBytes = reader.number()
     reader.take(keyBytes)
     yield handleOf(new ByteReader(reader.take(valueBytes), 0))
+  }
+}
+
+/** Snappy needs three bytes to copy 64 bytes, so valid data cannot grow by more than this factor. */
+const growthMax = 24
+let uncompress: ReturnType<typeof snappyUncompressor> | undefined
+
+/** Decompresses a block. Returns `undefined` if the block is not valid Snappy data. */
+function decompress(stored: Buffer): Buffer | undefined {
+  const length = new ByteReader(stored, 0).number()
+  if (!(length <= stored.length * growthMax)) return undefined
+  uncompress ??= snappyUncompressor()
+  try {
+    return Buffer.from(uncompress(stored, length))
+  } catch {
+    // Invalid data may have left the WebAssembly instance in any state, so the next block gets a new one.
+    uncompress = undefined
+    return undefined
   }
 }
 

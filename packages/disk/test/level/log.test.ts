@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { Level } from 'level'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
-import { damagedState, openDatabase } from '../../src/state/database.js'
+import { damagedState, openDatabase } from './database.js'
 import { assureWritten, readUnwritten } from '../../src/level/open-verified.js'
 
 let folder: string

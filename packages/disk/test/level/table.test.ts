@@ -5,8 +5,7 @@ import { InstarError } from '@instar/core'
 import fc from 'fast-check'
 import { Level } from 'level'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
-import { damagedState, openDatabase, writeTables } from '../../src/state/database.js'
-import { decompressSnappy } from '../../src/level/snappy.js'
+import { damagedState, openDatabase, writeTables } from './database.js'
 import { judgeTable, TableVerifier } from '../../src/level/table.js'
 import { propertyRuns } from '../../../../test/property-budget.js'
 
@@ -163,31 +162,5 @@ describe('a table', () => {
       }
       for (const length of [0, 47, 48, 1000]) expect(judgeTable(bytes.subarray(0, length))).toBeDefined()
     }
-  })
-})
-
-describe('Snappy', () => {
-  it.each([
-    ['bytes', [3, 2 << 2, 97, 98, 99], 'abc'],
-    ['many bytes', [70, 60 << 2, 69, ...Array.from({ length: 70 }, () => 97)], 'a'.repeat(70)],
-    ['a copy with an offset of eleven bits', [7, 2 << 2, 97, 98, 99, 1, 3], 'abcabca'],
-    ['a copy with two bytes of offset, into what it makes', [11, 0, 97, (9 << 2) | 2, 1, 0], 'a'.repeat(11)],
-    ['a copy with four bytes of offset', [4, 1 << 2, 97, 98, (1 << 2) | 3, 2, 0, 0, 0], 'abab']
-  ])('reads %s', (_, bytes, text) => {
-    expect(decompressSnappy(Buffer.from(bytes))?.toString()).toBe(text)
-  })
-
-  it.each([
-    ['nothing', []],
-    ['a length without its end', [0x80]],
-    ['a length that nothing comes to', [0xff, 0xff, 0xff, 0x7f, 0]],
-    ['a copy of what is not there', [5, 0, 97, (3 << 2) | 2, 2, 0]],
-    ['a copy of nothing', [5, 0, 97, (3 << 2) | 2, 0, 0]],
-    ['more than it says', [2, 2 << 2, 97, 98, 99]],
-    ['less than it says', [4, 2 << 2, 97, 98, 99]],
-    ['bytes that end early', [3, 2 << 2, 97]],
-    ['an element that ends early', [70, 61 << 2, 1]]
-  ])('refuses %s', (_, bytes) => {
-    expect(decompressSnappy(Buffer.from(bytes))).toBeUndefined()
   })
 })
