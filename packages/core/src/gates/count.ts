@@ -6,8 +6,7 @@ import { classKey, type CountedPeer } from '../roster/counted-peer.js'
 import { isAdmitted } from '../roster/entry.js'
 import { firstDifference } from '../roster/same-history.js'
 import { SortedList } from '../roster/sorted-list.js'
-import type { Tallies } from '../roster/tallies.js'
-import { byId, type RosterQuery } from '../roster/tally.js'
+import { type Tallies, byId, type RosterQuery } from '../roster/tally.js'
 import { isVouchedFor, stoppingShare } from '../roster/vouched.js'
 
 /**

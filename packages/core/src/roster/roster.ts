@@ -6,7 +6,7 @@ import { isSameViewpoint, silenceLimitsMs, type Viewpoint } from './counted-peer
 import { isNewer, isReachable, silentFromMonoMs, type RosterEntry } from './entry.js'
 import { SharedParts } from './shared-parts.js'
 import { SortedList } from './sorted-list.js'
-import { Tallies } from './tallies.js'
+import { Tallies } from './tally.js'
 
 // The roster holds what this peer knows about all other peers. Lifecycle rules do not scan it. They run queries (count.ts), whose results
 // the roster caches and updates incrementally (decision 81). Three things can change a result:
