@@ -1,5 +1,3 @@
-import type { Chunk } from '../transport/frame-transport.js'
-
 /**
  * A frame is `u32be length of the rest | u8 kind | u32be id | payload`. An answer has the `id` of its request. Each end numbers its own requests.
  */
@@ -204,3 +202,6 @@ export class FrameDecoder {
 const nothing = new Uint8Array(0)
 /** The maximum bytes allocated for a frame before its payload arrives, whatever length the frame declares. */
 const reservedBytesMax = 128 * 1024
+
+/** Received bytes: one array, or a list of arrays such as libp2p's `Uint8ArrayList`. */
+export type Chunk = Uint8Array | (Iterable<Uint8Array> & { readonly byteLength: number })

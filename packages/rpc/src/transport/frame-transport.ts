@@ -1,5 +1,4 @@
-/** Received bytes: one array, or a list of arrays such as libp2p's `Uint8ArrayList`. */
-export type Chunk = Uint8Array | (Iterable<Uint8Array> & { readonly byteLength: number })
+import type { Chunk } from '../frame/frame.js'
 
 export interface TransportEvents {
   data(chunk: Chunk): void
