@@ -1,4 +1,4 @@
-// Starts a bundled program with the compiled code of an earlier run (decision 101). `bundle.mjs` copies this file to `NAME.js`, beside
+// Starts a bundled program with the compiled code of an earlier run (decision 26). `bundle.mjs` copies this file to `NAME.js`, beside
 // the bundle `NAME.cjs`.
 //
 // Node's own compile cache holds only the top-level code of a module, because Node fills it before the module runs. This loader fills its

@@ -1,5 +1,5 @@
 // Bundles the programs of Instar from the output of `tsc -b`: the command, the host process, and the process that inspects modules.
-// Without bundles, a peer imports about 1,600 files at each start (decision 93). Does nothing if the bundles are up to date.
+// Without bundles, a peer imports about 1,600 files at each start (decision 26). Does nothing if the bundles are up to date.
 //
 //   node scripts/bundle.mjs [bundler | cli | host]
 
@@ -18,7 +18,7 @@ const programs = {
   host: ['dist/child/child.js', 'dist/watchdog/watch-worker.js']
 }
 
-/** The programs that start through `bundle-loader.mjs`, which caches their compiled code. Decision 101 says why the host does not. */
+/** The programs that start through `bundle-loader.mjs`, which caches their compiled code. Decision 26 says why the host does not. */
 const cachedPrograms = {
   cli: { peer: 'dist/main.js' }
 }

@@ -1,4 +1,4 @@
-// npm runs this script before it packs or publishes a package of the workspace (decision 90).
+// npm runs this script before it packs or publishes a package of the workspace.
 
 console.error(
   'Run "npm run pack" in the root of the clone instead. A file from "npm pack" would fetch the other Instar packages from the registry, where these names are not ours.'

@@ -16,7 +16,7 @@ export function budget<T>(normal: T, large: T): T {
 
 /**
  * The seed of all random cases. The main CI job always uses the same one, so that its result depends only on the commit. The long job uses
- * a new one each time. `INSTAR_SEED` sets the seed (decision 46).
+ * a new one each time. `INSTAR_SEED` sets the seed.
  */
 function propertySeed(): { seed?: number } {
   const name = process.env['INSTAR_SEED'] ?? (isLarge ? undefined : 'main')

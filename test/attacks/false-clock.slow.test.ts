@@ -1,4 +1,4 @@
-// An upgrade does not wait for peers that started later (decision 78). So strangers must not be able to move the start time of a peer.
+// An upgrade does not wait for peers that started later. So strangers must not be able to move the start time of a peer.
 import { createLocalNetwork, type LocalNetwork, type LocalPeer } from '@instar/local-network'
 import { afterEach, expect, test } from 'vitest'
 import { contentAt, startPeer, stopPeers, until } from '../../packages/network/test/peers.js'

@@ -1,17 +1,18 @@
-// These tests compare the documentation with the code. Every citation and link must have a target, and every list must be complete.
+// These tests keep the links, the citations, the generated pages and the size of the documentation in order.
 
-import { existsSync, globSync, readFileSync } from 'node:fs'
-import { dirname, join, resolve } from 'node:path'
-import { callErrorCodes, errorCodes, phases } from '@instar/core'
+import { spawnSync } from 'node:child_process'
+import { existsSync, globSync, readdirSync, readFileSync } from 'node:fs'
+import { basename, dirname, join, resolve } from 'node:path'
+import { phases } from '@instar/core'
 import { describe, expect, test } from 'vitest'
 
 const root = join(import.meta.dirname, '../..')
 const read = (path: string): string => readFileSync(join(root, path), 'utf8')
+const find = (...patterns: string[]): string[] =>
+  globSync(patterns, { cwd: root, exclude: path => ['node_modules', 'dist'].includes(basename(path)) }).sort()
 
-const sources = globSync('packages/*/src/**/*.ts', { cwd: root }).sort()
-const pages = globSync(['*.md', 'docs/**/*.md', 'packages/*/*.md', 'test/**/*.md'], { cwd: root }).sort()
-const model = 'docs/model.md'
-const protocol = globSync('docs/protocol/*.md', { cwd: root })
+const folders = '{docs,findings,packages,scripts,test}'
+const pages = find('*.md', `${folders}/**/*.md`)
 
 /** Finds the anchors of a page: the explicit ones, and those that GitHub makes for headings. */
 function anchorsOf(text: string): ReadonlySet<string> {
@@ -27,22 +28,6 @@ function slugOf(heading: string): string {
     .replace(/\[([^\]]*)\]\([^)]*\)/g, '$1')
     .replace(/[^\p{L}\p{N}\s_-]/gu, '')
     .replace(/\s/g, '-')
-}
-
-/** Finds the citations in a text that have no anchor. Returns a line for each, such as `a.ts:7 cites R99`. */
-function unresolved(file: string, text: string, pattern: RegExp, anchors: ReadonlySet<string>): string[] {
-  return text
-    .split('\n')
-    .flatMap((line, i) =>
-      [...line.matchAll(pattern)]
-        .filter(([cited]) => !anchors.has(anchorOf(cited)))
-        .map(([cited]) => `${file}:${i + 1} cites ${cited}`)
-    )
-}
-
-/** Converts a citation to its anchor: R12 → r12, P1 → p1, §2 → s2, §2a → s2a, §3.6 → s3-6 */
-function anchorOf(cited: string): string {
-  return cited.replace('§', 's').replace('.', '-').toLowerCase()
 }
 
 function linksOf(text: string): string[] {
@@ -62,67 +47,6 @@ function brokenLinks(page: string, text: string): string[] {
     .map(target => `${page} links to ${target}`)
 }
 
-/** Reads the codes from the first column of the table under a heading. */
-function codesUnder(text: string, heading: string): string[] {
-  const section = text.split(/^## /m).find(each => each.startsWith(`${heading}\n`)) ?? ''
-  return [...section.matchAll(/^\| `(\w+)` \|/gm)].map(([, code]) => code ?? '')
-}
-
-const rules = /\b[RP]\d+\b/g
-const sections = /§\d+(?:[a-z]\b|\.\d+)?/g
-
-describe('citations', () => {
-  const ruleAnchors = anchorsOf(read(model))
-  const sectionAnchors = new Set(protocol.flatMap(page => [...anchorsOf(read(page))]))
-
-  test('every rule that the code cites exists in the model', () => {
-    expect(sources.flatMap(file => unresolved(file, read(file), rules, ruleAnchors))).toEqual([])
-  })
-
-  test('every section that the code cites exists in the protocol pages', () => {
-    expect(sources.flatMap(file => unresolved(file, read(file), sections, sectionAnchors))).toEqual([])
-  })
-
-  test('every rule and section that a page cites exists', () => {
-    const both = new Set([...ruleAnchors, ...sectionAnchors])
-    expect(pages.flatMap(page => unresolved(page, read(page), rules, both))).toEqual([])
-    expect(pages.flatMap(page => unresolved(page, read(page), sections, both))).toEqual([])
-  })
-
-  test('the index of the protocol pages lists all sixteen sections', () => {
-    const index = read('docs/protocol/README.md')
-    for (let n = 1; n <= 16; n++) expect(index).toContain(`[§${n}](`)
-  })
-
-  test('a citation without a target is found', () => {
-    expect(unresolved('a.ts', '/** R19, R99 and §2a, §3.6, §17 */', rules, ruleAnchors)).toEqual(['a.ts:1 cites R99'])
-    expect(unresolved('a.ts', 'R99 and §2a, §2z, §3.6, §17', sections, sectionAnchors)).toEqual([
-      'a.ts:1 cites §2z',
-      'a.ts:1 cites §17'
-    ])
-  })
-})
-
-describe('errors', () => {
-  const text = read('docs/errors.md')
-
-  test('the page explains every error code, and no other', () => {
-    expect(codesUnder(text, 'Error codes').sort()).toEqual([...errorCodes].sort())
-  })
-
-  test('the page explains every call error code, and no other', () => {
-    expect(codesUnder(text, 'Call error codes').sort()).toEqual([...callErrorCodes].sort())
-  })
-})
-
-describe('lists', () => {
-  test('the model names every phase, in order, and no other', () => {
-    const [, block = ''] = /<a id="phases">[\s\S]*?```\n([\s\S]*?)```/.exec(read(model)) ?? []
-    const words = block.replace('aside:', '').match(/\w+/g)
-    expect(words).toEqual([...phases])
-  })
-})
-
 describe('links', () => {
   test('every relative link has a target', () => {
     expect(pages.flatMap(page => brokenLinks(page, read(page)))).toEqual([])
@@ -130,10 +54,81 @@ describe('links', () => {
 
   test('a link to a missing file or heading is found', () => {
     const text =
-      '[a](nowhere.md) [b](docs/model.md#words) [c](docs/model.md#nothing) [d](https://example.org) `[e](x.md)`'
+      '[a](nowhere.md) [b](docs/dependencies.md#dependencies) [c](docs/dependencies.md#nothing) [d](https://example.org) `[e](x.md)`'
     expect(brokenLinks('README.md', text)).toEqual([
       'README.md links to nowhere.md',
-      'README.md links to docs/model.md#nothing'
+      'README.md links to docs/dependencies.md#nothing'
     ])
+  })
+})
+
+describe('citations', () => {
+  const anchors = find('docs/internals/**/*.md').flatMap(page => read(page).match(/(?<=<a id=")[prs]\d\w*/g) ?? [])
+  const decisions = readdirSync(join(root, 'docs/internals/decisions')).filter(name => name !== 'README.md')
+  const targets = [...anchors, ...decisions.map(name => `decision ${Number.parseInt(name)}`)]
+
+  /** Returns the rules, sections, decisions and pages that a text cites, and that do not exist. */
+  function unresolved(text: string): string[] {
+    const numbers = text.match(/\b[RP]\d\d?\b|§\d+(?:[a-z]\b|\.\d+)?|\b[Dd]ecision \d+/g) ?? []
+    const paths = text.match(/(?<!\w\/)\bdocs\/[\w/-]+\.md/g) ?? []
+    return [
+      ...numbers.filter(cited => !targets.includes(cited.replace('§', 's').toLowerCase())),
+      ...paths.filter(path => !existsSync(join(root, path)))
+    ]
+  }
+
+  test('every rule, section, decision and page that a file cites exists', () => {
+    const code = find('*.{ts,js,mjs}', `${folders}/**/*.{ts,mjs,sh}`, '{.ci,bin}/*')
+    const files = [...pages, ...code].filter(file => join(root, file) !== import.meta.filename)
+    expect(files).toContain('packages/core/src/errors.ts')
+    expect(files.flatMap(file => unresolved(read(file)).map(cited => `${file} cites ${cited}`))).toEqual([])
+  })
+
+  test('a citation without a target is found', () => {
+    const missing = ['R99', '§2z', '§17', 'decision 999', 'docs/nowhere.md']
+    expect(unresolved(`R19, P1, §2a, Decision 1, docs/dependencies.md, ${missing.join(', ')}`)).toEqual(missing)
+  })
+
+  test('no two rules, sections or decisions have the same number', () => {
+    expect(targets).toEqual([...new Set(targets)])
+  })
+
+  test('the indexes list every section and every decision', () => {
+    for (const anchor of anchors.filter(each => /^s\d+$/.test(each)))
+      expect(read('docs/internals/protocol/README.md')).toContain(`#${anchor})`)
+    for (const name of decisions) expect(read('docs/internals/decisions/README.md')).toContain(`(${name})`)
+  })
+})
+
+test('the generated pages on commands, errors and limits are current', () => {
+  const result = spawnSync(process.execPath, ['scripts/write-reference.mjs', '--check'], {
+    cwd: root,
+    encoding: 'utf8'
+  })
+  expect(result.stderr).toBe('')
+  expect(result.status).toBe(0)
+})
+
+test('the table of phases has every phase, in order', () => {
+  expect(read('docs/internals/phases.md').match(/(?<=^\| `)\w+/gm)).toEqual(phases)
+})
+
+test('the architecture links to every package', () => {
+  for (const manifest of find('packages/*/package.json'))
+    expect(read('docs/internals/architecture.md')).toContain(manifest.replace('package.json', 'README.md'))
+})
+
+describe('size', () => {
+  /** Counts like `wc -w`, so code and tables count too. */
+  const wordsOf = (page: string): number => read(page).trim().split(/\s+/).length
+
+  test('the README has at most 1,200 words', () => {
+    expect(wordsOf('README.md')).toBeLessThanOrEqual(1200)
+  })
+
+  test('the hand-written pages have at most 70,000 words', () => {
+    const generated = find('docs/reference/{cli,errors,limits}.md')
+    const handWritten = pages.filter(page => !generated.includes(page))
+    expect(handWritten.reduce((sum, page) => sum + wordsOf(page), 0)).toBeLessThanOrEqual(70_000)
   })
 })

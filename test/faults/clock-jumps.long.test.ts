@@ -2,8 +2,6 @@
 // - The peer must not lose acknowledged data.
 // - The upgrade must continue without help.
 // - A clock jump must not change how long a trial lasts, or when an old version is retired.
-//
-// Decision 48 explains how the peer treats dates.
 
 import { describe, expect, it } from 'vitest'
 import { createCallers } from '../fixtures/ledger/callers.js'

@@ -1,6 +1,6 @@
 // These tests cut the power of the disk in each phase of an upgrade, and at random times. With the durability `disk`, every acknowledged
 // call must survive. With `os`, the newest calls can be lost. After the power cut, the peer must start again and complete the upgrade.
-// Decision 39 explains how the power is cut.
+// docs/internals/testing.md explains how the power is cut.
 
 import { cp } from 'node:fs/promises'
 import { join } from 'node:path'

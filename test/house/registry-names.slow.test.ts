@@ -13,13 +13,13 @@ const fetchesOurName = new RegExp(`${fetching}${otherWords} +(?:--package=)?${ou
 test('no page, message or script contains a command that fetches Instar from a registry', () => {
   const patterns = [
     '*.md',
-    '{.changeset,.ci,bin,findings,scripts}/*',
+    '{.ci,bin,findings,scripts}/*',
     'docs/**/*.*',
     'packages/*/*.md',
     'packages/*/{bin,src}/**/*.*'
   ]
   const files = globSync(patterns, { cwd: root })
-  expect(files).toEqual(expect.arrayContaining(['README.md', 'docs/cli.md', 'packages/cli/src/program.ts']))
+  expect(files).toEqual(expect.arrayContaining(['README.md', 'docs/reference/cli.md', 'packages/cli/src/program.ts']))
   const found = files.flatMap(file =>
     readFileSync(join(root, file), 'utf8')
       .split('\n')

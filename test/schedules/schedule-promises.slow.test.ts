@@ -1,5 +1,5 @@
 // These tests run the real core and the real scheduler in simulated time. They check that delays, deadlines and untrusted peers never make
-// a peer upgrade earlier than its schedule allows (docs/protocol/claims.md).
+// a peer upgrade earlier than its schedule allows (docs/internals/protocol/claims.md).
 import { defined, openAdmission, timeIn, type ClassUpgrade, type PeerState, type Strategy } from '@instar/core'
 import { evaluate } from '@instar/scheduler'
 import { describe, expect, it } from 'vitest'

@@ -1,7 +1,7 @@
 import type { Command } from 'commander'
 import { exitCodes } from './exit-code.js'
 
-/** Generates docs/cli.md from the help texts of all commands. */
+/** Generates docs/reference/cli.md from the help texts of all commands. */
 export function toDocsPage(program: Command): string {
   const sections = commandsOf(program)
     .filter(({ commands, parent }) => commands.length === 0 || parent === null)
@@ -9,7 +9,7 @@ export function toDocsPage(program: Command): string {
   return [
     '# The instar command',
     '',
-    'This page is generated from the help texts of the program (`node scripts/write-cli-docs.mjs`).',
+    'This page is generated from the help texts of the program (`npm run reference`).',
     '',
     ...[
       'With `--json`, commands print one JSON object per line, for scripts. Errors have the form `{"error":{"code","message","detail"}}`.',

@@ -1,7 +1,7 @@
 import { CallError, InstarError } from '@instar/core'
 import { CommanderError } from 'commander'
 
-/** The exit codes of `instar`, for scripts. docs/cli.md lists them. */
+/** The exit codes of `instar`, for scripts. docs/reference/cli.md lists them. */
 export const exitCodes = {
   done: [0, 'success'],
   failed: [1, 'the operation failed, or a check found a problem; see the message on standard error'],

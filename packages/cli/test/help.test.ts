@@ -35,6 +35,8 @@ describe('help', () => {
   })
 })
 
-it('docs/cli.md contains the current help texts', async () => {
-  await expect(toDocsPage(await createProgram(createIo(noTerminal)))).toMatchFileSnapshot('../../../docs/cli.md')
+it('docs/reference/cli.md contains the current help texts', async () => {
+  await expect(toDocsPage(await createProgram(createIo(noTerminal)))).toMatchFileSnapshot(
+    '../../../docs/reference/cli.md'
+  )
 })

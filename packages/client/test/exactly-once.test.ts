@@ -229,7 +229,7 @@ it.each([
             expect(times, `${id} was ${said}`).toBeLessThanOrEqual(1)
             if (outcome === 'answered' && !mayBeUndone) expect(times, `${id} was ${said}`).toBe(1)
             if (outcome !== 'answered' && outcome.detail.executed === 'no') expect(times, `${id} was ${said}`).toBe(0)
-            // A rollback to a copy also undoes the stored answer of `pass`, although its queued call stays (decision 66).
+            // A rollback to a copy also undoes the stored answer of `pass`, although its queued call stays.
             const isRepeatOfUndone = isLossy && world.rolledBack && said === 'AnswerTooOld, executed: unknown'
             // Calls must still succeed when a single other caller opens many sessions. The method `relay` is exempt, because it has several
             // steps and can fail between them.

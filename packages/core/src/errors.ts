@@ -1,52 +1,117 @@
 /**
- * The codes of all operating failures that Instar reports. A test checks that `docs/errors.md` explains every code. A failed call to an
+ * The codes of all operating failures that Instar reports. Their docstrings become docs/reference/errors.md. A failed call to an
  * object produces a {@link CallError} instead.
  */
 export const errorCodes = [
+  /**
+   * A configuration file or an address is invalid.
+   * @fix Correct the field that the message names, or delete the field to get its default.
+   */
   'BadConfig',
+  /** An argument, option or file is invalid. @fix Correct it as the message says. */
   'BadInput',
+  /** The ticket is incomplete or mistyped. @fix Copy the whole line that `instar ticket` prints. */
   'BadTicket',
+  /** A data directory, ticket, state or peer belongs to another network. @fix Check the ticket, and use one directory for each network. */
   'WrongNetwork',
+  /** Another process uses this data directory. @fix Stop the process that the message names, or use another directory. */
   'DataDirectoryInUse',
+  /** A stored record is missing, unreadable or has a wrong checksum. @fix Restore the whole directory, or start a new peer. */
   'DataDirectoryDamaged',
+  /** A record in the middle of the journal has changed. @fix Restore the data directory, or start a new peer. Do not edit the file. */
   'JournalDamaged',
+  /** The disk has no space left. @fix Free some space. A running peer then continues by itself. */
   'DiskFull',
+  /** Another program listens on this address. @fix Stop that program, or choose another port. Port 0 selects a free one. */
   'PortInUse',
+  /** The control socket cannot be opened. @fix Check which program uses its path, and whether the folder is writable. */
   'SocketInUse',
+  /** The folder of keys does not exist, or has no key for a role. @fix Name the right folder with `--keys`. */
   'KeyNotFound',
+  /**
+   * Other users can read a private key.
+   * @fix Run `chmod 600` on the file and `chmod 700` on the folder. Replace the key if it may have leaked.
+   */
   'KeyUnsafe',
+  /** The network does not allow this key to sign the document. @fix Ask the holder of a key that `instar network show` lists. */
   'KeyNotAuthorized',
+  /** The trust documents have changed since the proposal was made. @fix Run `instar proposal sign --rebase`. All authors sign again. */
   'ProposalOutdated',
+  /**
+   * The version or document number is taken, or the numbers are used up.
+   * @fix Build the next version, or publish or discard the earlier proposal. If the numbers are used up, a key was stolen.
+   */
   'ProposalConflict',
+  /** Signatures are missing or invalid, or the peer lacks the newest documents. @fix Collect more signatures, or wait for the peer. */
   'NotTrusted',
+  /** This peer does not know the version. @fix See the versions in `instar network show`. */
   'UnknownVersion',
+  /** The module does not compile, or imports something that a bundle cannot contain. @fix Correct the module. */
   'BundleBuildFailed',
+  /** A bundle has a wrong hash, or lacks a file. @fix Build it again, or get it from another source. */
   'BundleInvalid',
+  /** This peer does not have the bundle, or cannot read it. @fix Wait, or connect the peer to one that has the bundle. */
   'BundleUnavailable',
+  /**
+   * The module throws when it is imported, or does not define what its descriptor says.
+   * @fix Correct the module. It must load without files, network and environment variables.
+   */
   'BundleLoadFailed',
+  /** The process that runs the author's code has failed, or a program did not become ready. @fix Read its last messages in `instar log`. */
   'HostFailed',
+  /** The host took too long to load its code or open its state. @fix Look for slow code at import time, or raise `timing.loadMs`. */
   'HostStartTimeout',
+  /**
+   * A transform or migration has failed. The old state is kept.
+   * @fix Release a repair, or remove the cause and run `instar resume --local`.
+   */
   'TransformFailed',
+  /** The transform took too long. The old state is kept. @fix Raise `timing.transformMs`, and run `instar resume --local`. */
   'TransformTimeout',
+  /** The host did not finish its calls, so the peer killed it. @fix If this happens again, look for code that blocks the event loop. */
   'DrainTimeout',
+  /** The state is unreadable or contradicts the journal. @fix Restore both from the same backup, or start a new peer. */
   'StateDamaged',
+  /** No peer runs in this data directory. @fix Start the peer, or name another directory with `--data`. */
   'PeerNotRunning',
+  /** There is no connection to a peer. @fix Check its address, the network, and whether the peer runs. */
   'Unreachable',
+  /** An operation took too long. @fix Try again with a longer `--timeout`, and see `instar log`. */
   'Timeout',
+  /** The operation was cancelled because its process is stopping. @fix Repeat the operation after the next start. */
   'Stopped',
+  /** A key's passphrase is missing or wrong. @fix Type the passphrase, or use `--passphrase-file` or `INSTAR_PASSPHRASE`. */
   'KeyLocked',
+  /** The program that holds a key returned no valid signature. @fix Run that program by hand. The message has its last output. */
   'SignerFailed',
+  /** A mirror's documents are invalid or outdated, or an export would change a published file. @fix Repair the mirror, or use another. */
   'MirrorRefused',
+  /** The file for `instar network import` is incomplete or damaged. @fix Copy or export the file again. */
   'OfflineFileInvalid',
+  /** This release of Node.js is too old for the library. @fix Use the release that the message names, or a newer one. */
   'NodeTooOld',
+  /** A package of Instar could not be packed. @fix Check that `npm` is on the `PATH`, and that the folder is writable. */
   'PackFailed',
+  /** Lines of the audit log have changed or are missing. @fix Keep the files, and compare them with a copy. */
   'AuditDamaged',
+  /**
+   * The machine has no file descriptors, processes or memory left, or a program's port is taken.
+   * @fix Wait for the peer's next attempt. If the error remains, raise the machine's limits or free the port.
+   */
   'ProcessNotStarted',
+  /**
+   * This user cannot use a file, or a request to the control API lacks its secret.
+   * @fix Run the command as the peer's user, on a writable data directory. Programs send the header in `control.auth`.
+   */
   'AccessDenied',
+  /**
+   * The service needs a configuration value that is missing or invalid at this peer.
+   * @fix Set the value with `instar service config --set`.
+   */
   'ConfigNeeded'
 ] as const
 
-/** The code of an {@link InstarError}. docs/errors.md explains what to do about each code. */
+/** The code of an {@link InstarError}. docs/reference/errors.md explains what to do about each code. */
 export type ErrorCode = (typeof errorCodes)[number]
 
 /** Additional data of an error. It must be small, and safe to print and to send to the CLI. */

@@ -52,7 +52,7 @@ export function isSwitching(phase: Phase): boolean {
   )
 }
 
-/** Whether a peer in this phase is switching versions or on trial. Such a peer counts towards the limit on simultaneous upgrades (§3.6). */
+/** Whether a peer in this phase is switching versions or on trial. Such a peer counts towards the limit on simultaneous upgrades (§3). */
 export function occupiesLimit(phase: Phase): boolean {
   return isSwitching(phase) || phase === 'trial'
 }

@@ -64,7 +64,7 @@ const examples: Readonly<Record<string, Checked>> = {
   }
 }
 
-/** The main CI job uses a fixed seed, so that its result depends only on the commit (decision 46). */
+/** The main CI job uses a fixed seed, so that its result depends only on the commit. */
 const seed = budget<{ seed?: number }>({ seed: 1 }, {})
 
 describe('upgrade check finds no mistake in', () => {

@@ -40,7 +40,7 @@ describe('reference example A', () => {
     const v2 = object.at(2, colorSet)
     await object.introduce(2)
 
-    // Step A1 (docs/model.md): inserting a red element is refused and changes nothing.
+    // Step A1 (docs/internals/rules.md): inserting a red element is refused and changes nothing.
     await expect(v2.insertColor(1, 'red')).rejects.toEqual(disallowed)
     expect(await v1.contains(1)).toBe(false)
     await v2.insertColor(1, 'blue')
@@ -147,7 +147,7 @@ describe.each([
 
     // Elements inserted before version 2 was introduced are blue.
     expect(await v2.getColor(7)).toBe('blue')
-    // Step A1 (docs/model.md): a red element inserted at version 2 is visible at both versions.
+    // Step A1 (docs/internals/rules.md): a red element inserted at version 2 is visible at both versions.
     await v2.insertColor(1, 'red')
     expect(await v1.contains(1)).toBe(true)
     expect(await v2.getColor(1)).toBe('red')

@@ -1,7 +1,7 @@
 import type { Labels, PeerCount, ScheduleInputs } from '@instar/core'
 import { standingOf, type Standing } from './standing.js'
 
-// Peers can lie in announcements (docs/protocol/claims.md). This file counts peers so that untrusted peers can delay an upgrade but never
+// Peers can lie in announcements (docs/internals/protocol/claims.md). This file counts peers so that untrusted peers can delay an upgrade but never
 // speed it up. To keep that guarantee, a schedule must follow two rules. High `ready` and `committed` counts may only be reasons to
 // upgrade. All other counts may only be reasons to wait.
 

@@ -4,7 +4,7 @@ import { expect, it } from 'vitest'
 import { evaluate, factsOf } from '../src/index.js'
 import { other, self, version } from './facts.js'
 
-// Tests that untrusted peers can delay an upgrade but never speed it up (docs/protocol/claims.md).
+// Tests that untrusted peers can delay an upgrade but never speed it up (docs/internals/protocol/claims.md).
 
 const time = '2030-01-01T00:00:00.000Z'
 const strategies: readonly Strategy[] = [

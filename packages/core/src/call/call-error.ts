@@ -1,62 +1,65 @@
 import { messageOf } from '../errors.js'
 
-/**
- * The reasons why a call can fail. Callers receive these codes. Each code shows whether the call was executed, and whether a retry can
- * help.
- */
+/** The reasons why a call can fail. Their docstrings become docs/reference/errors.md. */
 export const callErrorCodes = [
-  /** A simulation object refuses the call, because it could not give a correct answer (R8). Not executed. `reason` explains this. */
+  /**
+   * A simulation object refuses the call, because it could not give a correct answer (R8). `reason` explains this.
+   * @fix Call a peer that runs this version, or wait for the upgrade.
+   */
   'Disallowed',
-  /** The peer does not serve this new version yet (R3). Not executed. Retry after `retryAfterMs`. */
+  /** The peer does not serve this version yet (R3). `served` is the range that it serves. @fix Wait, or call another peer. */
   'NotYet',
-  /** The peer is switching versions, or its host process is restarting. `executed` shows whether the call may have run. */
+  /** The peer is replacing or restarting its host. @fix Wait. */
   'Upgrading',
-  /** The peer no longer serves the version (R3). Not executed. */
+  /** The peer no longer serves the version (R3). @fix Use a newer version of the contract. */
   'Retired',
-  /** A later version has replaced this one (§4). Not executed. */
+  /** A later version has replaced this one (§4). @fix Use the version that `by` names. */
   'Superseded',
-  /** The version does not exist in this network, or it is forked (R3, R20). Not executed. */
+  /** The version does not exist in this network, or it is forked (R3, R20). @fix Compare `instar network show` at both ends. */
   'UnknownVersion',
-  /** The peer runs another class. Not executed. */
+  /** The peer runs another class. @fix Choose another peer or class. */
   'UnknownClass',
-  /** The contract of this version has no such method. Not executed. */
+  /** The contract of this version has no such method. @fix Correct the method or the version. */
   'UnknownMethod',
-  /** The arguments do not fit the contract. Not executed. */
+  /** The arguments do not fit the contract. @fix Correct the arguments. */
   'InvalidInput',
-  /** The result of the object does not fit its contract. Changes by a command were discarded. */
+  /** The method's answer or error violates its contract, or the method has crashed or blocked the host. @fix Report it to the author. */
   'OutOfContract',
-  /** The object threw an error that is meant for the caller. Changes by a command were discarded. */
+  /** The object refused the call with an error that is meant for the caller. @fix Look up `reason` in the contract. */
   'Failed',
-  /** A command waited for a call to another peer, which is not allowed (§9). The command's changes were discarded. */
+  /** A command waited for another peer, so its changes were discarded (§9). @fix Use `ctx.after`, or make the method a flow. */
   'OutgoingCallInCommand',
-  /** The caller is not admitted to this network. */
+  /** The caller is not admitted to this network. @fix Ask the operator for access. */
   'NotAdmitted',
-  /** The request continues a session that the peer does not know. The outcomes of the session's earlier requests are unknown (§12). */
+  /** The peer has forgotten the session, and did not run this attempt (§12). @fix Use a query to see whether an earlier attempt has run. */
   'SessionLost',
-  /** The request was executed long ago. Its answer was not kept, because it was too large or too old (§12). */
+  /**
+   * The request has run, but its answer was too large to store, it was interrupted, or a rollback has undone it (§12).
+   * @fix Use a query to find out the result.
+   */
   'AnswerTooOld',
-  /** The deadline passed before an answer arrived. `executed` shows whether the call may have run. */
+  /** The deadline passed before an answer arrived. @fix Check `executed`, and use a longer deadline. */
   'DeadlineExceeded',
-  /** The queue of the peer is full. Not executed. Retry after `retryAfterMs`. */
+  /** A queue of the peer is full. @fix Make fewer calls at once, or call another peer. */
   'Busy',
-  /** The connection to the peer failed. `executed` shows whether the call may have run. */
+  /** The connection to the peer failed. @fix Check that the peer runs and can be reached. */
   'Unreachable',
-  /** The call was forwarded too many times, probably in a loop. The last peer did not execute it. */
+  /** The call passed through too many peers, probably in a circle. @fix Remove the cycle that the message shows. */
   'TooManyHops',
   /**
-   * The version is forked: the peer follows a different history than the caller, or a history that the root key holders have rejected (§6).
-   * Not executed.
+   * After a fork, the peer follows another history than the caller, or a history that was rejected (§6).
+   * @fix Call another peer. The operator runs `instar peer reset`.
    */
   'Diverged',
-  /** The peer's host process has crashed too often, and only the operator can restart it. Not executed. Try another peer. */
+  /** The host has crashed too often, and stays down. @fix Call another peer. The operator runs `instar resume --local`. */
   'HostDown',
-  /** Two copies of this peer are running, and this copy refuses commands until the operator chooses one. Not executed. Try another peer. */
+  /** Two copies of this peer run, and this copy refuses commands. @fix Call another peer. The operator stops one copy. */
   'Copied',
-  /** The caller is banned from this method for `retryAfterMs`, because its last call to the method crashed the host. Not executed. */
+  /** This caller's last call to the method crashed the host. @fix Wait for `retryAfterMs`. `instar why` at the peer has the cause. */
   'MethodBanned'
 ] as const
 
-/** The code of a failed call. docs/errors.md explains what to do about each code. */
+/** The code of a failed call. docs/reference/errors.md explains what to do about each code. */
 export type CallErrorCode = (typeof callErrorCodes)[number]
 
 /** Details of a failed call. Which fields exist depends on the code. */

@@ -39,7 +39,7 @@ export const programSchema = z.strictObject({
    * the rehearsal. Default: true.
    */
   rehearse: z.union([z.boolean(), command]).optional(),
-  /** Whether the program is a member of a cluster. Such a program never runs on a copy of its directory (decision 110). */
+  /** Whether the program is a member of a cluster. Such a program never runs on a copy of its directory (decision 24). */
   replicated: z.boolean().optional(),
   /** How long the program may take to stop before it is killed. */
   stopMs: timeLimitMs.optional(),

@@ -6,7 +6,7 @@ import { open, type GateState } from '../state/gate.js'
  * `rolling` schedule spreads out upgrades, but without a guarantee.
  *
  * Rollbacks bypass this gate, because a peer must always be able to leave a failing version (P1). They cannot exceed the limit, because a
- * peer on trial is already counted as down (§3.6, I8).
+ * peer on trial is already counted as down (§3).
  */
 export function limitGate(_state: PeerState, _version: number): GateState {
   return open

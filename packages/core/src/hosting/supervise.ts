@@ -52,7 +52,7 @@ function restartLoopOf({ host, config }: Readonly<PeerState>, monoMs: number): C
 /**
  * Whether the host cannot stay up, so that only an upgrade can help. The peer then does not load a new version in advance, because the
  * new version could be blamed for the crashes. The peer upgrades directly instead. That disturbs no caller, because the host answers no
- * calls anyway (decision 51).
+ * calls anyway.
  */
 export function isLooping({ state, now }: Turn): boolean {
   return restartLoopOf(state, now.monoMs) !== undefined

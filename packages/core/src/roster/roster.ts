@@ -9,7 +9,7 @@ import { SortedList } from './sorted-list.js'
 import { Tallies } from './tally.js'
 
 // The roster holds what this peer knows about all other peers. Lifecycle rules do not scan it. They run queries (count.ts), whose results
-// the roster caches and updates incrementally (decision 81). Three things can change a result:
+// the roster caches and updates incrementally (decision 17). Three things can change a result:
 //
 // - A peer's entry changes. The roster recounts only that peer.
 // - Time passes. The roster recounts the peers that have gone silent, or whose certificate has become valid or expired.

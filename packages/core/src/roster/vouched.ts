@@ -2,7 +2,7 @@ import type { PeerConfig } from '../config.js'
 import type { RosterEntry } from './entry.js'
 
 // Anyone can create identities, so another peer is trusted only if a certificate or the operator *vouches* for it. All rules that use other
-// peers' announcements follow two principles (docs/protocol/claims.md):
+// peers' announcements follow two principles (docs/internals/protocol/claims.md):
 //
 // - Starting: only trusted peers can make this peer load or run a version earlier than it would alone.
 // - Stopping: every admitted peer can object to an upgrade. The more trusted peers there are, the more objections are needed to stop it.

@@ -61,7 +61,7 @@ export interface PeerFacts extends CommonFacts {
   /** Whether the peer has announced itself recently enough. */
   readonly reachable: boolean
   /**
-   * Whether the peer is trusted, because it has a certificate or the operator has listed it (docs/protocol/claims.md). Only announcements
+   * Whether the peer is trusted, because it has a certificate or the operator has listed it (docs/internals/protocol/claims.md). Only announcements
    * of trusted peers may speed up an upgrade.
    */
   readonly vouched: boolean

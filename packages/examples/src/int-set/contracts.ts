@@ -6,7 +6,7 @@ const element = z.int()
 const colour = z.enum(colours)
 export type Colour = z.infer<typeof colour>
 
-/** Version 1 of reference example A in docs/model.md: a set of integers. */
+/** Version 1 of reference example A in docs/internals/rules.md: a set of integers. */
 export const intSet = defineContract('IntSet', {
   insert: command(z.tuple([element]), z.void()),
   delete: command(z.tuple([element]), z.void()),

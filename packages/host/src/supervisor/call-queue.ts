@@ -6,9 +6,11 @@ import type { HostCallHeader } from '../protocol/host-port.js'
  * delay.
  */
 export interface HoldLimits {
+  /** The maximum number of waiting calls. */
   readonly callsMax: number
   /** The maximum total size of the bodies of all waiting calls, in bytes. */
   readonly bytesMax: number
+  /** How long a call may wait. */
   readonly ageMaxMs: number
 }
 

@@ -5,7 +5,7 @@ import { bundlesOfUpgrade, isAdmitted, type Now, type PeerState } from '@instar/
  * admitted neighbour.
  *
  * Otherwise strangers could deliver a new version, and withhold all announcements and halts. This peer would take the other peers for
- * silent, and would run the version before its turn (docs/protocol/claims.md).
+ * silent, and would run the version before its turn (docs/internals/protocol/claims.md).
  */
 export function bundleSources(
   state: Readonly<PeerState>,

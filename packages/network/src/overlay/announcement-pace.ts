@@ -15,7 +15,7 @@ export const defaultRates: AnnouncementRates = { urgentPerMinute: 12, coalesceMs
 const msPerRepeat = 1000
 
 /**
- * Returns the longer interval at which each peer of a large network repeats its announcement (decision 111). Returns undefined if the usual
+ * Returns the longer interval at which each peer of a large network repeats its announcement. Returns undefined if the usual
  * interval is long enough.
  */
 export function longRepeatMs(livePeers: number): number | undefined {

@@ -301,7 +301,7 @@ export class Announcements {
   }
 
   /**
-   * Gossips an announcement that a neighbour sent about itself during a sync (decision 102). This is needed because the neighbour's own
+   * Gossips an announcement that a neighbour sent about itself during a sync. This is needed because the neighbour's own
    * gossip arrives later, and this peer drops it as a duplicate without relaying it.
    */
   async #relay(envelope: Uint8Array): Promise<void> {

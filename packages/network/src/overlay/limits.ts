@@ -1,6 +1,6 @@
 /**
  * Limits on the memory, work and time that remote programs can consume at a peer. Some limits apply per program, and others to the total.
- * docs/protocol/limits.md lists these limits and the per-message limits.
+ * docs/reference/limits.md is generated from these limits.
  *
  * Every limit is far above what correct peers need, so no network should have to change one. Raising a limit costs memory or time.
  */
@@ -34,6 +34,7 @@ export const connectionLimits = limits({
   perMachineAtOnce: 100,
   /** Higher limits for a network that runs on one machine, where all peers share one IP address. */
   sameMachine: limits({ pendingMax: 500, perMachinePerSecond: 10_000 }),
+  /** How long a handshake may take. */
   handshakeMs: 10_000,
   /** How many of the longest-connected neighbours are protected when excess connections are closed. Outbound connections are protected too. */
   protectedMax: 32
@@ -52,6 +53,7 @@ export const banLimits = limits({
   /** The duration of the first ban for a protocol violation. Each repeat doubles it, up to 16 times this value and at most `longestMs`. */
   liarMs: 10 * 60_000,
   longestMs: 60 * 60_000,
+  /** The maximum number of banned peers that this peer remembers. */
   peersMax: 1000
 })
 

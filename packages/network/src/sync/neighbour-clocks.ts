@@ -64,7 +64,7 @@ export class NeighbourClocks {
 
   /**
    * Whether enough peers disagree with this clock to stop the renewal of trust documents. Without a renewal no upgrade starts, so this
-   * takes a share of the network, like every other stop (decision 114).
+   * takes a share of the network, like every other stop.
    *
    * @param countLivePeers counts the admitted peers that are not silent. It is called only if the clocks differ
    */

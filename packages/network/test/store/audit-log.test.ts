@@ -181,8 +181,8 @@ test('a flood of refusals fills only a few lines; the rest are counted', async (
   expect((await verifyAudit(directory, known)).flaw).toBeUndefined()
 })
 
-test('docs/protocol/formats.md lists exactly the events of the log', async () => {
-  const page = await readFile(new URL('../../../../docs/protocol/formats.md', import.meta.url), 'utf8')
+test('docs/internals/formats.md lists exactly the events of the log', async () => {
+  const page = await readFile(new URL('../../../../docs/internals/formats.md', import.meta.url), 'utf8')
   const table = /\| event \| fields \|\n\|---\|---\|\n((?:\|.*\|\n)+)/.exec(page)?.[1] ?? ''
   const named = [...table.matchAll(/^\| ([^|]+) \|/gm)].flatMap(([, cell]) => cell!.match(/\w+/g) ?? [])
   expect(named.sort()).toEqual([...auditEvents].sort())

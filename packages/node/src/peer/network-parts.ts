@@ -52,7 +52,7 @@ export async function createNetworkParts(foundation: Foundation) {
   const isVouched = (peer: string): boolean => isVouchedCaller(engine.state, peer, readNow())
   const run = await RunRecord.open({
     ...{ store, log },
-    // Only trusted neighbours may correct the start time, because upgrades do not wait for a peer that started later (decision 78).
+    // Only trusted neighbours may correct the start time, because upgrades do not wait for a peer that started later.
     startedMs: () => wallMs() - monoMs() - (clocks.difference(isVouched)?.aheadMs ?? 0),
     id: randomBytes(8).toString('hex'),
     onChange: problem => {

@@ -33,7 +33,7 @@ const packagesByRoot = new Map<string, readonly string[]>()
 interface Dependencies {
   readonly dependencies?: Readonly<Record<string, string>>
   readonly optionalDependencies?: Readonly<Record<string, string>>
-  /** The dependencies of an Instar package that is bundled inside another package (decision 90). */
+  /** The dependencies of an Instar package that is bundled inside another package. */
   readonly hoistedDependencies?: Readonly<Record<string, string>>
 }
 

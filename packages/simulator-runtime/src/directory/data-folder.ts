@@ -1,4 +1,4 @@
-// The data folder has one path for the life of a peer, because much software stores that path (decision 125). An upgrade takes a snapshot
+// The data folder has one path for the life of a peer, because much software stores that path (decision 23). An upgrade takes a snapshot
 // and then continues in the data folder. A rollback moves the folder's entries out, and the snapshot's entries in. The folder itself is never
 // renamed, so it can be a mount point.
 //

@@ -48,7 +48,7 @@ const heldMsMax = 30 * 86_400_000
  * number and receive another call's answer.
  *
  * If a call fails in code that the receiver has not committed, the call is parked until the receiver has committed or rolled back. Later
- * calls go ahead, because the receiver's trial needs them to judge its code (decision 112).
+ * calls go ahead, because the receiver's trial needs them to judge its code (decision 9).
  */
 export class Delivery {
   readonly #init: DeliveryInit

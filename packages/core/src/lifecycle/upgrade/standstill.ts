@@ -9,7 +9,7 @@ import type { Turn } from '../../state/turn.js'
 
 // Schedules such as `gradual` give each peer a delay, counted from the time when the peer became ready. The delay stops running while the
 // whole roll-out is paused, for example by a halt. Otherwise all delays would expire during the halt, and all peers would upgrade at once
-// afterwards (decision 91).
+// afterwards.
 
 /** Adds up the time for which the whole roll-out is paused, for example by a halt, after this peer has become ready to upgrade. */
 export function countStandstill({ state, now }: Turn): void {

@@ -20,7 +20,7 @@ interface KeyedRequest {
   readonly send: (keyed: Keyed) => Promise<Answer | undefined>
 }
 
-/** Runs a request with an Idempotency-Key at most once. Each retry with the same key gets the first response (decision 95). */
+/** Runs a request with an Idempotency-Key at most once. Each retry with the same key gets the first response. */
 export class Idempotency {
   readonly #store: KeyStore
   readonly #limits: HttpLimits

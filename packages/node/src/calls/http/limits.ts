@@ -10,11 +10,13 @@ export const defaultHttpLimits = {
   memoryBytesMax: 256 * mebibyte,
   /** The maximum number of open requests, including streams. One caller can use at most half. */
   requestsMax: 8192,
+  /** The maximum number of open connections. */
   connectionsMax: 16_384,
   /** The maximum number of connections that have not sent an authorized request yet. Above the limit, the oldest is closed. */
   unknownConnectionsMax: 1024,
   /** The maximum number of pipelined requests on one connection. */
   pipelinedMax: 32,
+  /** How long a caller may take to send the headers of a request. */
   headersMs: 10_000,
   /**
    * A connection is closed after this long without progress: the caller is idle, has stopped sending a body, or has stopped reading. For

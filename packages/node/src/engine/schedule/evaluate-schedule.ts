@@ -56,7 +56,7 @@ const unvouchedRowsMax = 1000
 
 /**
  * Runs an author's scheduling function twice: first with only the trusted peers, and then with all peers. Both runs must allow the upgrade.
- * Untrusted peers can therefore delay an upgrade but never start it, whatever the function does (decision 104).
+ * Untrusted peers can therefore delay an upgrade but never start it, whatever the function does.
  */
 async function askFunction(
   inputs: ScheduleInputs,

@@ -89,7 +89,7 @@ function createReader(
   const restarts = counter('instar_host_restarts_total', 'Host processes that crashed.')
   const refusals = counter(
     'instar_refusals_total',
-    'Refused connections, messages and calls, by kind and reason: see docs/protocol/limits.md.',
+    'Refused connections, messages and calls, by kind and reason: see docs/reference/limits.md.',
     ['kind', 'reason']
   )
   const queue = gauge('instar_queue_calls', 'Calls that are waiting for a host now.')

@@ -195,7 +195,7 @@ export const ticketSchema = z.object({ ticket: z.string() })
 export const logSchema = z.object({ lines: z.array(z.string()) })
 export const doneSchema = z.object({ done: z.literal(true) })
 
-/** The answer to a request that failed. `code` is `Internal` or one of the codes in docs/errors.md. */
+/** The answer to a request that failed. `code` is `Internal` or one of the codes in docs/reference/errors.md. */
 export const errorSchema = z.object({
   error: z.object({
     code: z.string(),

@@ -16,7 +16,7 @@ import type { Contacts } from '@instar/network'
 // - It has disconnected and cannot be redialled. Its neighbours detect this within `lostAfterMs`.
 //
 // The status reports a silent peer if this peer is waiting for it. Other silent peers are reported only if there are many, because some
-// machines are always down in a large network (decision 70).
+// machines are always down in a large network.
 
 /** Silent peers that block nothing are reported only if they make up at least this fraction of the admitted peers. */
 const silentShare = 0.01
