@@ -1,13 +1,12 @@
-import { assertNodeVersion, defined } from '@instar/core'
-import { rm } from 'node:fs/promises'
-import { availableParallelism } from 'node:os'
+import { rm, mkdtemp } from 'node:fs/promises'
+import { availableParallelism, tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { assertNodeVersion, defined } from '@instar/core'
 import type { ArgumentsByMethod } from './arguments/arguments-of.js'
 import { mergeCoverage, noCoverage, type Coverage } from './coverage/gaps.js'
 import { LocalExaminer, unitOf, type Examiner, type Unit } from './examiner.js'
 import type { CheckCounts, CheckFailure, CheckReport } from './report.js'
 import type { Specification } from './specification.js'
-import { createScratchFolder } from './scratch-folder.js'
 import { lineageOf, type Versions } from './versions.js'
 import { WorkerExaminer, describeModules } from './workers/worker-examiner.js'
 
@@ -189,4 +188,17 @@ async function explain({ unit, examiner, failure }: Failed): Promise<CheckFailur
   const note =
     'The same history did not fail again, so the failure also depends on something else. The history could not be shortened.'
   return { ...failure, transcript: `${failure.transcript}\n${note}` }
+}
+
+const prefix = 'instar-check-'
+
+/**
+ * Creates a folder for the states of a check. The caller must remove the folder. If TMPDIR is not set, the folder is in memory where the
+ * system supports that. On a disk, a check would take ten times as long, because LevelDB syncs whenever it opens a database.
+ */
+async function createScratchFolder(): Promise<string> {
+  const inTmpdir = (): Promise<string> => mkdtemp(join(tmpdir(), prefix))
+  if (process.platform !== 'linux' || process.env['TMPDIR'] !== undefined) return inTmpdir()
+  // Fall back to the temp directory, because `/dev/shm` can be missing or read-only in a container.
+  return mkdtemp(join('/dev/shm', prefix)).catch(inTmpdir)
 }

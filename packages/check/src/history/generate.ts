@@ -1,7 +1,6 @@
 import { seededRandom } from '@instar/simulator-runtime/internal'
 import type { ArgumentsByMethod } from '../arguments/arguments-of.js'
-import { createEdgeCases, type EdgeCases } from '../arguments/edge-cases.js'
-import { limitsOf, type Limits } from '../arguments/limits.js'
+import { createEdgeCases, type EdgeCases, limitsOf, type Limits } from '../arguments/edge-cases.js'
 import { methodsOf, poolsOf, type MethodPool, type Pool } from '../arguments/pools.js'
 import { show } from '../plain-values.js'
 import { between, pick, pickWeighted, type Random } from '../random.js'

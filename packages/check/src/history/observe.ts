@@ -15,8 +15,7 @@ import { MemoryState } from '../reference/memory-state.js'
 import type { Equivalent } from '../reference/equivalents.js'
 import { Flawed } from '../flaw.js'
 import type { Lineage, Versions } from '../versions.js'
-import { examineMapping } from './examine-mapping.js'
-import { examineReverse, examineTransform } from './examine-transform.js'
+import { examineMapping, examineReverse, examineTransform } from './examine-transform.js'
 import type { Place, Recorder } from './recorder.js'
 
 type AnyClass = new (...args: never[]) => object

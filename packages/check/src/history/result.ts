@@ -24,3 +24,45 @@ export interface HistoryResult {
   /** The steps that actually ran, with their final arguments. Steps after a failure are omitted. */
   readonly ran: History
 }
+
+/**
+ * Formats a failed test for users. It lists each event and call with its time, the object that served it, and the expected and real states
+ * after it. The line with the mistake is marked.
+ */
+export function transcriptOf({ lines, flaw, ran }: HistoryResult): string {
+  const width = Math.min(Math.max(...lines.map(each => each.what.length), 0), 60)
+  const hasOtherCallers = lines.some(({ caller }) => caller !== undefined && caller !== ran.first.caller)
+  const timeLength = lines.every(each => each.atMs % 1000 === 0) ? '00:00:00'.length : '00:00:00.000'.length
+  const written = lines.flatMap((line, i) => {
+    const { what, by, caller = '' } = line
+    const before = lines[i - 1]
+    const isWrong = flaw !== undefined && i === lines.length - 1
+    const [day, time] = dayAndTimeOf(line)
+    const isSameDay = before !== undefined && dayAndTimeOf(before)[0] === day
+    const isUnchanged = before?.expected === line.expected && before?.real === line.real
+    const text =
+      by === undefined ? what : `${what.padEnd(width)}   (${by}${hasOtherCallers ? `, called by ${caller}` : ''})`
+    return [
+      ...(isSameDay ? [] : [i === 0 ? `${day} (times in UTC, the code runs in the time zone ${ran.zone})` : day]),
+      `${time.slice(0, timeLength)} ${isWrong ? '→' : ' '} ${text}`,
+      ...(isUnchanged && !isWrong ? [] : stateLines(line).map(each => ' '.repeat(timeLength + 5) + each))
+    ]
+  })
+  return [...written, ...(flaw === undefined ? [] : flawLines(flaw))].join('\n')
+}
+
+function dayAndTimeOf({ atMs }: TranscriptLine): readonly [string, string] {
+  return new Date(atMs).toISOString().split('T') as [string, string]
+}
+
+function stateLines({ expected = '', real = '' }: TranscriptLine): readonly string[] {
+  return [...(expected === '' ? [] : [`expected  ${expected}`]), ...(real === '' ? [] : [`real      ${real}`])]
+}
+
+function flawLines({ kind, text, expected, actual }: Flaw): readonly string[] {
+  return [
+    `${kind}: ${text}`,
+    ...(expected === undefined ? [] : [`  expected  ${expected}`]),
+    ...(actual === undefined ? [] : [`  actual    ${actual}`])
+  ]
+}

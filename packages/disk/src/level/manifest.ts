@@ -1,7 +1,7 @@
-import { ByteReader, readLogRecords } from './log.js'
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { unlessMissing, type InstarError } from '@instar/core'
+import { ByteReader, readLogRecords } from './log.js'
 
 export interface Manifest {
   /**

@@ -1,12 +1,12 @@
+import { readdir, readFile } from 'node:fs/promises'
+import { join } from 'node:path'
 import { setTimeout as wait } from 'node:timers/promises'
 import { InstarError, errorCodeOf, unlessMissing } from '@instar/core'
 import type { Level } from 'level'
+import { syncPath } from '../durable-file.js'
+import { parseBatch, type LoggedBatch, readLogRecords } from './log.js'
 import { type Damaged, readManifest } from './manifest.js'
 import type { TableVerifier } from './table.js'
-import { readdir, readFile } from 'node:fs/promises'
-import { join } from 'node:path'
-import { parseBatch, type LoggedBatch, readLogRecords } from './log.js'
-import { syncPath } from '../durable-file.js'
 
 export interface OpenVerifiedInit<K, V> {
   readonly directory: string

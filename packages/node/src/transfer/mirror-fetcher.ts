@@ -1,8 +1,8 @@
-import { buffer } from 'node:stream/consumers'
-import { InstarError, chunkBytes, closing, errorCodeOf, messageOf } from '@instar/core'
-import { resolve, join, sep } from 'node:path'
 import { constants } from 'node:fs'
 import { open, realpath, type FileHandle } from 'node:fs/promises'
+import { resolve, join, sep } from 'node:path'
+import { buffer } from 'node:stream/consumers'
+import { InstarError, chunkBytes, closing, errorCodeOf, messageOf } from '@instar/core'
 
 /**
  * The directories of a mirror. `metadata` and `targets` form a TUF repository. `bundles` contains the code that the repository refers to.

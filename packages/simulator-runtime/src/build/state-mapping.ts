@@ -1,15 +1,15 @@
+import type { StateSpaces, UpgradeStep } from '@instar/core'
 import type { Database } from '@instar/disk/level'
+import type { StepCode } from '../code/load-code.js'
 import type { EntriesTransform } from '../definition/entries.js'
 import type { ReverseEntries } from '../definition/reverse.js'
-import type { Mapping, MappingReads, MappingWrites, MappedEntry } from '../definition/twin.js'
-import { withinSpace, notesPrefixOf, prefixOf } from '../state/spaces.js'
-import type { Access } from '../state/access.js'
-import { type ByteKey, Layer } from '../state/layer.js'
-import { View, decodedKey, decodedValue } from '../state/view.js'
-import type { StateSpaces, UpgradeStep } from '@instar/core'
-import { initialState } from '../state/initial-state.js'
-import type { StepCode } from '../code/load-code.js'
 import type { EncodingOptions } from '../definition/state-view.js'
+import type { Mapping, MappingReads, MappingWrites, MappedEntry } from '../definition/twin.js'
+import type { Access } from '../state/access.js'
+import { initialState } from '../state/initial-state.js'
+import { type ByteKey, Layer } from '../state/layer.js'
+import { withinSpace, notesPrefixOf, prefixOf } from '../state/spaces.js'
+import { View, decodedKey, decodedValue } from '../state/view.js'
 
 /** Defines how to build a new state from an old one, entry by entry (§8). All keys are full database keys, including the prefix. */
 export interface StateMapping {

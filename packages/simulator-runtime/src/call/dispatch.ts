@@ -1,13 +1,13 @@
 import { defined, CallError } from '@instar/core'
-import { decodeValue, InvalidInput } from '../codec/codec.js'
-import type { ServedContract, JsonSchema, MethodSchemas } from '../codec/served-contract.js'
-import type { CallRequest, FacadeDescription } from '../host-types.js'
+import type { StandardJSONSchemaV1, StandardSchemaV1 } from '@standard-schema/spec'
 import type { Chain } from '../code/chain.js'
 import type { Facade, FacadeCode, FacadeMethod } from '../code/facade.js'
 import { toCallError } from '../code/failures.js'
 import { validate } from '../code/validate.js'
-import type { StandardJSONSchemaV1, StandardSchemaV1 } from '@standard-schema/spec'
+import { decodeValue, InvalidInput } from '../codec/codec.js'
+import type { ServedContract, JsonSchema, MethodSchemas } from '../codec/served-contract.js'
 import type { RouteParts } from '../contract/route-input.js'
+import type { CallRequest, FacadeDescription } from '../host-types.js'
 
 export type Arguments = () => readonly unknown[] | Promise<readonly unknown[]>
 

@@ -1,11 +1,11 @@
+import type { HostPlan, ObjectPlan, SimulationPlan } from '@instar/core'
+import type { Contract } from '../contract/contract.js'
 import type { ClassDefinition } from '../definition/define-class.js'
+import { programClass, requiring } from '../definition/define-program.js'
 import type { UpgradeDefinition, SimulationDefinition } from '../definition/define-upgrade.js'
 import type { ReverseDefinition } from '../definition/reverse.js'
 import type { Mapping } from '../definition/twin.js'
-import type { HostPlan, ObjectPlan, SimulationPlan } from '@instar/core'
-import type { Contract } from '../contract/contract.js'
 import type { FacadeCode, FacadeMethod, ShadowMethod, ShadowCode } from './facade.js'
-import { programClass, requiring } from '../definition/define-program.js'
 
 // These functions read the parts of a bundle's default export. Each throws a TypeError if the part is missing.
 

@@ -1,8 +1,8 @@
+import { createHash } from 'node:crypto'
+import { defined } from '@instar/core'
 import type { HostRuntimeLimits } from '../host-types.js'
 import type { ByteKey } from '../state/layer.js'
 import type { StoredSend } from './send.js'
-import { createHash } from 'node:crypto'
-import { defined } from '@instar/core'
 
 /** A call in the outbox, with the results of its attempts so far. Only `send` is stored on disk. */
 export interface Waiting {

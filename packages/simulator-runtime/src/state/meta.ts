@@ -1,10 +1,10 @@
-import { closing, InstarError, sha256Hex, unlessMissing, type StateMeta } from '@instar/core'
 import { readFile, stat } from 'node:fs/promises'
 import { join } from 'node:path'
+import { closing, InstarError, sha256Hex, unlessMissing, type StateMeta } from '@instar/core'
 import { writeFileSynced } from '@instar/disk'
 import { type Database, type Snapshot, TableVerifier } from '@instar/disk/level'
-import { toBytes, type ByteKey, type Layer } from './layer.js'
 import { openDatabase } from './database.js'
+import { toBytes, type ByteKey, type Layer } from './layer.js'
 
 const metaKey: ByteKey = 'meta'
 /** The name of a marker file in the directory of the database. LevelDB ignores files that it does not know. */

@@ -1,10 +1,10 @@
-import type { KeptState, OldState, StateMeta } from '@instar/core'
 import { lstatSync } from 'node:fs'
+import type { KeptState, OldState, StateMeta } from '@instar/core'
 import type { Database } from '@instar/disk/level'
 import { entriesOf, findDirectory, inside } from '../directory/directories.js'
-import { afterPrefix } from './view.js'
 import { sizeOnDisk } from './database.js'
 import { listSpaces, prefixOf } from './spaces.js'
+import { afterPrefix } from './view.js'
 
 /**
  * Lists the old states that are kept for the operator, with their size on disk. The size is exact for files, and an estimate for the
