@@ -6,16 +6,13 @@ import { baseOptions } from './build-bundle.js'
 import { onlyProjectFiles } from './project-files.js'
 
 /**
- * The module from which specification files import their check functions. It is not bundled, because the specification and the checker must
- * share one instance of it.
+ * Leaves `@instar/check` out of the built module, because the specification and the checker must share one instance of it.
  */
-const checkKit = '@instar/check'
-
 const provideCheckKit: Plugin = {
   name: 'check-kit',
   setup: build => {
     build.onResolve({ filter: /^@instar\/check$/ }, () => ({
-      path: import.meta.resolve(checkKit),
+      path: import.meta.resolve('@instar/check'),
       external: true
     }))
   }

@@ -7,7 +7,7 @@ import { InstarError, chunkBytes, closing, errorCodeOf, messageOf } from '@insta
 /**
  * The directories of a mirror. `metadata` and `targets` form a TUF repository. `bundles` contains the code that the repository refers to.
  */
-export type MirrorPlace = 'metadata' | 'targets' | 'bundles'
+type MirrorPlace = 'metadata' | 'targets' | 'bundles'
 
 export interface MirrorFetcher {
   /** Reads a file. Returns undefined if the file is missing. @throws InstarError MirrorRefused, Unreachable, Timeout */

@@ -167,7 +167,7 @@ export class OutgoingCalls {
   }
 }
 
-export function nameOf(header: CallHeader): string {
+function nameOf(header: CallHeader): string {
   return `${header.className}.${header.method} at version ${header.version}`
 }
 

@@ -117,7 +117,7 @@ function admit(facade: Facade, method: FacadeMethod, request: CallRequest, asOut
   }
 }
 
-export interface CommandInit extends RequestInit {
+interface CommandInit extends RequestInit {
   /** The timer that runs this command, if there is one. */
   readonly timer: Timer | undefined
   readonly turn: Turn | undefined

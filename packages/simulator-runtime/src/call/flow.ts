@@ -118,7 +118,7 @@ export class Flows {
   }
 }
 
-export interface FlowInit extends RequestInit {
+interface FlowInit extends RequestInit {
   readonly turn: Turn | undefined
   readonly steps: Omit<FlowSteps, 'begin'>
 }

@@ -79,7 +79,7 @@ function abandoned(): CallError {
   return deadlineExceeded('the caller stopped waiting', 'no')
 }
 
-export interface QueryInit extends RequestInit {
+interface QueryInit extends RequestInit {
   /** Called if an interceptor has failed in this query. */
   readonly onFailures: (failures: readonly SimulationFailure[]) => void
 }

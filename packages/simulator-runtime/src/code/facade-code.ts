@@ -27,7 +27,7 @@ export function toDefinition(exported: unknown): Definition {
 }
 
 /** Returns the class itself, or the class to which the upgrade leads. */
-export function classOf(definition: Definition): ClassDefinition {
+function classOf(definition: Definition): ClassDefinition {
   return definition.instar === 'class' ? definition : definition.to
 }
 

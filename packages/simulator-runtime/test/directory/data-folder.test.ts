@@ -5,8 +5,9 @@ import { syncBuiltinESMExports } from 'node:module'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { describe, expect, it, onTestFinished, vi } from 'vitest'
+import { removeDirectory } from '@instar/disk'
 import { findDirectory, makeDirectory } from '../../src/directory/directories.js'
-import { dataFolderOf, occupy, prepareSnapshot, removeDirectory, takeSnapshot } from '../../src/host.js'
+import { dataFolderOf, occupy, prepareSnapshot, takeSnapshot } from '../../src/host.js'
 import { needs } from '../../../../test/fixtures/needs.js'
 
 const { signal } = new AbortController()
