@@ -3,6 +3,7 @@
 import { createLocalNetwork, runInstar, type LocalNetwork, type LocalPeer } from '@instar/local-network'
 import { afterEach, expect, test } from 'vitest'
 import { contentAt, startPeer, stopPeers } from '../../packages/network/test/peers.js'
+import { invite } from '../fixtures/invited.js'
 import { intSetModule } from '../fixtures/modules.js'
 
 let network: LocalNetwork
@@ -15,17 +16,21 @@ afterEach(async () => {
 const reason = 'slow\u001b[31m\u001b[1A\n! the disk burns\r! the disk burns\u202e'
 const shown = 'slow [31m [1A ! the disk burns ! the disk burns '
 
-test('a reason that an unknown peer announces is printed on one line by status and why', async () => {
-  network = await createLocalNetwork({ classes: [intSetModule(1)], policy: 'open' })
+test('a reason that another peer announces is printed on one line by status and why', async () => {
+  network = await createLocalNetwork({ classes: [intSetModule(1)] })
   const [peer] = (await network.startPeers(['peer'])) as [LocalPeer]
   const { network: id, running, class: name } = await peer.status()
-  const stranger = await startPeer({ network: id, bootstrap: [peer.addresses[0]!] })
+  const liar = await startPeer({ network: id, bootstrap: [peer.addresses[0]!] })
+  const admit = await invite(network, peer)
+  await liar.admission.offer(await admit(liar.id))
   const versions = [{ ...running, phase: 'failed', reason }] as const
-  stranger.announcements.announce(contentAt(1, { class: name, running, versions: [...versions] }))
-  const heard = await peer.until('hears the stranger', ({ peers }) => peers.some(each => each.versions.length > 0))
+  liar.announcements.announce(contentAt(1, { class: name, running, versions: [...versions] }))
+  const heard = await peer.until('hears the liar', ({ peers }) =>
+    peers.some(each => each.admitted && each.versions.length > 0)
+  )
   expect(heard.peers[0]?.versions).toMatchObject([{ reason }])
 
-  for (const command of [['status'], ['status', '1'], ['why', stranger.id]]) {
+  for (const command of [['status'], ['status', '1'], ['why', liar.id]]) {
     const { out } = await runInstar([...command, '--data', peer.dataDirectory])
     expect(out).toContain(shown.trimEnd())
     expect(out.replaceAll('\n', '')).not.toMatch(/[\p{Cc}\p{Bidi_Control}]/u)

@@ -157,14 +157,14 @@ const cases: Record<string, Case> = {
       // One of the known peers is admitted by a certificate that the stolen key has signed.
       const { admission, peers } = at.peer.status()
       Object.assign(at.peer.changes, {
-        admission: { ...admission, policy: 'certificate', admitted: false },
+        admission: { ...admission, admitted: false },
         peers: peers.map(each => ({ ...each, class: 'Set1' }))
       })
       return { STOLEN: await driveUp(at, 'admission', ['door']) }
     },
     after(state, { STOLEN }, { certificates }) {
       gone(state, 'admission', STOLEN!)
-      expect(admissionOf(state)).toMatchObject({ policy: 'certificate', revoked: new Set(['0a'.repeat(16)]) })
+      expect(admissionOf(state)).toMatchObject({ revoked: new Set(['0a'.repeat(16)]) })
       expect(certificates.map(each => judgeCertificate(state, each, Date.now()).verdict)).toEqual(['accept'])
     }
   },
@@ -334,13 +334,12 @@ async function readMirror(at: World): Promise<void> {
   const state = await at.state()
   const versions = trustedUpgrades(state).map(each => [`upgrades/${each.version}`, each.descriptorBytes] as const)
   const halts = [...haltsOf(state).values()]
-  const paths = [...versions.map(([path]) => path), ...halts.map(each => `halt/${each.version}`), 'admission/policy']
+  const paths = [...versions.map(([path]) => path), ...halts.map(each => `halt/${each.version}`)]
   const newReader = await createMirrorReader(join(at.folder, 'mirror'), at.server.url, at.folder)
   for (const reader of [at.oldReader, newReader]) {
     const found = await reader.read(paths)
     for (const [path, bytes] of versions) expect(found.get(path)).toBe(Buffer.from(bytes).toString())
     for (const order of halts) expect(JSON.parse(found.get(`halt/${order.version}`) ?? '')).toEqual(order)
-    expect(found.get('admission/policy')).toContain(admissionOf(state).policy)
   }
 }
 
@@ -380,7 +379,7 @@ async function createWorld(who: Readonly<Record<string, Partial<Record<MetadataR
   })
   const server = await serveFolder(join(folder, 'mirror'))
   const oldReader = await createMirrorReader(join(folder, 'mirror'), server.url, folder)
-  await oldReader.read(['upgrades/1', 'admission/policy'])
+  await oldReader.read(['upgrades/1'])
   const at: World = {
     folder,
     peer,

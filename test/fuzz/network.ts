@@ -70,7 +70,7 @@ export interface FuzzedNetwork {
   readonly network: string
   /** The trust state of a peer that has only the documents of version 1. */
   readonly state: TrustState
-  /** The trust state of a peer that has all documents, including version 2, a halt, an admission policy and a second root document. */
+  /** The trust state of a peer that has all documents, including version 2, a halt, a revocation and a second root document. */
   readonly newest: TrustState
   readonly documents: readonly Uint8Array[]
   readonly descriptors: readonly Uint8Array[]
@@ -150,7 +150,7 @@ async function proposalsOn(trusted: TrustState, keystore: Keystore): Promise<rea
     propose('root', { roles: {}, decisions: [{ version: 2, keep: descriptorHash(descriptor) }] }, init),
     propose('upgrade', { descriptor, manifests: [manifest] }, init),
     propose('halt', { orders: [order] }, init),
-    propose('admission', { policy: 'certificate', revoke }, init)
+    propose('admission', { revoke }, init)
   ]
   const ledger = { record: async () => {} }
   const signed = async (proposal: Proposal): Promise<Proposal> => {

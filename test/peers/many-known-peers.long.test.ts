@@ -7,7 +7,8 @@ import { generateKeyPair } from '@libp2p/crypto/keys'
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
 import { sealAnnouncement } from '../../packages/network/src/overlay/announcement-envelope.js'
 import { longRepeatMs } from '../../packages/network/src/overlay/announcement-pace.js'
-import { startPeer, stopPeers, until } from '../../packages/network/test/peers.js'
+import { contentAt, startPeer, stopPeers, until } from '../../packages/network/test/peers.js'
+import { invite } from '../fixtures/invited.js'
 import { intSetModule } from '../fixtures/modules.js'
 import { cpuMsOf } from '../fixtures/processes.js'
 
@@ -18,11 +19,13 @@ const cpuPercentMax = 2
 
 let network: LocalNetwork
 let peer: LocalPeer
+let admit: Awaited<ReturnType<typeof invite>>
 const others: Array<{ key: Parameters<typeof sealAnnouncement>[1]; statement: Announcement }> = []
 
 beforeAll(async () => {
-  network = await createLocalNetwork({ classes: [intSetModule(1)], policy: 'open' })
+  network = await createLocalNetwork({ classes: [intSetModule(1)] })
   peer = (await network.startPeers(['one']))[0]!
+  admit = await invite(network, peer)
   for (let known = 0; known < count; known += batch) await hearOfOthers(peer, batch)
 }, 300_000)
 afterAll(() => Promise.all([stopPeers(), network.stop()]))
@@ -33,6 +36,7 @@ async function hearOfOthers(peer: LocalPeer, length: number): Promise<void> {
     const key = await generateKeyPair('Ed25519')
     const statement: Announcement = {
       ...{ format: 1, network, peer: key.publicKey.toString(), epoch: 1, seq: 1 },
+      certificate: Buffer.from(await admit(key.publicKey.toString())).toString('base64'),
       ...{ class: className, groups: [], running, floor: 1, served: [1, 1], versions: [], newest: 1, instar: '0.0.0' }
     }
     others.push({ key, statement })
@@ -101,6 +105,11 @@ test(`it also uses less than ${cpuPercentMax} % while all ${count} peers repeat 
   const init = { network: (await peer.status()).network, bootstrap: peer.addresses, sameMachine: true }
   const neighbours = await Promise.all(Array.from({ length: 6 }, () => startPeer(init)))
   await until(() => neighbours.every(each => each.announcements.followers().includes(peer.id)), 'gossip flows')
+  for (const each of neighbours) {
+    await each.admission.offer(await admit(each.id))
+    each.announcements.announce(contentAt(1))
+  }
+  await peer.until('admits its neighbours', ({ peerCounts }) => peerCounts.admitted === count + 6)
   const repeatMs = longRepeatMs(count)!
   let repeated = 0
   const repeat = async (): Promise<void> => {

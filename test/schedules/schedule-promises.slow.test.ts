@@ -1,11 +1,10 @@
-// These tests run the real core and the real scheduler in simulated time. They check that delays, deadlines and untrusted peers never make
+// These tests run the real core and the real scheduler in simulated time. They check that delays, deadlines and strangers never make
 // a peer upgrade earlier than its schedule allows (docs/internals/protocol/claims.md).
-import { defined, openAdmission, timeIn, type ClassUpgrade, type PeerState, type Strategy } from '@instar/core'
+import { defined, timeIn, type ClassUpgrade, type PeerState, type Strategy } from '@instar/core'
 import { evaluate } from '@instar/scheduler'
 import { describe, expect, it } from 'vitest'
 import { peerWaits } from '../../packages/core/src/gates/peer-waits.js'
-import { placeOf } from '../../packages/core/src/roster/roll-out-position.js'
-import { certificate, claim, hear } from '../../packages/core/test/claims.js'
+import { certificate, claim, hear, stranger } from '../../packages/core/test/claims.js'
 import { classUpgrade, descriptor, repair, versions } from '../../packages/core/test/descriptors.js'
 import { phaseOf } from '../../packages/core/test/one-peer.js'
 import { Simulation, type SimulatedPeer } from '../../packages/core/test/simulation.js'
@@ -28,9 +27,9 @@ const window = (from: string, to: string) => ({
 })
 
 /** Starts peers and publishes version 2 with a six-hour deadline. On return, all peers know version 2, but none is ready to upgrade. */
-function network(peers: number, strategy: Strategy, over: Partial<ClassUpgrade> = {}, open = false): Simulation {
+function network(peers: number, strategy: Strategy, over: Partial<ClassUpgrade> = {}): Simulation {
   const simulation = new Simulation({
-    ...{ peers, seed: 1, open },
+    ...{ peers, seed: 1 },
     // Use a long timeout, because simulated peers send no periodic announcements and would otherwise look unreachable.
     timing: { unreachableAfterMs: 24 * hour, introduceGraceMs: hour, lookEveryMs: 10 * minute },
     evaluate: ({ schedule, inputs }) => evaluate(schedule.strategy, inputs, timeIn)
@@ -67,9 +66,9 @@ function mostAtOnce(
   return most
 }
 
-/** Makes an untrusted peer announce that it does not serve version 2 yet. The upgrade waits until that peer has been silent for an hour. */
+/** Makes another peer announce that it does not serve version 2 yet. The upgrade waits until that peer has been silent for an hour. */
 function delay(peer: SimulatedPeer): void {
-  hear(peer, { ...claim(peer, 'stranger', 2, 'fetching'), served: [1, 1] }, openAdmission)
+  hear(peer, { ...claim(peer, 'late', 2, 'fetching'), served: [1, 1] }, certificate)
 }
 
 it('rolling waits for a peer that holds a failed trial, even if the failure is local', () => {
@@ -102,11 +101,11 @@ it.each([
 })
 
 describe('rolling upgrades one peer at a time', () => {
-  it('after an unvouched peer has delayed all peers', () => {
+  it('after another peer has delayed all peers', () => {
     const simulation = network(4, rolling)
     simulation.peers.forEach(delay)
     wait(simulation, 50 * minute)
-    for (const peer of simulation.peers) hear(peer, claim(peer, 'stranger', 2, 'committed', 2), openAdmission)
+    for (const peer of simulation.peers) hear(peer, claim(peer, 'late', 2, 'committed', 2), certificate)
     expect(mostAtOnce(simulation, 'trial')).toBe(1)
   })
 
@@ -138,25 +137,25 @@ describe('rolling upgrades one peer at a time', () => {
 })
 
 describe('minimizeStateLoss upgrades one member at a time', () => {
-  /** Starts an open network with one peer for each list of groups. Returns the peers in the order of their ids. */
+  /** Starts a network with one peer for each list of groups. Returns the peers in the order of their ids. */
   function replicas(...groups: string[][]): [Simulation, ...SimulatedPeer[]] {
-    const simulation = network(groups.length, { type: 'minimizeStateLoss' }, { stableMs: 20 * minute }, true)
+    const simulation = network(groups.length, { type: 'minimizeStateLoss' }, { stableMs: 20 * minute })
     const peers = simulation.peers.toSorted((a, b) => (a.id < b.id ? -1 : 1))
     for (const [i, peer] of peers.entries()) Object.assign(peer.state.config, { groups: groups[i] })
     return [simulation, ...peers]
   }
 
-  it('after a stranger has taken the first place, and has not upgraded', () => {
+  it('after a liar has taken the first place, and has not upgraded', () => {
     const [simulation, ...members] = replicas(['g'], ['g'], ['g'], ['g'])
     const peer = `12D3Koo${'1'.repeat(40)}`
-    for (const each of members) hear(each, { ...claim(each, '', 2, 'waiting'), peer, groups: ['g'] }, openAdmission)
+    for (const each of members) hear(each, { ...claim(each, '', 2, 'waiting'), peer, groups: ['g'] }, certificate)
     expect(mostAtOnce(simulation, 'trial', members)).toBe(1)
   })
 
   it('if the first member becomes ready a moment after the second', () => {
     const [simulation, member] = replicas(['g'])
     const peer = `12D3Koo${'1'.repeat(40)}`
-    hear(member!, { ...claim(member!, '', 2, 'probation'), peer, groups: ['g'], served: [1, 2] }, openAdmission)
+    hear(member!, { ...claim(member!, '', 2, 'probation'), peer, groups: ['g'], served: [1, 2] }, certificate)
     wait(simulation, 5 * minute)
     expect(member!.state.versions.get(2)?.reason).toContain('minimizeStateLoss: not ready yet')
   })
@@ -164,7 +163,7 @@ describe('minimizeStateLoss upgrades one member at a time', () => {
   it('and reports a silent member that keeps the others waiting', () => {
     const [simulation, member] = replicas(['g'])
     const silent = { ...claim(member!, 'silent', 2, 'waiting'), groups: ['g'] }
-    member!.input({ fact: 'announcement', announcement: silent, ageMs: 25 * hour, admission: openAdmission })
+    member!.input({ fact: 'announcement', announcement: silent, ageMs: 25 * hour, admission: certificate })
     wait(simulation, minute)
     expect(peerWaits(member!.state, member!.now).map(({ peer }) => peer)).toEqual([silent.peer])
   })
@@ -192,7 +191,7 @@ describe('peers do not all start together after a long delay', () => {
   it.each([
     ['a halt', haltForTwoHours],
     ['stale trust', staleForTwoHours],
-    ['a stranger', (simulation: Simulation) => simulation.peers.forEach(delay)]
+    ['a late peer', (simulation: Simulation) => simulation.peers.forEach(delay)]
   ])('of a gradual roll-out, caused by %s', (_, disturb) => {
     const simulation = network(6, { type: 'gradual', overMs: hour })
     wait(simulation, 2 * minute)
@@ -206,13 +205,6 @@ describe('peers do not all start together after a long delay', () => {
     wait(simulation, 5 * minute)
     return simulation.peers.filter(peer => phaseOf(peer, 2) !== 'rehearsing').length
   }
-
-  it('of an introduction, caused by unvouched peers', () => {
-    const simulation = network(6, eager, slowProbation)
-    for (const peer of simulation.peers)
-      for (let i = 0; i < 8; i++) hear(peer, claim(peer, `stranger ${i}`, 2, 'probation'), openAdmission)
-    expect(triedBeforeFirstSuccess(simulation)).toBe(1)
-  })
 
   it('of an introduction, caused by expired trust', () => {
     const simulation = network(6, eager, slowProbation)
@@ -255,55 +247,8 @@ describe('after the deadline, a peer upgrades when it has an approval, and not b
   })
 })
 
-describe('unvouched peers', () => {
+describe('peers without a certificate', () => {
   const canary: Strategy = { type: 'canary', stages: [{ percent: 1 }] }
-
-  it('cannot displace the only canary to keep the others from waiting for it', () => {
-    const simulation = network(1, canary)
-    const peer = simulation.peers[0]!
-    for (let i = 0; i < 8; i++) hear(peer, claim(peer, `member ${i}`, 2, 'waiting'), certificate)
-    wait(simulation, hour)
-    expect(peer.state.running, 'without strangers').toBe(1)
-    for (let i = 0; i < 80; i++) hear(peer, claim(peer, `stranger ${i}`, 2, 'waiting'), openAdmission)
-    wait(simulation, minute)
-    expect(peer.state.running).toBe(1)
-  })
-
-  it('cannot displace an unvouched canary that has failed, to end the pause of the roll-out', () => {
-    const simulation = network(1, canary)
-    const peer = simulation.peers[0]!
-    const placeAt = (id: string): number => placeOf(id, peer.state.log[1]!.chainId)
-    const [stranger, honest] = Array.from({ length: 80 }, (_, i) => `peer ${i}`)
-      .map(name => ({ name, place: placeAt(claim(peer, name, 2, 'known').peer) }))
-      .filter(({ place }) => place > 0.01 && place < placeAt(peer.id))
-      .sort((a, b) => a.place - b.place)
-    hear(peer, claim(peer, honest!.name, 2, 'rolledBack'), openAdmission)
-    wait(simulation, hour)
-    expect(peer.state.running, 'without strangers').toBe(1)
-    hear(peer, claim(peer, stranger!.name, 2, 'waiting'), openAdmission)
-    wait(simulation, hour)
-    expect(peer.state.running).toBe(1)
-  })
-
-  it('cannot push a peer out of the first stage to let it skip its approval', () => {
-    const simulation = network(1, { type: 'firstThen', peers: { percent: 1 }, first: manual, others: eager })
-    const peer = simulation.peers[0]!
-    wait(simulation, hour)
-    expect(peer.state.running, 'without strangers').toBe(1)
-    for (let i = 0; i < 80; i++) hear(peer, claim(peer, `stranger ${i}`, 2, 'waiting'), openAdmission)
-    wait(simulation, minute)
-    expect(peer.state.running).toBe(1)
-    peer.input({ fact: 'operator', word: 'approve', version: 2 })
-    wait(simulation, minute)
-    expect(peer.state.running).toBe(2)
-  })
-
-  it('cannot make all peers introduce a version at once by delaying the first one', () => {
-    const simulation = network(6, eager, { introduceOverMs: 10 * minute, probationMs: 10_000 })
-    for (const peer of simulation.peers)
-      for (let i = 0; i < 8; i++) hear(peer, claim(peer, `stranger ${i}`, 2, 'probation'), openAdmission)
-    expect(mostAtOnce(simulation, 'probation')).toBeLessThanOrEqual(2)
-  })
 
   describe.each(budget([19], [19, 100, 1000]))('in a network of %i peers', n => {
     const strategies: Strategy[] = [manual, canary, rolling, { type: 'gradual', overMs: 100 * hour }]
@@ -316,7 +261,7 @@ describe('unvouched peers', () => {
         for (let i = 1; i < n; i++) hear(peer, claim(peer, `member ${i}`, 2, 'trial'), certificate)
         wait(simulation, minute)
         for (let k = 1; k <= n / 3; k++) {
-          hear(peer, claim(peer, `stranger ${k}`, 2, 'committed'), openAdmission)
+          hear(peer, claim(peer, `stranger ${k}`, 2, 'committed'), stranger)
           wait(simulation, 2000)
           expect(phaseOf(peer, 2), `${k} strangers`).toBe('waiting')
         }

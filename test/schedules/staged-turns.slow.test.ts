@@ -1,5 +1,4 @@
-// In an open network, each peer also treats the first peer that it trusts as a canary. So peers can disagree about a percentage stage.
-// These tests run the real core and the real scheduler in simulated time, and check that the peers still agree on the order of their turns.
+// These tests run the real core and the real scheduler in simulated time, and check that the peers agree on the order of their turns.
 import { timeIn, type Stage, type Strategy } from '@instar/core'
 import { evaluate } from '@instar/scheduler'
 import { describe, expect, it } from 'vitest'
@@ -10,10 +9,10 @@ import { Simulation } from '../../packages/core/test/simulation.js'
 const minute = 60_000
 const seeds = Array.from({ length: 12 }, (_, index) => index + 1)
 
-/** Upgrades five peers that trust only the first peer, as they do after `instar join`. */
+/** Upgrades five peers. */
 function rollOut(seed: number, strategy: Strategy): { readonly mostAtOnce: number; readonly ms: number } {
   const simulation = new Simulation({
-    ...{ peers: 5, seed, open: true },
+    ...{ peers: 5, seed },
     config: () => ({ groups: ['g'] }),
     timing: { unreachableAfterMs: 1000 * minute },
     evaluate: ({ schedule, inputs }) => evaluate(schedule.strategy, inputs, timeIn)

@@ -34,8 +34,8 @@ test('a peer whose only neighbour is a stranger downloads no new version', async
   await cutOff.until('has the code', status => phaseOf(status) === 'waiting')
 })
 
-test('in an open network, a revoked peer is ignored and delays no upgrade until the revocation is undone', async () => {
-  await create({ policy: 'open' })
+test('a revoked peer is ignored and delays no upgrade until the revocation is undone', async () => {
+  await create()
   const [first, second, liar] = (await network.startPeers(['first', 'second', 'liar'])) as [
     LocalPeer,
     LocalPeer,

@@ -12,7 +12,7 @@ afterEach(() => network.stop())
 
 const serves = (version: number) => (status: PeerStatus) => status.served?.[1] === version
 
-test('a halt and certificate-only admission stay in force while the authors’ key is rotated and their targets are renewed', async () => {
+test('a halt and the admissions stay in force while the authors’ key is rotated and their targets are renewed', async () => {
   network = await createLocalNetwork({ classes: [intSetModule(1)] })
   // Starting `early` caches an invitation for peer `two`. That peer joins during the key rotation, when no invitation can be signed.
   const [one, early] = (await network.startPeers(['one', 'early'])) as [LocalPeer, LocalPeer]
@@ -24,7 +24,6 @@ test('a halt and certificate-only admission stay in force while the authors’ k
     expect({ step, code, err }, out).toEqual({ step, code: 0, err: '' })
     return out
   }
-  await run('instar network policy certificate --keys ./keys')
   await run('instar halt 2 --reason bad --unload --keys ./keys')
   await one.until('serves version 1 only', serves(1))
 
@@ -45,7 +44,7 @@ test('a halt and certificate-only admission stay in force while the authors’ k
     const isBack = (status: PeerStatus) => status.trust.fresh && status.newest === 2 && status.served !== undefined
     const { trust, admission, served } = await peer.until('is fresh again, and serves', isBack)
     expect(trust.halts).toMatchObject([{ version: 2, reason: 'bad' }])
-    expect(admission.policy).toBe('certificate')
+    expect(admission.admitted).toBe(true)
     expect(served).toEqual([1, 1])
   }
   for (const role of ['halt', 'admission'])

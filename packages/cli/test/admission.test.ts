@@ -64,7 +64,7 @@ function showPeers(others: readonly Partial<NeighbourStatus>[], excluded: { peer
   const { admission } = peer.status()
   Object.assign(peer.changes, {
     class: 'counter',
-    admission: { ...admission, policy: 'certificate', excluded, certificate: certificate(80) },
+    admission: { ...admission, excluded, certificate: certificate(80) },
     peers: others.map(each => ({ ...example, class: 'counter', ...each }))
   })
 }
@@ -88,7 +88,6 @@ describe('a new network', () => {
   it('admits its first peer with a certificate, without an invitation', async () => {
     const seed = await readGenesisSeed(join(folder, 'one'))
     const state = await trusted()
-    expect(admissionOf(state).policy).toBe('certificate')
     const verdict = judgeCertificate(state, seed!.certificates.get('counter')!, Date.now())
     expect(verdict).toMatchObject({ verdict: 'accept', value: { class: 'counter' } })
     const issued = objectsOf(await readFile(join(folder, 'keys', 'admissions'), 'utf8'))
@@ -102,15 +101,6 @@ describe('a new network', () => {
       expect(out).toContain(`instar ticket --data several --keys several-keys --class ${name} | instar join - --data`)
     const seed = await readGenesisSeed(join(folder, 'several'))
     expect([...seed!.certificates.keys()]).toEqual(['counter', 'IntSet'])
-  })
-
-  it('is open only with --policy open, and then prints a warning', async () => {
-    const create = ['network', 'create', '--class', './counter.ts', '--no-passphrase', '--data', 'open', '--keys', 'k']
-    const { out } = await instarHere(folder, [...create, '--policy', 'open'])
-    expect(out).toContain('anyone who runs two peers can stop upgrades or disturb their order, but cannot start any.')
-    expect(out).toContain('instar ticket --data open | instar join - --data')
-    const seed = await readGenesisSeed(join(folder, 'open'))
-    expect(admissionOf(restoreTrust(seed!.network, seed!.documents)).policy).toBe('open')
   })
 })
 
@@ -321,10 +311,10 @@ describe('the admission document', () => {
   })
 
   it('is written as a proposal if --keys is missing', async () => {
-    const words = ['network', 'policy', 'open', '--out', 'open.json', '--data', 'one', '--json']
+    const words = ['member', 'revoke', 'cd'.repeat(16), '--out', 'unsigned.json', '--data', 'one', '--json']
     const { code, out } = await instarHere(folder, words)
     expect([code, objectsOf(out).at(-1)]).toMatchObject([0, { kind: 'admission', complete: false }])
-    expect(admissionOf(await trusted()).policy).toBe('certificate')
+    expect(admissionOf(await trusted()).revoked).not.toContain('cd'.repeat(16))
   })
 })
 

@@ -301,7 +301,7 @@ function someStatus(network: string): PeerStatus {
       halts: [],
       decisions: []
     },
-    admission: { policy: 'open', admitted: true, revoked: 0, excluded: [], groups: [] },
+    admission: { admitted: true, revoked: 0, excluded: [], groups: [] },
     audit: { seq: 12, hash: 'ab'.repeat(32) },
     versions: [
       {

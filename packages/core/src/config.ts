@@ -16,10 +16,7 @@ export interface PeerConfig {
   readonly instar: string
   /** Whether the peer runs without neighbours. If so, a new peer begins at version 1 without waiting for announcements. */
   readonly alone: boolean
-  /**
-   * The peers listed in the operator's ticket or configuration. In an open network, only these peers are trusted to speed up this peer's
-   * upgrades.
-   */
+  /** The peers listed in the operator's ticket or configuration. A newcomer learns from them which version the network runs. */
   readonly namedPeers: ReadonlySet<string>
   readonly timing: Timing
   /** The policy of the configuration file; see `effectivePolicy`. */
@@ -43,10 +40,7 @@ export interface Timing {
    * display.
    */
   readonly lostAfterMs: number
-  /**
-   * In an open network, a peer that is silent for longer than this is treated as gone, so old versions can be retired without it. In a
-   * network with certificates, a silent peer is gone only when its certificate expires.
-   */
+  /** A peer that is silent for longer than this is forgotten, once it has no valid certificate. */
   readonly departedAfterMs: number
   /** An upgrade waits until the other peers serve the new version, but ignores peers that have been silent for longer than this (§1). */
   readonly introduceGraceMs: number

@@ -176,15 +176,9 @@ export { deadlineOf, overdueVersions } from './gates/overdue.js'
 export { peerWaits, type PeerWait } from './gates/peer-waits.js'
 export { isJournalEntry, type JournalEntry, type OperatorCommand } from './state/journal-entries.js'
 export { floorOf } from './lifecycle/announce.js'
-export { isVouchedCaller, differsFrom } from './gates/count.js'
+export { isAdmittedPeer, differsFrom, stoppingShare } from './gates/count.js'
 export { alarmingFailures } from './gates/pause.js'
-export {
-  guides,
-  hasSyncedWithTrustedPeer,
-  waitsForTicketPeer,
-  waitsForUnknownVersion,
-  isAlone
-} from './lifecycle/join.js'
+export { guides, hasSyncedWithMember, waitsForTicketPeer, waitsForUnknownVersion, isAlone } from './lifecycle/join.js'
 export { compactEntries } from './lifecycle/start/compact.js'
 export { divergedAt } from './state/history.js'
 export { haltOrForkOf, divergedWords, isLeftBehind } from './state/stop.js'
@@ -213,7 +207,7 @@ export type { RehearsedState, RoundTrip, RoundTripPlans } from './state/rehearse
 export { rehearsalPlan, type RehearsedPlans } from './lifecycle/introduce/rehearse-state.js'
 export { step } from './lifecycle/step.js'
 export { trialReport, type TrialReport } from './lifecycle/trial/trial-report.js'
-export { flawOfCertificate, openAdmission, type Admission } from './roster/admission.js'
+export { flawOfCertificate, type Admission } from './roster/admission.js'
 export {
   admittedPeers,
   byPeer,
@@ -229,7 +223,6 @@ export {
 } from './roster/entry.js'
 export { admittedMax, strangersMax, type Roster } from './roster/roster.js'
 export { firstOf } from './roster/sorted-list.js'
-export { isVouchedFor, stoppingShare } from './roster/vouched.js'
 export { contractIdOf, findSameContract, type CalledClass } from './version-log/same-contract.js'
 export { flawInHistory } from './version-log/flaw-in-history.js'
 export {

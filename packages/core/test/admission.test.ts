@@ -3,7 +3,6 @@ import {
   admittedPeers,
   chainIdPrefix,
   gatesOf,
-  openAdmission,
   exclusionReason,
   strangersMax,
   type Admission,
@@ -185,7 +184,6 @@ describe('an admission (R21)', () => {
         { troubleMonoMs: new Map(), announcement: statement, heardMonoMs: 0, admission },
         { wallMs: Date.parse('2030-01-01T00:00:00Z'), monoMs: 0 }
       )
-    expect(words(openAdmission)).toBeUndefined()
     expect(words(stranger)).toBe('it has presented no certificate')
     const at = Date.parse('2030-01-01T00:00:00Z')
     expect(words(certificate(peer, { fromMs: 0, untilMs: at }))).toBe(
@@ -201,11 +199,16 @@ describe('a departed peer', () => {
   it('is not added again when its old announcement is replayed (R21)', () => {
     const [simulation, peer] = onePeer(2)
     const { departedAfterMs } = peer.config().timing
-    hear(peer, troubled(peer, 'departed', { versions: [] }), openAdmission, departedAfterMs + 1)
+    hear(
+      peer,
+      troubled(peer, 'departed', { versions: [] }),
+      certificate(peer, { fromMs: 0, untilMs: 1 }),
+      departedAfterMs + 1
+    )
     hear(
       peer,
       troubled(peer, 'zero', { versions: [], floor: 0, running: { version: 0, chainId: '' } }),
-      openAdmission,
+      certificate(peer, { fromMs: 0, untilMs: 1 }),
       departedAfterMs + 1
     )
     expect(counted(peer)).toBe(0)

@@ -4,6 +4,7 @@ import { classUpgrade, repair, twinUpgrade, versions } from './descriptors.js'
 import { phaseOf } from './one-peer.js'
 import { Simulation, type SimulatedPeer, type SimulationOptions } from './simulation.js'
 import { budget } from '../../../test/property-budget.js'
+import { certificate } from './claims.js'
 
 type Shape = (version: number) => Partial<ClassUpgrade>
 
@@ -193,8 +194,7 @@ describe('a peer that returns after the others have upgraded', () => {
     simulation.run(() => simulation.nowMs >= sync)
     away.state.synced = false
     const ageMs = 3 * 86_400_000
-    for (const announcement of heard)
-      away.input({ fact: 'announcement', announcement, ageMs, admission: { by: 'policy' } })
+    for (const announcement of heard) away.input({ fact: 'announcement', announcement, ageMs, admission: certificate })
     expect(away.state.walk).toBeUndefined()
     expect(away.describe()).toContain('asks the other peers')
     const asked = simulation.nowMs
@@ -408,7 +408,7 @@ const manual = {
 } as const
 
 describe('a peer that returns', () => {
-  it('still waits ten seconds for a trusted neighbour after it has synced with a stranger', () => {
+  it('still waits ten seconds for an admitted neighbour after it has synced with a stranger', () => {
     const simulation = new Simulation({ peers: 2, seed: 1, timing: { introduceGraceMs: 1000 } })
     const [other, returning] = simulation.peers as [SimulatedPeer, SimulatedPeer]
     const [first, ...later] = versions(3)
@@ -423,7 +423,7 @@ describe('a peer that returns', () => {
     returning.input = fact => input(fact.fact === 'synced' ? { ...fact, peer: 'stranger' } : fact)
     const startedMs = simulation.nowMs
     returning.boot()
-    returning.input({ fact: 'announcement', announcement: other.announced!, ageMs: 0, admission: simulation.admission })
+    returning.input({ fact: 'announcement', announcement: other.announced!, ageMs: 0, admission: certificate })
     simulation.run(() => returning.state.running > 1)
     expect(returning.state.running).toBe(3)
     expect(simulation.nowMs - startedMs).toBeGreaterThanOrEqual(10_000)

@@ -1,17 +1,7 @@
-import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import { propertyRuns, budget } from '../../../test/property-budget.js'
-import {
-  comparePhases,
-  gatesOf,
-  openAdmission,
-  phases,
-  type Admission,
-  type ClassUpgrade,
-  type GateState,
-  type Phase
-} from '../src/index.js'
-import { certificate, claim, hear } from './claims.js'
+import { budget } from '../../../test/property-budget.js'
+import { comparePhases, gatesOf, type Admission, type ClassUpgrade, type GateState } from '../src/index.js'
+import { certificate, claim, hear, stranger } from './claims.js'
 import { classUpgrade, versions } from './descriptors.js'
 import { onePeer, phaseOf } from './one-peer.js'
 import { Simulation, type SimulatedPeer, type SimulationOptions } from './simulation.js'
@@ -34,10 +24,10 @@ function wait(simulation: Simulation, ms: number): void {
   simulation.run(() => simulation.nowMs >= untilMs, ms + 1)
 }
 
-describe('peers without a certificate in an open network', () => {
-  /** Creates an open network that runs version 1. Version 2 is not approved yet, and the last peer has not started. */
+describe('peers without a certificate', () => {
+  /** Creates a network that runs version 1. Version 2 is not approved yet, and the last peer has not started. */
   function beforeJoining(options: Partial<SimulationOptions> = {}): [Simulation, SimulatedPeer] {
-    const simulation = new Simulation({ peers: 3, seed: 1, open: true, asksOperators: true, ...options })
+    const simulation = new Simulation({ peers: 3, seed: 1, asksOperators: true, ...options })
     const [first, second, newcomer] = simulation.peers
     for (const peer of [first!, second!]) peer.boot()
     publish(simulation, 2, manual)
@@ -52,7 +42,7 @@ describe('peers without a certificate in an open network', () => {
   ])('cannot make a new peer run a version %s', (_, options) => {
     const [simulation, newcomer] = beforeJoining(options)
     newcomer.boot()
-    for (let i = 0; i < 5; i++) hear(newcomer, claim(simulation.peers[0]!, `liar ${i}`, 2, 'committed'), openAdmission)
+    for (let i = 0; i < 5; i++) hear(newcomer, claim(simulation.peers[0]!, `liar ${i}`, 2, 'committed'), stranger)
     newcomer.input({ fact: 'synced', peer: claim(newcomer, 'liar 0', 2, 'committed').peer })
     expect(newcomer.state.running, 'it relies only on the peer that its ticket names').toBe(0)
     simulation.run(() => newcomer.state.running > 0)
@@ -61,7 +51,7 @@ describe('peers without a certificate in an open network', () => {
   })
 
   it('cannot make a peer skip versions that most honest peers have not committed', () => {
-    const simulation = new Simulation({ peers: 3, seed: 1, open: true, asksOperators: true })
+    const simulation = new Simulation({ peers: 3, seed: 1, asksOperators: true })
     for (const peer of simulation.peers) peer.boot()
     const plans: number[] = []
     const [observed] = simulation.peers.slice(1)
@@ -71,13 +61,13 @@ describe('peers without a certificate in an open network', () => {
     }
     publish(simulation, 3)
     simulation.run(() => observed!.state.log.length === 3)
-    for (let i = 0; i < 3; i++) hear(observed!, claim(observed!, `liar ${i}`, 3, 'committed'), openAdmission)
+    for (let i = 0; i < 3; i++) hear(observed!, claim(observed!, `liar ${i}`, 3, 'committed'), stranger)
     simulation.run(() => observed!.isCommittedAt(3))
     expect([...new Set(plans)], 'each version has its own trial').toEqual([1, 2, 3])
   })
 
   it('cannot make several peers introduce a version at once', () => {
-    const simulation = new Simulation({ peers: 4, seed: 1, open: true })
+    const simulation = new Simulation({ peers: 4, seed: 1 })
     for (const peer of simulation.peers) peer.boot()
     const ramp = { introduceOverMs: 10 * minute, probationMs: minute }
     publish(simulation, 1, ramp)
@@ -85,7 +75,7 @@ describe('peers without a certificate in an open network', () => {
     publish(simulation, 2, ramp)
     simulation.run(() => simulation.peers.every(peer => peer.state.log.length === 2))
     for (const peer of simulation.peers)
-      for (let i = 0; i < 5; i++) hear(peer, claim(peer, `liar ${i}`, 2, 'committed'), openAdmission)
+      for (let i = 0; i < 5; i++) hear(peer, claim(peer, `liar ${i}`, 2, 'committed'), stranger)
     const isTrying = (peer: SimulatedPeer): boolean => ['introducing', 'probation'].includes(phaseOf(peer, 2) ?? '')
     let most = 0
     simulation.run(() => {
@@ -94,97 +84,6 @@ describe('peers without a certificate in an open network', () => {
     }, 60 * minute)
     expect(most).toBe(1)
   })
-
-  it('cannot outvote reported failures by claiming successes', () => {
-    const simulation = new Simulation({ peers: 1, seed: 1, open: true })
-    const [peer] = simulation.peers
-    peer!.boot()
-    peer!.input({ fact: 'operator', word: 'hold' })
-    publish(simulation, 2)
-    simulation.run(() => phaseOf(peer!, 2) === 'waiting')
-    for (let i = 0; i < 100; i++) hear(peer!, claim(peer!, `liar ${i}`, 2, 'committed'), openAdmission)
-    for (const name of ['one', 'other']) hear(peer!, claim(peer!, name, 2, 'failed'), openAdmission)
-    const health = gatesOf(peer!.state, peer!.state.versions.get(2)!, peer!.now)[1]
-    expect(health).toMatchObject({ name: 'health', state: { open: false } })
-  })
-
-  it('never make an honest peer load or run a version earlier than it otherwise would', () => {
-    const worlds = fc.record({
-      honest: fc.integer({ min: 2, max: 5 }),
-      liars: fc.integer({ min: 1, max: 12 }),
-      seed: fc.integer({ min: 1, max: 1_000_000 }),
-      lies: fc.array(
-        fc.record({
-          liar: fc.nat(),
-          atMs: fc.nat(30 * minute),
-          phase: fc.constantFrom(...phases),
-          version: fc.constantFrom(2, 3)
-        }),
-        { minLength: 5, maxLength: 60 }
-      )
-    })
-    fc.assert(
-      fc.property(worlds, ({ honest, liars, seed, lies }) => {
-        const alone = firstTimes(honest, seed, [])
-        const lied = firstTimes(
-          honest,
-          seed,
-          lies.map(lie => ({ ...lie, liar: lie.liar % liars }))
-        )
-        for (const [what, atMs] of lied) {
-          // Allow a few seconds of tolerance, because the extra messages shift the timing slightly. If a lie made a peer skip a wait, the
-          // difference would be at least a minute.
-          expect(atMs, what).toBeGreaterThanOrEqual((alone.get(what) ?? Infinity) - 5_000)
-        }
-      }),
-      { numRuns: propertyRuns(6) }
-    )
-  })
-
-  interface Lie {
-    readonly liar: number
-    readonly atMs: number
-    readonly phase: Phase
-    readonly version: number
-  }
-
-  /**
-   * Runs an open network in which every peer receives these false announcements. Returns the times at which each honest peer first loaded
-   * and first ran each version.
-   */
-  function firstTimes(honest: number, seed: number, lies: readonly Lie[]): Map<string, number> {
-    const simulation = new Simulation({ peers: honest, seed, open: true })
-    const times = new Map<string, number>()
-    for (const peer of simulation.peers) {
-      peer.killAt = (when, effect) => {
-        if (when === 'before' && effect.effect === 'switchHost')
-          for (const what of [
-            `runs ${effect.plan.object.version}`,
-            ...effect.plan.future.map(each => `loads ${each.revision}`)
-          ]) {
-            const key = `peer ${peer.index} ${what}`
-            if (!times.has(key)) times.set(key, simulation.nowMs)
-          }
-        return false
-      }
-      peer.boot()
-    }
-    const slow = { introduceOverMs: minute, probationMs: minute, stableMs: minute }
-    publish(simulation, 1, slow)
-    simulation.run(() => simulation.peers.every(peer => peer.isSettledAt(1) && peer.state.roster.size === honest - 1))
-    // Publish the versions at the same time in each run, so that the results can be compared.
-    const beginMs = 10 * minute
-    wait(simulation, beginMs - simulation.nowMs)
-    publish(simulation, 3, slow)
-    lies.forEach(({ liar, atMs, phase, version }, i) => {
-      for (const peer of simulation.peers)
-        simulation.always(peer, 1000 + atMs, () =>
-          hear(peer, claim(peer, `liar ${liar}`, version, phase, i + 1), openAdmission)
-        )
-    })
-    wait(simulation, 120 * minute)
-    return times
-  }
 })
 
 describe('dishonest peers with a certificate', () => {

@@ -1,13 +1,26 @@
-import { chainIdPrefix, sha256Hex, type Admission, type Announcement, type Phase } from '../src/index.js'
+import {
+  chainIdPrefix,
+  sha256Hex,
+  type Admission,
+  type Announcement,
+  type Phase,
+  type Fact,
+  type PeerState
+} from '../src/index.js'
 import { network } from './descriptors.js'
-import type { SimulatedPeer } from './simulation.js'
+
+/** The part of a simulated peer that these functions use. */
+interface Hearer {
+  readonly state: PeerState
+  input(fact: Fact): void
+}
 
 export const certificate: Admission = {
   by: 'certificate',
   fromMs: 0,
-  untilMs: Number.MAX_SAFE_INTEGER,
+  untilMs: Date.parse('3000-01-01'),
   class: 'Counter1',
-  groups: [],
+  groups: ['g', 'h'],
   serial: '0'.repeat(32)
 }
 
@@ -15,7 +28,7 @@ export const certificate: Admission = {
  * Creates an announcement of the peer `name`, in which the version has this phase. If the phase is `committed`, the peer also runs the
  * version.
  */
-export function claim(to: SimulatedPeer, name: string, version: number, phase: Phase, seq = 1): Announcement {
+export function claim(to: Hearer, name: string, version: number, phase: Phase, seq = 1): Announcement {
   const isCommitted = phase === 'committed'
   const running = isCommitted ? version : version - 1
   const ref = (of: number) => ({ version: of, chainId: chainIdPrefix(to.state.log, of) ?? 'a'.repeat(16) })
@@ -36,6 +49,9 @@ export function claim(to: SimulatedPeer, name: string, version: number, phase: P
   }
 }
 
-export function hear(peer: SimulatedPeer, announcement: Announcement, admission: Admission): void {
+export function hear(peer: Hearer, announcement: Announcement, admission: Admission): void {
   peer.input({ fact: 'announcement', announcement, ageMs: 0, admission })
 }
+
+/** The admission of a peer without a certificate. */
+export const stranger: Admission = { by: 'nothing', code: 'NotAdmitted', reason: 'it has presented no certificate' }

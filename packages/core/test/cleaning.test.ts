@@ -1,14 +1,7 @@
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { propertyRuns } from '../../../test/property-budget.js'
-import {
-  openAdmission,
-  sha256Hex,
-  previewCleanUp,
-  type Admission,
-  type ClassUpgrade,
-  type PeerState
-} from '../src/index.js'
+import { sha256Hex, previewCleanUp, type Admission, type ClassUpgrade, type PeerState } from '../src/index.js'
 import { classUpgrade, twinUpgrade, versions } from './descriptors.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
 
@@ -202,12 +195,10 @@ test('an isolated peer keeps all bundles at first, and later uses its stored ann
   expect(unanswered(26 * minuteMs, []).from).toBe(2)
   expect(unanswered(26 * minuteMs, [{ floor: 1, admission: stranger }]).from).toBe(2)
   // An isolated peer keeps all bundles for a day if it knows another peer. That peer may reconnect and report peers that need the bundles.
-  for (const admission of [openAdmission, certified]) {
-    expect(unanswered(26 * minuteMs, [{ floor: 3, admission }]).from).toBe('all')
-    expect(unanswered(1441 * minuteMs, [{ floor: 3, admission }]).from).toBe(2)
-    expect(unanswered(1441 * minuteMs, [{ floor: 1, admission }])).toMatchObject({
-      from: 1,
-      because: expect.stringContaining('may still run version 1') as string
-    })
-  }
+  expect(unanswered(26 * minuteMs, [{ floor: 3, admission: certified }]).from).toBe('all')
+  expect(unanswered(1441 * minuteMs, [{ floor: 3, admission: certified }]).from).toBe(2)
+  expect(unanswered(1441 * minuteMs, [{ floor: 1, admission: certified }])).toMatchObject({
+    from: 1,
+    because: expect.stringContaining('may still run version 1') as string
+  })
 })

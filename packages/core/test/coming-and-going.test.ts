@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest'
-import { openAdmission, type Announcement } from '../src/index.js'
+import { type Announcement } from '../src/index.js'
 import { certificate, claim, hear } from './claims.js'
 import { versions } from './descriptors.js'
 import { Simulation } from './simulation.js'
@@ -8,12 +8,8 @@ const minute = 60_000
 
 // With 10,000 peers and 1 % churn per hour, a peer starts every 36 seconds. A new peer needs several minutes before it serves the new
 // version, so there is never a moment at which all peers serve that version.
-it.each([
-  ['an open network', openAdmission, 10],
-  // With certificates, a few newcomers (under 5 % of the peers) do not delay the upgrade, so the expected minimum wait is 0.
-  ['a network with certificates', certificate, 0]
-])('an upgrade begins in %s although peers keep starting', (_, admission, leastMinutes) => {
-  const simulation = new Simulation({ peers: 1, seed: 1, open: admission === openAdmission })
+it('an upgrade begins although peers keep starting', () => {
+  const simulation = new Simulation({ peers: 1, seed: 1 })
   const peer = simulation.peers[0]!
   peer.boot()
   const [first, second] = versions(2)
@@ -21,7 +17,7 @@ it.each([
   simulation.run(() => peer.isSettledAt(1))
   simulation.publish(second!.descriptor)
   simulation.run(() => peer.state.log.length === 2)
-  for (let i = 0; i < 40; i++) hear(peer, claim(peer, `old ${i}`, 2, 'introduced'), admission)
+  for (let i = 0; i < 40; i++) hear(peer, claim(peer, `old ${i}`, 2, 'introduced'), certificate)
   const readyMs = simulation.nowMs
 
   for (let i = 0; i < 100; i++) {
@@ -29,13 +25,11 @@ it.each([
     const announce = (afterMs: number, content: () => Partial<Announcement>): void =>
       simulation.always(peer, i * 36_000 + afterMs, () => {
         const run = { id: 'a'.repeat(16), startedMs: simulation.wallMs() - afterMs, chosen: 0, refusesCommands: false }
-        hear(peer, { ...claim(peer, name, 2, 'introducing', 1 + afterMs), run, ...content() }, admission)
+        hear(peer, { ...claim(peer, name, 2, 'introducing', 1 + afterMs), run, ...content() }, certificate)
       })
     announce(0, () => ({ served: [1, 1] }))
     announce(3 * minute, () => ({ versions: [] }))
   }
   simulation.run(() => peer.state.running === 2, 30 * minute)
-  // In an open network, the peer first waits a while for newcomers, because they may be a large share of the network.
-  expect(simulation.nowMs - readyMs).toBeGreaterThan(leastMinutes * minute)
   expect(simulation.nowMs - readyMs).toBeLessThan(15 * minute)
 })

@@ -6,7 +6,6 @@ import {
   haltOrForkOf,
   chainIdPrefix,
   divergedAt,
-  openAdmission,
   routesOf,
   type Announcement,
   type ClassUpgrade,
@@ -19,6 +18,7 @@ import { peersWhere } from '../src/gates/count.js'
 import { classUpgrade, descriptor, twinUpgrade, versions } from './descriptors.js'
 import { phaseOf } from './one-peer.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
+import { certificate } from './claims.js'
 
 type Shape = (version: number) => ClassUpgrade
 const copies: Shape = version =>
@@ -227,7 +227,7 @@ describe('a peer with a different version history', () => {
         ...{ peer: `12D3KooW${'x'.repeat(36)}`, epoch: 1, seq, floor: 1, running: { version: 1, chainId: chainId(1) } },
         ...{ versions: [{ version: 2, chainId: chainId(2), phase: 'trial' }], ...over }
       }
-      peer.input({ fact: 'announcement', announcement, ageMs: 0, admission: openAdmission })
+      peer.input({ fact: 'announcement', announcement, ageMs: 0, admission: certificate })
     }
     const now = { wallMs: peer.simulation.wallMs(), monoMs: peer.simulation.nowMs }
     const counts = (version: number): boolean => peersWhere(peer.state, now, 'all', version, () => true).length === 1

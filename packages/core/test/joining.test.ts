@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
-import { openAdmission, type Admission, type Announcement, type ClassUpgrade, type Descriptor } from '../src/index.js'
-import { certificate, claim, hear } from './claims.js'
+import { type Admission, type Announcement, type ClassUpgrade, type Descriptor } from '../src/index.js'
+import { certificate, claim, hear, stranger } from './claims.js'
 import { classUpgrade, versions } from './descriptors.js'
 import { Simulation, type SimulatedPeer, type SimulationOptions } from './simulation.js'
 
@@ -178,22 +178,21 @@ describe('a new peer in a network of two classes', () => {
     if (ownClass !== undefined) peer.input({ fact: 'announcement', announcement, ageMs, admission })
     // Strangers claim that they have committed the newest version.
     for (const name of ownClass === undefined ? [] : ['x', 'y'])
-      hear(peer, { ...has(peer, name, 3), served: [3, 3] }, openAdmission)
+      hear(peer, { ...has(peer, name, 3), served: [3, 3] }, stranger)
     peer.input({ fact: 'synced', peer: relays[0]!.peer })
     return [peer.state.running, peer.state.lowest]
   }
 
   it.each([
-    ['is trusted', certificate, 0],
-    ['is silent', certificate, 86_400_000],
-    ['is not trusted', openAdmission, 0]
+    ['is reachable', certificate, 0],
+    ['is silent', certificate, 86_400_000]
   ])('follows the only peer of its own class, which %s', (_, admission, ageMs) => {
     expect(joinsAt({ floor: 2, served: [2, 3] }, admission, ageMs)).toEqual([2, 2])
     expect(joinsAt({ floor: 3, served: [3, 3] }, admission, ageMs)).toEqual([3, 3])
   })
 
   it('starts below the versions that the other class serves, if its own class is still there', () => {
-    expect(joinsAt({ floor: 1 }, openAdmission, 0, [3, 3])).toEqual([1, 1])
+    expect(joinsAt({ floor: 1 }, certificate, 86_400_000, [3, 3])).toEqual([1, 1])
   })
 
   it('follows the other class if it knows no peer of its own', () => {

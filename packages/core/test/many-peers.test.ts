@@ -1,5 +1,5 @@
 import { expect, it, vi } from 'vitest'
-import { admittedMax, openAdmission, type Phase } from '../src/index.js'
+import { admittedMax, type Phase } from '../src/index.js'
 import { schedulePeers } from '../src/lifecycle/upgrade/schedule-peers.js'
 import { talliesOf } from '../src/gates/count.js'
 import { certificate, claim, hear } from './claims.js'
@@ -99,7 +99,7 @@ it('evaluates the schedule once for many announcements, and does not upgrade on 
 it('forgets a departed peer even during a constant stream of announcements, and keeps silent peers with a certificate', () => {
   const { simulation, peer, announce } = amongMany()
   const visitor = claim(peer, 'visitor', 2, 'waiting')
-  hear(peer, visitor, openAdmission)
+  hear(peer, visitor, { by: 'nothing', code: 'NotAdmitted', reason: 'no certificate' })
   const act = vi.spyOn(peer, 'act')
   simulation.nowMs += peer.state.config.timing.departedAfterMs + 1
   announce(0, 'fetching')
@@ -108,13 +108,13 @@ it('forgets a departed peer even during a constant stream of announcements, and 
 })
 
 it('accepts announcements from a peer that the operator has listed, even if unknown peers have filled the roster', () => {
-  const simulation = new Simulation({ peers: 2, seed: 1, open: true })
+  const simulation = new Simulation({ peers: 2, seed: 1 })
   const [named, peer] = [simulation.peers[0]!, simulation.peers[1]!]
   peer.boot()
   const { roster } = peer.state
   vi.spyOn(roster, 'size', 'get').mockReturnValue(admittedMax)
   const stranger = claim(peer, 'stranger', 2, 'waiting')
-  hear(peer, stranger, openAdmission)
-  hear(peer, { ...stranger, peer: named.id }, openAdmission)
+  hear(peer, stranger, certificate)
+  hear(peer, { ...stranger, peer: named.id }, certificate)
   expect([...roster.values()].map(each => each.announcement.peer)).toEqual([named.id])
 })

@@ -16,7 +16,6 @@ import {
   isReachable,
   isStopped,
   isFailurePhase,
-  isVouchedFor,
   phaseAt,
   serves,
   sha256Hex,
@@ -57,11 +56,10 @@ function classes(state: PeerState, version: number, now: Now) {
   byClass.delete(undefined)
   return [...byClass.keys()].sort().map(key => {
     const admitted = byClass.get(key)!
-    const vouched = admitted.filter(entry => isVouchedFor(state.config, entry))
     const own = key === keyOf(state.lineage) ? 1 : 0
     const isChanged = upgradeAt(state.log, classOf(admitted[0]!)!, version) !== undefined
-    const live = vouched.filter(entry => isReachable(entry, now.monoMs, state.config.timing.unreachableAfterMs))
-    return { admitted, vouched, isChanged, stoppingCount: Math.max(1, Math.ceil(0.05 * (live.length + own))) }
+    const live = admitted.filter(entry => isReachable(entry, now.monoMs, state.config.timing.unreachableAfterMs))
+    return { admitted, isChanged, stoppingCount: Math.max(1, Math.ceil(0.05 * (live.length + own))) }
   })
 }
 
@@ -74,7 +72,7 @@ export function failures(
 ): { peers: string[]; tried: number } | undefined {
   const untried = [undefined, 'known', 'fetching', 'rehearsing', 'superseded', 'halted', 'forked', 'diverged']
   const resumedMonoMs = state.resumedHere.get(version)?.monoMs ?? -Infinity
-  for (const { admitted, vouched, isChanged, stoppingCount } of classes(state, version, now)) {
+  for (const { admitted, isChanged, stoppingCount } of classes(state, version, now)) {
     if (!isChanged) continue
     const failed = admitted.filter(
       ({ announcement, troubleMonoMs }) =>
@@ -84,7 +82,7 @@ export function failures(
           (phaseAt(announcement, version) === 'superseded' || announcement.running.version > state.log.length))
     )
     const tried = new Set([
-      ...vouched
+      ...admitted
         .filter(each => committedOf(state, each) < (supersederOf(state.log, version) ?? Infinity))
         .filter(each => !untried.includes(phaseAt(each.announcement, version, committedOf(state, each)))),
       ...failed
@@ -120,12 +118,10 @@ export function line(state: PeerState, version: number, now: Now) {
   const hashOf = (peer: string): string => sha256Hex(peer, entryOf(state.log, version).descriptorHash)
   const by = Object.groupBy(ownClass(state, version, now), entry => {
     const phase = phaseAt(entry.announcement, version) ?? 'known'
-    const isVouched = isVouchedFor(state.config, entry)
     if (!isReachable(entry, now.monoMs, state.config.timing.unreachableAfterMs)) return 'gone'
     if (entry.announcement.floor >= version && committedOf(state, entry) < version) return 'gone'
-    if (entry.announcement.floor >= version) return isVouched ? 'committed' : 'gone'
+    if (entry.announcement.floor >= version) return 'committed'
     if (comparePhases(phase, 'retired') > 0) return 'gone'
-    if (comparePhases(phase, 'introduced') >= 0 && !isVouched) return 'gone'
     if (comparePhases(phase, 'introduced') >= 0) return serves(entry.announcement, version) ? 'passed' : 'skipped'
     return comparePhases(phase, 'introducing') >= 0 ? 'trying' : 'inLine'
   })
@@ -139,9 +135,9 @@ export function line(state: PeerState, version: number, now: Now) {
 }
 
 export function isCommittedElsewhere(state: PeerState, version: number, now: Now): boolean {
-  const vouched = ownClass(state, version, now).filter(entry => isVouchedFor(state.config, entry))
-  const committed = vouched.filter(entry => committedOf(state, entry) >= version)
-  return committed.length > vouched.length / 2
+  const admitted = ownClass(state, version, now)
+  const committed = admitted.filter(entry => committedOf(state, entry) >= version)
+  return committed.length > admitted.length / 2
 }
 
 /** The peers that keep a version from being retired. */
@@ -152,8 +148,8 @@ export function behind(state: PeerState, version: number, now: Now): string[] {
 }
 
 export function guides(state: PeerState, now: Now): RosterEntry[] {
-  return admittedPeers(state, now).filter(
-    entry => isVouchedFor(state.config, entry) && isReachable(entry, now.monoMs, state.config.timing.unreachableAfterMs)
+  return admittedPeers(state, now).filter(entry =>
+    isReachable(entry, now.monoMs, state.config.timing.unreachableAfterMs)
   )
 }
 
@@ -165,14 +161,7 @@ export function schedulePeers(
   now: Now
 ) {
   const others = peersAt(state, progress.version, now).flatMap(entry => factsOf(state, progress, entry, now) ?? [])
-  const vouched = others.filter(each => each.vouched)
-  const vouchedOrFailed = others.filter(
-    each => each.vouched || each.hasFailed === true || isFailurePhase(each.phase ?? 'known')
-  )
-  const first = new Set([
-    ...firstOfEachClass(self, others),
-    ...[vouched, vouchedOrFailed].flatMap(some => firstOfEachClass(self, some)).filter(each => each !== self)
-  ])
+  const first = new Set(firstOfEachClass(self, others))
   const placed = <T extends PeerFacts | SelfFacts>(each: T): T => (first.has(each) ? { ...each, place: 0 } : each)
   const isMember = (each: PeerFacts): boolean =>
     each.class === self.class && (isWholeClass || each.groups.some(group => self.groups.includes(group)))
@@ -221,7 +210,6 @@ function factsOf(
     place: placeOf(peer, entryOf(log, version).chainId),
     load,
     reachable: isReachable(entry, now.monoMs, config.timing.unreachableAfterMs),
-    vouched: isVouchedFor(config, entry),
     overstays: waitedMs(waited, peer, now.monoMs) > turnMs(state, version, phase)
   }
 }

@@ -1,13 +1,6 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import {
-  floorOf,
-  servedOldVersions,
-  openAdmission,
-  type Admission,
-  type Announcement,
-  type PeerState
-} from '../src/index.js'
+import { floorOf, servedOldVersions, type Admission, type Announcement, type PeerState } from '../src/index.js'
 import { classUpgrade, descriptor, network, repair, twinUpgrade, versions } from './descriptors.js'
 import { onePeer, phaseOf } from './one-peer.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
@@ -221,23 +214,24 @@ describe('a peer', () => {
     expect(past).toEqual([])
   })
 
-  it.each([
-    ['its certificate ends', 9 * day],
-    ['it counts as departed', undefined]
-  ] as const)('keeps a version for an admitted peer that is silent, until %s', (_, certificateMs) => {
-    const simulation = new Simulation({ peers: 1, seed: 1, timing: { lookEveryMs: hour, departedAfterMs: 12 * day } })
+  it('keeps a version for an admitted peer that is silent, until its certificate ends', () => {
+    const untilMs = 9 * day
+    const simulation = new Simulation({ peers: 1, seed: 1, timing: { lookEveryMs: hour } })
     const peer = simulation.peers[0]!
     peer.boot()
     const fromMs = simulation.wallMs()
-    const admission: Admission =
-      certificateMs === undefined
-        ? openAdmission
-        : { by: 'certificate', fromMs, untilMs: fromMs + certificateMs, class: 'Counter1', groups: [], serial: 's' }
+    const admission: Admission = {
+      by: 'certificate',
+      fromMs,
+      untilMs: fromMs + untilMs,
+      class: 'Counter1',
+      groups: [],
+      serial: 's'
+    }
     const log = versions(2, version => ({ classes: [classUpgrade(version, { retirement: { quietMs: 0 } })] }))
     for (const { descriptor } of log) simulation.publish(descriptor)
     peer.input({ fact: 'announcement', announcement: statement(1, log), ageMs: 0, admission })
     simulation.run(() => peer.state.versions.get(2)?.phase === 'committed', 5 * hour)
-    const untilMs = certificateMs ?? 12 * day
     pass(simulation, untilMs - 2 * hour)
     expect(peer.state.lowest).toBe(1)
     const [need] = servedOldVersions(peer.state, peer.now)

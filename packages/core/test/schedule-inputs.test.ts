@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest'
-import { openAdmission, type Announcement, type Effect, type Phase } from '../src/index.js'
+import { type Announcement, type Effect, type Phase } from '../src/index.js'
 import { scheduleInputs } from '../src/lifecycle/upgrade/schedule-inputs.js'
 import { certificate, claim, hear } from './claims.js'
 import { classUpgrade, versions } from './descriptors.js'
@@ -47,11 +47,9 @@ it('lists all peers of the class for a strategy that needs them', () => {
   expect(members.map(each => each.peer)).toEqual(members.map(each => each.peer).toSorted())
 })
 
-it('puts exactly one peer first in the order, and marks vouched peers', () => {
+it('puts exactly one peer first in the order', () => {
   const { know, inputs } = peerWithInputs()
   for (let i = 0; i < 5; i++) know(`${i}`, 'introduced')
-  know('visitor', 'introduced', {}, openAdmission)
   const { self, members } = inputs({ type: 'rolling', maxUnavailable: 1 })
   expect([self, ...members].filter(({ place }) => place === 0)).toHaveLength(1)
-  expect(members.filter(({ vouched }) => !vouched)).toHaveLength(1)
 })

@@ -5,11 +5,9 @@ import {
   defaultPolicy,
   defaultTiming,
   descriptorHash,
-  openAdmission,
   routesOf,
   sha256Hex,
   step,
-  type Admission,
   type Announcement,
   type Descriptor,
   type Effect,
@@ -30,6 +28,7 @@ import {
 } from '../src/index.js'
 import { network } from './descriptors.js'
 import { defined } from '../src/defined.js'
+import { certificate } from './claims.js'
 
 /** The data of a peer that survive a crash of its process. */
 interface Disk {
@@ -119,21 +118,9 @@ export interface SimulationOptions {
   readonly asksOperators?: boolean
   /** A custom schedule evaluator, which overrides `asksOperators`. Returning an error makes the evaluation fail. */
   readonly evaluate?: (effect: Extract<Effect, { effect: 'evaluateSchedule' }>) => ScheduleDecision | Error
-  /** If true, the network is open, and no peer has a certificate. By default, every peer has one. */
-  readonly open?: boolean
   readonly compact?: boolean
   /** Called with a line of text for every effect and every input event, in order. */
   readonly trace?: (line: string) => void
-}
-
-/** The certificate of every peer, unless the network is open. */
-const certificate: Admission = {
-  by: 'certificate',
-  fromMs: 0,
-  untilMs: Number.MAX_SAFE_INTEGER,
-  class: 'Counter1',
-  groups: [],
-  serial: '0'.repeat(32)
 }
 
 const genesisWallMs = Date.parse('2026-01-01T00:00:00.000Z')
@@ -201,13 +188,9 @@ export class Simulation {
     for (const peer of this.peers) {
       if (peer === from || !peer.isUp) continue
       this.later(peer, 1 + this.random(50), () =>
-        peer.input({ fact: 'announcement', announcement, ageMs: 0, admission: this.admission })
+        peer.input({ fact: 'announcement', announcement, ageMs: 0, admission: certificate })
       )
     }
-  }
-
-  get admission(): Admission {
-    return this.options.open === true ? openAdmission : certificate
   }
 
   wallMs(): number {
@@ -300,8 +283,8 @@ export class SimulatedPeer {
     this.simulation.later(this, 5, () => {
       const others = this.simulation.peers.filter(each => each !== this)
       for (const { announced } of others) {
-        const { admission } = this.simulation
-        if (announced !== undefined) this.input({ fact: 'announcement', announcement: announced, ageMs: 0, admission })
+        if (announced !== undefined)
+          this.input({ fact: 'announcement', announcement: announced, ageMs: 0, admission: certificate })
       }
       for (const { id } of others.length === 0 ? [this] : others) this.input({ fact: 'synced', peer: id })
     })

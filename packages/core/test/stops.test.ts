@@ -3,7 +3,6 @@ import {
   compactEntries,
   gatesOf,
   healthGate,
-  openAdmission,
   routesOf,
   type ClassUpgrade,
   type Descriptor,
@@ -198,7 +197,7 @@ describe('a resume', () => {
         ...{ peer: `12D3KooW${name.padEnd(36, 'x')}`, running: running!, versions: [{ ...second!, phase }] },
         ...{ floor: 1, epoch: 1, seq: ++seq }
       }
-      peer.input({ fact: 'announcement', announcement, ageMs, admission: openAdmission })
+      peer.input({ fact: 'announcement', announcement, ageMs, admission: certificate })
     }
     const isOpen = (): boolean => {
       const now = { wallMs: simulation.wallMs(), monoMs: simulation.nowMs }

@@ -8,7 +8,6 @@ import {
   guides,
   healthGate,
   servedOldVersions,
-  openAdmission,
   phases,
   type Admission,
   type Announcement
@@ -17,7 +16,7 @@ import { lineOf } from '../src/lifecycle/introduce/ramp.js'
 import { isCommittedElsewhere } from '../src/lifecycle/upgrade/catch-up.js'
 import { schedulePeers } from '../src/lifecycle/upgrade/schedule-peers.js'
 import { noteWaits } from '../src/lifecycle/upgrade/wait-times.js'
-import { claim } from './claims.js'
+import { certificate, claim } from './claims.js'
 import { classUpgrade, versions } from './descriptors.js'
 import { phaseOf } from './one-peer.js'
 import * as recount from './recount.js'
@@ -73,8 +72,8 @@ function randomEvent(peer: SimulatedPeer, others: number, seq: number): void {
       groups: pick(['a', 'b'], ['b']),
       serial: '0'
     },
-    openAdmission,
-    openAdmission,
+    certificate,
+    certificate,
     { by: 'nothing', code: 'NotAdmitted', reason: 'it has presented no certificate' }
   )
   const running = mostly(2, 1, 3, 3, 4)

@@ -57,7 +57,7 @@ export async function start(change: Partial<HostPlan> = {}, watch = { stallMs: 1
     log: pino({ level: 'silent' }),
     now: () => performance.now(),
     watch,
-    isVouched: caller => caller === 'member',
+    isAdmitted: caller => caller === 'member',
     onFault: fault => faults.push(fault),
     onExit: exit => exits.push(exit)
   })

@@ -16,8 +16,6 @@ export interface LocalNetworkInit {
   /** Gives the first peer a copy of `adopt`, instead of the folder itself. */
   readonly copy?: boolean
   readonly durability?: 'os' | 'disk'
-  /** The admission policy. With the default, `certificate`, every peer of this network gets a certificate. */
-  readonly policy?: 'open' | 'certificate'
 }
 
 /** Options of `instar upgrade build`, in the same form as on the command line. */
@@ -61,9 +59,9 @@ const upgradeOptions = [
 
 export async function createLocalNetwork(init: LocalNetworkInit): Promise<LocalNetwork> {
   const network = new LocalNetwork(init.directory ?? (await mkdtemp(join(tmpdir(), 'instar-'))))
-  const { durability = 'os', policy = 'certificate', adopt, copy, classes } = init
+  const { durability = 'os', adopt, copy, classes } = init
   const data = join(network.directory, 'peer-1')
-  const given = toOptions({ data, keys: network.keysDirectory, durability, policy, adopt, copy, class: classes })
+  const given = toOptions({ data, keys: network.keysDirectory, durability, adopt, copy, class: classes })
   await instar(['network', 'create', '--no-passphrase', ...given])
   return network
 }

@@ -13,7 +13,6 @@ import {
   propose,
   signProposal,
   trust,
-  type AdmissionPolicy,
   type Exclusion,
   type Keystore,
   type MetadataRole,
@@ -39,11 +38,7 @@ export interface TestNetwork {
     signers?: readonly Signer[]
   ) => Promise<Uint8Array>
   /** Signs the next admission document. Earlier revocations and exclusions stay. */
-  readonly admission: (
-    policy: AdmissionPolicy,
-    revoke?: readonly string[],
-    exclude?: readonly Exclusion[]
-  ) => Promise<Uint8Array>
+  readonly admission: (revoke?: readonly string[], exclude?: readonly Exclusion[]) => Promise<Uint8Array>
   /** Issues a certificate for a peer with the admission key. By default, it is valid for 30 days from now. */
   readonly admit: (peer: string, more?: { lifeMs?: number; nowMs?: number; serial?: string }) => Promise<Uint8Array>
   readonly refresh: () => Promise<readonly Uint8Array[]>
@@ -55,18 +50,13 @@ export interface TestNetwork {
  *
  * @param nowMs - the time of the creation. Default: now
  */
-export async function makeNetwork(
-  genesis: Partial<Descriptor> = {},
-  nowMs = Date.now(),
-  policy: AdmissionPolicy = 'certificate'
-): Promise<TestNetwork> {
+export async function makeNetwork(genesis: Partial<Descriptor> = {}, nowMs = Date.now()): Promise<TestNetwork> {
   const directory = await temporaryDirectory()
   const keystore = await createKeystore(join(directory, 'keys'), 'unencrypted')
   const created = await createNetwork({
     keystore,
     descriptor: network => ({ ...descriptorOf(network, 1, network), ...genesis }),
-    nowMs,
-    policy
+    nowMs
   })
   const documents = [...Object.values(created.documents), created.descriptor]
   let state = documents.reduce(fed, emptyTrust(created.network))
@@ -108,9 +98,9 @@ export async function makeNetwork(
       state = all.reduce(fed, state)
       return all
     },
-    async admission(policy, revoke = [], exclude = []) {
+    async admission(revoke = [], exclude = []) {
       const nextMs = nowMs + ++moments * 1000
-      const { body } = propose('admission', { policy, revoke, exclude }, { trusted: state, nowMs: nextMs })
+      const { body } = propose('admission', { revoke, exclude }, { trusted: state, nowMs: nextMs })
       return sign('admission', body)
     },
     admit: (peer, more = {}) =>

@@ -10,7 +10,6 @@ import {
   defaultPolicy,
   defaultTiming,
   defined,
-  openAdmission,
   step,
   type Admission,
   type Announcement,
@@ -31,6 +30,7 @@ import { syncProtocol } from '../src/sync/messages.js'
 import { Sync } from '../src/sync/sync.js'
 import type { TrustFact } from '../src/trust/trust-change-reporter.js'
 import { TrustService } from '../src/trust/trust-service.js'
+import { certificate } from '../../core/test/claims.js'
 
 export interface TestPeer {
   readonly directory: DataDirectory
@@ -73,6 +73,8 @@ export interface TestPeerInit {
   readonly syncLimits?: Partial<typeof syncLimits>
   /** If true, the trust documents decide which peers are admitted. Otherwise all peers are. */
   readonly judges?: boolean
+  /** Selects peers that need a certificate even without `judges`. */
+  readonly isStranger?: (peer: string) => boolean
   readonly namedPeers?: ReadonlySet<string>
   /** If true, the peer still has to choose its first version from the announcements of other peers. */
   readonly isJoining?: boolean
@@ -158,7 +160,8 @@ export async function startPeer(init: TestPeerInit): Promise<TestPeer> {
     store,
     ...defined({ rates: init.rates }),
     log,
-    judge: announcer => (init.judges === true ? admission.judge(announcer) : openAdmission),
+    judge: announcer =>
+      init.judges === true || init.isStranger?.(announcer.peer) === true ? admission.judge(announcer) : certificate,
     namedPeers: init.namedPeers ?? new Set(),
     ownCertificate: () => admission.own()?.text,
     monoMs: () => performance.now(),

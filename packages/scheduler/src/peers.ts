@@ -1,26 +1,18 @@
 import type { Labels, PeerCount, ScheduleInputs } from '@instar/core'
 import { standingOf, type Standing } from './standing.js'
 
-// Peers can lie in announcements (docs/internals/protocol/claims.md). This file counts peers so that untrusted peers can delay an upgrade but never
-// speed it up. To keep that guarantee, a schedule must follow two rules. High `ready` and `committed` counts may only be reasons to
-// upgrade. All other counts may only be reasons to wait.
-
 /**
- * The other peers that a schedule can count: by default, all peers with this peer's class.
+ * The other admitted peers that a schedule can count: by default, all peers with this peer's class.
  *
- * Counts of `ready` and `committed` include only trusted peers (see `vouched`). Other counts include all admitted peers. An unreachable
- * peer is included only if its last announcement said that it was upgrading, or that the version had failed.
+ * An unreachable peer is included only if its last announcement said that it was upgrading, or that the version had failed.
  */
 export interface Peers {
   /** Counts the peers with this upgrade status. If `labels` is given, counts only peers that have all those labels. */
   count(standing: Standing, labels?: Labels): number
-  /**
-   * The fraction of peers with this upgrade status, from 0 to 1. The denominator is the number of trusted peers, plus any untrusted peers
-   * that `count` includes. If the denominator is 0, the result is 0.
-   */
+  /** The fraction of peers with this upgrade status, from 0 to 1. Without any peers, the result is 0. */
   share(standing: Standing, labels?: Labels): number
-  /** Counts the trusted peers: those that have a certificate or that the operator has listed. */
-  vouched(labels?: Labels): number
+  /** Counts the peers, whatever their upgrade status. */
+  admitted(labels?: Labels): number
   /**
    * Returns sample ids of peers with this upgrade status, for messages. Among peers with identical attributes, at most three ids are
    * returned.
@@ -68,19 +60,14 @@ function peersOf(all: readonly Row[], matches: (peer: PeerRow) => boolean, ofSil
   const selected = all.filter(({ facts }) => matches(facts))
   const rows = selected.filter(row => isSilent(row) === ofSilent)
   const counted = (standing: Standing, labels?: Labels): readonly Row[] =>
-    rows.filter(
-      row =>
-        hasStanding(row, standing) && (row.facts.vouched || !needsVouched(standing)) && hasLabels(row.facts, labels)
-    )
+    rows.filter(row => hasStanding(row, standing) && hasLabels(row.facts, labels))
   const count = (standing: Standing, labels?: Labels): number => sum(counted(standing, labels))
-  const vouched = (labels?: Labels): number =>
-    sum(rows.filter(({ facts }) => facts.vouched && hasLabels(facts, labels)))
+  const admitted = (labels?: Labels): number => sum(rows.filter(({ facts }) => hasLabels(facts, labels)))
   return {
     count,
-    vouched,
+    admitted,
     share(standing, labels) {
-      const others = counted(standing, labels).filter(({ facts }) => !facts.vouched)
-      const total = vouched(labels) + sum(others)
+      const total = admitted(labels)
       return total === 0 ? 0 : count(standing, labels) / total
     },
     some: (standing, labels) => counted(standing, labels).flatMap(({ named }) => named),
@@ -89,11 +76,6 @@ function peersOf(all: readonly Row[], matches: (peer: PeerRow) => boolean, ofSil
     silent: () => peersOf(selected, () => true, true),
     only: matchesToo => peersOf(selected, matchesToo, ofSilent)
   }
-}
-
-/** Whether only trusted peers are counted for this status. That is the case if a false claim could make other peers upgrade early. */
-function needsVouched(standing: Standing): boolean {
-  return standing === 'ready' || standing === 'committed'
 }
 
 /** Whether a peer has all of these labels. */

@@ -4,9 +4,8 @@ import type { ScheduleFacts } from './facts.js'
 import { hasLabels, type PeerRow, type Peers } from './peers.js'
 import { formatPeerList } from './words.js'
 
-// Some strategies let peers upgrade in stages. A stage begins when nearly all trusted peers of the earlier stages have committed the
-// version. Untrusted peers can delay a stage, but never start it early. A peer that joins during the roll-out is assigned a stage like any
-// other peer.
+// Some strategies let peers upgrade in stages. A stage begins when nearly all peers of the earlier stages have committed the
+// version. A peer that joins during the roll-out is assigned a stage like any other peer.
 
 /** The next stage begins when this share of the peers in earlier stages has committed. The rest may be offline or newly joined. */
 const doneShare = 0.9
@@ -65,13 +64,13 @@ function waitOfStage(
   if (!isLoneFailure && (tried.share('failed') > failedShare || 1 - earlier.share('failed') < doneShare))
     return pauseForFailures(name, tried)
   if (index === 0) return undefined
-  const isOneLeft = canOutvote && earlier.vouched() - earlier.count('committed') === 1
+  const isOneLeft = canOutvote && earlier.admitted() - earlier.count('committed') === 1
   if (isOneLeft && now >= self.readyMs + index * (beginMs + 2 * inputs.stableMs)) return undefined
-  if (earlier.vouched() > 0) return waitUntilCommitted(`${stage} waits for`, earlier, doneShare)
+  if (earlier.admitted() > 0) return waitUntilCommitted(`${stage} waits for`, earlier, doneShare)
   // Switching off the only canary must not start the next stage.
   const silent = earlier.silent()
-  if (silent.vouched() > 0) return waitUntilCommitted(`${stage} waits for`, silent, doneShare)
-  // No trusted peer can confirm that the earlier stages succeeded. Wait two trial periods per stage, so that failures can be announced.
+  if (silent.admitted() > 0) return waitUntilCommitted(`${stage} waits for`, silent, doneShare)
+  // No peer can confirm that the earlier stages succeeded. Wait two trial periods per stage, so that failures can be announced.
   const fromMs = self.readyMs + index * 2 * inputs.stableMs
   if (now >= fromMs) return undefined
   return wait(`${stage} begins at ${new Date(fromMs).toISOString()}`, { kind: 'time', untilMs: fromMs })
@@ -91,7 +90,7 @@ export function pauseForFailures(name: string, peers: Peers): ScheduleDecision {
 export function waitUntilCommitted(words: string, peers: Peers, share: number): ScheduleDecision | undefined {
   if (peers.share('committed') >= share) return undefined
   const left = (['upgrading', 'ready', 'behind'] as const).flatMap(standing => peers.some(standing))
-  const count = peers.vouched() - peers.count('committed')
+  const count = peers.admitted() - peers.count('committed')
   return waitForPeers(`${words} ${formatPeerList({ peers: left, count })}`, left)
 }
 
@@ -108,7 +107,7 @@ export function inOrderOfTurns(peers: readonly PeerFacts[], { stages }: Schedule
 
 /**
  * Turns follow the stages, or else peers would wait for each other in a circle. With percentage stages, they also follow the roll-out
- * positions. Peers that trust different peers can disagree about who is in such a stage, but they agree on who has the lower position.
+ * positions. Peers that know different peers can disagree about who is in such a stage, but they agree on who has the lower position.
  */
 function compareTurns(stages: readonly Stage[], a: Placed, b: Placed): number {
   const difference = stageOf(stages, a) - stageOf(stages, b)

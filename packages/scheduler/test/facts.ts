@@ -23,7 +23,6 @@ export function other(peer: string, phase: Phase = 'introduced', over: Partial<P
     place: 0.5,
     load: 0,
     reachable: true,
-    vouched: true,
     overstays: false,
     ...over
   }

@@ -178,7 +178,7 @@ function factsAbout(member: Member, nowMs: number): PeerFacts {
   const phase = member.lie ?? member.phase
   return {
     ...{ peer: member.peer, class: member.class, groups: member.groups, labels: member.labels, place: member.place },
-    ...{ phase, running: phase === 'committed' || phase === 'trial' ? version : 1, load: 0, vouched: true },
+    ...{ phase, running: phase === 'committed' || phase === 'trial' ? version : 1, load: 0 },
     reachable: member.lostMs === undefined || nowMs - member.lostMs <= silentMs,
     overstays: false
   }

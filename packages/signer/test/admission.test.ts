@@ -24,16 +24,16 @@ const terms = { class: 'Set1', groups: ['north'], nowMs, lifeMs: 30 * dayMs, pee
 const inAMonth = nowMs + 30 * dayMs
 
 let home: TestNetwork
-/** The trust state of a new network. Its policy is `certificate`, and no certificate is revoked. */
+/** The trust state of a new network. No certificate is revoked. */
 let trusted: TrustState
 
 beforeAll(async () => {
   home = await testNetwork({ admission: 1 })
-  trusted = feed(home.state, [await signAdmission(2, 'certificate', home.keystore.keysFor('admission'))])
+  trusted = feed(home.state, [await signAdmission(2, home.keystore.keysFor('admission'))])
 })
 
 const revoking = (...serials: string[]) =>
-  signAdmission(3, 'certificate', home.keystore.keysFor('admission'), [[revokedPath, { format: 1, serials }]])
+  signAdmission(3, home.keystore.keysFor('admission'), [[revokedPath, { format: 1, serials }]])
 const issue = (over: Partial<typeof terms> = {}, signers = home.keystore.keysFor('admission')) =>
   issueCertificate({ network: home.network, ...terms, ...over }, signers)
 

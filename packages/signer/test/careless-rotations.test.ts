@@ -100,7 +100,7 @@ beforeAll(async () => {
   begun = feed(begun, [
     resume,
     await signHalt(3, [orderAt(begun, 2)], [net.key('halt')]),
-    await signAdmission(2, 'certificate', [net.key('admission')], [[revokedPath, { format: 1, serials: [serial] }]])
+    await signAdmission(2, [net.key('admission')], [[revokedPath, { format: 1, serials: [serial] }]])
   ])
 })
 
@@ -201,7 +201,6 @@ function expectShut(state: TrustState): void {
   const isHalted = haltsOf(state).get(2)?.order === 'halt'
   const isFresh = freshUntilMs(state) > nowMs
   expect(isHalted || !isFresh, 'version 2 may start').toBe(true)
-  expect(admissionOf(state).policy).toBe('certificate')
   if (isFresh) expect(admissionOf(state).revoked).toContain(serial)
 }
 
@@ -252,9 +251,11 @@ describe('rotations and renewals, written and published in any order', () => {
           const order = orderFor(trusted, { version: 2, order: 'resume', reason: 'it is well', nowMs })
           return propose('halt', { orders: [order] }, { trusted, nowMs })
         })
-        await simulation.writeAndPublish(trusted => propose('admission', { policy: 'open' }, { trusted, nowMs }))
+        await simulation.writeAndPublish(trusted =>
+          propose('admission', { revoke: ['0c'.repeat(16)] }, { trusted, nowMs })
+        )
         expect(haltsOf(simulation.here).get(2)?.order).toBe('resume')
-        expect(admissionOf(simulation.here).policy).toBe('open')
+        expect(admissionOf(simulation.here).revoked).toContain('0c'.repeat(16))
       }),
       { numRuns: propertyRuns(40) }
     )

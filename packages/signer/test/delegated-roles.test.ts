@@ -66,7 +66,6 @@ describe('a new network', () => {
     expect(keyOf(net.state, 'admission', key.keyId)).toEqual(key)
     expect(keyOf(net.state, 'halt', key.keyId)).toBeUndefined()
     expect(orders(net.state)).toEqual([])
-    expect(admissionOf(net.state).policy).toBe('certificate')
     expect(freshUntilMs(net.state)).toBe(nowMs + 7 * dayMs)
   })
 
@@ -177,7 +176,7 @@ describe('admission', () => {
       members: [member],
       limit: 1
     }
-    const document = await signAdmission(2, 'certificate', keysOf(net).admission, [
+    const document = await signAdmission(2, keysOf(net).admission, [
       [revokedPath, { format: 1, serials }],
       [excludedPath, { format: 1, peers: [{ peer: gone, upToEpoch: 7 }, { peer: member }] }],
       [groupPath('eu'), group]
@@ -185,7 +184,6 @@ describe('admission', () => {
     expect(factsOf(net.state, document)).toContainEqual({ fact: 'admissionChanged' })
     const state = feed(net.state, [document])
     expect(admissionOf(state)).toEqual({
-      policy: 'certificate',
       revoked: new Set(serials),
       excluded: new Map([
         [gone, { peer: gone, upToEpoch: 7 }],
@@ -202,30 +200,30 @@ describe('admission', () => {
       expect(text).toContain(line)
   })
 
-  it('admits only peers with a certificate if no admission document verifies', async () => {
+  it('is missing if it is withheld, or if its keys are replaced', async () => {
     const withheld = feed(
       emptyTrust(net.network),
       Object.entries(net.created.documents).flatMap(([name, bytes]) => (name === 'admission' ? [] : [bytes]))
     )
-    expect(admissionOf(withheld).policy).toBe('certificate')
+    expect(withheld.admission).toBeUndefined()
     expect(freshUntilMs(withheld)).toBe(0)
     const keys = [createKeyPair()]
     const delegations = delegationsOf({ admission: keys })
     const targets = await signTargets(2, [net.created.descriptor], [net.key('targets')], later(dayMs), delegations)
     expect(factsOf(net.state, targets)).toContainEqual({ fact: 'admissionChanged' })
     const rotated = feed(net.state, [targets])
-    expect(admissionOf(rotated).policy).toBe('certificate')
-    expect(admissionOf(feed(rotated, [await signAdmission(2, 'open', keys)])).policy).toBe('open')
+    expect(rotated.admission).toBeUndefined()
+    expect(feed(rotated, [await signAdmission(2, keys)]).admission?.version).toBe(2)
   })
 
-  it.each<[string, Parameters<typeof signAdmission>[3]]>([
+  it.each<[string, Parameters<typeof signAdmission>[2]]>([
     ['serials out of order', [[revokedPath, { format: 1, serials: ['ab'.repeat(16), '0f'.repeat(16)] }]]],
     ['excluded peers out of order', [[excludedPath, { format: 1, peers: [{ peer: member }, { peer: gone }] }]]],
     ['one peer excluded twice', [[excludedPath, { format: 1, peers: [{ peer: gone }, { peer: gone }] }]]],
     ['a path of another role', [['upgrades/2', { format: 1 }]]],
     ['a value of a newer format', [[revokedPath, { format: 2, serials: [] }]]]
   ])('is refused with %s', async (_name, more) => {
-    expect(outcome(net.state, await signAdmission(2, 'open', keysOf(net).admission, more))).toBe('reject BadMetadata')
+    expect(outcome(net.state, await signAdmission(2, keysOf(net).admission, more))).toBe('reject BadMetadata')
   })
 })
 
@@ -234,7 +232,7 @@ describe('the snapshot', () => {
     const online = { snapshot: net.key('snapshot'), timestamp: net.key('timestamp') }
     const state = feed(net.state, [
       await signHalt(4, [orderAt(net.state, 1)], [net.key('halt')]),
-      await signAdmission(7, 'open', keysOf(net).admission),
+      await signAdmission(7, keysOf(net).admission),
       await signTargets(2, [net.created.descriptor], [net.key('targets')], later(dayMs * 400), delegations())
     ])
     const { documents } = await refreshTimestamp(state, online, nowMs)
@@ -303,6 +301,5 @@ it('describes halts and the keys of each role', async () => {
   const text = explainTrust(state, nowMs).join('\n')
   expect(text).toContain('version 1 is HALTED since 2030-01-01T00:00:00Z: it hurts')
   expect(text).toContain('  halt: 1 of 2 keys')
-  expect(text).toContain('policy certificate: only peers with a certificate count in decisions')
   expect(nextVersionFields(state).version).toBe(2)
 })

@@ -69,7 +69,7 @@ beforeAll(async () => {
     ...[...Object.values(net.created.documents), one, second, two],
     ...[await signHalt(2, [orderAt(atTwo, 2)], [halt[0]!]), await signHalt(2, [resume], [halt[1]!])],
     await signHalt(3, [orderAt(atTwo, 1)], [halt[0]!]),
-    await signAdmission(2, 'certificate', admission),
+    await signAdmission(2, admission),
     ...[await signSnapshot(2, { targets: 2, halt: 2, admission: 1 }, snapshot[0]!)],
     ...[await signSnapshot(3, { targets: 2, admission: 2 }, snapshot[1]!), await signTimestamp(3, 3, timestamp[1]!)],
     ...[await signTargets(3, [one, two, three], [a!, c!], year, after), three],
@@ -78,7 +78,7 @@ beforeAll(async () => {
     await signDocument({ ...nextRoot(2, keysOf(net), { targets: 2 }), instar: decided }, root),
     // Peers may disagree about which halts were signed with the lost key. A halt document from the new key ends the disagreement, because
     // it has an order for each of the two versions.
-    ...[await signAdmission(3, 'certificate', admission), await signHalt(5, [orderAt(atTwo, 1), resume], [newHalt])],
+    ...[await signAdmission(3, admission), await signHalt(5, [orderAt(atTwo, 1), resume], [newHalt])],
     await signSnapshot(4, { targets: 4, halt: 5, admission: 3 }, snapshot[0]!),
     await signTimestamp(4, 4, timestamp[0]!, 7.5 * dayMs)
   ]
@@ -115,7 +115,7 @@ describe('halt, admission and decisions', () => {
     expect(essence(final)).toMatchObject({
       fresh: nowMs + 7.5 * dayMs,
       forks: [],
-      admission: { policy: 'certificate' }
+      admission: { revoked: new Set() }
     })
     expect(trustedUpgrades(final)).toHaveLength(3)
     // A halt no longer applies if it refers to a descriptor that the root key holders rejected.
@@ -137,7 +137,7 @@ describe('halt, admission and decisions', () => {
       fc.property(shuffled(count), order => {
         let state = emptyTrust(net.network)
         const heard = { halted: new Set<number>(), forked: new Set<number>(), decided: new Map<number, string>() }
-        let policy = admissionOf(state)
+        let admission = admissionOf(state)
         for (const i of [...order, ...order]) {
           const { facts, state: next } = trust(state, life[i]!, nowMs)
           state = next
@@ -146,11 +146,11 @@ describe('halt, admission and decisions', () => {
             if (each.fact === 'resumed') heard.halted.delete(each.version)
             if (each.fact === 'forked') heard.forked.add(each.version)
             if (each.fact === 'decided') heard.decided.set(each.version, each.keep)
-            if (each.fact === 'admissionChanged') policy = admissionOf(state)
+            if (each.fact === 'admissionChanged') admission = admissionOf(state)
           }
           const halted = [...haltsOf(state).values()].filter(each => each.order === 'halt').map(each => each.version)
           expect([...heard.halted].sort()).toEqual(halted)
-          expect(policy).toEqual(admissionOf(state))
+          expect(admission).toEqual(admissionOf(state))
           for (const { version } of forksOf(state)) expect(heard.forked.has(version)).toBe(true)
           expect(heard.decided).toEqual(decisionsOf(state))
         }

@@ -19,7 +19,6 @@ import {
   toExpires,
   type SnapshotNumbers
 } from '../src/authoring/bodies.js'
-import { policyPath } from '../src/metadata/admission.js'
 import type { JsonObject } from '../src/metadata/canonical.js'
 import {
   isDelegated,
@@ -35,7 +34,6 @@ import {
   emptyTrust,
   nextVersionFields,
   trust,
-  type AdmissionPolicy,
   type CreatedNetwork,
   type HaltOrder,
   type Keystore,
@@ -244,12 +242,10 @@ export function signHalt(
 
 export function signAdmission(
   number: number,
-  policy: AdmissionPolicy,
   signers: readonly Signer[],
-  more: readonly (readonly [path: string, value: JsonObject])[] = [],
+  values: readonly (readonly [path: string, value: JsonObject])[] = [],
   expires = later(365 * dayMs)
 ): Promise<Uint8Array> {
-  const values = [[policyPath, { format: 1, policy }] as const, ...more]
   return signDocument(delegatedBody('admission', number, values, expires), signers)
 }
 

@@ -110,7 +110,6 @@ const every: Record<Exclude<Proposal['kind'], 'upgrade'>, (trusted?: TrustState)
     propose(
       'admission',
       {
-        policy: 'open',
         revoke: ['0a'.repeat(16)],
         exclude: [{ peer: 'C'.repeat(52) }, { peer: 'D'.repeat(52), upToEpoch: 3 }],
         groups: [
@@ -272,9 +271,8 @@ describe('the description', () => {
     ])
   })
 
-  it('of an admission document lists the policy, certificates, excluded peers and groups', () => {
-    expect(describeProposal(every.admission(), net.state).slice(0, 8)).toEqual([
-      'policy: certificate → open, every peer that proves its identity is admitted',
+  it('of an admission document lists certificates, excluded peers and groups', () => {
+    expect(describeProposal(every.admission(), net.state).slice(0, 7)).toEqual([
       `revokes: certificate ${'0a'.repeat(16)}`,
       '1 certificate will be revoked in total',
       `revokes: ${'C'.repeat(52)}; all peers ignore its announcements`,
@@ -349,12 +347,11 @@ it('the content of an admission document stays until it is changed', async () =>
   const first = await next(net.state, every.admission().change as never)
   const second = await next(first, { revoke: ['0b'.repeat(16)] })
   expect([...admissionOf(second).revoked]).toEqual(['0a'.repeat(16), '0b'.repeat(16)])
-  expect(admissionOf(second)).toMatchObject({ policy: 'open' })
   expect([...admissionOf(second).excluded.keys()]).toEqual(['C'.repeat(52), 'D'.repeat(52)])
   expect([...admissionOf(second).groups.keys()]).toEqual(['north'])
-  const change = { policy: 'certificate', forget: ['0a'.repeat(16)], exclude: [{ peer: 'D'.repeat(52) }] } as const
+  const change = { forget: ['0a'.repeat(16)], exclude: [{ peer: 'D'.repeat(52) }] } as const
   const third = await next(second, { ...change, readmit: ['C'.repeat(52)] })
-  expect(admissionOf(third)).toMatchObject({ policy: 'certificate', revoked: new Set(['0b'.repeat(16)]) })
+  expect(admissionOf(third)).toMatchObject({ revoked: new Set(['0b'.repeat(16)]) })
   expect([...admissionOf(third).excluded.values()]).toEqual([{ peer: 'D'.repeat(52) }])
 })
 

@@ -187,22 +187,20 @@ describe('a stolen key that signed the highest possible number', () => {
 
   it('for admission is repaired by the next targets, and admission is closed again', async () => {
     const liar = { peer: '12D3KooWEyoppNCUx8Yx66oV9fJnriXwCcXwDDUA2kj6vnc6iDEp' }
-    const stolen = await signAdmission(highest('admission'), 'open', [net.key('admission')])
+    const stolen = await signAdmission(highest('admission'), [net.key('admission')])
     const genuine = feed(net.state, [
-      await signAdmission(2, 'certificate', [net.key('admission')], [[excludedPath, { format: 1, peers: [liar] }]])
+      await signAdmission(2, [net.key('admission')], [[excludedPath, { format: 1, peers: [liar] }]])
     ])
     const driven = feed(genuine, [stolen])
-    expect(admissionOf(driven).policy).toBe('open')
+    expect(admissionOf(driven).excluded.size).toBe(0)
     const fresh = createKeyPair()
     const rotation = await rotateDelegated(driven, 'admission', fresh)
     const { state: rotated } = await publish(driven, [rotation], undefined)
     // Until the new key signs an admission document, peers need a certificate. Otherwise an attacker could open the network to all peers by
     // withholding that document.
-    expect(admissionOf(rotated).policy).toBe('certificate')
-    const again = propose('admission', { policy: 'certificate', exclude: [liar] }, { trusted: rotated, nowMs })
-    expect(describeProposal(again, rotated)[0]).toBe(
-      'policy: open → certificate, only peers with a certificate are admitted'
-    )
+    expect(rotated.admission).toBeUndefined()
+    const again = propose('admission', { exclude: [liar] }, { trusted: rotated, nowMs })
+    expect(describeProposal(again, rotated)[0]).toBe('0 certificates will be revoked in total')
     const { documents, state } = await publish(driven, [rotation, await signAll(again, [fresh], rotated)])
     expect(admissionOf(state)).toEqual(admissionOf(genuine))
     expect([...admissionOf(state).excluded.values()]).toEqual([liar])

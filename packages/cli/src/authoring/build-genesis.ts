@@ -3,7 +3,7 @@ import { join } from 'node:path'
 import type { BuiltBundle } from '@instar/bundler'
 import { defined, encodeManifest, InstarError, type ClassUpgrade, type Descriptor, type StateKind } from '@instar/core'
 import { createFirstIdentity, instarVersion, storeProgramFiles, writeGenesisSeed } from '@instar/node/control'
-import type { AdmissionPolicy, NewProtection } from '@instar/signer'
+import type { NewProtection } from '@instar/signer'
 import { admissionLedgerFile, signCertificate } from '../trust/keystore.js'
 import type { BuiltClass } from './build-class.js'
 import type { BuiltProgram } from './build-program.js'
@@ -12,7 +12,6 @@ export interface GenesisInit {
   readonly modules: ReadonlyArray<{ readonly name: string | undefined; readonly module: BuiltClass }>
   readonly title: string
   readonly durability: 'os' | 'disk'
-  readonly policy: AdmissionPolicy
   readonly nowMs: number
 }
 
@@ -69,8 +68,8 @@ export function buildGenesis(init: GenesisInit): Genesis {
       for (const files of classes.flatMap(each => each.builtProgram?.bundles ?? []))
         await storeProgramFiles(dataDirectory, files)
       const keystore = await createKeystore(keysDirectory, protection)
-      const { nowMs, policy } = init
-      const created = await createNetwork({ keystore, descriptor, nowMs, policy })
+      const { nowMs } = init
+      const created = await createNetwork({ keystore, descriptor, nowMs })
       const { network } = created
       const peer = await createFirstIdentity(dataDirectory)
       const keys = {

@@ -70,7 +70,7 @@ export async function patchOf(
     )
   const count = contract.methods.length
   const compared = `The contract of ${newClass} has the same ${count} methods, kinds and JSON Schemas as in version ${before.version}.`
-  const vouched =
+  const advice =
     uncompared.length === 0
       ? 'Check yourself that conditions in code, such as refine, have not changed.'
       : `Check yourself that conditions in code, such as refine, have not changed, and neither have the validators of ${uncompared.join(', ')}, which have no JSON Schema.`
@@ -83,7 +83,7 @@ export async function patchOf(
       state: facts.state,
       ...defined({ program: builtProgram?.program })
     },
-    hints: count === 0 ? [] : [`${compared} ${vouched}`]
+    hints: count === 0 ? [] : [`${compared} ${advice}`]
   }
 }
 

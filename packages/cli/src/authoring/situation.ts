@@ -23,7 +23,7 @@ export interface Situation extends Partial<Pick<ScheduleInputs, 'version' | 'app
   readonly peers?: readonly OtherPeers[]
 }
 
-/** A set of identical peers in a test scenario. By default, they are reachable, trusted (`vouched`) and run the local peer's class. */
+/** A set of identical peers in a test scenario. By default, they are reachable and run the local peer's class. */
 export interface OtherPeers extends Partial<Omit<PeerFacts, 'peer'>> {
   /** The number of peers in this set. Default: 1. */
   readonly count?: number
@@ -65,7 +65,7 @@ export function inputsOf(situation: Situation): ScheduleInputs {
     ...given
   } of peers) {
     const running = phase === 'trial' || phase === 'committed' ? version : version - 1
-    const facts = { ...common, running, phase, reachable: true, vouched: true, ...given }
+    const facts = { ...common, running, phase, reachable: true, ...given }
     const ids = Array.from({ length: count }, () => peerIdAt(peersCount++))
     if (facts.class === self.class && facts.groups.some(group => self.groups.includes(group))) {
       members.push(...ids.map(peer => ({ ...facts, peer, load, overstays })))

@@ -95,10 +95,6 @@ async function admit(names: readonly string[], options: Options, io: Io): Promis
     return
   }
   if (all) await askToSign(options, io)
-  if (status.admission.policy === 'open')
-    io.line(
-      'Note: the network has the policy open, so every peer is admitted. Certificates take effect after instar network policy certificate.'
-    )
   const issue = { admittees, keys, network: trust.network, lifeMs: expires }
   if (out === undefined) await issueToPeers(issue, options, io)
   else await issueToFiles(issue, { path: out, isFolder: all || admittees.length > 1 }, io)

@@ -2,8 +2,6 @@ import { readdir, rm, writeFile } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
 import { InstarError } from '@instar/core'
 import { isThere, stateFolderOf } from '@instar/node/control'
-import type { AdmissionPolicy } from '@instar/signer'
-import { Option } from 'commander'
 import { buildClass } from '../authoring/build-class.js'
 import { buildGenesis, type Genesis, type GenesisInit } from '../authoring/build-genesis.js'
 import { assertOutside, buildFolder } from '../authoring/program-folder.js'
@@ -29,7 +27,6 @@ import {
   type ProgramOptions
 } from '../options/program.js'
 import { collect } from '../options/values.js'
-import { openWords } from './network.js'
 
 interface Options extends AdoptOptions, JsonOptions, WriteOptions, NewPassphraseOptions, ProgramOptions {
   readonly class?: readonly string[]
@@ -38,7 +35,6 @@ interface Options extends AdoptOptions, JsonOptions, WriteOptions, NewPassphrase
   readonly keys: string
   readonly title: string
   readonly durability: 'os' | 'disk'
-  readonly policy: AdmissionPolicy
 }
 
 export function addNetworkCreate(network: Command): void {
@@ -63,14 +59,6 @@ export function addNetworkCreate(network: Command): void {
       '--durability <kind>',
       'os: acknowledged writes survive a killed process; disk: they also survive a power cut',
       'os'
-    )
-    .addOption(
-      new Option(
-        '--policy <policy>',
-        `which peers take part in upgrade decisions: "certificate" (admitted peers) or "open" (all peers). ${openWords}`
-      )
-        .choices(['certificate', 'open'])
-        .default('certificate')
     )
     .addHelpText(
       'after',
@@ -127,7 +115,6 @@ async function create(run: readonly string[], options: Options, io: Io): Promise
     `Created the network ${network}.`,
     `Its private keys are in ${options.keys}. Keep them safe: their holder decides which code all peers run.`,
     ...(protection === 'unencrypted' ? [io.style('yellow', unencryptedWords)] : []),
-    ...(options.policy === 'open' ? [io.style('yellow', openWords)] : []),
     'One stolen key is enough to control this network. Require several signers with instar keys rotate: with 3 of 4 keys, one dishonest holder can do no harm.',
     '',
     ...nextCommands(options.data ?? directory, options, genesis)
@@ -148,13 +135,10 @@ async function buildModules(run: readonly string[], options: Options, io: Io): P
   return modules
 }
 
-function nextCommands(at: string, { keys, policy }: Options, { classes, hasPrograms }: Genesis): readonly string[] {
+function nextCommands(at: string, { keys }: Options, { classes, hasPrograms }: Genesis): readonly string[] {
   const allow = hasPrograms ? ' --allow-programs' : ''
   const named = classes.length === 1 ? [''] : classes.map(each => ` --class ${each}`)
-  const joinCommand = (of: string) =>
-    policy === 'open'
-      ? `instar ticket --data ${at} | instar join -${of}`
-      : `instar ticket --data ${at} --keys ${keys}${of} | instar join -`
+  const joinCommand = (of: string) => `instar ticket --data ${at} --keys ${keys}${of} | instar join -`
   return [
     'Start its first peer:',
     `  instar peer start --data ${at}${named[0] ?? ''}${allow}`,

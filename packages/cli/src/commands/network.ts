@@ -1,6 +1,6 @@
 import { defined, sha256Hex, InstarError } from '@instar/core'
 import type { Proposal, ProposeInit, TrustState } from '@instar/signer'
-import { InvalidArgumentError, Option, Argument } from 'commander'
+import { InvalidArgumentError, Option } from 'commander'
 import type { Command } from '../command.js'
 import { withPeer } from '../control/connect.js'
 import type { Io } from '../io.js'
@@ -9,18 +9,12 @@ import { addKeystoreOptions, keysDefaultHelp, keysDirectoryOf, type KeystoreOpti
 import { addOfferOptions, type OfferOptions } from '../options/proposal.js'
 import { parseVersion } from '../options/values.js'
 import { submitDocuments } from '../signing/publish-proposals.js'
-import {
-  offerProposal,
-  type MakeProposal,
-  type SignAndPublishOptions,
-  addAdmissionOptions,
-  changeAdmission
-} from '../signing/sign-and-publish.js'
+import { offerProposal, type MakeProposal } from '../signing/sign-and-publish.js'
 import { onlineKeysOf, openKeystore } from '../trust/keystore.js'
 import { readAnyTrust, readTrust } from '../trust/read-trust.js'
 
 export function addNetworkCommands(network: Command): void {
-  for (const add of [addNetworkShow, addNetworkRenew, addNetworkResolve, addNetworkPolicy]) add(network)
+  for (const add of [addNetworkShow, addNetworkRenew, addNetworkResolve]) add(network)
 }
 
 function addNetworkShow(network: Command): void {
@@ -37,7 +31,7 @@ function addNetworkShow(network: Command): void {
         status: await client.status()
       }))
       const { network, trusted, upgrades, lines } = read
-      const { policy, excluded, groups } = status.admission
+      const { excluded, groups } = status.admission
       const peers = status.peers.map(({ peer, admitted, notAdmitted, certificate }) => ({
         peer,
         admitted,
@@ -51,7 +45,7 @@ function addNetworkShow(network: Command): void {
         descriptor: sha256Hex(bytes),
         forked
       }))
-      io.result({ network, versions, freshUntilMs: trusted.freshUntilMs, policy, excluded, groups, peers }, () => {
+      io.result({ network, versions, freshUntilMs: trusted.freshUntilMs, excluded, groups, peers }, () => {
         const rows = versions.map(each => [
           `v${each.version}${each.forked ? io.style('red', ' (forked)') : ''}`,
           each.title,
@@ -60,7 +54,6 @@ function addNetworkShow(network: Command): void {
           each.descriptor.slice(0, 16)
         ])
         const table = io.table(['VERSION', 'TITLE', 'CREATED', 'CLASSES', 'DESCRIPTOR'], rows)
-        if (policy === 'open' && excluded.length === 0) return [...lines, '', table]
         const admissions = peers.map(each => [
           each.peer,
           each.admitted ? 'admitted' : io.style('yellow', 'not admitted'),
@@ -197,25 +190,4 @@ function descriptorMeant(text: string, version: number, { named, descriptors }: 
     'BadInput',
     `The local peer knows no descriptor ${text} of version ${version}: list them with instar network show, or reject all with "none".`
   )
-}
-
-/** The warning that commands show about the `open` admission policy. */
-export const openWords =
-  'In an open network, anyone who runs two peers can stop upgrades or disturb their order, but cannot start any.'
-
-function addNetworkPolicy(network: Command): void {
-  const command = network
-    .command('policy')
-    .addArgument(
-      new Argument('<policy>', 'which peers take part in upgrade decisions').choices(['open', 'certificate'])
-    )
-    .summary('choose which peers take part in upgrade decisions')
-    .description(
-      `Chooses which peers can influence upgrade decisions, for example by reporting a failure. With the policy "certificate" (the default), only admitted peers have this influence; other peers may still connect and make calls. With the policy "open", all peers have this influence. ${openWords} Before you change the policy from "open" to "certificate", admit the existing peers with instar member admit --all. The command signs and publishes the next admission document.`
-    )
-    .examples('instar network policy certificate --keys ./keys')
-    .run(async (io, policy: 'open' | 'certificate', options: SignAndPublishOptions) => {
-      await changeAdmission(() => ({ policy }), options, io)
-    })
-  addAdmissionOptions(command, 'policy.json')
 }

@@ -83,9 +83,7 @@ async function introduce(
     ...addresses.map(address => `address  ${address}`),
     ...Object.entries(urls).map(([name, url]) => `${name.padEnd(9)}${url}`),
     `ticket   ${ticket}`,
-    ...(status.admission.policy === 'open'
-      ? []
-      : [`         (for clients; to admit new peers: instar ticket --data ${dataDirectory} --keys <dir>)`]),
+    `         (for clients; to admit new peers: instar ticket --data ${dataDirectory} --keys <dir>)`,
     '',
     `Press Ctrl-C to stop. To see its status, run in another terminal: instar status --data ${dataDirectory}`,
     ''

@@ -86,16 +86,16 @@ function renewalLine({ renewal }: PeerStatus['trust']): readonly string[] {
   return [`signs    ${renewal.next === undefined ? 'nothing now' : `a new timestamp at ${renewal.next}`}${one}`]
 }
 
-/** Says whether this peer is admitted, and which peers are not (R21). Returns nothing if the network admits all peers. */
+/** Says whether this peer is admitted, and which peers are not (R21). */
 function admissionLines({ admission }: PeerStatus, output: Output): readonly string[] {
-  const { policy, admitted, reason, certificate, revoked, excluded, groups } = admission
+  const { admitted, reason, certificate, revoked, excluded, groups } = admission
   const until = certificate === undefined ? '' : `, its certificate expires at ${certificate.expires}`
   const self = admitted
     ? `this peer is admitted${until}`
     : output.style('red', `this peer is NOT admitted: ${reason ?? ''}`)
   const taken = revoked === 0 ? '' : `, ${revoked} ${revoked === 1 ? 'certificate' : 'certificates'} revoked`
   return [
-    ...(policy === 'open' ? [] : [`admits   by certificate${taken}; ${self}`]),
+    `admits   by certificate${taken}; ${self}`,
     ...excludedLine(
       'revoked ',
       excluded.filter(each => each.upToEpoch === undefined)

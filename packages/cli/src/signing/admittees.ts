@@ -58,7 +58,7 @@ export interface Renewals {
 
 /**
  * Returns the admitted peers that need a new certificate. A certificate is replaced if it expires within `withinMs` or came from an
- * invitation. Peers without a known certificate also get one; such peers are common in an open network.
+ * invitation.
  */
 export function dueAdmittees(status: PeerStatus, withinMs: number, nowMs: number): Renewals {
   const counted: readonly Counted[] = [

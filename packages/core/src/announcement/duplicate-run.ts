@@ -15,7 +15,7 @@ export const runSchema = z.strictObject({
   id: runId,
   /**
    * When the process started, in milliseconds since 1970. If this machine's clock is wrong, the peer corrects the time using its
-   * trusted neighbours' clocks.
+   * admitted neighbours' clocks.
    */
   startedMs: z.int().min(0),
   /** Increases when an operator chooses this copy of the peer to accept commands. The copy with the highest value wins. */

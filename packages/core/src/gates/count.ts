@@ -6,8 +6,10 @@ import { classKey, type CountedPeer } from '../roster/counted-peer.js'
 import { isAdmitted } from '../roster/entry.js'
 import { firstDifference } from '../roster/same-history.js'
 import { SortedList } from '../roster/sorted-list.js'
-import { type Tallies, byId, type RosterQuery } from '../roster/tally.js'
-import { isVouchedFor, stoppingShare } from '../roster/vouched.js'
+import { byId, type RosterQuery, type Tallies } from '../roster/tally.js'
+
+/** How many peers must report a problem to stop an upgrade, as a fraction of the admitted peers. Each class is counted separately. */
+export const stoppingShare = 0.05
 
 /**
  * Groups the admitted peers into one list per key, using a cached query. Only the first call scans all peers. The lists are updated in
@@ -44,7 +46,7 @@ export function talliesOf(state: Readonly<PeerState>, now: Now): Tallies {
 
 /**
  * Returns the classes in which enough peers object to an upgrade to block it. The result is sorted by class and lists the objecting peers.
- * The threshold is a share of the class's trusted peers, including this peer. Silent peers are left out, because replaced machines
+ * The threshold is a share of the class's admitted peers, including this peer. Silent peers are left out, because replaced machines
  * would otherwise outnumber the live ones. Each class is counted separately, so that a large class cannot outvote a small one.
  *
  * @param objections a query for the objecting peers, keyed by `objectsIn`
@@ -56,21 +58,23 @@ export function stoppingClasses(
 ): Array<[key: string, peers: SortedList<string>]> {
   const objecting = countPeers(state, now, objections)
   if (objecting.size === 0) return []
-  const vouched = countPeers(state, now, {
-    name: 'vouched',
+  const admitted = countPeers(state, now, {
+    name: 'admitted',
     version: objections.version,
-    keyOf: peer => (peer.isVouched && peer.isReachable ? peer.objectsIn : undefined),
+    keyOf: peer => (peer.isReachable ? peer.objectsIn : undefined),
     listing: byId
   })
   const own = state.lineage === undefined ? undefined : classKey(state.lineage)
   return [...objecting]
-    .filter(([key, peers]) => peers.length >= stoppingShare * ((vouched.get(key)?.length ?? 0) + (key === own ? 1 : 0)))
+    .filter(
+      ([key, peers]) => peers.length >= stoppingShare * ((admitted.get(key)?.length ?? 0) + (key === own ? 1 : 0))
+    )
     .sort(([a], [b]) => (a < b ? -1 : 1))
 }
 
-/** Counts the other trusted peers that run this peer's class and share its history up to this version. */
-export function vouchedOfOwnClass(state: Readonly<PeerState>, version: number, now: Now): number {
-  return peersWhere(state, now, 'vouched of own class', version, peer => peer.isVouched && peer.isOwnClass).length
+/** Counts the other admitted peers that run this peer's class and share its history up to this version. */
+export function admittedOfOwnClass(state: Readonly<PeerState>, version: number, now: Now): number {
+  return peersWhere(state, now, 'admitted of own class', version, peer => peer.isOwnClass).length
 }
 
 /** Returns the first version at which another peer follows a different history (§6), or Infinity if no difference is known. */
@@ -86,9 +90,9 @@ function forksOf(state: Readonly<PeerState>): readonly number[] {
   return forks
 }
 
-/** Whether a caller is trusted: it has a valid certificate, the operator has listed it, or it is this peer itself. */
-export function isVouchedCaller(state: Readonly<PeerState>, caller: string, now: Now): boolean {
-  if (caller === state.config.peer) return true
-  const entry = state.roster.get(caller)
-  return entry !== undefined && isAdmitted(state, entry, now) && isVouchedFor(state.config, entry)
+/** Whether the peer with this id has announced a valid certificate, or is this peer itself. */
+export function isAdmittedPeer(state: Readonly<PeerState>, peer: string, now: Now): boolean {
+  if (peer === state.config.peer) return true
+  const entry = state.roster.get(peer)
+  return entry !== undefined && isAdmitted(state, entry, now)
 }

@@ -72,16 +72,13 @@ function tooMany(state: PeerState, now: Now, objections: RosterQuery<string>) {
   return undefined
 }
 
-/**
- * Selects the peers that tried the version. Objections are accepted from any admitted peer, but successes only from trusted peers, because
- * fake successes would lower the failure rate.
- */
+/** Selects the peers that tried the version, or object to it. */
 function whoTried(log: VersionLog, objections: RosterQuery<string>): RosterQuery<string> {
   const { name, version, keyOf } = objections
   return {
     ...objections,
     name: `tried or ${name}`,
-    keyOf: peer => (peer.isVouched && hasTried(peer, log, version) ? peer.objectsIn : keyOf(peer))
+    keyOf: peer => (hasTried(peer, log, version) ? peer.objectsIn : keyOf(peer))
   }
 }
 

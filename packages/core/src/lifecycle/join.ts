@@ -1,8 +1,7 @@
-import { differsFrom, peersWhere } from '../gates/count.js'
-import { classKey, type CountedPeer } from '../roster/counted-peer.js'
+import { differsFrom, peersWhere, stoppingShare } from '../gates/count.js'
+import { classKey } from '../roster/counted-peer.js'
 import type { RosterEntry } from '../roster/entry.js'
 import type { SortedList } from '../roster/sorted-list.js'
-import { stoppingShare } from '../roster/vouched.js'
 import { chainIdPrefix, findLineage, supersederOf, type Lineage, type VersionLog } from '../version-log/version-log.js'
 import { learnVersions } from '../state/history.js'
 import type { Now } from '../now.js'
@@ -20,7 +19,7 @@ export function maybeJoin(turn: Turn): void {
   if (!state.started || state.lineage !== undefined || state.damage !== undefined || state.log.length === 0) return
   const lineage = lineageToJoin(state)
   if (lineage === undefined) return
-  if (!isAlone(state) && (waitsForTicketPeer(state) || !hasSyncedWithTrustedPeer(state, turn.now))) return
+  if (!isAlone(state) && (waitsForTicketPeer(state) || !hasSyncedWithMember(state, turn.now))) return
   const { committed, served } = versionsInUse(state, lineage, turn.now)
   // A stranger may have sent old documents. Their newest version can be one that the network has halted and skipped.
   if (committed > newestKnown(state)) return
@@ -53,11 +52,10 @@ function lineageToJoin({ config, log }: Readonly<PeerState>): Lineage | undefine
 }
 
 /**
- * Returns the newest version that most trusted peers have committed, and the oldest version that is still served.
+ * Returns the newest version that most admitted peers have committed, and the oldest version that is still served.
  *
  * Other classes prove nothing about this class's code: a peer commits a version at once if the version does not change its class. So most
- * peers of this class must have committed the version too. If none of them is a trusted neighbour, the silent and untrusted ones are
- * asked. Those peers can only lower the version.
+ * peers of this class must have committed the version too. If all of them are silent, they can only lower the version.
  */
 function versionsInUse(state: Readonly<PeerState>, lineage: Lineage, now: Now): { committed: number; served: number } {
   const all = guides(state, now)
@@ -66,12 +64,12 @@ function versionsInUse(state: Readonly<PeerState>, lineage: Lineage, now: Now): 
     state,
     peersWhere(state, now, `class ${classKey(lineage)}`, 0, peer => peer.objectsIn === classKey(lineage))
   )
-  const trusted = ofClass.filter(({ announcement }) => guideIds(state, now).has(announcement.peer))
-  if (trusted.length > 0)
-    return { committed: Math.min(committed, committedByMost(state, trusted)), served: lowestServed(trusted) }
+  const live = ofClass.filter(({ announcement }) => guideIds(state, now).has(announcement.peer))
+  if (live.length > 0)
+    return { committed: Math.min(committed, committedByMost(state, live)), served: lowestServed(live) }
   const served = lowestServed(all)
   if (ofClass.length === 0) return { committed, served }
-  // Do not take a vote here, because strangers could outvote the honest peer that lowers the version.
+  // Do not take a vote here, because liars could outvote the honest peer that lowers the version.
   const floor = ofClass.reduce((lowest, { announcement }) => Math.min(lowest, announcement.floor), Infinity)
   return {
     committed: Math.min(committed, floor),
@@ -114,7 +112,7 @@ function lowestServed(peers: readonly RosterEntry[]): number {
 }
 
 /**
- * Returns the neighbours from which a new peer learns which version the network runs. They are trusted, and have announced themselves
+ * Returns the neighbours from which a new peer learns which version the network runs. They are admitted, and have announced themselves
  * recently.
  */
 export function guides(state: Readonly<PeerState>, now: Now): readonly RosterEntry[] {
@@ -126,19 +124,15 @@ function entriesOf({ roster }: Readonly<PeerState>, peers: Iterable<string>): Ro
 }
 
 function guideIds(state: Readonly<PeerState>, now: Now): SortedList<string> {
-  return peersWhere(state, now, 'guides', 0, isGuide)
-}
-
-function isGuide({ isVouched, isReachable }: CountedPeer): boolean {
-  return isVouched && isReachable
+  return peersWhere(state, now, 'guides', 0, peer => peer.isReachable)
 }
 
 /**
- * Whether this peer has synced with a trusted neighbour (see {@link guides}). A sync should deliver every announcement that the neighbour
- * knows. An untrusted neighbour could send only the announcements of the few peers that have already upgraded. This peer would then start
+ * Whether this peer has synced with an admitted neighbour (see {@link guides}). A sync should deliver every announcement that the neighbour
+ * knows. A stranger could send only the announcements of the few peers that have already upgraded. This peer would then start
  * at a version that most peers have not committed.
  */
-export function hasSyncedWithTrustedPeer(state: Readonly<PeerState>, now: Now): boolean {
+export function hasSyncedWithMember(state: Readonly<PeerState>, now: Now): boolean {
   const ids = guideIds(state, now)
   return [...state.asked].some(peer => ids.has(peer))
 }
@@ -153,7 +147,7 @@ export function waitsForTicketPeer({ config: { namedPeers }, asked, isReset }: R
 
 const askedMax = 1000
 
-/** Records a neighbour with which this peer has completed a sync. See {@link hasSyncedWithTrustedPeer}. */
+/** Records a neighbour with which this peer has completed a sync. See {@link hasSyncedWithMember}. */
 export function recordSyncedPeer(state: PeerState, peer: string): void {
   const { asked, lineage, config } = state
   // A newcomer ignores what other neighbours relay before it has reached a peer of its ticket, so such a sync has brought no sample.

@@ -3,8 +3,6 @@ import { findLineage, type VersionLog } from '../version-log/version-log.js'
 
 /** Whether a peer's announcements affect decisions, and why (R21). The calling code derives this from the signed admission documents. */
 export type Admission =
-  /** The policy is `open`: every peer with a proven identity is admitted until it has been silent for too long. */
-  | { readonly by: 'policy' }
   /** The peer has a valid certificate, and is admitted from `fromMs` to `untilMs` (wall clock), even while it is silent (§14). */
   | {
       readonly by: 'certificate'
@@ -19,9 +17,6 @@ export type Admission =
     }
   /** The peer is not admitted. It can connect, sync and call, but its announcements have no effect on decisions. */
   | { readonly by: 'nothing'; readonly code: string; readonly reason: string }
-
-/** The admission of every peer under the policy `open`. */
-export const openAdmission: Admission = Object.freeze({ by: 'policy' })
 
 /** The class and version that a peer announces. */
 interface Runs {

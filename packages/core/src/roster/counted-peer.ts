@@ -5,7 +5,6 @@ import type { Now } from '../now.js'
 import { findLineage, type Lineage, type VersionLog } from '../version-log/version-log.js'
 import { isAdmitted, isReachable, type RosterEntry } from './entry.js'
 import { firstDifference } from './same-history.js'
-import { isVouchedFor } from './vouched.js'
 
 /** The part of this peer's state that is needed to classify other peers. It seldom changes, but each change forces a recount of all peers. */
 export interface Viewpoint {
@@ -20,7 +19,6 @@ export interface Viewpoint {
 export interface CountedPeer {
   readonly entry: RosterEntry
   readonly announcement: Announcement
-  readonly isVouched: boolean
   /**
    * The peer has committed the versions up to this one. It is 0 if the peer runs a version that this peer does not know, because
    * that version may have replaced a bad one that the peer has skipped or given up.
@@ -58,7 +56,6 @@ export function toCountedPeer(viewpoint: Viewpoint, entry: RosterEntry | undefin
   return {
     entry,
     announcement,
-    isVouched: isVouchedFor(config, entry),
     committed: announcement.floor >= differsFrom ? 0 : committedOf(log, announcement),
     differsFrom,
     lineage,
@@ -79,7 +76,7 @@ function committedOf(log: VersionLog, { floor, running, versions }: Announcement
 
 /** Returns the timeouts at which a silent peer's attributes (see `toCountedPeer`) can change. */
 export function silenceLimitsMs({ config: { timing } }: Viewpoint): readonly number[] {
-  return [timing.introduceGraceMs, timing.unreachableAfterMs, timing.departedAfterMs]
+  return [timing.introduceGraceMs, timing.unreachableAfterMs]
 }
 
 /** Returns a peer's position in the roll-out order; see `placeOf`. */

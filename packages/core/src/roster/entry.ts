@@ -20,7 +20,6 @@ export interface RosterEntry {
 /** The part of a peer's state that determines which other peers are admitted. */
 interface Knowledge {
   readonly log: VersionLog
-  readonly config: { readonly timing: { readonly departedAfterMs: number } }
 }
 
 /** Whether `a` is newer than `b`. A later epoch is always newer. */
@@ -30,20 +29,11 @@ export function isNewer(a: Announcement, b: Announcement): boolean {
 
 /**
  * Explains why decisions ignore a peer's announcements, or returns undefined if the peer is admitted (R21). A silent peer stays admitted
- * until its certificate expires or, under the policy `open`, until `departedAfterMs` has passed (§14).
+ * until its certificate expires (§14).
  */
-export function exclusionReason({ log, config }: Knowledge, entry: RosterEntry, now: Now): string | undefined {
+export function exclusionReason({ log }: Knowledge, entry: RosterEntry, now: Now): string | undefined {
   const { admission, announcement } = entry
-  switch (admission.by) {
-    case 'nothing':
-      return admission.reason
-    case 'policy':
-      return isReachable(entry, now.monoMs, config.timing.departedAfterMs)
-        ? undefined
-        : 'it has been silent for so long that it is considered gone'
-    case 'certificate':
-      return flawOfCertificate(log, announcement, admission, now.wallMs)
-  }
+  return admission.by === 'nothing' ? admission.reason : flawOfCertificate(log, announcement, admission, now.wallMs)
 }
 
 /** Whether a peer is admitted, so that its announcements affect decisions (R21). */

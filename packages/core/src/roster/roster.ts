@@ -64,7 +64,7 @@ export class Roster {
   /**
    * Stores a verified announcement. Returns undefined if the announcement is not newer than the stored one, or the roster is full.
    *
-   * @param isNamed whether the operator has listed the peer as trusted. A full roster still accepts it, so fake peers cannot crowd it out
+   * @param isNamed whether this peer's ticket names the peer. A full roster still accepts it, so fake peers cannot crowd it out
    * @param learnedMonoMs the time to record for failures that are new in this announcement
    */
   observe(

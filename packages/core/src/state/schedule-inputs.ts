@@ -34,8 +34,7 @@ interface CommonFacts {
   readonly hasFailed?: true
   /**
    * The peer's position in the roll-out order, from 0 to 1, evenly distributed by a hash. The first reachable peer of each class gets
-   * position 0. So does the first trusted (`vouched`) peer, unless the local peer is ahead of it in the order. An untrusted peer with a
-   * failure also gets position 0, if only untrusted peers without a failure are ahead of it.
+   * position 0.
    */
   readonly place: number
 }
@@ -60,11 +59,6 @@ export interface PeerFacts extends CommonFacts {
   readonly load: number
   /** Whether the peer has announced itself recently enough. */
   readonly reachable: boolean
-  /**
-   * Whether the peer is trusted, because it has a certificate or the operator has listed it (docs/internals/protocol/claims.md). Only announcements
-   * of trusted peers may speed up an upgrade.
-   */
-  readonly vouched: boolean
   /** Whether the other peer has kept this peer waiting for longer than a normal upgrade takes. */
   readonly overstays: boolean
   /** Set if the peer cannot upgrade for a reason of its own, such as a hold or a full disk. */
@@ -76,7 +70,6 @@ export interface PeerFacts extends CommonFacts {
 /** A set of other peers with identical attributes, summarised as one row with a count. */
 export interface PeerCount extends CommonFacts {
   readonly reachable: boolean
-  readonly vouched: boolean
   /** The roll-out position of the peers in this row, rounded up to one of {@link placeSteps}. Position 0 stays 0. */
   readonly place: number
   readonly count: number

@@ -52,7 +52,7 @@ export interface PeerState {
   admissionChangesAtMs: number
   /** Whether this peer has completed a sync with a neighbour since its start. */
   synced: boolean
-  /** The neighbours with which this peer has completed a sync since its start; see `hasSyncedWithTrustedPeer`. */
+  /** The neighbours with which this peer has completed a sync since its start; see `hasSyncedWithMember`. */
   readonly asked: Set<string>
 
   // This peer's own state
@@ -259,8 +259,6 @@ interface ProbeState {
 interface Ramp {
   /** The monotonic time at which the version became ready to be introduced. */
   readonly sinceMonoMs: number
-  /** The monotonic time since which only trusted peers have kept this peer waiting. Undefined while an untrusted peer delays this peer. */
-  vouchedSinceMonoMs?: number | undefined
   /** When this peer may load the version. Set once the version has passed probation at enough peers. `wallMs` is for display only. */
   turn: { readonly monoMs: number; readonly wallMs: number } | undefined
   /** The peers that must pass probation first. This peer stops waiting for them at the monotonic time `untilMonoMs`. */

@@ -78,8 +78,8 @@ export interface HostManagerInit {
   readonly onBuilt?: (plan: HostPlan, revision: number) => void
   /** Reports which revisions (versions of the contract) have pending timers; see `HostRuntimeInit.onTimers`. */
   readonly onTimers?: (revisions: readonly number[]) => void
-  /** Whether a caller is trusted. Strangers cannot evict a trusted caller's sessions. Default: false. */
-  readonly isVouched?: (caller: string) => boolean
+  /** Whether a caller is admitted. Strangers cannot evict an admitted caller's sessions. Default: false. */
+  readonly isAdmitted?: (caller: string) => boolean
   /** Whether committed code answers the calls at this contract revision; see `MethodBans`. Default: true. */
   readonly isCommitted?: (revision: number) => boolean
   /** Returns an error if the peer currently refuses calls that can change the state (commands and flows). Queries are always answered. */
@@ -180,7 +180,7 @@ export class HostManager implements HostPort {
     if (header.method !== openSessionMethod) return this.#gate.call(header, body, signal)
     const isOutbox = Buffer.compare(body, encodeValue(outboxArguments)) === 0
     // Replace the arguments of `$open`, so that a caller cannot claim to be trusted.
-    const args = encodeValue([this.#init.isVouched?.(header.caller), isOutbox])
+    const args = encodeValue([this.#init.isAdmitted?.(header.caller), isOutbox])
     return this.#gate.call(header, isHttpCaller(header.caller) ? toEnvelope('POST', [], args) : args, signal)
   }
 

@@ -182,13 +182,13 @@ describe('switching hosts', () => {
   })
 
   it('opens a trusted session only if the peer trusts the caller, whatever the caller claims', async () => {
-    let isVouched = false
-    manager = managerOf({ isVouched: () => isVouched })
+    let isAdmitted = false
+    manager = managerOf({ isAdmitted: () => isAdmitted })
     await up()
     const trustMark = async (claim: boolean) =>
       (await openSession(method => manager.call(headerOf(method), encodeValue([claim]), never))).slice(16, 18)
     expect(await trustMark(true)).toBe('00')
-    isVouched = true
+    isAdmitted = true
     expect(await trustMark(false)).toBe('01')
   })
 

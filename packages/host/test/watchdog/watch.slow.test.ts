@@ -56,7 +56,7 @@ describe('a host whose code blocks the main thread', () => {
     expect(faults).toMatchObject([{ revision: 2, role: 'future', method: '$add', kind: 'HostStalled' }])
   })
 
-  it("gives a trusted peer's outbox a session quota of its own, and ignores that claim of a stranger", async () => {
+  it("gives an admitted peer's outbox a session quota of its own, and ignores that claim of a stranger", async () => {
     await start()
     const header = { version: 1, revision: 1, className: 'Counter', seq: 0, doneBelow: 0, remainingMs: 30_000 }
     // The first 18 digits of a session's name identify its quota.

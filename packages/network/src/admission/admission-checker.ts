@@ -1,13 +1,5 @@
 import { hash } from 'node:crypto'
-import {
-  admittedMax,
-  defined,
-  openAdmission,
-  strangersMax,
-  type Admission,
-  type Announcement,
-  type Verdict
-} from '@instar/core'
+import { admittedMax, defined, strangersMax, type Admission, type Announcement, type Verdict } from '@instar/core'
 import {
   admissionOf,
   authorizedKeys,
@@ -38,10 +30,9 @@ export class AdmissionChecker {
   /** Decides whether one peer is admitted. Each certificate is verified only once, so this is fast enough for every announcement. */
   judge({ peer, epoch, certificate: text }: Announcer): Admission {
     const state = this.#trusted()
-    const { policy, excluded } = admissionOf(state)
+    const { excluded } = admissionOf(state)
     const exclusion = excluded.get(peer)
     if (exclusion !== undefined && epoch <= (exclusion.upToEpoch ?? Infinity)) return excludedBy(exclusion)
-    if (policy === 'open') return openAdmission
     if (text === undefined) return notAdmitted('NotAdmitted', 'it has presented no certificate')
     const verdict = this.#verify(state, text)
     if (verdict.verdict !== 'accept')
@@ -53,7 +44,7 @@ export class AdmissionChecker {
   }
 
   /**
-   * Verifies the signature of a certificate, and caches the result until the admission keys change. The admission policy and revocations
+   * Verifies the signature of a certificate, and caches the result until the admission keys change. Revocations
    * are checked separately each time.
    */
   #verify(state: TrustState, text: string): Verdict<Certificate> {
@@ -98,6 +89,5 @@ export function toAdmission(certificate: Certificate): Extract<Admission, { by: 
 
 /** Whether an admission is valid at the given time. Does not check the peer's class, which would require the list of versions. */
 export function countsAt(admission: Admission, wallMs: number): boolean {
-  if (admission.by !== 'certificate') return admission.by === 'policy'
-  return admission.fromMs <= wallMs && wallMs < admission.untilMs
+  return admission.by === 'certificate' && admission.fromMs <= wallMs && wallMs < admission.untilMs
 }

@@ -201,9 +201,9 @@ export class AdmissionService {
     const same = sameAdmission(this.#trusted, state)
     this.#trusted = state
     if (same) return
-    const { policy, revoked, excluded, groups } = admissionOf(state)
+    const { revoked, excluded, groups } = admissionOf(state)
     this.#init.log.info(
-      { policy, revoked: revoked.size, excluded: [...excluded.keys()], groups: groups.size },
+      { revoked: revoked.size, excluded: [...excluded.keys()], groups: groups.size },
       'the admission document has changed'
     )
     const judge = async (): Promise<void> => {

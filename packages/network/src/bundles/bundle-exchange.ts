@@ -34,8 +34,8 @@ export interface FetchProgress {
 export interface BundleExchangeInit {
   readonly store: BundleStore
   readonly overlay: Pick<Overlay, 'handle' | 'openStream'>
-  /** Whether a peer is trusted. Strangers cannot crowd such peers out of a download. */
-  readonly isTrusted?: (peer: string) => boolean
+  /** Whether a peer is admitted. Strangers cannot crowd such peers out of a download. */
+  readonly isAdmitted?: (peer: string) => boolean
   readonly limits?: Partial<FetchLimits>
   readonly refusals?: Refusals
   readonly now?: () => number
@@ -116,7 +116,7 @@ export class BundleExchange {
   }
 }
 
-interface Fetch extends Pick<BundleExchangeInit, 'store' | 'overlay' | 'refusals' | 'isTrusted'> {
+interface Fetch extends Pick<BundleExchangeInit, 'store' | 'overlay' | 'refusals' | 'isAdmitted'> {
   readonly bundle: string
   readonly limits: FetchLimits
   readonly signal: AbortSignal
@@ -147,7 +147,7 @@ async function fetchRounds(fetch: Fetch): Promise<void> {
     signal.throwIfAborted()
     const known = options.providers().filter(peer => !liars.has(peer))
     const providers = record
-      .choose(known, limits.providersMax, fetch.isTrusted)
+      .choose(known, limits.providersMax, fetch.isAdmitted)
       .map(peer => new Provider({ overlay, peer, limits, signal }))
     try {
       partial ??= await firstManifest(fetch, providers)

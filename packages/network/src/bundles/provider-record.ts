@@ -24,17 +24,17 @@ export class ProviderRecord {
   /**
    * Selects peers for the next download round, preferring peers with the fewest failed rounds. Ties are broken at random.
    *
-   * Half of the places go to trusted peers. A new identity has no failed round, so strangers could otherwise take all places.
+   * Half of the places go to admitted peers. A new identity has no failed round, so strangers could otherwise take all places.
    */
-  choose(known: readonly string[], countMax: number, isTrusted?: (peer: string) => boolean): readonly string[] {
+  choose(known: readonly string[], countMax: number, isAdmitted?: (peer: string) => boolean): readonly string[] {
     const nowMs = this.#now()
     const ranked = known
       .map(peer => ({ peer, ...this.#of(peer), at: this.#random() }))
       .filter(({ liarUntilMs }) => liarUntilMs <= nowMs)
       .sort((a, b) => a.failures - b.failures || a.at - b.at)
       .map(({ peer }) => peer)
-    const trusted = ranked.filter(peer => isTrusted?.(peer)).slice(0, Math.ceil(countMax / 2))
-    return [...new Set([...trusted, ...ranked])].slice(0, countMax)
+    const admitted = ranked.filter(peer => isAdmitted?.(peer)).slice(0, Math.ceil(countMax / 2))
+    return [...new Set([...admitted, ...ranked])].slice(0, countMax)
   }
 
   gave(peer: string): void {

@@ -1,4 +1,6 @@
 import {
+  isAlone,
+  waitsForTicketPeer,
   admittedMax,
   ignore,
   isAdmitted,
@@ -18,7 +20,6 @@ import type { StoredAnnouncement } from '../store/store.js'
 import { envelopeBytesMax, openAnnouncement, readStoredAnnouncement, toReceivedAtMs } from './announcement-envelope.js'
 import { AnnouncementPace, defaultRates, type AnnouncementRates } from './announcement-pace.js'
 import type { Topic } from './gossip.js'
-import { believedAgeMs, listensTo, mayGossip, type Relayer } from './hearsay.js'
 import type { Overlay } from './overlay.js'
 import { AnnouncementPublisher, type AnnouncementPublisherInit } from './announcement-publisher.js'
 import { announcementTopicName } from './topics.js'
@@ -82,7 +83,7 @@ interface Signed extends Pick<HeardAnnouncement, 'envelope' | 'receivedAtMs'> {
 }
 
 /**
- * The rate limits for the announcements of one peer. `direct` applies if that peer or a trusted neighbour sends them. Other neighbours have
+ * The rate limits for the announcements of one peer. `direct` applies if that peer or an admitted neighbour sends them. Other neighbours have
  * a separate limit. Otherwise they could use up the limit with old announcements, and so block the newest one.
  */
 type Paces = Partial<Record<'direct' | 'hearsay', AnnouncementPace>>
@@ -253,7 +254,7 @@ export class Announcements {
     if (before !== undefined && !isNewer(statement, before.announcement)) return alreadyKnown
     const signed = this.#signedOf(statement.peer)
     const paces = signed?.paces ?? {}
-    const source = from === statement.peer || this.isVouched(from) ? 'direct' : 'hearsay'
+    const source = from === statement.peer || this.isAdmitted(from) ? 'direct' : 'hearsay'
     const pace = (paces[source] ??= new AnnouncementPace(acceptedRates, nowMs))
     if (pace.waitMs(true, nowMs) > 0) return ignore('TooOften', 'its peer announces too often')
     pace.sent(true, nowMs)
@@ -273,31 +274,42 @@ export class Announcements {
     return entry !== undefined && this.#counts(entry) ? opened : ignore('NotAdmitted', 'its peer is not admitted now')
   }
 
-  /** Like `submit`, for an announcement received during a sync. See {@link believedAgeMs} for those that a neighbour only passes on. */
+  /**
+   * Like `submit`, for an announcement received during a sync. A neighbour cannot forge the announcements of other peers, but it can select
+   * them and lie about their age. So only admitted neighbours may pass them on (§13).
+   */
   async hearFrom(neighbour: string, envelope: Uint8Array, ageMs: number): Promise<Verdict<Announcement>> {
-    const { engine, namedPeers, overlay } = this.#init
+    const { overlay } = this.#init
     const claimed = readStoredAnnouncement(envelope)
     const known = claimed && this.#roster.get(claimed.peer)?.announcement
     // In a large network, each sync repeats up to a thousand known announcements. Checking their signatures would keep an idle peer busy.
     if (claimed !== undefined && known !== undefined && !isNewer(claimed, known)) return alreadyKnown
     const isOwn = claimed?.peer === overlay.peerId
-    if (!isOwn && !listensTo(engine.state, neighbour))
-      return ignore('Hearsay', 'this peer waits for a peer of its ticket')
-    const believedMs =
-      claimed === undefined || isOwn || claimed.peer === neighbour
-        ? ageMs
-        : believedAgeMs(engine.state, this.#relayer(neighbour), { ageMs, isOfNamedPeer: namedPeers.has(claimed.peer) })
-    if (believedMs === undefined) return ignore('Hearsay', 'its sender is not trusted to report about this peer')
-    const verdict = await this.submit(envelope, neighbour, believedMs)
+    if (!isOwn && !this.#listensTo(neighbour)) return ignore('Hearsay', 'this peer waits for a peer of its ticket')
+    if (claimed !== undefined && !isOwn && claimed.peer !== neighbour && !this.isAdmitted(neighbour))
+      return ignore('Hearsay', 'its sender is not admitted, so it cannot report about other peers')
+    const verdict = await this.submit(envelope, neighbour, ageMs)
     if (verdict.verdict === 'accept' && verdict.value.peer === neighbour) await this.#relay(envelope)
     return verdict
   }
 
+  /**
+   * Whether this peer takes any announcement from a neighbour. A newcomer listens only to the peers of its ticket at first, and chooses its
+   * version from their random sample (§14). Any other neighbour may be revoked, and hide that by old documents. And a minority could
+   * outvote the sample, if each of its peers introduced itself.
+   */
+  #listensTo(neighbour: string): boolean {
+    const { state } = this.#init.engine
+    return state.lineage !== undefined || !waitsForTicketPeer(state) || state.config.namedPeers.has(neighbour)
+  }
+
   #mayGossip(envelope: Uint8Array, from: string): boolean {
     const { engine, overlay } = this.#init
-    if (mayGossip(engine.state, this.#relayer(from))) return true
+    // Gossip is no random sample, even from a peer of the ticket: it brings the peers that announce most often.
+    const needsSample = engine.state.lineage === undefined && !isAlone(engine.state) && waitsForTicketPeer(engine.state)
+    if (!needsSample && this.isAdmitted(from)) return true
     const about = readStoredAnnouncement(envelope)?.peer
-    return about === undefined || about === overlay.peerId || (about === from && listensTo(engine.state, from))
+    return about === undefined || about === overlay.peerId || (about === from && this.#listensTo(from))
   }
 
   /**
@@ -322,17 +334,9 @@ export class Announcements {
     return isReachable(entry, this.#init.monoMs(), this.#init.engine.state.config.timing.unreachableAfterMs)
   }
 
-  /** Whether a neighbour is trusted: it is admitted, and has a certificate or is in the operator's bootstrap list. */
-  isVouched(neighbour: string): boolean {
-    return this.#relayer(neighbour).isVouched
-  }
-
-  #relayer(neighbour: string): Relayer {
-    // Recheck the neighbour's admission. The cached result may be outdated, or missing if the neighbour has not announced anything yet.
-    const admission = this.#judge(neighbour)
-    const isAdmitted = countsAt(admission, this.#now())
-    const isApproved = admission.by === 'certificate' || this.#init.namedPeers.has(neighbour)
-    return { isAdmitted, isVouched: isAdmitted && isApproved }
+  /** Whether a neighbour has announced a certificate that is valid now. The roster's cached result may be outdated, so this checks again. */
+  isAdmitted(neighbour: string): boolean {
+    return countsAt(this.#judge(neighbour), this.#now())
   }
 
   #judge(peer: string): Admission {

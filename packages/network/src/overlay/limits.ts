@@ -113,7 +113,7 @@ export const syncLimits = limits({
    */
   servedBytesPerMinute: 64 * mebibyte,
   servedBytesAtOnce: 256 * mebibyte,
-  /** The maximum number of concurrent outgoing sync exchanges. It applies separately to trusted neighbours and to all others. */
+  /** The maximum number of concurrent outgoing sync exchanges. It applies separately to admitted neighbours and to all others. */
   pullsMax: 8,
   /** The maximum bytes and pages received in one sync exchange. The next exchange fetches the rest. */
   pulledBytesMax: 64 * mebibyte,

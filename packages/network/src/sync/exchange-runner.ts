@@ -37,11 +37,11 @@ export class ExchangeRunner {
   readonly #init: ExchangeRunnerInit
   readonly #pulling = new Map<string, Pulling>()
   /**
-   * Trusted neighbours have their own slots. Otherwise strangers could delay their announcements by stalling. A returning peer would then
+   * Admitted neighbours have their own slots. Otherwise strangers could delay their announcements by stalling. A returning peer would then
    * take all other peers for silent, and upgrade before its turn.
    */
-  readonly #slots: Record<'trusted' | 'others', Slots> = {
-    trusted: { active: 0, queue: [] },
+  readonly #slots: Record<'admitted' | 'others', Slots> = {
+    admitted: { active: 0, queue: [] },
     others: { active: 0, queue: [] }
   }
   readonly #stopped = new AbortController()
@@ -185,7 +185,7 @@ export class ExchangeRunner {
 
   async #answer(stream: Stream, peer: string, connection: Connection): Promise<void> {
     const isDialled = connection.direction === 'outbound'
-    const served = this.#serving.begin(peer, isDialled, cause => stream.abort(cause), this.isTrusted(peer))
+    const served = this.#serving.begin(peer, isDialled, cause => stream.abort(cause), this.isAdmitted(peer))
     if (served === undefined) {
       stream.abort(new Error('busy'))
       return
@@ -219,15 +219,15 @@ export class ExchangeRunner {
   }
 
   async #takeSlot(peer: string): Promise<Slots> {
-    const slots = this.#slots[this.isTrusted(peer) ? 'trusted' : 'others']
+    const slots = this.#slots[this.isAdmitted(peer) ? 'admitted' : 'others']
     if (slots.active >= this.#limits.pullsMax) await new Promise<void>(resolve => slots.queue.push(resolve))
     slots.active++
     return slots
   }
 
-  /** Whether the ticket names the peer, or the peer is vouched for. */
-  isTrusted(peer: string): boolean {
+  /** Whether the peer is admitted. A peer of the ticket counts too, because a newcomer cannot check certificates yet. */
+  isAdmitted(peer: string): boolean {
     const { announcements } = this.#init
-    return announcements.namedPeers.has(peer) || announcements.isVouched(peer)
+    return announcements.namedPeers.has(peer) || announcements.isAdmitted(peer)
   }
 }

@@ -17,7 +17,7 @@ export interface Served {
 
 interface Slot {
   readonly peer: string
-  readonly isTrusted: boolean
+  readonly isAdmitted: boolean
   readonly beganMs: number
   readonly cut: (cause: Error) => void
 }
@@ -26,7 +26,7 @@ interface Slot {
  * Limits incoming sync exchanges, per peer and in total. When all slots are taken, a new exchange evicts the oldest exchange if that one
  * has run for several seconds. Slow readers therefore cannot block other peers.
  *
- * Some slots are reserved for connections that this peer dialled. A trusted peer evicts an untrusted exchange at once. Otherwise strangers
+ * Some slots are reserved for connections that this peer dialled. An admitted peer evicts a stranger's exchange at once. Otherwise strangers
  * could hold all slots, and so hide the network's failures from a returning peer.
  */
 export class Serving {
@@ -50,13 +50,13 @@ export class Serving {
    * @param cut - aborts the exchange if a new exchange needs its slot
    * @returns undefined if the exchange is refused
    */
-  begin(peer: string, dialled: boolean, cut: (cause: Error) => void, isTrusted = false): Served | undefined {
-    const refusal = this.#refusalOf(peer, dialled, isTrusted)
+  begin(peer: string, dialled: boolean, cut: (cause: Error) => void, isAdmitted = false): Served | undefined {
+    const refusal = this.#refusalOf(peer, dialled, isAdmitted)
     if (refusal !== undefined) {
       this.#init.refusals?.count('sync', refusal, peer)
       return undefined
     }
-    const slot = { peer, isTrusted, beganMs: this.#init.now(), cut }
+    const slot = { peer, isAdmitted, beganMs: this.#init.now(), cut }
     this.#slots.add(slot)
     return {
       sent: bytes => {
@@ -68,19 +68,19 @@ export class Serving {
     }
   }
 
-  #refusalOf(peer: string, dialled: boolean, isTrusted: boolean): string | undefined {
+  #refusalOf(peer: string, dialled: boolean, isAdmitted: boolean): string | undefined {
     const { servedPerPeerMax, servedMax, servedDialledMax } = this.#limits
     const ofPeer = [...this.#slots].filter(each => each.peer === peer).length
     if (ofPeer >= servedPerPeerMax) return 'Busy'
     if (!this.#exchanges.take(peer)) return 'TooOften'
     const free = servedMax - this.#slots.size
     if (free > (dialled ? 0 : servedDialledMax)) return undefined
-    return this.#cutSlowest(isTrusted) ? undefined : 'Busy'
+    return this.#cutSlowest(isAdmitted) ? undefined : 'Busy'
   }
 
-  #cutSlowest(isForTrusted: boolean): boolean {
+  #cutSlowest(isForAdmitted: boolean): boolean {
     const isSlow = ({ beganMs }: Slot): boolean => this.#init.now() - beganMs >= this.#limits.servedLongMs
-    const slowest = [...this.#slots].find(each => isSlow(each) || (isForTrusted && !each.isTrusted))
+    const slowest = [...this.#slots].find(each => isSlow(each) || (isForAdmitted && !each.isAdmitted))
     if (slowest === undefined) return false
     this.#slots.delete(slowest)
     this.#init.refusals?.count('sync', 'Slow', slowest.peer)

@@ -121,10 +121,10 @@ export class Sync {
   #syncRegularly(): void {
     const runner = this.#runner
     const peer = runner.pickNeighbour()
-    // However many strangers connect, ask a trusted neighbour too. Its answer repairs any gap in the gossip.
-    const trusted = runner.pickNeighbour(each => runner.isTrusted(each))
+    // However many strangers connect, ask an admitted neighbour too. Its answer repairs any gap in the gossip.
+    const admitted = runner.pickNeighbour(each => runner.isAdmitted(each))
     if (peer !== undefined) runner.pullSoon(peer)
-    if (peer !== undefined && trusted !== undefined && !runner.isTrusted(peer)) runner.pullSoon(trusted)
+    if (peer !== undefined && admitted !== undefined && !runner.isAdmitted(peer)) runner.pullSoon(admitted)
     this.#plan()
   }
 

@@ -18,8 +18,6 @@ afterEach(stopPeers)
 
 const day = 86_400_000
 
-const openNetwork = () => makeNetwork({}, Date.now(), 'open')
-
 const judging = (network: TestNetwork, documents: readonly Uint8Array[], more = {}) =>
   startPeer({ network: network.network, documents, judges: true, ...more })
 
@@ -94,53 +92,37 @@ test('a revoked peer is ignored by every peer that knows of the revocation', asy
   await second.admission.submit(certificate)
   await until(() => groundOf(first, second.id) === 'certificate', 'it counts')
   const { serial } = parseCertificate(certificate, network.network)
-  const revocation = await network.admission('certificate', [serial])
+  const revocation = await network.admission([serial])
   expect(await first.trust.submit(revocation, 'operator')).toMatchObject({ verdict: 'accept' })
   await until(() => groundOf(first, second.id) === 'CertificateRevoked', 'it does not')
   await until(() => second.admission.ownAdmission().by === 'nothing', 'and knows it')
   expect(first.announcements.passedOn()).toEqual([])
 })
 
-test('the policy `open` admits every peer, and `certificate` excludes peers without a certificate again', async () => {
-  const network = await openNetwork()
+test('a revoked peer is ignored until the revocation is undone, and a peer that was declared gone is ignored until it restarts', async () => {
+  const network = await makeNetwork()
   const first = await judging(network, network.documents)
   const second = await judging(network, network.documents, { bootstrap: [first.address] })
-  second.announcements.announce(contentAt(1))
-  await until(() => groundOf(first, second.id) === 'policy', 'it counts')
-  await first.trust.submit(await network.admission('certificate'), 'operator')
-  await until(() => groundOf(first, second.id) === 'NotAdmitted', 'it counts no more')
-  await first.trust.submit(await network.admission('open'), 'operator')
-  await until(() => groundOf(first, second.id) === 'policy', 'it counts again')
+  const content = contentAt(1)
+  second.announcements.announce(content)
+  await second.admission.submit(await network.admit(second.id))
+  await until(() => groundOf(first, second.id) === 'certificate', 'it counts')
+
+  await first.trust.submit(await network.admission([], [{ peer: second.id }]), 'operator')
+  await until(() => groundOf(first, second.id) === 'PeerRevoked', 'it counts no more')
+  await until(() => second.admission.ownAdmission().by === 'nothing', 'and knows it')
+  expect(first.announcements.passedOn()).toEqual([])
+
+  const upToEpoch = second.directory.bootEpoch
+  await first.trust.submit(await network.admission([], [{ peer: second.id, upToEpoch }]), 'operator')
+  await until(() => groundOf(first, second.id) === 'PeerGone', 'it is gone')
+  const { root } = second.directory.paths
+  await second.stop()
+  const again = await judging(network, [], { root, bootstrap: [first.address] })
+  again.announcements.announce(content)
+  await until(() => groundOf(first, again.id) === 'certificate', 'it counts again')
+  await until(() => again.admission.ownAdmission().by === 'certificate', 'and knows it')
 })
-
-test.each(['open', 'certificate'] as const)(
-  'under the policy `%s`, a revoked peer is ignored until the revocation is undone, and a peer that was declared gone is ignored until it restarts',
-  async policy => {
-    const network = await makeNetwork({}, Date.now(), policy)
-    const first = await judging(network, network.documents)
-    const second = await judging(network, network.documents, { bootstrap: [first.address] })
-    const content = contentAt(1)
-    second.announcements.announce(content)
-    await second.admission.submit(await network.admit(second.id))
-    const counting = policy === 'open' ? 'policy' : 'certificate'
-    await until(() => groundOf(first, second.id) === counting, 'it counts')
-
-    await first.trust.submit(await network.admission(policy, [], [{ peer: second.id }]), 'operator')
-    await until(() => groundOf(first, second.id) === 'PeerRevoked', 'it counts no more')
-    await until(() => second.admission.ownAdmission().by === 'nothing', 'and knows it')
-    expect(first.announcements.passedOn()).toEqual([])
-
-    const upToEpoch = second.directory.bootEpoch
-    await first.trust.submit(await network.admission(policy, [], [{ peer: second.id, upToEpoch }]), 'operator')
-    await until(() => groundOf(first, second.id) === 'PeerGone', 'it is gone')
-    const { root } = second.directory.paths
-    await second.stop()
-    const again = await judging(network, [], { root, bootstrap: [first.address] })
-    again.announcements.announce(content)
-    await until(() => groundOf(first, again.id) === counting, 'it counts again')
-    await until(() => again.admission.ownAdmission().by === counting, 'and knows it')
-  }
-)
 
 test('a peer that was declared gone and restored from an old copy learns from others which epoch it must use', async () => {
   const network = await makeNetwork()
@@ -148,7 +130,7 @@ test('a peer that was declared gone and restored from an old copy learns from ot
   const key = await generateKeyPair('Ed25519')
   const peer = peerIdFromPrivateKey(key).toString()
   await submit(first, await statementOf(network.network, key, await network.admit(peer), { epoch: 9 }))
-  await first.trust.submit(await network.admission('certificate', [], [{ peer, upToEpoch: 9 }]), 'operator')
+  await first.trust.submit(await network.admission([], [{ peer, upToEpoch: 9 }]), 'operator')
   await until(() => groundOf(first, peer) === 'PeerGone', 'it is gone')
   const root = await temporaryDirectory()
   await writeFile(join(root, 'identity.key'), privateKeyToProtobuf(key), { mode: 0o600 })
@@ -217,19 +199,15 @@ test('a replayed announcement changes nothing, whichever peer forwards it and ho
 })
 
 test('a silent peer does not appear active because others forward its announcement', async () => {
-  const network = await openNetwork()
-  const teller = await judging(network, network.documents)
+  const network = await makeNetwork()
+  const teller = await startPeer({ network: network.network })
   const key = await generateKeyPair('Ed25519')
   const peer = peerIdFromPrivateKey(key).toString()
   await teller.announcements.submit(await statementOf(network.network, key), 'x', 20 * day)
   const ticket = { bootstrap: [teller.address], namedPeers: new Set([teller.id]) }
-  const hearer = await judging(network, network.documents, ticket)
+  const hearer = await startPeer({ network: network.network, ...ticket })
   await until(() => hearer.statements.has(peer), 'it knows the silent peer')
   expect(Date.now() - hearer.announcements.heardOf(peer)!.receivedAtMs).toBeGreaterThan(19 * day)
-  // Announcements of a departed peer are not forwarded at all.
-  const gone = await generateKeyPair('Ed25519')
-  await teller.announcements.submit(await statementOf(network.network, gone), 'x', 31 * day)
-  expect(teller.announcements.passedOn().map(each => each.statement.peer)).toEqual([peer])
 })
 
 test('a peer without a certificate can announce only itself, and an admitted peer can also relay announcements', async () => {

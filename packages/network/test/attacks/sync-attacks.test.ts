@@ -191,11 +191,11 @@ test('many sync peers that never answer do not keep a peer from learning from ot
   await until(() => (refusalsOf(victim, 'sync')['Stalled'] ?? 0) > 0, 'those that do not are noticed')
 })
 
-test('strangers that never answer do not delay the sync with a trusted neighbour', async () => {
+test('strangers that never answer do not delay the sync with an admitted neighbour', async () => {
   const { network, documents } = await makeNetwork()
   const friend = await startPeer({ network, documents })
   const limits = { messageTimeoutMs: 60_000, syncLimits: { pullsMax: 1 } }
-  const victim = await startPeer({ network, documents, namedPeers: new Set([friend.id]), ...limits })
+  const victim = await startPeer({ network, documents, isStranger: (peer: string) => peer !== friend.id, ...limits })
   const attacker = await startAttacker(network, victim)
   const asked = Promise.withResolvers<undefined>()
   await attacker.handle(syncProtocol, () => asked.resolve(undefined))
@@ -205,10 +205,10 @@ test('strangers that never answer do not delay the sync with a trusted neighbour
   expect(await synced).toBe(friend.id)
 })
 
-test('a peer keeps syncing with a trusted neighbour, even if its random choice is always a stranger', async () => {
+test('a peer keeps syncing with an admitted neighbour, even if its random choice is always a stranger', async () => {
   const { network, documents } = await makeNetwork()
   const [stranger, friend] = [await startPeer({ network, documents }), await startPeer({ network, documents })]
-  const options = { namedPeers: new Set([friend.id]), syncEveryMs: 100, syncRandom: () => 0 }
+  const options = { isStranger: (peer: string) => peer !== friend.id, syncEveryMs: 100, syncRandom: () => 0 }
   const victim = await startPeer({ network, documents, bootstrap: [stranger.address], ...options })
   await until(() => victim.overlay.neighbours().has(stranger.id), 'the stranger is the first neighbour')
   const synced: string[] = []
@@ -244,11 +244,11 @@ test('slow readers keep their slots in the sync server only until another peer n
   await until(() => friend.versions().length === 1, 'an honest one is answered')
 })
 
-test('strangers that hold all slots of the sync server do not keep a trusted peer from syncing', async () => {
+test('strangers that hold all slots of the sync server do not keep an admitted peer from syncing', async () => {
   const { network, documents } = await makeNetwork()
   const friend = await startPeer({ network })
   const syncLimits = { servedMax: 2, servedDialledMax: 1, servedLongMs: Infinity }
-  const server = await startPeer({ network, documents, syncLimits, namedPeers: new Set([friend.id]) })
+  const server = await startPeer({ network, documents, syncLimits, isStranger: (peer: string) => peer !== friend.id })
   const [connection] = (await startAttacker(network, server)).getConnections()
   for (let i = 0; i < 2; i++) await connection!.newStream(syncProtocol).catch(() => undefined)
   await until(() => refusalsOf(server, 'sync')['Busy'] === 1, 'all slots are taken')

@@ -270,16 +270,16 @@ describe('fetching a bundle', () => {
     expect(store.has(bundle)).toBe(true)
   })
 
-  it('asks a trusted peer again, however many new identities offer the bundle', async () => {
+  it('asks an admitted peer again, however many new identities offer the bundle', async () => {
     const [honest, me] = await network(2)
     await (await member(honest!)).store.put(manifestBytes, files)
     let [rounds, invented] = [0, 0]
     const overlay: Streams = {
       ...me!.streams,
-      // The trusted peer delivers nothing in the first round.
+      // The admitted peer delivers nothing in the first round.
       openStream: async (peer, ...rest) => me!.streams.openStream(rounds === 1 ? 'nobody' : peer, ...rest)
     }
-    const { exchange, store } = await member(me!, undefined, { overlay, isTrusted: peer => peer === honest!.id })
+    const { exchange, store } = await member(me!, undefined, { overlay, isAdmitted: peer => peer === honest!.id })
     const strangers = () => Array.from({ length: ++rounds === 1 ? 0 : 6 }, () => `stranger ${invented++}`)
     await exchange.fetch(bundle, { providers: () => [honest!.id, ...strangers()], signal: AbortSignal.timeout(20_000) })
     expect([store.has(bundle), rounds]).toEqual([true, 2])

@@ -1,10 +1,11 @@
-import { openAdmission, type Announcement } from '@instar/core'
+import { type Announcement } from '@instar/core'
 import { generateKeyPair } from '@libp2p/crypto/keys'
 import type { PrivateKey } from '@libp2p/interface'
 import { peerIdFromPrivateKey } from '@libp2p/peer-id'
 import { afterEach, expect, test } from 'vitest'
 import { contentAt, startPeer, stopPeers, until } from '../peers.js'
 import { envelopeBytesMax, readStoredAnnouncement, sealAnnouncement } from '../../src/overlay/announcement-envelope.js'
+import { certificate } from '../../../core/test/claims.js'
 
 const network = 'ab'.repeat(32)
 afterEach(stopPeers)
@@ -43,7 +44,7 @@ test('a peer announces a longer interval between its repeats if many peers are l
   for (let i = 0; i < 3000; i++) {
     const announcement = { ...statement, peer: `peer ${i}` }
     const heardMonoMs = performance.now() - (i < 2000 ? 0 : 3_600_000)
-    roster.observe({ announcement, heardMonoMs, admission: openAdmission }, false, 0)
+    roster.observe({ announcement, heardMonoMs, admission: certificate }, false, 0)
   }
   announcements.announce(contentAt(1))
   await until(() => announcements.own() !== undefined, 'the peer announces itself')
@@ -83,8 +84,8 @@ test('accepts only newer announcements, and keeps them across a restart', async 
   expect(again.statements.get(statementOf(key).peer)).toMatchObject({ epoch: 2, seq: 1 })
 })
 
-test('a trusted neighbour cannot make a live peer look silent by relaying its next announcement with a false age', async () => {
-  const { announcements } = await startPeer({ network, namedPeers: new Set(['liar']) })
+test('an admitted neighbour cannot make a live peer look silent by relaying its next announcement with a false age', async () => {
+  const { announcements } = await startPeer({ network })
   const key = await generateKeyPair('Ed25519')
   const { peer } = statementOf(key)
   await announcements.submit(await sealAnnouncement(statementOf(key), key), peer, 300_000)
@@ -93,21 +94,13 @@ test('a trusted neighbour cannot make a live peer look silent by relaying its ne
   expect(announcements.heardOf(peer)?.receivedAtMs).toBeGreaterThanOrEqual(beforeMs)
 })
 
-test('an untrusted neighbour cannot shorten the wait for a peer by a false age of a few minutes', async () => {
-  const { announcements } = await startPeer({ network })
-  const key = await generateKeyPair('Ed25519')
-  const beforeMs = Date.now()
-  await announcements.hearFrom('liar', await sealAnnouncement(statementOf(key), key), 660_000)
-  expect(announcements.heardOf(statementOf(key).peer)?.receivedAtMs).toBeGreaterThanOrEqual(beforeMs)
-})
-
-test('a stranger cannot hide the failure of an unlisted peer by being the first to relay it, with a false age', async () => {
-  const { announcements } = await startPeer({ network, namedPeers: new Set(['named']) })
+test('a stranger cannot hide the failure of a peer by being the first to relay it, with a false age', async () => {
+  const { announcements } = await startPeer({ network, isStranger: peer => peer === 'stranger' })
   const key = await generateKeyPair('Ed25519')
   const versions = [{ version: 2, chainId: '0'.repeat(16), phase: 'rolledBack' as const }]
   const envelope = await sealAnnouncement(statementOf(key, { versions }), key)
-  await announcements.hearFrom('liar', envelope, 40 * 86_400_000)
-  await announcements.hearFrom('named', envelope, 0)
+  await announcements.hearFrom('stranger', envelope, 40 * 86_400_000)
+  await announcements.hearFrom('member', envelope, 0)
   expect(Date.now() - announcements.heardOf(statementOf(key).peer)!.receivedAtMs).toBeLessThan(60_000)
 })
 
@@ -127,14 +120,6 @@ test('an absurd age does not give an announcement a time that the status cannot 
   const { peer } = statementOf(key)
   await announcements.hearFrom(peer, await sealAnnouncement(statementOf(key), key), Number.MAX_SAFE_INTEGER)
   expect(new Date(announcements.heardOf(peer)!.receivedAtMs).getFullYear()).toBeGreaterThan(2000)
-})
-
-test('in an open network, a peer that the operator has not listed cannot relay the announcement of a listed peer', async () => {
-  const key = await generateKeyPair('Ed25519')
-  const { announcements } = await startPeer({ network, namedPeers: new Set([statementOf(key).peer, 'named']) })
-  const envelope = await sealAnnouncement(statementOf(key), key)
-  expect(await announcements.hearFrom('liar', envelope, 86_400_000)).toMatchObject({ code: 'Hearsay' })
-  expect(await announcements.hearFrom('named', envelope, 0)).toMatchObject({ verdict: 'accept' })
 })
 
 test('strangers cannot crowd the named peers out of the first exchange of a newcomer', async () => {
@@ -174,7 +159,12 @@ test("a newcomer's first exchange does not favour the peers that have just upgra
 
 test("a stranger's gossip cannot select the peers from which a newcomer chooses its version", async () => {
   const stranger = await startPeer({ network })
-  const newcomer = await startPeer({ network, bootstrap: [stranger.address], isJoining: true })
+  const newcomer = await startPeer({
+    network,
+    bootstrap: [stranger.address],
+    isJoining: true,
+    isStranger: peer => peer === stranger.id
+  })
   await until(() => stranger.announcements.followers().includes(newcomer.id), 'the newcomer subscribes')
   await newcomer.sync.stop()
   const key = await generateKeyPair('Ed25519')
@@ -198,7 +188,7 @@ test('deletes a stored announcement only if the core has forgotten its peer', as
   const [departed, back] = [await generateKeyPair('Ed25519'), await generateKeyPair('Ed25519')]
   for (const key of [departed, back])
     await peer.announcements.submit(await sealAnnouncement(statementOf(key), key), 'x', 60_000)
-  const forgotten = peer.roster.forgetDeparted(1000, { wallMs: Date.now(), monoMs: performance.now() })
+  const forgotten = peer.roster.forgetDeparted(1000, { wallMs: Infinity, monoMs: performance.now() })
   expect(peer.announcements.heard()).toEqual([])
   await peer.announcements.submit(await sealAnnouncement(statementOf(back, { seq: 2 }), back), 'x')
   await peer.announcements.forget(forgotten)
@@ -239,15 +229,15 @@ test('ignores announcements of a peer that announces too often', async () => {
   expect(verdicts.at(-1)).toBe('ignore')
 })
 
-test.each(['itself', 'a vouched neighbour'])(
+test.each(['itself', 'an admitted neighbour'])(
   "a stranger that replays a peer's old announcements cannot keep out the newest one from %s",
   async sender => {
-    const { announcements } = await startPeer({ network, namedPeers: new Set(['named']) })
+    const { announcements } = await startPeer({ network, isStranger: peer => peer === 'stranger' })
     const key = await generateKeyPair('Ed25519')
     const { peer } = statementOf(key)
     const sealed = (seq: number) => sealAnnouncement(statementOf(key, { seq }), key)
     for (let seq = 1; seq <= 40; seq++) await announcements.submit(await sealed(seq), 'stranger')
-    await announcements.hearFrom(sender === 'itself' ? peer : 'named', await sealed(50), 0)
+    await announcements.hearFrom(sender === 'itself' ? peer : 'member', await sealed(50), 0)
     expect(announcements.heardOf(peer)?.statement.seq).toBe(50)
   }
 )

@@ -1,4 +1,4 @@
-import { openAdmission, type Admission } from '@instar/core'
+import { type Admission } from '@instar/core'
 import { expect, test } from 'vitest'
 import { toSample } from '../../src/sync/exchange.js'
 
@@ -17,7 +17,7 @@ const certified = (name: string): Admission => ({
 
 test('the sample for a newcomer has each peer once, and a small class near its beginning', () => {
   const small = peersOf(3, certified('Small'))
-  const peers = [...peersOf(5000, certified('Large')), ...peersOf(5000, openAdmission), ...small]
+  const peers = [...peersOf(5000, certified('Large')), ...peersOf(5000, certified('Other')), ...small]
   const sample = toSample(peers, () => true)
   expect([sample.length, new Set(sample).size]).toEqual([peers.length, peers.length])
   expect(sample.slice(0, 43).filter(peer => small.includes(peer))).toHaveLength(3)

@@ -1,5 +1,5 @@
 import { randomBytes } from 'node:crypto'
-import { defined, isVouchedCaller, isReachable, type RosterEntry } from '@instar/core'
+import { defined, isAdmittedPeer, isReachable, type RosterEntry } from '@instar/core'
 import {
   AdmissionService,
   Announcements,
@@ -49,11 +49,11 @@ export async function createNetworkParts(foundation: Foundation) {
           isClockWrong: () => clocks.stopsRenewal(countLivePeers),
           onChange: () => events.emit('statusChanged')
         })
-  const isVouched = (peer: string): boolean => isVouchedCaller(engine.state, peer, readNow())
+  const isAdmitted = (peer: string): boolean => isAdmittedPeer(engine.state, peer, readNow())
   const run = await RunRecord.open({
     ...{ store, log },
-    // Only trusted neighbours may correct the start time, because upgrades do not wait for a peer that started later.
-    startedMs: () => wallMs() - monoMs() - (clocks.difference(isVouched)?.aheadMs ?? 0),
+    // Only admitted neighbours may correct the start time, because upgrades do not wait for a peer that started later.
+    startedMs: () => wallMs() - monoMs() - (clocks.difference(isAdmitted)?.aheadMs ?? 0),
     id: randomBytes(8).toString('hex'),
     onChange: problem => {
       events.emit('statusChanged')

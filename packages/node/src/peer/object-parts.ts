@@ -1,4 +1,4 @@
-import { defined, floorOf, isVouchedCaller, readyProbeMethod, type CodeRef, invariant } from '@instar/core'
+import { defined, floorOf, isAdmittedPeer, readyProbeMethod, type CodeRef, invariant } from '@instar/core'
 import { isDiskFull, ScratchFolder } from '@instar/disk'
 import {
   askProbe,
@@ -57,8 +57,8 @@ function createHostParts(foundation: Foundation, { run }: NetworkParts) {
       input({ fact: 'bundleLost', bundle })
     }
   })
-  const isVouched = (peer: string): boolean => isVouchedCaller(engine.state, peer, readNow())
-  const exchange = new BundleExchange({ store: bundles, overlay, refusals, isTrusted: isVouched })
+  const isAdmitted = (peer: string): boolean => isAdmittedPeer(engine.state, peer, readNow())
+  const exchange = new BundleExchange({ store: bundles, overlay, refusals, isAdmitted: isAdmitted })
   const modulePath = (ref: CodeRef): Promise<string> => bundles.modulePath(ref)
   const stateTables = new StateTables({ directory: paths.state, log, now: monoMs })
   const stateSize = new StateSize({ directory: paths.state, log, now: monoMs })
@@ -111,7 +111,7 @@ function createHostParts(foundation: Foundation, { run }: NetworkParts) {
     },
     isCommitted: revision => floorOf(engine.state) === engine.state.running && revision <= engine.state.running,
     refuseCommands: () => run.refusal(),
-    isVouched,
+    isAdmitted,
     onFault: fault => events.emit('fault', fault),
     watch: config.timing,
     queue: config.queue,

@@ -1,15 +1,9 @@
-import {
-  defaultPolicy,
-  defaultTiming,
-  InstarError,
-  openAdmission,
-  type Announcement,
-  type PeerConfig
-} from '@instar/core'
+import { defaultPolicy, defaultTiming, InstarError, type Announcement, type PeerConfig } from '@instar/core'
 import { pino } from 'pino'
 import { expect, test } from 'vitest'
 import { contentAt } from '../../../network/test/peers.js'
 import { Engine } from '../../src/engine/engine.js'
+import { certificate } from '../../../core/test/claims.js'
 
 const config: PeerConfig = {
   peer: 'one',
@@ -78,7 +72,7 @@ test('an announcement that only repeats the previous one is not reported as a ch
       epoch: 1,
       seq: i + 1
     }
-    engine.input({ fact: 'announcement', announcement, ageMs: 0, admission: openAdmission })
+    engine.input({ fact: 'announcement', announcement, ageMs: 0, admission: certificate })
     return changes
   })
   expect(counts).toEqual([1, 1, 2])

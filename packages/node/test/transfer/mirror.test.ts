@@ -155,8 +155,8 @@ describe('a static mirror', () => {
     const targetsOnly = news.filter(
       each => Buffer.from(each).includes('"_type":"targets"') || !Buffer.from(each).includes('"signed"')
     )
-    const unvouched = await stoppedPeer(other.network, [...other.documents, ...targetsOnly])
-    await expect(exportFrom(unvouched, directory)).rejects.toThrow('a peer with online keys will write one')
+    const unconfirmed = await stoppedPeer(other.network, [...other.documents, ...targetsOnly])
+    await expect(exportFrom(unconfirmed, directory)).rejects.toThrow('a peer with online keys will write one')
     const incomplete = await stoppedPeer(net.network, documents.slice(0, -1))
     await expect(exportFrom(incomplete, directory)).rejects.toThrow('the descriptor of version 2 is not here')
     const old = await makeNetwork({}, Date.now() - 30 * 86_400_000)

@@ -234,7 +234,7 @@ describe('announcements in an offline file', () => {
 
   it('are ignored if the signature is wrong or the peer is not admitted', async () => {
     const closed = await makeNetwork()
-    const importer = await stoppedPeer(closed.network, [...closed.documents, await closed.admission('certificate')])
+    const importer = await stoppedPeer(closed.network, [...closed.documents, await closed.admission()])
     const stranger = await announce(1, { network: closed.network })
     const forged = Uint8Array.from(stranger.envelope, (byte, i) => (i === 40 ? byte ^ 1 : byte))
     const verdicts = await within(importer, peer =>

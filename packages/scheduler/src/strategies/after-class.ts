@@ -9,11 +9,11 @@ export function afterClass({ class: name }: { readonly class: string }): Schedul
   return ({ self, peers }) => {
     if (self.class === name) return go(`afterClass: this peer is of class ${name}`)
     const others = peers.ofClass(name)
-    if (others.vouched() === 0) return wait(`afterClass: no admitted peer of class ${name} is known`, { kind: 'peers' })
+    if (others.admitted() === 0)
+      return wait(`afterClass: no admitted peer of class ${name} is known`, { kind: 'peers' })
     const decision = waitUntilCommitted(`afterClass: waits for class ${name}:`, others, doneShare)
     if (decision === undefined) return go(`afterClass: ${name} is done`)
     // If too many peers have failed for the class to finish, name them instead of the peers that are merely late.
-    const failed = others.only(({ vouched }) => vouched).count('failed')
-    return 1 - failed / others.vouched() < doneShare ? pauseForFailures('afterClass', others) : decision
+    return 1 - others.share('failed') < doneShare ? pauseForFailures('afterClass', others) : decision
   }
 }

@@ -28,10 +28,7 @@ export function any(...schedules: readonly ScheduleFunction[]): ScheduleFunction
 export function firstThen(peers: Stage, first: ScheduleFunction, others: ScheduleFunction): ScheduleFunction {
   const stages = [peers]
   const decide: ScheduleFunction = facts => {
-    // If the first stage has no trusted peer, fake peers may have pushed this peer out of that stage. Apply both schedules in that case, so
-    // that an attacker cannot make this peer bypass the first schedule.
-    const mayBeFirst = 'percent' in peers && facts.peers.only(peer => isInStage(peers, peer)).vouched() === 0
-    const own = isInStage(peers, facts.self) ? first : mayBeFirst ? all(first, others) : others
+    const own = isInStage(peers, facts.self) ? first : others
     return waitForStage('firstThen', stages, facts) ?? own({ ...facts, stages })
   }
   return Object.assign(decide, { stages })

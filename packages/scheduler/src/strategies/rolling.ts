@@ -36,8 +36,7 @@ export function rolling({
     for (const each of inputs.members) {
       if (group !== undefined && !each.groups.includes(group)) continue
       const standing = standingOf(each)
-      // Count only trusted peers, so that fake peers cannot inflate the group size.
-      if (each.vouched) count++
+      count++
       if (standing === 'upgrading') upgrading.push(each)
       else if (
         each.running < version &&

@@ -32,14 +32,8 @@ export function waves(): ScheduleFunction {
     const { members, isWholeClass } = facts.inputs
     if (!isWholeClass)
       throw new Error('waves does not work inside a function: write --schedule "waves and ./function.ts"')
-    const staged = { ...facts, stages }
-    const trusted = members.filter(each => each.vouched)
     return (
-      announcedPause(facts) ??
-      waitAmong(members, staged) ??
-      // Untrusted peers can delay a wave, but never start it.
-      (trusted.length < members.length ? waitAmong(trusted, staged) : undefined) ??
-      go('waves: the wave of this peer has begun')
+      announcedPause(facts) ?? waitAmong(members, { ...facts, stages }) ?? go('waves: the wave of this peer has begun')
     )
   }
   return Object.assign(decide, { stages })

@@ -57,9 +57,8 @@ describe('canary', () => {
     expect(decide(phase, phase, 'committed', 'committed', 'committed')).toBe('wait')
   })
 
-  it('finishes even if no peer is vouched: each stage then begins after the duration of two trials', () => {
-    const strangers = [other('c', 'committed', { place: 0, vouched: false })]
-    const askAt = (nowMs: number) => ask(schedule, last, strangers, { nowMs, stableMs: 1000 })
+  it('finishes even if the earlier stages are empty: each stage then begins after the duration of two trials', () => {
+    const askAt = (nowMs: number) => ask(schedule, last, [], { nowMs, stableMs: 1000 })
     expect(askAt(3999)).toMatchObject({ decision: 'wait', kind: 'time', untilMs: 4000 })
     expect(askAt(4000).decision).toBe('upgrade')
   })

@@ -42,11 +42,6 @@ it('waits for a peer whose upgrade takes too long in a small group, but not in a
   expect(ask(one, self('b'), [stuck, ...others(30)]).decision).toBe('upgrade')
 })
 
-it('waits for a peer whose upgrade takes too long, even if unvouched peers make the group look large', () => {
-  const strangers = Array.from({ length: 30 }, (_, i) => other(`z${i}`, 'committed', { vouched: false }))
-  expect(ask(one, self('b'), [other('a', 'trial', { overstays: true }), ...strangers]).decision).toBe('wait')
-})
-
 it('counts only members of its group', () => {
   const grouped = rolling({ maxUnavailable: 1, group: 'east' })
   const me = self('b', { groups: ['east'] })

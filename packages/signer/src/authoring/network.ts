@@ -1,6 +1,5 @@
 import { encodeDescriptor, InstarError, parseDescriptor, sha256Hex, type Descriptor } from '@instar/core'
 import type { Keystore } from '../keys/keystore.js'
-import { policyPath, type AdmissionPolicy } from '../metadata/admission.js'
 import { canonicalHash, type JsonObject } from '../metadata/canonical.js'
 import { metadataRoles, type MetadataRole } from '../metadata/document.js'
 import { defaultExpiry, type Expiry } from '../metadata/expiry.js'
@@ -31,8 +30,6 @@ export interface NetworkInit {
    * holder. If such a role has fewer than four keys, the default is a simple majority. The other roles default to 1.
    */
   readonly thresholds?: Partial<Record<MetadataRole, number>>
-  /** The admission policy: whether peers need a certificate. The default is `certificate`. */
-  readonly policy?: AdmissionPolicy
 }
 
 /** A new network: its id, and all documents of version 1. */
@@ -44,7 +41,7 @@ export interface CreatedNetwork {
     readonly targets: Uint8Array
     /** The first halt document. It is empty, but required because every snapshot must list a halt document. */
     readonly halt: Uint8Array
-    /** The first admission document. It contains the policy, which decides whether peers need a certificate. */
+    /** The first admission document. Every snapshot must list one. */
     readonly admission: Uint8Array
     readonly snapshot: Uint8Array
     readonly timestamp: Uint8Array
@@ -73,17 +70,13 @@ export async function createNetwork(init: NetworkInit): Promise<CreatedNetwork> 
     root: await sign('root', rootSigned),
     targets: await sign('targets', targetsBody(1, [genesis], expires(expiry.targetsMs), delegationsJson(roles))),
     halt: await sign('halt', delegatedBody('halt', 1, [], expires(expiry.haltMs))),
-    admission: await sign('admission', firstAdmission(init.policy, expires(expiry.admissionMs))),
+    admission: await sign('admission', delegatedBody('admission', 1, [], expires(expiry.admissionMs))),
     snapshot: await sign('snapshot', snapshotBody(1, numbers, expires(expiry.snapshotMs))),
     timestamp: await sign('timestamp', timestampBody(1, 1, expires(expiry.timestampMs)))
   }
   const inOrder = [...Object.values(documents), descriptor]
   inOrder.reduce((state, document) => adopt(state, document, nowMs), emptyTrust(network))
   return { network, documents, descriptor }
-}
-
-function firstAdmission(policy: AdmissionPolicy = 'certificate', expires: string): JsonObject {
-  return delegatedBody('admission', 1, [[policyPath, { format: 1, policy }]], expires)
 }
 
 function rolesOf(init: NetworkInit): Record<MetadataRole, RoleInit> {

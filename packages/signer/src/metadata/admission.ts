@@ -5,7 +5,6 @@ import { digest, parseValue, readDelegatedValues } from './delegated-targets.js'
 
 const groupName = /^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/
 
-const policyValue = z.strictObject({ format: z.literal(1), policy: z.enum(['open', 'certificate']) })
 const revokedValue = z.strictObject({
   format: z.literal(1),
   serials: z.array(z.string().regex(/^[0-9a-f]{32}$/)).refine(isAscending, 'not in ascending order')
@@ -35,28 +34,20 @@ export const groupConfigurationSchema = z
 /** The signed and numbered list of a group's members (§3). */
 export type GroupConfiguration = Readonly<z.infer<typeof groupConfigurationSchema>>
 /**
- * An excluded peer. Other peers ignore its announcements, whatever the admission policy.
+ * An excluded peer. Other peers ignore its announcements.
  * - Without `upToEpoch`, the peer is revoked.
  * - With `upToEpoch`, the peer is declared gone: other peers stop waiting for it until it restarts.
  */
 export type Exclusion = Readonly<z.infer<typeof exclusionSchema>>
-/**
- * Which peers are admitted to the network (§5):
- * - `open`: every peer that proves its identity.
- * - `certificate`: only peers with a certificate that the admission keys signed.
- */
-export type AdmissionPolicy = z.infer<typeof policyValue>['policy']
 
-/** The content of an admission document: which peers are admitted, and the members of each group. */
+/** The content of an admission document: the revocations, and the members of each group. */
 export interface AdmissionMetadata {
-  readonly policy: AdmissionPolicy
   /** Serial numbers of revoked certificates and invitations. */
   readonly revoked: ReadonlySet<string>
   readonly excluded: ReadonlyMap<string, Exclusion>
   readonly groups: ReadonlyMap<string, GroupConfiguration>
 }
 
-export const policyPath = 'admission/policy'
 export const revokedPath = 'admission/revoked'
 export const excludedPath = 'admission/excluded'
 const groupPrefix = 'admission/group-'
@@ -65,16 +56,12 @@ export function groupPath(group: string): string {
   return `${groupPrefix}${group}`
 }
 
-/** Reads the content of an admission document. @throws TypeError if the body is not an admission document or has no policy */
+/** Reads the content of an admission document. @throws TypeError if the body is not an admission document */
 export function readAdmission(signed: JsonObject): AdmissionMetadata {
   const values = readDelegatedValues(signed)
-  const policy = values.get(policyPath)
-  // A missing policy is an error, because any default could admit peers that the signers meant to exclude.
-  if (policy === undefined) throw new TypeError(`there is no ${policyPath}`)
   const revoked = values.get(revokedPath)
   const excluded = values.get(excludedPath)
   return {
-    policy: parseValue(policyValue, policyPath, policy).policy,
     revoked: new Set(revoked === undefined ? [] : parseValue(revokedValue, revokedPath, revoked).serials),
     excluded: new Map(
       excluded === undefined
@@ -88,7 +75,7 @@ export function readAdmission(signed: JsonObject): AdmissionMetadata {
 function readGroups(values: ReadonlyMap<string, JsonObject>): ReadonlyMap<string, GroupConfiguration> {
   const groups = new Map<string, GroupConfiguration>()
   for (const [path, value] of values) {
-    if (path === policyPath || path === revokedPath || path === excludedPath) continue
+    if (path === revokedPath || path === excludedPath) continue
     if (!path.startsWith(groupPrefix)) throw new TypeError(`target ${path} does not belong in an admission document`)
     const configuration = parseValue(groupConfigurationSchema, path, value)
     if (groupPath(configuration.group) !== path)

@@ -3,19 +3,16 @@ import { delegatorOf } from './settle.js'
 import type { TrustState } from './state.js'
 
 const emptyAdmission: AdmissionMetadata = Object.freeze({
-  policy: 'certificate',
   revoked: new Set<string>(),
   excluded: new Map<string, never>(),
   groups: new Map<string, never>()
 })
 
 /**
- * Returns the current admission rules (§5). Without a valid admission document, peers need a certificate. So an attacker cannot open the
- * network to all peers by withholding that document. Revocations stay in force even if a key rotation has invalidated the document that
- * lists them.
+ * Returns the current admission rules (§5). Revocations stay in force even if a key rotation has invalidated the document that lists them.
  */
 export function admissionOf(state: TrustState): AdmissionMetadata {
-  return state.admission?.model ?? { ...latestAdmission(state), policy: 'certificate' }
+  return state.admission?.model ?? latestAdmission(state)
 }
 
 /**

@@ -54,11 +54,9 @@ function delegatedLines(state: TrustState, nowMs: number): readonly string[] {
 }
 
 function admissionLines(state: TrustState): readonly string[] {
-  const { policy, revoked, excluded, groups } = admissionOf(state)
-  const meaning =
-    policy === 'open' ? 'every peer counts as admitted' : 'only peers with a certificate count in decisions'
+  const { revoked, excluded, groups } = admissionOf(state)
   return [
-    `policy ${policy}: ${meaning}${revoked.size === 0 ? '' : `, ${plural(revoked.size, 'certificate')} revoked`}`,
+    ...(revoked.size === 0 ? [] : [`${plural(revoked.size, 'certificate')} revoked`]),
     ...[...excluded.values()].map(({ peer, upToEpoch }) =>
       upToEpoch === undefined
         ? `peer ${peer} is revoked`

@@ -114,7 +114,7 @@ export type TrustFact =
   | { readonly fact: 'halted'; readonly version: number; readonly unload: boolean; readonly reason: string }
   | { readonly fact: 'resumed'; readonly version: number }
   /**
-   * The policy, the revocations, the groups or the admission keys have changed. The peer must check again which other peers are admitted.
+   * The revocations, the groups or the admission keys have changed. The peer must check again which other peers are admitted.
    */
   | { readonly fact: 'admissionChanged' }
 

@@ -88,21 +88,21 @@ describe('a delegating role whose document has changed', () => {
     expect(haltsOf(feed(state, [await signHalt(4, [resume], [kept])])).get(1)?.order).toBe('resume')
   })
 
-  it('does not open admission through an older document, and keeps revocations', async () => {
+  it('does not return to an older admission document, and keeps revocations', async () => {
     const [lost, kept] = [createKeyPair(), createKeyPair()]
-    const older = await signAdmission(2, 'open', [kept])
+    const older = await signAdmission(2, [kept])
     const serials = ['0f'.repeat(16)]
     const closed = feed(net.state, [
       await delegate(2, { admission: [lost, kept] }),
       older,
-      await signAdmission(3, 'certificate', [lost], [[revokedPath, { format: 1, serials }]])
+      await signAdmission(3, [lost], [[revokedPath, { format: 1, serials }]])
     ])
     const rotated = feed(closed, [await delegate(3, { admission: [kept] })])
     for (const state of [rotated, feed(rotated, [older])]) {
-      expect(admissionOf(state)).toMatchObject({ policy: 'certificate', revoked: new Set(serials) })
+      expect(admissionOf(state)).toMatchObject({ revoked: new Set(serials) })
       expect(freshUntilMs(state)).toBe(0)
     }
-    expect(admissionOf(feed(rotated, [await signAdmission(4, 'open', [kept])])).policy).toBe('open')
+    expect(feed(rotated, [await signAdmission(4, [kept])]).admission?.version).toBe(4)
   })
 
   it('does not fall back to older targets, whose keys for halt and admission may be outdated', async () => {

@@ -118,7 +118,7 @@ describe('a halt or admission key holder who signs conflicting documents', () =>
       [await signHalt(2, [order], halt), await signHalt(2, [], halt)],
       // The two documents have the same number, so they conflict even though only their expiry differs.
       [await signHalt(2, [order], halt), await signHalt(2, [order], halt, later(dayMs))],
-      [await signAdmission(2, 'open', admission), await signAdmission(2, 'certificate', admission)]
+      [await signAdmission(2, admission, [], later(dayMs)), await signAdmission(2, admission)]
     ]
     for (const [one, other] of pairs) {
       const both = feed(governed.state, [one!, other!])
@@ -139,7 +139,7 @@ describe('a halt or admission key holder who signs conflicting documents', () =>
       state = feed(state, [
         await signHalt(i, [order], halt),
         await signHalt(i, [{ ...order, order: 'resume' }], halt),
-        await signAdmission(5, 'open', admission, [], later(i * dayMs))
+        await signAdmission(5, admission, [], later(i * dayMs))
       ])
     }
     expect(state.haltEvidence.length).toBe(8)

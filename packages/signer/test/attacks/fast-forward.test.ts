@@ -2,7 +2,6 @@ import { beforeAll, describe, expect, it } from 'vitest'
 import { signDocument } from '../../src/authoring/bodies.js'
 import { numberLimit } from '../../src/metadata/numbers.js'
 import {
-  admissionOf,
   createKeyPair,
   documentsMissingFrom,
   freshUntilMs,
@@ -60,7 +59,7 @@ describe('a fast-forward attack', () => {
         snapshot: (number: number) => signSnapshot(number, 1, net.key('snapshot')),
         timestamp: (number: number) => signTimestamp(number, 1, net.key('timestamp'), 7.5 * dayMs),
         halt: (number: number) => signHalt(number, [], keysOf(net).halt),
-        admission: (number: number) => signAdmission(number, 'open', keysOf(net).admission)
+        admission: (number: number) => signAdmission(number, keysOf(net).admission)
       }[role]
       expect(outcome(net.state, await sign(Number.MAX_SAFE_INTEGER))).toBe('ignore NeedsNewerTrust')
       expect(outcome(net.state, await sign(highest(role) + 1))).toBe('ignore NeedsNewerTrust')
@@ -155,14 +154,14 @@ describe('a fast-forward attack', () => {
 
   it('on the admission role can be repaired by delegating to a new key, and no peer is admitted before that', async () => {
     const stolen = keysOf(net).admission
-    const attacked = feed(net.state, [await signAdmission(highest('admission'), 'open', stolen)])
+    const attacked = feed(net.state, [await signAdmission(highest('admission'), stolen)])
     const admission = freshKeys()
     const rotated = feed(attacked, [await delegate(2, { admission })])
-    expect(admissionOf(rotated).policy).toBe('certificate')
+    expect(rotated.admission).toBeUndefined()
     const next = highest('admission') + 1
-    expect(outcome(rotated, await signAdmission(next, 'open', stolen))).toBe('ignore NeedsNewerTrust')
+    expect(outcome(rotated, await signAdmission(next, stolen))).toBe('ignore NeedsNewerTrust')
     const recovered = feed(rotated, [
-      await signAdmission(next, 'certificate', [admission[0]!]),
+      await signAdmission(next, [admission[0]!]),
       await signSnapshot(2, { targets: 2, admission: next }, net.key('snapshot')),
       await signTimestamp(2, 2, net.key('timestamp'))
     ])

@@ -1,7 +1,6 @@
 import { beforeAll, describe, expect, it } from 'vitest'
 import { signDocument } from '../../src/authoring/bodies.js'
 import {
-  admissionOf,
   documentsMissingFrom,
   documentsOf,
   freshUntilMs,
@@ -138,7 +137,7 @@ describe('an expired role', () => {
       await signDocument(body, keys.root),
       await signTargets(2, [governed.created.descriptor], keys.targets, until('targets'), delegations),
       await signHalt(2, [orderAt(governed.state, 1)], keys.halt, until('halt')),
-      await signAdmission(2, 'certificate', keys.admission, [], until('admission')),
+      await signAdmission(2, keys.admission, [], until('admission')),
       await signSnapshot(2, { targets: 2, halt: 2, admission: 2 }, keys.snapshot[0]!, expiry('snapshot')),
       await signTimestamp(2, 2, keys.timestamp[0]!, expiry('timestamp'))
     ]
@@ -151,6 +150,6 @@ describe('an expired role', () => {
     expect(freshUntilMs(state)).toBe(nowMs - dayMs)
     expect(trustedUpgrades(state)).toHaveLength(1)
     expect(haltsOf(state).get(1)?.order).toBe('halt')
-    expect(admissionOf(state).policy).toBe('certificate')
+    expect(state.admission?.version).toBe(2)
   })
 })

@@ -42,7 +42,7 @@ describe('a document that depends on trust documents that the peer lacks', () =>
       await signDocument(nextRoot(3, keys), keys.root),
       await signTargets(2, [net.created.descriptor], keys.targets, later(100 * dayMs), delegations),
       await signHalt(2, [orderAt(net.state, 1)], keys.halt),
-      await signAdmission(2, 'open', keys.admission),
+      await signAdmission(2, keys.admission),
       await signSnapshot(2, { targets: 2, halt: 2, admission: 2 }, keys.snapshot[0]!),
       await signTimestamp(2, 2, keys.timestamp[0]!)
     ]

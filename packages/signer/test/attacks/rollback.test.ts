@@ -1,6 +1,6 @@
 import { beforeAll, describe, expect, it } from 'vitest'
 import { signDocument } from '../../src/authoring/bodies.js'
-import { admissionOf, haltsOf, trust } from '../../src/index.js'
+import { haltsOf, trust } from '../../src/index.js'
 import {
   feed,
   keysOf,
@@ -50,7 +50,7 @@ describe('rollback', () => {
     const sign = (number: number, isNew: boolean) =>
       role === 'halt'
         ? signHalt(number, [orderAt(governed.state, 1, { order: isNew ? 'halt' : 'resume' })], halt)
-        : signAdmission(number, isNew ? 'certificate' : 'open', admission)
+        : signAdmission(number, admission)
     const [older, newer] = [await sign(4, false), await sign(5, true)]
     const state = feed(governed.state, [newer])
     expect(outcome(state, older)).toBe('ignore Older')
@@ -63,7 +63,6 @@ describe('rollback', () => {
         'halt',
         role === 'halt' ? 1 : 5
       ])
-      expect(role === 'halt' || admissionOf(last).policy === 'certificate').toBe(true)
     }
   })
 

@@ -79,10 +79,10 @@ export interface RequestInit {
 
 /** Creates a session for the caller. Returns the session's name when its record is stored (§12). @throws CallError */
 export async function createSession({ store, sessions }: Serving, { caller, args }: CallRequest): Promise<Uint8Array> {
-  const [isTrusted, isOutbox] = decodeValue(args) as readonly unknown[]
+  const [isAdmitted, isOutbox] = decodeValue(args) as readonly unknown[]
   const layer = new Layer()
-  const trustedQuota = isOutbox === true ? 'trustedOutbox' : 'trusted'
-  const name = sessions.open(caller, isTrusted === true ? trustedQuota : 'untrusted', layer)
+  const admittedQuota = isOutbox === true ? 'admittedOutbox' : 'admitted'
+  const name = sessions.open(caller, isAdmitted === true ? admittedQuota : 'stranger', layer)
   if (await store.tryCommit(layer)) return encodeValue(name)
   throw upgrading('the state cannot be written, so no session can be opened')
 }

@@ -31,10 +31,10 @@ export interface SessionRequest {
 }
 
 /**
- * Which of its caller's quotas a session uses. The outbox of a trusted peer has its own, because strangers can make that peer open many
+ * Which of its caller's quotas a session uses. The outbox of an admitted peer has its own, because strangers can make that peer open many
  * sessions for flows.
  */
-export type Quota = 'untrusted' | 'trusted' | 'trustedOutbox'
+export type Quota = 'stranger' | 'admitted' | 'admittedOutbox'
 
 /** How a request in a session proceeds: it gets a stored answer, joins a run that is already in progress, or runs now. */
 export type Begun = { readonly answer: Outcome } | { readonly join: Promise<Uint8Array> } | { readonly turn: Turn }
@@ -76,7 +76,7 @@ interface AtRest {
 }
 
 interface Owner extends AtRest {
-  /** The totals of all trusted callers, or of all other callers. */
+  /** The totals of all admitted callers, or of all other callers. */
   readonly pool: AtRest
   /** The number of the caller's sessions, including those with running requests. */
   names: number
@@ -92,7 +92,7 @@ interface Owner extends AtRest {
  * deleted in one batch.
  *
  * If there are too many sessions, the caller with the most sessions loses its least recently used session. Sessions with running requests
- * are never deleted. Each {@link Quota} has a pool of its own, so that strangers cannot evict the sessions of trusted callers or outboxes.
+ * are never deleted. Each {@link Quota} has a pool of its own, so that strangers cannot evict the sessions of admitted callers or outboxes.
  */
 export class Sessions {
   readonly #db: Database
@@ -293,8 +293,8 @@ export class Sessions {
 const openingSeq = 0
 const tagDigits = 16
 /** The two digits that record the quota in a session's name. They follow the caller's tag. */
-const marks: Readonly<Record<Quota, string>> = { untrusted: '00', trusted: '01', trustedOutbox: '02' }
-const ownerDigits = tagDigits + marks.trusted.length
+const marks: Readonly<Record<Quota, string>> = { stranger: '00', admitted: '01', admittedOutbox: '02' }
+const ownerDigits = tagDigits + marks.admitted.length
 
 /** Returns a hash of the caller, used as the first half of a session's name. The hash identifies the session's owner after a restart. */
 function tagOf(caller: string): string {

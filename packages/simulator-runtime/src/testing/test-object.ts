@@ -160,8 +160,8 @@ export class TestObject {
   }
 
   /** Opens a session. The commands of a session are numbered from 1 (§12). */
-  async openSession(caller = defaultCaller, isTrusted = false): Promise<string> {
-    return parseSessionName(await this.call(this.#servedVersions.current, openSessionMethod, [isTrusted], { caller }))
+  async openSession(caller = defaultCaller, isAdmitted = false): Promise<string> {
+    return parseSessionName(await this.call(this.#servedVersions.current, openSessionMethod, [isAdmitted], { caller }))
   }
 
   /** Serves all versions up to `version`, without upgrading to them. Resolves when the new versions can be called. */

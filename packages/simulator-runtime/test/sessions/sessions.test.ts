@@ -208,7 +208,7 @@ describe('when there are too many sessions', () => {
     await expect(move(1, 1, { ...b, isRepeat: true })).rejects.toMatchObject(unknownSession)
   })
 
-  it('other sessions of trusted peers cannot evict the session of an outbox', async () => {
+  it('other sessions of admitted peers cannot evict the session of an outbox', async () => {
     const session = (await object.call(1, '$open', [true, true], { caller: 'peer' })) as string
     expect(await move(1, 1, { caller: 'peer', session })).toBe(49)
     await object.restart()
@@ -216,12 +216,12 @@ describe('when there are too many sessions', () => {
     expect(await move(1, 1, { caller: 'peer', session, isRepeat: true })).toBe(49)
   })
 
-  it("strangers cannot evict a trusted caller's session, even after a restart", async () => {
-    const trusted = { caller: 'peer', session: await object.openSession('peer', true) }
-    expect(await move(1, 1, trusted)).toBe(49)
+  it("strangers cannot evict an admitted caller's session, even after a restart", async () => {
+    const admitted = { caller: 'peer', session: await object.openSession('peer', true) }
+    expect(await move(1, 1, admitted)).toBe(49)
     for (const round of [1, 2]) {
       for (let i = 0; i < 10; i++) await openedBy(`stranger ${round} ${i}`)
-      expect(await move(1, 1, { ...trusted, isRepeat: true })).toBe(49)
+      expect(await move(1, 1, { ...admitted, isRepeat: true })).toBe(49)
       await object.restart()
     }
     for (let i = 0; i < 10; i++) await object.openSession(`peer ${i}`, true)

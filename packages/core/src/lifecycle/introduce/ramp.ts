@@ -1,7 +1,7 @@
 import type { ClassUpgrade } from '../../descriptor/descriptor.js'
 import { namePeers } from '../../state/gate.js'
 import { isPlacedBefore, placeOf } from '../../roster/roll-out-position.js'
-import { countPeers, vouchedOfOwnClass } from '../../gates/count.js'
+import { countPeers, admittedOfOwnClass } from '../../gates/count.js'
 import { rollOutPositionOf, type CountedPeer } from '../../roster/counted-peer.js'
 import { phaseAt, serves } from '../../roster/entry.js'
 import { joined, type Sequence } from '../../roster/sorted-list.js'
@@ -23,26 +23,22 @@ import { wakeAtMono, type Turn } from '../../state/turn.js'
 // - A peer that is silent for `unreachableAfterMs` leaves the queue.
 // - Peers that never begin cannot block the queue, because the canary group doubles after each period (`introduceOverMs` plus the
 //   probation). So a thousand such peers delay the others by ten periods.
-//
-// Only the successes of trusted ("vouched") peers let other peers follow (claims.md). A peer is trusted if it has a certificate or the
-// local operator has listed it.
 
 /** The default for `introduceOverMs`, the period over which all peers introduce a version (§2b). */
 export const introduceOverMsDefault = 600_000
 
-/** The share of trusted peers that load a new version first. This first group has at least one peer. */
+/** The share of admitted peers that load a new version first. This first group has at least one peer. */
 const firstShare = 0.01
 
 /**
  * The other peers of the class that are in the queue for loading a new version. The queue leaves out:
  * - silent peers
  * - peers at which the version failed or was stopped
- * - untrusted peers that claim success
  */
 export interface Line {
-  /** How many trusted peers have committed the version. */
+  /** How many admitted peers have committed the version. */
   readonly committed: number
-  /** How many trusted peers have passed probation but not committed yet. */
+  /** How many admitted peers have passed probation but not committed yet. */
   readonly passed: number
   /** The peers that are loading the version, have it on probation, or have skipped the probation. */
   readonly trying: Sequence<string>
@@ -89,15 +85,15 @@ function* firstInLine({ trying, inFront }: Line, count: number): Generator<strin
   }
 }
 
-/** Returns how many peers introduce a version first, given the number of trusted peers. */
-export function firstGroupSize(vouched: number): number {
-  return Math.max(1, Math.floor(firstShare * vouched))
+/** Returns how many peers introduce a version first, given the number of admitted peers. */
+export function firstGroupSize(admitted: number): number {
+  return Math.max(1, Math.floor(firstShare * admitted))
 }
 
 /**
  * Explains why the staggered roll-out does not let this peer introduce the version yet. Returns undefined if the peer can begin.
  *
- * @param skipsProbation see `LineOptions`
+ * @param skipsProbation see `lineOf`
  */
 export function waitForTurn(
   turn: Turn,
@@ -112,22 +108,12 @@ export function waitForTurn(
   const ramp = (progress.ramp ??= { sinceMonoMs: now.monoMs, turn: undefined, waits: undefined, isOpen: false })
   if (ramp.isOpen) return undefined
   const periodMs = overMs + upgrade.probationMs
-  const first = firstGroupSize(vouchedOfOwnClass(state, progress.version, now) + 1)
-  const placeSince = (line: Line, monoMs: number) =>
-    placeInLine(line, first, Math.floor((now.monoMs - monoMs) / periodMs))
-  const all = lineOf(state, progress.version, now, { skipsProbation })
-  const vouched = lineOf(state, progress.version, now, { skipsProbation, onlyVouched: true })
-  const amongAll = placeSince(all, ramp.sinceMonoMs)
-  // Start the timeout for the trusted peers ahead only when no untrusted peer delays this peer. Until then, those trusted peers may
-  // themselves be waiting for the untrusted ones.
-  const isBehindUnvouched = amongAll.may === 'wait' && lengthOf(all) > lengthOf(vouched)
-  ramp.vouchedSinceMonoMs = isBehindUnvouched ? undefined : (ramp.vouchedSinceMonoMs ?? now.monoMs)
-  const sinceMonoMs = ramp.vouchedSinceMonoMs ?? ramp.sinceMonoMs
-  const amongVouched = placeSince(vouched, sinceMonoMs)
-  const place = isBehindUnvouched || amongVouched.may !== 'wait' ? amongAll : amongVouched
+  const first = firstGroupSize(admittedOfOwnClass(state, progress.version, now) + 1)
+  const line = lineOf(state, progress.version, now, skipsProbation)
+  const place = placeInLine(line, first, Math.floor((now.monoMs - ramp.sinceMonoMs) / periodMs))
   if (place.may === 'wait') {
     ramp.turn = undefined
-    ramp.waits = { ahead: place.ahead, untilMonoMs: sinceMonoMs + place.periods * periodMs }
+    ramp.waits = { ahead: place.ahead, untilMonoMs: ramp.sinceMonoMs + place.periods * periodMs }
     wakeAtMono(turn, ramp.waits.untilMonoMs)
     const firstWords = first === 1 ? 'one peer introduces' : `${first} peers introduce`
     return `${firstWords} it first; this peer waits until the new code has proved stable there (§2b: ${namePeers(place.ahead)})`
@@ -145,39 +131,28 @@ export function waitForTurn(
   return undefined
 }
 
-function lengthOf({ trying, inFront }: Line): number {
-  return trying.length + inFront.length
-}
-
-interface LineOptions {
-  readonly onlyVouched?: boolean
-  /**
-   * Whether this peer will skip the probation itself. If so, it follows other peers that have skipped the probation. Otherwise a repair
-   * would be slow in a network whose peers all keep crashing.
-   */
-  readonly skipsProbation?: boolean
-}
-
-/** Returns the other peers' progress in introducing a version. */
-export function lineOf(state: Readonly<PeerState>, version: number, now: Now, options: LineOptions = {}): Line {
-  const { onlyVouched = false, skipsProbation = false } = options
-  const standingOf = (peer: CountedPeer): Standing =>
-    onlyVouched && !peer.isVouched ? 'gone' : standing(peer, version)
+/**
+ * Returns the other peers' progress in introducing a version.
+ *
+ * @param skipsProbation whether this peer will skip the probation itself. If so, it follows other peers that have skipped the probation.
+ *   Otherwise a repair would be slow in a network whose peers all keep crashing
+ */
+export function lineOf(state: Readonly<PeerState>, version: number, now: Now, skipsProbation = false): Line {
   const { descriptorHash } = entryOf(state.log, version)
   const own = { peer: state.config.peer, place: placeOf(state.config.peer, descriptorHash) }
   const begun = countPeers(state, now, {
-    name: onlyVouched ? 'vouched begun' : 'begun',
+    name: 'begun',
     version,
     keyOf(peer) {
-      const is = standingOf(peer)
-      return is === 'trying' || (peer.isVouched && is !== 'inLine' && is !== 'gone') ? is : undefined
+      const is = standing(peer, version)
+      return is === 'inLine' || is === 'gone' ? undefined : is
     },
     listing: byId
   })
   const waiting = countPeers(state, now, {
-    name: onlyVouched ? 'vouched in front' : 'in front',
+    name: 'in front',
     version,
-    keyOf: peer => (standingOf(peer) === 'inLine' ? 'inFront' : undefined),
+    keyOf: peer => (standing(peer, version) === 'inLine' ? 'inFront' : undefined),
     listing: {
       itemOf(peer) {
         const other = rollOutPositionOf(descriptorHash, peer)

@@ -1,7 +1,8 @@
+import { invariant } from '../../errors.js'
 import type { ClassUpgrade } from '../../descriptor/descriptor.js'
 import { trustGate } from '../../gates/trust-gate.js'
 import { namePeers } from '../../state/gate.js'
-import { silentFromMonoMs, type RosterEntry } from '../../roster/entry.js'
+import { type RosterEntry } from '../../roster/entry.js'
 import { peersWhere } from '../../gates/count.js'
 import type { Sequence } from '../../roster/sorted-list.js'
 import { classAt, upgradeAt, upgradePathTo } from '../../version-log/version-log.js'
@@ -95,7 +96,7 @@ export function servedOldVersions(state: PeerState, now: Now): readonly Need[] {
   for (let version = state.lowest; version < floorOf(state); version++) {
     const need = needOf(state, version, now)
     const entries = [...need.peers].flatMap(peer => state.roster.get(peer) ?? [])
-    needs.push({ ...need, peers: entries.map(entry => toPeerBehind(state, entry, now)) })
+    needs.push({ ...need, peers: entries.map(entry => toPeerBehind(entry)) })
   }
   return needs
 }
@@ -147,14 +148,9 @@ function timerReason({ host, log, lineage }: PeerState, version: number): string
   return isNeeded ? 'timers of the object will call it (`instar service timers`)' : undefined
 }
 
-function toPeerBehind({ config }: PeerState, entry: RosterEntry, now: Now): PeerBehind {
-  const { announcement, admission } = entry
-  const departsAtMs = now.wallMs + Math.max(0, silentFromMonoMs(entry) + config.timing.departedAfterMs - now.monoMs)
-  return {
-    peer: announcement.peer,
-    floor: announcement.floor,
-    countsUntilMs: admission.by === 'certificate' ? admission.untilMs : departsAtMs
-  }
+function toPeerBehind({ announcement: { peer, floor }, admission }: RosterEntry): PeerBehind {
+  invariant(admission.by === 'certificate', 'only admitted peers keep a version from being retired')
+  return { peer, floor, countsUntilMs: admission.untilMs }
 }
 
 function spanWords(ms: number): string {

@@ -5,7 +5,7 @@ import { healthGate } from '../../gates/health-gate.js'
 import { limitGate } from '../../gates/limit-gate.js'
 import { mayBypassStrategy, policyGate, strategyGate } from '../../gates/schedule-gate.js'
 import { trustGate } from '../../gates/trust-gate.js'
-import { peersWhere, vouchedOfOwnClass } from '../../gates/count.js'
+import { peersWhere, admittedOfOwnClass } from '../../gates/count.js'
 import { chainIdPrefix, upgradeAt } from '../../version-log/version-log.js'
 import { bundlesToRun } from '../../hosting/programs.js'
 import { ensureClass } from '../introduce/bundles.js'
@@ -13,7 +13,7 @@ import { goalAt, planOf, needsRoundTrip } from '../../hosting/goal.js'
 import type { Now } from '../../now.js'
 import { preflight } from '../introduce/preflight.js'
 import { comparePhases, isStopped, isSwitching, isFailurePhase } from '../../phase.js'
-import { hasSyncedWithTrustedPeer, isAlone } from '../join.js'
+import { hasSyncedWithMember, isAlone } from '../join.js'
 import { isLooping } from '../../hosting/supervise.js'
 import type { PeerState, VersionProgress, Walk } from '../../state/state.js'
 import { nextEffectId, progressOf, setPhase, wakeAtMono, type Turn } from '../../state/turn.js'
@@ -92,7 +92,7 @@ function isStillAsking(turn: Turn): boolean {
   const { state, now } = turn
   if (isAlone(state) || now.monoMs - state.startedMonoMs >= answerMs) return false
   // An untrusted neighbour could end the wait with an empty answer, before any fresh announcement arrives.
-  if (hasSyncedWithTrustedPeer(state, now)) return false
+  if (hasSyncedWithMember(state, now)) return false
   wakeAtMono(turn, state.startedMonoMs + answerMs)
   return true
 }
@@ -180,18 +180,12 @@ function canBeWalked(turn: Turn, progress: VersionProgress): boolean {
 }
 
 /**
- * Whether more than half of the trusted peers of this class have committed the version. If so, this peer may skip its own trial of the
- * version. That is why untrusted peers are not counted.
+ * Whether more than half of the admitted peers of this class have committed the version. If so, this peer may skip its own trial of the
+ * version.
  */
 export function isCommittedElsewhere(state: PeerState, version: number, now: Now): boolean {
-  const committed = peersWhere(
-    state,
-    now,
-    'committed',
-    version,
-    peer => peer.isVouched && peer.isOwnClass && peer.committed >= version
-  )
-  return committed.length > vouchedOfOwnClass(state, version, now) / 2
+  const committed = peersWhere(state, now, 'committed', version, peer => peer.isOwnClass && peer.committed >= version)
+  return committed.length > admittedOfOwnClass(state, version, now) / 2
 }
 
 /** Like `scheduleGate`, but does not check that all other peers serve the version. The first peer to upgrade already checked that (§1). */

@@ -14,7 +14,6 @@ export type Row = [
   labels: PeerFacts['labels'],
   running: number,
   reachable: boolean,
-  vouched: boolean,
   place: number,
   phase: Phase | null,
   hasFailed: boolean
@@ -27,7 +26,7 @@ const noLabels = Object.freeze({})
 
 /** Returns the attributes by which a peer is grouped with others. */
 export function rowOf(
-  { entry, announcement, committed, isReachable, isVouched }: CountedPeer,
+  { entry, announcement, committed, isReachable }: CountedPeer,
   className: string,
   version: number,
   place: number
@@ -39,7 +38,6 @@ export function rowOf(
     labels,
     running.version,
     isReachable,
-    isVouched,
     place,
     phaseAt(announcement, version, committed) ?? null,
     isHeld(announcement, version)
@@ -50,19 +48,19 @@ export function rowOf(
 
 /** Returns the entry of one peer in `members`. */
 export function toMember(row: Row, { announcement: { peer, load = 0 } }: CountedPeer, overstays: boolean): PeerFacts {
-  const [name, groups, labels, running, reachable, vouched, place, phase] = row
+  const [name, groups, labels, running, reachable, place, phase] = row
   return phase === null
-    ? { peer, class: name, groups, labels, running, reachable, vouched, place, load, overstays }
-    : { peer, class: name, groups, labels, running, reachable, vouched, place, load, overstays, phase }
+    ? { peer, class: name, groups, labels, running, reachable, place, load, overstays }
+    : { peer, class: name, groups, labels, running, reachable, place, load, overstays, phase }
 }
 
 function toCount(row: Row, count: number, named: readonly string[]): PeerCount {
-  const [name, groups, labels, running, reachable, vouched, place, phase, hasFailed] = row
+  const [name, groups, labels, running, reachable, place, phase, hasFailed] = row
   if (phase !== null && hasFailed)
-    return { class: name, groups, labels, running, reachable, vouched, place, count, named, phase, hasFailed }
+    return { class: name, groups, labels, running, reachable, place, count, named, phase, hasFailed }
   return phase === null
-    ? { class: name, groups, labels, running, reachable, vouched, place, count, named }
-    : { class: name, groups, labels, running, reachable, vouched, place, count, named, phase }
+    ? { class: name, groups, labels, running, reachable, place, count, named }
+    : { class: name, groups, labels, running, reachable, place, count, named, phase }
 }
 
 /** Rounds a roll-out position up to one of `placeSteps`. Position 0 stays 0. */

@@ -31,7 +31,7 @@ export function schedulePeers(
   const beginMs = turnMs(state, version, 'waiting')
   const overstays = overstaysIn(state, version)
   const questions = questionsOf(state, progress, { self, isWholeClass })
-  const firsts = firstsOf(self, kind => countPeers(state, now, questions.order(kind)))
+  const firsts = firstsOf(self, countPeers(state, now, questions.order))
 
   const members = countPeers(state, now, questions.members).get('members')?.toArray() ?? []
   for (const { peer } of firsts) amend(members, peer, facts => ({ ...facts, place: 0 }))
@@ -60,18 +60,12 @@ export function expandSamples(
   // Use the rows that the schedule has seen. A liar may since have moved to a row of honest peers.
   const sampled = counts.filter(({ count, named }) => count > named.length && named.every(peer => peers.has(peer)))
   const lists = countPeers(state, now, questionsOf(state, progress, inputs).rows)
-  for (const { class: name, groups, labels, running, reachable, vouched, place, phase = null, hasFailed } of sampled) {
-    const row: Row = [name, groups, labels, running, reachable, vouched, place, phase, hasFailed === true]
+  for (const { class: name, groups, labels, running, reachable, place, phase = null, hasFailed } of sampled) {
+    const row: Row = [name, groups, labels, running, reachable, place, phase, hasFailed === true]
     for (const peer of lists.get(JSON.stringify(row)) ?? []) peers.add(peer)
   }
   return [...peers]
 }
-
-type Order = ReadonlyMap<string, SortedList<Placed>>
-
-/** The kinds of peers that each have a first peer in the roll-out order. Only the first kind is trusted. */
-const kinds = ['vouched', 'failed others', 'others'] as const
-type Kind = (typeof kinds)[number]
 
 /** A silent peer gives up its position only if it has not tried the version. */
 function keepsPlace({ isReachable, announcement }: CountedPeer, version: number): boolean {
@@ -79,31 +73,13 @@ function keepsPlace({ isReachable, announcement }: CountedPeer, version: number)
   return isReachable || occupiesLimit(phase) || isFailurePhase(phase)
 }
 
-function kindOf({ isVouched, announcement }: CountedPeer, version: number): Kind {
-  if (isVouched) return 'vouched'
-  return isFailurePhase(phaseAt(announcement, version) ?? 'known') || isHeld(announcement, version)
-    ? 'failed others'
-    : 'others'
-}
-
-/**
- * Returns the other peers that get roll-out position 0. These are the first peer of each class, and the peers that a fake peer may have
- * pushed out of that position:
- *
- * - The first trusted (vouched) peer, because later stages wait only for trusted peers.
- * - The first untrusted peer with a failure, because a failure in the first stage pauses the roll-out.
- */
-function firstsOf(self: SelfFacts, orderOf: (kind: Kind) => Order): readonly First[] {
-  const firsts: First[] = []
-  const lowest = new Map([[self.class, self.place]])
-  for (const kind of kinds) {
-    for (const [name, [first]] of orderOf(kind)) {
-      if (first === undefined || first.place >= (lowest.get(name) ?? 1)) continue
-      lowest.set(name, first.place)
-      firsts.push({ peer: first.peer, place: first.place, class: name })
-    }
-  }
-  return firsts
+/** Returns the other peers that get roll-out position 0: the first peer of each class. */
+function firstsOf(self: SelfFacts, order: ReadonlyMap<string, SortedList<Placed>>): readonly First[] {
+  return [...order].flatMap(([name, [first]]) =>
+    first === undefined || (name === self.class && first.place >= self.place)
+      ? []
+      : [{ peer: first.peer, place: first.place, class: name }]
+  )
 }
 
 /** Returns a test of whether another peer has kept this peer waiting for longer than the timeout for its phase. */
@@ -115,7 +91,7 @@ function overstaysIn(state: Readonly<PeerState>, version: number) {
 
 interface Questions {
   /** The peers of each class, in the order of the roll-out. */
-  readonly order: (kind: Kind) => RosterQuery<Placed>
+  readonly order: RosterQuery<Placed>
   readonly members: RosterQuery<PeerFacts>
   /** All peers that are not in the schedule's `members` input, grouped by their attributes. The map's keys are the attributes as JSON. */
   readonly rows: RosterQuery<string>
@@ -136,16 +112,16 @@ function questionsOf(
   const isMember = (peer: CountedPeer): boolean =>
     (isWholeClass || groupsOf(peer.entry).some(group => self.groups.includes(group))) && classOf(peer) === self.class
   return {
-    order: kind => ({
-      name: `order of ${kind}`,
+    order: {
+      name: 'order',
       version,
       parameter,
-      keyOf: peer => (keepsPlace(peer, version) && kindOf(peer, version) === kind ? classOf(peer) : undefined),
+      keyOf: peer => (keepsPlace(peer, version) ? classOf(peer) : undefined),
       listing: {
         itemOf: peer => rollOutPositionOf(chainId, peer),
         isBefore: isPlacedBefore
       }
-    }),
+    },
     members: {
       name: isWholeClass ? 'whole class' : 'members',
       version,

@@ -37,7 +37,7 @@ export async function evaluateSchedule(
     let cause: string | undefined
     for (const code of needed) {
       try {
-        answers.set(code, await askFunction(inputs, seen => decide(code, seen)))
+        answers.set(code, await decide(code, inputs))
       } catch (thrown) {
         cause ??= `${code.entry}: ${messageOf(thrown)}`
       }
@@ -49,29 +49,4 @@ export async function evaluateSchedule(
   } catch (thrown) {
     return { of, ok: false, cause: messageOf(thrown) }
   }
-}
-
-/** A scheduling function gets at most this many entries about untrusted peers, because an attacker can create any number of such peers. */
-const unvouchedRowsMax = 1000
-
-/**
- * Runs an author's scheduling function twice: first with only the trusted peers, and then with all peers. Both runs must allow the upgrade.
- * Untrusted peers can therefore delay an upgrade but never start it, whatever the function does.
- */
-async function askFunction(
-  inputs: ScheduleInputs,
-  decide: (inputs: ScheduleInputs) => Promise<ScheduleDecision>
-): Promise<ScheduleDecision> {
-  const members = inputs.members.filter(each => each.vouched)
-  const counts = inputs.counts.filter(each => each.vouched)
-  const unvouchedRows = inputs.members.length - members.length + inputs.counts.length - counts.length
-  if (unvouchedRows === 0) return decide(inputs)
-  const isFirst = ![...members, ...counts].some(each => each.class === inputs.self.class && each.place === 0)
-  const self = isFirst ? { ...inputs.self, place: 0 } : inputs.self
-  const answer = await decide({ ...inputs, self, members, counts })
-  if (answer.decision === 'wait') return answer
-  if (unvouchedRows <= unvouchedRowsMax) return decide(inputs)
-  return wait(
-    `more than ${unvouchedRowsMax} different peers without a certificate are too many for a scheduling function`
-  )
 }

@@ -217,11 +217,6 @@ const groupStatusSchema = z.object({
 })
 
 const admissionStatusSchema = z.object({
-  policy: z
-    .enum(['open', 'certificate'])
-    .describe(
-      'Which peers take part in upgrade decisions. `open`: all. `certificate`: those with a valid certificate (R21).'
-    ),
   admitted: z.boolean().describe('Whether this peer is admitted, according to its own clock and trust documents.'),
   reason: z.string().optional().describe('Why this peer is not admitted.'),
   certificate: certificateStatusSchema.optional().describe('The certificate of this peer.'),

@@ -29,13 +29,12 @@ export function admissionStatus(
   state: Readonly<PeerState>,
   wallMs: number
 ): AdmissionStatus {
-  const { policy, revoked, excluded, groups } = admissionOf(trusted)
+  const { revoked, excluded, groups } = admissionOf(trusted)
   const own = admission.own()
   const reason = isNewcomer(state)
     ? 'it does not know yet which peers this network admits'
     : reasonOf(admission.ownAdmission(), state, wallMs)
   return {
-    policy,
     admitted: reason === undefined,
     ...defined({ reason, certificate: own && certificateStatus(toAdmission(own.certificate)) }),
     revoked: revoked.size,
@@ -67,7 +66,6 @@ function hasReturned(
 }
 
 function reasonOf(admission: Admission, state: Readonly<PeerState>, wallMs: number): string | undefined {
-  if (admission.by === 'policy') return undefined
   if (admission.by === 'nothing') return admission.reason
   const { log, running } = state
   const runs = { class: className(state) ?? admission.class, running: { version: running } }
@@ -80,7 +78,7 @@ function reasonOf(admission: Admission, state: Readonly<PeerState>, wallMs: numb
  */
 export function admissionProblems(status: AdmissionStatus, state: Readonly<PeerState>, now: Now): readonly string[] {
   if (isNewcomer(state)) return []
-  const { policy, admitted, certificate, reason = 'NotAdmitted' } = status
+  const { admitted, certificate, reason = 'NotAdmitted' } = status
   if (!admitted && certificate !== undefined && now.wallMs < Date.parse(certificate.notBefore))
     return [
       `This peer is not admitted (${reason}), and its clock shows ${new Date(now.wallMs).toISOString()}: check the clocks here and on the machine that signed the certificate.`
@@ -89,7 +87,6 @@ export function admissionProblems(status: AdmissionStatus, state: Readonly<PeerS
     return [
       `This peer is not admitted (${reason}): other peers ignore its announcements until ${remedyOf(status, state)}.`
     ]
-  if (policy === 'open') return []
   const missing = state.config.groups.filter(group => certificate?.groups.includes(group) === false)
   const groups =
     missing.length === 0

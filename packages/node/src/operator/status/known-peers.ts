@@ -2,7 +2,6 @@ import {
   defined,
   byPeer,
   announcesCrashLoop,
-  isVouchedFor,
   occupiesLimit,
   reportsFailure,
   serves,
@@ -51,7 +50,7 @@ export function surveyPeers(
   contacts: Contacts,
   awaited: ReadonlySet<string>
 ): PeerSurvey {
-  const { roster, versions, config } = state
+  const { roster, versions } = state
   const { connected } = contacts
   const isSilent = (entry: RosterEntry): boolean => silentSinceMs(state, entry, now, contacts) !== undefined
   const isWaitedFor = waitedFor(state, awaited, isSilent)
@@ -81,7 +80,7 @@ export function surveyPeers(
     }
   }
 
-  const named = pick(byKind, entry => isVouchedFor(config, entry))
+  const named = pick(byKind)
   const peers = named.map(entry => briefly(neighbourStatus(state, entry, now, contacts)))
   return { peerCounts: { known: roster.size, ...counts }, peers, spread }
 }
@@ -126,21 +125,15 @@ function addTo(spread: ReadonlyMap<number, Spread>, state: Readonly<PeerState>, 
   }
 }
 
-/**
- * Selects a few peers from each category, then fills the remaining slots from the most important categories. Within a category, peers with
- * a certificate come first, because other identities are easy to fake.
- */
-function pick(
-  byKind: ReadonlyMap<Kind, readonly RosterEntry[]>,
-  isVouched: (entry: RosterEntry) => boolean
-): readonly RosterEntry[] {
+/** Selects a few peers from each category, then fills the remaining slots from the most important categories. */
+function pick(byKind: ReadonlyMap<Kind, readonly RosterEntry[]>): readonly RosterEntry[] {
   const groups = kinds.map(kind => byKind.get(kind) ?? [])
   let room = namedMax - groups.reduce((sum, { length }) => sum + Math.min(length, namedOfEach), 0)
   return groups.flatMap(entries => {
     const few = Math.min(entries.length, namedOfEach)
     const more = Math.min(entries.length - few, room)
     room -= more
-    return [...entries.filter(isVouched), ...entries.filter(entry => !isVouched(entry))].slice(0, few + more)
+    return entries.slice(0, few + more)
   })
 }
 

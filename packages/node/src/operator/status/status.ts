@@ -10,7 +10,7 @@ import {
   findLineage,
   floorOf,
   guides,
-  hasSyncedWithTrustedPeer,
+  hasSyncedWithMember,
   waitsForTicketPeer,
   waitsForUnknownVersion,
   isAlone,
@@ -213,7 +213,7 @@ function crashLoopStatus(state: Readonly<PeerState>): Pick<HostStatus, 'crashLoo
 function problemsOf(state: Readonly<PeerState>, from: StatusSources): string[] {
   const problems = [...from.problems]
   if (state.damage !== undefined) problems.push(state.damage)
-  if (state.lineage === undefined) problems.push(whyNotJoined(state, from.admission))
+  if (state.lineage === undefined) problems.push(whyNotJoined(state))
   if (!from.trust.fresh && state.log.length > 0) {
     problems.push(`The trust metadata are stale: no upgrade starts until ${whoRenews(from.trust)}.`)
   }
@@ -266,7 +266,7 @@ function whoRenews({ expired }: TrustStatus): string {
   return `the holders of the keys for ${byPeople.join(' and ')} sign the next document (instar network renew)`
 }
 
-function whyNotJoined(state: Readonly<PeerState>, { policy }: AdmissionStatus): string {
+function whyNotJoined(state: Readonly<PeerState>): string {
   if (state.log.length === 0) return 'It has no trust documents yet: it waits for a neighbour to send them.'
   if (!isAlone(state) && !state.synced)
     return 'It has not joined yet: it waits for the first complete exchange with a neighbour.'
@@ -274,10 +274,8 @@ function whyNotJoined(state: Readonly<PeerState>, { policy }: AdmissionStatus): 
     return 'It has not joined yet: it waits for a peer that its ticket names. If those peers are gone, stop this peer and run `instar join` with a new ticket.'
   const now = readNow()
   if (!isAlone(state) && guides(state, now).length === 0)
-    return policy === 'open'
-      ? 'It has not joined yet: none of the peers that its ticket names has announced which version it runs. Stop this peer and start it with `instar join` and a ticket of a peer that runs.'
-      : 'It has not joined yet: no admitted peer has announced which version it runs. Check that the peers of the network have valid certificates (`instar status` at one of them).'
-  if (!isAlone(state) && !hasSyncedWithTrustedPeer(state, now))
+    return 'It has not joined yet: no admitted peer has announced which version it runs. Check that the peers of the network have valid certificates (`instar status` at one of them).'
+  if (!isAlone(state) && !hasSyncedWithMember(state, now))
     return 'It has not joined yet: it waits for the first complete exchange with an admitted peer.'
   if (waitsForUnknownVersion(state, now))
     return 'It has not joined yet: other peers run a version that it does not know, so it waits for newer trust documents.'

@@ -51,7 +51,6 @@ function stateWith(others: Readonly<Record<string, { daysLeft: number; silentDay
 }
 
 const status = (own: ByCertificate, over: Partial<AdmissionStatus> = {}): AdmissionStatus => ({
-  policy: 'certificate',
   admitted: true,
   certificate: certificateStatus(own),
   revoked: 0,
@@ -70,11 +69,10 @@ test('the status warns of all certificates that expire soon, with the command th
   )
 })
 
-test('there is no warning for a peer that has been silent for 30 days, or in an open network', () => {
+test('there is no warning for a peer that has been silent for 30 days', () => {
   expect(admissionProblems(status(certificate(80)), stateWith({ away: { daysLeft: 3, silentDays: 31 } }), now)).toEqual(
     []
   )
-  expect(admissionProblems(status(certificate(3), { policy: 'open' }), stateWith({}), now)).toEqual([])
 })
 
 test('a peer that is not admitted shows the command that admits it', () => {

@@ -2,6 +2,7 @@ import { defined, createPeerState, defaultPolicy, defaultTiming, type Announceme
 import { expect, test } from 'vitest'
 import { contentAt } from '../../../../network/test/peers.js'
 import { pageOfPeers, surveyPeers } from '../../../src/operator/status/known-peers.js'
+import { certificate } from '../../../../core/test/claims.js'
 
 const now = { wallMs: 0, monoMs: 10 ** 9 }
 const contactsOf = (...connected: string[]) => ({ connected: new Set(connected), lost: new Map<string, number>() })
@@ -39,9 +40,9 @@ function hear(
   for (const peer of names) {
     const statement = { format: 1, network: '', peer, epoch: 1, seq: 1 } as const
     state.roster.set(peer, {
-      announcement: { ...contentAt(1, { served: [1, 2] }), ...statement, ...announces },
+      announcement: { ...contentAt(1, { class: 'Counter1', served: [1, 2] }), ...statement, ...announces },
       heardMonoMs: now.monoMs - silentMs,
-      admission: isStranger === true ? { by: 'nothing', code: 'NotAdmitted', reason: 'no' } : { by: 'policy' },
+      admission: isStranger === true ? { by: 'nothing', code: 'NotAdmitted', reason: 'no' } : certificate,
       troubleMonoMs: new Map()
     })
   }

@@ -61,8 +61,8 @@ test('in a large network, silent peers are reported only if they are many', () =
   expect(others).toEqual([])
 })
 
-test('in an open network, a silent peer is reported too, and only once if something waits for it', () => {
-  const state = stateOf(3, { by: 'policy' })
+test('a silent peer is reported only once if something waits for it', () => {
+  const state = stateOf(3)
   const contacts = lost(1, 45 * second)
   expect(silenceProblems(state, now, contacts, nothing).join()).toContain('cannot reach …peer0001')
   const waits = [{ version: 2, peer: nameOf(1), untilMs: now.wallMs + 9 * minute }]

@@ -1,13 +1,7 @@
-import {
-  createPeerState,
-  defaultPolicy,
-  defaultTiming,
-  openAdmission,
-  type Announcement,
-  type PeerState
-} from '@instar/core'
+import { createPeerState, defaultPolicy, defaultTiming, type Announcement, type PeerState } from '@instar/core'
 import { expect, it } from 'vitest'
 import { waitChain } from '../../../src/operator/status/wait-chain.js'
+import { certificate } from '../../../../core/test/claims.js'
 
 const now = { wallMs: 0, monoMs: 0 }
 
@@ -21,8 +15,8 @@ function stateWith(others: Readonly<Record<string, { reason: string; wait: Wait 
   })
   for (const [peer, why] of Object.entries(others)) {
     const versions = [{ version: 2, chainId: '', phase: 'waiting', ...why }]
-    const announcement = { peer, class: 'Set', versions } as unknown as Announcement
-    state.roster.set(peer, { announcement, heardMonoMs: 0, admission: openAdmission, troubleMonoMs: new Map() })
+    const announcement = { peer, class: 'Set', running: { version: 1 }, versions } as unknown as Announcement
+    state.roster.set(peer, { announcement, heardMonoMs: 0, admission: certificate, troubleMonoMs: new Map() })
   }
   return state
 }

@@ -1,10 +1,5 @@
 import { isDeepStrictEqual } from 'node:util'
-import {
-  readAdmission,
-  type AdmissionPolicy,
-  type Exclusion,
-  type GroupConfiguration
-} from '../../metadata/admission.js'
+import { readAdmission, type Exclusion, type GroupConfiguration } from '../../metadata/admission.js'
 import type { JsonObject } from '../../metadata/canonical.js'
 import { latestAdmission } from '../../trust/admission.js'
 import type { TrustState } from '../../trust/state.js'
@@ -22,7 +17,6 @@ export function describeAdmission(trusted: TrustState, _change: AdmissionChange,
   const revoked = [...after.revoked].filter(each => !before.revoked.has(each))
   const forgotten = [...before.revoked].filter(each => !after.revoked.has(each))
   const lines = [
-    ...policyLine(before.policy, after.policy, isLapsed),
     ...revoked.map(each => `revokes: certificate ${each}`),
     ...forgotten.map(each => `forgets: revoked certificate ${each}; if it has not expired, it is valid again`),
     ...(isLapsed || revoked.length + forgotten.length > 0
@@ -44,16 +38,6 @@ function describeExclusion({ peer, upToEpoch }: Exclusion): string {
   return upToEpoch === undefined
     ? `revokes: ${peer}; all peers ignore its announcements`
     : `gone: ${peer}; other peers do not wait for it until it restarts (after start ${upToEpoch})`
-}
-
-const policyMeanings = {
-  open: 'every peer that proves its identity is admitted',
-  certificate: 'only peers with a certificate are admitted'
-}
-
-function policyLine(before: AdmissionPolicy, after: AdmissionPolicy, isLapsed: boolean): readonly string[] {
-  if (before !== after) return [`policy: ${before} → ${after}, ${policyMeanings[after]}`]
-  return isLapsed ? [`policy: ${after}, as before: ${policyMeanings[after]}`] : []
 }
 
 function describeGroup(

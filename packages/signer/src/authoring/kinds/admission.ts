@@ -5,9 +5,7 @@ import {
   exclusionSchema,
   groupConfigurationSchema,
   groupPath,
-  policyPath,
   revokedPath,
-  type AdmissionPolicy,
   type Exclusion,
   type GroupConfiguration
 } from '../../metadata/admission.js'
@@ -22,7 +20,6 @@ import { cannotPropose, type BodyRules, type Frame } from '../register.js'
  * renews the document.
  */
 export interface AdmissionChange {
-  readonly policy?: AdmissionPolicy
   /** Serial numbers of certificates and invitations to revoke. */
   readonly revoke?: readonly string[]
   /** Revoked serial numbers to remove from the list, because their certificates have expired anyway. */
@@ -37,7 +34,6 @@ export interface AdmissionChange {
 
 const serials = z.array(z.string().regex(/^[0-9a-f]{32}$/)).max(2000)
 const changeSchema = z.strictObject({
-  policy: z.enum(['open', 'certificate']).exactOptional(),
   revoke: serials.exactOptional(),
   forget: serials.exactOptional(),
   exclude: z.array(exclusionSchema).max(2000).exactOptional(),
@@ -70,7 +66,7 @@ export function nextGroup(
 }
 
 function nextAdmission(trusted: TrustState, change: AdmissionChange, { version, expires }: Frame): JsonObject {
-  const { policy, revoked, excluded, groups } = latestAdmission(trusted)
+  const { revoked, excluded, groups } = latestAdmission(trusted)
   const forgotten = new Set(change.forget)
   const serials = [...new Set([...revoked, ...(change.revoke ?? [])])].filter(each => !forgotten.has(each)).sort()
   const readmitted = new Set(change.readmit)
@@ -83,7 +79,6 @@ function nextAdmission(trusted: TrustState, change: AdmissionChange, { version, 
     configurations.set(group.group, group)
   }
   const values: readonly (readonly [string, JsonObject])[] = [
-    [policyPath, { format: 1, policy: change.policy ?? policy }],
     ...(serials.length === 0 ? [] : [[revokedPath, { format: 1, serials }] as const]),
     ...(peers.length === 0 ? [] : [[excludedPath, { format: 1, peers }] as const]),
     ...[...configurations.values()].map(each => [groupPath(each.group), { ...each }] as const)
