@@ -11,11 +11,12 @@
 
 import { randomBytes } from 'node:crypto'
 import { lstatSync, readdirSync, readlinkSync, statSync, type Stats } from 'node:fs'
-import { chmod, constants, copyFile, lchown, mkdir, open, rename, rm, statfs, symlink, utimes } from 'node:fs/promises'
+import { chmod, constants, copyFile, link, mkdir, open, rename, rm, statfs, symlink } from 'node:fs/promises'
 import { dirname } from 'node:path'
 import { setImmediate as nextTurn } from 'node:timers/promises'
-import { closing, errorCodeOf } from '@instar/core'
+import { closing, errorCodeOf, InstarError } from '@instar/core'
 import { removeDirectory, syncPath } from '@instar/disk'
+import { copyAttributes, extendedAttributesOf, whyNotRestorable } from './attributes.js'
 import { isOfService } from './directories.js'
 
 export interface DirectoryCopyInit {
@@ -28,14 +29,14 @@ export interface DirectoryCopyInit {
   /** Whether each round syncs its result to the disk. */
   readonly isDurable?: boolean
   readonly marks?: Marks
-  /** Copies only this entry of `from`. */
-  readonly only?: Buffer
   readonly followsLinks?: boolean
+  /** Receives the size of the copy after each part of the work. */
+  readonly onProgress?: ((bytes: number) => void) | undefined
   /** Runs after each part of the work of `catchUp`, and may pause it. */
   readonly rest?: (tookMs: number) => Promise<void>
 }
 
-/** Describes each copied path as it was before it was read. The first letter is its kind: directory, file or link. */
+/** Describes each copied path as it was before it was read. The first letter is its kind: directory, file, link or hard link. */
 export type Marks = Map<string, string>
 
 interface Entry {
@@ -55,7 +56,7 @@ const filesAtOnce = 8
 const chunkBytes = 1024 * 1024
 const blockBytes = 64 * 1024
 
-/** Copies contents, modes, owners and the modification times of files. Sockets and pipes are left out, because they hold no data. */
+/** Copies contents, hard links and attributes. Sockets and pipes are left out, because they hold no data. */
 export class DirectoryCopy {
   readonly marks: Marks
   /** The size of the copy. It grows during the first round. */
@@ -102,7 +103,7 @@ export class DirectoryCopy {
       this.marks.delete(path)
       touched.add(dirname(path))
     }
-    const entries = [...found.values()]
+    const entries = [...found.values()].filter(each => !isHardLink(each))
     const changed = entries.filter(({ path, mark }) => mark === unsure || mark !== this.marks.get(path))
     const update = async (entry: Entry): Promise<void> => {
       // A small file is overwritten in place, so its directory does not change.
@@ -119,6 +120,9 @@ export class DirectoryCopy {
       filesAtOnce,
       update
     )
+    await this.#each([...found.values()].filter(isHardLink), filesAtOnce, async entry => {
+      if (await this.#link(entry)) touched.add(dirname(entry.path))
+    })
     for (const { path, stats } of this.#isLast ? entries : [])
       if (stats.isDirectory() && (stats.mode & 0o700) !== 0o700) await chmod(this.#target(path), stats.mode & 0o7777)
     const unsynced = [...touched].filter(path => path === '/' || this.marks.has(path))
@@ -132,24 +136,34 @@ export class DirectoryCopy {
 
   /** Lists all entries, parents first. Synchronous calls are several times faster here, and callers wait for the last scan. */
   async #scan(): Promise<Map<string, Entry>> {
-    const { from, only, followsLinks, isLive } = this.#init
+    const { from, followsLinks, isLive } = this.#init
     const hasGoodTimes = isLive !== true || tracksMappedWrites.has((await statfs(from)).type)
     const found = new Map<string, Entry>()
-    const names = only === undefined ? readdirSync(from, 'latin1').filter(isOfService) : [only.toString('latin1')]
+    const firstNames = new Map<string, string>()
+    const root = statSync(from)
+    const names = readdirSync(from, 'latin1').filter(isOfService)
     const paths = names.map(name => `/${name}`)
     for (const [i, path] of paths.entries()) {
       if (i % 500 === 499) await this.#rest()
       try {
         const source = this.#source(path)
         const stats = followsLinks === true ? statSync(source) : lstatSync(source)
-        const { ino, size, ctimeMs, mode, uid, gid } = stats
+        const { dev, ino, size, ctimeMs, mode, uid, gid } = stats
         if (stats.isDirectory()) {
+          const flaw = isLive === true ? whyNotRestorable(source, stats, root) : undefined
+          if (flaw !== undefined)
+            throw new InstarError('AccessDenied', `A rollback could not restore the data: ${flaw}.`)
           for (const name of readdirSync(source, 'latin1')) paths.push(`${path}/${name}`)
-          found.set(path, { path, stats, mark: `d${mode} ${uid} ${gid}` })
+          found.set(path, { path, stats, mark: `d${mode} ${uid} ${gid} ${[...extendedAttributesOf(source)].join()}` })
         } else if (stats.isSymbolicLink()) found.set(path, { path, stats, mark: `l${readlinkSync(source, 'latin1')}` })
         else if (stats.isFile()) {
           const isRecent = isLive === true && Math.abs(Date.now() - ctimeMs) < recentMs
-          found.set(path, { path, stats, mark: hasGoodTimes && !isRecent ? `f${ino} ${size} ${ctimeMs}` : unsure })
+          const inode = `${dev} ${ino} ${size} ${ctimeMs}`
+          const first = firstNames.get(inode)
+          // Larger inode numbers are rounded, so different files could seem to be one.
+          if (first === undefined && stats.nlink > 1 && Number.isSafeInteger(ino)) firstNames.set(inode, path)
+          const mark = hasGoodTimes && !isRecent ? `f${inode}` : unsure
+          found.set(path, { path, stats, mark: first === undefined ? mark : `h${first}` })
         }
       } catch (error) {
         this.#assertReplaced(error)
@@ -176,10 +190,22 @@ export class DirectoryCopy {
       this.marks.delete(path)
       return false
     }
-    await copyAttributes(stats, target)
+    await copyAttributes(this.#source(path), stats, target)
     this.marks.set(path, mark)
     if (isNew && stats.isFile()) this.size.bytes += stats.size
     return isWritten
+  }
+
+  /** Makes an entry another name of the file that its mark names. Returns whether its directory has changed. */
+  async #link({ path, mark }: Entry): Promise<boolean> {
+    const [first, target] = [this.#target(mark.slice(1)), this.#target(path)]
+    const [wanted, present] = [first, target].map(each => lstatSync(each, { bigint: true, throwIfNoEntry: false })?.ino)
+    // The first name is missing if the running service has just deleted it. The next round notices that change.
+    if (wanted === undefined || wanted === present) return false
+    await rm(target, { force: true })
+    await link(first, target)
+    this.marks.set(path, mark)
+    return true
   }
 
   async #copyFile({ path, stats, mark }: Entry, isNew: boolean): Promise<boolean> {
@@ -237,7 +263,8 @@ export class DirectoryCopy {
   }
 
   async #rest(): Promise<void> {
-    const { rest, signal } = this.#init
+    const { rest, signal, onProgress } = this.#init
+    onProgress?.(this.size.bytes)
     const tookMs = performance.now() - this.#restedAt
     this.#busyMs += tookMs
     await (this.#isLast || rest === undefined ? nextTurn() : rest(tookMs))
@@ -254,19 +281,8 @@ export class DirectoryCopy {
   }
 }
 
-async function copyAttributes(wanted: Stats, target: Buffer): Promise<void> {
-  const { uid, gid, mode, mtimeMs } = lstatSync(target)
-  const hasOtherOwner = uid !== wanted.uid || gid !== wanted.gid
-  if (hasOtherOwner)
-    await lchown(target, wanted.uid, wanted.gid).catch((error: unknown) => {
-      // Only root can give files away. The service runs as this process's user, so it can use the copy anyway.
-      if (!['EPERM', 'EINVAL'].includes(errorCodeOf(error))) throw error
-    })
-  if (wanted.isSymbolicLink()) return
-  // A directory stays writable until the last round has filled it.
-  if (hasOtherOwner || mode !== wanted.mode) await chmod(target, (wanted.mode & 0o7777) | (wanted.isFile() ? 0 : 0o700))
-  if (wanted.isFile() && Math.abs(mtimeMs - wanted.mtimeMs) > 0.002)
-    await utimes(target, wanted.atimeMs / 1000, wanted.mtimeMs / 1000)
+function isHardLink({ mark }: Entry): boolean {
+  return mark.startsWith('h')
 }
 
 /** Clones a file if the file system has reflinks. A failed clone deletes its target, so the clone gets another name first. */

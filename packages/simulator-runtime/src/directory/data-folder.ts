@@ -5,6 +5,8 @@
 // The record `meta` alone decides which state is current. After a crash, `occupy` finishes an interrupted move, and then brings that state
 // into the data folder. Except during `prepareSnapshot`, no service may run while these functions work.
 
+import { randomBytes } from 'node:crypto'
+import { existsSync } from 'node:fs'
 import { chmod, lstat, mkdir, readdir, readFile, rename, rm, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { deserialize, serialize } from 'node:v8'
@@ -81,13 +83,26 @@ export function takesSnapshot({ steps, reverse, rollback }: HostPlan, current: n
  * Copies the data folder in advance, so that `takeSnapshot` has to copy only the later changes.
  *
  * @param isLive false in a rehearsal, whose files do not change and need not survive a power loss
+ * @param onProgress receives the number of bytes copied so far
  */
-export async function prepareSnapshot(stateDirectory: string, isLive: boolean, signal: AbortSignal): Promise<void> {
+export async function prepareSnapshot(
+  stateDirectory: string,
+  isLive: boolean,
+  signal: AbortSignal,
+  onProgress?: (bytes: number) => void
+): Promise<void> {
   if ((await findOccupant(stateDirectory)) === undefined) return
   const { files, record } = snapshotPaths(stateDirectory)
   await discardSnapshot(stateDirectory)
   await mkdir(files, { recursive: true, mode: 0o700 })
-  const copy = new DirectoryCopy({ from: dataFolderOf(stateDirectory), to: files, signal, isLive, isDurable: isLive })
+  const copy = new DirectoryCopy({
+    from: dataFolderOf(stateDirectory),
+    to: files,
+    signal,
+    isLive,
+    isDurable: isLive,
+    onProgress
+  })
   await copy.catchUp()
   await writeFile(record, serialize({ marks: copy.marks, isLive } satisfies Prepared))
 }
@@ -152,24 +167,42 @@ async function move(stateDirectory: string, { phase, space }: Occupant, signal: 
   const [from, to] = phase === 'in' ? [own, data] : [data, own]
   for (const path of [dirname(own), stateDirectory]) await syncPath(path)
   await setOccupant(stateDirectory, { phase, space })
-  const unfinished = join(to, '.instar-moving')
+  // Between file systems, the entries are copied. The copy gets its second name once it is complete.
+  const [unfinished, complete] = [join(to, '.instar-moving'), join(to, '.instar-moved')]
   await removeDirectory(unfinished)
-  for (const name of await entriesOf(from)) {
-    const [source, target] = [inside(from, name), inside(to, name)]
-    // An entry appears at its target only when it is complete.
-    if ((await lstat(target).catch(unlessMissing)) === undefined) {
-      if (await isRenamed(source, target)) continue
-      await mkdir(unfinished, { recursive: true })
-      await new DirectoryCopy({ from, to: unfinished, only: name, signal, isDurable: true }).finish()
-      invariant(await isRenamed(inside(unfinished, name), target), 'a folder is on the file system of its parent')
-    }
-    await syncPath(to)
-    await removeDirectory(source)
+  if (!existsSync(complete) && !(await renameEntries(from, to, phase))) {
+    await mkdir(unfinished, 0o700)
+    await new DirectoryCopy({ from, to: unfinished, signal, isDurable: true }).finish()
+    await rename(unfinished, complete)
   }
-  await removeDirectory(unfinished)
+  if (existsSync(complete)) {
+    await syncPath(to)
+    for (const name of await entriesOf(complete)) await removeDirectory(inside(from, name))
+    await syncPath(from)
+    invariant(await renameEntries(complete, to, phase), 'a folder is on the file system of its parent')
+    await removeDirectory(complete)
+  }
   for (const path of [to, from]) await syncPath(path)
   await setOccupant(stateDirectory, { phase: phase === 'in' ? 'at' : 'gone', space })
   if (phase === 'in') await removeDirectory(own)
+}
+
+/**
+ * Renames all entries of a folder. Returns false if some are left, because the target is on another file system. During a move, another
+ * process such as a cron job may create an entry in the data folder. If the state has the same name, that new entry gets a suffix.
+ */
+async function renameEntries(from: string, to: string, phase: Occupant['phase']): Promise<boolean> {
+  let isComplete = true
+  for (const name of await entriesOf(from)) {
+    let target = inside(to, name)
+    if ((await lstat(target).catch(unlessMissing)) !== undefined) {
+      const stray = Buffer.concat([target, Buffer.from(`.stray-${randomBytes(4).toString('hex')}`)])
+      if (phase === 'in') await rename(target, stray)
+      else target = stray
+    }
+    if (!(await isRenamed(inside(from, name), target))) isComplete = false
+  }
+  return isComplete
 }
 
 /** Renames an entry. Returns false if the target is on another file system. */

@@ -7,6 +7,7 @@ import { isAbsolute, join, relative, resolve, sep } from 'node:path'
 import { InstarError, messageOf, unlessMissing, type HostPlan } from '@instar/core'
 import { removeDirectory, syncPath } from '@instar/disk'
 import { readStateMeta } from '../state/meta.js'
+import { whyNotRestorable } from '../directory/attributes.js'
 import { DirectoryCopy } from '../directory/copy-directory.js'
 import { claimName, dataFolderOf, findOccupant, isOfService, setOccupant } from '../directory/directories.js'
 
@@ -105,10 +106,10 @@ async function assertMovable(files: readonly string[], paths: readonly string[])
   }
 }
 
-/** Returns the size and time of each file. Refuses links and mounts that lead out of the folder, because a rollback cannot restore them. */
+/** Returns the size and time of each file. Refuses entries that a rollback cannot restore, such as links that lead out of the folder. */
 async function listFiles(root: string, copies: boolean): Promise<Map<string, string>> {
   const files = new Map<string, string>()
-  const { dev } = await stat(root)
+  const top = await stat(root)
   const paths = (await readdir(root)).filter(isOfService).map(name => join(root, name))
   for (const path of paths) {
     const found = await lstat(path)
@@ -117,10 +118,10 @@ async function listFiles(root: string, copies: boolean): Promise<Map<string, str
       throw new Error(
         `the link ${relative(root, path)} would point out of the ${copies ? 'copy' : 'folder'}, so replace it by its target`
       )
+    const flaw = copies || !(found.isFile() || found.isDirectory()) ? undefined : whyNotRestorable(path, found, top)
+    if (flaw !== undefined) throw new Error(flaw)
     if (found.isFile()) files.set(path, `${found.size} ${found.mtimeMs}`)
     if (!found.isDirectory()) continue
-    if (!copies && found.dev !== dev)
-      throw new Error(`${path} is a mount point, so move its files into the folder or add --copy`)
     for (const name of await readdir(path)) paths.push(join(path, name))
   }
   return files

@@ -4,16 +4,20 @@ import fs, { existsSync, mkdirSync, mkdtempSync, readFileSync, symlinkSync, writ
 import { syncBuiltinESMExports } from 'node:module'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { getAttributeSync, listAttributesSync, removeAttributeSync, setAttributeSync } from '@napi-rs/xattr'
 import { describe, expect, it, onTestFinished, vi } from 'vitest'
+import { findDirectory, makeDirectory, setOccupant } from '../../src/directory/directories.js'
+import { adoptDirectory, dataFolderOf, occupy, prepareSnapshot, takeSnapshot } from '../../src/host.js'
 import { removeDirectory } from '@instar/disk'
-import { findDirectory, makeDirectory } from '../../src/directory/directories.js'
-import { dataFolderOf, occupy, prepareSnapshot, takeSnapshot } from '../../src/host.js'
 import { needs } from '../../../../test/fixtures/needs.js'
 
 const { signal } = new AbortController()
 const shell = (cwd: string, script: string) => execFileSync('sh', ['-ec', script], { cwd, encoding: 'latin1' })
 const listing = (folder: string) =>
-  shell(folder, `(find . -mindepth 1 -printf '%p %y %m %U %l\\n'; find . -type f -exec cksum {} +) | sort`)
+  shell(
+    folder,
+    `(find . -mindepth 1 -printf '%p %y %m %U %l\\n'; find . -type f -printf '%p %n\\n' -exec cksum {} +) | sort`
+  )
 
 function temporary(parent: string): string {
   const path = mkdtempSync(join(parent, 'instar-data-'))
@@ -93,6 +97,28 @@ describe.each([tmpdir(), '/dev/shm'].filter(each => existsSync(each)))(
       expect(readFileSync(join(data, 'mapped'), 'utf8')).toBe('2')
     })
 
+    it('gets back hard links, also those that changed after its snapshot was prepared', async () => {
+      const { state, data, snapshot } = await create('mkdir z; for n in a b c d; do echo $n > $n; ln $n z/$n; done')
+      skipAhead()
+      await prepareSnapshot(state, true, signal)
+      shell(data, 'echo more >> z/a; rm b c; echo other > b; ln -f a z/d; ln d 0')
+      const before = listing(data)
+      await snapshot()
+      shell(data, 'echo new > a')
+      await occupy(state, { space: 'old' }, signal)
+      expect(listing(data)).toBe(before)
+    })
+
+    it('keeps both folders if another process creates one during an interrupted rollback', async () => {
+      const { state, data, snapshot } = await create('mkdir repos; echo old > repos/file')
+      await snapshot()
+      shell(data, 'rm -r repos')
+      await setOccupant(state, { phase: 'in', space: 'old' })
+      shell(data, 'mkdir repos; echo stray > repos/log')
+      await occupy(state, { space: 'old' }, signal)
+      expect(shell(data, 'cat repos/file repos.stray-*/log')).toBe('old\nstray\n')
+    })
+
     it.each([['old'], ['old', 'new']])(
       'loses no needed state if a snapshot or a rollback crashes at any step (%#)',
       async (...keep) => {
@@ -118,3 +144,47 @@ describe.each([tmpdir(), '/dev/shm'].filter(each => existsSync(each)))(
     )
   }
 )
+
+async function adopt(data: string): Promise<string> {
+  const state = temporary(tmpdir())
+  await adoptDirectory(data, state, { version: 1, copies: false })
+  return state
+}
+
+it('a rollback restores extended attributes and ACLs', needs('Linux'), async () => {
+  const data = temporary(tmpdir())
+  shell(data, 'mkdir folder; touch file folder/plain')
+  const [file, folder] = [join(data, 'file'), join(data, 'folder')]
+  // The owner and the user 1234 may read, but the group may not.
+  const entries = ['01000400ffffffff', '02000400d2040000', '04000000ffffffff', '10000400ffffffff', '20000000ffffffff']
+  const acl = Buffer.from(`02000000${entries.join('')}`, 'hex')
+  for (const path of [file, folder]) setAttributeSync(path, 'user.early', 'one')
+  setAttributeSync(file, 'system.posix_acl_access', acl)
+  setAttributeSync(folder, 'system.posix_acl_default', acl)
+  const state = await adopt(data)
+  skipAhead()
+  await prepareSnapshot(state, true, signal)
+  removeAttributeSync(folder, 'user.early')
+  setAttributeSync(folder, 'user.late', 'two')
+  const attributes = () =>
+    [file, folder, join(folder, 'plain')].map(
+      path => new Map(listAttributesSync(path).map(name => [name, getAttributeSync(path, name)]))
+    )
+  const before = [listing(data), attributes()]
+  await takeSnapshot(state, { from: 'adopted.1', to: 'new' }, signal)
+  await occupy(state, { space: 'adopted.1' }, signal)
+  expect([listing(data), attributes()]).toEqual(before)
+})
+
+it('adoption and snapshots refuse a folder that a rollback could not empty', needs('Linux', 'root'), async () => {
+  const data = temporary(tmpdir())
+  const state = await adopt(data)
+  shell(data, `chown -R 1234 . ${state}; mkdir -m 755 conf`)
+  const script = `const host = await import('@instar/simulator-runtime/host')
+    process.setuid(1234)
+    const report = error => console.log(error.message)
+    await host.prepareSnapshot('${state}', true, new AbortController().signal).catch(report)
+    await host.adoptDirectory('${data}', '${state}/other', { version: 1, copies: false }).catch(report)`
+  const output = execFileSync(process.execPath, ['--input-type=module', '-e', script], { encoding: 'utf8' })
+  expect(output).toMatch(/could not restore.*may not change.*conf.*\n.*cannot be adopted.*may not change.*conf/)
+})

@@ -1,0 +1,95 @@
+// A rollback must restore more than the contents of files. Some services keep data in extended attributes. Linux stores ACLs there too, and
+// a file that loses its ACL can give its group more rights than before.
+
+import { isUtf8 } from 'node:buffer'
+import { accessSync, constants, lstatSync, type Stats } from 'node:fs'
+import { chmod, lchown, utimes } from 'node:fs/promises'
+import { createRequire } from 'node:module'
+import { errorCodeOf, InstarError, messageOf } from '@instar/core'
+import type * as Xattr from '@napi-rs/xattr'
+
+/** Other attributes belong to the machine's security policy or to one kind of file system. */
+const copiedNames = /^(user\.|trusted\.|system\.posix_acl_)/
+
+let addon: typeof Xattr | undefined
+// A confined process cannot load native code after it has been locked.
+if (process.platform === 'linux' && process.execArgv.includes('--allow-addons')) xattr()
+
+/** Gives `target` the owner, mode, extended attributes and modification time of `source`, which `wanted` describes. */
+export async function copyAttributes(source: Buffer, wanted: Stats, target: Buffer): Promise<void> {
+  const { uid, gid, mode, mtimeMs } = lstatSync(target)
+  const hasOtherOwner = uid !== wanted.uid || gid !== wanted.gid
+  if (hasOtherOwner)
+    await lchown(target, wanted.uid, wanted.gid).catch((error: unknown) => {
+      // Only root can give files away. The service runs as this process's user, so it can use the copy anyway.
+      if (!['EPERM', 'EINVAL'].includes(errorCodeOf(error))) throw error
+    })
+  if (wanted.isSymbolicLink()) return
+  // A directory stays writable until the last round has filled it.
+  if ((await copyExtendedAttributes(source, target)) || hasOtherOwner || mode !== wanted.mode)
+    await chmod(target, (wanted.mode & 0o7777) | (wanted.isFile() ? 0 : 0o700))
+  if (wanted.isFile() && Math.abs(mtimeMs - wanted.mtimeMs) > 0.002)
+    await utimes(target, wanted.atimeMs / 1000, wanted.mtimeMs / 1000)
+}
+
+/** Returns the values in hexadecimal, with ACLs last. Finds attributes only on Linux, and only if the path is valid UTF-8. */
+export function extendedAttributesOf(path: Buffer): Map<string, string> {
+  if (process.platform !== 'linux' || !isUtf8(path)) return new Map()
+  const { listAttributesSync, getAttributeSync } = xattr()
+  const file = path.toString()
+  try {
+    const names = listAttributesSync(file).filter(name => copiedNames.test(name))
+    return new Map(
+      names
+        .sort()
+        .reverse()
+        .map(name => [name, getAttributeSync(file, name)?.toString('hex') ?? ''])
+    )
+  } catch (error) {
+    // The running service has just deleted the entry (ENOENT, ENOTDIR), or the file system has no attributes (ENOTSUP).
+    if (/os error (2|20|95)\)/.test(messageOf(error))) return new Map()
+    throw error
+  }
+}
+
+/** Says why a rollback could not put back an entry of the folder `root`, and what to do. Returns `undefined` if it could. */
+export function whyNotRestorable(path: string | Buffer, stats: Stats, root: Stats): string | undefined {
+  const isFolder = stats.isDirectory()
+  if (isFolder && stats.dev !== root.dev)
+    return `${path.toString()} is a mount point, so move its files into the data folder`
+  try {
+    // The owner of a write-protected folder can lift the protection.
+    accessSync(path, constants.R_OK | (isFolder && stats.uid !== process.geteuid?.() ? constants.W_OK : 0))
+    return undefined
+  } catch (error) {
+    if (errorCodeOf(error) !== 'EACCES') throw error
+    return `the peer's user may not ${isFolder ? 'change' : 'read'} ${path.toString()}, so give it to that user with chown`
+  }
+}
+
+/** Returns whether the attributes differed. The caller must then set the mode again. */
+async function copyExtendedAttributes(source: Buffer, target: Buffer): Promise<boolean> {
+  const [wanted, present] = [extendedAttributesOf(source), extendedAttributesOf(target)]
+  if ([...wanted].join() === [...present].join()) return false
+  // Only a writable entry accepts attributes. An ACL can take that right away, which is why ACLs come last.
+  await chmod(target, 0o700)
+  try {
+    for (const name of present.keys()) xattr().removeAttributeSync(target.toString(), name)
+    for (const [name, value] of wanted) xattr().setAttributeSync(target.toString(), name, Buffer.from(value, 'hex'))
+  } catch (cause) {
+    const what = `The extended attributes of ${source.toString()} cannot be copied (${messageOf(cause)})`
+    throw new InstarError('AccessDenied', `${what}: keep the peer on a disk that can store them.`, { cause })
+  }
+  return true
+}
+
+/** Loads the native code at its first use, because most services have no files. */
+function xattr(): typeof Xattr {
+  if (addon !== undefined) return addon
+  const load = createRequire(import.meta.url)
+  addon = load('@napi-rs/xattr') as typeof Xattr
+  // Native code ignores Node's permissions, so a confined class must not find it in the cache.
+  for (const path of Object.keys(load.cache))
+    if (path.includes('@napi-rs/xattr')) Reflect.deleteProperty(load.cache, path)
+  return addon
+}
