@@ -19,15 +19,26 @@ export interface Isolation {
   readonly real: string
   readonly copy: string
   readonly cwd: string
-  /** A program is reachable only through its bridge. A `ready` command needs the machine's network to reach that bridge. */
-  readonly network: PortBridge | 'none' | 'shared'
+  /** The command's only connection to the outside. */
+  readonly bridge?: BridgeEnd | undefined
 }
 
-const base = ['--ro-bind', '/', '/', '--dev', '/dev', '--proc', '/proc', '--unshare-pid', '--unshare-ipc']
+const base = [
+  '--ro-bind',
+  '/',
+  '/',
+  '--dev',
+  '/dev',
+  '--proc',
+  '/proc',
+  '--unshare-pid',
+  '--unshare-ipc',
+  '--unshare-net'
+]
 
 /** Says why this machine cannot isolate a command, or returns `undefined` if it can. */
 export function whyNotIsolated(): string | undefined {
-  const { status, error, stderr } = spawnSync('bwrap', [...base, '--unshare-net', 'sh', '-c', ':'], {
+  const { status, error, stderr } = spawnSync('bwrap', [...base, 'sh', '-c', ':'], {
     encoding: 'utf8',
     timeout: 10_000
   })
@@ -37,7 +48,7 @@ export function whyNotIsolated(): string | undefined {
 }
 
 /** Returns the command line that runs `argv` in isolation. */
-export function isolate(argv: readonly string[], { real, copy, cwd, network }: Isolation): string[] {
+export function isolate(argv: readonly string[], { real, copy, cwd, bridge }: Isolation): string[] {
   // These folders contain the sockets of other services and of the peer, which work without a network.
   // Git servers rewrite `~/.ssh/authorized_keys` at the first start of each release, so they get an empty folder there.
   const hidden = realPaths(['/run', '/tmp', '/var/tmp', tmpdir(), dirname(real), join(homedir(), '.ssh')])
@@ -48,9 +59,8 @@ export function isolate(argv: readonly string[], { real, copy, cwd, network }: I
   )
   const searched = (process.env['PATH'] ?? '').split(delimiter)
   const tools = realPaths([process.execPath, ...searched]).filter(isHidden)
-  const bridge = typeof network === 'object' ? network : undefined
   return [
-    ...['bwrap', ...base, ...(network === 'shared' ? [] : ['--unshare-net'])],
+    ...['bwrap', ...base],
     ...sockets.flatMap(path => ['--ro-bind', '/dev/null', path]),
     ...hidden.flatMap(path => ['--perms', '1777', '--tmpfs', path]),
     ...tools.flatMap(path => mount('--ro-bind', path, path)),
@@ -87,11 +97,28 @@ const wait = () => {
 }
 wait()`
 
-/** Connects a port of this machine to the port of an isolated program, through a Unix socket. */
-export interface PortBridge {
+/** Runs a `ready` command, and offers it the isolated program at the program's own port. */
+const checkRelay = `
+const { connect, createServer } = require('node:net')
+const [folder, port, command, ...words] = process.argv.slice(1)
+createServer(check => {
+  const program = connect(folder + '/program').on('error', () => check.destroy())
+  check.on('error', () => program.destroy()).pipe(program).pipe(check)
+}).listen(Number(port), '127.0.0.1', () =>
+  require('node:child_process').spawn(command, words, { stdio: 'inherit' }).on('exit', code => process.exit(code ?? 1))
+)`
+
+/** The part of a bridge that runs in the isolation of one command. */
+interface BridgeEnd {
   readonly folder: string
-  /** The words before the program's command that start the inner half of the bridge. */
+  /** The words before the command that start this part. */
   readonly prefix: readonly string[]
+}
+
+/** Connects a port of this machine, and isolated `ready` commands, to the port of an isolated program through a Unix socket. */
+export interface PortBridge {
+  readonly program: BridgeEnd
+  readonly check: BridgeEnd
   /** Rejects with ProcessNotStarted if the outer port cannot be opened. Never resolves. */
   readonly failed: Promise<never>
   close(): Promise<void>
@@ -120,9 +147,9 @@ export async function createPortBridge(ports: { readonly outer: number; readonly
   await once(control.listen(join(folder, 'peer')), 'listening')
   const script = 'NODE_OPTIONS= "$0" -e "$1" "$2" "$3" & shift 3; exec "$@"'
   return {
-    folder,
     failed,
-    prefix: ['sh', '-c', script, process.execPath, relay, folder, String(ports.inner)],
+    program: { folder, prefix: ['sh', '-c', script, process.execPath, relay, folder, String(ports.inner)] },
+    check: { folder, prefix: [process.execPath, '-e', checkRelay, folder, String(ports.inner)] },
     async close() {
       for (const socket of sockets) socket.destroy()
       for (const server of [outer, control]) server.close()

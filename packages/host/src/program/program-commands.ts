@@ -48,6 +48,11 @@ export interface ReadyProgram {
   readonly check: ReadyCheck
 }
 
+/** The value of a command's `{port}`, and in a rehearsal the bridge behind that port. */
+interface Network extends Pick<Isolation, 'bridge'> {
+  readonly port?: number
+}
+
 export const readyMsDefault = 60_000
 export const stopMsDefault = 10_000
 
@@ -69,8 +74,11 @@ export async function runProgram(job: ProgramJob): Promise<ReadyProgram> {
   const bridge = await createPortBridge({ outer, inner })
   let command: RunningCommand | undefined
   try {
-    command = await launch(job, words, { source: 'program', port: inner, network: bridge })
-    const ready = await Promise.race([awaitReady(job, command, outer), bridge.failed])
+    command = await launch(job, words, { source: 'program', port: inner, bridge: bridge.program })
+    const ready = await Promise.race([
+      awaitReady(job, command, outer, { port: inner, bridge: bridge.check }),
+      bridge.failed
+    ])
     void command.exited.then(() => bridge.close())
     return ready
   } catch (thrown) {
@@ -80,13 +88,18 @@ export async function runProgram(job: ProgramJob): Promise<ReadyProgram> {
   }
 }
 
-async function awaitReady(job: ProgramJob, command: RunningCommand, port: number): Promise<ReadyProgram> {
+async function awaitReady(
+  job: ProgramJob,
+  command: RunningCommand,
+  port: number,
+  ofCheck: Network = { port }
+): Promise<ReadyProgram> {
   const { program, signal } = job
   const { ready, readyMs = readyMsDefault } = program
   const check: ReadyCheck = {
     ready,
     port,
-    launch: words => launch(job, words, { source: 'check', port, network: 'shared' })
+    launch: words => launch(job, words, { source: 'check', ...ofCheck })
   }
   const over = new AbortController()
   const timer = setTimeout(() => over.abort('late'), readyMs)
@@ -160,7 +173,7 @@ async function untilSuccess(job: ProgramJob, command: RunningCommand): Promise<v
 async function launch(
   job: ProgramJob,
   words: readonly string[],
-  { source, port, network = 'none' }: { source: Command['source']; port?: number; network?: Isolation['network'] }
+  { source, port, bridge }: Network & Pick<Command, 'source'>
 ): Promise<RunningCommand> {
   const { version, config, copyOf, stateDirectory } = job
   const isRehearsal = copyOf !== undefined
@@ -174,7 +187,7 @@ async function launch(
   const data = await realpath(dataFolderOf(copyOf ?? stateDirectory))
   const { argv, env } = toCommandLine(words, { data, port, config, isRehearsal })
   return job.launcher.start({
-    argv: isRehearsal ? isolate(argv, { real: resolve(copyOf), copy: stateDirectory, cwd, network }) : argv,
+    argv: isRehearsal ? isolate(argv, { real: resolve(copyOf), copy: stateDirectory, cwd, bridge }) : argv,
     env,
     cwd,
     version,

@@ -211,3 +211,14 @@ it('keeps a rehearsed migration from the Unix sockets of other services', needs(
   await mkdir(join(folder, 'copy/files/old'), { recursive: true })
   await expect(migrate(runner.forRehearsal(join(folder, 'copy')))).rejects.toThrow(/connect E/)
 })
+
+it('lets a rehearsed `ready` command reach the copy, and never the live program', needs('bubblewrap'), async () => {
+  const { port } = await started(hostWith())
+  await mkdir(join(folder, 'copy/files/old'), { recursive: true })
+  const rehearsal = runner.forRehearsal(join(folder, 'copy'))
+  const ask = `fetch('http://127.0.0.1:${port}').then(answer => answer.text())
+    .then(text => require('node:fs').writeFileSync('{data}/answer', text))`
+  const host = hostWith({ port, rehearse: run, ready: ['{node}', '-e', ask] })
+  await rehearsal.perform(start, host).finally(() => rehearsal.close())
+  expect(await readFile(join(folder, 'copy/data/answer'), 'utf8')).toContain('INSTAR_REHEARSAL')
+})
