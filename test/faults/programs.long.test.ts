@@ -46,7 +46,7 @@ describe.each(languages)('the notes service in %s', needs('python3'), language =
       })
       await peer.until('runs version 1', status => status.running.version === 1 && isServing(status))
     }, [1])
-    expect(callers.errors).toBe(0)
+    expect(callers.errors).toEqual([])
   })
 
   it('fails the model check if acknowledged notes are lost (negative control)', async () => {
@@ -60,6 +60,8 @@ describe.each(languages)('the notes service in %s', needs('python3'), language =
     await stage.inject(command, code)
     await begin()
     await upgrade(stage.struck)
+    // Calls of version 2 may fail, because a peer stops serving a version that has failed.
+    expect(callers.errors).not.toContain(1)
   })
 
   it.each(steps)('loses nothing if the peer is killed while %s', async (_, command, code) => {
@@ -94,7 +96,7 @@ describe.each(languages)('the notes service in %s', needs('python3'), language =
 })
 
 it.each(languages)(
-  'a peer that is behind upgrades the %s service by two versions at once',
+  'a peer that is behind upgrades the %s service one version at a time',
   needs('python3'),
   async language => {
     const { network, peer, source, adopt } = await adoptNotes(language)
@@ -126,7 +128,7 @@ it.each(languages)(
     await callers.during(() => peer.until('commits version 3', status => phaseOf(status, 3) === 'committed'))
     const journal = decodeJournal(await readFile(join(peer.dataDirectory, 'journal')))
     const runs = journal.outcome === 'damaged' ? [] : journal.records.filter(({ type }) => type === 'running')
-    expect(runs.map(({ body }) => (body as { version: number }).version).filter(version => version > 1)).toEqual([3])
+    expect(runs.map(({ body }) => (body as { version: number }).version).filter(version => version > 1)).toEqual([2, 3])
     console.log(`${language}, late peer: longest call ${Math.round(callers.longestMs)} ms`)
   }
 )

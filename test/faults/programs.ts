@@ -20,7 +20,7 @@ export function useNotes(language: string): void {
   })
   afterEach(async ({ task }) => {
     const { notes, errors, longestMs } = callers
-    results.push(`${task.name}: ${notes.size} notes, ${errors} errors, longest call ${Math.round(longestMs)} ms`)
+    results.push(`${task.name}: ${notes.size} notes, ${errors.length} errors, longest call ${Math.round(longestMs)} ms`)
     const running = await stage.processes()
     await peer.stop()
     expect(running).toHaveLength(1)

@@ -63,6 +63,15 @@ const runsOf = (peer: SimulatedPeer): number[] =>
   peer.disk.journal.flatMap(entry => (entry.type === 'running' ? [entry.version] : []))
 
 describe('a peer that returns after the others have upgraded', () => {
+  it('rehearses each version of a program on its data, so that each pause is predicted', () => {
+    const program = { files: { 'linux-x64': 'a'.repeat(64) }, run: ['./serve'], ready: '/', config: [] }
+    const config = () => ({ programs: { platform: 'linux-x64' } })
+    const { simulation, away, effects } = late(3, () => ({ state: 'directory', program }), { config })
+    away.boot()
+    simulation.run(() => away.isCommittedAt(3))
+    expect(effects.flatMap(each => (each.effect === 'rehearseState' ? each.version : []))).toEqual([2, 3])
+  })
+
   it('needs disk space for two states when it upgrades through several versions', () => {
     const mebibyte = 1024 * 1024
     let freeDiskBytes = 150 * mebibyte

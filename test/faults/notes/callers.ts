@@ -9,7 +9,8 @@ const shown = ({ done, ...note }: Note, version: number) =>
 /** One HTTP caller for each version of the notes service, and a model of their acknowledged calls. */
 export class NotesCallers {
   longestMs = 0
-  errors = 0
+  /** The version of each call that has failed. */
+  readonly errors: number[] = []
   readonly notes = new Map<string, Note>([['adopted', { id: 1, text: 'adopted', done: true }]])
   /** The texts of POST requests with an unknown outcome. The service may contain each of them at most once. */
   readonly #unknown = new Set<string>()
@@ -80,7 +81,7 @@ export class NotesCallers {
     } catch {
       // The peer is down or has cut the connection, so the outcome is unknown.
     }
-    this.errors++
+    this.errors.push(version)
     return executed
   }
 }

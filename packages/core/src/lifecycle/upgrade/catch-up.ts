@@ -163,6 +163,8 @@ function canBeWalked(turn: Turn, progress: VersionProgress): boolean {
   // If the machine lacked resources for this version, repeat the check until it passes.
   if (typeof preflight(turn, progress, progress.lack === undefined ? 'fetch' : 'upgrade') === 'object') return false
   const upgrade = state.lineage === undefined ? undefined : upgradeAt(state.log, state.lineage, version)
+  // Each version of a program needs its own snapshot and start. One switch would add up these pauses, and no rehearsal would predict them.
+  if (upgrade?.program !== undefined && upgrade.program.replicated !== true) return false
   const gates = [
     trustGate(state, version, now),
     healthGate(state, version, now),
