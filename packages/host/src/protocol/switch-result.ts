@@ -45,5 +45,7 @@ export interface SwitchTimings {
 
 /** Progress within a stage, for the status and the log. */
 export interface StageDetail {
+  /** How much of the snapshot has been copied while the old version still serves. */
+  readonly snapshotBytes?: number
   readonly transform?: { readonly to: number; readonly done?: number; readonly total?: number }
 }

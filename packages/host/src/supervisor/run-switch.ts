@@ -247,11 +247,18 @@ export async function runSwitch(init: SwitchInit): Promise<SwitchResult> {
 }
 
 /** Takes most of the snapshot while the old version still serves. @throws InstarError DiskFull, StateDamaged */
-async function copyFilesInAdvance({ plan, stateDirectory, serving, signal }: SwitchInit): Promise<void> {
+async function copyFilesInAdvance({ plan, stateDirectory, serving, signal, now, onStage }: SwitchInit): Promise<void> {
   const current = serving()?.meta.current
+  let reportedAt = -Infinity
+  const report = (snapshotBytes: number): void => {
+    if (now() - reportedAt < 1000) return
+    reportedAt = now()
+    onStage('loaded', { snapshotBytes })
+  }
   try {
     await discardSnapshot(stateDirectory)
-    if (current !== undefined && takesSnapshot(plan, current)) await prepareSnapshot(stateDirectory, true, signal)
+    if (current !== undefined && takesSnapshot(plan, current))
+      await prepareSnapshot(stateDirectory, true, signal, report)
   } catch (thrown) {
     // The caller reports a cancelled switch.
     if (!signal.aborted) throw unbuildable(thrown, stateDirectory)

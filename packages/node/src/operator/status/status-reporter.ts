@@ -66,7 +66,7 @@ export class StatusReporter {
   readonly #hostStats: HostStatsCache
   readonly #pausesMs = new Map<number, number>()
   #isolation: { readonly obstacle: string | undefined; readonly untilMs: number } | undefined
-  #transform: StageDetail['transform']
+  #stageDetail: StageDetail = {}
 
   constructor(init: StatusReporterInit) {
     const { engine, host, log } = init
@@ -127,7 +127,8 @@ export class StatusReporter {
       callers: rpc.received,
       pausesMs: this.#pausesMs,
       building: hostStats?.building ?? [],
-      transform: this.#transform,
+      transform: this.#stageDetail.transform,
+      snapshotBytes: this.#stageDetail.snapshotBytes,
       rehearsal: init.stateRehearsals.underWay
     })
   }
@@ -165,8 +166,9 @@ export class StatusReporter {
     this.#feed.changed()
   }
 
-  stage(version: number | undefined, { transform }: StageDetail): void {
-    this.#transform = transform
+  stage(version: number | undefined, detail: StageDetail): void {
+    this.#stageDetail = detail
+    const { transform } = detail
     if (transform === undefined || version === undefined) return
     const { done, total } = transform
     this.#feed.send({ type: 'stage', at: timeNow(), version, stage: 'transforming', ...defined({ done, total }) })

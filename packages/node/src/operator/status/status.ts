@@ -70,6 +70,7 @@ export interface StatusSources {
   /** Simulation objects whose own state is still being built (§8). */
   readonly building: readonly BuildProgress[]
   readonly rehearsal: StateRehearsals['underWay']
+  readonly snapshotBytes?: number | undefined
   readonly transform: { readonly to: number; readonly done?: number; readonly total?: number } | undefined
 }
 
@@ -186,7 +187,8 @@ function progressShown(
   if (!isSwitching(phase)) return undefined
   const { switching } = state.host
   if (switching?.version !== version || switching.stage === undefined) return undefined
-  const { transform, building } = from
+  const { transform, building, snapshotBytes } = from
+  if (snapshotBytes !== undefined) return { stage: 'copying', done: snapshotBytes }
   // Show the progress of building the new state, which can happen while the old version is still serving calls (§8).
   if (switching.stage === 'loaded' && building[0] !== undefined) return buildingShown(building[0])
   if (switching.stage !== 'transforming' || transform?.to !== version) return { stage: switching.stage }
