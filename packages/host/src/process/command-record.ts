@@ -3,6 +3,11 @@ import { join } from 'node:path'
 import { bootId } from './process-table.js'
 import type { TreeRoot } from './process-tree.js'
 
+interface Recorded extends TreeRoot {
+  /** How long the command may take to save its data after SIGTERM. */
+  readonly stopMs?: number | undefined
+}
+
 /**
  * Records running programs and migrations on disk, so that a peer can stop them after its own crash.
  *
@@ -22,7 +27,7 @@ export class CommandRecord {
     writeFileSync(this.#pathOf({ id }), '', { mode: 0o600 })
   }
 
-  started(root: TreeRoot): void {
+  started(root: Recorded): void {
     renameSync(this.#pathOf({ id: root.id }), this.#pathOf(root))
   }
 
@@ -31,11 +36,13 @@ export class CommandRecord {
   }
 
   /** Returns the commands that may still run. */
-  list(): TreeRoot[] {
+  list(): Recorded[] {
     return this.#names().flatMap(name => {
-      const [, id, owner, pid, startTicks] = /^([0-9a-f]{32})_([^_]+)(?:_(\d+)_(\d+))?$/.exec(name) ?? []
+      const [, id, owner, pid, startTicks, stopMs] = /^([0-9a-f]{32})_([^_]+)(?:_(\d+)_(\d+)_(\d+))?$/.exec(name) ?? []
       if (id === undefined || owner !== this.#owner()) return []
-      return pid === undefined ? { id } : { id, pid: Number(pid), startTicks: Number(startTicks) }
+      return pid === undefined
+        ? { id }
+        : { id, pid: Number(pid), startTicks: Number(startTicks), stopMs: Number(stopMs) }
     })
   }
 
@@ -47,8 +54,11 @@ export class CommandRecord {
     return existsSync(this.#directory) ? readdirSync(this.#directory) : []
   }
 
-  #pathOf({ id, pid, startTicks }: TreeRoot): string {
-    return join(this.#directory, [id, this.#owner(), ...(startTicks === undefined ? [] : [pid, startTicks])].join('_'))
+  #pathOf({ id, pid, startTicks, stopMs = 0 }: Recorded): string {
+    return join(
+      this.#directory,
+      [id, this.#owner(), ...(startTicks === undefined ? [] : [pid, startTicks, stopMs])].join('_')
+    )
   }
 
   /**

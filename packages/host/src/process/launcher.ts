@@ -42,11 +42,13 @@ export interface Command {
   /** The version and the source appear in the log with each line of output. The output of a `check` is not logged. */
   readonly version: number
   readonly source: 'program' | 'migration' | 'rehearsal' | 'check'
+  /** How long the command may take to save its data, if the peer finds it still running after a crash. */
+  readonly stopMs?: number | undefined
   /** Removes secrets from the output. */
   readonly redact?: (text: string) => string
 }
 
-/** The grace period between SIGTERM and SIGKILL for processes left over from a peer crash. */
+/** The shortest grace period between SIGTERM and SIGKILL for processes left over from a peer crash. */
 const leftOverGraceMs = 5000
 /** Allow a large burst of output, because servers often print hundreds of lines when they start or crash. */
 const linesPerSecondMax = 500
@@ -92,10 +94,12 @@ export class Launcher {
 
   /** Stops processes left over from a crash of this peer, and waits for them to exit. Call it before the first `start`. */
   async endLeftOvers(graceMs = leftOverGraceMs): Promise<void> {
-    const killAt = performance.now() + graceMs
     const ending = this.#record.list().map(async root => {
+      const killAt = performance.now() + Math.max(graceMs, root.stopMs ?? 0)
       const tree = new ProcessTree(root, 'recorded')
       const processes = tree.signal('SIGTERM')
+      // The peer may have crashed while it had suspended the program.
+      tree.signal('SIGCONT')
       if (processes > 0) this.#log.warn({ processes }, 'stopping a program that is left over from an earlier start')
       await tree.gone(() => performance.now() >= killAt)
     })
@@ -128,12 +132,12 @@ export class Launcher {
     return (this.#found ??= { ...findPrivileges(), cgroups: new Cgroups(this.#limits) })
   }
 
-  #follow(id: string, child: ChildProcess, pid: number, { version, source, redact }: Command): RunningCommand {
+  #follow(id: string, child: ChildProcess, pid: number, { version, source, redact, stopMs }: Command): RunningCommand {
     const { cgroups } = this.#machine
     const root = { id, pid, startTicks: this.#tolerate('read the start time', () => findProcess(pid)?.startTicks) }
     const tree = new ProcessTree(root, 'child')
     cgroups.limit(id, () => tree.members())
-    this.#tolerate('record the process id', () => this.#record.started(root))
+    this.#tolerate('record the process id', () => this.#record.started({ ...root, stopMs }))
     const log = this.#log.child({ version, source }, source === 'check' ? { level: 'silent' } : {})
     const output = new HostOutput(child, log, () => performance.now(), redact ?? (text => text), linesPerSecondMax)
     const onGone = (): string | undefined => {
@@ -141,7 +145,7 @@ export class Launcher {
       this.#cleanUp(id)
       return isOutOfMemory ? `it ran out of memory (the limit is ${this.#limits.memoryMiB ?? 0} MiB)` : undefined
     }
-    const running = new RunningCommand({ child, pid, tree, output, onGone })
+    const running = new RunningCommand({ child, pid, tree, output, onGone, log })
     this.#running.set(id, running)
     return running
   }

@@ -1,6 +1,7 @@
 import type { ChildProcess } from 'node:child_process'
 import { addAbortListener } from 'node:events'
 import { setTimeout as delay } from 'node:timers/promises'
+import type { Logger } from 'pino'
 import type { HostOutput } from './host-output.js'
 import type { ProcessExit } from '../protocol/watch-report.js'
 import type { ProcessTree } from './process-tree.js'
@@ -10,6 +11,7 @@ interface RunningCommandInit {
   readonly pid: number
   readonly tree: ProcessTree
   readonly output: HostOutput
+  readonly log: Logger
   /** Runs when all processes have exited. Returns the cause of the exit if the exit code cannot show it, for example lack of memory. */
   readonly onGone: () => string | undefined
 }
@@ -27,6 +29,7 @@ export class RunningCommand {
   readonly exited: Promise<ProcessExit>
   readonly #child: ChildProcess
   readonly #tree: ProcessTree
+  readonly #log: Logger
   #phase: 'running' | 'stopping' | 'killing' | 'gone' = 'running'
   #suspension: Disposable | undefined
 
@@ -34,6 +37,7 @@ export class RunningCommand {
     this.pid = init.pid
     this.#child = init.child
     this.#tree = init.tree
+    this.#log = init.log
     this.exited = this.#follow(init)
   }
 
@@ -45,7 +49,13 @@ export class RunningCommand {
       // A stopped process handles SIGTERM only after it continues. It can then still save its data.
       this.#signal('SIGCONT')
     }
-    const timer = setTimeout(() => void this.kill(), graceMs)
+    const timer = setTimeout(() => {
+      this.#log.warn(
+        { graceMs },
+        'killing a program that has not ended in time; if it was still saving, raise --stop-timeout'
+      )
+      void this.kill()
+    }, graceMs)
     return this.exited.finally(() => clearTimeout(timer))
   }
 

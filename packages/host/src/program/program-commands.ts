@@ -192,6 +192,7 @@ async function launch(
     cwd,
     version,
     source: isRehearsal && source !== 'check' ? 'rehearsal' : source,
+    stopMs: source === 'program' && !isRehearsal ? (job.program.stopMs ?? stopMsDefault) : undefined,
     redact: createRedaction(config)
   })
 }

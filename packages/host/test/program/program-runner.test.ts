@@ -222,3 +222,12 @@ it('lets a rehearsed `ready` command reach the copy, and never the live program'
   await rehearsal.perform(start, host).finally(() => rehearsal.close())
   expect(await readFile(join(folder, 'copy/data/answer'), 'utf8')).toContain('INSTAR_REHEARSAL')
 })
+
+it('gives a program its time to save after a crash of the peer, even if it was suspended', needs('Linux'), async () => {
+  const save = `() => process.exit(require('node:fs').writeFileSync('{data}/data', 'saved'))`
+  const host = hostWith({ run: ['{node}', '-e', `process.on('SIGTERM', () => setTimeout(${save}, 300)); ${server}`] })
+  await started(host)
+  await runner.perform({ action: 'suspend' }, host)
+  await new Launcher({ directory: join(folder, 'commands'), log: pino({ level: 'silent' }) }).endLeftOvers(0)
+  expect(await readFile(join(folder, 'data/data'), 'utf8')).toBe('saved')
+})
