@@ -50,7 +50,7 @@ function notEnded(options: PeerOptions, io: Io, cause: InstarError): InstarError
   const directory = dataDirectoryOf(options, io)
   return new InstarError(
     'Timeout',
-    `The peer in ${directory} has not stopped within ${durationWords(options.timeout)}. It continues to stop: wait longer with --timeout, or kill its process, which loses no data.`,
+    `The peer in ${directory} has not stopped within ${durationWords(options.timeout)}. It continues to stop: wait longer with --timeout, because a program may still be saving its data.`,
     { detail: { directory }, cause }
   )
 }

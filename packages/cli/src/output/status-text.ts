@@ -163,6 +163,7 @@ function isSettled(phase: Phase): boolean {
 function progressWords(progress: PeerStatus['versions'][number]['progress']): string | undefined {
   if (progress?.done === undefined) return progress?.stage
   const { stage, done, total, bytes, share, leftMs } = progress
+  if (stage === 'copying') return `${stage}, ${toSizeWords(done)} so far`
   if (total !== undefined) return `${stage} ${done}/${total}`
   return [
     `${stage} ${done} entries`,
