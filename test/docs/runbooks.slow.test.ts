@@ -1,5 +1,6 @@
-// These tests run every command of docs/operating/runbooks.md. Before each chapter, the test causes the incident that the chapter describes. The
-// commands must repair the damage. Clients that read the network's mirror before the incident must still be able to read it afterwards.
+// These tests run every command of docs/operating/runbooks.md. Before each chapter, the test causes the incident that the chapter
+// describes. The commands must repair the damage. Clients that read the network's mirror before the incident must still be able to read it
+// afterwards.
 import { mkdir, mkdtemp, readFile, rm, symlink } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'

@@ -1,5 +1,5 @@
-// These tests run chapters of docs/operating/runbooks.md with real peers. A thief has used stolen keys, and the commands of the chapter must repair
-// the network.
+// These tests run chapters of docs/operating/runbooks.md with real peers. A thief has used stolen keys, and the commands of the chapter
+// must repair the network.
 import { describe, it } from 'vitest'
 import { driveUp, expectWell, run, start, timeoutMs } from './stolen-keys.js'
 

@@ -6,8 +6,8 @@ import { classUpgrade, versions } from './descriptors.js'
 import { onePeer, phaseOf } from './one-peer.js'
 import { Simulation, type SimulatedPeer, type SimulationOptions } from './simulation.js'
 
-// These tests check that dishonest peers can neither speed up an upgrade nor, in small numbers, stop it (docs/internals/protocol/claims.md). Honest
-// peers run the real code. Dishonest peers only send announcements, which can contain anything.
+// These tests check that dishonest peers can neither speed up an upgrade nor, in small numbers, stop it
+// (docs/internals/protocol/claims.md). Honest peers run the real code. Dishonest peers only send announcements, which can contain anything.
 
 const minute = 60_000
 const manual: Partial<ClassUpgrade> = {

@@ -4,8 +4,8 @@ import type { FailedCall } from './input.js'
 import type { Now } from '../now.js'
 import { errorPercentOf, errorsMin, hasRisen, type CallFigures } from './error-rate.js'
 
-// Judges a version that is not committed yet (docs/concepts/health.md). The same judge watches a simulation object before the upgrade, and the
-// object on trial. It reads three signals: crashes, probes and the error rate. Each is compared with the previous version at this peer.
+// Judges a version that is not committed yet (docs/concepts/health.md). The same judge watches a simulation object before the upgrade, and
+// the object on trial. It reads three signals: crashes, probes and the error rate. Each is compared with the previous version at this peer.
 //
 // The judge never asks who has called. A bad version and a bad input look the same.
 

@@ -22,8 +22,8 @@ const acl = z.record(z.string().min(1).max(100), access)
 export type Acl = z.infer<typeof acl>
 
 /**
- * Version 1 of reference example B in docs/internals/rules.md: each file has permission bits for its owner and for all other users. Only the owner's
- * bits apply to the owner.
+ * Version 1 of reference example B in docs/internals/rules.md: each file has permission bits for its owner and for all other users. Only
+ * the owner's bits apply to the owner.
  */
 export const filePermissions = defineContract('FilePermissions', {
   /** Creates a file. If it already exists, nothing changes. */
