@@ -28,6 +28,7 @@ export const driven: Readonly<Record<string, string>> = {
   'network:openOnlineSigner': opens,
   'node:openStoppedPeer': opens,
   'node:readRepository': 'tuf-js parses files of bounded size; the peer then reads them as trust documents',
+  'rpc:replacePacketDecoder': 'installs createPacketDecoder, and reads no bytes itself',
   'node:openMirror': 'selects a fetcher by the form of an address; it fetches repository documents',
   'node:readOfflineFile': 'parseOfflineHeader over a file; its own tests truncate and change that file everywhere',
   'node:readControlAccess': 'the secret that this peer wrote, in a file that only its user can read',

@@ -3,7 +3,7 @@ import type { Database } from '@instar/disk/level'
 import type { ServedMethod } from './codec/served-contract.js'
 import type { Method, MethodKind } from './contract/contract.js'
 import type { ConfigValues } from './definition/config.js'
-import { HttpFailed } from './definition/call-refusal.js'
+import type { HttpFailed } from './definition/call-refusal.js'
 import type { Occupation } from './directory/data-folder.js'
 
 /** Everything that a host runtime gets from the process that contains it. */

@@ -111,6 +111,7 @@ const trustReaders = [
   'readModel',
   'readRoot',
   'readRootKeys',
+  'readRoleKeys',
   'readTargets',
   'readSnapshot',
   'readTimestamp',

@@ -7,7 +7,7 @@ import type { EncodingOptions } from '../definition/state-view.js'
 import type { Mapping, MappingReads, MappingWrites, MappedEntry } from '../definition/twin.js'
 import type { Access } from '../state/access.js'
 import { initialState } from '../state/initial-state.js'
-import { type ByteKey, Layer } from '../state/layer.js'
+import type { ByteKey, Layer } from '../state/layer.js'
 import { withinSpace, notesPrefixOf, prefixOf } from '../state/spaces.js'
 import { View, decodedKey, decodedValue } from '../state/view.js'
 
