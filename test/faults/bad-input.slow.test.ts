@@ -48,7 +48,7 @@ describe('faulty code', () => {
     expect(counted).toContain(`instar_host_restarts_total ${restarts}`)
     const { out } = await runInstar(['why', '--data', peer.dataDirectory])
     expect(out).toMatch(
-      /Bad v1, loop: HostStalled once .* ago, during a call of …\w+: its event loop was blocked for \d+ ms/
+      /Bad v1, loop: HostStalled once .* ago, during a call of \S+: its event loop was blocked for \d+ ms/
     )
   })
 

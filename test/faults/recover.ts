@@ -11,7 +11,7 @@ export const isServing = ({ served, host }: PeerStatus): boolean => served !== u
 
 export const hasUpgraded: Goal = status => status.running.version === 2 && isServing(status)
 
-const givenUp = new Set(['introduceFailed', 'failed', 'withdrawn', 'halted'])
+const givenUp = new Set(['introduceFailed', 'failed', 'halted'])
 const patienceMs = 90_000
 const roundsMax = 8
 

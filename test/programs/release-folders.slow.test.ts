@@ -35,7 +35,9 @@ test('a program is adopted, released, repaired and reverted without a module', {
 
   expect(await author.fail(1, `release broken ${quickly}`)).toContain('Version 2 failed at peer')
   // No new code runs before the switch, so the probation does not apply.
-  expect(await author.succeed('release two --yes --stable 0s --probation 1h')).not.toMatch(/probation|R13|test process/)
+  expect(await author.succeed('release two --yes --stable 0s --probation 1h')).not.toMatch(
+    /probation|being watched|test process/
+  )
   expect(await http(peer, '/')).toBe('two adopted')
   await author.succeed('proposal show 3 two')
   await author.fail(1, 'proposal show 3 one')
@@ -61,7 +63,7 @@ test(
     await author.succeed('service config --set WORD --file word')
     await peer.until('has committed', ({ floor }) => floor === 2)
 
-    expect(await author.fail(1, `revert ${quickly}`)).toContain('keep version 2')
+    expect(await author.fail(1, `revert ${quickly}`)).toContain('Version 2 stays')
     expect(await http(peer, '/')).toBe('two adopted hello')
     await author.succeed(`release one --from 2=one ${quickly}`)
     expect(await http(peer, '/')).toBe('one adopted')

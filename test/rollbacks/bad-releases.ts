@@ -31,7 +31,7 @@ export function describeBadClass(size: number, stable: string): void {
       expect(await stopFrontEnds(canary)).toBeGreaterThanOrEqual(5)
       for (const peer of besides(canary)) {
         const { out } = await instar(peer, 'why')
-        expect(out).toContain(canary.id.slice(-8))
+        expect(out).toContain(`peer-${network.peers.indexOf(canary) + 1}`)
         expect(out).toContain('last in order called by http:(local)')
       }
     })

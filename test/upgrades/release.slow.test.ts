@@ -65,7 +65,7 @@ const reach = (peer: LocalPeer, version: number, phase: string) =>
 test('a failed release names the peer and its error, and the next release supersedes it', { timeout }, async () => {
   const { author, read } = await startTotals(2)
   expect(await author.fail(1, `release move-throws.ts --back copy ${quickly}`)).toMatch(
-    /Version 2 failed at peer …\w+: .*no luck.*instar release.*instar revert/
+    /Version 2 failed at peer peer-\d: .*no luck.*instar release.*instar revert/
   )
   expect(await author.fail(2, `release fixed.ts --supersedes none ${quickly}`)).toContain('would wait behind it')
 
@@ -89,7 +89,7 @@ test('no command runs old code on a newer layout with the same contract', { time
     expect(await author.fail(2, `${command} first.ts`)).toContain('is the code of version 1')
     expect(await author.fail(2, `${command} fixed.ts --supersedes 2`)).toMatch(/another layout.*--from 2=/)
   }
-  expect(await author.fail(1, `revert ${quickly}`)).toMatch(/keep version 2.*Write an upgrade.*--from 2=/)
+  expect(await author.fail(1, `revert ${quickly}`)).toMatch(/Version 2 stays.*Write an upgrade.*--from 2=/)
   expect(await read()).toEqual(['moved 150'])
 
   await author.succeed(`release first.ts --from 2=move-back.ts --back copy ${quickly}`)

@@ -169,14 +169,14 @@ describe('no acknowledged command is lost', () => {
   test.each<[string, Step[]]>([
     ['if a twin follows a pending transform', [{ publish: 'transform' }, { publish: 'twin' }, 'upgrade', 'upgrade']],
     ['if a transform follows a twin', [{ publish: 'twin' }, 'upgrade', { publish: 'transform' }, 'upgrade']],
-    ['if a past twin misses a trial', [{ publish: 'twin' }, 'upgrade', { publish: 'direct' }, 'halt', '--local']],
+    ['if a past twin misses a trial', [{ publish: 'twin' }, 'upgrade', { publish: 'direct' }, 'upgrade', 'back']],
     [
       'if a rollback changes the module of a repair',
       [{ publish: 'direct' }, 'upgrade', { repair: ['direct', 'twin'] }, 'back', 'upgrade']
     ],
     [
       'if a version follows one that was rolled back',
-      [{ publish: 'direct' }, 'halt', '--local', { publish: 'patch' }, 'upgrade']
+      [{ publish: 'direct' }, 'upgrade', 'back', { publish: 'patch' }, 'upgrade']
     ]
   ])('%s', (_, steps) => expectNothingLost(steps))
 

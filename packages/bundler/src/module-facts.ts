@@ -182,7 +182,7 @@ function assertShadows(delegate: Contract, prototype: Record<string, unknown>): 
   for (const name of commands) {
     if (typeof prototype[`$${name}`] !== 'function')
       throw new TypeError(
-        `a shadowed simulation object or a twin lacks the shadow $${name} for ${delegate.name}.${name} (R9)`
+        `a shadowed simulation object or a twin lacks the shadow $${name} for ${delegate.name}.${name}`
       )
   }
   for (const name of Object.getOwnPropertyNames(prototype)) {
@@ -200,6 +200,6 @@ function assertImplements(
   const prototype = (implementation as { prototype?: Record<string, unknown> } | undefined)?.prototype
   for (const name of Object.keys(contract.methods)) {
     if (typeof prototype?.[name] !== 'function' && disallow[name] === undefined)
-      throw new TypeError(`a class lacks the method ${name} of the contract ${contract.name} (R6)`)
+      throw new TypeError(`a class lacks the method ${name} of the contract ${contract.name}`)
   }
 }

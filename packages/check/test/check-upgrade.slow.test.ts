@@ -287,7 +287,7 @@ describe('the checker', () => {
         17:15:16.498 → v2.tagOf("b") = 1          (the future simulation object of version 2)
                          expected  v1 {"b"}   v2 {"b" → 0}
                          real      v1 {"b"}   simulation object of v2 {"b" → 1}
-        sequence: v2.tagOf("b") does not get the answer of the class of version 2 (R7)
+        sequence: v2.tagOf("b") does not get the answer of the class of version 2
           expected  0
           actual    1"
       `)

@@ -106,13 +106,13 @@ describe('a class that throws for an empty name', { timeout: 60_000 }, () => {
 
   it('is blamed, and not the simulation object that called it', async () => {
     const { failure } = await checkUpgrade({ ...init, versions: [throwing, upgrade] })
-    expect(failure?.text).toBe('Names.initial in the class of version 1 threw: no letters (R6)')
+    expect(failure?.text).toBe('Names.initial in the class of version 1 threw: no letters')
     expect(failure?.transcript).toContain('→ v2.initial("")')
   })
 
   it('is blamed with its own version if it is a patch', async () => {
     const { failure } = await checkUpgrade({ ...init, versions: [mended, throwing] })
-    expect(failure?.text).toBe('Names.initial in the class of version 2 threw: no letters (R6)')
+    expect(failure?.text).toBe('Names.initial in the class of version 2 threw: no letters')
   })
 
   it('does not fail the check of the patch that corrects it', async () => {

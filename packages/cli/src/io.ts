@@ -1,4 +1,5 @@
 import type { Lines, Style } from './output/lines.js'
+import type { PeerNames } from './output/peer-names.js'
 
 /**
  * What a command needs from its process: the terminal, the environment and the clock. Tests pass a fake. All texts are printed unchanged.
@@ -47,11 +48,13 @@ export interface Io extends Omit<ProcessIo, 'out' | 'err' | 'openPage'>, Output 
 /** Prints text for people, or results as JSON for scripts. */
 export interface Output {
   readonly isJson: boolean
+  readonly names: PeerNames
   /** Prints human-readable text. Prints nothing with `--json`. */
   line: (text?: Lines) => void
   /** Prints a result: with `--json` the object, otherwise the text. */
   result: (record: object, text: () => Lines) => void
   style: (style: Style, text: string) => string
+  /** Lays out a table without its empty columns. A table without rows has no lines. */
   table: (head: readonly string[], rows: ReadonlyArray<readonly string[]>) => Lines
 }
 

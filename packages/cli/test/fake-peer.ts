@@ -128,7 +128,6 @@ export async function startFakePeer(
               gate: 'schedule',
               open: false,
               reason: 'One peer upgrades at a time.',
-              rule: 'R16',
               waitsForCount: fake.waitsFor.length,
               waitsFor: fake.waitsFor.slice(0, limit)
             }
@@ -209,6 +208,7 @@ export async function startFakePeer(
       bundles.get(id)?.files.add(path)
       return bundleState(id)
     },
+    names: () => ({}),
     ticket: () => encodeTicket({ network, addresses: ['/ip4/127.0.0.1/tcp/4001'] }),
     metrics: async () => 'instar_calls_total 1\n',
     async contract(request) {

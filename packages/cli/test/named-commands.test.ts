@@ -1,6 +1,7 @@
 import { globSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Command } from 'commander'
+import { transformSync } from 'esbuild'
 import { expect, test } from 'vitest'
 import { createIo } from '../src/output/output.js'
 import { createProcessIo } from '../src/process-io.js'
@@ -29,7 +30,7 @@ const unknownIn = (text: string) =>
   [...text.matchAll(commandLine)].map(([, line]) => line!).filter(line => !exists(line))
 
 test('every command and option that a message, a comment or a page names exists', () => {
-  const files = globSync(['packages/*/src/**/*.ts'], { cwd: root })
+  const files = globSync(['packages/*/src/**/*.ts', 'packages/*/README.md', 'docs/**/*.md', '*.md'], { cwd: root })
   expect(files.length).toBeGreaterThan(100)
   const unknown = files.flatMap(file =>
     unknownIn(readFileSync(join(root, file), 'utf8')).map(line => `${file}: instar ${line}`)
@@ -40,4 +41,18 @@ test('every command and option that a message, a comment or a page names exists'
 test('the search finds a wrong command, subcommand and option', () => {
   const text = 'Run instar gc. Then `instar upgrade hold 2`, instar halt 2 --local or (instar log --lines 3).'
   expect(unknownIn(text)).toEqual(['gc', 'upgrade hold 2', 'log --lines 3'])
+})
+
+test('no message cites a rule or a section by its number', () => {
+  const cited = globSync('packages/*/src/**/*.ts', { cwd: root }).flatMap(file => {
+    const { code } = transformSync(readFileSync(join(root, file), 'utf8'), {
+      loader: 'ts',
+      minifyWhitespace: true,
+      charset: 'utf8'
+    })
+    // The core tags each closed gate with its rule. These tags never leave the peer.
+    const texts = code.replace(/"[R§]\d+"/g, '')
+    return (texts.match(/\bR\d\d?\b|§|\(P\d\)|\bv0\b/g) ?? []).map(found => `${file}: ${found}`)
+  })
+  expect(cited).toEqual([])
 })

@@ -26,13 +26,13 @@ beforeEach(() => {
 })
 
 describe('the state of a running peer', () => {
-  it('status shows versions with phases and reasons, peers, and problems', async () => {
+  it('status shows versions with states and reasons, peers, and problems', async () => {
     const { code, out } = await instar(folder, 'status')
     expect(code).toBe(0)
     expect(out).toContain('outbox   2 calls wait, 7 delivered, 0 refused, 1 given up')
     expect(out).toMatch(/v2 +Colours +waiting \(held\) +\d s +0\/1 +waits for …other/)
     expect(out).toMatch(/…BBBother +int-set +v1/)
-    expect(out).toContain('v2 transforming')
+    expect(out).toContain('v2 upgrading')
     expect(out).toContain('! The disk is nearly full.')
     expect(out).not.toContain('\u001b')
   })
@@ -48,9 +48,9 @@ describe('the state of a running peer', () => {
     Reflect.deleteProperty(peer.changes, 'peers')
     Reflect.deleteProperty(peer.changes, 'peerCounts')
     expect(out).toContain('peers    1203 known, 12 connected, 7 silent, 3 failing')
-    expect(out).toMatch(/peer-0039 [^\n]+\nand 1163 more: instar status --peers\n/)
+    expect(out).toMatch(/eer-0039 [^\n]+\nand 1163 more: instar status --peers\n/)
     expect(all.map(each => each['peer'])).toEqual(peers.map(each => each.peer))
-    expect(upgrade).toContain('0 of 1204 peers run it or a later one; 1203 transforming, 1 waiting.')
+    expect(upgrade).toContain('0 of 1204 peers run it or a later one; 1203 upgrading, 1 waiting.')
     expect(upgrade).toContain('and 1164 more: instar status 2 --peers')
   })
 
@@ -86,7 +86,7 @@ describe('the state of a running peer', () => {
     const { out } = await instar(folder, 'why')
     expect(out).toContain('v2 is served by a future simulation object (shadowed)')
     expect(out).toContain('rollback: NONE: a peer that has upgraded stays on the new version')
-    expect(out).toMatch(/schedule closed One peer upgrades at a time\. \[R16\] Waits for …/)
+    expect(out).toMatch(/schedule closed One peer upgrades at a time\. Waits for …/)
     expect(out).toMatch(
       /failures at this peer:\n {2}Set v2 \(future simulation object\), paint: OutOfContract 3 times, last \d+ s ago: It threw\.\n/
     )
@@ -157,7 +157,7 @@ it('peer policy prints the value and the source of every rule', async () => {
   const { out } = await instar(folder, 'peer', 'policy')
   expect(out).toMatch(/^windows +sat 22:00-06:00 Europe\/Berlin +config\.json$/m)
   expect(out).toMatch(/^highest-version +none +instar peer policy$/m)
-  expect(out).toMatch(/^old-states +kept for 7 d, up to 11 GB +the default$/m)
+  expect(out).toMatch(/^old-states +kept for 7 d, up to 10 GiB +the default$/m)
 })
 
 describe('gc', () => {
@@ -165,7 +165,7 @@ describe('gc', () => {
     const { code, out } = await instar(folder, 'peer', 'gc', '--dry-run')
     expect(code).toBe(0)
     expect(out).toBe(
-      'Would delete 2.1 kB:\n  bundle cccccccccccc…, 2.1 kB: no version names it\nKept:\n  2 bundles, 3.0 kB: everything from version 1 on stays: this peer runs version 1\n'
+      'Would delete 2.1 KiB:\n  bundle cccccccccccc…, 2.1 KiB: no version names it\nKept:\n  2 bundles, 2.9 KiB: everything from version 1 on stays: this peer runs version 1\n'
     )
   })
 
@@ -176,7 +176,7 @@ describe('gc', () => {
     peer.stuck.length = 0
     expect(code).toBe(1)
     expect(out).toMatch(/^Could not be deleted:\n {2}scratch\/copy-1, 5 bytes: EBUSY/)
-    expect(err).toContain('One unused item could not be deleted')
+    expect(err).toContain('1 unused item could not be deleted')
   })
 })
 

@@ -10,6 +10,8 @@ export interface PeerConfig {
    */
   readonly className: string | undefined
   readonly groups: readonly string[]
+  /** The name under which operators see this peer. */
+  readonly name?: string
   /** The labels that the operator has given to this peer. The schedule of any peer can read them. */
   readonly labels: Labels
   /** The release of Instar, for announcements. */

@@ -18,7 +18,7 @@ export {
   type VersionRef,
   waitKinds
 } from './announcement/announcement.js'
-export { flawOfLabels, type Labels } from './descriptor/labels.js'
+export { flawOfLabels, flawOfPeerName, toPeerName, type Labels } from './descriptor/labels.js'
 export {
   chooseRun,
   refusesCommands,
@@ -78,7 +78,7 @@ export {
   type ClassUpgrade,
   type Descriptor
 } from './descriptor/descriptor.js'
-export { durationWords } from './descriptor/duration-words.js'
+export { durationWords, plural, shortPeer, sizeWords } from './words.js'
 export {
   flawOfProgram,
   flawOfReplicated,
@@ -163,7 +163,10 @@ export {
   isInHost,
   occupiesLimit,
   phases,
-  type Phase
+  type Phase,
+  phaseWords,
+  stateOf,
+  type VersionState
 } from './phase.js'
 export { encodeTicket, parseTicket, type Ticket, type TicketInvitation } from './ticket/ticket.js'
 export { accept, ignore, reject, type Verdict } from './verdict.js'

@@ -15,7 +15,6 @@ export const phases = [
   'committed',
   'retired',
   'introduceFailed',
-  'withdrawn',
   'rollingBack',
   'rolledBack',
   'failed',
@@ -30,6 +29,44 @@ export const phases = [
  * descriptor (§6).
  */
 export type Phase = (typeof phases)[number]
+
+/** What users see in place of a phase. */
+export type VersionState = 'waiting' | 'upgrading' | 'trial' | 'committed' | 'failed' | 'stopped'
+
+const shown: Readonly<Record<Phase, readonly [state: VersionState, words: string]>> = {
+  known: ['waiting', 'not downloaded yet'],
+  fetching: ['waiting', 'being downloaded'],
+  rehearsing: ['waiting', 'being tested'],
+  introducing: ['waiting', 'being loaded'],
+  probation: ['waiting', 'loaded and being watched'],
+  introduced: ['waiting', 'ready'],
+  waiting: ['waiting', 'ready'],
+  preparing: ['upgrading', 'being installed'],
+  draining: ['upgrading', 'being installed'],
+  transforming: ['upgrading', 'being installed'],
+  activating: ['upgrading', 'being installed'],
+  trial: ['trial', 'on trial'],
+  committed: ['committed', 'committed'],
+  retired: ['committed', 'no longer served'],
+  introduceFailed: ['failed', 'not loaded'],
+  rollingBack: ['failed', 'being rolled back'],
+  rolledBack: ['failed', 'rolled back'],
+  failed: ['failed', 'not installed'],
+  diverged: ['failed', 'rejected by the network'],
+  halted: ['stopped', 'halted'],
+  forked: ['stopped', 'forked'],
+  superseded: ['stopped', 'superseded']
+}
+
+/** Returns the state that users see for a phase. */
+export function stateOf(phase: Phase): VersionState {
+  return shown[phase][0]
+}
+
+/** Describes a phase in plain words, which complete the sentence "The version is …". */
+export function phaseWords(phase: Phase): string {
+  return shown[phase][1]
+}
 
 /** How a version had failed at a peer before a repair superseded it. */
 export interface PastFailure {

@@ -85,13 +85,13 @@ describe('the gradual introduction of a version (§2b)', () => {
   it('lets a waiting peer announce which peer it waits for, and when its turn comes (R18)', () => {
     const [simulation, first, publish] = network(3)
     publish()
-    const isWaiting = (peer: SimulatedPeer): boolean => peer.state.versions.get(2)?.reason?.includes('§2b') === true
+    const isWaiting = (peer: SimulatedPeer): boolean => /introduces it first|follow one by one/.test(reasonOf(peer))
     simulation.run(() => simulation.peers.filter(isWaiting).length === 2)
     simulation.run(() => phaseOf(first, 2) === 'probation')
     for (const peer of simulation.peers.filter(isWaiting))
       expect(peer.announced?.versions[0]).toMatchObject({
         phase: 'rehearsing',
-        reason: `its rehearsal passed: one peer introduces it first; this peer waits until the new code has proved stable there (§2b: …${first.id.slice(-8)})`
+        reason: `its rehearsal passed: one peer introduces it first; this peer waits until the new code has proved stable there (…${first.id.slice(-8)})`
       })
     simulation.run(() => simulation.peers.filter(isWaiting).every(peer => reasonOf(peer).includes('follow one by one')))
   })

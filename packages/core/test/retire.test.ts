@@ -83,7 +83,7 @@ describe('the time since a version was last called (§14)', () => {
     pass(simulation, 20 * hour)
     expect(peer.state.lowest).toBe(1)
     const [need] = servedOldVersions(peer.state, peer.now)
-    expect(need).toMatchObject({ version: 1, reason: 'it is retired after 24 h without a call' })
+    expect(need).toMatchObject({ version: 1, reason: 'it is retired after 1 d without a call' })
     expect(need?.usedAtMs).toBeGreaterThan(0)
     // A call updates the time of last use, but not the reason text. Otherwise every call would push a new status to all clients.
     peer.input({ fact: 'used', version: 1 })

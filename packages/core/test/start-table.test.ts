@@ -87,7 +87,6 @@ const table: ReadonlyArray<[journal: Phase | undefined, running: number, old: st
   ['rolledBack', 1, 'runs 1, 2 is rolledBack', 'damaged'],
   ['introduceFailed', 1, 'runs 1, 2 is introduceFailed', 'damaged'],
   ['failed', 1, 'runs 1, 2 is failed', 'damaged'],
-  ['withdrawn', 1, 'runs 1, 2 is withdrawn', 'damaged'],
   // Work on these stopped versions resumes: after a restart, only trust documents can halt or fork them, and this test has none.
   ['halted', 1, 'runs 1, 2 is rehearsing', 'damaged'],
   ['forked', 1, 'runs 1, 2 is rehearsing', 'damaged'],

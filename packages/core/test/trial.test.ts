@@ -61,7 +61,7 @@ describe('a version that fails on trial', () => {
     const health = gatesOf(peer.state, progress, now).find(each => each.name === 'health')
     expect(health?.state).toMatchObject({
       open: false,
-      reason: expect.stringMatching(/failed here \(rolledBack\): 30 %/) as string
+      reason: expect.stringMatching(/failed here \(rolled back\): 30 %/) as string
     })
     peer.input({ fact: 'operator', word: 'resume', version: 2 })
     simulation.run(() => peer.isSettledAt(2))

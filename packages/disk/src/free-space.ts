@@ -1,6 +1,6 @@
 import { statfsSync } from 'node:fs'
 import { statfs } from 'node:fs/promises'
-import { InstarError } from '@instar/core'
+import { InstarError, sizeWords } from '@instar/core'
 
 /** Returns how many bytes this process can still write to the disk of a folder. */
 export type FreeSpace = (folder: string) => Promise<number>
@@ -32,7 +32,7 @@ export class FreeSpaceWatch {
     const { freeSpace = freeBytes, folder, leaveFreeBytes } = this.#init
     const free = await freeSpace(folder)
     if (free < bytes + leaveFreeBytes)
-      throw this.#shortage(`${what} needs ${mebibytes(bytes)} and ${mebibytes(free)} are free`)
+      throw this.#shortage(`${what} needs ${sizeWords(bytes)} and ${sizeWords(free)} are free`)
   }
 
   stop(): void {
@@ -44,14 +44,14 @@ export class FreeSpaceWatch {
     const free = await freeSpace(folder)
     if (free >= leaveFreeBytes) return
     this.stop()
-    this.#init.onShort(this.#shortage(`only ${mebibytes(free)} are free`))
+    this.#init.onShort(this.#shortage(`only ${sizeWords(free)} are free`))
   }
 
   #shortage(why: string): InstarError {
     const { folder, leaveFreeBytes } = this.#init
     return new InstarError(
       'DiskFull',
-      `The disk that holds ${folder} is nearly full: ${why}, and ${mebibytes(leaveFreeBytes)} are reserved for the running service. Free some space.`,
+      `The disk that holds ${folder} is nearly full: ${why}, and ${sizeWords(leaveFreeBytes)} are reserved for the running service. Free some space.`,
       { detail: { path: folder } }
     )
   }
@@ -78,8 +78,4 @@ export function isDiskFull(folder: string): boolean {
     // The folder may not exist yet.
     return false
   }
-}
-
-function mebibytes(bytes: number): string {
-  return `${Math.ceil(bytes / mebibyte)} MiB`
 }

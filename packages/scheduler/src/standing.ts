@@ -26,7 +26,6 @@ const standings: Readonly<Record<Phase, Standing>> = {
   committed: 'committed',
   retired: 'committed',
   introduceFailed: 'failed',
-  withdrawn: 'behind',
   rollingBack: 'upgrading',
   rolledBack: 'failed',
   failed: 'failed',

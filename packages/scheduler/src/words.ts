@@ -1,4 +1,4 @@
-import { namePeers } from '@instar/core/for-schedules'
+import { namePeers, plural } from '@instar/core/for-schedules'
 
 /** Formats a list of peers as a few names and the number of remaining peers. */
 export function formatPeerList({
@@ -8,7 +8,7 @@ export function formatPeerList({
   readonly peers: readonly string[]
   readonly count: number
 }): string {
-  if (peers.length === 0) return count === 1 ? '1 peer' : `${count} peers`
+  if (peers.length === 0) return plural(count, 'peer')
   const named = peers.slice(0, 3)
   const more = count - named.length
   return more > 0 ? `${namePeers(named)} and ${more} more` : namePeers(named)

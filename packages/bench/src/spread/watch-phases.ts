@@ -12,7 +12,7 @@ export interface PhaseWatch {
   readonly done: Promise<ReadonlyMap<Phase, number>>
 }
 
-const dead: ReadonlySet<Phase> = new Set<Phase>(['introduceFailed', 'failed', 'withdrawn', 'forked', 'superseded'])
+const dead: ReadonlySet<Phase> = new Set<Phase>(['introduceFailed', 'failed', 'forked', 'superseded'])
 
 /** Records when one peer enters each phase of a version, according to the timestamps of the peer's events. */
 export function watchPhases(peer: LocalPeer, version: number): PhaseWatch {

@@ -63,10 +63,10 @@ async function examine(transform: Transform, inputs: Inputs, name: string): Prom
 
 function assertSame(expected: Built, actual: Built | undefined, name: string, when: string): void {
   if (actual?.state === expected.state) return
-  if (actual === undefined) throw flawed('transform', `${name} fails ${when} (R13)`)
+  if (actual === undefined) throw flawed('transform', `${name} fails ${when}`)
   const lines = actual.state.split('\n')
   const before = expected.state.split('\n')
-  throw flawed('transform', `${name} builds a different state ${when} (R13)`, {
+  throw flawed('transform', `${name} builds a different state ${when}`, {
     expected: before.filter(line => !lines.includes(line)).join(', ') || 'nothing more',
     actual: lines.filter(line => !before.includes(line)).join(', ') || 'nothing more'
   })
@@ -121,7 +121,7 @@ export async function examineMapping({ sublevel, key }: MappedEntry, ask: AskEnt
   const second = await writesOf(ask)
   // Ignore errors of the author's function here, because a later step of the test reports them.
   if (first === undefined || areEqual(first, second)) return
-  throw flawed('transform', `the mapping of ${show([...sublevel, key])} gives other entries when it runs again (§8)`, {
+  throw flawed('transform', `the mapping of ${show([...sublevel, key])} gives other entries when it runs again`, {
     expected: show(first),
     actual: show(second)
   })

@@ -41,7 +41,7 @@ export class Judge {
 
   /** Throws if the code has thrown an error or given an answer that its contract does not allow (R6). */
   assertInContract(answer: Answer): void {
-    if (isError(answer) && answer.code === 'OutOfContract') throw flawed('type', `${answer.message} (R6)`)
+    if (isError(answer) && answer.code === 'OutOfContract') throw flawed('type', `${answer.message}`)
   }
 
   /** Returns whether a call was refused. @throws Flawed if the specification does not allow this (R8) */
@@ -51,7 +51,7 @@ export class Judge {
     const current = revisionOf(lineage, life.current)
     const revision = revisionOf(lineage, call.version)
     const says = { actual: answer.message }
-    if (revision === current) throw flawed('disallow', `${nameOf(call)} of the current version was refused (R8)`, says)
+    if (revision === current) throw flawed('disallow', `${nameOf(call)} of the current version was refused`, says)
     if (!reference().knows(revision)) return true
     const declared = /\(version (\d+)\) disallows this call of (\w+)/.exec(answer.message)
     // The call may have been forwarded to another simulation object, which refused it. So accept the refusal if the specification allows it
@@ -64,7 +64,7 @@ export class Judge {
     for (const each of candidates) {
       if ((await reference().refusal(each.revision, current, each)) !== undefined) return true
     }
-    throw flawed('disallow', `${nameOf(call)} was refused, which the specification does not allow here (R8)`, says)
+    throw flawed('disallow', `${nameOf(call)} was refused, which the specification does not allow here`, says)
   }
 
   /**
@@ -76,9 +76,9 @@ export class Judge {
   compare(call: Call, answer: Answer, expected: Answer, after?: LifeEvent, loses?: string): void {
     if (sameAnswer(answer, expected)) return
     const isSwitch = after !== undefined && ['upgrade', 'rollBack', 'commit'].includes(after.event)
-    const [kind, rule] = isSwitch ? (['identity', 'R10'] as const) : (['sequence', 'R7'] as const)
+    const kind = isSwitch ? 'identity' : 'sequence'
     const behind = loses === undefined ? '' : ` after rolling back, which loses: ${loses}`
-    const text = `${nameOf(call)} does not get the answer of the class of version ${call.version}${behind} (${rule})`
+    const text = `${nameOf(call)} does not get the answer of the class of version ${call.version}${behind}`
     throw flawed(kind, text, showAnswers(expected, answer))
   }
 
@@ -90,13 +90,13 @@ export class Judge {
     this.#seen.set(keyOf(call), { version: call.version, answer })
     if (after === undefined || seen === undefined || sameAnswer(seen, answer)) return
     if ([seen, answer].some(each => isError(each) && each.code === 'Disallowed')) return
-    throw flawed('identity', `${nameOf(call)} has another answer after ${after.event} (R10)`, showAnswers(seen, answer))
+    throw flawed('identity', `${nameOf(call)} has another answer after ${after.event}`, showAnswers(seen, answer))
   }
 
   /** Checks the answer to a query that ran during a command. It must be the answer from before the command, or from after it (R12). */
   async compareBeside(query: Call, answer: Answer, before: Answer, after: Answer): Promise<void> {
     if (sameAnswer(answer, before) || sameAnswer(answer, after) || (await this.isRefused(query, answer))) return
-    throw flawed('interleaving', `${nameOf(query)} saw the state of an unfinished command (R12)`, {
+    throw flawed('interleaving', `${nameOf(query)} saw the state of an unfinished command`, {
       expected: `${showAnswer(before)} or ${showAnswer(after)}`,
       actual: showAnswer(answer)
     })

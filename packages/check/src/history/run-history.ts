@@ -229,7 +229,7 @@ class Runner {
     if (!this.#life.serves(call.version) || (isError(answer) && answer.code !== 'Failed')) return
     const again = await this.#real.ask(call, id)
     if (sameAnswer(again, answer)) return
-    const text = `${nameOf(call)} got another answer when it was repeated (§12)`
+    const text = `${nameOf(call)} got another answer when it was repeated`
     await this.#fail(flawed('retry', text, showAnswers(answer, again)), `again, ${callWords(call, again)}`, call)
   }
 

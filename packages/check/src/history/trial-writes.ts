@@ -43,7 +43,7 @@ export class TrialWrites {
       try {
         await readEntry?.(new EntryOfState(key, value))
       } catch (error) {
-        return `${entry}, which version ${version} cannot read after rolling back: ${messageOf(error)} (§8)`
+        return `${entry}, which version ${version} cannot read after rolling back: ${messageOf(error)}`
       }
       const usual = expected?.get(key)
       if (expected === undefined || (usual !== undefined && isSameValue(usual, value))) continue

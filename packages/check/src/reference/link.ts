@@ -88,7 +88,7 @@ export class Link {
     } catch (error) {
       throw flawed(
         'specification',
-        `${name} of ${this.name} threw although ${call.method}(${args.map(show).join(', ')}) was executed (R9): ${messageOf(error)}`,
+        `${name} of ${this.name} threw although ${call.method}(${args.map(show).join(', ')}) was executed: ${messageOf(error)}`,
         { actual: `${side === 'old' ? 'old' : 'new'} ${show(before)}, other ${show(other)}` }
       )
     }

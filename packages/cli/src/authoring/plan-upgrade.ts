@@ -18,14 +18,15 @@ import {
   type ClassUpgrade,
   type Descriptor,
   type UpgradeWords,
-  type VersionLog
+  type VersionLog,
+  sizeWords,
+  shortPeer,
+  stateOf
 } from '@instar/core'
 import type { PeerStatus } from '@instar/node/control'
 import type { UpgradeChange } from '@instar/signer'
 import type { Output } from '../io.js'
 import type { Lines } from '../output/lines.js'
-import { shortPeer } from '../output/peer-name.js'
-import { toSizeWords } from '../output/size-words.js'
 import { peerRowsMax } from '../output/status-text.js'
 
 /** What an upgrade will probably do at each peer, according to what the local peer knows now. */
@@ -41,7 +42,7 @@ export interface UpgradePlan {
   readonly warnings?: readonly string[]
 }
 
-export interface ClassPlan extends UpgradeWords {
+interface ClassPlan extends UpgradeWords {
   readonly oldClass?: string
   readonly newClass: string
   /** The version that this class upgrade starts from. Present only if the upgrade supersedes other versions. */
@@ -51,7 +52,7 @@ export interface ClassPlan extends UpgradeWords {
   readonly disk: string
 }
 
-export interface PeerPlan {
+interface PeerPlan {
   readonly peer: string
   readonly class: string
   readonly running: number
@@ -153,13 +154,11 @@ function comesFirst(version: number, { versions }: Known): string {
   const at = versions.find(each => each.version === version)
   const held = at?.held === true ? ', held' : ''
   const reason = at?.reason === undefined ? '' : `: ${at.reason}`
-  return `version ${version} comes first (${at?.phase ?? 'not known there yet'}${held}${reason})`
+  return `version ${version} comes first (${at === undefined ? 'not known there yet' : stateOf(at.phase)}${held}${reason})`
 }
 
 function blockersOfAll({ trust, problems }: PeerStatus): readonly string[] {
-  const forks = trust.forks.map(
-    each => `version ${each} is forked, so no peer upgrades to it or to a later version (R20)`
-  )
+  const forks = trust.forks.map(each => `version ${each} is forked, so no peer upgrades to it or to a later version`)
   return [...forks, ...(trust.fresh ? [] : ['the trust documents are stale, so no upgrade starts']), ...problems]
 }
 
@@ -199,7 +198,7 @@ export function peerPlanText({ peers, stateBytes, blockers, warnings = [] }: Upg
       shown.map(each => peerRow(each))
     ),
     ...(peers.length > shown.length ? [`and ${peers.length - shown.length} more: list all with --json`] : []),
-    ...(stateBytes === undefined ? [] : ['', `The state of this peer now has ${toSizeWords(stateBytes)}.`]),
+    ...(stateBytes === undefined ? [] : ['', `The state of this peer now has ${sizeWords(stateBytes)}.`]),
     ...warnings.map(each => `Warning: ${each}`),
     ...(blockers.length === 0 ? [] : ['', ...blockers.map(each => output.style('red', `! ${each}`))])
   ]
@@ -207,7 +206,7 @@ export function peerPlanText({ peers, stateBytes, blockers, warnings = [] }: Upg
 
 function classLines(each: ClassPlan): readonly string[] {
   const { oldClass, newClass, from, bundle, bundleBytes, disk } = each
-  const fetched = `bundle ${bundle.slice(0, 16)}, ${toSizeWords(bundleBytes)} to fetch`
+  const fetched = `bundle ${bundle.slice(0, 16)}, ${sizeWords(bundleBytes)} to fetch`
   if (oldClass === undefined)
     return [
       `new class ${newClass}${startWords(from)} (${fetched}): it runs only on peers that you start with --class ${newClass}`

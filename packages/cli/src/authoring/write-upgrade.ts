@@ -1,5 +1,14 @@
 import { join, resolve } from 'node:path'
-import { bundleBytes, classesAt, encodeDescriptor, encodeManifest, InstarError, type Descriptor } from '@instar/core'
+import {
+  bundleBytes,
+  classesAt,
+  encodeDescriptor,
+  encodeManifest,
+  InstarError,
+  type Descriptor,
+  sizeWords,
+  plural
+} from '@instar/core'
 import { withPeer } from '../control/connect.js'
 import { isFolder, writeAtomically } from '../files.js'
 import type { Io } from '../io.js'
@@ -119,7 +128,7 @@ function programLines({ program }: Descriptor['classes'][number], { programFiles
   return Object.entries(program?.files ?? {}).flatMap(([platform, bundle]) => {
     const manifest = programFiles.find(each => each.bundle === bundle)?.manifest
     if (manifest === undefined) return []
-    const size = `${manifest.files.length} file(s), ${bundleBytes(manifest).toLocaleString('en')} bytes`
+    const size = `${plural(manifest.files.length, 'file')}, ${sizeWords(bundleBytes(manifest))}`
     return `    program for ${platform === 'any' ? 'any platform' : platform}: ${size}, bundle ${bundle.slice(0, 16)}`
   })
 }

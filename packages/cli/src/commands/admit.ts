@@ -1,4 +1,4 @@
-import { durationWords, InstarError } from '@instar/core'
+import { durationWords, InstarError, shortPeer } from '@instar/core'
 import { Option } from 'commander'
 import type { Command } from '../command.js'
 import { withPeer } from '../control/connect.js'
@@ -6,7 +6,7 @@ import type { Io } from '../io.js'
 import { addDryRunOption, type WriteOptions } from '../options/global.js'
 import { addKeystoreOptions, type KeystoreOptions } from '../options/keystore.js'
 import { collect } from '../options/values.js'
-import { shortPeer } from '../output/peer-name.js'
+import { resolveForSigning } from '../control/resolve-peer.js'
 import { dueAdmittees, namedAdmittees, type Admittee } from '../signing/admittees.js'
 import { admittanceWords, issueToFiles, issueToPeers } from '../signing/certificates.js'
 import { askToSign } from '../signing/sign-proposal.js'
@@ -30,7 +30,7 @@ const renewWithinMs = 30 * 86_400_000
 export function addAdmit(member: Command): void {
   const command = member
     .command('admit')
-    .argument('[peers...]', 'full peer ids, or the short ids that instar status shows')
+    .argument('[peers...]', 'peers as instar status shows them, or their ids')
     .summary('admit peers, or renew their certificates')
     .description(
       'Admits peers, so that they take part in upgrade decisions. The command signs a certificate for each peer, using an admission key. The local peer delivers each certificate as soon as the recipient is connected. Use this command to admit peers that joined without an invitation, and to renew certificates before they expire. A certificate is valid for at most 90 days. With --all, the command renews all certificates that expire within 30 days or came from an invitation, but skips peers that have been silent for 30 days. If several keys must sign, the command writes the certificates to files for the next signer (see instar proposal sign). A rotation of the admission keys invalidates all certificates. Before you publish a rotation, sign new certificates with --all --after <rotation>.'
@@ -80,7 +80,9 @@ async function admit(names: readonly string[], options: Options, io: Io): Promis
     trust: await readTrust(client, io.now()),
     trusted: await readTrustAfter(client, after, io)
   }))
-  const admittees = all ? showDue(options, status, io) : namedAdmittees(names, options, status)
+  const admittees = all
+    ? showDue(options, status, io)
+    : namedAdmittees(await resolveForSigning(names, status, io), options, status)
   if (admittees.length === 0) return
   for (const name of new Set(admittees.map(each => each.class))) assertClassIsKnown(name, trust.upgrades)
   const keys = await admissionKeysOf(options, trusted, io)
@@ -103,7 +105,7 @@ async function admit(names: readonly string[], options: Options, io: Io): Promis
 function showDue({ after }: Options, status: Parameters<typeof dueAdmittees>[0], io: Io): readonly Admittee[] {
   const { due, silent } = dueAdmittees(status, after === undefined ? renewWithinMs : Infinity, io.now())
   if (due.length > 0) {
-    const rows = due.map(each => [each.peer, each.class, each.groups.join(', '), each.until ?? 'none'])
+    const rows = due.map(each => [io.names.withId(each.peer), each.class, each.groups.join(', '), each.until ?? 'none'])
     io.line(io.table(['PEER', 'CLASS', 'GROUPS', 'CERTIFICATE ENDS'], rows))
   }
   if (silent.length > 0)

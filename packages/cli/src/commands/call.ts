@@ -1,5 +1,5 @@
 import { inspect } from 'node:util'
-import { durationWords, type Json } from '@instar/core'
+import { durationWords, type Json, shortPeer } from '@instar/core'
 import type { ContractRequest, DescribedContract } from '@instar/node/control'
 import type { Command } from '../command.js'
 import { withPeer } from '../control/connect.js'
@@ -8,7 +8,7 @@ import type { Io, Output } from '../io.js'
 import type { PeerOptions } from '../options/global.js'
 import { parseVersion } from '../options/values.js'
 import { keepColours, type Lines } from '../output/lines.js'
-import { resolvePeer, shortPeer } from '../output/peer-name.js'
+import { resolvePeer } from '../control/resolve-peer.js'
 
 interface Options extends PeerOptions {
   readonly peer?: string
@@ -30,7 +30,10 @@ export function addCall(program: Command): void {
     .description(
       'Calls a method of the service, through the local peer. You can call any version that the target peer serves. During an upgrade, the call waits or is retried until the timeout. Even with retries, the method runs only once.'
     )
-    .option('--peer <id>', 'the peer to call (default: the local peer; with --class, any peer of that class)')
+    .option(
+      '--peer <peer>',
+      'the name or id of the peer to call (default: the local peer; with --class, any peer of that class)'
+    )
     .option(
       '--at-version <version>',
       'the version to call (default: the version that the local peer runs)',
@@ -39,7 +42,7 @@ export function addCall(program: Command): void {
     .option('--class <name>', 'call any reachable peer that runs this class')
     .examples(
       'instar call insert 7',
-      'instar call contains 7 --peer kWq3xYzA',
+      'instar call contains 7 --peer berlin',
       'instar call insertColor 7 red --at-version 2',
       `instar call put '{"key":"a"}' --json`,
       'instar call --at-version 2'

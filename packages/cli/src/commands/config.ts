@@ -130,7 +130,7 @@ const entryPattern =
  *
  * @throws InstarError BadInput, with the number of the first malformed line. The error omits the line's text, which may be a secret.
  */
-export function parseEnvFile(content: string): Record<string, string> {
+function parseEnvFile(content: string): Record<string, string> {
   const text = `${content.replaceAll('\r\n', '\n')}\n`
   const values: Record<string, string> = {}
   let parsedLength = 0

@@ -75,7 +75,7 @@ export type RoleChanges = Readonly<Partial<Record<MetadataRole, RoleChange>>>
 const bytesMax = 64 * 1024
 
 /** Returns the keys to add and remove, and the new threshold, for each role that changes. @throws InstarError BadInput */
-export async function roleChangesOf(words: RotationOptions, trusted: TrustState, io: Io): Promise<RoleChanges> {
+async function roleChangesOf(words: RotationOptions, trusted: TrustState, io: Io): Promise<RoleChanges> {
   const { authorizedKeys, metadataRoles } = await import('@instar/signer')
   const added = (await Promise.all((words.add ?? []).map(file => readExportedKeys(resolve(io.cwd, file))))).flat()
   const add = new Map<MetadataRole, PublicKey[]>()
@@ -141,7 +141,7 @@ export interface RoleThreshold {
  *
  * @throws InvalidArgumentError
  */
-export function collectThreshold(text: string, before: readonly RoleThreshold[] = []): readonly RoleThreshold[] {
+function collectThreshold(text: string, before: readonly RoleThreshold[] = []): readonly RoleThreshold[] {
   const [, role = '', count = ''] = /^([a-z]+)=(\d{1,2})$/.exec(text) ?? []
   if (count === '') throw new InvalidArgumentError('A threshold has the form targets=2.')
   return [...before, { role: parseRole(role), threshold: Number(count) }]

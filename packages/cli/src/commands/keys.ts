@@ -1,6 +1,6 @@
 import { readFile, stat } from 'node:fs/promises'
 import { resolve } from 'node:path'
-import { InstarError, messageOf } from '@instar/core'
+import { InstarError, messageOf, plural } from '@instar/core'
 import type { MetadataRole, Scheme, KeyProtection, NewKey, KeyPair, PublicKey } from '@instar/signer'
 import type { Command } from '../command.js'
 import type { Io } from '../io.js'
@@ -50,7 +50,7 @@ Examples:
       const directory = resolve(io.cwd, options.keys)
       if (options.dryRun === true) {
         const record = { dryRun: true, roles: options.role, scheme: options.scheme, keys: directory }
-        io.result(record, () => `Would create ${options.role.length} key(s) in ${options.keys}.`)
+        io.result(record, () => `Would create ${plural(options.role.length, 'key')} in ${options.keys}.`)
         return
       }
       const { addKeys, createKeyPair } = await import('@instar/signer')
@@ -241,7 +241,7 @@ const bytesMax = 16 * 1024
  *
  * @throws InstarError BadInput for any other content, KeyUnsafe if other users can read the private key, KeyLocked for a wrong passphrase
  */
-export async function readKeyMaterial(path: string, options: Options, io: Io): Promise<KeyMaterial> {
+async function readKeyMaterial(path: string, options: Options, io: Io): Promise<KeyMaterial> {
   const { assertPrivate, importPublicKey, parseExportedKey } = await import('@instar/signer')
   const text = await readText(path)
   if (text.trimStart().startsWith('{')) return parseExportedKey(text)

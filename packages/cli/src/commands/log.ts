@@ -1,4 +1,4 @@
-import { InstarError } from '@instar/core'
+import { InstarError, plural } from '@instar/core'
 import type { AuditHead } from '@instar/node/control'
 import { InvalidArgumentError } from 'commander'
 import type { Command } from '../command.js'
@@ -51,7 +51,7 @@ async function checkLog(options: PeerOptions, io: Io): Promise<void> {
     )
   }
   io.result({ whole: true, ...check, head }, () => [
-    `The audit log is intact: ${check.lines} lines in ${check.files === 1 ? 'one file' : `${check.files} files`}, line ${check.first ?? 0} to line ${head?.seq ?? 0}.`,
+    `The audit log is intact: ${check.lines} lines in ${plural(check.files, 'file')}, line ${check.first ?? 0} to line ${head?.seq ?? 0}.`,
     ...(check.first === 1
       ? []
       : [`Lines before ${check.first ?? 0} were not checked, because their files are not here.`]),

@@ -1,12 +1,12 @@
 import { join, resolve } from 'node:path'
-import { InstarError, reportsFailure, durationWords } from '@instar/core'
+import { InstarError, reportsFailure, durationWords, shortPeer } from '@instar/core'
 import type { PeerStatus, Why } from '@instar/node/control'
 import type { AdmissionChange, AdmissionMetadata, TrustState, Exclusion, GroupConfiguration } from '@instar/signer'
 import type { Command } from '../command.js'
 import { withPeer } from '../control/connect.js'
 import type { Io, Output } from '../io.js'
 import { parseVersion, collect, parseCount } from '../options/values.js'
-import { resolveAnyPeer, shortPeer, resolvePeer } from '../output/peer-name.js'
+import { resolveForSigning } from '../control/resolve-peer.js'
 import { type SignAndPublishOptions, addAdmissionOptions, changeAdmission } from '../signing/sign-and-publish.js'
 import { admissionLedgerFile } from '../trust/keystore.js'
 
@@ -23,10 +23,7 @@ interface RevokeOptions extends SignAndPublishOptions {
 function addRevoke(member: Command): void {
   const command = member
     .command('revoke')
-    .argument(
-      '[peers...]',
-      'full peer ids, short ids as shown by instar status, or serial numbers of certificates or invitations'
-    )
+    .argument('[peers...]', 'names or ids of peers, or serial numbers of certificates or invitations')
     .summary('revoke peers, certificates or invitations')
     .description(
       'Use this if a peer misbehaves or its key was stolen. The revoked peer then has no influence on upgrades, even if it has a valid certificate. It can still connect and make calls. You can also revoke a certificate or an invitation by its serial number. Revoking an invitation revokes all certificates that came from it. Revoking a peer also revokes the invitation that it joined with, unless other peers used the same invitation. If they did, the invitation stays valid, and the command lists those peers. The command signs and publishes the next admission document.'
@@ -43,7 +40,7 @@ function addRevoke(member: Command): void {
     )
     .option('--undo', 'undo instar member revoke or instar member gone for these peers')
     .examples(
-      'instar member revoke …vnc6iDEp …LGsjwLE2 --keys ./keys',
+      'instar member revoke berlin …LGsjwLE2 --keys ./keys',
       'instar member revoke 3f0c9a5be1d24c78a6b0d1e2f3a4b5c6 --keys ./keys --yes',
       'instar member revoke --failed 7 --keys ./keys',
       'instar member revoke --undo …vnc6iDEp --keys ./keys'
@@ -64,11 +61,12 @@ function addRevoke(member: Command): void {
           names.push(...waitedFor(blocking, await client.why(undefined, knownPeersMax), status))
         return { status, names }
       })
+      const named = await parseNames(names, status, io)
       if (options.undo === true) {
-        await changeAdmission(trusted => undone(names, status, admissionOf(trusted)), options, io)
+        await changeAdmission(trusted => undone(named, admissionOf(trusted)), options, io)
         return
       }
-      const change = revoked(names, status, io)
+      const change = revoked(named, status, io)
       const expired = await expiredSerials(options, status.network, io)
       const forget = (trusted: TrustState) => [...admissionOf(trusted).revoked].filter(each => expired.has(each))
       await changeAdmission(trusted => ({ ...change, forget: forget(trusted) }), options, io)
@@ -116,14 +114,17 @@ interface Named {
   readonly peers: readonly string[]
 }
 
-function parseNames(names: readonly string[], status: PeerStatus): Named {
+async function parseNames(names: readonly string[], status: PeerStatus, io: Io): Promise<Named> {
   const isSerial = (name: string): boolean => serialText.test(name)
-  const peers = names.filter(name => !isSerial(name)).map(name => resolveAnyPeer(name, status))
-  return { serials: [...new Set(names.filter(isSerial))], peers: [...new Set(peers)] }
+  const peers = await resolveForSigning(
+    names.filter(name => !isSerial(name)),
+    status,
+    io
+  )
+  return { serials: [...new Set(names.filter(isSerial))], peers }
 }
 
-function revoked(names: readonly string[], status: PeerStatus, output: Output): AdmissionChange {
-  const { serials, peers } = parseNames(names, status)
+function revoked({ serials, peers }: Named, status: PeerStatus, output: Output): AdmissionChange {
   const known = [{ peer: status.peer, certificate: status.admission.certificate }, ...status.peers]
   /** Returns the other peers that joined with the same invitation. */
   const guestsOf = (invitation: string): readonly string[] =>
@@ -144,12 +145,7 @@ function revoked(names: readonly string[], status: PeerStatus, output: Output): 
 }
 
 /** Builds the admission change for `instar member revoke --undo`. @throws InstarError BadInput if a name is neither revoked nor declared gone */
-function undone(
-  names: readonly string[],
-  status: PeerStatus,
-  { revoked: held, excluded }: AdmissionMetadata
-): AdmissionChange {
-  const { serials, peers } = parseNames(names, status)
+function undone({ serials, peers }: Named, { revoked: held, excluded }: AdmissionMetadata): AdmissionChange {
   const counts = [...serials.filter(each => !held.has(each)), ...peers.filter(each => !excluded.has(each))]
   if (counts.length === 0) return { forget: serials, readmit: peers }
   throw new InstarError(
@@ -171,15 +167,15 @@ async function expiredSerials({ keys }: RevokeOptions, network: string, io: Io):
 function addGone(member: Command): void {
   const command = member
     .command('gone')
-    .argument('<peers...>', 'full peer ids, or the short ids that instar status and instar why show')
+    .argument('<peers...>', 'names or ids of peers')
     .summary('declare lost peers gone, so that no peer waits for them')
     .description(
       'Use this when a machine is lost or switched off for good. The other peers then no longer wait for the lost peer to upgrade, and may stop serving the old version that it ran. The command signs and publishes the next admission document. If the lost peer ever starts again, the other peers automatically stop treating it as gone.'
     )
-    .examples('instar member gone …vnc6iDEp --keys ./keys')
+    .examples('instar member gone berlin --keys ./keys')
     .run(async (io, names: readonly string[], options: SignAndPublishOptions) => {
       const status = await withPeer(options, io, async client => client.wholeStatus())
-      const peers = [...new Set(names.map(name => resolvePeer(name, status)))]
+      const peers = await resolveForSigning(names, status, io)
       for (const { peer, reachable, lastHeardMs } of status.peers)
         if (peers.includes(peer) && reachable)
           io.line(
@@ -220,15 +216,22 @@ function addGroup(member: Command): void {
     .description(
       'Sets which peers belong to a replica group, and how many of them may be down for an upgrade at the same time. Peers do not enforce this limit yet, but schedules such as rolling:1:<group> use the list of members. The command creates the group if it does not exist. It signs and publishes the new settings of the group.'
     )
-    .option('--add <peer>', 'add the peer with this complete id; may be repeated', collect)
-    .option('--remove <peer>', 'remove the peer with this complete id; may be repeated', collect)
+    .option('--add <peer>', 'add this peer; may be repeated', collect)
+    .option('--remove <peer>', 'remove this peer; may be repeated', collect)
     .option('--limit <n>', 'how many members may be down at the same time (default: as before, or 1)', parseCount)
     .examples(
-      'instar member group north --add 12D3KooWEyop… --add 12D3KooWGzCC… --limit 1 --keys ./keys',
-      'instar member group north --remove 12D3KooWGzCC… --keys ./keys'
+      'instar member group north --add oslo --add turku --limit 1 --keys ./keys',
+      'instar member group north --remove turku --keys ./keys'
     )
     .run(async (io, name: string, options: GroupOptions) => {
-      await changeAdmission(async trusted => ({ groups: [await changed(name, options, trusted)] }), options, io)
+      const status = await withPeer(options, io, client => client.wholeStatus())
+      const add = await resolveForSigning(options.add ?? [], status, io)
+      const remove = await resolveForSigning(options.remove ?? [], status, io)
+      await changeAdmission(
+        async trusted => ({ groups: [await changed(name, { ...options, add, remove }, trusted)] }),
+        options,
+        io
+      )
     })
   addAdmissionOptions(command, 'group.json')
 }

@@ -1,13 +1,19 @@
 import { readdir, rm, writeFile } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
-import { InstarError } from '@instar/core'
+import { InstarError, defined } from '@instar/core'
 import { isThere, stateFolderOf } from '@instar/node/control'
 import { buildClass } from '../authoring/build-class.js'
 import { buildGenesis, type Genesis, type GenesisInit } from '../authoring/build-genesis.js'
 import { assertOutside, buildFolder } from '../authoring/program-folder.js'
 import type { Command } from '../command.js'
 import type { Io } from '../io.js'
-import { addDryRunOption, type JsonOptions, type WriteOptions, dataDirectoryOf } from '../options/global.js'
+import {
+  addDryRunOption,
+  type JsonOptions,
+  type WriteOptions,
+  dataDirectoryOf,
+  addNameOption
+} from '../options/global.js'
 import {
   addNewPassphraseOptions,
   newProtectionOf,
@@ -33,6 +39,7 @@ interface Options extends AdoptOptions, JsonOptions, WriteOptions, NewPassphrase
   readonly program?: string
   readonly data?: string
   readonly keys: string
+  readonly name?: string
   readonly title: string
   readonly durability: 'os' | 'disk'
 }
@@ -50,7 +57,7 @@ export function addNetworkCreate(network: Command): void {
     )
     .option('--class <[name=]module>', 'the module that defines a class of version 1; may be repeated', collect)
     .option('--program <dir>', 'instead of --class: the folder of an existing program, which runs unchanged')
-  addProgramOptions(command, 'port')
+  addProgramOptions(addNameOption(command), 'port')
     .option('--keys <dir>', `folder for the new private keys ${keysDefaultHelp}`)
     .option('--adopt <dir>', adoptHelp)
     .option('--copy', copyHelp)
@@ -109,8 +116,9 @@ async function create(run: readonly string[], options: Options, io: Io): Promise
   // The keys often lie in the folder of a project, and must not get into its repository.
   if (options.keys === keysDefault) await writeFile(resolve(io.cwd, options.keys, '.gitignore'), '*\n')
   // The operator of the first peer has typed the program's command, which is consent to run it.
-  if (options.program !== undefined)
-    await writeFile(join(directory, 'config.json'), '{ "allowPrograms": true }\n', { mode: 0o600 })
+  const config = defined({ name: options.name, allowPrograms: options.program !== undefined || undefined })
+  if (Object.keys(config).length > 0)
+    await writeFile(join(directory, 'config.json'), `${JSON.stringify(config)}\n`, { mode: 0o600 })
   io.result({ network, classes: genesis.classes, data: directory, keys: resolve(io.cwd, options.keys) }, () => [
     `Created the network ${network}.`,
     `Its private keys are in ${options.keys}. Keep them safe: their holder decides which code all peers run.`,

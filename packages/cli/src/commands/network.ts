@@ -55,7 +55,7 @@ function addNetworkShow(network: Command): void {
         ])
         const table = io.table(['VERSION', 'TITLE', 'CREATED', 'CLASSES', 'DESCRIPTOR'], rows)
         const admissions = peers.map(each => [
-          each.peer,
+          io.names.withId(each.peer),
           each.admitted ? 'admitted' : io.style('yellow', 'not admitted'),
           each.expires ?? '',
           each.notAdmitted ?? ''

@@ -5,7 +5,7 @@ import { isThere } from '@instar/node/control'
 import { InvalidArgumentError } from 'commander'
 import type { Command } from '../command.js'
 import type { Io } from '../io.js'
-import { type JsonOptions, dataDirectoryOf } from '../options/global.js'
+import { type JsonOptions, dataDirectoryOf, addNameOption } from '../options/global.js'
 import { addPassphraseOption, passphraseOf, type PassphraseOptions } from '../options/keystore.js'
 import { addListenerOptions, listenersOf, type ListenerOptions } from '../options/listeners.js'
 import { adoptHelp, copyHelp, maybeAdopt, type AdoptOptions } from '../options/program.js'
@@ -14,6 +14,7 @@ import { runPeer } from './run-peer.js'
 
 interface Options extends JsonOptions, ListenerOptions, PassphraseOptions, ProgramLimitOptions {
   readonly data?: string
+  readonly name?: string
   readonly listen?: readonly string[]
   readonly announce?: readonly string[]
   readonly bootstrap?: readonly string[]
@@ -32,7 +33,7 @@ export function addPeerStart(peer: Command): void {
     .command('start')
     .summary('start a peer')
     .description(
-      'Runs a peer in the foreground and prints its events. Ctrl-C stops the peer once the calls in progress have ended. A second Ctrl-C stops it immediately. In both cases, the peer keeps its state. The peer remembers the options for addresses, HTTP, confinement and metrics, so you need to give them only once.'
+      'Runs a peer in the foreground and prints its events. Ctrl-C stops the peer once the calls in progress have ended. A second Ctrl-C stops it immediately. In both cases, the peer keeps its state. The peer remembers its name and the options for addresses, HTTP, confinement and metrics, so you need to give them only once.'
     )
     .examples(
       'instar peer start --data ./one',
@@ -91,7 +92,7 @@ async function ticketOf(argument: string, io: Io): Promise<string> {
 }
 
 function addSettings(command: Command): void {
-  command
+  addNameOption(command)
     .option(
       '--listen <multiaddr>',
       'address to listen on; may be repeated (default: as before, or a free port on all interfaces)',
@@ -143,6 +144,7 @@ function addSettings(command: Command): void {
 function settingsOf(options: Options, io: Io): Omit<NodeOptions, 'dataDirectory'> {
   return {
     ...defined({
+      name: options.name,
       listen: options.listen,
       announce: options.announce?.filter(each => each !== 'none'),
       bootstrap: options.bootstrap,
@@ -193,7 +195,7 @@ async function assertBegun(dataDirectory: string): Promise<void> {
 }
 
 /** Collects the values of `--label region=eu`. @throws InvalidArgumentError */
-export function collectLabels(text: string, before: Labels = {}): Labels {
+function collectLabels(text: string, before: Labels = {}): Labels {
   if (text === 'none') return {}
   const [, name, value] = /^([^=]+)=(.+)$/.exec(text) ?? []
   if (name === undefined || value === undefined)
@@ -210,7 +212,7 @@ export interface ProgramLimitOptions {
   readonly programCpus?: number | false
 }
 
-export function addProgramLimitOptions(command: Command): Command {
+function addProgramLimitOptions(command: Command): Command {
   return command
     .option(
       '--program-memory <size>',

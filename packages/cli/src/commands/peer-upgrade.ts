@@ -1,5 +1,5 @@
 import { setTimeout as pause } from 'node:timers/promises'
-import { durationWords } from '@instar/core'
+import { durationWords, sizeWords } from '@instar/core'
 import type { RehearsalReport } from '@instar/node/control'
 import type { Command } from '../command.js'
 import { withPeer } from '../control/connect.js'
@@ -8,7 +8,6 @@ import type { Output } from '../io.js'
 import { addDryRunOption, type PeerOptions, type WriteOptions } from '../options/global.js'
 import { parseVersion } from '../options/values.js'
 import type { Lines } from '../output/lines.js'
-import { toSizeWords } from '../output/size-words.js'
 
 export function addPeerUpgradeCommands(peer: Command): void {
   for (const add of [addPeerApprove, addPeerRehearse]) add(peer)
@@ -98,15 +97,15 @@ function reportText(report: RehearsalReport): Lines {
     return [
       `The upgrade to v${version} was NOT tested, because ${report.skipped}.`,
       `  calls will wait     about ${durationWords(Math.max(1, pauseMs))}, plus the migration and the start of the program`,
-      `  needed on disk      ${toSizeWords(diskBytes)} in addition`
+      `  needed on disk      ${sizeWords(diskBytes)} in addition`
     ]
   const filesWords = files === 0 ? '' : ` and ${files} files`
   return [
     `The upgrade to v${version} works on a copy of the state of v${report.stateVersion}.`,
     `  calls will wait     about ${durationWords(Math.max(1, pauseMs))}`,
     `  transform           ${durationWords(Math.max(1, transformMs))}`,
-    `  state               ${entries} entries${filesWords}, ${toSizeWords(bytesBefore)}; afterwards ${report.entriesAfter} entries, ${toSizeWords(bytesAfter)}`,
-    `  needed on disk      ${toSizeWords(diskBytes)} in addition`,
+    `  state               ${entries} entries${filesWords}, ${sizeWords(bytesBefore)}; afterwards ${report.entriesAfter} entries, ${sizeWords(bytesAfter)}`,
+    `  needed on disk      ${sizeWords(diskBytes)} in addition`,
     ...(report.back === undefined ? [] : [backText(report.back)]),
     ...(report.roundTrip === undefined ? [] : roundTripLines(report.roundTrip)),
     `  took                ${durationWords(elapsedMs)}`,

@@ -1,4 +1,4 @@
-import { durationWords, InstarError, defined, toIsoTime } from '@instar/core'
+import { durationWords, InstarError, defined, toIsoTime, sizeWords, plural } from '@instar/core'
 import type { RestoreOffer } from '@instar/node'
 import type { Garbage, GarbageReport } from '@instar/node/control'
 import type { Command } from '../command.js'
@@ -13,7 +13,6 @@ import {
   dataDirectoryOf
 } from '../options/global.js'
 import type { Lines } from '../output/lines.js'
-import { toSizeWords } from '../output/size-words.js'
 
 export function addPeerCommands(peer: Command): void {
   for (const add of [addPeerStop, addGc, addPeerRestore, addPeerReset]) add(peer)
@@ -75,14 +74,14 @@ function addGc(peer: Command): void {
       if (length > 0)
         throw new InstarError(
           'DataDirectoryDamaged',
-          `${length === 1 ? 'One unused item' : `${length} unused items`} could not be deleted. The peer retries at its next cleanup.`
+          `${plural(length, 'unused item')} could not be deleted. The peer retries at its next cleanup.`
         )
     })
   addDryRunOption(command)
 }
 
 function garbageText({ dryRun, removed, later, kept, failed }: GarbageReport): Lines {
-  const total = toSizeWords(removed.reduce((sum, each) => sum + each.bytes, 0))
+  const total = sizeWords(removed.reduce((sum, each) => sum + each.bytes, 0))
   const isNothing = removed.length === 0 && failed.length === 0
   return [
     ...(isNothing ? ['There is nothing to delete.'] : []),
@@ -95,7 +94,7 @@ function garbageText({ dryRun, removed, later, kept, failed }: GarbageReport): L
 
 function part<Of extends Garbage>(title: string, all: readonly Of[], end: (each: Of) => string = () => ''): string[] {
   if (all.length === 0) return []
-  return [title, ...all.map(each => `  ${nameOf(each)}, ${toSizeWords(each.bytes)}: ${each.because}${end(each)}`)]
+  return [title, ...all.map(each => `  ${nameOf(each)}, ${sizeWords(each.bytes)}: ${each.because}${end(each)}`)]
 }
 
 function nameOf({ kind, name }: Garbage): string {

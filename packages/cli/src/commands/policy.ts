@@ -5,7 +5,8 @@ import {
   type Json,
   type LocalPolicy,
   type MaintenanceWindow,
-  type PolicyOverrides
+  type PolicyOverrides,
+  sizeWords
 } from '@instar/core'
 import type { PolicyChange, ShownRule, PolicyRule } from '@instar/node/control'
 import type { Command } from '../command.js'
@@ -14,7 +15,6 @@ import type { Io, Output } from '../io.js'
 import { addDryRunOption, type PeerOptions, type WriteOptions } from '../options/global.js'
 import { parseWindow, windowWords } from '../options/schedule.js'
 import { parseDuration } from '../options/values.js'
-import { toSizeWords } from '../output/size-words.js'
 
 const sources = { default: 'the default', file: 'config.json', operator: 'instar peer policy' } as const
 
@@ -106,7 +106,7 @@ interface RuleWords {
 const isOn = (words: readonly string[]): boolean => one(words, { on: true, off: false })
 const onOff = (value: Json): string => (value === true ? 'on' : 'off')
 
-export const policyRules: Readonly<Record<string, RuleWords>> = {
+const policyRules: Readonly<Record<string, RuleWords>> = {
   hold: { rule: 'hold', form: 'on | off', parse: words => ({ hold: isOn(words) }), show: onOff },
   approve: { rule: 'approve', form: 'on | off', parse: words => ({ approve: isOn(words) }), show: onOff },
   'go-now': { rule: 'goNow', form: 'on | off', parse: words => ({ goNow: isOn(words) }), show: onOff },
@@ -138,7 +138,7 @@ export const policyRules: Readonly<Record<string, RuleWords>> = {
 }
 
 /** Returns the policy setting with this name. @throws InstarError BadInput */
-export function ruleNamed(name: string): RuleWords {
+function ruleNamed(name: string): RuleWords {
   const found = Object.hasOwn(policyRules, name) ? policyRules[name] : undefined
   if (found !== undefined) return found
   throw new InstarError('BadInput', `There is no rule ${name}. The rules are ${Object.keys(policyRules).join(', ')}.`)
@@ -198,5 +198,5 @@ function parseOldStates(words: readonly string[]): LocalPolicy['oldStates'] {
 }
 
 function oldStatesWords({ keepMs, bytesMax }: LocalPolicy['oldStates']): string {
-  return `kept for ${durationWords(keepMs)}, up to ${toSizeWords(bytesMax)}`
+  return `kept for ${durationWords(keepMs)}, up to ${sizeWords(bytesMax)}`
 }

@@ -1,6 +1,16 @@
 import { mkdir } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
-import { classesAt, entryOf, InstarError, isRevertible, layoutOf, occupiesLimit, type VersionLog } from '@instar/core'
+import {
+  classesAt,
+  entryOf,
+  InstarError,
+  isRevertible,
+  layoutOf,
+  occupiesLimit,
+  type VersionLog,
+  plural,
+  shortPeer
+} from '@instar/core'
 import type { PeerStatus } from '@instar/node/control'
 import { buildSchedule } from '../authoring/build-schedule.js'
 import { buildUpgrade, type NetworkView } from '../authoring/build-upgrade.js'
@@ -10,7 +20,6 @@ import type { Command } from '../command.js'
 import { CheckFailed } from '../exit-code.js'
 import type { Io } from '../io.js'
 import { addReleaseOptions, type ReleaseOptions } from '../options/upgrade.js'
-import { shortPeer } from '../output/peer-name.js'
 import { releaseUpgrade, withKeystore, type OpenedOptions } from '../signing/release-upgrade.js'
 import { signAndPublish, type MakeProposal } from '../signing/sign-and-publish.js'
 import {
@@ -67,7 +76,7 @@ async function revert(options: Options, io: Io): Promise<void> {
   }
   if (kept.some(each => canGoBack(log, each, lowest))) return publishPrevious(view, lowest, options, io)
   const { peer, running } = first
-  const error = `${kept.length} peer(s), such as ${shortPeer(peer)}, keep version ${running}: its state may have another layout, and it has no reverse transform and no twin that is still served`
+  const error = `Version ${running} stays at ${plural(kept.length, 'peer')}, such as ${shortPeer(peer)}: its state may have another layout, and it has no reverse transform and no twin that is still served`
   const next = `Write an upgrade (defineUpgrade) from version ${running} to the old class, with a transform that converts the state back. Then run instar release <old code> --from ${running}=<upgrade>. If the old code reads the new state as it is, name the old code in --from too.`
   io.result(
     { reverted: version, done: false, peer, error, next },

@@ -3,7 +3,7 @@ import type { Peer, PeerOptions } from '@instar/node'
 import { readControlAccess, type ControlEvent } from '@instar/node/control'
 import { createControlClient } from '../control/control-client.js'
 import type { Io, Output } from '../io.js'
-import { eventText, countsText } from '../output/status-text.js'
+import { countsText, createEventLines } from '../output/status-text.js'
 
 /** Shells use this exit code for a process that Ctrl-C has ended. */
 const interruptedExitCode = 130
@@ -73,15 +73,16 @@ async function introduce(
 ): Promise<void> {
   const client = createControlClient(await readControlAccess(dataDirectory))
   const [status, ticket] = [await client.status(), await client.ticket()]
-  const { peer, network, addresses, running } = status
-  const shown = { peer, network, class: status.class, addresses, running: running.version, ticket }
+  const { peer, name, network, addresses, running } = status
+  const shown = { peer, name, network, class: status.class, addresses, running: running.version, ticket }
   output.result({ ...shown, ...urls }, () => [
     `peer     ${peer}`,
+    `name     ${name}`,
     status.joined
       ? `class    ${status.class}, version ${running.version}`
       : 'joining  it asks other peers for the current version',
     ...addresses.map(address => `address  ${address}`),
-    ...Object.entries(urls).map(([name, url]) => `${name.padEnd(9)}${url}`),
+    ...Object.entries(urls).map(([kind, url]) => `${kind.padEnd(9)}${url}`),
     `ticket   ${ticket}`,
     `         (for clients; to admit new peers: instar ticket --data ${dataDirectory} --keys <dir>)`,
     '',
@@ -93,9 +94,11 @@ async function introduce(
 /** Prints the peer's events. Skips `problem` events, because `status` events report the same problems. */
 async function follow(dataDirectory: string, output: Output): Promise<void> {
   const client = createControlClient(await readControlAccess(dataDirectory))
+  const lineOf = createEventLines(output)
   let known: readonly string[] = []
   const printPeers = createPeerSummary(output)
   for await (const event of client.events()) {
+    if (!output.isJson) await output.names.refresh(client)
     if (event.type === 'status') {
       const { problems } = event.status
       for (const problem of problems.filter(each => !known.includes(each)))
@@ -103,8 +106,9 @@ async function follow(dataDirectory: string, output: Output): Promise<void> {
       known = problems
       printPeers(event)
     }
-    const text = event.type === 'problem' ? undefined : eventText(event, output)
-    if (text !== undefined) output.result(event, () => text)
+    if (event.type === 'problem' || event.type === 'status') continue
+    const text = lineOf(event)
+    if (output.isJson || text !== undefined) output.result(event, () => text ?? '')
   }
 }
 

@@ -1,11 +1,12 @@
-import { durationWords, InstarError } from '@instar/core'
+import { durationWords, InstarError, plural } from '@instar/core'
 import type { TimerTarget, QueuedCallTarget, ShownQueuedCall } from '@instar/node/control'
 import type { Command } from '../command.js'
 import { withPeer } from '../control/connect.js'
-import type { Output } from '../io.js'
+import type { Output, Io } from '../io.js'
 import type { PeerOptions } from '../options/global.js'
 import { parseCount, parseVersion } from '../options/values.js'
 import type { Lines } from '../output/lines.js'
+import { resolvePeer } from '../control/resolve-peer.js'
 
 export function addServiceCommands(service: Command): void {
   for (const add of [addTimers, addOutbox]) add(service)
@@ -32,7 +33,7 @@ function addTimers(service: Command): void {
       if (options.remove === true) {
         const target = timersMeant(named, options.atVersion)
         const cleared = await withPeer(options, io, client => client.clearTimers(target))
-        io.result({ cleared }, () => `Removed ${cleared} ${cleared === 1 ? 'timer' : 'timers'}.`)
+        io.result({ cleared }, () => `Removed ${plural(cleared, 'timer')}.`)
         return
       }
       if ((named ?? options.atVersion) !== undefined)
@@ -71,7 +72,7 @@ function addOutbox(service: Command): void {
     .option('--remove', 'remove calls without sending them')
     .examples('instar service outbox', 'instar service outbox --remove 3f9a1c07b2e4')
     .run(async (io, ids: readonly string[], options: ListOptions & { readonly to?: string }) => {
-      const { to } = options
+      const to = options.to === undefined ? undefined : await receiverOf(options.to, options, io)
       if (options.remove !== true) {
         if (ids.length > 0)
           throw new InstarError('BadInput', 'Ids select calls to remove: add --remove, or leave them out.')
@@ -85,7 +86,7 @@ function addOutbox(service: Command): void {
       io.result({ calls }, () =>
         calls.length === 0
           ? 'Removed nothing: no such call is queued. The call may have been delivered meanwhile.'
-          : [`Removed ${calls.length} ${calls.length === 1 ? 'call' : 'calls'}:`, tableOf(calls, io)]
+          : [`Removed ${plural(calls.length, 'call')}:`, tableOf(calls, io)]
       )
     })
 }
@@ -98,9 +99,23 @@ function callsMeant(ids: readonly string[], peer: string | undefined): QueuedCal
 
 function tableOf(calls: readonly ShownQueuedCall[], output: Output): Lines {
   const rows = calls.map(({ id, peer, className, method, version, queued, attempts, lastError = '', mayHaveRun }) =>
-    [id, peer, `${className}.${method}`, version, queued, attempts, lastError, mayHaveRun ? 'unknown' : 'no'].map(
-      String
-    )
+    [
+      id,
+      output.names.withId(peer),
+      `${className}.${method}`,
+      version,
+      queued,
+      attempts,
+      lastError,
+      mayHaveRun ? 'unknown' : 'no'
+    ].map(String)
   )
   return output.table(['ID', 'TO', 'COMMAND', 'VERSION', 'QUEUED', 'ATTEMPTS', 'LAST ERROR', 'HAS RUN'], rows)
+}
+
+/** The service can queue calls to any text, such as a mistyped id. So a queued receiver comes before the name of a peer. */
+function receiverOf(text: string, options: PeerOptions, io: Io): Promise<string> {
+  return withPeer(options, io, async client =>
+    (await client.queuedCalls(1, text)).length > 0 ? text : resolvePeer(text, await client.wholeStatus())
+  )
 }

@@ -1,4 +1,4 @@
-import { InstarError, isFailurePhase, occupiesLimit, type Phase, defined } from '@instar/core'
+import { InstarError, isFailurePhase, occupiesLimit, type Phase, defined, shortPeer, stateOf } from '@instar/core'
 import type { PeerStatus, NeededVersion, ControlEvent } from '@instar/node/control'
 import { Option } from 'commander'
 import type { Command } from '../command.js'
@@ -9,8 +9,16 @@ import type { Io, Output } from '../io.js'
 import type { PeerOptions } from '../options/global.js'
 import { parseVersion } from '../options/values.js'
 import type { Lines } from '../output/lines.js'
-import { resolvePeer, shortPeer } from '../output/peer-name.js'
-import { inPages, peerTable, statusText, colourPhase, peerRowsMax, eventText } from '../output/status-text.js'
+import { resolvePeer } from '../control/resolve-peer.js'
+import {
+  inPages,
+  peerTable,
+  statusText,
+  peerRowsMax,
+  createEventLines,
+  detailOf,
+  stateText
+} from '../output/status-text.js'
 import { whyText } from '../output/why-text.js'
 
 interface Options extends PeerOptions {
@@ -53,7 +61,7 @@ export function addStatus(program: Command): void {
       if (options.peers === true) {
         const peers = await withPeer(options, io, async client => client.peers())
         if (io.isJson) for (const peer of peers) io.result(peer, () => '')
-        else io.line(inPages(peers, page => peerTable(page, io)))
+        else io.line(inPages(peers, page => peerTable(page, io, { withIds: true })))
         return
       }
       const status = await withPeer(options, io, async client => client.status())
@@ -69,11 +77,11 @@ export function addStatus(program: Command): void {
 export function addWhy(program: Command): void {
   program
     .command('why')
-    .argument('[peer]', 'a peer id, or just the end of it (default: the local peer)')
+    .argument('[peer]', 'the name of a peer, its id, or the end of its id (default: the local peer)')
     .description(
-      'Explains for each version what the peer is waiting for. An upgrade must pass four checks, called gates: trust, health, limit and schedule. For each failing (closed) gate, the command shows which rule and which peers block the upgrade. The command also lists methods that have failed since the peer started.'
+      'Explains for each version what the peer is waiting for. An upgrade must pass four checks, called gates: trust, health, limit and schedule. For each failing (closed) gate, the command shows what and which peers block the upgrade. The command also lists methods that have failed since the peer started.'
     )
-    .examples('instar why', 'instar why kWq3xYzA --data ./one')
+    .examples('instar why', 'instar why berlin --data ./one')
     .run(async (io, peer: string | undefined, options: PeerOptions) => {
       const why = await withPeer(options, io, async client =>
         client.why(peer === undefined ? undefined : resolvePeer(peer, await client.wholeStatus()))
@@ -104,11 +112,11 @@ async function showRollOut(asked: number | 'newest', options: Options, io: Io): 
 
   const peers = options.peers === true ? all : all.slice(0, peerRowsMax)
   const running = all.filter(each => each.running >= version).length
-  const phases = phasesOf(all.filter(each => each.running < version))
+  const states = statesOf(all.filter(each => each.running < version))
   const title = status.versions.find(each => each.version === version)?.title
   const needed = status.needed.filter(each => each.version <= version)
-  io.result({ version, title, running, peersCount: all.length, phases, peers, needed }, () => [
-    `v${version}${title === undefined ? '' : ` ${title}`}: ${running} of ${all.length} peers run it or a later one${phaseCounts(phases)}.`,
+  io.result({ version, title, running, peersCount: all.length, states, peers, needed }, () => [
+    `v${version}${title === undefined ? '' : ` ${title}`}: ${running} of ${all.length} peers run it or a later one${stateCounts(states)}.`,
     '',
     inPages(peers, page => table(page, version, io)),
     ...(peers.length === all.length ? [] : [`and ${all.length - peers.length} more: instar status ${version} --peers`]),
@@ -131,15 +139,15 @@ function urgency({ phase, running }: At, version: number): number {
   return running < version ? 2 : 3
 }
 
-/** Counts the peers in each phase. Peers without an announced phase count as `unknown`. */
-function phasesOf(peers: readonly At[]): Readonly<Record<string, number>> {
+/** Counts the peers in each state. A peer that does not know the version yet is waiting. */
+function statesOf(peers: readonly At[]): Readonly<Record<string, number>> {
   const counts: Record<string, number> = {}
-  for (const { phase = 'unknown' } of peers) counts[phase] = (counts[phase] ?? 0) + 1
+  for (const { phase = 'known' } of peers) counts[stateOf(phase)] = (counts[stateOf(phase)] ?? 0) + 1
   return counts
 }
 
-function phaseCounts(phases: Readonly<Record<string, number>>): string {
-  const words = Object.entries(phases).map(([phase, count]) => `${count} ${phase}`)
+function stateCounts(states: Readonly<Record<string, number>>): string {
+  const words = Object.entries(states).map(([state, count]) => `${count} ${state}`)
   return words.length === 0 ? '' : `; ${words.join(', ')}`
 }
 
@@ -148,20 +156,19 @@ function table(peers: readonly At[], version: number, output: Output): Lines {
     shortPeer(each.peer),
     each.class,
     `v${each.running}`,
-    phaseWords({ phase: each.phase, isDone: each.running >= version }, output),
-    each.reason ?? ''
+    stateText(phaseOf(each, version), output),
+    detailOf({ ...each, phase: phaseOf(each, version) }) ?? ''
   ])
-  return output.table(['PEER', 'CLASS', 'RUNS', 'PHASE', 'REASON'], rows)
+  return output.table(['PEER', 'CLASS', 'RUNS', 'STATE', 'REASON'], rows)
 }
 
 /** Peers announce a phase only until the upgrade has ended. So a peer that runs the version and announces no phase has committed it. */
-function phaseWords({ phase, isDone }: { phase: Phase | undefined; isDone: boolean }, output: Output): string {
-  if (phase !== undefined) return colourPhase(phase, output)
-  return isDone ? 'settled' : 'not known'
+function phaseOf({ phase, running }: At, version: number): Phase {
+  return phase ?? (running >= version ? 'committed' : 'known')
 }
 
 /** Describes which peers and callers still need an old version, and when the peer will retire it (§14). */
-export function neededText(needed: NeededVersion): Lines {
+function neededText(needed: NeededVersion): Lines {
   const { version, reason, peers, peersCount, callers, callersCount, lastUse, quietUntil, retiredBy } = needed
   const lines = [`v${version} is still served here: ${reason}.`]
   for (const { peer, class: name, floor, countsUntil } of peers)
@@ -190,12 +197,14 @@ const peerRowsWatched = 10
  * Shows the status of a peer until the peer stops. On a terminal, the status is redrawn in place. Otherwise the command prints the phase
  * of the newest version, and then a line for each event.
  */
-export async function watchStatus(client: ControlClient, io: Io): Promise<void> {
+async function watchStatus(client: ControlClient, io: Io): Promise<void> {
   const recent: string[] = []
   const page = io.isJson ? undefined : await io.openPage?.()
   let status: Lines = ''
+  const lineOf = createEventLines(io)
   for await (const event of client.events()) {
-    const text = eventText(status === '' ? toNewestPhase(event) : event, io)
+    if (!io.isJson) await io.names.refresh(client)
+    const text = lineOf(status === '' ? toNewestPhase(event) : event)
     if (io.isJson) io.result(event, () => '')
     else if (page === undefined && text !== undefined) io.line(text)
     if (text !== undefined) recent.push(text)

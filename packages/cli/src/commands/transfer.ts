@@ -1,5 +1,5 @@
 import { resolve } from 'node:path'
-import { closing, InstarError } from '@instar/core'
+import { closing, InstarError, sizeWords, plural } from '@instar/core'
 import { bundlesFolderOf } from '@instar/node/control'
 import type { Carried, CarriedPeer } from '@instar/node/mirror'
 import { Option } from 'commander'
@@ -10,7 +10,6 @@ import type { Io } from '../io.js'
 import { addDryRunOption, type PeerOptions, type WriteOptions, dataDirectoryOf } from '../options/global.js'
 import { parseVersion } from '../options/values.js'
 import type { Lines } from '../output/lines.js'
-import { toSizeWords } from '../output/size-words.js'
 
 export function addTransferCommands(network: Command): void {
   for (const add of [addExport, addImport]) add(network)
@@ -59,7 +58,7 @@ async function writeOneFile(file: string, options: ExportOptions, io: Io): Promi
     })
   )
   io.result({ file, ...exported }, () => [
-    `${options.dryRun === true ? 'Would write' : 'Wrote'} ${file}: versions ${exported.from} to ${exported.to}, ${count(exported.documents, 'trust document')}, ${count(exported.announcements, 'announcement')}, ${count(exported.bundles.length, 'bundle')}${exported.bytes === 0 ? '' : `, ${toSizeWords(exported.bytes)}`}.`,
+    `${options.dryRun === true ? 'Would write' : 'Wrote'} ${file}: versions ${exported.from} to ${exported.to}, ${plural(exported.documents, 'trust document')}, ${plural(exported.announcements, 'announcement')}, ${plural(exported.bundles.length, 'bundle')}${exported.bytes === 0 ? '' : `, ${sizeWords(exported.bytes)}`}.`,
     ...exported.missingBundles.map(
       id => `The file lacks the bundle ${id.slice(0, 16)}, because this peer does not have it.`
     )
@@ -80,7 +79,7 @@ async function writeMirror(directory: string, options: ExportOptions, io: Io): P
   )
   const until = new Date(exported.freshUntilMs).toISOString()
   io.result({ directory, ...exported }, () => [
-    `${options.dryRun === true ? 'Would write' : 'Wrote'} ${count(exported.written, 'file')} to ${directory}; ${exported.kept} stay as they are. ${count(exported.bundles.length, 'bundle')}.`,
+    `${options.dryRun === true ? 'Would write' : 'Wrote'} ${plural(exported.written, 'file')} to ${directory}; ${exported.kept} stay as they are. ${plural(exported.bundles.length, 'bundle')}.`,
     `The mirror is valid until ${until}: export it again before then.`,
     ...exported.missingBundles.map(
       id => `The mirror lacks the bundle ${id.slice(0, 16)}, because this peer does not have it.`
@@ -121,7 +120,7 @@ async function readOneFile(file: string, options: ImportOptions, io: Io): Promis
   )
   const { index, descriptors, announcements, bytes, ...changes } = imported
   io.result({ file, network: index.network, from: index.from, to: index.to, ...changes }, () => [
-    `${file}, made ${index.made}: versions ${index.from} to ${index.to}, ${count(descriptors, 'descriptor')}, ${count(announcements, 'announcement')}, ${count(index.bundles.length, 'bundle')}, ${toSizeWords(bytes)}.`,
+    `${file}, made ${index.made}: versions ${index.from} to ${index.to}, ${plural(descriptors, 'descriptor')}, ${plural(announcements, 'announcement')}, ${plural(index.bundles.length, 'bundle')}, ${sizeWords(bytes)}.`,
     importText(changes, dryRun)
   ])
 }
@@ -142,37 +141,26 @@ async function readMirror(source: string, options: ImportOptions, io: Io): Promi
   io.result({ source, ...changes }, () => importText(changes, dryRun))
 }
 
-export function importText(
-  { documents, known, unused, heard, bundles, missingBundles }: Carried,
-  dryRun = false
-): Lines {
+function importText({ documents, known, unused, heard, bundles, missingBundles }: Carried, dryRun = false): Lines {
   const verb = dryRun ? 'would accept' : 'accepted'
   return [
-    `The peer ${verb} ${count(documents, 'new document')}. It knew ${known} already.`,
+    `The peer ${verb} ${plural(documents, 'new document')}. It knew ${known} already.`,
     ...(unused === 0
       ? []
-      : [`It ignored ${count(unused, 'document')} that it cannot verify with its trusted documents.`]),
-    ...(heard === 0 ? [] : [`It received announcements of ${count(heard, 'peer')}.`]),
+      : [`It ignored ${plural(unused, 'document')} that it cannot verify with its trusted documents.`]),
+    ...(heard === 0 ? [] : [`It received announcements of ${plural(heard, 'peer')}.`]),
     ...(bundles.length === 0
       ? []
-      : [`It ${dryRun ? 'would receive' : 'received'} ${count(bundles.length, 'bundle')}.`]),
+      : [`It ${dryRun ? 'would receive' : 'received'} ${plural(bundles.length, 'bundle')}.`]),
     ...missingBundles.map(id => `The bundle ${id.slice(0, 16)} is missing, so the peer will fetch it from other peers.`)
   ]
-}
-
-export function count(amount: number, what: string): string {
-  return `${amount} ${what}${amount === 1 ? '' : 's'}`
 }
 
 /**
  * Runs an operation with a peer, whether it is running or not. If it is running, the operation uses its control API. Otherwise it uses the
  * data directory.
  */
-export async function withAnyPeer<T>(
-  options: PeerOptions,
-  io: Io,
-  operation: (peer: CarriedPeer) => Promise<T>
-): Promise<T> {
+async function withAnyPeer<T>(options: PeerOptions, io: Io, operation: (peer: CarriedPeer) => Promise<T>): Promise<T> {
   const asked = { done: false }
   try {
     return await withPeer(

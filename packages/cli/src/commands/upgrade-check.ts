@@ -140,7 +140,7 @@ export interface CheckedModules {
  *
  * @throws InstarError `BundleBuildFailed`, `BadInput`, or the reason of the aborted signal
  */
-export async function checkModules(init: CheckModulesInit): Promise<CheckedModules> {
+async function checkModules(init: CheckModulesInit): Promise<CheckedModules> {
   const { buildBundle, buildSpecification, writeBundle } = await import('@instar/bundler')
   const { checkUpgrade } = await import('@instar/check')
   const specifications = init.specifications ?? init.entries.slice(1).flatMap(entry => besideOf(entry) ?? [])

@@ -19,7 +19,9 @@ export async function withPeer<T>(
   const directory = dataDirectoryOf(options, io)
   const signal = limit === 'timed' ? AbortSignal.timeout(options.timeout) : undefined
   try {
-    return await operation(createControlClient(await readControlAccess(directory), signal))
+    const client = createControlClient(await readControlAccess(directory), signal)
+    if (!io.isJson) await io.names.refresh(client)
+    return await operation(client)
   } catch (thrown) {
     if (signal?.aborted === true && isAbort(thrown))
       throw new InstarError(

@@ -86,6 +86,7 @@ export function createControlClient(access: ControlAccess, signal?: AbortSignal)
     }),
     why: (peer?: string, limit = 20): Promise<Why> =>
       ask('GET', `/v1/why?limit=${limit}${peer === undefined ? '' : `&peer=${encodeURIComponent(peer)}`}`),
+    names: async () => (await ask<{ names: Record<string, string> }>('GET', '/v1/names')).names,
     ticket: async (): Promise<string> => (await ask<{ ticket: string }>('GET', '/v1/ticket')).ticket,
     log: async (linesMax: number): Promise<readonly string[]> =>
       (await ask<{ lines: string[] }>('GET', `/v1/log?lines=${linesMax}`)).lines,
@@ -204,7 +205,7 @@ function toQuery(fields: object): string {
 const dataMark = 'data: '
 
 /** Reads server-sent events. The peer writes each event on one line, so this simple parser is sufficient. */
-export async function* readEvents(stream: Readable): AsyncGenerator<ControlEvent> {
+async function* readEvents(stream: Readable): AsyncGenerator<ControlEvent> {
   // The stream fails when the peer stops. The loop below handles that error; this listener prevents a crash after the loop has ended.
   stream.on('error', () => undefined)
   stream.setEncoding('utf8')
@@ -222,7 +223,7 @@ export async function* readEvents(stream: Readable): AsyncGenerator<ControlEvent
 }
 
 /** Creates an error from the peer's answer. It has the same class, code and detail as the error that the peer threw. */
-export function toRemoteError(body: unknown, status: number): Error {
+function toRemoteError(body: unknown, status: number): Error {
   const { code, message, detail } = readError(body)
   const instar = errorCodes.find((known): known is ErrorCode => known === code)
   if (instar !== undefined) return new InstarError(instar, message, { detail: detail as never })

@@ -222,9 +222,7 @@ function parseSize(text: string): number {
 }
 
 /** The rollback modes (§8): lossless (`exact`), with a reverse transform, from a copy of the old state, or no rollback. */
-export const rollbackModes = ['exact', 'transform', 'copy', 'none'] as const satisfies ReadonlyArray<
-  ClassUpgrade['back']
->
+const rollbackModes = ['exact', 'transform', 'copy', 'none'] as const satisfies ReadonlyArray<ClassUpgrade['back']>
 
 /** The option `--irreversible`. It skips the confirmation prompts for signing and publishing an upgrade without a rollback (§8). */
 export interface IrreversibleOptions {

@@ -40,5 +40,8 @@ export function cleanLine(text: string): string {
 /** Converts lines to terminal text. Removes all escape sequences except this program's own colour codes. */
 export function toTerminalText(lines: Lines): string {
   if (typeof lines === 'string') return cleanLine(lines).replaceAll(`\u001b[${ours};`, '\u001b[')
-  return lines.map(toTerminalText).join('\n')
+  return lines
+    .filter(each => each === '' || each.length > 0)
+    .map(toTerminalText)
+    .join('\n')
 }

@@ -2,15 +2,18 @@ import { toPrintableJson } from '@instar/core'
 import Table from 'cli-table3'
 import type { Io, Output, ProcessIo } from '../io.js'
 import { cleanLine, paint, type Lines, type Style, toTerminalText } from './lines.js'
+import { PeerNames } from './peer-names.js'
 
-export function createOutput(io: Pick<Io, 'out' | 'hasColours'>, options: { readonly json?: true }): Output {
+export function createOutput(io: Pick<Io, 'out' | 'hasColours' | 'names'>, options: { readonly json?: true }): Output {
   const isJson = options.json === true
-  const style = (format: Style, text: string) => (io.hasColours && text !== '' ? paint(format, text) : text)
+  const style = (format: Style, text: string) =>
+    io.hasColours && text !== '' ? paint(format, io.names.inText(text)) : text
   const line = (text: Lines = '') => {
     if (!isJson) io.out(text)
   }
   return {
     isJson,
+    names: io.names,
     line,
     result(record, text) {
       if (isJson) io.out(toPrintableJson(JSON.stringify(record)))
@@ -18,13 +21,16 @@ export function createOutput(io: Pick<Io, 'out' | 'hasColours'>, options: { read
     },
     style,
     table(head, rows) {
+      if (rows.length === 0) return []
+      const isFilled = head.map((_, column) => rows.some(row => row[column] !== ''))
+      const filled = (row: readonly string[]) => row.filter((_, column) => isFilled[column])
       const table = new Table({
-        head: head.map(name => style('dim', name)),
+        head: filled(head).map(name => style('dim', name)),
         chars: noLines,
         style: { head: [], border: [], 'padding-left': 0, 'padding-right': 2 }
       })
       // Remove line breaks from the cells first. In a table, each line break would start a new row.
-      table.push(...rows.map(row => row.map(cleanLine)))
+      table.push(...rows.map(row => filled(row).map(cell => io.names.inText(cleanLine(cell)))))
       return table
         .toString()
         .split('\n')
@@ -43,19 +49,21 @@ const noLines = Object.fromEntries(
 /** Creates the terminal interface for commands. It removes control characters from all output and prompts. */
 export function createIo(process: ProcessIo): Io {
   const { openPage } = process
-  const out: Io['out'] = lines => process.out(`${toTerminalText(lines)}\n`)
+  const names = new PeerNames()
+  const toText = (lines: Lines) => names.inText(toTerminalText(lines))
+  const out: Io['out'] = lines => process.out(`${toText(lines)}\n`)
   return {
     ...process,
-    ...createOutput({ ...process, out }, {}),
+    ...createOutput({ ...process, out, names }, {}),
     out,
-    err: lines => process.err(`${toTerminalText(lines)}\n`),
+    err: lines => process.err(`${toText(lines)}\n`),
     ask: question => process.ask(toTerminalText(question)),
     askSecret: question => process.askSecret(toTerminalText(question)),
     openPage:
       openPage &&
       (async () => {
         const page = await openPage()
-        return { ...page, draw: lines => page.draw(toTerminalText(lines)) }
+        return { ...page, draw: lines => page.draw(toText(lines)) }
       })
   }
 }

@@ -1,9 +1,7 @@
-import { durationWords, isFailurePhase, isSwitching, type Phase } from '@instar/core'
+import { durationWords, type Phase, setNewest, sizeWords, plural, shortPeer, stateOf, phaseWords } from '@instar/core'
 import type { NeighbourStatus, PeerCounts, PeerStatus, ControlEvent } from '@instar/node/control'
 import type { Output } from '../io.js'
 import type { Lines } from './lines.js'
-import { shortPeer } from './peer-name.js'
-import { toSizeWords } from './size-words.js'
 
 /** Maximum number of rows in a table of peers, unless the user passes `--peers`. */
 export const peerRowsMax = 40
@@ -29,7 +27,10 @@ export function statusText(status: PeerStatus, output: Output, nowMs: number, ro
   ]
   if (status.banned !== undefined) sections.push(bannedTable(status.banned, output))
   if (status.problems.length > 0) sections.push(status.problems.map(problem => output.style('red', `! ${problem}`)))
-  return sections.flatMap(section => ['', section]).slice(1)
+  return sections
+    .filter(section => section.length > 0)
+    .flatMap(section => ['', section])
+    .slice(1)
 }
 
 function peerLines(status: PeerStatus, output: Output): Lines {
@@ -43,10 +44,10 @@ function peerLines(status: PeerStatus, output: Output): Lines {
     ([version, count]) => `v${version} ${count.calls} (${count.disallowed} disallowed, ${count.errors} errors)`
   )
   return [
-    `peer     ${status.peer}  ${status.class}${groups}${labels.join('')}`,
+    `peer     ${status.name === undefined ? '' : `${status.name}  `}${status.peer}  ${status.class}${groups}${labels.join('')}`,
     `network  ${status.network.slice(0, 16)}…  newest v${status.newest}  trust ${freshness}`,
     `runs     ${status.joined ? `v${status.running.version}  serves ${served(status.served)}` : 'nothing yet'}  instar ${status.instar}`,
-    `host     ${host.pid === undefined ? output.style('red', 'not running') : `pid ${host.pid}, up ${durationWords(host.uptimeMs)}`}, plan ${host.plan}, ${host.restarts} restarts, ${host.heldCalls} calls queued${host.stateBytes === undefined ? '' : `, state ${toSizeWords(host.stateBytes)}`}`,
+    `host     ${host.pid === undefined ? output.style('red', 'not running') : `pid ${host.pid}, up ${durationWords(host.uptimeMs)}`}, plan ${host.plan}, ${host.restarts} restarts, ${host.heldCalls} calls queued${host.stateBytes === undefined ? '' : `, state ${sizeWords(host.stateBytes)}`}`,
     `calls    ${calls.join('; ') || 'none yet'}`,
     ...status.needed.filter(({ callers }) => callers.length > 0).map(keptLine),
     `peers    ${countsText(status.peerCounts, output)}`,
@@ -93,7 +94,7 @@ function admissionLines({ admission }: PeerStatus, output: Output): readonly str
   const self = admitted
     ? `this peer is admitted${until}`
     : output.style('red', `this peer is NOT admitted: ${reason ?? ''}`)
-  const taken = revoked === 0 ? '' : `, ${revoked} ${revoked === 1 ? 'certificate' : 'certificates'} revoked`
+  const taken = revoked === 0 ? '' : `, ${plural(revoked, 'certificate')} revoked`
   return [
     `admits   by certificate${taken}; ${self}`,
     ...excludedLine(
@@ -128,15 +129,21 @@ function versionTable(status: PeerStatus, output: Output, nowMs: number): Lines 
   const rows = status.versions.map(each => [
     `v${each.version}`,
     each.title,
-    colourPhase(each.phase, output) + (each.held && !isSettled(each.phase) ? output.style('yellow', ' (held)') : ''),
+    stateText(each.phase, output) + (each.held && !isSettled(each.phase) ? output.style('yellow', ' (held)') : ''),
     durationWords(Math.max(0, nowMs - Date.parse(each.since))),
     each.lastPauseMs === undefined ? '' : durationWords(each.lastPauseMs),
     spreadWords(each.spread, status.peerCounts, output),
-    [progressWords(each.progress), each.trial === undefined ? undefined : trialSummary(each.trial), each.reason]
+    [
+      stateOf(each.phase) === 'upgrading' && each.progress?.done === undefined
+        ? undefined
+        : progressWords(each.progress),
+      each.trial === undefined ? undefined : trialSummary(each.trial),
+      detailOf(each)
+    ]
       .filter(text => text !== undefined)
       .join(': ')
   ])
-  return output.table(['VERSION', 'TITLE', 'PHASE', 'FOR', 'PAUSE', 'RUN BY', 'REASON'], rows)
+  return output.table(['VERSION', 'TITLE', 'STATE', 'FOR', 'PAUSE', 'RUN BY', 'REASON'], rows)
 }
 
 /** Formats the number of other peers that run a version. Counts only admitted, reachable peers. */
@@ -163,33 +170,34 @@ function isSettled(phase: Phase): boolean {
 function progressWords(progress: PeerStatus['versions'][number]['progress']): string | undefined {
   if (progress?.done === undefined) return progress?.stage
   const { stage, done, total, bytes, share, leftMs } = progress
-  if (stage === 'copying') return `${stage}, ${toSizeWords(done)} so far`
+  if (stage === 'copying') return `${stage}, ${sizeWords(done)} so far`
   if (total !== undefined) return `${stage} ${done}/${total}`
   return [
     `${stage} ${done} entries`,
-    ...(bytes === undefined ? [] : [toSizeWords(bytes)]),
+    ...(bytes === undefined ? [] : [sizeWords(bytes)]),
     ...(share === undefined ? [] : [`${Math.floor(share * 100)} %`]),
     ...(leftMs === undefined || share === 1 ? [] : [`about ${durationWords(leftMs)} left`])
   ].join(', ')
 }
 
-export function peerTable(peers: readonly NeighbourStatus[], output: Output): Lines {
+export function peerTable(peers: readonly NeighbourStatus[], output: Output, { withIds = false } = {}): Lines {
   if (peers.length === 0) return 'No other peer is known yet.'
   const rows = peers.map(each => [
     shortPeer(each.peer),
+    withIds ? each.peer : '',
     each.class,
     `v${each.running}`,
     served(each.served),
     each.versions
       .map(
         ({ version, phase, hasFailed }) =>
-          `v${version} ${hasFailed ? output.style('red', 'failed on trial') : colourPhase(phase, output)}`
+          `v${version} ${hasFailed ? output.style('red', 'failed on trial') : stateText(phase, output)}`
       )
       .join(', '),
     reachability(each, output),
     reasonOf(each, output)
   ])
-  return output.table(['PEER', 'CLASS', 'RUNS', 'SERVES', 'PENDING', 'HEARD', 'REASON'], rows)
+  return output.table(['PEER', 'ID', 'CLASS', 'RUNS', 'SERVES', 'PENDING', 'HEARD', 'REASON'], rows)
 }
 
 /** Returns the reason shown beside another peer in the status table. "Not admitted" takes priority over any announced reason. */
@@ -209,12 +217,26 @@ function served(range: PeerStatus['served']): string {
   return range[0] === range[1] ? `v${range[0]}` : `v${range[0]}–v${range[1]}`
 }
 
-/** Returns a phase in its colour. Upgrades in progress are not red, because they must not look like failures (R18). */
-export function colourPhase(phase: Phase, output: Output): string {
-  if (isFailurePhase(phase) || phase === 'forked' || phase === 'halted' || phase === 'diverged')
-    return output.style('red', phase)
-  if (isSwitching(phase) || phase === 'trial') return output.style('cyan', phase)
-  return phase === 'committed' ? output.style('green', phase) : phase
+/** Upgrades in progress are not red, because they must not look like failures (R18). */
+const colours = { upgrading: 'cyan', trial: 'cyan', committed: 'green', failed: 'red', stopped: 'red' } as const
+
+/** Returns the state that users see for a phase, in its colour. */
+export function stateText(phase: Phase, output: Output): string {
+  const state = stateOf(phase)
+  return state === 'waiting' ? state : output.style(colours[state], state)
+}
+
+/** Returns the text beside a state. Undefined if the state says it all. */
+export function detailOf({
+  phase,
+  reason
+}: {
+  readonly phase: Phase
+  readonly reason?: string | undefined
+}): string | undefined {
+  const state = stateOf(phase)
+  if (reason !== undefined) return state === 'failed' ? `${phaseWords(phase)}: ${reason}` : reason
+  return state === 'upgrading' || phase === 'trial' || phase === 'committed' ? undefined : phaseWords(phase)
 }
 
 function setAsideLine({ version, path, isComplete }: NonNullable<PeerStatus['setAside']>[number]): string {
@@ -224,7 +246,7 @@ function setAsideLine({ version, path, isComplete }: NonNullable<PeerStatus['set
 }
 
 /** Describes which restrictions the kernel enforces on external programs. */
-export function programLimitsLines({ programLimits }: PeerStatus, output: Output): readonly string[] {
+function programLimitsLines({ programLimits }: PeerStatus, output: Output): readonly string[] {
   if (programLimits === undefined) return []
   const { memoryMiB, cpus, noNewPrivileges } = programLimits
   const shown = (words: string, { enforced, reason = '' }: typeof noNewPrivileges): string =>
@@ -239,7 +261,7 @@ export function programLimitsLines({ programLimits }: PeerStatus, output: Output
 
 type Trial = NonNullable<PeerStatus['versions'][number]['trial']>
 
-export function trialSummary({ calls, errors, answered, answeredMin }: Trial): string {
+function trialSummary({ calls, errors, answered, answeredMin }: Trial): string {
   if (calls === 0) return 'no calls yet'
   const enough = answered >= answeredMin ? '' : ` (${answered} of ${answeredMin} required successes)`
   return `${errors} errors in ${calls} calls${enough}`
@@ -268,28 +290,40 @@ function timesLeft({ stableLeftMs, timeoutLeftMs, idleLeftMs }: Trial): string {
   ].join(', ')
 }
 
-/** Describes an event in one line. Returns undefined for status events, which only repeat what other events have reported. */
-export function eventText(event: ControlEvent, output: Output): string | undefined {
-  const at = event.at.slice(11, 23)
+/** Returns a function that describes each event in one line. It skips an event that would repeat the last line about its subject. */
+export function createEventLines(output: Output): (event: ControlEvent) => string | undefined {
+  const last = new Map<string, string>()
+  return event => {
+    const subject = event.type === 'peer' ? event.peer.peer : event.type
+    const text = eventText(event, output)
+    if (text === undefined || (text === last.get(subject) && event.type !== 'problem')) return undefined
+    setNewest(last, subject, text, pageRows)
+    return `${event.at.slice(11, 23)} ${text}`
+  }
+}
+
+function eventText(event: ControlEvent, output: Output): string | undefined {
   switch (event.type) {
-    case 'phase':
-      return `${at} v${event.version} ${colourPhase(event.phase, output)}${event.reason === undefined ? '' : `: ${event.reason}`}`
-    case 'stage': {
-      const done = event.done === undefined || event.total === undefined ? '' : ` ${event.done}/${event.total}`
-      return output.style('dim', `${at} v${event.version}   ${event.stage}${done}`)
+    case 'phase': {
+      const detail = detailOf(event)
+      return `v${event.version} ${stateText(event.phase, output)}${detail === undefined ? '' : `: ${detail}`}`
     }
+    case 'stage':
+      return event.done === undefined || event.total === undefined
+        ? undefined
+        : output.style('dim', `v${event.version}   ${event.done} of ${event.total} done`)
     case 'peer': {
       const { peer, running, versions, reachable } = event.peer
-      const pending = versions.map(({ version, phase }) => `, v${version} ${phase}`).join('')
+      const pending = versions.map(({ version, phase }) => `, v${version} ${stateOf(phase)}`).join('')
       return output.style(
         'dim',
-        `${at} peer ${shortPeer(peer)} runs v${running}${pending}${reachable ? '' : ', unreachable'}`
+        `peer ${shortPeer(peer)} runs v${running}${pending}${reachable ? '' : ', unreachable'}`
       )
     }
     case 'problem':
-      return `${at} ${output.style('red', `! ${event.problem}`)}`
+      return output.style('red', `! ${event.problem}`)
     case 'stopping':
-      return `${at} stopping`
+      return 'stopping'
     case 'status':
       return undefined
   }

@@ -1,20 +1,15 @@
-import { durationWords } from '@instar/core'
+import { durationWords, shortPeer, stateOf } from '@instar/core'
 import type { FaultReason, GateReason, Why } from '@instar/node/control'
 import type { Output } from '../io.js'
 import type { Lines } from './lines.js'
-import { shortPeer } from './peer-name.js'
-import { colourPhase, trialLines } from './status-text.js'
+import { stateText, trialLines } from './status-text.js'
 
 /** Returns the output of `instar why`: it explains for each version why the peer does or does not upgrade to it (R18). */
 export function whyText(why: Why, output: Output, nowMs: number): Lines {
   const heard = why.lastHeardMs === undefined ? '' : ` (heard ${durationWords(why.lastHeardMs)} ago)`
-  const lines = [`${why.peer}${heard}`, why.summary, ...facadeLines(why)]
+  const lines = [`${output.names.withId(why.peer)}${heard}`, why.summary, ...facadeLines(why)]
   for (const version of why.versions) {
-    lines.push(
-      '',
-      `v${version.version} ${version.title}: ${colourPhase(version.phase, output)}`,
-      `  ${version.summary}`
-    )
+    lines.push('', `v${version.version} ${version.title}: ${stateText(version.phase, output)}`, `  ${version.summary}`)
     if (version.deadline !== undefined) lines.push(`  deadline ${version.deadline.at}: ${version.deadline.then}`)
     if (version.back !== undefined) lines.push(`  rollback: ${version.back}`)
     if (version.judged !== undefined) lines.push(`  trial: ${version.judged}`)
@@ -59,16 +54,18 @@ function facadeLines({ facades }: Why): readonly string[] {
 
 /** Formats a chain of waiting peers: A waits for B, B waits for C, and so on. */
 function chainLines({ chain = [] }: GateReason): readonly string[] {
-  return chain.map(({ peer, phase, reason }, i) => `${' '.repeat(11 + 2 * i)}${shortPeer(peer)} (${phase}): ${reason}`)
+  return chain.map(
+    ({ peer, phase, reason }, i) => `${' '.repeat(11 + 2 * i)}${shortPeer(peer)} (${stateOf(phase)}): ${reason}`
+  )
 }
 
 function gateLine(gate: GateReason, output: Output): string {
-  const state = gate.open ? output.style('green', 'open  ') : output.style('yellow', 'closed')
-  const rule = gate.rule === undefined ? '' : ` [${gate.rule}]`
+  const state = gate.open ? output.style('green', 'open') : output.style('yellow', 'closed')
+  const reason = gate.open ? '' : ` ${gate.reason.replace(/\.$/, '')}.`
   const more = gate.waitsForCount > gate.waitsFor.length ? ` and ${gate.waitsForCount - gate.waitsFor.length} more` : ''
   const names = `${gate.waitsFor.map(shortPeer).join(', ')}${more}`
   const peers = gate.waitsFor.length === 0 ? '' : ` ${gate.gate === 'health' ? 'Closed by' : 'Waits for'} ${names}.`
   const ends = gate.ends === undefined ? '' : ` ${gate.ends.charAt(0).toUpperCase()}${gate.ends.slice(1)}.`
   const later = gate.lookAgainAt === undefined ? '' : ` Next check at ${gate.lookAgainAt}.`
-  return `${gate.gate.padEnd(8)} ${state} ${gate.reason}${rule}${peers}${ends}${later}`
+  return `${gate.gate.padEnd(8)} ${state}${reason}${peers}${ends}${later}`
 }

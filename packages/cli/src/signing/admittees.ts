@@ -1,6 +1,5 @@
-import { defined, defaultTiming, InstarError } from '@instar/core'
+import { defined, defaultTiming, InstarError, shortPeer } from '@instar/core'
 import type { CertificateStatus, NeighbourStatus, PeerStatus } from '@instar/node/control'
-import { resolveAnyPeer, shortPeer } from '../output/peer-name.js'
 
 /** A peer that will get a certificate. The certificate names its class and groups. */
 export interface Admittee {
@@ -25,10 +24,9 @@ type Counted = Pick<NeighbourStatus, 'peer' | 'class' | 'groups' | 'lastHeardMs'
  * - Without `terms.class`, a peer keeps the class that it announces. An unknown peer gets the class of the local peer.
  * - Without `terms.group`, a peer keeps the groups of its current certificate.
  *
- * @throws InstarError BadInput if a name is unknown or a peer is revoked
+ * @throws InstarError BadInput if a peer is revoked
  */
-export function namedAdmittees(names: readonly string[], terms: Terms, status: PeerStatus): readonly Admittee[] {
-  const peers = [...new Set(names.map(name => resolveAnyPeer(name, status)))]
+export function namedAdmittees(peers: readonly string[], terms: Terms, status: PeerStatus): readonly Admittee[] {
   const revoked = peers.filter(peer =>
     status.admission.excluded.some(each => each.peer === peer && each.upToEpoch === undefined)
   )

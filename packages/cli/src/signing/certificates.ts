@@ -186,7 +186,7 @@ async function readCertificateFile(file: string, io: Io): Promise<Uint8Array> {
   throw new InstarError('BadInput', `${path} is larger than any certificate.`)
 }
 
-export function deliveryWords(outcome: CertificateAnswer['outcome']): string {
+function deliveryWords(outcome: CertificateAnswer['outcome']): string {
   switch (outcome) {
     case 'kept':
       return 'The local peer uses it from now on.'

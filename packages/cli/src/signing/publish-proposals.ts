@@ -219,7 +219,7 @@ function verdictWords({ document, verdict, code, detail }: DocumentVerdict): str
   return `${document}: ${verdict}${why === '' ? '' : ` (${why})`}`
 }
 
-export interface Heard {
+interface Heard {
   readonly heard: number
   readonly connected: number
 }
@@ -227,7 +227,7 @@ export interface Heard {
 const lookEveryMs = 250
 
 /** Polls the connected peers for their newest trust documents, until all peers satisfy the condition or `waitMs` has passed. */
-export async function pollNeighbourHeads(
+async function pollNeighbourHeads(
   options: PeerOptions,
   io: Io,
   isThere: (peer: NeighbourHeads) => boolean,
@@ -251,7 +251,7 @@ export async function pollNeighbourHeads(
 }
 
 /** Whether a neighbour has the newest `root`, `targets`, `halt` and `admission` documents. */
-export function isNeighbourUpToDate({ heads }: NeighbourHeads, state: TrustState): boolean {
+function isNeighbourUpToDate({ heads }: NeighbourHeads, state: TrustState): boolean {
   const newest = { root: state.roots.at(-1), targets: state.targets, halt: state.halt, admission: state.admission }
   return Object.entries(newest).every(
     ([role, document]) => document === undefined || (heads?.[role]?.version ?? 0) >= document.version
@@ -259,7 +259,7 @@ export function isNeighbourUpToDate({ heads }: NeighbourHeads, state: TrustState
 }
 
 /** Waits until a fresh signed timestamp confirms the peer's trust documents. Returns false if that takes longer than `waitMs`. */
-export async function watchJoin(options: PeerOptions, io: Io, waitMs: number): Promise<boolean> {
+async function watchJoin(options: PeerOptions, io: Io, waitMs: number): Promise<boolean> {
   let isWaiting = false
   try {
     return await withPeer({ ...options, timeout: waitMs }, io, async client => {
@@ -281,14 +281,14 @@ export async function watchJoin(options: PeerOptions, io: Io, waitMs: number): P
   }
 }
 
-export interface Spread {
+interface Spread {
   /** How many of the reachable admitted peers (`peers`) have learned of the version. */
   readonly known: number
   readonly peers: number
 }
 
 /** Waits until all reachable admitted peers know a version, or until `waitMs` is over. */
-export async function watchSpread(options: PeerOptions, io: Io, version: number, waitMs: number): Promise<Spread> {
+async function watchSpread(options: PeerOptions, io: Io, version: number, waitMs: number): Promise<Spread> {
   let spread: Spread = { known: 0, peers: 0 }
   try {
     await withPeer({ ...options, timeout: waitMs }, io, async client => {

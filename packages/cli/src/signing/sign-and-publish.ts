@@ -1,5 +1,5 @@
 import { resolve } from 'node:path'
-import { defined, InstarError } from '@instar/core'
+import { defined, InstarError, plural } from '@instar/core'
 import type { Keystore, Proposal, ProposeInit, TrustState, AdmissionChange } from '@instar/signer'
 import type { Command } from '../command.js'
 import { withPeer } from '../control/connect.js'
@@ -49,7 +49,7 @@ export async function signAndPublish(make: MakeProposal, options: SignAndPublish
     complete
       ? `Signed the proposal and saved it to ${options.out}.`
       : [
-          `Wrote the proposal to ${options.out} with ${signed.signatures.length} signature(s). The next signer runs:`,
+          `Wrote the proposal to ${options.out} with ${plural(signed.signatures.length, 'signature')}. The next signer runs:`,
           `  instar proposal sign ${options.out} --keys <dir>`
         ]
   )

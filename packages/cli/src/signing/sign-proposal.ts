@@ -1,6 +1,6 @@
 import { existsSync } from 'node:fs'
 import { dirname, join, resolve } from 'node:path'
-import { appendVersion, defined, InstarError, type Descriptor, descriptorHash } from '@instar/core'
+import { appendVersion, defined, InstarError, type Descriptor, descriptorHash, plural } from '@instar/core'
 import type { Keystore, Ledger, Proposal, Signer, TrustState, DiscardedProposal, LedgerEntry } from '@instar/signer'
 import { checksOf } from '../authoring/check-record.js'
 import { askIfIrreversible } from '../authoring/rollback.js'
@@ -58,7 +58,7 @@ export async function signProposalFile(file: string, options: SignProposalOption
   if (options.dryRun === true) {
     io.result(
       { dryRun: true, words, checks },
-      () => `Would sign the proposal with ${signers.length} key(s) of ${options.keys}.`
+      () => `Would sign the proposal with ${plural(signers.length, 'key')} of ${options.keys}.`
     )
     return
   }
@@ -72,7 +72,7 @@ export async function signProposalFile(file: string, options: SignProposalOption
   io.result(signed.kind === 'upgrade' ? { version: signed.change.descriptor.version, ...record } : record, () =>
     complete
       ? ['Signed. The proposal has enough signatures. To publish it:', `  ${publishCommand(file, options)}`]
-      : `Signed. The proposal has ${signed.signatures.length} signature(s) and needs more: send ${file} to the next signer.`
+      : `Signed. The proposal has ${plural(signed.signatures.length, 'signature')} and needs more: send ${file} to the next signer.`
   )
 }
 
@@ -103,7 +103,7 @@ export async function missingSignatures(proposal: Proposal, trusted: TrustState)
   return quorumsOf(proposal, trusted)
     .map(({ keyIds, signed, threshold }) => {
       const others = keyIds.filter(id => !signed.some(each => each.keyId === id)).map(id => id.slice(0, 8))
-      return `${threshold - signed.length} more signature(s) from the holders of the keys ${others.join(', ')}`
+      return `${plural(threshold - signed.length, 'more signature')} from the holders of the keys ${others.join(', ')}`
     })
     .join(', and ')
 }
@@ -225,7 +225,7 @@ function describe({ hash, keyIds }: DiscardedProposal, read: UpgradeProposal, th
 }
 
 /** Lists the discarded proposals and who signed them, according to the keystore's ledger and the proposal file. */
-export function discardedOf(entries: readonly LedgerEntry[], read: UpgradeProposal): readonly DiscardedProposal[] {
+function discardedOf(entries: readonly LedgerEntry[], read: UpgradeProposal): readonly DiscardedProposal[] {
   const keysOf = new Map<string, Set<string>>()
   const add = (hash: string, keyIds: readonly string[]): void =>
     void keysOf.set(hash, new Set([...(keysOf.get(hash) ?? []), ...keyIds]))

@@ -36,7 +36,7 @@ const toleranceMs = 5 * 60_000
  *
  * @throws Refused if the clock differs by more than 5 minutes, unless `trustClock` is set
  */
-export async function assertClock(options: KeystoreOptions, io: Io): Promise<void> {
+async function assertClock(options: KeystoreOptions, io: Io): Promise<void> {
   if (options.trustClock === true) return
   const { clock } = await withPeer(options, io, async client => client.status())
   const aheadMs = io.now() - Date.parse(clock.now) + (clock.aheadMs ?? 0)

@@ -8,14 +8,18 @@ import {
   supersederOf,
   type VersionLog,
   comparePhases,
-  occupiesLimit
+  occupiesLimit,
+  plural,
+  shortPeer,
+  stateOf,
+  phaseWords
 } from '@instar/core'
 import type { NeighbourStatus, PeerStatus } from '@instar/node/control'
 import { withPeer } from '../control/connect.js'
 import { CheckFailed } from '../exit-code.js'
 import type { Io } from '../io.js'
 import type { PeerOptions } from '../options/global.js'
-import { shortPeer } from '../output/peer-name.js'
+import { detailOf } from '../output/status-text.js'
 
 // These functions read from a peer's status how far the published versions have come, and what that means for the next version.
 
@@ -46,10 +50,10 @@ export function livePeersOf(status: PeerStatus): readonly PeerProgress[] {
 }
 
 /** Describes how a version has failed at a peer, or returns undefined. */
-export function failureAt({ peer, versions }: PeerProgress, version: number): string | undefined {
+function failureAt({ peer, versions }: PeerProgress, version: number): string | undefined {
   const failed = versions.find(each => each.version === version && reportsFailure(each))
   if (failed === undefined) return undefined
-  return `Version ${version} failed at peer ${shortPeer(peer)}: ${(failed.reason ?? failed.phase).replace(/\.$/, '')}`
+  return `Version ${version} failed at peer ${shortPeer(peer)}: ${(failed.reason ?? phaseWords(failed.phase)).replace(/\.$/, '')}`
 }
 
 /** Whether a peer is rolling back, and no attempt has failed so far. */
@@ -80,7 +84,7 @@ export function badVersionsOf(log: VersionLog, status: PeerStatus): readonly Bad
 }
 
 /** Whether the last version of the log has no upgrade for this peer. */
-export function isWithoutUpgrade(log: VersionLog, peer: PeerProgress): boolean {
+function isWithoutUpgrade(log: VersionLog, peer: PeerProgress): boolean {
   const lineage = findLineage(log, peer.class, peer.running)
   return lineage !== undefined && lacksUpgrade(log, lineage, peer.running, log.length)
 }
@@ -145,7 +149,7 @@ export async function followRollOut(log: VersionLog, options: PeerOptions, io: I
     }
     if (pending.length === 0) {
       const silent = admittedPeersOf(status).filter(each => !each.reachable && each.floor < version).length
-      const later = silent === 0 ? '' : ` ${silent} silent peer(s) will get it when they return.`
+      const later = silent === 0 ? '' : ` ${plural(silent, 'silent peer')} will get it later.`
       const words = `Version ${version} is committed at ${peers.length} of ${peers.length} live peers.${later}`
       io.result({ ...counts, done: true, silent }, () => io.style('green', words))
       return
@@ -207,7 +211,6 @@ function stepOf(pending: readonly PeerProgress[], version: number): string | und
     .filter(({ phase, reason }) => reason !== undefined || occupiesLimit(phase))
     .sort((a, b) => comparePhases(b.phase, a.phase))
   if (first === undefined) return undefined
-  // Every switch passes these phases, even if it has no transform.
-  const phase = ['draining', 'transforming', 'activating'].includes(first.phase) ? 'switching' : first.phase
-  return `${shortPeer(first.peer)} ${phase}${first.reason === undefined ? '' : `: ${first.reason}`}`
+  const detail = detailOf(first)
+  return `${shortPeer(first.peer)} ${stateOf(first.phase)}${detail === undefined ? '' : `: ${detail}`}`
 }

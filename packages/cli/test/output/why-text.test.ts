@@ -1,12 +1,13 @@
 import type { Why } from '@instar/node/control'
 import { expect, it } from 'vitest'
 import type { Output } from '../../src/io.js'
+import { PeerNames } from '../../src/output/peer-names.js'
 import { whyText } from '../../src/output/why-text.js'
 
-const output = { style: (_: string, text: string) => text } as unknown as Output
+const output = { style: (_: string, text: string) => text, names: new PeerNames() } as unknown as Output
 
 it('follows a wait from peer to peer', () => {
-  const gate = { gate: 'schedule', open: false, rule: 'R15', reason: 'rolling: 1 at a time', kind: 'peers' } as const
+  const gate = { gate: 'schedule', open: false, reason: 'rolling: 1 at a time', kind: 'peers' } as const
   const chain = [
     { peer: '12D3KooWbenbenben', phase: 'waiting', reason: 'it waits for cleo' },
     { peer: '12D3KooWcleocleo', phase: 'trial', reason: 'its trial must last 1 min' }
@@ -16,7 +17,7 @@ it('follows a wait from peer to peer', () => {
   const why: Why = { peer: 'me', self: true, summary: '', facades: [], versions: [version], faults: [] }
   const lines = whyText(why, output, 0) as readonly string[]
   expect(lines.slice(-3)).toEqual([
-    '  schedule closed rolling: 1 at a time [R15] Waits for …enbenben.',
+    '  schedule closed rolling: 1 at a time. Waits for …enbenben.',
     '           …enbenben (waiting): it waits for cleo',
     '             …cleocleo (trial): its trial must last 1 min'
   ])

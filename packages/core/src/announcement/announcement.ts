@@ -3,7 +3,7 @@ import { parseBoundedJson, toCanonicalJson, type Json } from '../codec/json.js'
 import { chainIdPrefix, className, groupName, hexDigest, peerIdText, versionNumber } from '../descriptor/fields.js'
 import { isFailurePhase, phases } from '../phase.js'
 import { accept, reject, type Verdict } from '../verdict.js'
-import { labelsSchema } from '../descriptor/labels.js'
+import { labelsSchema, peerNamePattern } from '../descriptor/labels.js'
 import { runSchema } from './duplicate-run.js'
 
 /**
@@ -66,6 +66,8 @@ const announcementSchema = z.strictObject({
   format: z.literal(1),
   network: hexDigest,
   peer: peerIdText,
+  /** The name that the operator has given to the peer. It is only for display: any peer can announce any name. */
+  name: z.string().regex(peerNamePattern).optional(),
   class: className,
   groups: z.array(groupName).max(16),
   /** The labels that the operator has given to the peer, if any. */

@@ -1,7 +1,7 @@
 import * as z from 'zod'
 import { maybeParseJson } from '../codec/json.js'
 import { defined } from '../defined.js'
-import { durationWords } from './duration-words.js'
+import { durationWords } from '../words.js'
 import { durationUpTo } from './fields.js'
 import type { Program } from './program.js'
 

@@ -24,3 +24,24 @@ export function flawOfLabels(labels: Labels): string | undefined {
     ? `A peer has at most ${labelsMax} labels, but this one has ${entries.length}.`
     : undefined
 }
+
+/** A name cannot imitate an option, a peer id, a shortened id or a serial number, and has no look-alikes from other alphabets. */
+export const peerNamePattern = /^[a-z0-9][a-z0-9-]{0,29}$/
+
+/** Returns a sentence that explains why the name of a peer is invalid, or undefined if it is valid. */
+export function flawOfPeerName(name: string): string | undefined {
+  return peerNamePattern.test(name)
+    ? undefined
+    : `"${name}" is not a valid name for a peer: use up to 30 lower-case letters, digits and hyphens, and begin with a letter or digit.`
+}
+
+/** Derives a valid name for a peer from any text. */
+export function toPeerName(text: string): string {
+  return (
+    text
+      .toLowerCase()
+      .match(/[a-z0-9]+/g)
+      ?.join('-')
+      .slice(0, 30) ?? 'peer'
+  )
+}

@@ -1,4 +1,4 @@
-import { isFailurePhase, type Phase } from '../phase.js'
+import { isFailurePhase, type Phase, phaseWords } from '../phase.js'
 import type { Now } from '../now.js'
 import { newestKnown, type PeerState } from '../state/state.js'
 import type { CountedPeer } from '../roster/counted-peer.js'
@@ -42,7 +42,7 @@ export function healthGate(state: PeerState, version: number, now: Now): GateSta
     return closed(
       'health',
       '§1',
-      `version ${version} failed here (${own.phase}): ${cause}; \`instar resume --local ${version}\` tries it again`,
+      `version ${version} failed here (${phaseWords(own.phase)}): ${cause}; \`instar resume --local ${version}\` tries it again`,
       [state.config.peer],
       { kind: 'failures' }
     )

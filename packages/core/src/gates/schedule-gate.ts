@@ -1,5 +1,5 @@
 import { defined } from '../defined.js'
-import { durationWords } from '../descriptor/duration-words.js'
+import { durationWords } from '../words.js'
 import { needsApproval, type Schedule } from '../descriptor/schedule.js'
 import { isServableBefore } from '../hosting/goal.js'
 import { refusedProgram } from '../hosting/programs.js'

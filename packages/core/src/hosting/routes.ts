@@ -48,14 +48,7 @@ export function servedRange(state: PeerState): readonly [number, number] | undef
     // Calls to a new version get the error `NotYet` until the version reaches the phase `introduced` (§2d).
     if (progress === undefined || phase === undefined || comparePhases(phase, 'introduced') < 0) break
     // Stop accepting calls to a failed or stopped version at once, even if the host process still has its code loaded.
-    if (
-      isFailurePhase(phase) ||
-      phase === 'withdrawn' ||
-      phase === 'halted' ||
-      phase === 'forked' ||
-      isLeftOut(progress)
-    )
-      break
+    if (isFailurePhase(phase) || phase === 'halted' || phase === 'forked' || isLeftOut(progress)) break
     high = version
   }
   const low = Math.max(state.lowest, goal.low)

@@ -46,6 +46,7 @@ function contentOf(state: PeerState, lineage: Lineage, now: Now): AnnouncementCo
   const served = servedRange(state)
   return {
     class: classAt(log, lineage, state.running).className,
+    ...defined({ name: state.config.name }),
     groups: [...state.config.groups],
     ...defined({ labels: Object.keys(state.config.labels).length === 0 ? undefined : { ...state.config.labels } }),
     ...loadOf(state),

@@ -1,5 +1,6 @@
 import { firstOf, type Sequence } from '../roster/sorted-list.js'
 import type { WaitKind } from './schedule-inputs.js'
+import { shortPeer } from '../words.js'
 
 /** A gate is a check that can block an upgrade. An upgrade can begin only while all four gates are open (§1). */
 export const gates = ['trust', 'health', 'limit', 'schedule'] as const
@@ -42,7 +43,7 @@ export function closed(
 
 /** Formats a list of peer ids for display: the last eight characters of the first three ids, then the number of remaining peers. */
 export function namePeers(peers: Sequence<string>): string {
-  const shown = firstOf(peers, 3).map(peer => `…${peer.slice(-8)}`)
+  const shown = firstOf(peers, 3).map(peer => shortPeer(peer))
   const more = peers.length - shown.length
   return more > 0 ? `${shown.join(', ')} and ${more} more` : shown.join(', ')
 }

@@ -1,4 +1,4 @@
-import { durationWords } from '../descriptor/duration-words.js'
+import { durationWords } from '../words.js'
 import type { HealthPolicy } from '../descriptor/health.js'
 import type { FailedCall } from './input.js'
 import type { Now } from '../now.js'

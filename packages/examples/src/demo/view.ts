@@ -1,4 +1,4 @@
-import { isSwitching, isFailurePhase, phases, type Phase } from '@instar/core'
+import { phases, stateOf } from '@instar/core'
 import type { ClientSummary } from './summary.js'
 import type { WatchedPeer } from './watch.js'
 
@@ -46,8 +46,8 @@ export function renderFrame(frame: Frame, size: ViewSize, paint: Paint): readonl
 
 const eventsMax = 9
 
-function peerLine(name: string, runs: string, serves: string, phase: string, why: string): string {
-  return `${name.padEnd(6)}${runs.padEnd(6)}${serves.padEnd(8)}${phase.padEnd(14)}${why}`
+function peerLine(name: string, runs: string, serves: string, state: string, why: string): string {
+  return `${name.padEnd(6)}${runs.padEnd(6)}${serves.padEnd(8)}${state.padEnd(14)}${why}`
 }
 
 function peerRow(peer: WatchedPeer, all: readonly WatchedPeer[], columns: number, paint: Paint): string {
@@ -56,23 +56,15 @@ function peerRow(peer: WatchedPeer, all: readonly WatchedPeer[], columns: number
     const text = cut(peerLine(peer.name, '', '', peer.state, ''), columns)
     return peer.state === 'killed' ? paint('red', text) : paint('dim', text)
   }
-  const phase = peer.phase === '' && status.running.version === 2 ? 'committed' : peer.phase
+  const phase = phases.find(each => each === peer.phase) ?? (status.running.version === 2 ? 'committed' : undefined)
+  const state = phase === undefined ? '' : stateOf(phase)
   const why = withNames(peer.reason, all)
-  const text = cut(peerLine(peer.name, `v${status.running.version}`, servedText(status.served), phase, why), columns)
-  return phase === '' ? text : text.replace(phase, paintPhase(phase, paint))
+  const text = cut(peerLine(peer.name, `v${status.running.version}`, servedText(status.served), state, why), columns)
+  return state === '' || state === 'waiting' ? text : text.replace(state, paint(colours[state], state))
 }
 
-/** Colours a phase, so that an upgrading peer looks different from a failed peer (R18). */
-function paintPhase(phase: string, paint: Paint): string {
-  if (!isPhase(phase)) return phase
-  if (isFailurePhase(phase)) return paint('red', phase)
-  if (isSwitching(phase) || phase === 'trial') return paint('cyan', phase)
-  return phase === 'committed' ? paint('green', phase) : phase
-}
-
-function isPhase(text: string): text is Phase {
-  return (phases as readonly string[]).includes(text)
-}
+/** An upgrading peer looks different from a failed peer (R18). */
+const colours = { upgrading: 'cyan', trial: 'cyan', committed: 'green', failed: 'red', stopped: 'red' } as const
 
 function servedText(served: readonly [number, number] | undefined): string {
   if (served === undefined) return 'nothing'

@@ -1,5 +1,5 @@
 import type { ControlEvent, LocalPeer, PeerStatus } from '@instar/local-network'
-import { messageOf, unlessAborted } from '@instar/core'
+import { messageOf, unlessAborted, shortPeer } from '@instar/core'
 
 export interface WatchedPeer {
   readonly name: string
@@ -55,7 +55,7 @@ export class Watch {
   follow(peer: LocalPeer): void {
     const entry = this.of(peer.name)
     entry.state = 'running'
-    entry.shortId = `…${peer.id.slice(-8)}`
+    entry.shortId = shortPeer(peer.id)
     void this.#followEvents(entry, peer)
     this.#changed()
   }

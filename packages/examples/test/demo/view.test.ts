@@ -44,7 +44,7 @@ describe('the live view', () => {
 
   it('shows an upgrading peer in cyan and a killed one in red', () => {
     const lines = renderFrame(frame, { columns: 80, rows: 24 }, (style, text) => `<${style}>${text}</>`)
-    expect(lines.find(line => line.includes('ada'))).toContain('<cyan>transforming</>')
+    expect(lines.find(line => line.includes('ada'))).toContain('<cyan>upgrading</>')
     expect(lines.find(line => line.includes('dan'))).toMatch(/^<red>dan +killed/)
   })
 

@@ -1,14 +1,14 @@
 import { setNewest, defined, type CallError, type CallErrorCode } from '@instar/core'
 import type { FacadeDescription, SimulationFailed } from '@instar/simulator-runtime/host'
 import type { ProgramOutput } from '../program/program-commands.js'
-import type { HostEnding } from './host-ending.js'
+import { versionShown, type HostEnding } from './host-ending.js'
 import type { HostCallHeader } from '../protocol/host-port.js'
 import type { HostProcess } from './host-process.js'
 
 /** A failure of one method at one version, for `instar why`. Repeated failures of the same kind are counted. */
 export interface Fault {
   readonly className: string
-  readonly revision: number
+  readonly version: number
   readonly role: FacadeDescription['role'] | undefined
   /** The name of the failed method, or an empty string if unknown. */
   readonly method: string
@@ -35,7 +35,7 @@ export class FaultRecord {
   }
 
   add(fault: Omit<Fault, 'count' | 'lastWallMs'>): void {
-    const key = `${fault.revision} ${fault.method} ${fault.kind}`
+    const key = `${fault.version} ${fault.method} ${fault.kind}`
     const count = (this.#faults.get(key)?.count ?? 0) + 1
     setNewest(this.#faults, key, { ...fault, count, lastWallMs: this.#wallMs() }, faultsMax)
   }
@@ -69,13 +69,13 @@ export class FaultReporter {
     { className, revision, method, remainingMs }: HostCallHeader,
     error: CallError,
     elapsedMs: number,
-    facades: readonly FacadeDescription[]
+    host: HostProcess | undefined
   ): void {
     const isLate = error.code === 'DeadlineExceeded' && elapsedMs >= remainingMs * lateShare
     if (!isLate && !faultCodes.has(error.code)) return
-    const role = facades.find(each => each.revision === revision)?.role
+    const role = host?.facades.find(each => each.revision === revision)?.role
     const cause = isLate ? `it did not answer within ${Math.round(remainingMs)} ms` : error.detail.message
-    this.#report({ className, revision, role, method, kind: error.code, cause })
+    this.#report({ className, version: versionShown(revision, host?.plan), role, method, kind: error.code, cause })
   }
 
   /** Reports that a simulation object failed and is no longer served. Drops duplicates, because every restarted host repeats the report. */
@@ -85,15 +85,15 @@ export class FaultReporter {
     if (this.#reported.size >= reportedMax) this.#reported.clear()
     this.#reported.add(key)
     const className = host.facades.find(each => each.revision === revision)?.className ?? host.plan.className
-    this.#report({ className, revision, role, method: '', kind: 'Withdrawn', cause })
+    this.#report({ className, version: revision, role, method: '', kind: 'Withdrawn', cause })
   }
 
-  hostEnded({ blame, kind, cause, by }: HostEnding): void {
+  hostEnded({ blame, kind, cause, by }: HostEnding, { plan }: HostProcess): void {
     if (kind === undefined || blame === undefined) return
     const { className, revision, role, method } = blame
     this.#report({
       className,
-      revision,
+      version: versionShown(revision, plan),
       role,
       method,
       kind: faultKinds[kind],

@@ -208,14 +208,18 @@ const namedMax = 3
 
 /** Says how a host process ended, and which methods were running. The sentence has no full stop. */
 function sentenceOf(exit: ProcessExit, plan: HostPlan, ran: readonly Running[]): string {
-  const names = ran.slice(0, namedMax).map(runningName).join('; ')
+  const names = ran
+    .slice(0, namedMax)
+    .map(each => `${each.className} version ${versionShown(each.revision, plan)}, ${each.method}`)
+    .join('; ')
   const more = ran.length > namedMax ? ` and ${ran.length - namedMax} more` : ''
   const during = names === '' ? '' : `, while ${names}${more} ran`
   return `${whatHappened(exit, plan)}${during}`
 }
 
-function runningName({ className, revision, method }: Running): string {
-  return `${className} version ${revision}, ${method}`
+/** Returns the version by which users know the code of a contract revision. A patch changes the object's version, but not its revision. */
+export function versionShown(revision: number, plan: HostPlan | undefined): number {
+  return revision === plan?.object.revision ? plan.object.version : revision
 }
 
 function whatHappened(exit: ProcessExit, { limits }: HostPlan): string {

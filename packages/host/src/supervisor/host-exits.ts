@@ -46,7 +46,7 @@ export class HostExits {
     const ending = judge(exit, plan, facades, this.#gate.underWay(channel))
     // Ignore the exit of a host that was not serving calls. The peer stopped that host, so the service's code is not at fault.
     if (wasServing) {
-      this.#faults.hostEnded(ending)
+      this.#faults.hostEnded(ending, host)
       if (ending.culprit !== undefined) this.bans.add(ending.culprit, ending.cause)
     }
     this.#gate.ended(channel, call => didCrashHost(ending, call), ending.cause)

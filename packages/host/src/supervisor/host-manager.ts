@@ -162,8 +162,7 @@ export class HostManager implements HostPort {
       now,
       retryAfterMs: init.retryAfterMs ?? retryAfterMsDefault,
       health: init.health,
-      onFailed: (header, error, elapsedMs) =>
-        this.#faults.callFailed(header, error, elapsedMs, this.#serving?.host.facades ?? [])
+      onFailed: (header, error, elapsedMs) => this.#faults.callFailed(header, error, elapsedMs, this.#serving?.host)
     })
     this.#faults = new FaultReporter(fault => init.onFault?.(fault))
     this.#exits = new HostExits(this.#gate, this.#faults, init)
@@ -194,7 +193,7 @@ export class HostManager implements HostPort {
    */
   async switchHost(plan: HostPlan, options: SwitchOptions = {}): Promise<SwitchResult> {
     const { now, log } = this.#init
-    invariant(this.#runningSwitch === undefined, 'at most one switchHost is under way (§11)')
+    invariant(this.#runningSwitch === undefined, 'at most one switchHost is under way')
     invariant(!this.#stopped, 'a stopped host manager starts no host')
     const cancel = new AbortController()
     const signal = options.signal === undefined ? cancel.signal : AbortSignal.any([options.signal, cancel.signal])

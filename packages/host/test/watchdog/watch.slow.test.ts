@@ -20,7 +20,7 @@ describe('a host whose code blocks the main thread', () => {
       detail: { executed: 'unknown' }
     })
     expect(exits).toMatchObject([{ ending: { kind: 'stalled', blame: { revision: 1, role: 'object', method } } }])
-    expect(faults).toMatchObject([{ className: 'Counter', revision: 1, method, kind: 'HostStalled' }])
+    expect(faults).toMatchObject([{ className: 'Counter', version: 1, method, kind: 'HostStalled' }])
 
     expect(await manager.switchHost(planOf())).toMatchObject({ ok: true })
     expect(await call('add', [1])).toBe('answered')
@@ -53,7 +53,7 @@ describe('a host whose code blocks the main thread', () => {
     expect(exits).toMatchObject([
       { ending: { kind: 'stalled', blame: { className: 'Counter', revision: 2, role: 'future', method: '$add' } } }
     ])
-    expect(faults).toMatchObject([{ revision: 2, role: 'future', method: '$add', kind: 'HostStalled' }])
+    expect(faults).toMatchObject([{ version: 2, role: 'future', method: '$add', kind: 'HostStalled' }])
   })
 
   it("gives an admitted peer's outbox a session quota of its own, and ignores that claim of a stranger", async () => {
@@ -91,7 +91,7 @@ describe('a host whose code fills the memory', () => {
       code: 'OutOfContract',
       message: expect.stringMatching(sentence) as string
     })
-    expect(faults).toMatchObject([{ className: 'Counter', revision: 1, method, kind: 'OutOfMemory' }])
+    expect(faults).toMatchObject([{ className: 'Counter', version: 1, method, kind: 'OutOfMemory' }])
     expect(await manager.switchHost(planOf())).toMatchObject({ ok: true })
     expect(await call('get')).toBe('answered')
   })

@@ -1,7 +1,7 @@
 import { constants, existsSync } from 'node:fs'
 import { chmod, copyFile, lstat, mkdir, open, rm, statfs, symlink } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { bundleBytes, errorCodeOf, InstarError, type Manifest, type ManifestFile } from '@instar/core'
+import { bundleBytes, errorCodeOf, InstarError, type Manifest, type ManifestFile, sizeWords } from '@instar/core'
 import { chunksOf, forEachFile, linkText, pathInside, readChunkAt, sha256, type ChunkRef } from './bundle-folder.js'
 
 /** Paths of local files, keyed by file hash. A new bundle can copy these files instead of downloading them. */
@@ -19,7 +19,7 @@ export async function assertRoom(folder: string, manifest: Manifest): Promise<vo
   const { bavail, bsize } = await statfs(dirname(folder))
   const neededBytes = bundleBytes(manifest) + manifest.files.length * bsize + spareBytes
   if (bavail * bsize >= neededBytes) return
-  const needed = `${Math.ceil(neededBytes / 1024 ** 2)} MiB`
+  const needed = sizeWords(neededBytes)
   throw new InstarError(
     'DiskFull',
     `The program's files need ${needed} of free space in the data directory: free some disk space.`

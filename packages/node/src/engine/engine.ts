@@ -13,7 +13,8 @@ import {
   type JournalEntry,
   type PeerConfig,
   type PeerState,
-  type Routes
+  type Routes,
+  phaseWords
 } from '@instar/core'
 import type { Logger } from 'pino'
 import type { Journal } from '../storage/journal.js'
@@ -199,7 +200,7 @@ function notStored(thrown: unknown): InstarError {
 
 function logEntry(log: Logger, entry: JournalEntry): void {
   if (entry.type === 'phase' && entry.cause !== undefined)
-    log.warn({ entry }, `version ${entry.version} is ${entry.phase}: ${entry.cause}`)
+    log.warn({ entry }, `version ${entry.version} is ${phaseWords(entry.phase)}: ${entry.cause}`)
   else log.info({ entry }, 'journal')
 }
 

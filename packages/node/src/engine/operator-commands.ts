@@ -1,4 +1,4 @@
-import { defined, InstarError, upgradeAt, type OperatorCommand } from '@instar/core'
+import { defined, InstarError, upgradeAt, type OperatorCommand, phaseWords } from '@instar/core'
 import type { Engine } from './engine.js'
 
 /** @throws InstarError BadInput if the version is not on trial or cannot be rolled back */
@@ -8,7 +8,7 @@ export function assertCanRollBack({ state }: Engine, version: number): void {
   if (lineage === undefined || version !== running || phase !== 'trial')
     throw new InstarError(
       'BadInput',
-      `Version ${version} is not on trial here (${phase ?? 'it has no phase'}): only a trial rolls back.`
+      `Version ${version} is not on trial here (${phase === undefined ? 'unknown' : phaseWords(phase)}): only a trial rolls back.`
     )
   if (upgradeAt(log, lineage, version)?.back === 'none')
     throw new InstarError(

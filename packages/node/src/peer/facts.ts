@@ -11,6 +11,7 @@ export function coreConfig(peer: string, config: PeerConfiguration, isFirst: boo
     peer,
     className: config.className,
     groups: config.groups,
+    name: config.name,
     labels: config.labels,
     instar: instarVersion,
     // Two kinds of peers start without waiting for other peers: the first peer of a network, and a peer without bootstrap addresses.

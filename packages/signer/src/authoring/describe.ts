@@ -1,4 +1,4 @@
-import { InstarError, messageOf, toOneLine, type Json } from '@instar/core'
+import { InstarError, messageOf, toOneLine, type Json, plural } from '@instar/core'
 import { field } from '../metadata/canonical.js'
 import type { TrustState } from '../trust/state.js'
 import { kinds } from './kind-table.js'
@@ -7,7 +7,7 @@ import { numberOf, roleOf } from './propose.js'
 import { baseOf, registerOf } from './register.js'
 import { assertFits, isPublished } from './sign.js'
 import { quorumsOf, type Quorum } from './signatures.js'
-import { listOf, plural, short } from '../text.js'
+import { listOf, short } from '../text.js'
 
 /**
  * Describes in words what a signer approves by signing this proposal. Each string is one line, even if an author's text contains line

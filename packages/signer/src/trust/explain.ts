@@ -1,5 +1,5 @@
-import { parseDescriptor } from '@instar/core'
-import { plural, short } from '../text.js'
+import { parseDescriptor, plural } from '@instar/core'
+import { short } from '../text.js'
 import { delegatedRoles, topLevelRoles, type DelegatedRole, type MetadataRole } from '../metadata/document.js'
 import { keepNone } from '../metadata/root.js'
 import { toleranceOf } from '../metadata/tolerance.js'

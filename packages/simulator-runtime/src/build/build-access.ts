@@ -38,7 +38,7 @@ export class OldAccess implements Access {
   }
 
   write(): void {
-    throw new TypeError('a transform cannot change the old state (R13)')
+    throw new TypeError('a transform cannot change the old state')
   }
 
   entries(range: KeyRange, reverse: boolean, limit: number): EntrySource {

@@ -159,7 +159,7 @@ const byKeyOnly: Access = {
     throw new TypeError('a mapping cannot read the state that it builds')
   },
   write: () => {
-    throw new TypeError('a transform cannot change the old state (R13)')
+    throw new TypeError('a transform cannot change the old state')
   },
   entries: () => {
     throw new TypeError('a mapping can read other entries only by key, not in ranges')

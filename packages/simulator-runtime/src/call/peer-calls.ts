@@ -107,7 +107,7 @@ export function toSend({ facade, peer, contract, name, method, args }: PeerCall,
 export function mayNotSend(kind: ScopeKind, facade: Facade): CallError {
   const why =
     kind === 'shadow'
-      ? 'a shadow cannot send calls (R14); the command that it follows has sent them already'
+      ? 'a shadow cannot send calls; the command that it follows has sent them already'
       : kind === 'flow'
         ? 'a flow has no commit to wait for: use ctx.peer(…), or send the call in a command of this object'
         : 'a query cannot change anything: make the method a command'

@@ -175,7 +175,7 @@ function facadeCode(
     const run = prototype[name]
     const disallowed = code.disallow[name]
     if (typeof run !== 'function' && disallowed === undefined) {
-      throw new TypeError(`its class lacks the method ${name} of the contract ${contract.name} (R6)`)
+      throw new TypeError(`its class lacks the method ${name} of the contract ${contract.name}`)
     }
     methods.set(name, {
       name,

@@ -191,7 +191,7 @@ export class ViewAccess extends Revocable implements Access {
 
   write(): void {
     this.assertOpen()
-    throw new TypeError('a shadow cannot change its delegate through a view (§7)')
+    throw new TypeError('a shadow cannot change its delegate through a view')
   }
 
   entries(range: KeyRange, reverse: boolean, limit: number): EntrySource {

@@ -219,7 +219,7 @@ describe('a transform', () => {
     object = await createTestObject({ versions: [v1, v2(transform)], directory })
     await expect(object.upgrade()).rejects.toMatchObject({
       code: 'TransformFailed',
-      message: expect.stringContaining('R13') as unknown
+      message: expect.stringContaining('cannot change the old state') as unknown
     })
   })
 })

@@ -108,7 +108,7 @@ describe('a call that a command sends after its commit', () => {
     await sender.introduce(2)
     expect(await sender.at(1, bank).deposit(666)).toBe(666)
     await expect(sender.at(2, bank2).deposit(1)).rejects.toMatchObject({ code: 'NotYet' })
-    expect(warnings.join()).toContain('a shadow cannot send calls (R14)')
+    expect(warnings.join()).toContain('a shadow cannot send calls')
     expect(post.sent).toEqual([])
   })
 

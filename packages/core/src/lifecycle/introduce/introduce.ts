@@ -1,5 +1,5 @@
 import { isOnSameState, type ClassUpgrade } from '../../descriptor/descriptor.js'
-import { durationWords } from '../../descriptor/duration-words.js'
+import { durationWords } from '../../words.js'
 import type { HostPlan } from '../../host-plan/host-plan.js'
 import { loadingGates } from '../../gates/all-gates.js'
 import { classAt, supersederOf, upgradeAt } from '../../version-log/version-log.js'
@@ -62,7 +62,6 @@ function isSettledIntroduction(progress: VersionProgress): boolean {
     progress.phase !== 'introducing' &&
     progress.phase !== 'probation' &&
     progress.phase !== 'introduceFailed' &&
-    progress.phase !== 'withdrawn' &&
     progress.phase !== 'halted' &&
     progress.phase !== 'forked'
   )

@@ -1,5 +1,5 @@
 import type { ClassUpgrade } from '../../descriptor/descriptor.js'
-import { durationWords } from '../../descriptor/duration-words.js'
+import { durationWords, sizeWords } from '../../words.js'
 import { canRunOn, type Needs } from '../../descriptor/needs.js'
 import { keepsSnapshot } from '../../descriptor/program.js'
 import { canRun } from '../../descriptor/runtime.js'
@@ -187,15 +187,4 @@ function lostBundles(turn: Turn, version: number, step: PreflightStep): string[]
 function planToCome(state: PeerState, version: number): HostPlan {
   const low = rollbackTargetOf(state, version)
   return planOf(state, { object: version, high: version, low, rollBack: false }, 0)
-}
-
-/** Formats a size, coarsely rounded. The text goes into announcements, and exact sizes would trigger a new announcement at every change. */
-function sizeWords(bytes: number): string {
-  let size = bytes / (1024 * 1024)
-  let unit = 'MiB'
-  if (size >= 1000) {
-    size /= 1024
-    unit = 'GiB'
-  }
-  return `${size >= 10 ? Math.round(size) : Math.round(size * 10) / 10} ${unit}`
 }

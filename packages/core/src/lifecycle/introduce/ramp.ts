@@ -116,7 +116,7 @@ export function waitForTurn(
     ramp.waits = { ahead: place.ahead, untilMonoMs: ramp.sinceMonoMs + place.periods * periodMs }
     wakeAtMono(turn, ramp.waits.untilMonoMs)
     const firstWords = first === 1 ? 'one peer introduces' : `${first} peers introduce`
-    return `${firstWords} it first; this peer waits until the new code has proved stable there (§2b: ${namePeers(place.ahead)})`
+    return `${firstWords} it first; this peer waits until the new code has proved stable there (${namePeers(place.ahead)})`
   }
   ramp.waits = undefined
   if (place.may === 'goSpread') {
@@ -124,7 +124,7 @@ export function waitForTurn(
     ramp.turn ??= { monoMs: now.monoMs + waitMs, wallMs: now.wallMs + waitMs }
     if (now.monoMs < ramp.turn.monoMs) {
       wakeAtMono(turn, ramp.turn.monoMs)
-      return `the first peers have had their turn; the others follow one by one, and this peer starts at ${new Date(ramp.turn.wallMs).toISOString()} (§2b)`
+      return `the first peers have had their turn; the others follow one by one, and this peer starts at ${new Date(ramp.turn.wallMs).toISOString()}`
     }
   }
   ramp.isOpen = true
@@ -185,5 +185,5 @@ function standing({ announcement, committed, isOwnClass, isReachable }: CountedP
 }
 
 function isGivenUp(phase: Phase): boolean {
-  return phase === 'withdrawn' || phase === 'rollingBack' || phase === 'diverged'
+  return phase === 'rollingBack' || phase === 'diverged'
 }

@@ -1,6 +1,6 @@
 import { healthGate } from '../../gates/health-gate.js'
 import { trustGate } from '../../gates/trust-gate.js'
-import { durationWords } from '../../descriptor/duration-words.js'
+import { durationWords } from '../../words.js'
 import type { HostPlan } from '../../host-plan/host-plan.js'
 import { chainIdPrefix, upgradeAt } from '../../version-log/version-log.js'
 import { backoffMs } from '../../config.js'
@@ -41,7 +41,7 @@ export function rehearseBeforeUpgrade(turn: Turn, progress: VersionProgress): st
   if (state.host.status === 'down' && isLooping(turn)) return undefined
   const hasTransform = state.lineage !== undefined && upgradeAt(state.log, state.lineage, version)?.transform !== 'none'
   const subject = hasTransform ? 'its transform' : 'the new release'
-  const onCopy = `on a copy of the state${hasTransform ? ' (R13)' : ''}`
+  const onCopy = 'on a copy of the state'
   if (rehearsal.effect !== undefined) return `testing ${subject} ${onCopy}`
   const tried =
     rehearsal.cause === undefined ? undefined : `${subject} could not be tried yet: ${rehearsal.cause}; it is retried`
@@ -187,11 +187,11 @@ export function pauseReason(state: Readonly<PeerState>, progress: VersionProgres
   const passed = rehearsalOf(state, progress)
   if (passed === undefined) return {}
   return {
-    reason: `calls will wait about ${durationWords(Math.max(1, passed.pauseMs))}, based on a rehearsal with ${sizeWords(passed)}`
+    reason: `calls will wait about ${durationWords(Math.max(1, passed.pauseMs))}, based on a rehearsal with ${contentWords(passed)}`
   }
 }
 
-function sizeWords({ entries, files }: RehearsedState): string {
+function contentWords({ entries, files }: RehearsedState): string {
   const parts = [entries > 0 || files === 0 ? `${entries} entries` : '', files > 0 ? `${files} files` : '']
   return parts.filter(part => part !== '').join(' and ')
 }

@@ -13,7 +13,7 @@ import { defined } from '../../defined.js'
 import { maybeRollBackForRepair } from './revert.js'
 
 /** The phases after a failure. A version leaves them only when it is resumed (§4). A halt does not change them. */
-const givenUp: ReadonlySet<Phase> = new Set<Phase>(['introduceFailed', 'failed', 'rolledBack', 'withdrawn'])
+const givenUp: ReadonlySet<Phase> = new Set<Phase>(['introduceFailed', 'failed', 'rolledBack'])
 
 /**
  * Stops work on halted, forked and superseded versions, and resumes the work once the cause is gone (P1). The result depends only on the

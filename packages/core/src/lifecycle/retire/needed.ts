@@ -1,5 +1,5 @@
 import { bundlesOfUpgrade } from '../../descriptor/descriptor.js'
-import { durationWords } from '../../descriptor/duration-words.js'
+import { durationWords } from '../../words.js'
 import { admittedPeers, byPeer, isAdmitted, type RosterEntry } from '../../roster/entry.js'
 import { classAt } from '../../version-log/version-log.js'
 import { bundlesOf } from '../../hosting/goal.js'

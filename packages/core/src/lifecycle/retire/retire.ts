@@ -13,6 +13,7 @@ import { lastUseOf, recordUnusedTime, servingMs } from './unused-time.js'
 import type { PeerState } from '../../state/state.js'
 import { newProgress, setPhase, wakeAtMono, wakeAtWall, type Turn } from '../../state/turn.js'
 import { defined } from '../../defined.js'
+import { durationWords, plural } from '../../words.js'
 
 /**
  * Stops serving old versions, lowest first (§14). A version is retired when all of these conditions hold:
@@ -125,7 +126,7 @@ function needOf(
   if (!trust.open) return { ...known, reason: `it is still served: ${trust.reason}` }
   if (notAfterMs !== undefined && now.wallMs >= notAfterMs) return { ...known, reason: undefined }
   if (behind.length > 0) {
-    const peers = behind.length === 1 ? '1 peer' : `${behind.length} peers`
+    const peers = plural(behind.length, 'peer')
     const names = namePeers(behind)
     return {
       ...known,
@@ -138,7 +139,7 @@ function needOf(
   if (timers !== undefined) return { ...known, quietLeftMs, reason: timers }
   if (quietLeftMs === 0) return { ...known, reason: undefined }
   // Leave the time of the last call out of the reason, or each call would trigger a new announcement.
-  return { ...known, quietLeftMs, reason: `it is retired after ${spanWords(rule.quietMs)} without a call` }
+  return { ...known, quietLeftMs, reason: `it is retired after ${durationWords(rule.quietMs, 'exact')} without a call` }
 }
 
 function timerReason({ host, log, lineage }: PeerState, version: number): string | undefined {
@@ -151,11 +152,6 @@ function timerReason({ host, log, lineage }: PeerState, version: number): string
 function toPeerBehind({ announcement: { peer, floor }, admission }: RosterEntry): PeerBehind {
   invariant(admission.by === 'certificate', 'only admitted peers keep a version from being retired')
   return { peer, floor, countsUntilMs: admission.untilMs }
-}
-
-function spanWords(ms: number): string {
-  if (ms >= 3_600_000) return `${Math.round(ms / 360_000) / 10} h`
-  return ms >= 60_000 ? `${Math.round(ms / 6_000) / 10} min` : `${ms / 1000} s`
 }
 
 /**

@@ -1,5 +1,5 @@
 import { defined } from '../../defined.js'
-import { durationWords } from '../../descriptor/duration-words.js'
+import { durationWords } from '../../words.js'
 import { healthPolicyOf } from '../../descriptor/health.js'
 import { healthGate } from '../../gates/health-gate.js'
 import { trustGate } from '../../gates/trust-gate.js'

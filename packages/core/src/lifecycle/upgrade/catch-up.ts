@@ -1,5 +1,5 @@
 import type { ClassUpgrade } from '../../descriptor/descriptor.js'
-import { durationWords } from '../../descriptor/duration-words.js'
+import { durationWords } from '../../words.js'
 import { open, type GateState } from '../../state/gate.js'
 import { healthGate } from '../../gates/health-gate.js'
 import { limitGate } from '../../gates/limit-gate.js'
@@ -159,7 +159,7 @@ function canBeWalked(turn: Turn, progress: VersionProgress): boolean {
   const { version, phase } = progress
   const { oneByOne } = state
   if (oneByOne !== undefined && version >= oneByOne.first && version <= oneByOne.last) return false
-  if (isFailurePhase(phase) || isStopped(phase) || phase === 'withdrawn') return false
+  if (isFailurePhase(phase) || isStopped(phase)) return false
   // If the machine lacked resources for this version, repeat the check until it passes.
   if (typeof preflight(turn, progress, progress.lack === undefined ? 'fetch' : 'upgrade') === 'object') return false
   const upgrade = state.lineage === undefined ? undefined : upgradeAt(state.log, state.lineage, version)

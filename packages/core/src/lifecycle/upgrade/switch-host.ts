@@ -1,4 +1,4 @@
-import { durationWords } from '../../descriptor/duration-words.js'
+import { durationWords } from '../../words.js'
 import { healthGate } from '../../gates/health-gate.js'
 import { trustGate } from '../../gates/trust-gate.js'
 import type { HostPlan, SwitchStage } from '../../host-plan/host-plan.js'

@@ -1,6 +1,6 @@
 import { waitsForMax, type AnnouncedWait } from '../../announcement/announcement.js'
 import { defined } from '../../defined.js'
-import { durationWords } from '../../descriptor/duration-words.js'
+import { durationWords } from '../../words.js'
 import { functionsOf, readsWholeClass, type Schedule } from '../../descriptor/schedule.js'
 import { mayBypassStrategy, nextWindowMs, overdueFromMs, scheduleOf } from '../../gates/schedule-gate.js'
 import { firstClosed } from '../../gates/all-gates.js'

@@ -1,4 +1,12 @@
-import { CallError, type CalledClass, type Routes, type VersionLog, contractIdOf, findSameContract } from '@instar/core'
+import {
+  CallError,
+  type CalledClass,
+  type Routes,
+  type VersionLog,
+  contractIdOf,
+  findSameContract,
+  shortPeer
+} from '@instar/core'
 import { Caller, type Call, type Channel, type ChannelPool, type RequestId, type RetryCounters } from '@instar/rpc'
 import { committedMethod, openSession, openSessionMethod } from '@instar/simulator-runtime/codec'
 import type { Router } from './router.js'
@@ -54,7 +62,7 @@ export class Outgoing {
   async call({ peer, request, ...call }: CallOut): Promise<Uint8Array> {
     // If this peer's service makes the call, add this peer to the call's trail of visited peers. An operator's call starts here and has no
     // trail.
-    const onward = call.hops === 0 ? call : { ...call, trail: `${call.trail} at …${this.#init.self.slice(-8)}` }
+    const onward = call.hops === 0 ? call : { ...call, trail: `${call.trail} at ${shortPeer(this.#init.self)}` }
     const isQueued = request !== undefined || call.method === openSessionMethod || call.method === committedMethod
     if (isQueued) return this.#sendQueued(peer, onward, request)
     return this.#notingFork(

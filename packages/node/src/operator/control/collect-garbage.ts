@@ -10,7 +10,8 @@ import {
   whyNotCleaned,
   type Fact,
   type PeerState,
-  type Staying
+  type Staying,
+  plural
 } from '@instar/core'
 import type { DataPaths, ScratchFolder } from '@instar/disk'
 import type { HostManager } from '@instar/host'
@@ -115,7 +116,7 @@ async function keptBundles(
   if (kept.length === 0) return []
   let bytes = 0
   for (const each of kept) bytes += await bytesAt(init.bundles.folderOf(each))
-  const name = kept.length === 1 ? '1 bundle' : `${kept.length} bundles`
+  const name = plural(kept.length, 'bundle')
   return [{ kind: 'bundle', name, bytes, because: bundles.because }]
 }
 

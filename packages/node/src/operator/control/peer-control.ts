@@ -22,7 +22,7 @@ import { toOverrides } from '../schema/policy-schema.js'
 import { assertMayGoNow, shownPolicy, type ShownRule } from '../settings/shown-policy.js'
 import type { Rpc } from '../../calls/rpc/rpc.js'
 import { ConfigControl, type ConfigControlInit } from '../settings/config-control.js'
-import { pageOfPeers } from '../status/known-peers.js'
+import { pageOfPeers, shownNames } from '../status/known-peers.js'
 import type { StatusReporter } from '../status/status-reporter.js'
 import { whyOf } from '../status/why.js'
 import { toShownQueuedCall } from '../status/outbox-status.js'
@@ -290,6 +290,11 @@ export class PeerController {
    */
   putFile(id: string, path: string, bytes: AsyncIterable<Uint8Array>): Promise<BundleState> {
     return this.#upload.putFile(id, path, bytes)
+  }
+
+  /** Returns the text to show for each known peer, by its id. */
+  names(): Record<string, string> {
+    return shownNames(this.#init.engine.state, readNow())
   }
 
   /** Creates a ticket, with which another peer can join. It contains the network id, the hash of the trust root, and addresses. */

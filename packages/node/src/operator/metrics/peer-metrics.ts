@@ -41,8 +41,8 @@ export class PeerMetrics {
     this.#init = init
   }
 
-  fault({ className, revision, method, kind }: Pick<Fault, 'className' | 'revision' | 'method' | 'kind'>): void {
-    const labels = { class: className, version: revision, method, kind }
+  fault({ className, version, method, kind }: Pick<Fault, 'className' | 'version' | 'method' | 'kind'>): void {
+    const labels = { class: className, version, method, kind }
     if (this.#faults.size >= faultsMax && !this.#faults.has(JSON.stringify(labels))) labels.method = 'others'
     const key = JSON.stringify(labels)
     this.#faults.set(key, { labels, count: (this.#faults.get(key)?.count ?? 0) + 1 })
@@ -74,7 +74,7 @@ function createReader(
     'kind',
     'outcome'
   ])
-  const disallowed = counter('instar_disallowed_total', 'Calls that a simulation object disallowed (R8).', [
+  const disallowed = counter('instar_disallowed_total', 'Calls that a simulation object disallowed.', [
     'class',
     'version',
     'method'

@@ -4,7 +4,7 @@ import * as requests from './requests.js'
 import { queuedCallListSchema, queuedCallTargetSchema } from './outbox.js'
 import { policyChangeSchema, policySchema } from './policy.js'
 import { configChangeSchema, configReportSchema } from './service-config.js'
-import { neighbourStatusSchema, peerPageSchema, peerStatusSchema } from './status.js'
+import { neighbourStatusSchema, peerPageSchema, peerStatusSchema, namesSchema } from './status.js'
 import { timerListSchema, timersClearedSchema, timerTargetSchema } from './timers.js'
 import { newTokenSchema, tokenListSchema, tokenNameSchema, tokenRequestSchema } from '../../calls/http/token-schema.js'
 import { whySchema } from './why.js'
@@ -47,6 +47,7 @@ export const components = {
   CallRequest: requests.callRequestSchema,
   CallAnswer: requests.callAnswerSchema,
   Contract: requests.contractSchema,
+  Names: namesSchema,
   Ticket: requests.ticketSchema,
   Log: requests.logSchema,
   Done: requests.doneSchema,

@@ -186,7 +186,7 @@ export const contractSchema = z.object({
       disallowed: z
         .string()
         .optional()
-        .describe('Why this peer refuses all calls of the method (R8). Absent if it does not.')
+        .describe('Why this peer refuses all calls of the method. Absent if it does not.')
     })
   )
 })

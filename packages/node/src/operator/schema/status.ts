@@ -12,7 +12,7 @@ const trustStatusSchema = z.object({
   root: count,
   targets: count,
   timestamp: count,
-  freshUntil: isoTime.optional().describe('The latest expiry among verified timestamps (§5).'),
+  freshUntil: isoTime.optional().describe('The latest expiry among verified timestamps.'),
   expired: z
     .array(z.string())
     .describe(
@@ -33,26 +33,24 @@ const trustStatusSchema = z.object({
     .describe('Absent if the peer has no online keys.'),
   fresh: z
     .boolean()
-    .describe(
-      'Whether the metadata are valid. With expired metadata, no upgrade begins, but running ones continue (P1).'
-    ),
-  forks: z.array(version).describe('Versions with two valid descriptors (R20). Peers do not upgrade to them.'),
+    .describe('Whether the metadata are valid. With expired metadata, no upgrade begins, but running ones continue.'),
+  forks: z.array(version).describe('Versions with two valid descriptors. Peers do not upgrade to them.'),
   forkSides: z
     .array(z.object({ version, descriptor: z.string(), revision: count, signedBy: z.array(z.string()) }))
     .describe('The descriptors of these versions, and the keys and revisions of targets that signed them.'),
   halts: z
     .array(z.object({ version, unload: z.boolean(), reason: z.string(), at: isoTime, signedBy: z.array(z.string()) }))
-    .describe('Halted versions (§4), since when they are halted, and the keys that signed the order.'),
+    .describe('Halted versions, since when they are halted, and the keys that signed the order.'),
   decisions: z
     .array(z.object({ version, keep: z.string() }))
-    .describe('Decisions of the root role on forked versions: the valid descriptor, or `none` (§6).')
+    .describe('Decisions of the root role on forked versions: the valid descriptor, or `none`.')
 })
 
 const versionStatusSchema = z.object({
   version,
   title: z.string(),
   phase: z.enum(phases),
-  reason: z.string().optional().describe('Why the version waits or has failed (R18).'),
+  reason: z.string().optional().describe('Why the version waits or has failed.'),
   since: isoTime.describe('When the phase began at this peer.'),
   held: z.boolean().describe('Whether the operator holds the version.'),
   progress: z
@@ -66,7 +64,7 @@ const versionStatusSchema = z.object({
     })
     .optional()
     .describe('The progress of the phase, in bytes, entries or stages of the switch.'),
-  trial: trialReportSchema.optional().describe('Present while the version is on trial (§15).'),
+  trial: trialReportSchema.optional().describe('Present while the version is on trial.'),
   rehearsed: z
     .object({
       at: isoTime,
@@ -85,7 +83,7 @@ const versionStatusSchema = z.object({
       diskBytes: count.describe('The disk space that the upgrade needs in addition to the current state.')
     })
     .optional()
-    .describe('The result of the rehearsal on a copy of the state (R13). Absent if there was none.'),
+    .describe('The result of the rehearsal on a copy of the state. Absent if there was none.'),
   lastPauseMs: z.number().optional().describe('How long calls waited during the last switch to the version.'),
   spread: z
     .object({
@@ -122,7 +120,7 @@ const neededVersionSchema = z.object({
 
 const hostStatusSchema = z.object({
   pid: z.int().optional().describe('Absent while no host process runs.'),
-  plan: count.describe('The number of the current host plan, which lists the code that the host process runs (§10).'),
+  plan: count.describe('The number of the current host plan, which lists the code that the host process runs.'),
   uptimeMs: z.number(),
   restarts: count,
   heldCalls: count.describe('Calls that wait for the host now.'),
@@ -145,7 +143,7 @@ const hostStatusSchema = z.object({
         .describe('A receiver whose first waiting call may have caused a ban of its method.')
     })
     .optional()
-    .describe('Calls to other peers that commands of the object have queued (§9), since the start of the host.'),
+    .describe('Calls to other peers that commands of the object have queued, since the start of the host.'),
   timers: count.optional().describe('The number of timers that the object has set.'),
   crashLoop: z.string().optional().describe('Present while the running version keeps crashing: how often, and why.'),
   lastError: z.string().optional()
@@ -163,11 +161,16 @@ export const certificateStatusSchema = z.object({
 /** The number of other peers in each category. The status uses counts, because a full list would be huge in a large network. */
 const peerCountsSchema = z.object({
   known: count.describe('All peers whose announcements this peer has, admitted or not.'),
-  admitted: count.describe('Admitted peers, which take part in upgrade decisions (R21).'),
+  admitted: count.describe('Admitted peers, which take part in upgrade decisions.'),
   silent: count.describe('Admitted peers that are unreachable.'),
   failing: count.describe('Admitted peers with a failed version or a crashing host.'),
   connected: count.describe('Known peers that are connected to this one now.')
 })
+
+const name = z
+  .string()
+  .optional()
+  .describe('The name that the peer has given itself. Several peers can have the same name.')
 
 const labels = z
   .record(z.string(), z.string())
@@ -177,6 +180,7 @@ export const neighbourStatusSchema = z.object({
   peer: z.string(),
   class: z.string(),
   groups: z.array(z.string()),
+  name,
   labels,
   instar: z.string().describe('The release of Instar that the peer has announced.'),
   epoch: z.int().min(1).describe('Increases with each start of the peer.'),
@@ -194,12 +198,12 @@ export const neighbourStatusSchema = z.object({
         .describe('Set if the trial has failed, but the peer keeps running the version.')
     })
   ),
-  lastHeardMs: z.number().describe("Milliseconds since the peer's last announcement, by the clock of this peer (§13)."),
+  lastHeardMs: z.number().describe("Milliseconds since the peer's last announcement, by the clock of this peer."),
   reachable: z.boolean(),
   connected: z.boolean(),
-  admitted: z.boolean().describe('Whether the peer is admitted, and so takes part in upgrade decisions (R21).'),
+  admitted: z.boolean().describe('Whether the peer is admitted, and so takes part in upgrade decisions.'),
   notAdmitted: z.string().optional().describe('Why the peer is not admitted.'),
-  certificate: certificateStatusSchema.optional().describe('The certificate that admits or admitted the peer (§5).')
+  certificate: certificateStatusSchema.optional().describe('The certificate that admits or admitted the peer.')
 })
 
 const callCountsSchema = z.object({
@@ -210,10 +214,10 @@ const callCountsSchema = z.object({
 
 const groupStatusSchema = z.object({
   group: z.string(),
-  configuration: z.int().min(1).describe('Increases with each signed configuration of the group (§3).'),
+  configuration: z.int().min(1).describe('Increases with each signed configuration of the group.'),
   membersCount: count,
   members: z.array(z.string()).describe('The first 20 members.'),
-  limit: z.int().min(1).describe('How many members may be down at once (R17).')
+  limit: z.int().min(1).describe('How many members may be down at once.')
 })
 
 const admissionStatusSchema = z.object({
@@ -234,6 +238,7 @@ export const peerStatusSchema = z.object({
   network: z.string(),
   class: z.string(),
   groups: z.array(z.string()),
+  name,
   labels,
   instar: z.string().describe('The release of Instar that this peer runs.'),
   epoch: z.int().min(1).describe('Increases with each start of this peer.'),
@@ -250,7 +255,7 @@ export const peerStatusSchema = z.object({
   diverged: version
     .optional()
     .describe(
-      'The peer has committed this version, but the root role has chosen another descriptor for it. So the peer refuses calls of this and later versions (§6).'
+      'The peer has committed this version, but the root role has chosen another descriptor for it. So the peer refuses calls of this and later versions.'
     ),
   clock: z
     .object({
@@ -277,7 +282,7 @@ export const peerStatusSchema = z.object({
   versions: z.array(versionStatusSchema).describe('All versions that are not retired at this peer, ascending.'),
   needed: z
     .array(neededVersionSchema)
-    .describe('Older versions that are still served, and which peers and callers need them (§14); ascending.'),
+    .describe('Older versions that are still served, and which peers and callers need them; ascending.'),
   host: hostStatusSchema,
   programLimits: programLimitsSchema.optional(),
   setAside: z
@@ -328,3 +333,6 @@ export type AdmissionStatus = z.infer<typeof admissionStatusSchema>
 export type CertificateStatus = z.infer<typeof certificateStatusSchema>
 export type CallCounts = z.infer<typeof callCountsSchema>
 export type PeerStatus = z.infer<typeof peerStatusSchema>
+
+/** The text to show for each known peer, by its id. */
+export const namesSchema = z.object({ names: z.record(z.string(), z.string()) })

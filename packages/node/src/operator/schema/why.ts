@@ -9,7 +9,6 @@ const gateReasonSchema = z.object({
   gate: z.enum(gateNames),
   open: z.boolean(),
   reason: z.string().describe('One sentence.'),
-  rule: z.string().optional().describe('The rule or section that closes the gate, for example `R17` or `§1`.'),
   waitsForCount: z.int().min(0).describe('How many peers the gate waits for.'),
   waitsFor: z.array(z.string()).describe('The first of these peers by id, up to the `limit` of the request.'),
   kind: z
@@ -52,34 +51,37 @@ const versionReasonSchema = z.object({
       then: z.string().describe('What happens at the deadline. The text is a sentence fragment.')
     })
     .optional()
-    .describe('Absent if the peer has already upgraded to the version (R16).'),
+    .describe('Absent if the peer has already upgraded to the version.'),
   trial: trialReportSchema
     .optional()
-    .describe('Present while the version is on trial (§15). `judged` describes the criteria.'),
+    .describe('Present while the version is on trial. `judged` describes the criteria.'),
   backLosesWrites: z.boolean().optional().describe('Whether the old version would lack some writes after a rollback.'),
   judged: z.string().optional().describe('When the trial succeeds, and when it fails. Absent if `back` is absent.'),
   back: z
     .string()
     .optional()
     .describe(
-      'What a rollback of the version keeps and loses (R22). Absent for other peers, and if the version does not change the class.'
+      'What a rollback of the version keeps and loses. Absent for other peers, and if the version does not change the class.'
     )
 })
 
 /** Describes a façade: the part of a peer that serves one version. It is either the running object or a simulation object. */
 const facadeReasonSchema = z.object({
-  version: z.int().min(1).describe('The version that introduced the contract. Later versions may have the same one.'),
+  version: z
+    .int()
+    .min(1)
+    .describe('The version of the running code. For a simulation object, the first version that it serves.'),
   role: z.enum(['object', 'past', 'future']),
-  state: z
-    .enum(stateKinds)
-    .optional()
-    .describe('Where the object keeps its state (§8). Absent for simulation objects.'),
-  model: z.enum(simulationModels).optional().describe('The model of a simulation object (R11). Absent for the object.')
+  state: z.enum(stateKinds).optional().describe('Where the object keeps its state. Absent for simulation objects.'),
+  model: z.enum(simulationModels).optional().describe('The model of a simulation object. Absent for the object.')
 })
 
 const faultReasonSchema = z.object({
   class: z.string(),
-  version: z.int().min(1).describe('The version that introduced the contract.'),
+  version: z
+    .int()
+    .min(1)
+    .describe('The version whose code failed. For a simulation object, the first version that it serves.'),
   role: z.enum(['object', 'past', 'future']).optional(),
   method: z
     .string()

@@ -1,4 +1,6 @@
 import { readFile } from 'node:fs/promises'
+import { hostname } from 'node:os'
+import { basename } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
 import {
   defaultTiming,
@@ -11,7 +13,9 @@ import {
   type Labels,
   type Ticket,
   type TicketInvitation,
-  type Timing
+  type Timing,
+  flawOfPeerName,
+  toPeerName
 } from '@instar/core'
 import { dataPaths, onDisk, replaceFile, toPathError } from '@instar/disk'
 import {
@@ -54,6 +58,8 @@ export interface PeerOptions {
   /** The class that the peer runs. It can be left out if the network has only one. */
   readonly className?: string
   readonly groups?: readonly string[]
+  /** The name under which operators see this peer. Default: the name of the data directory, or of the machine. */
+  readonly name?: string
   /** Labels that schedules can read, for example `{ region: 'eu' }`. They replace any previously saved labels. */
   readonly labels?: Labels
   /** Online keys with which this peer renews trust documents (§5). Pass them at each start, because they are never stored. */
@@ -95,6 +101,7 @@ const configSchema = z.strictObject({
     .string()
     .regex(/^[0-9a-f]{64}$/)
     .optional(),
+  name: z.string().optional(),
   className: z.string().optional(),
   groups: z.array(z.string()).optional(),
   /** Key-value labels, such as a region, that upgrade schedules can read. */
@@ -133,6 +140,7 @@ export interface PeerConfiguration {
   readonly network: string
   readonly className: string | undefined
   readonly groups: readonly string[]
+  readonly name: string
   readonly labels: Labels
   readonly listen: readonly string[]
   readonly announce: readonly string[]
@@ -193,20 +201,19 @@ export async function settleConfig(options: PeerOptions, seed: string | undefine
     )
   const className = options.className ?? stored?.className ?? invitedTo
   const { listen, announce, bootstrap } = settleAddresses(options, stored, ticket)
-  const labels = options.labels ?? stored?.labels ?? {}
-  const flaw = flawOfLabels(labels)
-  if (flaw !== undefined)
-    throw new InstarError(
-      options.labels === undefined ? 'BadConfig' : 'BadInput',
-      `The labels of the peer are wrong: ${flaw}`
-    )
+  const { name, labels } = settleNames(options, stored)
   const { metrics: storedMetrics, http, tcp, announce: _, labels: _labels, ...others } = stored ?? {}
   const metrics = options.metrics ?? storedMetrics ?? false
   const next: StoredConfig = {
     ...others,
     format: 1,
     network,
-    ...defined({ className, http: settleHttp(options.http, http), tcp: settleTcp(options.tcp, tcp) }),
+    ...defined({
+      name: options.name,
+      className,
+      http: settleHttp(options.http, http),
+      tcp: settleTcp(options.tcp, tcp)
+    }),
     groups: [...(options.groups ?? stored?.groups ?? invited?.terms.groups ?? [])],
     ...defined({ labels: Object.keys(labels).length === 0 ? undefined : labels }),
     listen: [...listen],
@@ -232,6 +239,7 @@ export async function settleConfig(options: PeerOptions, seed: string | undefine
     network,
     className: next.className,
     groups: next.groups ?? [],
+    name,
     labels,
     listen,
     announce,
@@ -313,4 +321,22 @@ async function readConfig(path: string): Promise<StoredConfig | undefined> {
 
 function flaws(error: z.ZodError): string {
   return error.issues.map(({ path, message }) => `${path.join('.') || 'the file'}: ${message}`).join('; ')
+}
+
+function settleNames(
+  options: PeerOptions,
+  stored: StoredConfig | undefined
+): Pick<PeerConfiguration, 'name' | 'labels'> {
+  const folder = toPeerName(basename(options.dataDirectory))
+  // These folder names are the same on most machines.
+  const standard = folder === 'instar' || folder === 'data' ? toPeerName(hostname().replace(/\..*/, '')) : folder
+  const { name = stored?.name ?? standard, labels = stored?.labels ?? {} } = options
+  const nameFlaw = flawOfPeerName(name)
+  if (nameFlaw !== undefined) throw new InstarError(options.name === undefined ? 'BadConfig' : 'BadInput', nameFlaw)
+  const flaw = flawOfLabels(labels)
+  if (flaw === undefined) return { name, labels }
+  throw new InstarError(
+    options.labels === undefined ? 'BadConfig' : 'BadInput',
+    `The labels of the peer are wrong: ${flaw}`
+  )
 }

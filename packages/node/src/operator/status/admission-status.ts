@@ -7,7 +7,8 @@ import {
   toIsoTime,
   type Admission,
   type Now,
-  type PeerState
+  type PeerState,
+  shortPeer
 } from '@instar/core'
 import { toAdmission, type AdmissionService } from '@instar/network'
 import { admissionOf, type Exclusion, type TrustState } from '@instar/signer'
@@ -138,7 +139,7 @@ function named(
   ending: ReadonlyArray<{ readonly peer: string }>,
   self: string
 ): { readonly certificates: string; readonly their: string } {
-  const names = ending.slice(0, 3).map(({ peer }) => (peer === self ? 'this peer' : `…${peer.slice(-8)}`))
+  const names = ending.slice(0, 3).map(({ peer }) => (peer === self ? 'this peer' : shortPeer(peer)))
   if (ending.length === 1) return { certificates: `The certificate of ${names.join()} ends`, their: 'its' }
   const more = ending.length > names.length ? ` and ${ending.length - names.length} more` : ''
   return { certificates: `The certificates of ${names.join(', ')}${more} end soon, the first`, their: 'their' }

@@ -10,7 +10,8 @@ import {
   type Announcement,
   type Now,
   type PeerState,
-  type RosterEntry
+  type RosterEntry,
+  shortPeer
 } from '@instar/core'
 import type { Contacts } from '@instar/network'
 import { certificateStatus } from './admission-status.js'
@@ -150,6 +151,23 @@ export function pageOfPeers(
   return { peers, ...defined({ next: last === undefined || found.length <= limit ? undefined : last.peer }) }
 }
 
+/**
+ * Returns the text to show for each known peer, by its id. Any peer can announce any name. So the end of the id follows the name, unless
+ * the peer is admitted and the only one with this name.
+ */
+export function shownNames(state: Readonly<PeerState>, now: Now): Record<string, string> {
+  const peers = [...state.roster.values()].map(entry => {
+    const { peer, name } = entry.announcement
+    return { peer, name, isMember: exclusionReason(state, entry, now) === undefined }
+  })
+  peers.push({ peer: state.config.peer, name: state.config.name, isMember: true })
+  const shown: Record<string, string> = {}
+  for (const [name = '', namesakes] of Map.groupBy(peers, each => each.name))
+    for (const { peer, isMember } of namesakes)
+      shown[peer] = name !== '' && isMember && namesakes.length === 1 ? name : `${name}${shortPeer(peer)}`
+  return shown
+}
+
 /** Shortens the reasons that a peer has announced. `GET /v1/peers` returns the complete text. */
 function briefly(peer: NeighbourStatus): NeighbourStatus {
   let left = reasonCharactersMax
@@ -171,6 +189,7 @@ function neighbourStatus(
   const strange = exclusionReason(state, entry, now)
   return {
     peer: announcement.peer,
+    ...defined({ name: announcement.name }),
     class: announcement.class,
     groups: [...announcement.groups],
     labels: { ...announcement.labels },

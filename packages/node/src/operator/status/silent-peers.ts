@@ -6,7 +6,8 @@ import {
   type Now,
   type PeerState,
   type PeerWait,
-  type RosterEntry
+  type RosterEntry,
+  shortPeer
 } from '@instar/core'
 import type { Contacts } from '@instar/network'
 
@@ -140,7 +141,7 @@ const commandPeersMax = 20
 
 /** Formats an `instar member gone` or `instar member revoke` command line for the given peers, to suggest to the operator. */
 function admissionCommand(command: 'gone' | 'revoke', peers: readonly string[]): string {
-  const names = peers.slice(0, commandPeersMax).map(peer => `…${peer.slice(-8)}`)
+  const names = peers.slice(0, commandPeersMax).map(peer => shortPeer(peer))
   return `\`instar member ${command} ${names.join(' ')} --keys <dir>\``
 }
 

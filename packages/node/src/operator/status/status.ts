@@ -25,7 +25,8 @@ import {
   type TrialReport,
   bundlesOfUpgrade,
   refusedProgram,
-  type VersionProgress
+  type VersionProgress,
+  phaseWords
 } from '@instar/core'
 import { fallbackProblems } from '@instar/host'
 import type { FetchProgress, BannedPeer, Contacts } from '@instar/network'
@@ -87,6 +88,7 @@ export function statusOf(state: Readonly<PeerState>, from: StatusSources): PeerS
   const { spread, ...others } = surveyPeers(state, now, from.contacts, awaited)
   return {
     peer: config.peer,
+    ...defined({ name: config.name }),
     network: from.network,
     class: lineage === undefined ? (config.className ?? 'not chosen') : classAt(log, lineage, state.running).className,
     groups: [...config.groups],
@@ -227,8 +229,8 @@ function problemsOf(state: Readonly<PeerState>, from: StatusSources): string[] {
     const help = loop.staysDown
       ? ' `instar resume --local` starts it again.'
       : ' Release a repair, or run `instar revert`.'
-    const phaseWords = state.versions.get(state.running)?.phase === 'trial' ? 'on trial' : 'committed'
-    problems.push(`Version ${state.running} is ${phaseWords}, and ${crashLoopWords(loop)}.${help}`)
+    const standing = state.versions.get(state.running)?.phase === 'trial' ? 'on trial' : 'committed'
+    problems.push(`Version ${state.running} is ${standing}, and ${crashLoopWords(loop)}.${help}`)
   } else if (host.status === 'down' && host.lastError !== undefined)
     problems.push(`The host process is not running: ${host.lastError}`)
   for (const [bundle, fetch] of from.fetches) {
@@ -241,7 +243,7 @@ function problemsOf(state: Readonly<PeerState>, from: StatusSources): string[] {
       )
     if (phase === 'introduceFailed' || phase === 'failed' || phase === 'rolledBack') {
       problems.push(
-        `Version ${version} does not work here (${phase}): ${cause ?? 'no cause is known'}. \`instar resume --local ${version}\` tries it again.`
+        `Version ${version} does not work here (${phaseWords(phase)}): ${cause ?? 'no cause is known'}. \`instar resume --local ${version}\` tries it again.`
       )
     } else if (phase === 'rollingBack' && attempt > 0) {
       problems.push(`Version ${version} cannot be rolled back here: ${reason ?? 'no cause is known'}.`)

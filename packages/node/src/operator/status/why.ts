@@ -23,7 +23,9 @@ import {
   type GateState,
   type Now,
   type PeerState,
-  type VersionProgress
+  type VersionProgress,
+  durationWords,
+  phaseWords
 } from '@instar/core'
 import { type Fault, fallbackReason } from '@instar/host'
 import { isNewcomer } from './admission-status.js'
@@ -57,7 +59,7 @@ function whyHere(state: Readonly<PeerState>, now: Now, faults: readonly Fault[],
     .map(progress => reasonHere(state, progress, now, limit))
   const stranger =
     own.by === 'nothing' && !isNewcomer(state)
-      ? ` It is not admitted (${own.reason}), so other peers ignore its announcements (R21).`
+      ? ` It is not admitted (${own.reason}), so other peers ignore its announcements.`
       : ''
   const summary = `${summaryHere(state, versions)}${stranger}`
   const facades = facadesHere(state)
@@ -69,7 +71,7 @@ function facadesHere({ host, log, lineage, running }: Readonly<PeerState>): Faca
   const { past, object, future } = host.plan
   return [
     ...past.toReversed().map(({ revision, model }): FacadeReason => ({ version: revision, role: 'past', model })),
-    { version: object.revision, role: 'object', state: classAt(log, lineage, running).upgrade.state },
+    { version: object.version, role: 'object', state: classAt(log, lineage, running).upgrade.state },
     ...future.map(({ revision, model }): FacadeReason => ({ version: revision, role: 'future', model }))
   ]
 }
@@ -96,10 +98,10 @@ function rollback(
   }
 }
 
-function toReason({ className, revision, role, method, kind, count, lastWallMs, cause, caller }: Fault): FaultReason {
+function toReason({ className, version, role, method, kind, count, lastWallMs, cause, caller }: Fault): FaultReason {
   return {
     class: className,
-    version: revision,
+    version,
     ...defined({ role }),
     method,
     kind,
@@ -138,7 +140,7 @@ function reasonHere(state: Readonly<PeerState>, progress: VersionProgress, now: 
     phase,
     ...back,
     ...defined({ trial: trial && toTrialStatus(trial) }),
-    summary: blockedWords(state, progress) ?? progress.reason ?? progress.cause ?? `It is ${phase}.`,
+    summary: blockedWords(state, progress) ?? progress.reason ?? progress.cause ?? `It is ${phaseWords(phase)}.`,
     ...defined({ deadline: deadline && { at: new Date(deadline.atMs).toISOString(), then: deadline.then } }),
     gates: gatesInForce(state, progress, now).map(gate => ({
       ...gateReason(gate.name, withAllPeers(state, progress, gate.state, now), progress, limit),
@@ -161,7 +163,7 @@ function blockedWords(state: Readonly<PeerState>, { version, phase, reason }: Ve
     if (hasFailed || state.halted.has(earlier))
       return `It is blocked by version ${earlier}, which ${hasFailed ? 'has failed here' : 'is halted'}. The authors can supersede both with \`instar release\`, or try again with \`instar resume ${earlier}\`.`
     if (earlier > state.running && reason === undefined && state.walk === undefined)
-      return `Version ${earlier} comes first (${progress.reason ?? progress.phase}).`
+      return `Version ${earlier} comes first (${progress.reason ?? phaseWords(progress.phase)}).`
   }
   return undefined
 }
@@ -179,7 +181,6 @@ function gateReason(gate: GateReason['gate'], state: GateState, progress: Versio
     gate,
     open: false,
     reason: state.reason,
-    rule: state.rule,
     kind: state.cause.kind,
     ...untilOf(state.cause),
     waitsForCount: state.waitsFor.length,
@@ -223,9 +224,7 @@ function whyThere(state: Readonly<PeerState>, now: Now, peer: string): Why {
   const { announcement, heardMonoMs } = entry
   const strange = exclusionReason(state, entry, now)
   const stranger =
-    strange === undefined
-      ? ''
-      : ` It is not admitted (${strange}): this peer ignores its announcements in decisions (R21).`
+    strange === undefined ? '' : ` It is not admitted (${strange}): this peer ignores its announcements in decisions.`
   const lastHeardMs = Math.max(0, Math.round(now.monoMs - heardMonoMs))
   const versions = announcement.versions.map(({ version, phase, reason }): VersionReason => {
     const title = state.log[version - 1]?.descriptor.title ?? 'not known here'
@@ -233,11 +232,13 @@ function whyThere(state: Readonly<PeerState>, now: Now, peer: string): Why {
       version,
       title,
       phase,
-      summary: reason ?? (isFailurePhase(phase) ? `It failed there (${phase}).` : `It is ${phase} there.`),
+      summary:
+        reason ??
+        (isFailurePhase(phase) ? `It failed there (${phaseWords(phase)}).` : `It is ${phaseWords(phase)} there.`),
       gates: []
     }
   })
-  const silence = `last heard ${Math.round(lastHeardMs / 1000)} s ago`
+  const silence = `last heard ${durationWords(lastHeardMs)} ago`
   const summary = `It has announced that it runs version ${announcement.running.version} and knows versions up to ${announcement.newest}; ${silence}.${stranger}`
   return { peer: announcement.peer, self: false, lastHeardMs, summary, facades: [], versions, faults: [] }
 }

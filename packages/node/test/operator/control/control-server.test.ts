@@ -44,6 +44,7 @@ const good: Record<string, [path: string, body: unknown, asked: string]> = {
   peers: ['/v1/peers?after=12D3&limit=5', undefined, 'peers {"after":"12D3","limit":5}'],
   why: ['/v1/why?peer=12D3KooWother', undefined, 'why 12D3KooWother'],
   contract: ['/v1/contract?class=Set&version=1', undefined, 'contract {"class":"Set","version":1,"timeoutMs":10000}'],
+  names: ['/v1/names', undefined, 'names'],
   ticket: ['/v1/ticket', undefined, 'ticket'],
   log: ['/v1/log?lines=5', undefined, 'log 5'],
   rehearse: ['/v1/rehearsals', { version: 2 }, 'rehearse 2'],

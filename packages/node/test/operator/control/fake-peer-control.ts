@@ -153,7 +153,6 @@ export function createFakePeerControl(): FakePeerControl {
                 gate: 'limit',
                 open: false,
                 reason: 'one is upgrading',
-                rule: 'R17',
                 waitsForCount: 1,
                 waitsFor: ['12D3KooWother']
               }
@@ -266,6 +265,10 @@ export function createFakePeerControl(): FakePeerControl {
       for await (const part of bytes) count += part.byteLength
       note(`putFile ${path} ${count} bytes`)
       return state([])
+    },
+    names() {
+      note('names')
+      return {}
     },
     ticket() {
       note('ticket')

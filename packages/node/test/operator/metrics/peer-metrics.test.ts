@@ -83,7 +83,7 @@ describe('the metrics of a peer', () => {
     calls.add('alice', header(1, 'size'), 'ok')
     calls.add('alice', header(1, 'size'), 'Disallowed')
     calls.add('alice', header(1, 'size'), 'Disallowed')
-    metrics.fault({ className: 'Set', revision: 1, method: 'size', kind: 'HostStalled' })
+    metrics.fault({ className: 'Set', version: 1, method: 'size', kind: 'HostStalled' })
     for (let look = 0; look < 2; look++) {
       const text = await metrics.text()
       for (const line of [
@@ -108,7 +108,7 @@ describe('the metrics of a peer', () => {
 
   it('keep a label with quotes and line ends on one line', async () => {
     const { metrics } = setUp()
-    metrics.fault({ className: 'Set', revision: 1, method: 'a"} 1\ninstar_forged 1\\', kind: 'HostStalled' })
+    metrics.fault({ className: 'Set', version: 1, method: 'a"} 1\ninstar_forged 1\\', kind: 'HostStalled' })
     expect((await metrics.text()).split('\n')).toContain(
       'instar_faults_total{class="Set",version="1",method="a\\"} 1\\ninstar_forged 1\\\\",kind="HostStalled"} 1'
     )

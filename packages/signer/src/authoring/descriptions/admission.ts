@@ -4,8 +4,9 @@ import type { JsonObject } from '../../metadata/canonical.js'
 import { latestAdmission } from '../../trust/admission.js'
 import type { TrustState } from '../../trust/state.js'
 import type { AdmissionChange } from '../kinds/admission.js'
-import { listOf, plural } from '../../text.js'
+import { listOf } from '../../text.js'
 import { missingBaseWarning } from './missing-base.js'
+import { plural } from '@instar/core'
 
 /**
  * Describes the changes in a proposed admission document. If the admission keys have been replaced, describes the whole document, because

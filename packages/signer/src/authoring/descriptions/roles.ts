@@ -1,7 +1,8 @@
 import type { MetadataRole } from '../../metadata/document.js'
 import { soundQuorum, toleranceOf } from '../../metadata/tolerance.js'
 import type { RawKeys } from '../kinds/role-change.js'
-import { plural, short } from '../../text.js'
+import { short } from '../../text.js'
+import { plural } from '@instar/core'
 
 /**
  * Describes a change of a role's keys. It shows whole key ids, so that signers can compare them with the ids that the key owners sent them.

@@ -6,7 +6,7 @@ import type { TrustState } from '../../trust/state.js'
 import { rootRoleOf, type Decision, type RootChange } from '../kinds/root.js'
 import { describeRoleChange, sameHolders } from './roles.js'
 import { titleOf } from './title.js'
-import { plural } from '../../text.js'
+import { plural } from '@instar/core'
 
 /** Describes the changes in a proposed root document, and which other documents it would invalidate. */
 export function describeRoot(trusted: TrustState, change: RootChange, body: JsonObject): readonly string[] {

@@ -1,4 +1,4 @@
-import type { Stage, Strategy } from '@instar/core'
+import { type Stage, type Strategy, durationWords } from '@instar/core'
 
 /** Returns a phrase that describes when peers upgrade under this strategy. */
 export function strategyWords(strategy: Strategy): string {
@@ -16,7 +16,7 @@ export function strategyWords(strategy: Strategy): string {
     case 'window':
       return `on ${strategy.days.join(', ')} from ${strategy.from} to ${strategy.to} (${strategy.zone})`
     case 'gradual':
-      return `one after the other over ${duration(strategy.overMs)}`
+      return `one after the other over ${durationWords(strategy.overMs, 'exact')}`
     case 'canary':
       return `in stages: ${strategy.stages.map(stageWords).join(', then ')}, then all others, each when the trials before it have succeeded`
     case 'bigFlip':
@@ -46,17 +46,4 @@ function stageWords(stage: Stage): string {
   return `peers with ${Object.entries(stage.labels)
     .map(([name, value]) => `${name}=${value}`)
     .join(', ')}`
-}
-
-/** Formats a duration in the largest unit that needs no rounding. */
-export function duration(ms: number): string {
-  for (const [unit, length] of [
-    ['d', 86_400_000],
-    ['h', 3_600_000],
-    ['min', 60_000],
-    ['s', 1000]
-  ] as const) {
-    if (ms >= length && ms % length === 0) return `${ms / length} ${unit}`
-  }
-  return `${ms} ms`
 }

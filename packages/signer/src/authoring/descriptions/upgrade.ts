@@ -7,15 +7,17 @@ import {
   upgradeWords,
   type ClassUpgrade,
   type Descriptor,
-  type Program
+  type Program,
+  sizeWords,
+  plural,
+  durationWords
 } from '@instar/core'
 import type { JsonObject } from '../../metadata/canonical.js'
 import { readTargets, type TargetsMetadata } from '../../metadata/targets.js'
 import type { TrustState } from '../../trust/state.js'
 import type { UpgradeChange } from '../kinds/upgrade.js'
-import { duration, strategyWords } from './strategy.js'
+import { strategyWords } from './strategy.js'
 import { describeVersions } from './targets.js'
-import { plural } from '../../text.js'
 
 export function describeUpgrade(trusted: TrustState, change: UpgradeChange, body: JsonObject): readonly string[] {
   const { descriptor } = change
@@ -48,9 +50,9 @@ function describeClass(upgrade: ClassUpgrade, { manifests, descriptor }: Upgrade
     `  code: ${entry} in bundle ${bundle}, ${size}`,
     ...(upgrade.program === undefined ? [] : describeProgram(upgrade.program)),
     ...(oldClass === undefined ? [`  state: ${stateWords(upgrade)}`] : costs(upgrade, descriptor)),
-    `  schedule: ${strategyWords(upgrade.schedule.strategy)}; at the latest ${upgrade.schedule.deadline}, spread over ${duration(upgrade.schedule.deadlineSpreadMs)}`,
+    `  schedule: ${strategyWords(upgrade.schedule.strategy)}; at the latest ${upgrade.schedule.deadline}, spread over ${durationWords(upgrade.schedule.deadlineSpreadMs, 'exact')}`,
     ...(oldClass === undefined ? [] : introduction(upgrade)),
-    `  the previous version is retired after ${duration(upgrade.retirement.quietMs)} without calls${upgrade.retirement.notAfter === undefined ? '' : `, at the latest ${upgrade.retirement.notAfter}`}`
+    `  the previous version is retired after ${durationWords(upgrade.retirement.quietMs, 'exact')} without calls${upgrade.retirement.notAfter === undefined ? '' : `, at the latest ${upgrade.retirement.notAfter}`}`
   ]
 }
 
@@ -97,11 +99,13 @@ function introduction({ introduceOverMs = introduceOverMsDefault, future, needs 
   const ramp =
     introduceOverMs === 0
       ? 'by all peers AT ONCE: no peer tries it first'
-      : `peer by peer over ${duration(introduceOverMs)}, after a few peers have tried it first`
+      : `peer by peer over ${durationWords(introduceOverMs, 'exact')}, after a few peers have tried it first`
   const requirements = [
-    ...(needs?.diskBytes === undefined ? [] : [`${Math.ceil(needs.diskBytes / 1024 ** 2)} MiB of free disk`]),
+    ...(needs?.diskBytes === undefined ? [] : [`${sizeWords(needs.diskBytes)} of free disk`]),
     ...(needs?.memoryMiB === undefined ? [] : [`${needs.memoryMiB} MiB of free memory`]),
-    ...(needs?.pauseMs === undefined ? [] : [`a pause of up to ${duration(needs.pauseMs)}, in which calls may FAIL`]),
+    ...(needs?.pauseMs === undefined
+      ? []
+      : [`a pause of up to ${durationWords(needs.pauseMs, 'exact')}, in which calls may FAIL`]),
     ...(needs?.platforms === undefined ? [] : [`one of the platforms ${needs.platforms.join(', ')}`]),
     ...(needs?.node === undefined ? [] : [`Node ${needs.node}`])
   ]

@@ -52,6 +52,15 @@ export const observeRoutes: readonly Route[] = [
   }),
   defineRoute({
     method: 'GET',
+    path: '/v1/names',
+    name: 'names',
+    summary:
+      'The name to show for each known peer, by its id. The end of the id follows a name that is ambiguous, or not that of a member.',
+    answer: 'Names',
+    handle: control => ({ names: control.names() })
+  }),
+  defineRoute({
+    method: 'GET',
     path: '/v1/ticket',
     name: 'ticket',
     summary: 'A ticket with which another peer can join the network.',

@@ -109,7 +109,7 @@ export const operateRoutes: readonly Route[] = [
     method: 'POST',
     path: '/v1/roll-back',
     name: 'rollBack',
-    summary: 'Roll back a version that is on trial at this peer (§15).',
+    summary: 'Roll back a version that is on trial at this peer.',
     body: 'Trial',
     answer: 'Done',
     handle: (control, { body }) => control.rollBack(body.version).then(() => done)
@@ -119,7 +119,7 @@ export const operateRoutes: readonly Route[] = [
     path: '/v1/rehearsals',
     name: 'rehearse',
     summary:
-      'Try the upgrade to a version on a copy of the state, while the peer answers calls (R13). The answer comes when the rehearsal has ended. It is cancelled if the caller disconnects.',
+      'Try the upgrade to a version on a copy of the state, while the peer answers calls. The answer comes when the rehearsal has ended. It is cancelled if the caller disconnects.',
     body: 'RehearsalRequest',
     answer: 'Rehearsal',
     handle: (control, { body, signal }) => control.rehearse(body.version, signal)

@@ -1,0 +1,66 @@
+import { InstarError, peerIdText, shortPeer } from '@instar/core'
+import type { PeerStatus } from '@instar/node/control'
+import { Refused } from '../exit-code.js'
+import type { Io } from '../io.js'
+
+/**
+ * Returns the id of the peer that a user means by `berlin`, `berlin…RnBS9p6M`, the end of an id, or a full id. Only a full id can name an
+ * unknown peer.
+ *
+ * @param status the status with all known peers
+ * @throws InstarError `BadInput` if no peer or several peers match, or for the bare name of a peer that is not admitted
+ */
+export function resolvePeer(text: string, status: PeerStatus): string {
+  return find(text, status).peer
+}
+
+/**
+ * Like {@link resolvePeer}, for peers about which the user signs something. Any peer can announce any name, also that of a peer that is
+ * unknown here. So the user must confirm the id behind a bare name, even with `--yes`.
+ *
+ * @throws Refused if the user declines, InstarError `BadInput` without a terminal
+ */
+export async function resolveForSigning(
+  texts: readonly string[],
+  status: PeerStatus,
+  io: Io
+): Promise<readonly string[]> {
+  const peers = new Set<string>()
+  for (const text of texts) {
+    const { peer, isByName } = find(text, status)
+    peers.add(peer)
+    if (!isByName || peer === status.peer) continue
+    const claim = `The peer ${peer} matches ${text}, but any peer can take that name`
+    if (!io.canAsk)
+      throw new InstarError('BadInput', `${claim}: if you mean this peer, write ${text}${shortPeer(peer)} or its id.`)
+    if (!/^\s*y(es)?\s*$/i.test(await io.ask(`${claim}. Do you mean this peer? [y/N] `)))
+      throw new Refused('Nothing was signed.')
+  }
+  return [...peers]
+}
+
+function find(text: string, status: PeerStatus): { peer: string; isByName: boolean } {
+  if (peerIdText.safeParse(text).success) return { peer: text, isByName: false }
+  const ending = text.replace(/^.*…/, '')
+  const announced = [{ peer: status.peer, name: status.name, admitted: true }, ...status.peers]
+  const named = announced.filter(({ name }) => name === text)
+  const byId = [...announced, ...status.admission.excluded].filter(
+    ({ peer }) => ending.length >= 4 && peer.endsWith(ending)
+  )
+  const found = [...new Set([...named, ...byId].map(({ peer }) => peer))]
+  const [peer] = found
+  if (peer === undefined)
+    throw new InstarError('BadInput', `${text} matches no known peer: list the peers with instar status --peers.`)
+  if (found.length > 1)
+    throw new InstarError(
+      'BadInput',
+      `${text} matches several peers: give an id, such as ${found.slice(0, 3).join(' or ')}.`
+    )
+  if (named[0]?.admitted === false)
+    throw new InstarError(
+      'BadInput',
+      `Only a peer that is not admitted calls itself ${text}: if you mean that peer, give its id, ${peer}.`
+    )
+  // A peer can search for a key whose id ends in a short word. So a text that could be a name needs the same confirmation.
+  return { peer, isByName: named.length > 0 || /^[a-z0-9]{1,7}$/.test(text) }
+}

@@ -1,0 +1,38 @@
+import { shortPeer } from '@instar/core'
+
+/** Matches a suggested command, or a short id that follows no name. */
+const commandOrShortId = /`instar [^`]*`|(?<![\w-])…[A-Za-z0-9]{8}\b/g
+
+/** In a large network, the names are fetched less often: every 50 s with 5,000 peers. */
+const keepMsPerPeer = 10
+
+/** The names of peers, for display. Messages of all packages name a peer by its short id, and get its name only when they are printed. */
+export class PeerNames {
+  #byId = new Map<string, string>()
+  #byShortId = new Map<string, readonly string[]>()
+  #keepUntilMs = 0
+
+  /** Fetches the names from a peer, unless they are recent. Never fails, because every command also works with short ids. */
+  async refresh(client: { readonly names: () => Promise<Record<string, string>> }): Promise<void> {
+    if (performance.now() < this.#keepUntilMs) return
+    this.#byId = await client.names().then(
+      names => new Map(Object.entries(names)),
+      () => this.#byId
+    )
+    this.#byShortId = Map.groupBy(this.#byId.keys(), shortPeer)
+    this.#keepUntilMs = performance.now() + keepMsPerPeer * this.#byId.size
+  }
+
+  /** Replaces short ids by names. A suggested command keeps its ids, because a name can pass to another peer before the command runs. */
+  inText(text: string): string {
+    return text.replace(commandOrShortId, found => {
+      const [peer = '', other] = this.#byShortId.get(found) ?? []
+      return other === undefined ? (this.#byId.get(peer) ?? found) : found
+    })
+  }
+
+  /** Returns the name of a peer, if it is known, followed by the full id. */
+  withId(peer: string): string {
+    return `${this.#byId.get(peer) ?? ''} ${peer}`.trim()
+  }
+}

@@ -1,0 +1,62 @@
+import type { PeerStatus } from '@instar/node/control'
+import { expect, test } from 'vitest'
+import { resolveForSigning, resolvePeer } from '../src/control/resolve-peer.js'
+import { createIo } from '../src/output/output.js'
+import { createProcessIo } from '../src/process-io.js'
+
+const id = (end: string, filler = 'A') => `12D3KooW${end.padStart(44, filler)}`
+const peers = [
+  { peer: id('B'), name: 'ben', admitted: true },
+  { peer: id('C'), name: 'cy', admitted: true },
+  { peer: id('D'), name: 'cy', admitted: false },
+  { peer: id('E'), name: 'eve', admitted: false },
+  { peer: id('F'), name: 'wxyz', admitted: true },
+  { peer: id('wxyz'), admitted: true },
+  { peer: id('rome'), admitted: false }
+]
+const status = { peer: id('A'), name: 'ada', peers, admission: { excluded: [] } } as unknown as PeerStatus
+const ioWith = (answer?: string) =>
+  createIo({ ...createProcessIo(), hasColours: false, canAsk: answer !== undefined, ask: async () => answer ?? '' })
+
+test.each([
+  ['ada', 'A'],
+  ['ben', 'B'],
+  ['cy…AAAAAAAD', 'D'],
+  ['…wxyz', 'wxyz'],
+  [id('Z'), 'Z']
+])('finds the peer %s', (text, end) => {
+  expect(resolvePeer(text, status)).toBe(id(end))
+})
+
+test.each([
+  ['cy', 'several peers'],
+  ['wxyz', 'several peers'],
+  ['eve', 'not admitted'],
+  ['ben…', 'no known peer']
+])('refuses %s: %s', (text, reason) => {
+  expect(() => resolvePeer(text, status)).toThrow(reason)
+})
+
+test.each([
+  ['ben', id('B')],
+  ['rome', id('rome')]
+])('signs for %s only after the user has confirmed the id', async (name, peer) => {
+  await expect(resolveForSigning([name], status, ioWith())).rejects.toThrow(peer)
+  await expect(resolveForSigning([name], status, ioWith('n'))).rejects.toThrow('Nothing was signed')
+  expect(await resolveForSigning([name], status, ioWith('y'))).toEqual([peer])
+  expect(await resolveForSigning([`${name}…${peer.slice(-8)}`], status, ioWith())).toEqual([peer])
+})
+
+test('shows no name in a suggested command, or for a short id that two peers share', async () => {
+  const { names } = ioWith()
+  await names.refresh({ names: async () => ({ [id('B')]: 'ben', [id('CCCCCCCC')]: 'cy', [id('C', 'C')]: 'eve' }) })
+  expect(names.inText('…AAAAAAAB, …CCCCCCCC: `instar member gone …AAAAAAAB`')).toBe(
+    'ben, …CCCCCCCC: `instar member gone …AAAAAAAB`'
+  )
+})
+
+test('a table has no empty column, and no heading without rows', () => {
+  const { table } = ioWith()
+  expect(table(['PEER', 'REASON', 'RUNS'], [['ben', '', 'v1']])).toEqual(['PEER  RUNS', 'ben   v1'])
+  expect(table(['PEER'], [])).toEqual([])
+})

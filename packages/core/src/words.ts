@@ -1,0 +1,34 @@
+// How all messages write durations, sizes, counts and peers. Scheduling functions load this module too, so it imports no package.
+
+const timeUnits = [
+  ['d', 86_400_000],
+  ['h', 3_600_000],
+  ['min', 60_000],
+  ['s', 1000]
+] as const
+
+/** Formats a duration, for example `250 ms`, `12 s`, `3 min`, `5 h` or `2 d`. `exact` takes the largest unit that needs no rounding. */
+export function durationWords(durationMs: number, precision: 'rounded' | 'exact' = 'rounded'): string {
+  const fits = (unitMs: number): boolean =>
+    precision === 'exact' ? durationMs % unitMs === 0 : unitMs === 1000 || durationMs >= 1.5 * unitMs
+  const [unit, unitMs] = timeUnits.find(([, ms]) => durationMs >= ms && fits(ms)) ?? ['ms', 1]
+  return `${Math.round(durationMs / unitMs)} ${unit}`
+}
+
+/** Formats a size, for example `8.1 MiB` or `150 GiB`. It rounds coarsely, because each change of an announced text causes a message. */
+export function sizeWords(bytes: number): string {
+  if (bytes < 1000) return plural(bytes, 'byte')
+  const power = [1, 2, 3].find(each => bytes < 1000 * 1024 ** each) ?? 4
+  const size = bytes / 1024 ** power
+  return `${size >= 10 ? Math.round(size) : Math.round(size * 10) / 10} ${'KMGT'.charAt(power - 1)}iB`
+}
+
+/** Formats a count with a regular noun: `1 peer`, `2 peers`. */
+export function plural(count: number, noun: string): string {
+  return `${count} ${noun}${count === 1 ? '' : 's'}`
+}
+
+/** Shortens a peer id to its end, because all ids share a prefix. The command line shows the peer's name in place of this form. */
+export function shortPeer(peer: string): string {
+  return `…${peer.slice(-8)}`
+}
