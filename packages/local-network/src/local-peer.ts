@@ -18,6 +18,8 @@ export interface StartOptions {
   readonly className?: string
   /** Further command-line arguments. The first start runs `instar join`, which does not accept `--online-keys`. */
   readonly words?: readonly string[]
+  /** A command that runs the peer in a network namespace, such as `nsenter`. The peer then does not listen on loopback alone. */
+  readonly enter?: readonly string[]
   /** Runs the peer in its own process group, out of reach of Ctrl-C in the terminal. The caller must stop the peer. */
   readonly ownGroup?: boolean
   readonly onLine?: (line: string) => void
@@ -97,12 +99,14 @@ export class LocalPeer {
     if (!this.#hasStarted && options.timing !== undefined) await writeTiming(this.dataDirectory, options.timing)
     const input = this.#hasStarted ? undefined : await this.#ticket?.(options)
     const words = input === undefined ? ['peer', 'start'] : ['join', '-']
-    const args = [...words, '--data', this.dataDirectory, '--listen', '/ip4/127.0.0.1/tcp/0', '--json']
+    const args = [...words, '--data', this.dataDirectory, '--json']
+    if (options.enter === undefined) args.push('--listen', '/ip4/127.0.0.1/tcp/0')
     if (options.className !== undefined) args.push('--class', options.className)
     for (const group of options.groups ?? []) args.push('--group', group)
     args.push(...(options.words ?? []))
     const env = { ...process.env, ...options.env, INSTAR_FAULTS: options.faults ?? '' }
-    const started = spawn(process.execPath, [instarPath, ...args], {
+    const [program, ...rest] = [...(options.enter ?? []), process.execPath, instarPath]
+    const started = spawn(program, [...rest, ...args], {
       env,
       stdio: [input === undefined ? 'ignore' : 'pipe', 'pipe', 'pipe'],
       detached: options.ownGroup === true
