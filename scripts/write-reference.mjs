@@ -20,6 +20,7 @@ const limitSections = {
   Bundles: ['bundleBytesMax', 'bundleFilesMax', 'manifestBytesMax', 'bundleLimits'],
   'Known peers': ['admittedMax', 'strangersMax'],
   Connections: ['connectionLimits', 'pingLimits'],
+  Relays: ['relayLimits', 'relayedPerConnectionMax'],
   'Bans of peers': ['banLimits'],
   Gossip: ['gossipLimits'],
   Sync: ['syncLimits']

@@ -110,6 +110,8 @@ it.each(languages)(
     const callers = new NotesCallers(peer)
     await callers.round(1)
     await peer.stop()
+    // A peer that reaches no other member upgrades only with an approval.
+    await other.control.changePolicy({ set: { approve: true } })
 
     // Version 3 is a patch that runs the same release of the program as version 2.
     const first = await readFile(join(source, 'v1.ts'), 'utf8')

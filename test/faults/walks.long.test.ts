@@ -80,6 +80,8 @@ describe('a peer that is two versions behind', () => {
     ;[inTime, late] = (await network.startPeers(['in time', 'late'], { timing })) as [LocalPeer, LocalPeer]
     for (const peer of [inTime, late]) {
       await peer.until('serves', isServing)
+      // A peer that reaches no other member upgrades only with an approval.
+      await peer.control.changePolicy({ set: { approve: true } })
       for (let i = 1; i <= 10; i++) await ask(peer, 1, 'add', i)
     }
     startLate = await keepTemplate(late)

@@ -41,9 +41,7 @@ test('peers whose addresses have all changed report that they are alone, and a t
   await Promise.all([first.stop(), second.stop()])
   // Each restart picks a new port, so the peers cannot find each other.
   await Promise.all([first.start(), second.start()])
-  await Promise.all(
-    [first, second].map(peer => untilProblem(peer, /reached no other peer since .*`instar join <ticket>`/))
-  )
+  await Promise.all([first, second].map(peer => untilProblem(peer, /reaches no other peer since .*refused/)))
 
   const { id, dataDirectory } = second
   await second.stop()

@@ -1,5 +1,15 @@
 import { assertNodeVersion, defined, CallError, InstarError, messageOf } from '@instar/core'
-import { Caller, ChannelPool, greet, type Call, type Greeted, type Hello, type RetryCounters } from '@instar/rpc'
+import {
+  Caller,
+  ChannelPool,
+  greet,
+  relayAddressOf,
+  relayedAddress,
+  type Call,
+  type Greeted,
+  type Hello,
+  type RetryCounters
+} from '@instar/rpc'
 import type { AnyPeerOf, Contract, MethodKind, StubOf } from '@instar/simulator-runtime'
 import {
   callWithValues,
@@ -55,6 +65,7 @@ export interface KnownPeer {
 }
 
 const connectionsMax = 32
+const guessesMax = 4
 
 /**
  * Connects to a network and resolves when the first peer has answered. The client then connects to all known peers, up to 32.
@@ -186,7 +197,7 @@ export class Client {
   }
 
   async #open(peer: string, signal: AbortSignal): Promise<Greeted> {
-    const addresses = this.#book.of(peer)
+    const addresses = [...this.#book.of(peer), ...this.#throughRelays(peer)]
     if (addresses.length === 0) throw new InstarError('Unreachable', `no address of ${peer} is known`)
     const { transport } = await this.#dialler.open(addresses, signal)
     const greeted = await greet({
@@ -199,6 +210,13 @@ export class Client {
     })
     this.#learn(greeted.hello)
     return greeted
+  }
+
+  /** Guesses addresses of a peer from the relays that other peers use. A hello cannot list all peers, and a peer can change its relays. */
+  #throughRelays(peer: string): string[] {
+    const relays = this.#book.peers.flatMap(each => this.#book.of(each)).flatMap(each => relayAddressOf(each) ?? [])
+    const others = [...new Set(relays)].filter(relay => !relay.endsWith(peer))
+    return others.slice(0, guessesMax).map(relay => relayedAddress(relay, peer))
   }
 
   #learn({ addresses = [] }: Hello): void {

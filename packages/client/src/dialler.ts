@@ -1,7 +1,15 @@
-import { defined, InstarError, messageOf } from '@instar/core'
-import { connectionParts, Libp2pTransport, rpcProtocol, type FrameTransport } from '@instar/rpc'
-import type { PrivateKey } from '@libp2p/interface'
-import { multiaddr } from '@multiformats/multiaddr'
+import { defined, InstarError, messageOf, unlessAborted } from '@instar/core'
+import {
+  closeIfSilent,
+  connectionParts,
+  Connector,
+  dialTimeoutMs,
+  Libp2pTransport,
+  relayProtocols,
+  rpcProtocol,
+  type FrameTransport
+} from '@instar/rpc'
+import type { Libp2p, PrivateKey } from '@libp2p/interface'
 import { createLibp2p } from 'libp2p'
 
 /** Opens streams to peers. This is the only part of the client that uses libp2p. */
@@ -13,35 +21,44 @@ export interface Dialler {
   stop(): Promise<void>
 }
 
-/** Creates a libp2p node that only dials and does not listen. It uses TCP, Noise and Yamux. */
+/** Creates a libp2p node that only dials and does not listen. It uses TCP, relays, Noise and Yamux. */
 export async function createDialler(identity: PrivateKey | undefined): Promise<Dialler> {
   const node = await createLibp2p({
     ...defined({ privateKey: identity }),
     ...connectionParts(),
     // Turn off the reconnects and pings of libp2p. The client reconnects by itself, and the channel sends its own pings.
-    connectionManager: { reconnectRetries: 0 },
+    connectionManager: { reconnectRetries: 0, addressDialTimeout: dialTimeoutMs },
     connectionMonitor: { enabled: false }
   })
+  const connector = new Connector(node)
+  const pinging = setInterval(() => pingRelays(node), relayPings.everyMs).unref()
   return {
     peerId: node.peerId.toString(),
     async open(addresses, signal) {
       try {
-        const connection = await node.dial(
-          addresses.map(address => multiaddr(address)),
-          { signal }
-        )
+        const peer = addresses[0]?.split('/').at(-1) ?? ''
+        const connection = await unlessAborted(connector.connect(peer, addresses), signal)
         const stream = await connection.newStream(rpcProtocol, { signal })
-        return { peer: connection.remotePeer.toString(), transport: new Libp2pTransport(stream) }
+        return { peer, transport: new Libp2pTransport(stream) }
       } catch (thrown) {
-        throw new InstarError('Unreachable', `no connection to ${addresses.join(', ')}: ${messageOf(thrown)}`, {
+        throw new InstarError('Unreachable', `no connection: ${messageOf(thrown)}`, {
           cause: thrown
         })
       }
     },
     async stop() {
+      clearInterval(pinging)
       await Promise.race([node.stop(), new Promise(resolve => setTimeout(resolve, stopTimeoutMs).unref())])
     }
   }
 }
 
+/** Closes the connections to dead relays, because the peers behind them may be reachable through another relay. */
+function pingRelays(node: Libp2p): void {
+  for (const connection of node.getConnections())
+    if (connection.streams.some(({ protocol }) => protocol === relayProtocols.hop))
+      void closeIfSilent(connection, relayPings.silenceMs)
+}
+
+const relayPings = { everyMs: 10_000, silenceMs: 12_000 }
 const stopTimeoutMs = 2_000

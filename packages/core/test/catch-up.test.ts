@@ -72,6 +72,21 @@ describe('a peer that returns after the others have upgraded', () => {
     expect(effects.flatMap(each => (each.effect === 'rehearseState' ? each.version : []))).toEqual([2, 3])
   })
 
+  it.each([
+    [2, 'a member connects'],
+    [3, 'a member connects'],
+    [2, 'its operator approves']
+  ])('reaches only a stranger, and waits with version %i until %s', (version, event) => {
+    const { simulation, ahead, away } = late(version)
+    away.boot()
+    away.input({ fact: 'neighbours', peers: ['stranger'] })
+    simulation.run(() => away.describe().includes('reaches no other member'))
+    expect(() => simulation.run(() => away.state.running > 1, 3_600_000)).toThrow('stuck')
+    if (event === 'a member connects') away.input({ fact: 'neighbours', peers: [ahead.state.config.peer] })
+    else away.input({ fact: 'operator', word: 'approve', version })
+    simulation.run(() => away.isCommittedAt(version))
+  })
+
   it('needs disk space for two states when it upgrades through several versions', () => {
     const mebibyte = 1024 * 1024
     let freeDiskBytes = 150 * mebibyte

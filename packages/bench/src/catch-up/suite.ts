@@ -45,6 +45,8 @@ async function catchUp(
     const [ahead, away] = (await network.startPeers(['ahead', 'away'], { timing })) as [LocalPeer, LocalPeer]
     await fill((await network.client()).object(store, away.id, { version: 1, deadlineMs }), stateBytes, signal)
     await away.stop()
+    // A peer that reaches no other member upgrades only with an approval.
+    await ahead.control.changePolicy({ set: { approve: true } })
     const last = count + 1
     for (let version = 2; version <= last; version++) {
       signal.throwIfAborted()

@@ -17,6 +17,9 @@ interface Options extends JsonOptions, ListenerOptions, PassphraseOptions, Progr
   readonly name?: string
   readonly listen?: readonly string[]
   readonly announce?: readonly string[]
+  readonly relay?: NodeOptions['relay']
+  readonly upnp?: boolean
+  readonly mdns?: boolean
   readonly bootstrap?: readonly string[]
   readonly class?: string
   readonly group?: readonly string[]
@@ -91,8 +94,8 @@ async function ticketOf(argument: string, io: Io): Promise<string> {
   return argument
 }
 
-function addSettings(command: Command): void {
-  addNameOption(command)
+function addAddressOptions(command: Command): Command {
+  return command
     .option(
       '--listen <multiaddr>',
       'address to listen on; may be repeated (default: as before, or a free port on all interfaces)',
@@ -104,6 +107,19 @@ function addSettings(command: Command): void {
       collect
     )
     .option('--bootstrap <multiaddr>', 'a peer to connect to first; may be repeated', collect)
+    .option(
+      '--relay <limits>',
+      'how much a publicly reachable peer relays for members behind routers, or "none" (default: as before, or members=128,connections=1024,mbits=100)',
+      parseRelay
+    )
+    .option('--upnp', 'ask the router to forward a port to this peer (default: as before, or off)')
+    .option('--no-upnp', 'do not ask the router for a port')
+    .option('--mdns', 'find other peers with --mdns in the local network (default: as before, or off)')
+    .option('--no-mdns', 'do not look for peers in the local network')
+}
+
+function addSettings(command: Command): void {
+  addAddressOptions(addNameOption(command))
     .option(
       '--class <name>',
       'the class that the peer runs (default: as before, the class in the invitation, or the only class of the network)'
@@ -148,6 +164,9 @@ function settingsOf(options: Options, io: Io): Omit<NodeOptions, 'dataDirectory'
       listen: options.listen,
       announce: options.announce?.filter(each => each !== 'none'),
       bootstrap: options.bootstrap,
+      relay: options.relay,
+      upnp: options.upnp,
+      mdns: options.mdns,
       className: options.class,
       ...listenersOf(options),
       groups: options.group,
@@ -182,6 +201,17 @@ function parseSigner(text: string): { index: number; signers: number } {
       'It must have the form i/S: for two signers, give 1/2 at the first and 2/2 at the second.'
     )
   return { index: Number(i) % Number(s), signers: Number(s) }
+}
+
+/** Parses `none`, or limits such as `members=20,mbits=10`. @throws InvalidArgumentError */
+function parseRelay(text: string): NonNullable<NodeOptions['relay']> {
+  if (text === 'none') return false
+  const limits = text.split(',').map(each => {
+    const [, name = '', value] = /^(members|connections|mbits)=([\d.]{1,9})$/.exec(each) ?? []
+    if (Number(value) > 0) return [name, Number(value)] as const
+    throw new InvalidArgumentError('Give none, or limits above 0 such as members=20,connections=200,mbits=10.')
+  })
+  return Object.fromEntries(limits)
 }
 
 /** Checks that the folder is an existing peer's data directory. Otherwise a typo in `--data` would create a new data directory. */

@@ -51,6 +51,7 @@ function peerLines(status: PeerStatus, output: Output): Lines {
     `calls    ${calls.join('; ') || 'none yet'}`,
     ...status.needed.filter(({ callers }) => callers.length > 0).map(keptLine),
     `peers    ${countsText(status.peerCounts, output)}`,
+    ...reachLines(status),
     ...renewalLine(trust),
     `audit    line ${status.audit.seq}, head ${status.audit.hash.slice(0, 16)}`,
     ...programLimitsLines(status, output),
@@ -59,6 +60,35 @@ function peerLines(status: PeerStatus, output: Output): Lines {
     ...outboxLine(host, output),
     ...((host.timers ?? 0) === 0 ? [] : [`timers   ${host.timers} set`]),
     ...admissionLines(status, output)
+  ]
+}
+
+/** Says how others reach this peer. A peer without a connection also lists the addresses that it has tried. */
+function reachLines({ reach, unreachable = [], peerCounts }: PeerStatus): string[] {
+  const tried =
+    peerCounts.connected > 0
+      ? []
+      : unreachable.map(({ address, error }) => `tried    ${address.replace(/\/p2p\/\w+/g, '')}: ${error}`)
+  if (reach === undefined) return tried
+  const { direct, isConfirmed, relays, relaying, upnpError } = reach
+  const places = direct.map(address => address.replace(/\/p2p\/.*/, '')).join(', ')
+  const ways = [
+    ...(direct.length === 0
+      ? []
+      : [`directly at ${places}${isConfirmed ? '' : ' (no other network has connected yet)'}`]),
+    ...(relays.length === 0
+      ? []
+      : [`through the relay${relays.length === 1 ? '' : 's'} ${relays.map(peer => shortPeer(peer)).join(' and ')}`])
+  ]
+  return [
+    `reached  ${ways.join(', or ') || 'only from its local network: it has no public address and no relay'}`,
+    ...(relaying === undefined
+      ? []
+      : [
+          `relays   members: ${relaying.members}, connections: ${relaying.connections}, ${sizeWords(relaying.bytes)} so far`
+        ]),
+    ...(upnpError === undefined ? [] : [`upnp     no port is forwarded: ${upnpError}`]),
+    ...tried
   ]
 }
 

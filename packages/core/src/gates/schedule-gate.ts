@@ -7,7 +7,7 @@ import type { Now } from '../now.js'
 import { isStopped, isFailurePhase } from '../phase.js'
 import { effectivePolicy } from '../state/policy.js'
 import type { PeerState, VersionProgress } from '../state/state.js'
-import { announcesCrashLoop, phaseAt, serves, type RosterEntry } from '../roster/entry.js'
+import { announcesCrashLoop, isAdmitted, phaseAt, serves, type RosterEntry } from '../roster/entry.js'
 import { stoppingClasses } from './count.js'
 import { joined } from '../roster/sorted-list.js'
 import { byId } from '../roster/tally.js'
@@ -26,13 +26,18 @@ export function scheduleGate(state: PeerState, progress: VersionProgress, now: N
   const schedule = scheduleOf(state, progress.version)
   const own = policyGate(state, progress, schedule, now)
   const policy = own.open ? downtimeGate(state, progress) : own
-  if (schedule === undefined || mayBypassStrategy(state, progress, schedule, now)) return policy
+  if (schedule === undefined) return policy
+  const contact = contactGate(state, progress, now)
+  if (mayBypassStrategy(state, progress, schedule, now)) return policy.open ? contact : policy
   // Report a pause before any other reason, because other peers must learn of it.
   if (isPausedBySchedule(progress)) return strategyGate(state, progress, now)
   if (!policy.open) return policy
   // After the deadline, this peer no longer waits for other peers. It still waits for an approval if the schedule is `manual`.
   const others = isPastDeadline(state, schedule, progress.version, now) ? open : othersServe(state, progress, now)
-  return others.open ? strategyGate(state, progress, now) : others
+  // A peer that is cut off must not blame the others for their silence.
+  if (!others.open) return contact.open ? others : contact
+  const strategy = strategyGate(state, progress, now)
+  return strategy.open ? contact : strategy
 }
 
 /** Whether the upgrade may bypass the schedule's strategy, because the operator has forced it or the deadline has passed (R16). */
@@ -114,6 +119,20 @@ export function downtimeGate(state: PeerState, { version, rehearsal, approved, g
     return open
   const reason = `the upgrade would take longer than the ${durationWords(holdMs)} that callers can wait; \`instar peer approve ${version}\` or a maintenance window allows it`
   return closed('schedule', '§8', reason, [], { kind: 'approval' })
+}
+
+/**
+ * Blocks the upgrade of a peer that is connected to no other member, even after the deadline. Such a peer would miss a halt, and would take
+ * all others for silent. The only member of a network does not wait, and the operator can approve the upgrade.
+ */
+export function contactGate(state: PeerState, { version, approved, goNow }: VersionProgress, now: Now): GateState {
+  const { neighbours, roster } = state
+  const isMember = (entry: RosterEntry | undefined) => entry !== undefined && isAdmitted(state, entry, now)
+  if (neighbours === undefined || neighbours.some(peer => isMember(roster.get(peer)))) return open
+  const policy = effectivePolicy(state)
+  if (approved || goNow || policy.approve || policy.goNow || ![...roster.values()].some(isMember)) return open
+  const reason = `this peer reaches no other member, so it could miss a halt; it waits for a connection, or for \`instar peer approve ${version}\``
+  return closed('schedule', '§1', reason, [], { kind: 'approval' })
 }
 
 /** Returns the wall clock time at which the next maintenance window opens. The gate must then be checked again. */

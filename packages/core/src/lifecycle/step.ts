@@ -157,6 +157,9 @@ function applyFact(turn: Turn, fact: Fact): void {
     case 'admissions':
       if (state.roster.rejudge(fact.admissions)) state.rosterRevision++
       return
+    case 'neighbours':
+      state.neighbours = fact.peers
+      return
     case 'synced':
       state.synced = true
       // A peer that has not joined yet knows no sample of the network.

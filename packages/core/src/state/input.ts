@@ -75,6 +75,8 @@ export type Fact =
   | { readonly fact: 'admissions'; readonly admissions: ReadonlyMap<string, Admission> }
   /** This peer has completed a sync with this neighbour. `isNewcomer` is true if that is a peer of the ticket, and had not joined yet. */
   | { readonly fact: 'synced'; readonly peer: string; readonly isNewcomer?: boolean }
+  /** The peers that are connected now. */
+  | { readonly fact: 'neighbours'; readonly peers: readonly string[] }
   | { readonly fact: 'operator'; readonly word: OperatorCommand; readonly version?: number }
   /** The operator changes the local policy. `set` contains new settings, and `unset` names the settings to remove. */
   | { readonly fact: 'policy'; readonly set: PolicyOverrides; readonly unset: readonly PolicyField[] }

@@ -52,6 +52,8 @@ export interface PeerState {
   admissionChangesAtMs: number
   /** Whether this peer has completed a sync with a neighbour since its start. */
   synced: boolean
+  /** The peers that are connected now. Absent until the first report. */
+  neighbours?: readonly string[]
   /** The neighbours with which this peer has completed a sync since its start; see `hasSyncedWithMember`. */
   readonly asked: Set<string>
 

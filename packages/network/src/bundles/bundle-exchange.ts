@@ -45,7 +45,7 @@ export interface BundleExchangeInit {
 export interface FetchLimits {
   readonly providersMax: number
   readonly window: number
-  /** The timeout for one chunk. After a timeout, the chunk is requested elsewhere and the slow peer is skipped for the rest of the round. */
+  /** If a peer sends almost nothing for this long, its chunks are requested elsewhere, and it is skipped for the rest of the round. */
   readonly stallMs: number
   /** If a chunk has not arrived after this delay, it is also requested from an idle peer. */
   readonly slowMs: number
@@ -81,7 +81,7 @@ export class BundleExchange {
 
   /** Registers the protocol. Call it before the overlay starts. */
   start(): Promise<void> {
-    return this.#init.overlay.handle(bundleProtocol, (stream, peer) => this.#server.serve(stream, peer), {
+    return this.#init.overlay.handle(bundleProtocol, (...request) => this.#server.serve(...request), {
       maxInboundStreams: 2 * bundleLimits.streamsPerPeerMax
     })
   }
@@ -234,6 +234,8 @@ async function fetchChunks(
         fetch.record.gave(provider.peer)
         board.done(ref)
         report(working)
+        // Do not wait for slower peers that still send the same chunks.
+        if (partial.missingBytes() === 0) for (const each of providers) each.close()
         continue
       }
       board.giveBack(ref, provider.peer)

@@ -1,9 +1,10 @@
 import { bundlePathLengthMax, chunkBytes } from '@instar/core'
-import type { Stream } from '@libp2p/interface'
-import { CallerQuotas, Channel, Libp2pTransport } from '@instar/rpc'
+import type { Connection, Stream } from '@libp2p/interface'
+import { CallerQuotas, Channel } from '@instar/rpc'
 import { fromString, toString } from 'uint8arrays'
 import { bundleLimits } from '../overlay/limits.js'
 import type { Refusals } from '../overlay/refusals.js'
+import { BulkTransport } from '../overlay/slow-lines.js'
 import { manifestPartBytes, type BundleStore } from './bundle-store.js'
 
 /**
@@ -58,12 +59,12 @@ export class BundleServer {
     })
   }
 
-  serve(stream: Stream, peer: string): void {
+  serve(stream: Stream, peer: string, connection: Connection): void {
     const ofPeer = this.#channels.get(peer) ?? new Set()
     const [oldest] = ofPeer
     if (ofPeer.size >= streamsPerPeerMax) oldest?.abort('replaced by a newer stream of the same peer')
     const channel = new Channel({
-      transport: new Libp2pTransport(stream),
+      transport: new BulkTransport(stream, connection),
       name: peer,
       quotas: this.#quotas,
       onCall: ({ method }, body) => this.#answer(method, body),
@@ -72,7 +73,9 @@ export class BundleServer {
         frameBytesMax: bundleFrameBytesMax,
         servingBytesMax,
         queuedBytesMax,
-        silenceMs: 60_000
+        silenceMs: 60_000,
+        // Many downloads can share one slow line.
+        stallMs: 180_000
       }
     })
     this.#channels.set(peer, ofPeer.add(channel))

@@ -1,6 +1,8 @@
 import { CallError, manifestBytesMax } from '@instar/core'
 import { Channel, Libp2pTransport } from '@instar/rpc'
+import type { Stream } from '@libp2p/interface'
 import type { Overlay } from '../overlay/overlay.js'
+import { whileProgressing } from '../overlay/slow-lines.js'
 import { sha256, type ChunkRef } from './bundle-folder.js'
 import {
   bundleClass,
@@ -18,13 +20,16 @@ export interface ProviderInit {
   readonly signal: AbortSignal
 }
 
+/** The time limit for an answer whose bytes keep arriving. */
+const answerMsMax = 10 * 60_000
+
 /** A peer that may have a bundle, and the connection to it. */
 export class Provider {
   readonly peer: string
   readonly #init: ProviderInit
   #isOpen = true
   #hasDelivered = false
-  readonly #connecting: Promise<Channel | undefined>
+  readonly #connecting: Promise<{ stream: Stream; channel: Channel } | undefined>
 
   /** Starts connecting to a peer, and returns without waiting for the connection. */
   constructor(init: ProviderInit) {
@@ -32,12 +37,14 @@ export class Provider {
     this.peer = init.peer
     const opening = AbortSignal.any([init.signal, AbortSignal.timeout(init.limits.stallMs)])
     this.#connecting = init.overlay.openStream(init.peer, bundleProtocol, { signal: opening }).then(
-      stream =>
-        new Channel({
+      stream => ({
+        stream,
+        channel: new Channel({
           transport: new Libp2pTransport(stream),
           name: `bundles of ${init.peer}`,
           limits: { frameBytesMax: bundleFrameBytesMax, stallMs: init.limits.stallMs }
-        }),
+        })
+      }),
       () => undefined
     )
   }
@@ -69,16 +76,19 @@ export class Provider {
 
   close(): void {
     this.#isOpen = false
-    void this.#connecting.then(channel => channel?.close())
+    void this.#connecting.then(open => open?.channel.close())
   }
 
   async #request(method: string, body: Uint8Array): Promise<Uint8Array | undefined> {
     const { limits, signal } = this.#init
-    const channel = await this.#connecting
-    const header = { version: 1, className: bundleClass, method, seq: 0, doneBelow: 0, remainingMs: limits.stallMs }
+    const open = await this.#connecting
+    if (open === undefined) return undefined
+    const header = { version: 1, className: bundleClass, method, seq: 0, doneBelow: 0, remainingMs: answerMsMax }
     try {
-      const answer = await channel?.request(header, body, { signal })
-      if (answer !== undefined && answer.byteLength > 0) return answer
+      const answer = await whileProgressing(open.stream, limits.stallMs, stalled =>
+        open.channel.request(header, body, { signal: AbortSignal.any([signal, stalled]) })
+      )
+      if (answer.byteLength > 0) return answer
     } catch (thrown) {
       if (!(thrown instanceof CallError)) throw thrown
       // The peer was too slow or busy, or has disconnected. Other peers will send the chunk.

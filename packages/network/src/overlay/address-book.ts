@@ -1,13 +1,23 @@
+import type { AddressFailure } from '@instar/rpc'
 import { multiaddr } from '@multiformats/multiaddr'
 import type { KnownPeer } from '../store/store.js'
 
 const peersMax = 1000
-const addressesPerPeerMax = 8
+/** How many addresses of one peer are kept from one source, and passed on. */
+export const addressesPerPeerMax = 8
 const addressCharactersMax = 256
 const backoffFirstMs = 1000
 const backoffMaxMs = 60_000
+/** Members are dialled more often, so that a peer reconnects within seconds when its link returns. */
+const memberBackoffMaxMs = 4000
 
+/** A known peer. Its `addresses` are those that it has reported itself. */
 interface Entry extends KnownPeer {
+  /** Addresses from the ticket or the configuration. They are kept, because a peer may not know its own DNS name. */
+  readonly configured: readonly string[]
+  /** Addresses from third parties. Once the peer was met, they are used only after a failed dial. */
+  readonly heard: readonly string[]
+  readonly errors: readonly AddressFailure[]
   /** Whether this peer has ever connected to the listed peer. If not, the addresses are unconfirmed and are evicted first. */
   readonly met: boolean
   readonly failures: number
@@ -36,45 +46,66 @@ export class AddressBook {
   }
 
   /**
-   * Adds addresses from third parties or from the configuration. They never replace addresses that a peer has reported for itself. @returns
-   * whether an unknown peer was added
+   * Adds addresses that no connection has confirmed yet. They never replace addresses from another source.
+   *
+   * @param source - `addresses` stands for those that were stored before a restart
+   * @returns whether an unknown peer was added
    */
-  hear(peers: readonly KnownPeer[]): boolean {
+  hear(peers: readonly KnownPeer[], source: 'heard' | 'configured' | 'addresses' = 'heard'): boolean {
     let added = false
     for (const { peer, addresses, lastSeenMs } of peers) {
       const known = this.#entries.get(peer)
-      if (peer === this.#self || known?.met === true) continue
-      const dialable = addresses.filter(address => isDialable(address, peer))
-      if (dialable.length === 0) continue
-      // Keep all unconfirmed addresses, because it is unknown which ones are current.
-      const all = [...new Set([...dialable, ...(known?.addresses ?? [])])].slice(0, addressesPerPeerMax)
-      const heard = { peer, addresses: all, lastSeenMs: Math.min(lastSeenMs, this.#now()), met: false }
-      this.#entries.set(peer, { failures: 0, notBeforeMs: 0, ...known, ...heard })
+      const fresh = addresses.filter(each => known?.[source].includes(each) !== true && isDialable(each, peer))
+      if (peer === this.#self || fresh.length === 0) continue
+      const entry = known ?? newEntry(peer, Math.min(lastSeenMs, this.#now()))
+      // Keep earlier addresses too, because it is unknown which ones are current.
+      this.#entries.set(peer, { ...entry, [source]: [...fresh, ...entry[source]].slice(0, addressesPerPeerMax) })
       added ||= known === undefined
     }
     this.#forgetSurplus()
     return added
   }
 
-  meet(peer: string, addresses: readonly string[]): void {
-    const dialable = addresses
-      .map(address => (address.includes('/p2p/') ? address : `${address}/p2p/${peer}`))
+  /** Stores the addresses that a connected peer reports for itself. @returns whether they have changed */
+  meet(peer: string, reported: readonly string[]): boolean {
+    const addresses = reported
+      .map(address => (address.endsWith(`/p2p/${peer}`) ? address : `${address}/p2p/${peer}`))
       .filter(address => isDialable(address, peer))
       .slice(0, addressesPerPeerMax)
-    if (peer === this.#self || dialable.length === 0) return
-    this.#entries.set(peer, {
-      peer,
-      addresses: dialable,
-      lastSeenMs: this.#now(),
-      met: true,
-      failures: 0,
-      notBeforeMs: 0
-    })
+    if (peer === this.#self || addresses.length === 0) return false
+    const { configured = [], addresses: before = [] } = this.#entries.get(peer) ?? {}
+    this.#entries.set(peer, { ...newEntry(peer, this.#now()), addresses, configured, met: true })
     this.#forgetSurplus()
+    return addresses.join() !== before.join()
   }
 
+  /** Returns the addresses to dial, in order. */
   addressesOf(peer: string): readonly string[] {
-    return this.#entries.get(peer)?.addresses ?? []
+    const entry = this.#entries.get(peer)
+    if (entry === undefined) return []
+    const isSure = entry.met && entry.addresses.length > 0 && entry.errors.length === 0
+    return [...new Set([...this.vettedAddressesOf(peer), ...(isSure ? [] : entry.heard)])]
+  }
+
+  /** Returns the addresses that come from the operator or from the peer itself. */
+  vettedAddressesOf(peer: string): readonly string[] {
+    const { configured = [], addresses = [] } = this.#entries.get(peer) ?? {}
+    return [...configured, ...addresses]
+  }
+
+  /** Records why the last dial has failed. @returns whether the errors have changed */
+  noteErrors(peer: string, errors: readonly AddressFailure[]): boolean {
+    const entry = this.#entries.get(peer)
+    if (entry === undefined) return false
+    this.#entries.set(peer, { ...entry, errors })
+    return JSON.stringify(errors) !== JSON.stringify(entry.errors)
+  }
+
+  /** Returns the errors of each member whose last dial has failed. */
+  errors(): ReadonlyArray<readonly AddressFailure[]> {
+    return [...this.#entries.values()]
+      .filter(({ peer, errors }) => errors.length > 0 && this.#isMember(peer))
+      .map(({ errors }) => errors)
   }
 
   /** Whether this peer has ever connected to the other peer. */
@@ -90,7 +121,8 @@ export class AddressBook {
   failed(peer: string): void {
     const entry = this.#entries.get(peer)
     if (entry === undefined) return
-    const backoffMs = Math.min(backoffMaxMs, backoffFirstMs * 2 ** entry.failures) * (0.75 + this.#random() / 2)
+    const longestMs = this.#isMember(peer) ? memberBackoffMaxMs : backoffMaxMs
+    const backoffMs = Math.min(longestMs, backoffFirstMs * 2 ** entry.failures) * (0.75 + this.#random() / 2)
     this.#entries.set(peer, { ...entry, failures: entry.failures + 1, notBeforeMs: this.#now() + backoffMs })
   }
 
@@ -99,7 +131,7 @@ export class AddressBook {
     if (entry !== undefined)
       this.#entries.set(peer, {
         ...entry,
-        ...{ met: true, failures: 0, notBeforeMs: 0, lastSeenMs: this.#now(), leftMs: undefined }
+        ...{ met: true, failures: 0, errors: [], notBeforeMs: 0, lastSeenMs: this.#now(), leftMs: undefined }
       })
   }
 
@@ -142,7 +174,7 @@ export class AddressBook {
 
   all(): readonly KnownPeer[] {
     return [...this.#entries.values()]
-      .filter(each => each.met)
+      .filter(each => each.addresses.length > 0)
       .map(({ peer, addresses, lastSeenMs }) => ({ peer, addresses, lastSeenMs }))
   }
 
@@ -176,6 +208,20 @@ export function peerOf(address: string): string | undefined {
   } catch {
     // Skip text that is not a multiaddr, without penalizing the sender.
     return undefined
+  }
+}
+
+function newEntry(peer: string, lastSeenMs: number): Entry {
+  return {
+    peer,
+    lastSeenMs,
+    addresses: [],
+    configured: [],
+    heard: [],
+    errors: [],
+    met: false,
+    failures: 0,
+    notBeforeMs: 0
   }
 }
 

@@ -1,4 +1,5 @@
 import { InstarError } from '@instar/core'
+import { relayAddressOf, relayedAddress } from '@instar/rpc'
 import { multiaddr } from '@multiformats/multiaddr'
 
 /** The options that take addresses, with an example of each. */
@@ -13,7 +14,7 @@ type AddressUse = keyof typeof forms
 const hosts = new Set(['ip4', 'ip6', 'dns', 'dns4', 'dns6'])
 
 /**
- * Throws if a peer cannot use one of the addresses. Peers use only plain TCP.
+ * Throws if a peer cannot use one of the addresses. Peers use only plain TCP, directly or through a relay.
  *
  * @throws InstarError BadConfig
  */
@@ -38,6 +39,8 @@ export function isBootstrapAddress(address: string): boolean {
 function flawOf(use: AddressUse, address: string): string | undefined {
   const parts = partsOf(address)
   if (parts === undefined) return 'it is not a multiaddr'
+  const relay = use === 'bootstrap' ? relayAddressOf(address) : undefined
+  if (relay !== undefined && address === relayedAddress(relay, parts.at(-1)?.value ?? '')) return flawOf(use, relay)
   const [host, tcp, peer, more] = parts.filter(({ name }) => name !== 'ip6zone')
   if (host === undefined || !hosts.has(host.name)) return 'it does not begin with an IP address or a DNS name'
   if (tcp?.name !== 'tcp') return 'peers speak TCP, and it names no TCP port'

@@ -1,4 +1,5 @@
 import { messageOf, TokenBuckets } from '@instar/core'
+import { relayAddressOf } from '@instar/rpc'
 import type { Connection, ConnectionGater, MultiaddrConnection } from '@libp2p/interface'
 import { getNetConfig, isNetworkAddress } from '@libp2p/utils'
 import type { Multiaddr } from '@multiformats/multiaddr'
@@ -108,9 +109,11 @@ export class ConnectionLimiter {
   }
 }
 
-function machineOf(address: Multiaddr): string {
+/** Returns the IP address of the other end. The programs behind one relay count as one machine, apart from the relay itself. */
+export function machineOf(address: Multiaddr): string {
   try {
-    return isNetworkAddress(address) ? getNetConfig(address).host : address.toString()
+    const machine = isNetworkAddress(address) ? getNetConfig(address).host : address.toString()
+    return relayAddressOf(address.toString()) === undefined ? machine : `behind ${machine}`
   } catch (thrown) {
     return messageOf(thrown)
   }

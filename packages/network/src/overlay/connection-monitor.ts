@@ -1,7 +1,5 @@
-import { randomBytes } from 'node:crypto'
-import type { Connection, Stream } from '@libp2p/interface'
-import { PING_PROTOCOL } from '@libp2p/ping'
-import { AdaptiveTimeout, byteStream } from '@libp2p/utils'
+import { closeIfSilent } from '@instar/rpc'
+import type { Connection } from '@libp2p/interface'
 import { pingLimits } from './limits.js'
 
 export interface ConnectionMonitorInit {
@@ -11,16 +9,13 @@ export interface ConnectionMonitorInit {
   readonly limits?: typeof pingLimits
 }
 
-const pingBytes = 32
-
 /**
- * Closes connections that no longer answer pings. libp2p's own monitor pings every connection in every round, which costs 4 % of a core
+ * Closes connections that stay silent after a ping. libp2p's own monitor pings every connection in every round, which costs 4 % of a core
  * with 300 idle clients. This monitor sends a fixed number of pings, so it finds a dead connection later if there are many connections.
  */
 export class ConnectionMonitor {
   readonly #init: ConnectionMonitorInit
   readonly #limits: typeof pingLimits
-  readonly #timeout: AdaptiveTimeout
   /** The round in which each connection was last pinged, or first seen. */
   readonly #lastRound = new WeakMap<Connection, number>()
   #round = 0
@@ -29,7 +24,6 @@ export class ConnectionMonitor {
   constructor(init: ConnectionMonitorInit) {
     this.#init = init
     this.#limits = init.limits ?? pingLimits
-    this.#timeout = new AdaptiveTimeout({ minTimeout: this.#limits.timeoutMsMin })
   }
 
   start(): void {
@@ -55,24 +49,7 @@ export class ConnectionMonitor {
     )
     this.#round++
     for (const connection of due) this.#lastRound.set(connection, this.#round)
-    await Promise.all(due.map(connection => this.#ping(connection)))
-  }
-
-  async #ping(connection: Connection): Promise<void> {
-    const signal = this.#timeout.getTimeoutSignal()
-    let stream: Stream | undefined
-    try {
-      stream = await connection.newStream(PING_PROTOCOL, { signal })
-      const bytes = byteStream(stream)
-      await Promise.all([bytes.write(randomBytes(pingBytes), { signal }), bytes.read({ bytes: pingBytes, signal })])
-      await stream.close({ signal })
-    } catch (thrown) {
-      const error = thrown instanceof Error ? thrown : new Error(String(thrown))
-      stream?.abort(error)
-      // Clients do not support pings, but their refusal shows that they are alive.
-      if (error.name !== 'UnsupportedProtocolError') connection.abort(error)
-    } finally {
-      this.#timeout.cleanUp(signal)
-    }
+    const { silenceMs, relayedSilenceMs } = this.#limits
+    await Promise.all(due.map(each => closeIfSilent(each, each.direct ? silenceMs : relayedSilenceMs)))
   }
 }

@@ -1,3 +1,5 @@
+import type { AddressFailure } from '@instar/rpc'
+
 /** Which other peers are connected, and which are lost. Times are by the wall clock. */
 export interface Contacts {
   readonly connected: ReadonlySet<string>
@@ -6,6 +8,8 @@ export interface Contacts {
    * Banned peers are left out.
    */
   readonly lost: ReadonlyMap<string, number>
+  /** The addresses of members that this peer could not reach, with their last errors. The peers of its ticket come first. */
+  readonly failures?: readonly AddressFailure[]
   /** When this peer lost its last neighbour. Absent while it has a neighbour. */
   readonly aloneSinceMs?: number
 }

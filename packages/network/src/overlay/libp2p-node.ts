@@ -1,9 +1,9 @@
 import { createHash } from 'node:crypto'
-import { defined, messageOf } from '@instar/core'
+import { messageOf } from '@instar/core'
 import { gossipsub, StrictNoSign, type GossipSub, type GossipSubComponents } from '@chainsafe/libp2p-gossipsub'
 import { createTopicScoreParams } from '@chainsafe/libp2p-gossipsub/score'
-import { connectionParts, forgetGossip } from '@instar/rpc'
-import { identify } from '@libp2p/identify'
+import { connectionParts, dialTimeoutMs, forgetGossip } from '@instar/rpc'
+import { identify, type Identify } from '@libp2p/identify'
 import type { ConnectionGater, Libp2p, PeerId, PrivateKey } from '@libp2p/interface'
 import { ping } from '@libp2p/ping'
 import { multiaddr, type Multiaddr } from '@multiformats/multiaddr'
@@ -15,7 +15,9 @@ import { pacedRegistrar } from './paced-streams.js'
 export interface NodeInit {
   readonly identity: PrivateKey
   readonly listen: readonly string[]
-  readonly announce?: readonly string[]
+  /** Returns the addresses that this node reports as its own. Default: those that libp2p has confirmed. */
+  readonly addresses?: () => readonly string[]
+  readonly isOwnRelay?: (relay: string) => boolean
   readonly topics: readonly string[]
   readonly sameMachine: boolean
   readonly connectionGater: ConnectionGater
@@ -23,7 +25,12 @@ export interface NodeInit {
   readonly now?: () => number
 }
 
-export type Node = Libp2p<{ pubsub: GossipSub }>
+export type Node = Libp2p<{ pubsub: GossipSub; identify: Identify; listening: Listening }>
+
+/** Lists all addresses on which the node listens. `getMultiaddrs` leaves out the public ones. */
+interface Listening {
+  addresses(): readonly string[]
+}
 
 /** gossipsub gives each neighbour a score, and ignores neighbours below these limits. Only rejected messages lower a score. */
 const scoreThresholds = { gossipThreshold: -100, publishThreshold: -200, graylistThreshold: -300 }
@@ -69,7 +76,6 @@ const forgetAfterMs = 10_000
 
 /** Creates the libp2p node of a peer, but does not start it. */
 export async function createNode(init: NodeInit): Promise<Node> {
-  const announce = init.announce ?? []
   const { openMax, pendingMax, handshakeMs, sameMachine } = init.connections ?? connectionLimits
   const now = init.now ?? Date.now
   return createLibp2p({
@@ -78,10 +84,9 @@ export async function createNode(init: NodeInit): Promise<Node> {
     nodeInfo: { name: 'instar', version: '1' },
     addresses: {
       listen: [...init.listen],
-      appendAnnounce: [...announce],
-      announceFilter: addresses => announcedFirst(addresses, announce)
+      announceFilter: confirmed => init.addresses?.().map(address => multiaddr(address)) ?? confirmed
     },
-    ...connectionParts(),
+    ...connectionParts(init.isOwnRelay),
     connectionGater: init.connectionGater,
     // `ConnectionMonitor` replaces libp2p's monitor.
     connectionMonitor: { enabled: false },
@@ -89,11 +94,16 @@ export async function createNode(init: NodeInit): Promise<Node> {
       maxConnections: openMax + spareConnections,
       maxIncomingPendingConnections: init.sameMachine ? sameMachine.pendingMax : pendingMax,
       inboundUpgradeTimeout: handshakeMs,
+      addressDialTimeout: dialTimeoutMs,
       // Effectively disables libp2p's per-machine rate limit. `ConnectionLimiter` enforces its own limit, and counts the refusals.
       inboundConnectionThreshold: 10_000
     },
     services: {
-      identify: identify(),
+      // A connection whose identification times out never becomes a neighbour, so allow for a slow line.
+      identify: identify({ timeout: 60_000 }),
+      listening: ({ transportManager }: { transportManager: { getAddrs(): Multiaddr[] } }) => ({
+        addresses: () => transportManager.getAddrs().map(String)
+      }),
       ping: ping(),
       pubsub: pacedGossipsub(init, now)
     }
@@ -125,13 +135,6 @@ export function forgetPeerLater(node: Node, peer: PeerId, log: Logger): void {
   }, forgetAfterMs).unref()
 }
 
-/** Puts the announced addresses first, because tickets and other peers keep only the first few. */
-function announcedFirst(addresses: readonly Multiaddr[], announce: readonly string[]): Multiaddr[] {
-  const announced = new Set(announce.map(address => multiaddr(address).toString()))
-  const isAnnounced = (address: Multiaddr) => announced.has(address.toString().replace(/\/p2p\/[^/]+$/, ''))
-  return [...addresses.filter(isAnnounced), ...addresses.filter(address => !isAnnounced(address))]
-}
-
 /** Creates gossipsub with a limited reading speed; see {@link pacedRegistrar}. */
 function pacedGossipsub(init: NodeInit, now: () => number): (components: GossipSubComponents) => GossipSub {
   const create = gossipsub({
@@ -156,7 +159,8 @@ function pacedGossipsub(init: NodeInit, now: () => number): (components: GossipS
     scoreThresholds,
     scoreParams: {
       topics: Object.fromEntries(init.topics.map(topic => [topic, topicScore])),
-      ...defined({ IPColocationFactorWeight: init.sameMachine ? 0 : undefined })
+      // All peers behind one router or relay share an IP address. With this penalty, gossipsub would ignore them if there are over 15.
+      IPColocationFactorWeight: 0
     }
   })
   return ({ privateKey, peerId, peerStore, registrar, connectionManager, logger }) =>

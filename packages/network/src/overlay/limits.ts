@@ -25,7 +25,7 @@ export const connectionLimits = limits({
   /** The maximum number of unfinished handshakes. Each uses a socket and a few kilobytes. */
   pendingMax: 256,
   /** The maximum number of unfinished handshakes per remote machine, so that one stalling machine cannot block other machines. */
-  pendingPerMachineMax: 16,
+  pendingPerMachineMax: 32,
   /**
    * The rate limit for new connections from one machine: average per second, and burst size. The burst allows many programs behind one address
    * to start together. Each connection costs one or two milliseconds for the key exchange.
@@ -45,8 +45,23 @@ export const pingLimits = limits({
   everyMs: 10_000,
   /** The maximum number of pings per round to admitted neighbours, and again to all other connections. A ping costs about a millisecond. */
   perRoundMax: 20,
-  /** The time to wait for an answer. It grows to a minute if earlier pings were slow. */
-  timeoutMsMin: 5000
+  /**
+   * A connection is closed if no byte at all arrives for this long after a ping. The answer itself may wait behind other data. The time is
+   * longer than a round, so that the other end's pings keep a busy connection alive.
+   */
+  silenceMs: 12_000,
+  /** The same for a relayed connection, whose bytes arrive in larger pieces. Its relay ends it earlier if one side is dead. */
+  relayedSilenceMs: 40_000
+})
+
+/** What a publicly reachable peer relays for others. Its operator can change these limits with `--relay`. */
+export const relayLimits = limits({
+  /** How many members can be reached through this peer. */
+  members: 128,
+  /** How many relayed connections can be open. Clients and joining peers get half of them, and a quarter from one machine. */
+  connections: 1024,
+  /** Megabits per second for all relayed connections together. Further data waits. */
+  mbits: 100
 })
 
 export const banLimits = limits({
@@ -118,7 +133,7 @@ export const syncLimits = limits({
   /** The maximum bytes and pages received in one sync exchange. The next exchange fetches the rest. */
   pulledBytesMax: 64 * mebibyte,
   pagesMax: 1000,
-  /** The timeouts for one sync message, from first byte to last, and for a whole sync exchange. */
+  /** The timeouts for a sync message of which almost nothing arrives, and for a whole sync exchange. */
   messageMs: 10_000,
   exchangeMs: 60_000,
   /**

@@ -1,9 +1,12 @@
 import { messageOf, TokenBuckets } from '@instar/core'
+import { scopeOf } from '@instar/rpc'
 import type { Logger } from 'pino'
 import type { KnownPeer } from '../store/store.js'
 import { peerOf, type AddressBook } from './address-book.js'
 
 const neighboursWanted = 8
+/** A peer that lacks a relay dials members with a public address until it has this many neighbours. */
+const neighboursForRelayMax = 32
 const dialsAtOnce = 4
 const maintainMs = 2000
 /** How often a peer dials a random known peer even when it has enough neighbours. These dials reconnect a partitioned network. */
@@ -21,9 +24,11 @@ export interface NeighboursInit {
   readonly random: () => number
   /** Whether a peer is admitted. Default: all peers are admitted. */
   readonly isAdmitted?: ((peer: string) => boolean) | undefined
+  /** Whether this peer has too few relays. Default: false. */
+  wantsRelay?(): boolean
   connected(): ReadonlySet<string>
   neighbours(): ReadonlySet<string>
-  dial(peer: KnownPeer): Promise<void>
+  dial(peer: KnownPeer): Promise<unknown>
   hangUp(peer: string): void
 }
 
@@ -46,7 +51,7 @@ export class Neighbours {
       const peer = peerOf(address)
       return peer === undefined ? [] : [{ peer, addresses: [address], lastSeenMs: init.now() }]
     })
-    init.book.hear(bootstrap)
+    init.book.hear(bootstrap.toReversed(), 'configured')
     this.#bootstrapPeers = new Set(bootstrap.map(({ peer }) => peer))
     this.#redials = new TokenBuckets({ ...redialRate, now: init.now })
   }
@@ -74,12 +79,20 @@ export class Neighbours {
     // Strangers must not fill all places. While no neighbour is admitted, keep dialling admitted peers and bootstrap peers.
     const { isAdmitted = () => true } = this.#init
     const isCutOff = ![...this.#init.neighbours()].some(isAdmitted)
-    const count = Math.min(Math.max(wanted, isExploring || isCutOff ? 1 : 0), dialsAtOnce - this.#dialling.size)
+    const seeksRelay = this.#init.wantsRelay?.() === true && this.#init.neighbours().size < neighboursForRelayMax
+    const count = Math.min(
+      Math.max(wanted, isExploring || isCutOff || seeksRelay ? 1 : 0),
+      dialsAtOnce - this.#dialling.size
+    )
     if (count <= 0) return
     const busy = new Set([...this.#init.connected(), ...this.#dialling])
     const candidates = this.#init.book.candidates(busy)
     const first = candidates.filter(({ peer }) => peer === left?.peer)
-    const members = candidates.filter(({ peer }) => isCutOff && (this.#bootstrapPeers.has(peer) || isAdmitted(peer)))
+    const isMember = (peer: string) => this.#bootstrapPeers.has(peer) || isAdmitted(peer)
+    const isPublic = (peer: string) => this.#init.book.addressesOf(peer).some(each => scopeOf(each) === 'public')
+    // A network without public peers searches for ever, so look only at a sample in each round.
+    const relays = candidates.slice(0, seeksRelay ? 100 : 0).filter(({ peer }) => isMember(peer) && isPublic(peer))
+    const members = [...relays.slice(0, 2), ...candidates.filter(({ peer }) => isCutOff && isMember(peer))]
     const chosen: KnownPeer[] = []
     for (const known of new Set([...members, ...(wanted > 0 || isExploring ? [...first, ...candidates] : [])]))
       if (chosen.length < count && this.#takeDial(known.peer)) chosen.push(known)

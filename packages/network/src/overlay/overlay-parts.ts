@@ -3,8 +3,8 @@ import type { PrivateKey } from '@libp2p/interface'
 import type { Logger } from 'pino'
 import type { KnownPeer } from '../store/store.js'
 import { ConnectionLimiter } from './connection-limiter.js'
-import { createNode, type Node } from './libp2p-node.js'
-import type { connectionLimits, pingLimits } from './limits.js'
+import { createNode, type Node, type NodeInit } from './libp2p-node.js'
+import type { connectionLimits, pingLimits, relayLimits } from './limits.js'
 import { Refusals } from './refusals.js'
 import { announcementTopicName, headTopicName } from './topics.js'
 
@@ -15,6 +15,12 @@ export interface OverlayInit {
   /** The multiaddrs to listen on. With port 0, the system chooses a free port. */
   readonly listen: readonly string[]
   readonly announce?: readonly string[]
+  /** Limits for relaying, which only a publicly reachable peer does. `false` turns it off. */
+  readonly relay?: Partial<typeof relayLimits> | false
+  /** Whether to ask the router for a forwarded port. */
+  readonly upnp?: boolean
+  /** Whether to look for peers in the local network. */
+  readonly mdns?: boolean
   /** Multiaddrs with `/p2p/<peer id>` to dial at startup. The peer redials them with backoff while it has too few neighbours. */
   readonly bootstrap: readonly string[]
   /** A protocol that only peers of this network support. Connected programs count as neighbours if they support it, or else as clients. */
@@ -49,7 +55,10 @@ export interface OverlayParts {
 }
 
 /** Creates the libp2p node with its connection limits. The node is not started yet. */
-export async function createOverlayParts(init: OverlayInit): Promise<OverlayParts> {
+export async function createOverlayParts(
+  init: OverlayInit,
+  own: Pick<NodeInit, 'addresses' | 'isOwnRelay'>
+): Promise<OverlayParts> {
   const now = init.now ?? Date.now
   const neighbourIds = new Set<string>()
   const sameMachine = init.sameMachine ?? init.listen.every(address => /^\/(ip4\/127\.|ip6\/::1\/)/.test(address))
@@ -64,7 +73,7 @@ export async function createOverlayParts(init: OverlayInit): Promise<OverlayPart
   const node = await createNode({
     identity: init.identity,
     listen: init.listen,
-    ...defined({ announce: init.announce }),
+    ...own,
     topics: [headTopicName(init.network), announcementTopicName(init.network)],
     sameMachine,
     connectionGater: limiter.gater,

@@ -1,10 +1,18 @@
-import { defined, messageOf } from '@instar/core'
-import { gossipScoreOf } from '@instar/rpc'
+import { defined, messageOf, unlessAborted } from '@instar/core'
+import {
+  Connector,
+  DialFailure,
+  gossipScoreOf,
+  relayedAddress,
+  scopeOf,
+  widestFirst,
+  type AddressFailure
+} from '@instar/rpc'
 import type { Connection, Stream } from '@libp2p/interface'
 import { peerIdFromString } from '@libp2p/peer-id'
 import { multiaddr } from '@multiformats/multiaddr'
 import type { KnownPeer } from '../store/store.js'
-import { AddressBook, peerOf } from './address-book.js'
+import { AddressBook, addressesPerPeerMax, peerOf } from './address-book.js'
 import type { Contacts } from './contacts.js'
 import type { ConnectionLimiter } from './connection-limiter.js'
 import { ConnectionMonitor } from './connection-monitor.js'
@@ -14,6 +22,9 @@ import { banLimits } from './limits.js'
 import { Neighbours } from './neighbours.js'
 import { toListenError, unreachable } from './network-errors.js'
 import { createOverlayParts, type OverlayInit, type OverlayParts } from './overlay-parts.js'
+import { Detours } from './detours.js'
+import type { LanDiscovery } from './lan-discovery.js'
+import { Reachability, type Reach } from './reachability.js'
 import type { BannedPeer } from './ban-list.js'
 
 type StreamHandler = (stream: Stream, peer: string, connection: Connection) => void | Promise<void>
@@ -22,11 +33,21 @@ interface OverlayEvents {
   /** Another program has connected or disconnected. It can be a peer or a client. */
   connected: string
   disconnected: string
-  /** A connected program has turned out to be a peer of this network. */
+  /** A connected program has turned out to be a peer of this network, or gossip with a neighbour has started again. */
   neighbour: string
+  /** A neighbour has lost its last connection. */
+  left: string
+  /** The addresses of a neighbour, or of this peer, have changed. */
+  moved: string
+  /** A peer cannot be dialled, for another reason than before. */
+  unreachable: string
 }
 
-const dialTimeoutMs = 10_000
+const openTimeoutMs = 15_000
+const maintainEveryMs = 2000
+/** A ticket names this many peers, with this many addresses each. */
+const inTicket = { peers: 4, addresses: 4 }
+const failuresShownMax = 16
 const saveEveryMs = 30_000
 
 /** The connections of this peer to others, with streams and gossip. Peer ids are strings. */
@@ -42,7 +63,11 @@ export class Overlay {
   readonly #dialler: Neighbours
   readonly #monitor: ConnectionMonitor
   readonly #listeners = new Map<keyof OverlayEvents, Set<(peer: string) => void>>()
-  #saveTimer: NodeJS.Timeout | undefined
+  readonly #connector: Connector
+  readonly #reachability: Reachability
+  readonly #detours: Detours
+  #lan: LanDiscovery | undefined
+  #timers: NodeJS.Timeout[] = []
   /** The time since which this peer has had no neighbours: either startup, or the last neighbour's disconnection. */
   #aloneSinceMs: number
 
@@ -80,19 +105,51 @@ export class Overlay {
       connected: () => this.connected(),
       neighbours: () => this.#neighbourIds,
       hangUp: peer => this.#hangUp(peer),
-      dial: async ({ addresses }) => {
-        await node.dial(addresses.map(multiaddr), { signal: AbortSignal.timeout(dialTimeoutMs) })
-      }
+      wantsRelay: () => this.#reachability.reservations.wantsMore(),
+      dial: ({ peer }) => this.#connectTo(peer)
+    })
+    this.#connector = new Connector(node)
+    this.#reachability = new Reachability({
+      ...{ ...init, node, refusals, now },
+      isAdmitted: peer => this.#isAdmitted(peer),
+      candidates: () => this.#relayCandidates(),
+      onAddresses: () => this.#emit('moved', this.peerId)
+    })
+    this.#detours = new Detours({
+      ...{ node, connector: this.#connector, book: this.#book, log: init.log },
+      neighbours: neighbourIds,
+      onRepair: peer => this.#emit('neighbour', peer)
     })
   }
 
   static async open(init: OverlayInit): Promise<Overlay> {
-    return new Overlay(init, await createOverlayParts(init))
+    // The node calls these functions only after its start.
+    const parts = await createOverlayParts(init, {
+      addresses: () => overlay.addresses(),
+      isOwnRelay: relay => overlay.#reachability.reservations.has(relay)
+    })
+    const overlay: Overlay = new Overlay(init, parts)
+    return overlay
   }
 
   /** Returns the multiaddrs at which others can reach this peer, each with `/p2p/<peer id>`. Empty before the start. */
   addresses(): readonly string[] {
-    return this.#node.getMultiaddrs().map(String)
+    return this.#reachability.addresses()
+  }
+
+  /** Returns the addresses for a ticket: those of this peer, and those of a few admitted neighbours, public ones first. */
+  ticketAddresses(): readonly string[] {
+    const members = this.#admittedNeighbours()
+    // A peer prints a ticket at its start, before it has neighbours.
+    const peers = members.length > 0 ? members : this.#init.bootstrap.flatMap(address => peerOf(address) ?? [])
+    const others = widestFirst(peers.flatMap(peer => this.#book.vettedAddressesOf(peer))).filter(isBeyondMachine)
+    const byPeer = [...Map.groupBy([...this.addresses(), ...others], peerOf).values()]
+    return byPeer.slice(0, inTicket.peers).flatMap(addresses => addresses.slice(0, inTicket.addresses))
+  }
+
+  /** See {@link Reachability.reach}. */
+  reach(): Reach | undefined {
+    return this.#reachability.reach()
   }
 
   connected(): ReadonlySet<string> {
@@ -112,12 +169,17 @@ export class Overlay {
     const lost = new Map(this.#book.lost())
     for (const { peer } of this.banned()) lost.delete(peer)
     const aloneSinceMs = this.#neighbourIds.size === 0 ? this.#aloneSinceMs : undefined
-    return { connected: this.connected(), lost, ...defined({ aloneSinceMs }) }
+    const failures = this.#book.errors().slice(0, failuresShownMax).flatMap(worthShowing).slice(0, failuresShownMax)
+    return {
+      connected: this.connected(),
+      lost,
+      ...defined({ aloneSinceMs, failures: failures.length > 0 ? failures : undefined })
+    }
   }
 
   /** @throws InstarError PortInUse */
   async start(): Promise<void> {
-    this.#book.hear((await this.#init.store?.readKnownPeers()) ?? [])
+    this.#book.hear((await this.#init.store?.readKnownPeers()) ?? [], 'addresses')
     this.#listen()
     await this.#node.register(this.#init.peerProtocol, {
       onConnect: peer => this.#addNeighbour(peer.toString()),
@@ -129,10 +191,15 @@ export class Overlay {
       await this.stop()
       throw toListenError(this.#init.listen, thrown)
     }
+    await this.#reachability.start()
+    if (this.#init.mdns === true) await this.#searchLan()
     this.#gossip.subscribe()
     this.#dialler.start()
     if (this.#init.pings !== false) this.#monitor.start()
-    this.#saveTimer = setInterval(() => void this.#save(), saveEveryMs)
+    this.#timers = [
+      setInterval(() => void this.#save(), saveEveryMs),
+      setInterval(() => this.#maintain(), maintainEveryMs)
+    ]
     this.#init.log.info({ peer: this.peerId, addresses: this.addresses() }, 'listening')
   }
 
@@ -140,7 +207,10 @@ export class Overlay {
   async stop(): Promise<void> {
     this.#dialler.stop()
     this.#monitor.stop()
-    clearInterval(this.#saveTimer)
+    for (const timer of this.#timers) clearInterval(timer)
+    this.#lan?.stop()
+    this.#lan = undefined
+    await this.#reachability.stop()
     await this.#save()
     await stopNode(this.#node, this.#init.log)
   }
@@ -159,11 +229,8 @@ export class Overlay {
   async openStream(peer: string, protocol: string, { signal }: { signal?: AbortSignal } = {}): Promise<Stream> {
     const bounded = boundedBy(signal)
     try {
-      const id = peerIdFromString(peer)
-      const addresses = this.#book.addressesOf(peer)
-      if (this.#node.getConnections(id).length === 0 && addresses.length > 0)
-        await this.#node.dial(addresses.map(multiaddr), { signal: bounded })
-      return await this.#node.dialProtocol(id, protocol, { signal: bounded })
+      const connection = await unlessAborted(this.#connectTo(peer), bounded)
+      return await connection.newStream(protocol, { signal: bounded })
     } catch (thrown) {
       throw unreachable(`peer ${peer}`, thrown)
     }
@@ -204,14 +271,25 @@ export class Overlay {
     return this.#gossip.topic(init)
   }
 
-  /** Stores addresses that other peers have sent. This peer can dial them when it has few neighbours. */
-  learn(peers: readonly KnownPeer[]): void {
+  /** Stores addresses that the neighbour `from` has sent, which may include its own. This peer can dial them when it has few neighbours. */
+  learn(peers: readonly KnownPeer[], from?: string): void {
+    const own = peers.find(({ peer }) => peer === from)
+    if (own !== undefined && this.#neighbourIds.has(own.peer)) this.#meet(own.peer, own.addresses)
     if (this.#book.hear(peers)) this.#dialler.maintain()
   }
 
   /** Connects to a few more peers. Call it when the current neighbours lack something that this peer needs, such as a bundle. */
   search(): void {
     this.#dialler.search()
+  }
+
+  /** Returns this peer in the form in which its neighbours store it. */
+  self(): KnownPeer {
+    return {
+      peer: this.peerId,
+      addresses: this.addresses().slice(0, addressesPerPeerMax),
+      lastSeenMs: Math.round(this.#now())
+    }
   }
 
   /** Returns random peers whose addresses are confirmed, so that this peer can tell others about them. */
@@ -245,6 +323,51 @@ export class Overlay {
     return () => all.delete(listener)
   }
 
+  async #connectTo(peer: string): Promise<Connection> {
+    const known = this.#book.addressesOf(peer)
+    // A member's addresses may be unknown or outdated here, but it often uses the same relays as this peer.
+    const relays = this.#isAdmitted(peer) ? this.#reachability.reservations.relayAddresses() : []
+    const guessed = relays.filter(relay => peerOf(relay) !== peer).map(relay => relayedAddress(relay, peer))
+    try {
+      return await this.#connector.connect(peer, [...known, ...guessed])
+    } catch (thrown) {
+      const errors = thrown instanceof DialFailure ? thrown.failures.filter(each => known.includes(each.address)) : []
+      if (this.#book.noteErrors(peer, errors)) this.#emit('unreachable', peer)
+      throw thrown
+    }
+  }
+
+  #isAdmitted(peer: string): boolean {
+    return this.#init.isAdmitted?.(peer) !== false
+  }
+
+  #admittedNeighbours(): string[] {
+    return [...this.#neighbourIds].filter(peer => this.#isAdmitted(peer))
+  }
+
+  #relayCandidates(): Connection[] {
+    return this.#admittedNeighbours()
+      .filter(peer => this.#book.addressesOf(peer).some(isBeyondMachine))
+      .flatMap(peer => this.#connector.best(peer) ?? [])
+      .filter(({ direct }) => direct)
+  }
+
+  #maintain(): void {
+    this.#reachability.maintain()
+    this.#detours.maintain()
+  }
+
+  async #searchLan(): Promise<void> {
+    const { LanDiscovery } = await import('./lan-discovery.js')
+    const onAddress = (address: string): void =>
+      this.learn([{ peer: peerOf(address) ?? '', addresses: [address], lastSeenMs: this.#now() }])
+    this.#lan = new LanDiscovery({ ...this.#init, addresses: () => this.addresses(), onAddress })
+  }
+
+  #meet(peer: string, addresses: readonly string[]): void {
+    if (this.#book.meet(peer, addresses)) this.#emit('moved', peer)
+  }
+
   #listen(): void {
     this.#node.addEventListener('connection:open', ({ detail }) => this.#limiter.opened(detail))
     this.#node.addEventListener('peer:connect', ({ detail }) => this.#emit('connected', detail.toString()))
@@ -257,7 +380,7 @@ export class Overlay {
     this.#node.addEventListener('peer:identify', ({ detail }) => {
       // Other peers cannot dial a client, so do not store its addresses.
       if (!detail.protocols.includes(this.#init.peerProtocol)) return
-      this.#book.meet(detail.peerId.toString(), detail.listenAddrs.map(String))
+      this.#meet(detail.peerId.toString(), detail.listenAddrs.map(String))
     })
   }
 
@@ -265,6 +388,7 @@ export class Overlay {
     if (this.#neighbourIds.has(peer)) return
     this.#neighbourIds.add(peer)
     this.#book.reached(peer)
+    this.#reachability.reservations.maintain()
     this.#emit('neighbour', peer)
   }
 
@@ -272,6 +396,7 @@ export class Overlay {
     if (!this.#neighbourIds.delete(peer)) return
     this.#book.left(peer)
     if (this.#neighbourIds.size === 0) this.#aloneSinceMs = this.#now()
+    this.#emit('left', peer)
   }
 
   #emit(event: keyof OverlayEvents, peer: string): void {
@@ -288,7 +413,17 @@ export class Overlay {
   }
 }
 
+function isBeyondMachine(address: string): boolean {
+  return scopeOf(address) !== 'loopback'
+}
+
+/** Leaves out a peer's loopback address if it has others. On another machine, that address always fails. */
+function worthShowing(errors: readonly AddressFailure[]): readonly AddressFailure[] {
+  const remote = errors.filter(({ address }) => isBeyondMachine(address))
+  return remote.length > 0 ? remote : errors
+}
+
 function boundedBy(signal: AbortSignal | undefined): AbortSignal {
-  const timeout = AbortSignal.timeout(dialTimeoutMs)
+  const timeout = AbortSignal.timeout(openTimeoutMs)
   return signal === undefined ? timeout : AbortSignal.any([signal, timeout])
 }

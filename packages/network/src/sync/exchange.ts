@@ -131,7 +131,7 @@ function helloOf(
     chainId,
     clockMs: Math.max(0, Math.round(nowMs)),
     heads: trust.heads() satisfies Heads,
-    peers: overlay.knownPeers(addressesMax),
+    peers: [overlay.self(), ...overlay.knownPeers(addressesMax - 1)],
     known,
     announcements: own === undefined ? envelopes : [own, ...envelopes],
     ages: own === undefined ? ages : [0, ...ages],
@@ -142,7 +142,7 @@ function helloOf(
 function greet(init: ExchangeInit, hello: Hello, peer: string): void {
   if (hello.network !== init.network) throw new PeerLied('it is of another network')
   init.onClock?.(peer, hello.clockMs)
-  init.overlay.learn(hello.peers)
+  init.overlay.learn(hello.peers, peer)
 }
 
 async function hear(init: ExchangeInit, hello: Hello, peer: string): Promise<void> {

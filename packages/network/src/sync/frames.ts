@@ -1,6 +1,7 @@
 import { InstarError, messageOf } from '@instar/core'
 import type { Stream } from '@libp2p/interface'
 import { lpStream, type LengthPrefixedStream } from '@libp2p/utils'
+import { whileProgressing } from '../overlay/slow-lines.js'
 import { decodeMessage, encodeMessage, frameBytesMax, type SyncMessage } from './messages.js'
 
 /** The other peer sent data that a correct peer never sends. */
@@ -23,7 +24,7 @@ export class Frames {
   readonly #frames: LengthPrefixedStream
 
   /**
-   * @param messageTimeoutMs - how long the other side is allowed to take for one message
+   * @param messageTimeoutMs - how long the other side may stall within one message
    * @param onSent - runs before each message is sent, with its size. If it throws, the message is not sent.
    */
   constructor(
@@ -74,8 +75,11 @@ export class Frames {
     this.#stream.close().catch((thrown: unknown) => this.#stream.abort(thrown as Error))
   }
 
-  async #bounded<T>(operation: (signal: AbortSignal) => Promise<T>): Promise<T> {
-    const timeout = AbortSignal.timeout(this.#messageTimeoutMs)
+  #bounded<T>(operation: (signal: AbortSignal) => Promise<T>): Promise<T> {
+    return whileProgressing(this.#stream, this.#messageTimeoutMs, timeout => this.#run(operation, timeout))
+  }
+
+  async #run<T>(operation: (signal: AbortSignal) => Promise<T>, timeout: AbortSignal): Promise<T> {
     try {
       return await operation(AbortSignal.any([this.#signal, timeout]))
     } catch (thrown) {

@@ -39,7 +39,12 @@ export class Sync {
   /** Call it before the overlay starts. */
   async start(): Promise<void> {
     await this.#runner.start()
-    this.#init.overlay.on('neighbour', peer => this.#runner.pullSoon(peer))
+    const { overlay } = this.#init
+    overlay.on('neighbour', peer => this.#runner.pullSoon(peer))
+    // An exchange tells a neighbour this peer's new addresses.
+    overlay.on('moved', peer => {
+      if (peer === overlay.peerId) for (const each of overlay.neighbours()) this.#runner.pullSoon(each)
+    })
     this.#init.announcements.onHeard((statement, from, admission) => this.#onHeard(statement, from, admission))
     this.#plan()
   }

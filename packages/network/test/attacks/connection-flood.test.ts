@@ -84,8 +84,8 @@ test('sockets without a handshake do not keep out other hosts', needs('Linux'), 
     sockets.push(socket)
   }
   stops.push(() => sockets.forEach(socket => socket.destroy()))
-  await until(() => refused === 90 - 16, 'all but a few of the sockets are refused')
-  expect(refusalsOf(victim, 'connection')).toEqual({ TooManyHandshakes: 90 - 16 })
+  await until(() => refused === 90 - 32, 'all but a few of the sockets are refused')
+  expect(refusalsOf(victim, 'connection')).toEqual({ TooManyHandshakes: 90 - 32 })
   const friend = await startPeer({ network, bootstrap: [victim.address] })
   await until(() => friend.versions().length === 1, 'another peer connects and learns')
 })

@@ -45,3 +45,15 @@ it('a peer counts as lost after it has disconnected and a dial has failed, until
   book.reached(peer)
   expect([...book.lost()]).toEqual([])
 })
+
+it("keeps configured and stored addresses, and tries a third party's addresses after a failure", () => {
+  const book = new AddressBook('self', () => 0, Math.random)
+  book.hear(heard(1), 'configured')
+  book.hear(heard(2), 'addresses')
+  expect(book.all(), 'a start without a connection loses nothing').toEqual(heard(2))
+  book.meet(peer, [at(3)])
+  book.hear(heard(4))
+  expect(book.addressesOf(peer)).toEqual([at(1), at(3)])
+  book.noteErrors(peer, [{ address: at(3), error: 'refused' }])
+  expect(book.addressesOf(peer)).toEqual([at(1), at(3), at(4)])
+})

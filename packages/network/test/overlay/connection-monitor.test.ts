@@ -1,7 +1,6 @@
 import { connectionParts } from '@instar/rpc'
 import { generateKeyPair } from '@libp2p/crypto/keys'
-import type { Libp2p, Stream } from '@libp2p/interface'
-import { PING_PROTOCOL } from '@libp2p/ping'
+import type { Libp2p, MultiaddrConnection } from '@libp2p/interface'
 import { multiaddr } from '@multiformats/multiaddr'
 import { createLibp2p } from 'libp2p'
 import { pino } from 'pino'
@@ -11,6 +10,8 @@ import { pingLimits } from '../../src/overlay/limits.js'
 import { Overlay } from '../../src/overlay/overlay.js'
 
 const nodes: Libp2p[] = []
+/** The outbound TCP connections of all nodes. Pausing one makes its node deaf. */
+const lines: MultiaddrConnection[] = []
 afterEach(async () => {
   await Promise.all(nodes.splice(0).map(async node => node.stop()))
 })
@@ -19,33 +20,33 @@ async function startNode(listen: string[] = []): Promise<Libp2p> {
   const node = await createLibp2p({
     addresses: { listen },
     ...connectionParts(),
+    connectionGater: { denyOutboundUpgradedConnection: (_, line) => lines.push(line) < 0 },
     connectionMonitor: { enabled: false }
   })
   nodes.push(node)
   return node
 }
 
-/** Connects a new node to `peer`, and returns its id. A node without `onPing` does not support pings, like a client. */
-async function connect(peer: Libp2p, onPing?: (stream: Stream) => void): Promise<string> {
+/** Connects a new node to `peer`, and returns its id. */
+async function connect(peer: Libp2p, onPing?: () => void): Promise<string> {
   const node = await startNode()
-  if (onPing !== undefined) await node.handle(PING_PROTOCOL, onPing)
+  if (onPing !== undefined) await node.handle('/instar/ping', onPing)
   const connected = new Promise(resolve => peer.addEventListener('peer:connect', resolve, { once: true }))
   await Promise.all([node.dial(peer.getMultiaddrs()), connected])
   return node.peerId.toString()
 }
 
-function echo(stream: Stream): void {
-  stream.addEventListener('message', ({ data }) => {
-    stream.send(data)
-    void stream.close()
-  })
-}
-
-test('closes a connection that does not answer, and keeps those of a peer and a client', async () => {
+test('closes a silent connection, and keeps those that answer or send other data', async () => {
   const peer = await startNode(['/ip4/127.0.0.1/tcp/0'])
-  await connect(peer, () => undefined)
-  const alive = [await connect(peer, echo), await connect(peer)]
-  const limits = { ...pingLimits, timeoutMsMin: 2000 }
+  await connect(peer)
+  lines.at(-1)!.pause()
+  const alive = [await connect(peer), await connect(peer)]
+  await peer.handle('/data', () => undefined)
+  const busy = await nodes.at(-1)!.dialProtocol(peer.peerId, '/data')
+  lines.at(-1)!.pause()
+  const sending = setInterval(() => busy.status === 'open' && busy.send(Uint8Array.of(1)), 50)
+  onTestFinished(() => clearInterval(sending))
+  const limits = { ...pingLimits, silenceMs: 2000 }
   await new ConnectionMonitor({
     connections: () => peer.getConnections(),
     isPreferred: () => false,
@@ -62,25 +63,22 @@ test('the overlay disconnects a program that does not answer its pings', async (
     listen: ['/ip4/127.0.0.1/tcp/0'],
     bootstrap: [],
     peerProtocol: '/test/1',
-    pings: { ...pingLimits, everyMs: 100, timeoutMsMin: 100 },
+    pings: { ...pingLimits, everyMs: 100, silenceMs: 100 },
     log: pino({ level: 'silent' })
   })
   onTestFinished(() => overlay.stop())
   await overlay.start()
   const disconnected = new Promise(resolve => overlay.on('disconnected', resolve))
   const silent = await startNode()
-  await silent.handle(PING_PROTOCOL, () => undefined)
   await silent.dial(overlay.addresses().map(multiaddr))
+  lines.at(-1)!.pause()
   expect(await disconnected).toBe(silent.peerId.toString())
 })
 
 test('pings many connections in turn, without delaying the pings of an admitted neighbour', async () => {
   const peer = await startNode(['/ip4/127.0.0.1/tcp/0'])
   const pinged: string[] = []
-  const answerAs = (name: string) => (stream: Stream) => {
-    pinged.push(name)
-    echo(stream)
-  }
+  const answerAs = (name: string) => () => void pinged.push(name)
   for (const name of ['a', 'b', 'c']) await connect(peer, answerAs(name))
   const neighbour = await connect(peer, answerAs('neighbour'))
   const monitor = new ConnectionMonitor({
@@ -90,6 +88,7 @@ test('pings many connections in turn, without delaying the pings of an admitted 
   })
   for (const name of ['a', 'b', 'c', 'a']) {
     await monitor.pingRound()
+    await expect.poll(() => pinged.length, { timeout: 20_000 }).toBe(2)
     expect(pinged.splice(0).sort()).toEqual([name, 'neighbour'])
   }
 })

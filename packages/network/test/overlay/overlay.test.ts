@@ -55,7 +55,7 @@ test('disconnects peers of another network', async () => {
   const stranger = await startPeer({ network: 'cd'.repeat(32), bootstrap: [first.address] })
   await stranger.overlay.connect(first.address).catch(() => undefined)
   await until(() => first.overlay.connected().size === 0, 'the peer of the other network is disconnected')
-  expect(stranger.overlay.neighbours().size).toBe(0)
+  await until(() => stranger.overlay.neighbours().size === 0, 'that peer has no neighbour')
 })
 
 test('20 peers on one machine receive all announcements and subscriptions of each other', async () => {

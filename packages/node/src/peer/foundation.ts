@@ -53,6 +53,7 @@ export async function createFoundation(init: PartsInit): Promise<Foundation> {
     network: config.network,
     listen: config.listen,
     announce: config.announce,
+    ...{ relay: config.relay, upnp: config.upnp, mdns: config.mdns },
     bootstrap: config.bootstrap,
     peerProtocol: syncProtocol,
     isAdmitted(peer) {
@@ -78,6 +79,7 @@ export async function createFoundation(init: PartsInit): Promise<Foundation> {
     log,
     ...defined({ faults })
   })
+  for (const event of ['moved', 'unreachable'] as const) overlay.on(event, () => events.emit('statusChanged'))
   return { ...init, serviceConfig, events, refusals, overlay, engine, input: fact => engine.input(fact) }
 }
 

@@ -1,6 +1,6 @@
 import { defined, chainIdPrefix, classAt, floorOf } from '@instar/core'
 import type { Overlay } from '@instar/network'
-import { helloAddressesMax, helloVersionsMax, type Hello } from '@instar/rpc'
+import { helloAddressesMax, helloVersionsMax, widestFirst, type Hello } from '@instar/rpc'
 import type { Engine } from '../engine/engine.js'
 import { instarVersion } from '../version.js'
 
@@ -15,7 +15,7 @@ export function helloOf(
 ): Hello {
   const { state } = engine
   const { entries, served } = engine.routes()
-  const others = overlay.knownPeers(helloAddressesMax).flatMap(peer => peer.addresses)
+  const others = widestFirst(overlay.knownPeers(helloAddressesMax).flatMap(peer => peer.addresses))
   return {
     format: { min: 1, max: 1 },
     network,

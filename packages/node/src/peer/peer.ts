@@ -149,6 +149,7 @@ export class Peer {
     await sync.start()
     await parts.exchange.start()
     await rpc.start()
+    this.#followNeighbours()
     await this.#startCore()
     sync.onSynced((peer, isNewcomer) => {
       // A new peer picks its initial version from its neighbours' announcements. Before that, it must check their certificates against the
@@ -156,8 +157,6 @@ export class Peer {
       void admission.settled().then(() => engine.input({ fact: 'synced', peer, isNewcomer }))
       renewal?.caughtUp()
     })
-    // Clients learn peer addresses only from the hello message, so resend the hello whenever this peer gains a neighbour.
-    overlay.on('neighbour', () => rpc.addressesChanged())
     this.#assertNotStopped()
     await overlay.start()
     renewal?.start()
@@ -174,6 +173,19 @@ export class Peer {
       { peer: overlay.peerId, network, addresses: overlay.addresses(), epoch: directory.bootEpoch },
       'the peer has started'
     )
+  }
+
+  #followNeighbours(): void {
+    const { overlay, engine, rpc } = this.#parts
+    const report = (): void => {
+      if (!this.#stopping.signal.aborted) engine.input({ fact: 'neighbours', peers: [...overlay.neighbours()] })
+    }
+    report()
+    overlay.on('neighbour', report)
+    overlay.on('left', report)
+    // Clients learn the addresses of peers only from the hello.
+    overlay.on('neighbour', () => rpc.addressesChanged())
+    overlay.on('moved', () => rpc.addressesChanged())
   }
 
   /** Gives the core its journal and the version of the state on disk. @throws InstarError StateDamaged */

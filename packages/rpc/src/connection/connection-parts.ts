@@ -1,20 +1,29 @@
+import { circuitRelayTransport, type CircuitRelayTransportComponents } from '@libp2p/circuit-relay-v2'
 import { noise, type NoiseComponents } from '@libp2p/noise'
 import { yamux } from '@libp2p/yamux'
-import type { ConnectionEncrypter, SecuredConnection, StreamMuxerFactory } from '@libp2p/interface'
+import {
+  serviceDependencies,
+  type ConnectionEncrypter,
+  type SecuredConnection,
+  type StreamMuxerFactory,
+  type Transport
+} from '@libp2p/interface'
 import { tcp } from '@libp2p/tcp'
-import { boundFirstBytes, guardFrames } from './frame-guard.js'
-import { connectionLimits } from './limits.js'
+import { boundFirstBytes, boundStreams, guardFrames } from './frame-guard.js'
+import { connectionLimits, relayedPerConnectionMax } from './limits.js'
 import { combineWrites, readByPackets } from './packets.js'
 import { noiseCrypto } from './noise-crypto.js'
 import { holdWindowUpdates } from './window-updates.js'
 
 /**
- * The libp2p modules that peers and clients connect with: TCP, Noise and Yamux. The wrappers in this folder reduce the overhead per call
+ * The libp2p modules that peers and clients connect with: TCP, relays, Noise and Yamux. The wrappers in this folder reduce the overhead per call
  * and limit the memory that a hostile peer can tie up. The wire format remains standard libp2p.
+ *
+ * @param isOwnRelay - whether this program accepts connections through a relay. Default: through none
  */
-export function connectionParts() {
+export function connectionParts(isOwnRelay: (relay: string) => boolean = () => false) {
   return {
-    transports: [tcp({ dialOpts: socketOptions, listenOpts: socketOptions })],
+    transports: [tcp({ dialOpts: socketOptions, listenOpts: socketOptions }), relayedTransport(isOwnRelay)],
     connectionEncrypters: [createEncrypter],
     streamMuxers: [createMuxerFactory()]
   }
@@ -22,6 +31,33 @@ export function connectionParts() {
 
 /** Raise the high-water mark. With Node's default, a single large packet would block all writes until the socket drains. */
 const socketOptions = { noDelay: true, highWaterMark: 256 * 1024 }
+
+/** libp2p's transport through relays, without its search for relays. A peer chooses its relays itself, and a client needs none. */
+function relayedTransport(isOwnRelay: (relay: string) => boolean) {
+  return (components: CircuitRelayTransportComponents): Transport => {
+    const registrar = Object.create(components.registrar) as typeof components.registrar
+    registrar.handle = (protocol, accept, options) =>
+      components.registrar.handle(
+        protocol,
+        (stream, relay) =>
+          isOwnRelay(relay.remotePeer.toString())
+            ? accept(stream, relay)
+            : stream.abort(new Error('not a relay of this peer')),
+        options
+      )
+    const replaced = {
+      registrar: { value: registrar },
+      // The transport does not know this peer's reservations, and would make its own at the first relayed connection.
+      transportManager: { value: { listen: () => Promise.resolve() } }
+    }
+    const discoveryFilter = { has: () => true, add: () => undefined, remove: () => undefined }
+    const transport = circuitRelayTransport({ discoveryFilter })(
+      Object.create(components, replaced) as typeof components
+    )
+    // Only the search needs the service `identify`.
+    return Object.defineProperty(transport, serviceDependencies, { value: [] })
+  }
+}
 
 function createEncrypter(components: NoiseComponents): ConnectionEncrypter {
   const encrypter = noise({ crypto: noiseCrypto })(components)
@@ -41,7 +77,7 @@ function tuned<T>(secured: SecuredConnection<T>): SecuredConnection<T> {
 function createMuxerFactory(): () => StreamMuxerFactory {
   const { inboundStreamsMax, windowBytesMax, unreadBytesMax } = connectionLimits
   const create = yamux({
-    maxInboundStreams: inboundStreamsMax,
+    maxInboundStreams: inboundStreamsMax + relayedPerConnectionMax,
     // These pings only keep the socket from its idle timeout of two minutes. Dead connections are found by other pings.
     keepAliveInterval: 90_000,
     streamOptions: { maxStreamWindowSize: windowBytesMax, maxReadBufferLength: unreadBytesMax }
@@ -50,7 +86,7 @@ function createMuxerFactory(): () => StreamMuxerFactory {
     const factory = create()
     const createStreamMuxer = factory.createStreamMuxer.bind(factory)
     factory.createStreamMuxer = connection =>
-      boundFirstBytes(createStreamMuxer(guardFrames(holdWindowUpdates(connection))))
+      boundStreams(boundFirstBytes(createStreamMuxer(guardFrames(holdWindowUpdates(connection)))))
     return factory
   }
 }

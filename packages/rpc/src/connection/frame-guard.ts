@@ -1,7 +1,7 @@
 import { TokenBucket } from '@instar/core'
-import type { MessageStream, StreamMessageEvent, StreamMuxer } from '@libp2p/interface'
+import type { MessageStream, Stream, StreamMessageEvent, StreamMuxer } from '@libp2p/interface'
 import { readUint32 } from '../frame/frame.js'
-import { connectionLimits } from './limits.js'
+import { connectionLimits, relayProtocols } from './limits.js'
 import { filterInboundData } from './private-fields.js'
 
 /**
@@ -39,6 +39,19 @@ export function boundFirstBytes<T extends StreamMuxer>(muxer: T): T {
       stream.abort(new Error(`more than ${firstBytesMax} bytes for ${stream.protocol || 'no protocol'}`))
       return false
     }
+  })
+  return muxer
+}
+
+/** Resets the streams that exceed `inboundStreamsMax`. Yamux's own limit is higher, because it also counts relayed connections. */
+export function boundStreams<T extends StreamMuxer>(muxer: T): T {
+  const relayed: readonly string[] = Object.values(relayProtocols)
+  const counts = ({ direction, protocol }: Stream) => direction === 'inbound' && !relayed.includes(protocol)
+  filterInboundData(muxer, stream => {
+    const hasRoom = muxer.streams.filter(counts).length < connectionLimits.inboundStreamsMax
+    // The muxer must register the stream first, or it would miss the stream's end.
+    if (!hasRoom) queueMicrotask(() => stream.abort(new Error('too many streams')))
+    return () => hasRoom
   })
   return muxer
 }

@@ -4,7 +4,7 @@
  */
 export const connectionLimits = Object.freeze({
   /**
-   * How many streams the other end can have open at the same time. Further streams are reset. All protocols of Instar together need fewer
+   * How many streams the other end can have open at the same time, apart from relayed connections. Further streams are reset. All protocols of Instar together need fewer
    * than 20.
    */
   inboundStreamsMax: 32,
@@ -26,3 +26,12 @@ export const connectionLimits = Object.freeze({
   opensPerSecond: 100,
   opensAtOnce: 1000
 })
+
+/** How many relayed connections one connection to a relay can carry. Each of them is a stream. */
+export const relayedPerConnectionMax = 128
+
+/** The protocols of those streams: towards the relay, and from the relay to the peer behind it. */
+export const relayProtocols = {
+  hop: '/libp2p/circuit/relay/0.2.0/hop',
+  stop: '/libp2p/circuit/relay/0.2.0/stop'
+} as const

@@ -2,12 +2,21 @@
 // running with an unexpected version. private-fields.test.ts fails in that case.
 
 import { Socket } from 'node:net'
-import type { MessageStream, Stream, StreamMuxer } from '@libp2p/interface'
+import type { Connection, MessageStream, Stream, StreamMuxer } from '@libp2p/interface'
 
 /** Returns the socket of a TCP connection. A relayed connection has none. */
 export function socketOf(connection: MessageStream): Socket | undefined {
   const { socket } = connection as { readonly socket?: unknown }
   return socket instanceof Socket ? socket : undefined
+}
+
+/** Calls the listener whenever bytes arrive on a connection, even if they complete no message. The result removes the listener. */
+export function onReceivedBytes(
+  connection: Connection & { readonly maConn?: MessageStream },
+  listener: () => void
+): () => void {
+  connection.maConn?.addEventListener('message', listener)
+  return () => connection.maConn?.removeEventListener('message', listener)
 }
 
 type Decode = (pieces: Uint8Array | Iterable<Uint8Array>) => Generator<Uint8Array>

@@ -51,11 +51,19 @@ async function connect() {
   await server.node.handle('/test/1', stream => accepted.resolve(stream))
   const connection = await client.node.dial(server.node.getMultiaddrs())
   const open = () => Promise.all([connection.newStream('/test/1'), accepted.promise])
-  return { ...server, client, open }
+  return { ...server, connection, open }
 }
 
 test('a TCP connection has a socket', async () => {
   expect(fields.socketOf((await connect()).layers.tcp)).toBeInstanceOf(Socket)
+})
+
+test('a connection reports received bytes', async () => {
+  const { connection, open } = await connect()
+  const listener = vi.fn()
+  fields.onReceivedBytes(connection, listener)
+  await open()
+  expect(listener).toHaveBeenCalled()
 })
 
 test('Noise uses a replaced packet decoder', async () => {

@@ -3,7 +3,7 @@ import { durationWords } from '../../words.js'
 import { open, type GateState } from '../../state/gate.js'
 import { healthGate } from '../../gates/health-gate.js'
 import { limitGate } from '../../gates/limit-gate.js'
-import { mayBypassStrategy, policyGate, strategyGate } from '../../gates/schedule-gate.js'
+import { contactGate, mayBypassStrategy, policyGate, strategyGate } from '../../gates/schedule-gate.js'
 import { trustGate } from '../../gates/trust-gate.js'
 import { peersWhere, admittedOfOwnClass } from '../../gates/count.js'
 import { chainIdPrefix, upgradeAt } from '../../version-log/version-log.js'
@@ -192,7 +192,8 @@ export function isCommittedElsewhere(state: PeerState, version: number, now: Now
 
 /** Like `scheduleGate`, but does not check that all other peers serve the version. The first peer to upgrade already checked that (§1). */
 function timeGate(state: PeerState, progress: VersionProgress, { schedule }: ClassUpgrade, now: Now): GateState {
-  return mayBypassStrategy(state, progress, schedule, now) ? open : strategyGate(state, progress, now)
+  const strategy = mayBypassStrategy(state, progress, schedule, now) ? open : strategyGate(state, progress, now)
+  return strategy.open ? contactGate(state, progress, now) : strategy
 }
 
 /** Returns the schedule gate that a version has to pass as part of a multi-version upgrade. Undefined if the version is not part of one. */

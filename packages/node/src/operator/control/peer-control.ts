@@ -299,7 +299,7 @@ export class PeerController {
 
   /** Creates a ticket, with which another peer can join. It contains the network id, the hash of the trust root, and addresses. */
   ticket(): string {
-    return encodeTicket({ network: this.#init.config.network, addresses: this.#init.overlay.addresses().slice(0, 16) })
+    return encodeTicket({ network: this.#init.config.network, addresses: this.#init.overlay.ticketAddresses() })
   }
 
   /** Calls a service method at any peer on the operator's behalf. Follows the same retry rules as the client library (§12). */

@@ -243,6 +243,23 @@ export const peerStatusSchema = z.object({
   instar: z.string().describe('The release of Instar that this peer runs.'),
   epoch: z.int().min(1).describe('Increases with each start of this peer.'),
   addresses: z.array(z.string()),
+  reach: z
+    .object({
+      direct: z.array(z.string()).describe('The addresses that are announced, mapped with UPnP, or public.'),
+      isConfirmed: z.boolean().describe('Whether a direct connection from another network has arrived.'),
+      relays: z.array(z.string()).describe('The peers that relay for this peer.'),
+      relaying: z
+        .object({ members: z.int(), connections: z.int(), bytes: z.number() })
+        .optional()
+        .describe('What this peer relays for others. The bytes count since its start.'),
+      upnpError: z.string().optional()
+    })
+    .optional()
+    .describe('How other machines reach this peer. Absent if it has only loopback addresses.'),
+  unreachable: z
+    .array(z.object({ address: z.string(), error: z.string() }))
+    .optional()
+    .describe('Up to 16 addresses of members that this peer could not reach, each with its last error.'),
   joined: z
     .boolean()
     .describe(

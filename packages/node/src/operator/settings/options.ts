@@ -45,6 +45,12 @@ export interface PeerOptions {
   readonly listen?: readonly string[]
   /** Further multiaddrs at which others can reach this peer, for example the address of a forwarded port. Default: none. */
   readonly announce?: readonly string[]
+  /** Limits for relaying, which only a publicly reachable peer does. They replace the saved limits. `false` turns relaying off. */
+  readonly relay?: RelaySettings
+  /** Whether to ask the router for a forwarded port with UPnP. Default: false. */
+  readonly upnp?: boolean
+  /** Whether to find peers in the local network with multicast DNS. Default: false. */
+  readonly mdns?: boolean
   /**
    * Multiaddrs of other peers, in addition to those in the ticket. If this peer knows no address at all, it starts the network alone, at
    * version 1.
@@ -92,6 +98,13 @@ export interface PeerOptions {
   readonly faults?: string
 }
 
+const relaySchema = z.union([
+  z.literal(false),
+  z.partialRecord(z.enum(['members', 'connections', 'mbits']), z.number().positive())
+])
+
+type RelaySettings = z.infer<typeof relaySchema>
+
 const milliseconds = z.int().min(0)
 
 /** The content of `config.json`, where the peer saves its options at each start. All fields are optional. */
@@ -108,6 +121,9 @@ const configSchema = z.strictObject({
   labels: z.record(z.string(), z.string()).optional(),
   listen: z.array(z.string()).min(1).optional(),
   announce: z.array(z.string()).optional(),
+  relay: relaySchema.optional(),
+  upnp: z.boolean().optional(),
+  mdns: z.boolean().optional(),
   bootstrap: z.array(z.string()).optional(),
   /** Overrides for the default timeouts and intervals; see `Timing`. */
   timing: z.partialRecord(z.enum(Object.keys(defaultTiming) as Array<keyof Timing>), milliseconds).optional(),
@@ -144,6 +160,9 @@ export interface PeerConfiguration {
   readonly labels: Labels
   readonly listen: readonly string[]
   readonly announce: readonly string[]
+  readonly relay: RelaySettings
+  readonly upnp: boolean
+  readonly mdns: boolean
   readonly bootstrap: readonly string[]
   readonly timing: Timing
   readonly queue: HoldLimits
@@ -220,7 +239,7 @@ export async function settleConfig(options: PeerOptions, seed: string | undefine
     ...defined({ announce: announce.length === 0 ? undefined : [...announce] }),
     bootstrap: [...bootstrap],
     ...defined({ programLimits: mergeLimits(stored?.programLimits, options.programLimits) }),
-    ...defined({ allowPrograms: options.allowPrograms }),
+    ...defined({ allowPrograms: options.allowPrograms, relay: options.relay, upnp: options.upnp, mdns: options.mdns }),
     ...defined({ confineHosts: options.confineHosts, metrics: metrics === false ? undefined : metrics })
   }
   if (next.confineHosts === true && !canLockHosts(process.versions.node)) {
@@ -241,9 +260,7 @@ export async function settleConfig(options: PeerOptions, seed: string | undefine
     groups: next.groups ?? [],
     name,
     labels,
-    listen,
-    announce,
-    bootstrap,
+    ...{ listen, announce, bootstrap, relay: next.relay ?? {}, upnp: next.upnp ?? false, mdns: next.mdns ?? false },
     invitation: invited?.bearer,
     policy: next.policy ?? {},
     archive: next.archive ?? false,

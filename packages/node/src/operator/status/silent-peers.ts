@@ -2,6 +2,7 @@ import {
   isAdmitted,
   isReachable,
   namePeers,
+  waitsForTicketPeer,
   type Need,
   type Now,
   type PeerState,
@@ -10,6 +11,7 @@ import {
   shortPeer
 } from '@instar/core'
 import type { Contacts } from '@instar/network'
+import { failureWords } from '@instar/rpc'
 
 // Another peer counts as silent in two cases:
 //
@@ -47,19 +49,27 @@ export function silenceProblems(
   contacts: Contacts,
   { waits, needs }: { readonly waits: readonly PeerWait[]; readonly needs: readonly Need[] }
 ): string[] {
-  if (state.lineage === undefined) return []
+  const { failures } = contacts
+  if (state.lineage === undefined)
+    return failures === undefined || !(contacts.aloneSinceMs !== undefined || waitsForTicketPeer(state))
+      ? []
+      : [`This peer cannot connect to ${failureWords(failures)}. It keeps trying. ${checkAdvice}`]
   const admitted = [...state.roster.values()].filter(entry => isAdmitted(state, entry, now))
   const silent: Silent = new Map()
   for (const entry of admitted) {
     const sinceMs = silentSinceMs(state, entry, now, contacts)
     if (sinceMs !== undefined) silent.set(entry.announcement.peer, sinceMs)
   }
-  const alone = aloneProblem(state, admitted, now, contacts)
+  // If few peers are reachable, the fault is probably local. Do not suggest declaring the others gone.
+  if (contacts.aloneSinceMs !== undefined) return aloneProblem(state, admitted, now, contacts)
+  const unreached = [...silent.keys()].filter(peer => !contacts.connected.has(peer))
+  if (unreached.length > (admitted.length + 1) / 2)
+    return [`This peer cannot reach most members: ${silentWords(unreached, silent)} ${checkAdvice}`]
   const awaited = [...waitProblem(state, waits, silent), ...needProblem(needs, silent)]
-  // If no other peer is reachable, the fault is probably local, so do not report the other peers as silent.
-  const others = alone.length > 0 ? [] : countProblem(admitted, silent, awaited, contacts)
-  return [...alone, ...awaited.map(({ words }) => words), ...others]
+  return [...awaited.map(({ words }) => words), ...countProblem(admitted, silent, awaited, contacts)]
 }
+
+const checkAdvice = "Check this machine's connection, and whether those peers run."
 
 /** Maps the id of each silent admitted peer to the start of its silence, by the wall clock. */
 type Silent = Map<string, number>
@@ -73,14 +83,13 @@ function aloneProblem(
   { config }: Readonly<PeerState>,
   admitted: readonly RosterEntry[],
   now: Now,
-  { aloneSinceMs }: Contacts
+  { aloneSinceMs, failures }: Contacts
 ): string[] {
   const knowsOthers = admitted.length > 0 || config.namedPeers.size > 0
   if (aloneSinceMs === undefined || !knowsOthers) return []
   if (now.wallMs - aloneSinceMs < config.timing.lostAfterMs) return []
-  return [
-    `This peer has reached no other peer since ${since(aloneSinceMs)}. If the others run, their addresses have changed: stop this peer, get a new ticket from one of them (\`instar ticket\`), and run \`instar join <ticket>\` here. The peer keeps its state.`
-  ]
+  const tried = failures === undefined ? '' : `: ${failureWords(failures)}`
+  return [`This peer reaches no other peer since ${since(aloneSinceMs)}${tried}. It keeps trying. ${checkAdvice}`]
 }
 
 function waitProblem({ versions }: Readonly<PeerState>, waits: readonly PeerWait[], silent: Silent): Awaited[] {

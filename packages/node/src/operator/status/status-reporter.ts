@@ -88,6 +88,7 @@ export class StatusReporter {
     return statusOf(engine.state, {
       network: config.network,
       addresses: overlay.addresses(),
+      reach: overlay.reach(),
       contacts: overlay.contacts(),
       clock: { now: timeNow(), ...defined({ aheadMs: clock?.aheadMs, disagreeing: clock && [...clock.peers] }) },
       trust: trustStatus(trust, init.renewal),

@@ -53,6 +53,7 @@ import { stopProblems } from './stops-shown.js'
 export interface StatusSources {
   readonly network: string
   readonly addresses: readonly string[]
+  readonly reach?: PeerStatus['reach']
   readonly contacts: Contacts
   readonly trust: TrustStatus
   readonly clock: PeerStatus['clock']
@@ -96,6 +97,7 @@ export function statusOf(state: Readonly<PeerState>, from: StatusSources): PeerS
     instar: config.instar,
     epoch: Math.max(state.epoch, 1),
     addresses: [...from.addresses],
+    ...defined({ reach: from.reach, unreachable: from.contacts.failures?.slice() }),
     joined: lineage !== undefined,
     running: { version: running, chainId: chainIdPrefix(log, running) ?? '' },
     newest: Math.max(log.length, 1),

@@ -87,7 +87,7 @@ test('a peer that reaches no other peer reports that, and reports no others as s
   const alone = (agoMs: number): Contacts => ({ ...lost(3, agoMs), aloneSinceMs: now.wallMs - agoMs })
   expect(silenceProblems(state, now, alone(10 * second), nothing)).toEqual([])
   expect(silenceProblems(state, now, alone(45 * second), nothing)).toEqual([
-    expect.stringMatching(/^This peer has reached no other peer since 2026-03-01T11:59Z\..*`instar join <ticket>`/)
+    expect.stringMatching(/^This peer reaches no other peer since 2026-03-01T11:59Z\. It keeps trying/)
   ])
   expect(silenceProblems(stateOf(0), now, alone(45 * second), nothing)).toEqual([])
 })
@@ -96,4 +96,9 @@ test('does not suggest declaring a connected peer gone, even if its announcement
   const later = { wallMs: now.wallMs + 60 * minute, monoMs: now.monoMs + 60 * minute }
   const contacts = { ...lost(0, 0), connected: new Set([nameOf(1)]) }
   expect(silenceProblems(stateOf(2), later, contacts, nothing).join()).toContain('`instar member gone …peer0002 --keys')
+})
+
+test('a peer that is cut off together with a few others does not suggest declaring the rest gone', () => {
+  const problems = silenceProblems(stateOf(5), now, lost(4, 45 * second), nothing)
+  expect(problems).toEqual([expect.stringMatching(/^This peer cannot reach most members: 4 peers[^`]*$/)])
 })

@@ -1,0 +1,76 @@
+import { messageOf } from '@instar/core'
+import { roundTrip, type Connector } from '@instar/rpc'
+import type { Connection } from '@libp2p/interface'
+import type { Logger } from 'pino'
+import type { AddressBook } from './address-book.js'
+import type { Node } from './libp2p-node.js'
+
+export interface DetoursInit {
+  readonly node: Node
+  readonly connector: Connector
+  readonly book: AddressBook
+  readonly neighbours: ReadonlySet<string>
+  /** Runs when gossip with a neighbour starts again. Messages may have been lost. */
+  readonly onRepair: (peer: string) => void
+  readonly log: Logger
+}
+
+const retryMs = 5 * 60_000
+const answerMs = 10_000
+const isGossip = (protocol: string): boolean => protocol.startsWith('/meshsub/')
+
+/** Replaces relayed connections with direct ones where possible, and moves gossip to the connection that remains. */
+export class Detours {
+  readonly #init: DetoursInit
+  /** For each relayed connection: which direct ways were last tried, and when. */
+  readonly #tried = new WeakMap<Connection, { readonly ways: string; readonly atMs: number }>()
+  /** For the best connection to each neighbour: in how many rounds in a row the gossip stream was missing. */
+  readonly #silentRounds = new WeakMap<Connection, number>()
+
+  constructor(init: DetoursInit) {
+    this.#init = init
+  }
+
+  /** Call it every few seconds. Both ends try, because often only one of them can be dialled. */
+  maintain(): void {
+    const { node, book, connector, neighbours, log } = this.#init
+    for (const peer of neighbours) this.#maybeRepairGossip(peer)
+    for (const relayed of node.getConnections().filter(({ direct }) => !direct)) {
+      const peer = relayed.remotePeer.toString()
+      if (!neighbours.has(peer)) continue
+      const ways = [connector.best(peer)?.id, ...book.addressesOf(peer)].join()
+      const last = this.#tried.get(relayed)
+      if (last?.ways === ways && performance.now() < last.atMs + retryMs) continue
+      this.#tried.set(relayed, { ways, atMs: performance.now() })
+      this.#replace(relayed, peer).catch((thrown: unknown) => {
+        log.debug({ peer, cause: messageOf(thrown) }, 'found no direct connection')
+      })
+    }
+  }
+
+  /** gossipsub does not replace a stream that has failed, or whose connection has closed. An identification makes it open a new one. */
+  #maybeRepairGossip(peer: string): void {
+    const { node, connector, onRepair, log } = this.#init
+    const best = connector.best(peer)
+    if (best === undefined) return
+    const hasStream = node
+      .getConnections(best.remotePeer)
+      .flatMap(({ streams }) => streams)
+      .some(each => each.direction === 'outbound' && each.writeStatus === 'writable' && isGossip(each.protocol))
+    const rounds = hasStream ? 0 : (this.#silentRounds.get(best) ?? 0) + 1
+    this.#silentRounds.set(best, rounds)
+    // Try in the rounds 2, 4, 8 and so on. In the first round, the stream may just be opening.
+    if (rounds < 2 || !Number.isInteger(Math.log2(rounds))) return
+    node.services.identify.identify(best).then(
+      ({ protocols }) => (protocols.some(isGossip) ? onRepair(peer) : undefined),
+      (thrown: unknown) => log.debug({ peer, cause: messageOf(thrown) }, 'could not identify a neighbour again')
+    )
+  }
+
+  async #replace(relayed: Connection, peer: string): Promise<void> {
+    const { connector, book } = this.#init
+    const direct = await connector.connectDirectly(peer, book.addressesOf(peer))
+    // The direct connection may be an old one that has died unnoticed.
+    if (await roundTrip(direct, answerMs)) await relayed.close()
+  }
+}

@@ -1,0 +1,69 @@
+import { setTimeout as wait } from 'node:timers/promises'
+import { upnpNat, type Gateway } from '@achingbrain/nat-port-mapper'
+import { messageOf } from '@instar/core'
+import { scopeOf } from '@instar/rpc'
+
+/** How often the mapping is repeated. A router forgets it at a restart, and does not report a new outer address. */
+const renewMs = 60_000
+const answerMs = 5000
+
+/** Asks the router with UPnP to forward a port to this peer, from its creation until `stop`. The router drops the mapping an hour later. */
+export class PortMapping {
+  /** The router's outer address with the forwarded port. Empty while there is no mapping. */
+  addresses: readonly string[] = []
+  /** Why the last attempt failed. */
+  error: string | undefined
+  readonly #stopping = new AbortController()
+  readonly #running: Promise<void>
+
+  /** @param listening - returns the multiaddrs on which the peer listens */
+  constructor(listening: () => readonly string[]) {
+    this.#running = this.#run(listening)
+  }
+
+  async stop(): Promise<void> {
+    this.#stopping.abort()
+    await this.#running
+  }
+
+  async #run(listening: () => readonly string[]): Promise<void> {
+    const { signal } = this.#stopping
+    while (!signal.aborted) {
+      try {
+        this.addresses = [await this.#map(listening())]
+        this.error = undefined
+      } catch (thrown) {
+        this.addresses = []
+        this.error = messageOf(thrown)
+      }
+      // The wait fails only at the stop.
+      await wait(renewMs, undefined, { signal }).catch(() => undefined)
+    }
+  }
+
+  async #map(listening: readonly string[]): Promise<string> {
+    const local = listening.filter(each => each.startsWith('/ip4/') && scopeOf(each) === 'local')
+    if (local.length === 0) throw new Error('this peer listens on no IPv4 address of a local network')
+    const router = await this.#findRouter()
+    // A machine can be in several networks, such as that of its containers. Prefer the address next to the router's.
+    const near = local.find(each => each.startsWith(`/ip4/${router.host.replace(/\d+$/, '')}`)) ?? local[0] ?? ''
+    const [, , ip = '', , port] = near.split('/')
+    const externalPort = Number(this.addresses[0]?.split('/')[4] ?? port)
+    const mapped = await router.map(Number(port), ip, { protocol: 'TCP', externalPort, signal: this.#limit() })
+    const address = `/ip4/${mapped.externalHost}/tcp/${mapped.externalPort}`
+    if (!/^\/ip4\/[1-9][\d.]+\/tcp\/\d+$/.test(address) || scopeOf(address) !== 'public')
+      throw new Error(`the router has no public address (${mapped.externalHost})`)
+    return address
+  }
+
+  async #findRouter(): Promise<Gateway> {
+    const client = upnpNat({ description: 'Instar', autoRefresh: false, ttl: 3_600_000 })
+    for await (const router of client.findGateways({ signal: this.#limit(), searchInterval: 1000 }))
+      if (router.family === 'IPv4') return router
+    throw new Error('no router answers to UPnP (IGD version 2)')
+  }
+
+  #limit(): AbortSignal {
+    return AbortSignal.any([this.#stopping.signal, AbortSignal.timeout(answerMs)])
+  }
+}

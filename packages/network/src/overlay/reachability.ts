@@ -1,0 +1,128 @@
+import { defined } from '@instar/core'
+import { relayedAddress, relayedPerConnectionMax, relayProtocols, scopeOf, widestFirst } from '@instar/rpc'
+import type { Connection } from '@libp2p/interface'
+import { multiaddr } from '@multiformats/multiaddr'
+import { addressesPerPeerMax, peerOf } from './address-book.js'
+import { relayLimits } from './limits.js'
+import type { OverlayInit, OverlayParts } from './overlay-parts.js'
+import type { PortMapping } from './port-mapping.js'
+import { Relay, type RelayLoad } from './relay.js'
+import { Reservations } from './reservations.js'
+
+/** How other machines reach a peer. */
+export interface Reach {
+  /** The addresses that other networks may be able to dial: announced, mapped with UPnP, or public. */
+  readonly direct: string[]
+  /** Whether a direct connection from another network has arrived since these addresses last changed. */
+  readonly isConfirmed: boolean
+  /** The peers that relay for this peer. */
+  readonly relays: string[]
+  /** What this peer relays for others. Absent if it is no relay. */
+  readonly relaying?: RelayLoad
+  /** Why `--upnp` has mapped no port. */
+  readonly upnpError?: string
+}
+
+export interface ReachabilityInit
+  extends Pick<OverlayInit, 'announce' | 'relay' | 'upnp' | 'log'>, Pick<OverlayParts, 'node' | 'refusals' | 'now'> {
+  readonly isAdmitted: (peer: string) => boolean
+  /** One direct connection to each admitted neighbour that may be a relay. */
+  readonly candidates: () => readonly Connection[]
+  readonly onAddresses: () => void
+}
+
+/** Makes this peer reachable, and keeps the list of its addresses. A peer that other networks reach directly also runs a relay. */
+export class Reachability {
+  readonly reservations: Reservations
+  readonly #init: ReachabilityInit
+  readonly #relay: Relay | undefined
+  #mapping: PortMapping | undefined
+  #addresses: readonly string[] = []
+  #direct: readonly string[] = []
+  #isConfirmed = false
+
+  constructor(init: ReachabilityInit) {
+    this.#init = init
+    this.reservations = new Reservations({ ...init, onChange: () => this.#update() })
+    const limits = { ...relayLimits, ...(init.relay || {}) }
+    this.#relay =
+      init.relay === false ? undefined : new Relay({ ...init, limits, addresses: () => this.#relayAddresses() })
+  }
+
+  /** Call it when the node listens. */
+  async start(): Promise<void> {
+    const { node, upnp } = this.#init
+    this.#update()
+    node.addEventListener('connection:open', ({ detail }) => void (this.#isConfirmed ||= this.#isFromOutside(detail)))
+    const relay = this.#relay
+    const streams = { maxInboundStreams: relayedPerConnectionMax, maxOutboundStreams: relayedPerConnectionMax }
+    if (relay !== undefined) await node.handle(relayProtocols.hop, (...request) => relay.serve(...request), streams)
+    if (upnp !== true) return
+    const { PortMapping } = await import('./port-mapping.js')
+    this.#mapping = new PortMapping(() => node.services.listening.addresses())
+  }
+
+  async stop(): Promise<void> {
+    await this.#mapping?.stop()
+  }
+
+  /** Returns this peer's multiaddrs, each with `/p2p/<peer id>`. Announced addresses come first, then those with the widest scope. */
+  addresses(): readonly string[] {
+    return this.#addresses
+  }
+
+  /** Undefined if only programs on this machine can reach the peer. */
+  reach(): Reach | undefined {
+    if (this.#mapping === undefined && this.#addresses.every(each => scopeOf(each) === 'loopback')) return undefined
+    const relays = [...new Set(this.reservations.relayAddresses().flatMap(address => peerOf(address) ?? []))]
+    const relaying = this.#relayAddresses().length === 0 ? undefined : this.#relay?.load()
+    const optional = defined({ relaying, upnpError: this.#mapping?.error })
+    return { direct: [...this.#direct], isConfirmed: this.#isConfirmed, relays, ...optional }
+  }
+
+  /** Call it every few seconds. The system does not report a changed interface address. */
+  maintain(): void {
+    this.#update()
+    this.reservations.maintain()
+    this.#relay?.sweep()
+  }
+
+  #update(): void {
+    const { node, announce = [], onAddresses } = this.#init
+    if (node.status !== 'started') return
+    const self = node.peerId.toString()
+    const named = (address: string): string => `${address}/p2p/${self}`
+    const announced = announce.map(address => named(multiaddr(address).toString()))
+    const own = [...(this.#mapping?.addresses ?? []), ...node.services.listening.addresses()].map(named)
+    const relayed = this.reservations
+      .relayAddresses()
+      .map(relay => relayedAddress(relay, self))
+      .filter(address => peerOf(address) === self)
+    const all = [...new Set([...announced, ...widestFirst([...own, ...relayed])])]
+    if (all.join() === this.#addresses.join()) return
+    const direct = all.filter(
+      each => scopeOf(each) === 'public' || (scopeOf(each) === 'local' && announced.includes(each))
+    )
+    if (!direct.some(each => this.#direct.includes(each))) this.#isConfirmed = false
+    this.#direct = direct.slice(0, addressesPerPeerMax)
+    this.#addresses = all
+    onAddresses()
+  }
+
+  /** A public address alone proves nothing, because home routers block IPv6 connections too. The operator's `--announce` is believed. */
+  #relayAddresses(): readonly string[] {
+    return this.#isConfirmed || (this.#init.announce ?? []).length > 0 ? this.#direct : []
+  }
+
+  #isFromOutside({ direction, remoteAddr }: Connection): boolean {
+    if (direction === 'outbound' || scopeOf(remoteAddr.toString()) !== 'public') return false
+    const network = networkOf(remoteAddr.toString())
+    return this.#direct.length > 0 && !this.#direct.some(own => networkOf(own) === network)
+  }
+}
+
+/** The part of an address that all machines of one home share: the whole IPv4 address, or the first 64 bits of an IPv6 address. */
+function networkOf(address: string): string {
+  const bytesWithCode = address.startsWith('/ip6/') ? 9 : 5
+  return multiaddr(address).bytes.subarray(0, bytesWithCode).join()
+}

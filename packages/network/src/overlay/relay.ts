@@ -1,0 +1,223 @@
+// The relay of a publicly reachable peer. A member that others cannot dial reserves a place here, and keeps its connection open. Any
+// program can then connect to that member through this peer. Both ends encrypt, so the relay cannot read or change what it forwards.
+//
+// The protocol is libp2p's circuit relay v2. The library's own server is made for short connections: it has no backpressure and no rate
+// limit, and its reservations outlast their connections.
+
+import { TokenBucket } from '@instar/core'
+import { Libp2pTransport, limitWindow, relayedPerConnectionMax, relayProtocols, type FrameTransport } from '@instar/rpc'
+import type { Connection, Stream } from '@libp2p/interface'
+import { multiaddr } from '@multiformats/multiaddr'
+import { toString } from 'uint8arrays'
+import { machineOf } from './connection-limiter.js'
+import type { relayLimits } from './limits.js'
+import type { Refusals } from './refusals.js'
+import {
+  ask,
+  bytesOf,
+  decodeMessage,
+  encodeMessage,
+  fields,
+  has,
+  receive,
+  send,
+  statuses,
+  types,
+  type Message
+} from './relay-messages.js'
+
+export interface RelayInit {
+  readonly limits: typeof relayLimits
+  readonly isAdmitted: (peer: string) => boolean
+  /** The addresses at which other networks reach this peer. Without one, the relay takes no reservations. */
+  readonly addresses: () => readonly string[]
+  readonly refusals: Refusals
+  readonly now: () => number
+}
+
+/** How much a peer relays now. `bytes` counts since its start. */
+export interface RelayLoad {
+  readonly members: number
+  readonly connections: number
+  readonly bytes: number
+}
+
+/** A relayed connection. */
+interface Circuit {
+  readonly stream: Stream
+  readonly target: Connection
+  /** The machine that opened the circuit, unless a member opened it. */
+  readonly stranger: string | undefined
+}
+
+/** The most bytes that one end can send ahead of the other. It allows 5 MB/s at a round-trip time of 100 ms. */
+const windowBytesMax = 512 * 1024
+const unreadBytesMax = 4096
+/** The protocol demands an expiry. Here, a reservation lasts as long as its connection. */
+const promisedSeconds = 3600
+
+/** Forwards connections to the members that have a reservation. */
+export class Relay {
+  readonly #init: RelayInit
+  readonly #reservations = new Map<string, Connection>()
+  readonly #circuits = new Set<Circuit>()
+  readonly #rate: TokenBucket
+  #bytes = 0
+
+  constructor(init: RelayInit) {
+    this.#init = init
+    const bytesPerSecond = init.limits.mbits * 125_000
+    this.#rate = new TokenBucket(bytesPerSecond, bytesPerSecond, init.now())
+  }
+
+  load(): RelayLoad {
+    return { members: this.#reservations.size, connections: this.#circuits.size, bytes: this.#bytes }
+  }
+
+  /** Handles a stream of the `hop` protocol. @throws Error if the request is malformed or late */
+  async serve(stream: Stream, connection: Connection): Promise<void> {
+    // Until a circuit exists, the other end has nothing to send but its request.
+    stream.maxReadBufferLength = unreadBytesMax
+    const request = await receive(stream)
+    if (!connection.direct) answer(stream, statuses.refused)
+    else if (has(request, fields.hop.type, types.hop.reserve)) this.#reserve(stream, connection)
+    else {
+      const [id = new Uint8Array()] = bytesOf(decodeMessage(bytesOf(request, fields.hop.peer)[0]), fields.peer.id)
+      const status = await this.#connect(stream, connection, toString(id, 'base58btc'))
+      if (status === statuses.ok) return
+      answer(stream, status)
+    }
+    await stream.close()
+  }
+
+  /** Frees the places of peers that have left or are no longer admitted. */
+  sweep(): void {
+    for (const [peer, connection] of this.#reservations) {
+      // The end of the connection tells the peer that it has lost its place.
+      if (!this.#init.isAdmitted(peer)) connection.abort(new Error('the peer is no longer admitted'))
+      if (connection.status !== 'open') this.#reservations.delete(peer)
+    }
+  }
+
+  #reserve(stream: Stream, connection: Connection): void {
+    const { limits, isAdmitted, refusals, now } = this.#init
+    const peer = connection.remotePeer.toString()
+    const addresses = this.#init.addresses()
+    if (addresses.length === 0) return answer(stream, statuses.refused)
+    if (!isAdmitted(peer)) return answer(stream, statuses.denied)
+    const before = this.#reservations.get(peer)
+    if (before === undefined && this.#reservations.size >= limits.members) {
+      refusals.count('connection', 'RelayFull', peer)
+      return answer(stream, statuses.full)
+    }
+    this.#reservations.set(peer, connection)
+    // The member's earlier connection is dead. End its circuits now, so that their other ends reconnect.
+    for (const each of this.#circuits)
+      if (each.target === before && before !== connection) each.stream.abort(new Error('the peer has reconnected'))
+    const reservation = encodeMessage([
+      [fields.reservation.expire, Math.floor(now() / 1000) + promisedSeconds],
+      ...addresses.map(address => [fields.reservation.addresses, multiaddr(address).bytes] as const)
+    ])
+    answer(stream, statuses.ok, [[fields.hop.reservation, reservation]])
+  }
+
+  /** Connects a stream to a member, and returns the status. The caller answers any status other than `ok`. */
+  async #connect(stream: Stream, { remotePeer, remoteAddr }: Connection, member: string): Promise<number> {
+    const target = this.#reservations.get(member)
+    if (target?.status !== 'open' || stream.status !== 'open') return statuses.noReservation
+    const stranger = this.#init.isAdmitted(remotePeer.toString()) ? undefined : machineOf(remoteAddr)
+    const circuit = { stream, target, stranger }
+    if (!this.#hasRoomFor(circuit)) {
+      this.#init.refusals.count('connection', 'RelayFull', remotePeer.toString())
+      return statuses.full
+    }
+    this.#circuits.add(circuit)
+    let far: Stream | undefined
+    try {
+      const asked = await ask(target, relayProtocols.stop, [
+        [fields.stop.type, types.stop.connect],
+        [fields.stop.peer, encodeMessage([[fields.peer.id, remotePeer.toMultihash().bytes]])]
+      ])
+      far = asked.stream
+      if (!has(asked.answer, fields.stop.status, statuses.ok)) throw new Error('the member refuses the connection')
+      answer(stream, statuses.ok)
+    } catch (thrown) {
+      far?.abort(thrown as Error)
+      this.#circuits.delete(circuit)
+      return statuses.failed
+    }
+    stream.addEventListener('close', () => void this.#circuits.delete(circuit))
+    this.#join(stream, far)
+    return statuses.ok
+  }
+
+  /** Clients and other strangers get half of each limit, so that members always find room. One machine gets half of that share. */
+  #hasRoomFor({ target, stranger }: Circuit): boolean {
+    const fits = (circuits: readonly Circuit[], limit: number): boolean => {
+      const strangers = circuits.filter(each => each.stranger !== undefined)
+      const ofMachine = strangers.filter(each => each.stranger === stranger)
+      const hasShare = stranger === undefined || (strangers.length < limit / 2 && ofMachine.length < limit / 4)
+      return circuits.length < limit && hasShare
+    }
+    const all = [...this.#circuits]
+    const toTarget = all.filter(each => each.target === target)
+    return fits(all, this.#init.limits.connections) && fits(toTarget, relayedPerConnectionMax)
+  }
+
+  #join(near: Stream, far: Stream): void {
+    const spend = (bytes: number): number => {
+      this.#bytes += bytes
+      return this.#rate.spend(bytes, this.#init.now())
+    }
+    const [one, other] = [new CircuitEnd(near, spend), new CircuitEnd(far, spend)]
+    one.forwardTo(other)
+    other.forwardTo(one)
+  }
+}
+
+/** One of the two streams of a circuit. It is read only while the other stream takes bytes and the rate limit allows it. */
+class CircuitEnd {
+  readonly #transport: FrameTransport
+  readonly #spend: (bytes: number) => number
+  readonly #waitsFor = new Set<'drain' | 'rate'>()
+
+  /** @param spend - counts forwarded bytes, and returns how many milliseconds to pause */
+  constructor(stream: Stream, spend: (bytes: number) => number) {
+    limitWindow(stream, windowBytesMax)
+    this.#transport = new Libp2pTransport(stream)
+    this.#spend = spend
+  }
+
+  forwardTo(other: CircuitEnd): void {
+    const out = other.#transport
+    this.#transport.listen({
+      data: chunk => {
+        if (!out.send(chunk instanceof Uint8Array ? [chunk] : [...chunk])) this.#pause('drain')
+        const waitMs = this.#spend(chunk.byteLength)
+        if (waitMs === 0) return
+        this.#pause('rate')
+        setTimeout(() => this.#resume('rate'), waitMs).unref()
+      },
+      drain: () => other.#resume('drain'),
+      end: error => {
+        for (const each of [out, this.#transport]) {
+          if (error === undefined) each.close().catch((thrown: unknown) => each.abort(thrown as Error))
+          else each.abort(error)
+        }
+      }
+    })
+  }
+
+  #pause(reason: 'drain' | 'rate'): void {
+    this.#waitsFor.add(reason)
+    this.#transport.pause()
+  }
+
+  #resume(reason: 'drain' | 'rate'): void {
+    if (this.#waitsFor.delete(reason) && this.#waitsFor.size === 0) this.#transport.resume()
+  }
+}
+
+function answer(stream: Stream, status: number, more: Message = []): void {
+  send(stream, [[fields.hop.type, types.hop.status], ...more, [fields.hop.status, status]])
+}

@@ -1,0 +1,92 @@
+import { messageOf } from '@instar/core'
+import { relayProtocols } from '@instar/rpc'
+import type { Connection } from '@libp2p/interface'
+import { multiaddr } from '@multiformats/multiaddr'
+import type { Logger } from 'pino'
+import { peerOf } from './address-book.js'
+import { ask, bytesOf, decodeMessage, fields, has, statuses, types } from './relay-messages.js'
+
+const relaysWanted = 2
+/** Enough for IPv4 and IPv6. */
+const addressesPerRelayMax = 2
+/** When to ask a neighbour again. A relay soon learns that a new peer is admitted, but a peer that is no relay rarely becomes one. */
+const retryMs = { soon: 1500, late: 60_000 }
+
+export interface ReservationsInit {
+  /** One direct connection to each admitted neighbour that may be a relay. */
+  readonly candidates: () => readonly Connection[]
+  readonly onChange: () => void
+  readonly log: Logger
+}
+
+/**
+ * Keeps places at two relays, through which others can reach this peer. Every peer does so, because it cannot know which machines a
+ * firewall keeps from dialling it. libp2p's own search would also take strangers as relays, and never asks again after a refusal.
+ */
+export class Reservations {
+  readonly #init: ReservationsInit
+  /** The addresses of each relay, by its peer id. The list is empty while the request is under way. */
+  readonly #relays = new Map<string, readonly string[]>()
+  readonly #notBeforeMs = new WeakMap<Connection, number>()
+
+  constructor(init: ReservationsInit) {
+    this.#init = init
+  }
+
+  /** Returns the addresses of the relays themselves. */
+  relayAddresses(): readonly string[] {
+    return [...this.#relays.values()].flat()
+  }
+
+  has(relay: string): boolean {
+    return this.#relays.has(relay)
+  }
+
+  wantsMore(): boolean {
+    return this.#relays.size < relaysWanted
+  }
+
+  /** Asks neighbours for a place if this peer has too few. */
+  maintain(): void {
+    if (!this.wantsMore()) return
+    for (const connection of this.#init.candidates()) {
+      const isDue = performance.now() >= (this.#notBeforeMs.get(connection) ?? 0)
+      if (isDue && this.wantsMore() && !this.has(connection.remotePeer.toString())) void this.#reserve(connection)
+    }
+  }
+
+  async #reserve(connection: Connection): Promise<void> {
+    const { onChange, log } = this.#init
+    const relay = connection.remotePeer.toString()
+    this.#relays.set(relay, [])
+    const outcome = await request(connection).catch((thrown: unknown) => {
+      log.debug({ relay, cause: messageOf(thrown) }, 'could not reserve a place at a relay')
+      return (thrown as Error).name === 'UnsupportedProtocolError' ? ('late' as const) : ('soon' as const)
+    })
+    if (typeof outcome === 'string' || connection.status !== 'open') {
+      this.#relays.delete(relay)
+      this.#notBeforeMs.set(connection, performance.now() + (outcome === 'soon' ? retryMs.soon : retryMs.late))
+      this.maintain()
+      return
+    }
+    this.#relays.set(relay, outcome)
+    const release = (): void => {
+      this.#relays.delete(relay)
+      onChange()
+    }
+    connection.addEventListener('close', release, { once: true })
+    onChange()
+  }
+}
+
+/** Asks for a place. Returns the relay's addresses, or when to ask again. */
+async function request(connection: Connection): Promise<readonly string[] | keyof typeof retryMs> {
+  const { stream, answer } = await ask(connection, relayProtocols.hop, [[fields.hop.type, types.hop.reserve]])
+  await stream.close()
+  if (has(answer, fields.hop.status, statuses.denied)) return 'soon'
+  const reservation = decodeMessage(bytesOf(answer, fields.hop.reservation)[0])
+  const addresses = bytesOf(reservation, fields.reservation.addresses)
+    .map(bytes => multiaddr(bytes).toString())
+    .filter(address => peerOf(address) === connection.remotePeer.toString())
+  return addresses.length === 0 ? 'late' : addresses.slice(0, addressesPerRelayMax)
+}

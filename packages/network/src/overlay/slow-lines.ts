@@ -1,0 +1,102 @@
+// All streams of a connection share one queue, in the kernel and in routers. A megabyte in that queue delays every call by 30 s on a line
+// of 256 kbit/s. So a sender of bulk data sends one portion, and then waits for a round trip on the same connection. The answer proves
+// that the portion has arrived. The size of the portions adapts, so that each takes one or two seconds.
+
+import { Libp2pTransport, roundTrip, type TransportEvents } from '@instar/rpc'
+import type { Connection, Stream, StreamMessageEvent } from '@libp2p/interface'
+
+const portionMs = 1000
+const portionBytes = { min: 4 * 1024, first: 32 * 1024, max: 16 * 1024 * 1024 }
+const roundTripMsMax = 60_000
+
+/** A transport for large transfers that leaves room for the other streams of its connection. The receiver needs nothing special. */
+export class BulkTransport extends Libp2pTransport {
+  readonly #connection: Connection
+  readonly #queue: Uint8Array[] = []
+  #events: TransportEvents | undefined
+  #portion = portionBytes.first
+  /** The bytes of the current portion that are not sent yet. */
+  #left = portionBytes.first
+  #isStreamFull = false
+  /** The shortest round trip so far. Smaller portions would not shorten it. */
+  #delayMs = portionMs
+
+  constructor(stream: Stream, connection: Connection) {
+    super(stream)
+    this.#connection = connection
+  }
+
+  override listen(events: TransportEvents): void {
+    this.#events = events
+    super.listen({
+      data: chunk => events.data(chunk),
+      end: error => events.end(error),
+      drain: () => {
+        this.#isStreamFull = false
+        if (this.#flush()) events.drain()
+      }
+    })
+  }
+
+  override send(pieces: readonly Uint8Array[]): boolean {
+    this.#queue.push(...pieces)
+    return this.#flush()
+  }
+
+  override close(): Promise<void> {
+    super.send(this.#queue.splice(0))
+    return super.close()
+  }
+
+  /** Sends as much as the portion allows. Returns whether the transport takes more. */
+  #flush(): boolean {
+    while (this.#left > 0 && !this.#isStreamFull) {
+      const piece = this.#queue.shift()
+      if (piece === undefined) return true
+      const part = piece.subarray(0, this.#left)
+      if (part.length < piece.length) this.#queue.unshift(piece.subarray(part.length))
+      this.#left -= part.length
+      this.#isStreamFull = !super.send([part])
+      if (this.#left === 0) void this.#awaitArrival()
+    }
+    return false
+  }
+
+  async #awaitArrival(): Promise<void> {
+    const sentMs = performance.now()
+    await roundTrip(this.#connection, roundTripMsMax)
+    const tookMs = performance.now() - sentMs
+    this.#delayMs = Math.min(this.#delayMs, tookMs)
+    const fitting = Math.round(this.#portion * Math.min(2, (portionMs + this.#delayMs) / tookMs))
+    this.#left = this.#portion = Math.min(Math.max(fitting, portionBytes.min), portionBytes.max)
+    if (this.#flush()) this.#events?.drain()
+  }
+}
+
+/** A sender below this many bytes in one period counts as stalled. */
+const progressBytesMin = 8 * 1024
+
+/**
+ * Runs an operation that waits for bytes of a stream. Its signal aborts after a period in which almost nothing has arrived. A fixed time
+ * limit would fail on a slow line. The stream must have its reader already, because buffered bytes go to the first listener.
+ */
+export async function whileProgressing<T>(
+  stream: Stream,
+  periodMs: number,
+  operation: (stalled: AbortSignal) => Promise<T>
+): Promise<T> {
+  const stalled = new AbortController()
+  let bytes = 0
+  const count = ({ data }: StreamMessageEvent): void => void (bytes += data.byteLength)
+  stream.addEventListener('message', count)
+  const timer = setInterval(() => {
+    if (bytes < progressBytesMin) stalled.abort()
+    bytes = 0
+  }, periodMs).unref()
+  try {
+    return await operation(stalled.signal)
+  } finally {
+    clearInterval(timer)
+    stream.removeEventListener('message', count)
+  }
+}

@@ -1,0 +1,142 @@
+// libp2p dials a peer's addresses one after the other, so an address of a foreign local network delays all others until its timeout. It
+// also does not say which address had which error. This file dials like a browser does (RFC 8305): the next address starts as soon as the
+// previous one has failed or has stayed silent for a moment. Direct addresses start before relayed ones.
+
+import { setTimeout as wait } from 'node:timers/promises'
+import { messageOf } from '@instar/core'
+import type { Connection, Libp2p } from '@libp2p/interface'
+import { peerIdFromString } from '@libp2p/peer-id'
+import { multiaddr } from '@multiformats/multiaddr'
+import { relayAddressOf } from './addresses.js'
+
+/** An address that could not be reached, and the reason in a few words. */
+export interface AddressFailure {
+  readonly address: string
+  readonly error: string
+}
+
+/** No address of a peer could be reached. */
+export class DialFailure extends Error {
+  readonly failures: readonly AddressFailure[]
+
+  constructor(failures: readonly AddressFailure[]) {
+    super(failures.length === 0 ? 'no address is known' : failureWords(failures))
+    this.failures = failures
+  }
+}
+
+/** Lists addresses with their errors, without peer ids. */
+export function failureWords(failures: readonly AddressFailure[]): string {
+  const placeOf = (address: string) =>
+    `${relayAddressOf(address) === undefined ? '' : 'the relay '}${address.replace(/\/p2p\/.*/, '')}`
+  return [...new Set(failures.map(({ address, error }) => `${placeOf(address)} (${error})`))].join(', ')
+}
+
+/** The time limit for one address, including the handshake. */
+export const dialTimeoutMs = 9000
+/** How long the next address waits: for a silent address, and for one whose handshake has begun. */
+const headStartMs = { silent: 300, answering: 5000 }
+
+interface Attempt {
+  readonly outcome: Promise<Connection | AddressFailure>
+  isAnswering(): boolean
+}
+
+/** Opens the connections of a libp2p node. Concurrent callers share the attempts. */
+export class Connector {
+  readonly #node: Libp2p
+  readonly #attempts = new Map<string, Attempt>()
+
+  constructor(node: Libp2p) {
+    this.#node = node
+  }
+
+  /** Returns the best open connection to a peer: a direct one if possible, and the newest, because an older one may have died unnoticed. */
+  best(peer: string): Connection | undefined {
+    const open = this.#node.getConnections(peerIdFromString(peer)).filter(({ status }) => status === 'open')
+    return open.findLast(({ direct }) => direct) ?? open.at(-1)
+  }
+
+  /** Returns the best open connection, or the first one that an address gives. @throws DialFailure */
+  connect(peer: string, addresses: readonly string[]): Promise<Connection> {
+    const ordered = new Set([...addresses.filter(isDirect), ...addresses])
+    return this.#race([...ordered], () => this.best(peer))
+  }
+
+  /** Like {@link connect}, but uses no relay. */
+  connectDirectly(peer: string, addresses: readonly string[]): Promise<Connection> {
+    return this.#race(addresses.filter(isDirect), () => this.#direct(peer))
+  }
+
+  #direct(peer: string): Connection | undefined {
+    const best = this.best(peer)
+    return best?.direct === true ? best : undefined
+  }
+
+  async #race(addresses: readonly string[], existing: () => Connection | undefined): Promise<Connection> {
+    const won = Promise.withResolvers<Connection>()
+    const outcomes: Array<Attempt['outcome']> = []
+    for (const address of addresses) {
+      if (existing() !== undefined) break
+      const attempt = this.#attempt(address)
+      outcomes.push(attempt.outcome)
+      const ended = attempt.outcome.then(outcome => ('error' in outcome ? undefined : won.resolve(outcome)))
+      const allow = (ms: number) => Promise.race([won.promise, ended, wait(ms, undefined, { ref: false })])
+      await allow(headStartMs.silent)
+      if (attempt.isAnswering()) await allow(headStartMs.answering)
+    }
+    const first = existing() ?? (await Promise.race([won.promise, Promise.all(outcomes)]))
+    if (!Array.isArray(first)) return first
+    const inbound = existing()
+    if (inbound === undefined) throw new DialFailure(first.filter(each => 'error' in each))
+    return inbound
+  }
+
+  #attempt(address: string): Attempt {
+    const underWay = this.#attempts.get(address)
+    if (underWay !== undefined) return underWay
+    const relay = relayAddressOf(address)
+    let toRelay: Attempt | undefined
+    let isAnswering = false
+    const dial = async (): Attempt['outcome'] => {
+      if (relay !== undefined && this.#direct(relay.slice(relay.lastIndexOf('/') + 1)) === undefined) {
+        toRelay = this.#attempt(relay)
+        const outcome = await toRelay.outcome
+        if ('error' in outcome) return { address, error: outcome.error }
+      }
+      isAnswering = relay !== undefined
+      return this.#node.dial(multiaddr(address), {
+        force: true,
+        signal: AbortSignal.timeout(dialTimeoutMs),
+        onProgress: ({ type }) => void (isAnswering ||= type.startsWith('upgrader:'))
+      })
+    }
+    const outcome = dial()
+      .catch((thrown: unknown) => ({ address, error: errorWords(thrown) }))
+      .finally(() => this.#attempts.delete(address))
+    const attempt = { outcome, isAnswering: () => isAnswering || toRelay?.isAnswering() === true }
+    this.#attempts.set(address, attempt)
+    return attempt
+  }
+}
+
+function isDirect(address: string): boolean {
+  return relayAddressOf(address) === undefined
+}
+
+const knownErrors: ReadonlyArray<readonly [RegExp, string]> = [
+  [/ECONNREFUSED/, 'refused'],
+  [/ENETUNREACH|EHOSTUNREACH|EADDRNOTAVAIL/, 'no route'],
+  [/ENOTFOUND|EAI_AGAIN/, 'its name does not resolve'],
+  [/UnexpectedPeer|identity key|dial self/, 'another identity'],
+  [/NO_RESERVATION|CONNECTION_FAILED/, 'the peer is not connected to it'],
+  [/RESOURCE_LIMIT_EXCEEDED/, 'it is full'],
+  [/DialDenied/, 'banned by this peer'],
+  [/ETIMEDOUT|Timeout|Abort/i, 'timed out'],
+  [/ECONNRESET|EPIPE|Unexpected ?EOF|reset|closed/i, 'closed by the other end']
+]
+
+function errorWords(thrown: unknown): string {
+  const text = thrown instanceof AggregateError ? thrown.errors.join() : String(thrown)
+  return knownErrors.find(([pattern]) => pattern.test(text))?.[1] ?? messageOf(thrown, 100)
+}

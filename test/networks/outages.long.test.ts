@@ -1,0 +1,77 @@
+import type { LocalPeer } from '@instar/local-network'
+import { expect, test } from 'vitest'
+import { needsLab, routerKinds } from '../fixtures/lab/lab.js'
+import { fixtureModule } from '../fixtures/modules.js'
+import { network } from '../fixtures/network.js'
+import { call, instarAt, onPort4001, startHome, startOn, startServer, untilRelays, untilRunning } from './homes.js'
+
+/** Returns the seconds until a call arrives. The times in this file come from timers, not from the speed of the machine. */
+async function secondsUntilCall(from: LocalPeer, to: LocalPeer, after: string): Promise<number> {
+  const startedMs = performance.now()
+  const ask = () => from.control.call({ peer: to.id, method: 'balance', args: [], timeoutMs: 2000 })
+  await expect.poll(ask, { timeout: 90_000, interval: 200 }).toBeDefined()
+  const seconds = (performance.now() - startedMs) / 1000
+  console.info(`A call arrived ${seconds.toFixed(1)} s after ${after}.`)
+  return seconds
+}
+
+async function expectAlone(peer: LocalPeer, error: string): Promise<void> {
+  const problems = async () => (await peer.status()).problems.join('\n')
+  await expect
+    .poll(problems, { timeout: 120_000, interval: 1000 })
+    .toMatch(new RegExp(`reaches no other peer since .*\\(${error}\\)`))
+  expect(await problems()).not.toMatch(/gone|join/)
+}
+
+test.for(routerKinds)(
+  'peers behind %s routers report an outage, and reconnect soon',
+  { ...needsLab(), timeout: 600_000 },
+  async kind => {
+    const { lab, machine, server } = await startServer()
+    const [anna, ben] = [await startHome(lab, kind), await startHome(lab, kind)]
+    await server.kill()
+    await expectAlone(anna, 'refused')
+    await server.start(machine.peerOptions())
+    expect(await secondsUntilCall(ben, anna, 'the restart of the relay')).toBeLessThan(15)
+
+    anna.home.line.cut()
+    await expectAlone(anna, 'timed out')
+    anna.home.line.restore()
+    expect(await secondsUntilCall(ben, anna, 'the return of the link')).toBeLessThan(15)
+
+    anna.home.changeAddress()
+    expect(await secondsUntilCall(ben, anna, 'a new outer address')).toBeLessThan(30)
+
+    await startOn(await lab.addServer(), ...onPort4001)
+    await Promise.all([untilRelays(anna, 2), untilRelays(ben, 2)])
+    await call(ben, anna, 'balance')
+    machine.line.cut()
+    expect(await secondsUntilCall(ben, anna, 'the loss of one relay')).toBeLessThan(30)
+  }
+)
+
+test(
+  'a peer that reaches no member upgrades only with an approval, or after its link returns',
+  needsLab(),
+  async () => {
+    const { lab, server } = await startServer()
+    const homes = [await startHome(lab, 'keeping'), await startHome(lab, 'random')] as const
+    for (const peer of homes) await instarAt(peer, 'halt', '--local', '--yes')
+    await network.upgrade(server, { modules: [fixtureModule('branch-v2')] })
+    await untilRunning(server, 2)
+    await Promise.all(
+      homes.map(async peer => {
+        await peer.until('waits', ({ versions }) => versions.at(-1)?.phase === 'waiting')
+        peer.home.line.cut()
+        await peer.until('is cut off', ({ peerCounts }) => peerCounts.connected === 0)
+        await instarAt(peer, 'resume', '--local')
+        await expectAlone(peer, 'timed out')
+        expect(await instarAt(peer, 'why')).toContain('reaches no other member')
+        expect((await peer.status()).running.version).toBe(1)
+      })
+    )
+    await instarAt(homes[0], 'peer', 'approve', '2')
+    homes[1].home.line.restore()
+    for (const peer of homes) await untilRunning(peer, 2)
+  }
+)

@@ -1,0 +1,110 @@
+import { expect, test } from 'vitest'
+import { createLab, needsLab, routerKinds } from '../fixtures/lab/lab.js'
+import { fixtureModule } from '../fixtures/modules.js'
+import { createNetwork, network } from '../fixtures/network.js'
+import {
+  call,
+  depositFrom,
+  instarAt,
+  invite,
+  joinWith,
+  onPort4001,
+  startHome,
+  startOn,
+  startServer,
+  untilRelays,
+  untilRunning,
+  untilServing
+} from './homes.js'
+
+test("a home peer's ticket works elsewhere, with a DNS name, and after that peer is gone", needsLab(), async () => {
+  const { lab, server } = await startServer()
+  const named = `/dns4/server.example.org/tcp/4001/p2p/${server.id}`
+  const anna = await joinWith(await invite(server, [named]), await (await lab.addHome('keeping')).addMachine())
+  await untilRelays(anna, 1)
+  const ticket = await invite(anna)
+  await anna.stop()
+  await untilServing(await joinWith(ticket, await (await lab.addHome('random')).addMachine()))
+})
+
+test('join and status give each address with its last error', needsLab(), async () => {
+  const { lab, machine, server } = await startServer()
+  const [home, closed] = [await lab.addHome('random'), await lab.addHome()]
+  const errors = Object.entries({
+    [`/ip4/${machine.ip}/tcp/4002`]: 'refused',
+    [`/ip4/${closed.router.ip}/tcp/4001`]: 'timed out',
+    [`/ip4/${machine.ip}/tcp/4001`]: 'another identity',
+    '/ip6/2a00::9/tcp/4001': 'no route'
+  })
+  const reinstalled = '12D3KooWBCzMwr7gvMoZoGSEHbv1J4n29pyo4Mr3cncZgHFV6aqL'
+  const peer = await joinWith(
+    await invite(
+      server,
+      errors.map(([address]) => `${address}/p2p/${reinstalled}`)
+    ),
+    await home.addMachine()
+  )
+  const words = errors.map(([address, error]) => `${address} (${error})`).join(', ')
+  await expect.poll(() => peer.output.join('\n'), { timeout: 60_000 }).toContain(words)
+  expect(await instarAt(peer, 'status')).toContain(words)
+})
+
+test.for(routerKinds)(
+  '--upnp makes a peer behind a %s router a relay for others',
+  needsLab('miniupnpd'),
+  async kind => {
+    const lab = await createLab()
+    const home = await lab.addHome(kind)
+    await home.startUpnp()
+    await createNetwork({ classes: [fixtureModule('branch')] })
+    const first = await startOn(await home.addMachine(), '--upnp', ...onPort4001)
+    const untilMapped = () =>
+      first.until(
+        'has the outer address',
+        ({ addresses }) => addresses[0]!.startsWith(`/ip4/${home.router.ip}/tcp/4001/`),
+        150_000
+      )
+    await untilMapped()
+    const other = await startHome(lab, kind)
+    expect(await depositFrom(await lab.addServer(), [first, other])).toEqual([1, 1])
+    home.changeAddress()
+    await untilMapped()
+  }
+)
+
+test(
+  '--mdns finds peers at new ports in a network without a default route, where --upnp explains its failure',
+  needsLab(),
+  async () => {
+    const home = await (await createLab()).addHome()
+    const [one, two] = [await home.addMachine(), await home.addMachine()]
+    for (const each of [one, two]) each.sh('ip route delete default')
+    await createNetwork({ classes: [fixtureModule('branch')] })
+    const [anna, ben] = [await startOn(one, '--mdns', '--upnp'), await startOn(two, '--mdns')]
+    await Promise.all([anna.stop(), ben.stop()])
+    await Promise.all([anna.start(one.peerOptions()), ben.start(two.peerOptions())])
+    await anna.until('finds the other', ({ peerCounts }) => peerCounts.connected === 1)
+    expect(await call(anna, ben, 'deposit', 1)).toBe(1)
+    await expect.poll(() => instarAt(anna, 'status'), { timeout: 60_000 }).toContain('no router answers')
+  }
+)
+
+test.for(['router', 'relay'])(
+  'twenty peers behind one %s answer calls and upgrade',
+  { ...needsLab(), timeout: 1_500_000 },
+  async shared => {
+    const { lab, server } = await startServer()
+    const one = await lab.addHome('random')
+    for (let i = 0; i < 20; i++) {
+      const home = shared === 'router' ? one : await lab.addHome(routerKinds[i % 2])
+      await startOn(await home.addMachine())
+    }
+    const peers = network.peers.slice(1)
+    for (const peer of peers) await untilRelays(peer, 1)
+    expect(await depositFrom(await lab.addServer(), peers)).toEqual(peers.map(() => 1))
+    await Promise.all(peers.map(peer => call(peer, peers[0]!, 'deposit', 1)))
+    expect(await call(server, peers[0]!, 'balance')).toBe(21)
+    await network.upgrade(peers[0]!, { modules: [fixtureModule('branch-v2')] })
+    for (const peer of network.peers) await untilRunning(peer, 2, 600_000)
+  }
+)

@@ -1,0 +1,61 @@
+import { join } from 'node:path'
+import { parseTicket } from '@instar/core'
+import { expect, test } from 'vitest'
+import { needsLab } from '../fixtures/lab/lab.js'
+import { network } from '../fixtures/network.js'
+import {
+  call,
+  depositFrom,
+  instarAt,
+  invite,
+  joinWith,
+  onPort4001,
+  startHome,
+  startServer,
+  untilServing,
+  writeLargePatch
+} from './homes.js'
+
+test('the ticket of a public peer works without --announce, also on a machine with only IPv6', needsLab(), async () => {
+  const { lab, machine, server } = await startServer([...onPort4001, '--listen', '/ip6/::/tcp/4001'])
+  const ticket = await invite(server)
+  expect(parseTicket(ticket).addresses.slice(0, 2)).toEqual(
+    [`/ip4/${machine.ip}`, `/ip6/${machine.ip6}`].map(each => `${each}/tcp/4001/p2p/${server.id}`)
+  )
+  const other = await lab.addServer()
+  other.sh('ip -4 address flush dev wan')
+  await untilServing(await joinWith(ticket, other))
+  expect(await instarAt(server, 'status')).toContain(
+    `directly at /ip4/${machine.ip}/tcp/4001, /ip6/${machine.ip6}/tcp/4001\n`
+  )
+})
+
+test(
+  'calls, queued calls, bundles and a new peer pass through a relay, behind both kinds of router',
+  needsLab(),
+  async () => {
+    const { lab, machine, server } = await startServer()
+    const anna = await startHome(lab, 'keeping')
+    const relayed = (await anna.status()).addresses.filter(each => each.includes('/p2p-circuit'))
+    const ben = await joinWith(await invite(anna, relayed), await (await lab.addHome('random')).addMachine())
+    await untilServing(ben)
+    expect(await instarAt(anna, 'status')).toMatch(/reached +through the relay /)
+
+    expect(await call(anna, anna, 'transfer', ben.id, 10)).toBe(10)
+    await call(ben, ben, 'pay', anna.id, 3)
+    await expect.poll(() => call(ben, anna, 'balance'), { timeout: 60_000 }).toBe(-7)
+    expect(await depositFrom(await (await lab.addHome('random')).addMachine(), [anna, ben])).toEqual([-6, 8])
+
+    // The server cannot store the bundle, so Ben must get it from Anna.
+    const folder = await network.buildUpgrade(anna, { modules: [await writeLargePatch(1e6)] })
+    const bundles = join(server.dataDirectory, 'bundles')
+    machine.sh(`mount --bind -o ro '${bundles}' '${bundles}'`)
+    await network.publish(anna, folder)
+    await ben.until(
+      'has the code',
+      ({ versions }) => versions.some(({ phase }) => ['waiting', 'trial'].includes(phase)),
+      180_000
+    )
+    expect((await server.status()).reach?.relaying?.bytes).toBeGreaterThan(700_000)
+  }
+)
