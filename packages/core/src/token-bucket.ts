@@ -30,6 +30,7 @@ export class TokenBucket {
     return this.#tokens >= 0 ? 0 : Math.ceil((-this.#tokens / this.#perSecond) * 1000)
   }
 
+  /** Whether the bucket equals a new one. */
   isFull(nowMs: number): boolean {
     this.#fill(nowMs)
     return this.#tokens >= this.#atOnce
@@ -61,10 +62,12 @@ export class TokenBuckets {
     this.#init = init
   }
 
+  /** Takes tokens from the key's bucket, or returns false if it has too few. */
   take(key: string, count = 1): boolean {
     return this.#of(key).take(count, this.#init.now())
   }
 
+  /** Takes tokens from the key's bucket even if it has too few. @returns the milliseconds until the deficit is refilled */
   spend(key: string, count: number): number {
     return this.#of(key).spend(count, this.#init.now())
   }
