@@ -1,6 +1,6 @@
 // Tests of admission with real peers. Only admitted peers can delay upgrades or influence other decisions (R21).
 import { intSet } from '@instar/examples'
-import { LocalPeer } from '@instar/local-network'
+import type { LocalPeer } from '@instar/local-network'
 import { expect, test } from 'vitest'
 import { network } from '../fixtures/network.js'
 import { intSetModule } from '../fixtures/modules.js'

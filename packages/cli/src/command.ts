@@ -41,7 +41,7 @@ export class Command extends Commander {
       const options = { timeout: parseDuration(this.defaultTimeout), ...this.optsWithGlobals<{ json?: true }>() }
       return handler(
         { ...this.io, ...createOutput(this.io, options) },
-        ...([...this.processedArgs, options] as never[])
+        ...([...(this.processedArgs as unknown[]), options] as never[])
       )
     })
   }

@@ -43,7 +43,7 @@ export function addServiceConfig(service: Command): void {
     const wanted = await changeOf(options, io)
     if (wanted !== undefined) return change(io, options, wanted)
     const report = await askPeer(io, options)
-    return io.result(report, () => (report.names.length === 0 ? 'No value is set.' : report.names))
+    io.result(report, () => (report.names.length === 0 ? 'No value is set.' : report.names))
   })
 }
 

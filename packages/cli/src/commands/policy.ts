@@ -60,8 +60,10 @@ Examples:
         options: PeerOptions & WriteOptions & { readonly remove?: readonly string[] }
       ) => {
         const { remove = [] } = options
-        if (name === undefined && remove.length === 0)
-          return show(await withPeer(options, io, client => client.policy()), io)
+        if (name === undefined && remove.length === 0) {
+          show(await withPeer(options, io, client => client.policy()), io)
+          return
+        }
         const wanted = defined({
           set: name === undefined ? undefined : (parseRule(name, words) as PolicyChange['set']),
           unset: options.remove?.map(each => ruleNamed(each).rule)

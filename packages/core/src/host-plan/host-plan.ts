@@ -1,5 +1,5 @@
 import type { ProgramPlan } from '../descriptor/program.js'
-import { type SimulationModel, stateKinds, transformKinds, type CodeRef } from '../descriptor/fields.js'
+import type { CodeRef, SimulationModel, stateKinds, transformKinds } from '../descriptor/fields.js'
 
 /**
  * The versions and the code that a host process runs (§10). A running host never loads more code, so a change usually needs a new process

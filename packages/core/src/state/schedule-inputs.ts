@@ -1,6 +1,6 @@
 import type { Labels } from '../descriptor/labels.js'
 import type { Phase } from '../phase.js'
-import { waitKinds } from '../announcement/announcement.js'
+import type { waitKinds } from '../announcement/announcement.js'
 
 /** Everything that a schedule may read (R15), as plain JSON. Peers that have received the same announcements get the same peer data. */
 export interface ScheduleInputs {

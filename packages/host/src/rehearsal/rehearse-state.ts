@@ -318,7 +318,7 @@ export interface StateRehearsalReport extends Omit<RehearsedState, 'atMs'> {
   readonly back?: { readonly pauseMs: number; readonly entries: number; readonly differs: number }
 }
 
-export interface Outcome {
+interface Outcome {
   readonly run?: RehearsalRun
   readonly diskBytes: number
   readonly skipped?: string
