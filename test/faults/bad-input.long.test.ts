@@ -1,6 +1,17 @@
 import { describe, expect, test } from 'vitest'
 import { fixtureModule } from '../fixtures/modules.js'
-import { type Side, count, expectHarmless, expectRefused, network, other, peer, useBadClass, v1 } from './bad-input.js'
+import {
+  type Side,
+  call,
+  count,
+  expectHarmless,
+  expectRefused,
+  network,
+  other,
+  peer,
+  useBadClass,
+  v1
+} from './bad-input.js'
 
 useBadClass()
 
@@ -10,6 +21,7 @@ const past: Side = { version: 1, className: 'Bad', role: 'past' }
 
 describe('faulty code', () => {
   test('in a future simulation object causes an error only for its caller, and does not affect the running version', async () => {
+    for (let i = 0; i < 2; i++) await call(v1, 'add', 'command')
     // With health checks, these errors would make the version fail.
     const modules = [fixtureModule('faulty/bad-upgrade')]
     await network.upgrade(peer, { modules, schedule: 'manual', stable: '0s', health: 'off' })

@@ -46,26 +46,18 @@ describe('version 2, at its introduction,', () => {
     cell('loops in future', /^introduceFailed$/, /event loop was blocked/),
     cell('exits in future', /^introduceFailed$/, /code 9/),
     cell('throws later in future', /^introduceFailed$/, /out of the event loop/),
-    cell('fills the heap in future', /^introduceFailed$/, /memory|heap/),
     cell('hangs in future', /^waiting$/),
     cell('computes in future', /^waiting$/)
-  ])('causes no failed call of version 1 if it $planted afterwards', async each => {
-    const callers = await suite.begin(each)
-    const { peer } = suite
-    await suite.stage.publish()
-    // A call can trigger the fault only once the peer serves version 2.
-    await peer.until('is introduced', status => status.served?.[1] === 2, patienceMs)
-    const isGivenUp = (status: PeerStatus): boolean => phaseOf(status) === 'introduceFailed'
-    for (let times = 0; times < 4 && !isGivenUp(await peer.status()); times++) {
-      const { host } = await peer.status()
-      await poison(peer, callers)
-      if (each.ends.test('introduceFailed'))
-        await peer.until('has met the fault', now => isGivenUp(now) || now.host.restarts > host.restarts, patienceMs)
-    }
-    const { running } = await suite.expectEnd(each)
-    expect(running.version).toBe(1)
-    await suite.expectRecovery(callers, each)
-  })
+  ])('causes no failed call of version 1 if it $planted afterwards', each => failInFuture(suite, each))
+})
+
+describe('version 2, after its introduction,', () => {
+  // On a busy machine, filling the heap takes so long that the peer would kill the host for its blocked event loop.
+  const timing = { ...setting.timing, stallMs: 60_000 }
+  const suite = useStage('version 1', 'a full heap', { probation: '4s', stable: '0s', timing })
+
+  it('causes no failed call of version 1 if it fills the heap', () =>
+    failInFuture(suite, cell('fills the heap in future', /^introduceFailed$/, /memory|heap/)))
 })
 
 describe('version 2, while it waits,', () => {
@@ -205,3 +197,22 @@ const transforms = [
   { module: 'ledger/v2-twin-misbehaves', when: 'beside calls' }
 ]
 for (const { module, when } of transforms) describeBadTransform(module, when, misbehaviours)
+
+/** Triggers a fault in the future simulation object, and asserts that callers of version 1 see no error. */
+async function failInFuture(suite: ReturnType<typeof useStage>, each: Cell): Promise<void> {
+  const callers = await suite.begin(each)
+  const { peer } = suite
+  await suite.stage.publish()
+  // A call can trigger the fault only once the peer serves version 2.
+  await peer.until('is introduced', status => status.served?.[1] === 2, patienceMs)
+  const isGivenUp = (status: PeerStatus): boolean => phaseOf(status) === 'introduceFailed'
+  for (let times = 0; times < 4 && !isGivenUp(await peer.status()); times++) {
+    const { host } = await peer.status()
+    await poison(peer, callers)
+    if (each.ends.test('introduceFailed'))
+      await peer.until('has met the fault', now => isGivenUp(now) || now.host.restarts > host.restarts, patienceMs)
+  }
+  const { running } = await suite.expectEnd(each)
+  expect(running.version).toBe(1)
+  await suite.expectRecovery(callers, each)
+}

@@ -1,5 +1,5 @@
 // These tests run the real core and the default schedule on ten peers, in simulated time. They check the rules of docs/concepts/health.md.
-// `bad-releases.test.ts` repeats the most important cases with real peers.
+// `bad-releases.ts` repeats the most important cases with real peers.
 import { reportsFailure, timeIn, type ClassUpgrade, type PeerFacts, type PeerState, type Phase } from '@instar/core'
 import { evaluate } from '@instar/scheduler'
 import { describe, expect, it } from 'vitest'

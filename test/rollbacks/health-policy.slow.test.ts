@@ -1,4 +1,4 @@
-// These tests check how a peer judges a new version's health during its trial. See also bad-releases.test.ts.
+// These tests check how a peer judges a new version's health during its trial. See also bad-releases.ts.
 
 import type { LocalPeer } from '@instar/local-network'
 import { describe, expect, it } from 'vitest'
