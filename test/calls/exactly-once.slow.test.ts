@@ -76,7 +76,7 @@ describe('a command whose answer was lost with the connection', () => {
       const peer = network.addPeer('called')
       await peer.start()
       const line = await createBreakableLine()
-      const client = await connect({ ticket: await network.ticket(), dialler: line })
+      const client = await connect({ ticket: await network.clientTicket(), dialler: line })
       try {
         const object = client.object(counter, peer.id, { version: 1, deadlineMs })
         const other = await network.client()

@@ -43,7 +43,7 @@ test('a program on trial is rolled back if it drops the connections of translate
   await start('http/v1')
   await network.upgrade(peer, { modules: [fixtureModule('http/v2')], stable: '1h' })
   await runs(2)
-  const other = { 'instar-token': (await peer.control.createToken({ name: 'other' })).secret }
+  const other = { 'instar-token': await network.createToken('other') }
   const versionAfterDrops = async () => {
     await Promise.all([ask('GET /old/drop'), ask('GET /old/drop', other)])
     return (await peer.status()).running.version

@@ -6,6 +6,7 @@ import { ask, at, key, peer, runs, serves, start } from './http.js'
 
 const token = async (...words: string[]) =>
   (await runInstar(['service', 'token', ...words, '--data', peer.dataDirectory])).out.trim()
+const signed = () => ['--keys', network.keysDirectory, '--yes', '--out', `${network.directory}/token.json`]
 
 test('a class is called as JSON, and its tokens and Idempotency-Keys survive SIGKILL', async () => {
   await start('counter')
@@ -16,7 +17,7 @@ test('a class is called as JSON, and its tokens and Idempotency-Keys survive SIG
     paths: { '/increment': { post: { operationId: 'increment' } } },
     components: { schemas: { 'increment.result': { type: 'integer' } } }
   })
-  const reader = { authorization: `Bearer ${await token('create', 'reader', '--method', 'value')}` }
+  const reader = { authorization: `Bearer ${await token('create', 'reader', '--method', 'value', ...signed())}` }
 
   await peer.kill()
   await peer.start()
@@ -24,8 +25,8 @@ test('a class is called as JSON, and its tokens and Idempotency-Keys survive SIG
   expect(await ask('POST /increment', key('first'))).toMatchObject({ status: 200, body: 1 })
   expect(await ask('POST /increment', reader)).toMatchObject({ status: 403 })
   expect(await ask('GET /value', reader)).toMatchObject({ status: 200, body: 1 })
-  expect(await token('list')).toMatch(/reader +any +value/)
-  await token('revoke', 'reader')
+  expect(await token('list')).toMatch(/reader +value/)
+  await token('revoke', 'reader', ...signed())
   expect(await ask('GET /value', reader)).toMatchObject({ status: 401 })
 })
 

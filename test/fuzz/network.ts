@@ -145,12 +145,13 @@ async function proposalsOn(trusted: TrustState, keystore: Keystore): Promise<rea
   const init = { trusted, nowMs }
   const order = orderFor(trusted, { version: 1, order: 'halt', reason: 'it loses writes', nowMs })
   const descriptor = descriptorAt(nextVersionFields(trusted))
+  const token = { name: 'shop', key: 'ab'.repeat(32), expires: '2030-01-01T00:00:00.000Z', methods: ['add'] }
   const revoke = [bytesOf('a serial number').toString('hex', 0, 16)]
   const proposals: readonly Proposal[] = [
     propose('root', { roles: {}, decisions: [{ version: 2, keep: descriptorHash(descriptor) }] }, init),
     propose('upgrade', { descriptor, manifests: [manifest] }, init),
     propose('halt', { orders: [order] }, init),
-    propose('admission', { revoke }, init)
+    propose('admission', { revoke, tokens: [token], revokeTokens: ['old'] }, init)
   ]
   const ledger = { record: async () => {} }
   const signed = async (proposal: Proposal): Promise<Proposal> => {

@@ -68,7 +68,7 @@ export async function depositFrom(machine: Machine, peers: readonly LocalPeer[])
     console.log(JSON.stringify(await Promise.all(peers.map(peer => client.call(peer, call)))))
     await client.close()`
   return JSON.parse(
-    await machine.node('--input-type=module', '-e', script, await network.ticket(), ...peers.map(({ id }) => id))
+    await machine.node('--input-type=module', '-e', script, await network.clientTicket(), ...peers.map(({ id }) => id))
   )
 }
 

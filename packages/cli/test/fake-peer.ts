@@ -161,11 +161,6 @@ export async function startFakePeer(
     ],
     config: () => ({ names: [] }),
     changeConfig: async ({ set = {} }) => ({ names: Object.keys(set) }),
-    tokens: {
-      list: () => [],
-      create: () => Promise.reject(new Error('a fake peer has no tokens')),
-      revoke: async () => undefined
-    },
     timers: async () => [],
     clearTimers: async () => 0,
     queuedCalls: async () => [],

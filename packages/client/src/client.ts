@@ -18,6 +18,7 @@ import {
   parseServedContract,
   type ServedContract
 } from '@instar/simulator-runtime/codec'
+import { proveToken } from '@instar/rpc/token'
 import { AddressBook } from './address-book.js'
 import { defaultTimeouts, whereTo, type ClientTimeouts, type ConnectOptions } from './connect-options.js'
 import { createDialler, type Dialler } from './dialler.js'
@@ -95,6 +96,7 @@ export class Client {
     openSession
   })
   readonly #reconnecting: NodeJS.Timeout
+  #hello: Hello
   #turn = 0
 
   private constructor(network: string, dialler: Dialler, options: ConnectOptions) {
@@ -102,6 +104,7 @@ export class Client {
     this.peerId = dialler.peerId
     this.counters = this.#caller.counters
     this.#dialler = dialler
+    this.#hello = { format: { min: 1, max: 1 }, network, role: 'client', versions: [], instar: '0.0.0' }
     this.#options = options
     this.#timeouts = { ...defaultTimeouts, ...options.timeouts }
     this.#reconnecting = setInterval(() => this.#reconnect(), this.#timeouts.reconnectMs).unref()
@@ -110,9 +113,10 @@ export class Client {
   /** Use the function `connect`. @hidden */
   static async connect(options: ConnectOptions): Promise<Client> {
     assertNodeVersion(process.versions.node)
-    const { network, addresses } = whereTo(options)
+    const { network, addresses, token } = { ...whereTo(options), ...defined({ token: options.token }) }
     const client = new Client(network, options.dialler ?? (await createDialler(options.identity)), options)
     try {
+      if (token !== undefined) client.#hello = { ...client.#hello, token: proveToken(token, network, client.peerId) }
       await client.#reachAny(addresses, options.signal)
       return client
     } catch (thrown) {
@@ -202,7 +206,7 @@ export class Client {
     const { transport } = await this.#dialler.open(addresses, signal)
     const greeted = await greet({
       transport,
-      hello: { format: { min: 1, max: 1 }, network: this.network, role: 'client', versions: [], instar: '0.0.0' },
+      hello: this.#hello,
       name: peer,
       signal,
       onUpdate: hello => this.#learn(hello),

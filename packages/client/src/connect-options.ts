@@ -5,12 +5,14 @@ import type { Dialler } from './dialler.js'
 
 /** The network to connect to, and settings of the client. Give either `ticket`, or `network` and `addresses`. */
 export interface ConnectOptions {
-  /** A ticket that `instar ticket` printed. */
+  /** A ticket that `instar service token create --ticket` or `instar ticket` printed. */
   readonly ticket?: string
+  /** The secret of a token. Default: the token in the ticket. Without a token, only public peers answer calls. */
+  readonly token?: string
   readonly network?: string
   /** Addresses of peers to connect to, as multiaddrs that end in `/p2p/<peer id>`. */
   readonly addresses?: readonly string[]
-  /** The client's private key. Objects see the peer id of this key as `ctx.caller`. Default: a new key for each client. */
+  /** The client's private key. Without a token, objects see `public:<peer id of this key>` as `ctx.caller`. Default: a new key for each client. */
   readonly identity?: PrivateKey
   /** Cancels `connect`. It has no effect on a connected client. */
   readonly signal?: AbortSignal

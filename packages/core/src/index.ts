@@ -52,6 +52,7 @@ export {
   type CallErrorCode,
   type CallErrorDetail
 } from './call/call-error.js'
+export { scopeWords, tokenNamePattern, tokenPrefix, tokenSchema, tokenSecretPattern, type Token } from './call/token.js'
 export { extendTrail } from './call/call-trail.js'
 export { isTimerCaller, originalCaller, toTimerCaller } from './call/timer-caller.js'
 export { crc32c } from './codec/crc32c.js'
@@ -78,7 +79,7 @@ export {
   type ClassUpgrade,
   type Descriptor
 } from './descriptor/descriptor.js'
-export { durationWords, plural, shortPeer, sizeWords } from './words.js'
+export { durationWords, plural, shortPeer, shownCaller, sizeWords } from './words.js'
 export {
   flawOfProgram,
   flawOfReplicated,

@@ -30,5 +30,11 @@ export function plural(count: number, noun: string): string {
 
 /** Shortens a peer id to its end, because all ids share a prefix. The command line shows the peer's name in place of this form. */
 export function shortPeer(peer: string): string {
-  return `…${peer.slice(-8)}`
+  // A caller with a token, or over HTTP, has a name in place of an id.
+  return /^(http|token):/.test(peer) ? shownCaller(peer) : `…${peer.slice(-8)}`
+}
+
+/** Returns the name under which the service sees a caller. All clients of one token are `token:<name>`, over HTTP and over libp2p. */
+export function shownCaller(caller: string): string {
+  return /^(?:http:)?(token:[^:]+)/.exec(caller)?.[1] ?? caller
 }

@@ -58,12 +58,14 @@ const upgradeOptions = [
 ] as const
 
 export async function createLocalNetwork(init: LocalNetworkInit): Promise<LocalNetwork> {
-  const network = new LocalNetwork(init.directory ?? (await mkdtemp(join(tmpdir(), 'instar-'))))
+  const directory = init.directory ?? (await mkdtemp(join(tmpdir(), 'instar-')))
   const { durability = 'os', adopt, copy, classes } = init
-  const data = join(network.directory, 'peer-1')
-  const given = toOptions({ data, keys: network.keysDirectory, durability, adopt, copy, class: classes })
-  await instar(['network', 'create', '--no-passphrase', ...given])
-  return network
+  const places = { data: join(directory, 'peer-1'), keys: join(directory, 'keys') }
+  const given = toOptions({ ...places, durability, adopt, copy, class: classes, token: 'client' })
+  return new LocalNetwork(
+    directory,
+    secretIn(await instar(['network', 'create', '--no-passphrase', '--json', ...given]))
+  )
 }
 
 /** A network on loopback: a trust root, keys, and any number of real peer processes. */
@@ -75,10 +77,13 @@ export class LocalNetwork {
   readonly #clients: Client[] = []
   /** Cached invitations, keyed by class and groups. Signing a new invitation takes half a second. */
   readonly #invitations = new Map<string, Promise<TicketInvitation | undefined>>()
+  /** The secret of the token `client`. */
+  #token: string | Promise<string> | undefined
   #proposals = 0
 
   /** Use {@link createLocalNetwork}, which also creates the keys and the trust root. */
-  constructor(directory: string) {
+  constructor(directory: string, token?: string) {
+    this.#token = token
     this.directory = directory
     this.keysDirectory = join(directory, 'keys')
   }
@@ -100,7 +105,25 @@ export class LocalNetwork {
     return this.peers.slice(-names.length)
   }
 
-  /** Creates a ticket without an invitation. Clients can use it, and so can peers that join without a certificate. */
+  /** Creates a ticket with which a client can call every method at every peer. */
+  async clientTicket(): Promise<string> {
+    const token = await (this.#token ??= this.createToken('client'))
+    return encodeTicket({ ...parseTicket(await this.ticket()), token })
+  }
+
+  /** Publishes a token and returns its secret. @param words further options of `instar service token create` */
+  async createToken(name: string, ...words: readonly string[]): Promise<string> {
+    const options = [
+      ...this.#dataAndKeys(this.#running()),
+      '--out',
+      join(this.directory, 'token.json'),
+      '--yes',
+      '--json'
+    ]
+    return secretIn(await instar(['service', 'token', 'create', name, ...options, ...words]))
+  }
+
+  /** Creates a ticket without any secret. A peer that joins with it is not admitted. */
   async ticket(): Promise<string> {
     return this.#running().control.ticket()
   }
@@ -134,7 +157,7 @@ export class LocalNetwork {
 
   /** Connects a client, which is not a peer. `stop` closes the client. */
   async client(): Promise<Client> {
-    const client = await connect({ ticket: await this.ticket() })
+    const client = await connect({ ticket: await this.clientTicket() })
     this.#clients.push(client)
     return client
   }
@@ -168,6 +191,17 @@ export class LocalNetwork {
   async #invite(words: readonly string[]): Promise<TicketInvitation | undefined> {
     return parseTicket((await instar(['ticket', ...this.#dataAndKeys(this.#running()), ...words])).trim()).invitation
   }
+}
+
+/** Returns the secret of a token from the JSON lines that a command has printed. */
+function secretIn(out: string): string {
+  const records = out
+    .trim()
+    .split('\n')
+    .map(line => JSON.parse(line) as { secret?: string })
+  const secret = records.find(each => each.secret !== undefined)?.secret
+  if (secret === undefined) throw new Error(`the command printed no token: ${out}`)
+  return secret
 }
 
 const upgradeDefaults = {

@@ -13,7 +13,7 @@ import {
   propose,
   signProposal,
   trust,
-  type Exclusion,
+  type AdmissionChange,
   type Keystore,
   type MetadataRole,
   type Signer,
@@ -38,7 +38,7 @@ export interface TestNetwork {
     signers?: readonly Signer[]
   ) => Promise<Uint8Array>
   /** Signs the next admission document. Earlier revocations and exclusions stay. */
-  readonly admission: (revoke?: readonly string[], exclude?: readonly Exclusion[]) => Promise<Uint8Array>
+  readonly admission: (change?: AdmissionChange) => Promise<Uint8Array>
   /** Issues a certificate for a peer with the admission key. By default, it is valid for 30 days from now. */
   readonly admit: (peer: string, more?: { lifeMs?: number; nowMs?: number; serial?: string }) => Promise<Uint8Array>
   readonly refresh: () => Promise<readonly Uint8Array[]>
@@ -98,9 +98,9 @@ export async function makeNetwork(genesis: Partial<Descriptor> = {}, nowMs = Dat
       state = all.reduce(fed, state)
       return all
     },
-    async admission(revoke = [], exclude = []) {
+    async admission(change = {}) {
       const nextMs = nowMs + ++moments * 1000
-      const { body } = propose('admission', { revoke, exclude }, { trusted: state, nowMs: nextMs })
+      const { body } = propose('admission', change, { trusted: state, nowMs: nextMs })
       return sign('admission', body)
     },
     admit: (peer, more = {}) =>

@@ -31,7 +31,7 @@ export {
   type ConfigReport
 } from './operator/schema/service-config.js'
 export type { ShownTimer, TimerTarget } from './operator/schema/timers.js'
-export { tokenNamePattern, type NewToken, type ShownToken, type TokenRequest } from './calls/http/token-schema.js'
+export { createTokenSecret, tokenKeyOf } from '@instar/rpc/token'
 export type { ControlEvent } from './operator/schema/events.js'
 export type {
   CallCounts,
@@ -52,3 +52,4 @@ export { readGenesisSeed, writeGenesisSeed, type GenesisSeed, type SeedBundle } 
 export { storeProgramFiles } from './storage/store-program-files.js'
 export { bundleFolderOf, bundlesFolderOf, stateFolderOf, isThere, toPathError } from '@instar/disk'
 export { instarVersion } from './version.js'
+export { toJsonText } from './calls/http/reply.js'

@@ -56,6 +56,7 @@ export async function startCaller(init: Partial<RpcInit> & { network?: string } 
     return body
   }
   const rpc = new Rpc({
+    access: { guard: caller => () => ({ caller }) },
     versionLog: () => [],
     overlay: {
       peerId: id,

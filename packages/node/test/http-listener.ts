@@ -15,7 +15,7 @@ import { defaultHttpLimits, type HttpLimits } from '../src/calls/http/limits.js'
 import { Listener } from '../src/calls/http/listener.js'
 import type { Served } from '../src/calls/http/route-request.js'
 import type { HttpSettings } from '../src/calls/http/settings.js'
-import { Tokens } from '../src/calls/http/tokens.js'
+import { createAccess } from './access-kit.js'
 
 interface Options extends Partial<HttpLimits> {
   readonly settings?: Partial<HttpSettings>
@@ -48,7 +48,7 @@ export async function startListener({ settings, holdMs = 60_000, refusal, progra
   const directory = await openDataDirectory(root)
   const limits = { ...defaultHttpLimits, stopMs: 0, ...given }
   const keys = await KeyStore.open(directory.paths.httpKeys, limits.keysMax, () => 1)
-  const tokens = new Tokens(directory, Date.now)
+  const { access, tokens, clock } = await createAccess()
   const server = createServer(program).listen(0, '127.0.0.1')
   await once(server, 'listening')
   const gate = new ProgramGate()
@@ -56,7 +56,7 @@ export async function startListener({ settings, holdMs = 60_000, refusal, progra
   open()
   const outcomes: string[] = []
   const listener = new Listener({
-    ...{ limits, holdMs, keys, tokens, programGate: gate, log: pino({ enabled: false }) },
+    ...{ limits, holdMs, keys, access, programGate: gate, log: pino({ enabled: false }) },
     settings: { address: '0', ...settings },
     served: () => served,
     isProgram: () => true,
@@ -94,5 +94,5 @@ export async function startListener({ settings, holdMs = 60_000, refusal, progra
     socket.write(bytes)
     return socket
   }
-  return { ...at, begin, ask, raw, gate, open, server, tokens, outcomes }
+  return { ...at, begin, ask, raw, gate, open, server, tokens, clock, outcomes }
 }

@@ -46,7 +46,7 @@ export { delegatedRoles, documentBytesMax, metadataRoles, type MetadataRole } fr
 export type { Expiry } from './metadata/expiry.js'
 export type { HaltOrder } from './metadata/halt.js'
 export { repositoryOf } from './trust/repository.js'
-export { admissionOf, sameAdmission } from './trust/admission.js'
+export { admissionOf, latestAdmission, sameAdmission } from './trust/admission.js'
 export { explainTrust } from './trust/explain.js'
 export { decisionsOf, forksOf } from './trust/forks.js'
 export { haltsOf } from './trust/halts.js'

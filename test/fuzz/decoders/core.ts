@@ -91,7 +91,7 @@ export function coreDecoders({ network }: FuzzedNetwork): readonly Decoder[] {
     {
       name: 'ticket with its checksum',
       covers: ['core:parseTicket'],
-      seeds: [seed({ addresses, network })],
+      seeds: [seed({ addresses, network }), seed({ addresses, network, token: `instar_${'A'.repeat(43)}` })],
       seal: body => {
         const whole = Buffer.concat([body, fromHex(sha256Hex(body)).subarray(0, 4)])
         // Skip long inputs, because base58 encodes them very slowly.

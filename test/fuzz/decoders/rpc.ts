@@ -1,5 +1,6 @@
 import { CallError } from '@instar/core'
 import { Channel, type FrameTransport, type TransportEvents } from '@instar/rpc'
+import { isTokenProven, proveToken } from '@instar/rpc/token'
 import { decodeCallHeader, encodeCallHeader } from '../../../packages/rpc/dist/call/call-header.js'
 import { decodeFailure, encodeFailure } from '../../../packages/rpc/dist/call/failure.js'
 import { encodeGoodbye, parseGoodbye } from '../../../packages/rpc/dist/channel/channel.js'
@@ -77,6 +78,24 @@ export function rpcDecoders({ network }: FuzzedNetwork): readonly Decoder[] {
       decode: parseGoodbye
     },
     { name: 'hello of a call stream', covers: ['rpc:parseHello'], seeds: [hello], decode: parseHello },
+    {
+      name: 'proof of a token',
+      covers: [],
+      seeds: [
+        Buffer.from(
+          JSON.stringify({
+            ...(JSON.parse(Buffer.from(hello).toString()) as object),
+            token: proveToken(`instar_${'A'.repeat(43)}`, 'network', 'client')
+          })
+        )
+      ],
+      decode: bytes => {
+        const parsed = parseHello(bytes)
+        if (parsed.verdict === 'accept' && parsed.value.token !== undefined)
+          isTokenProven(parsed.value.token, 'network', 'client')
+        return parsed
+      }
+    },
     { name: 'frames', covers: ['rpc:FrameDecoder', 'rpc:readUint32'], seeds: streams, decode: decodeFrames },
     { name: 'frames at a channel', covers: [], seeds: streams, decode: feedChannel },
     {

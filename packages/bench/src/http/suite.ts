@@ -38,7 +38,7 @@ export const httpSuite: Suite = {
       await peer.start({ words: ['--allow-programs', '--http', '0'] })
       await peer.until('serves its program', ({ served }) => served !== undefined)
       const program = (await (await fetch(`${peer.httpUrl}/about`)).json()) as { port: number; pid: number }
-      const { secret } = await peer.control.createToken({ name: 'bench', methods: ['read', 'add'] })
+      const secret = await network.createToken('bench', '--method', 'read', '--method', 'add')
       const instar = { port: Number(new URL(peer.httpUrl).port), cpuMs: () => cpuOf(peer.pid) - cpuOf(program.pid) }
       const subjects: Subject[] = [
         { name: baseline, port: await proxy.ask(program.port), cpuMs: () => cpuOf(proxy.pid) },

@@ -58,7 +58,7 @@ export class InstarPeers {
       this.#progress(`introducing version ${version}, so that calls go through ${version - 1} simulation objects`)
       await this.#introduce(network, peer, upgrade, version)
     }
-    return { ticket: await network.ticket(), peer: peer.id, pid: peer.pid }
+    return { ticket: await network.clientTicket(), peer: peer.id, pid: peer.pid }
   }
 
   async #introduce(network: LocalNetwork, peer: LocalPeer, module: string, version: number): Promise<void> {

@@ -1,7 +1,15 @@
 import { mkdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { BuiltBundle } from '@instar/bundler'
-import { defined, encodeManifest, InstarError, type ClassUpgrade, type Descriptor, type StateKind } from '@instar/core'
+import {
+  defined,
+  encodeManifest,
+  InstarError,
+  type ClassUpgrade,
+  type Descriptor,
+  type StateKind,
+  type Token
+} from '@instar/core'
 import { createFirstIdentity, instarVersion, storeProgramFiles, writeGenesisSeed } from '@instar/node/control'
 import type { NewProtection } from '@instar/signer'
 import { admissionLedgerFile, signCertificate } from '../trust/keystore.js'
@@ -13,6 +21,7 @@ export interface GenesisInit {
   readonly title: string
   readonly durability: 'os' | 'disk'
   readonly nowMs: number
+  readonly token?: Token | undefined
 }
 
 export interface Genesis {
@@ -69,7 +78,7 @@ export function buildGenesis(init: GenesisInit): Genesis {
         await storeProgramFiles(dataDirectory, files)
       const keystore = await createKeystore(keysDirectory, protection)
       const { nowMs } = init
-      const created = await createNetwork({ keystore, descriptor, nowMs })
+      const created = await createNetwork({ keystore, descriptor, nowMs, token: init.token })
       const { network } = created
       const peer = await createFirstIdentity(dataDirectory)
       const keys = {

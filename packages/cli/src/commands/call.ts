@@ -1,6 +1,9 @@
+import { readFile } from 'node:fs/promises'
+import { resolve } from 'node:path'
 import { inspect } from 'node:util'
-import { durationWords, type Json, shortPeer } from '@instar/core'
-import type { ContractRequest, DescribedContract } from '@instar/node/control'
+import { durationWords, type Json, defined, InstarError, messageOf, shortPeer } from '@instar/core'
+import { toJsonText, type ContractRequest, type DescribedContract } from '@instar/node/control'
+import type { Client } from '@instar/client'
 import type { Command } from '../command.js'
 import { withPeer } from '../control/connect.js'
 import type { ControlClient } from '../control/control-client.js'
@@ -11,6 +14,7 @@ import { keepColours, type Lines } from '../output/lines.js'
 import { resolvePeer } from '../control/resolve-peer.js'
 
 interface Options extends PeerOptions {
+  readonly ticket?: string
   readonly peer?: string
   readonly atVersion?: number
   readonly class?: string
@@ -28,7 +32,7 @@ export function addCall(program: Command): void {
     )
     .argument('[args...]', 'the arguments, each as JSON; an argument that is not valid JSON is passed as a string')
     .description(
-      'Calls a method of the service, through the local peer. You can call any version that the target peer serves. During an upgrade, the call waits or is retried until the timeout. Even with retries, the method runs only once.'
+      'Calls a method of the service, through the local peer, or with --ticket as a client. You can call any version that the target peer serves. During an upgrade, the call waits or is retried until the timeout. Even with retries, the method runs only once.'
     )
     .option(
       '--peer <peer>',
@@ -40,12 +44,14 @@ export function addCall(program: Command): void {
       parseVersion
     )
     .option('--class <name>', 'call any reachable peer that runs this class')
+    .option('--ticket <file>', 'call without a local peer, with the ticket in this file; - reads standard input')
     .examples(
       'instar call insert 7',
       'instar call contains 7 --peer berlin',
       'instar call insertColor 7 red --at-version 2',
       `instar call put '{"key":"a"}' --json`,
-      'instar call --at-version 2'
+      'instar call --at-version 2',
+      'instar call contains 7 --ticket shop.ticket'
     )
     .run(async (io, method: string | undefined, args: readonly string[], options: Options) => {
       if (method === undefined) {
@@ -68,15 +74,68 @@ export function addCall(program: Command): void {
 }
 
 /** Makes a request to the peer, version and class that the options select. */
-function ask<T>(
-  options: Options,
-  io: Io,
-  request: (client: ControlClient, target: ContractRequest) => Promise<T>
-): Promise<T> {
+function ask<T>(options: Options, io: Io, request: (client: Calls, target: ContractRequest) => Promise<T>): Promise<T> {
+  if (options.ticket !== undefined) return askAsClient(options.ticket, options, io, request)
   return withPeer({ ...options, timeout: options.timeout + graceMs }, io, async client => {
     const peer = options.peer === undefined ? undefined : resolvePeer(options.peer, await client.wholeStatus())
     return request(client, { timeoutMs: options.timeout, peer, version: options.atVersion, class: options.class })
   })
+}
+
+type Calls = Pick<ControlClient, 'call' | 'contract'>
+
+async function askAsClient<T>(
+  file: string,
+  options: Options,
+  io: Io,
+  request: (client: Calls, target: ContractRequest) => Promise<T>
+): Promise<T> {
+  const ticket = await readTicket(file, io)
+  const { connect } = await import('@instar/client')
+  const client = await connect({ ticket, timeouts: { connectMs: options.timeout, callMs: options.timeout } })
+  try {
+    const { peer, running = 1 } = await choosePeer(client, options)
+    const at = { version: options.atVersion ?? running, ...defined({ className: options.class }) }
+    const calls: Calls = {
+      contract: async () => ({ ...(await client.describe(peer, at)), peer }),
+      async call({ method, args }) {
+        const startedMs = performance.now()
+        const result = JSON.parse(toJsonText(await client.call(peer, { ...at, method, args }))) as Json
+        return { peer, version: at.version, durationMs: performance.now() - startedMs, result }
+      }
+    }
+    return await request(calls, { timeoutMs: options.timeout })
+  } finally {
+    await client.close()
+  }
+}
+
+async function readTicket(file: string, io: Io): Promise<string> {
+  if (file === '-') return io.canAsk ? io.askSecret('Ticket: ') : io.readLine()
+  if (/^instar[1_][\w-]{43}/.test(file))
+    throw new InstarError(
+      'BadInput',
+      'Other users of this machine can read command lines: give --ticket a file with the ticket, or - for standard input.'
+    )
+  return readFile(resolve(io.cwd, file), 'utf8').catch((thrown: unknown) => {
+    throw new InstarError('BadInput', `The ticket cannot be read: ${messageOf(thrown)}.`, { cause: thrown })
+  })
+}
+
+/** Returns the first reachable peer that fits the options. Each peer has its own state, so the order is that of the ticket. */
+async function choosePeer(client: Client, options: Options): Promise<{ peer: string; running: number | undefined }> {
+  const ending = options.peer?.replace(/^…/, '') ?? ''
+  const signal = AbortSignal.timeout(options.timeout)
+  for (const { peer } of client.peers().filter(each => each.peer.endsWith(ending))) {
+    // If this peer cannot be reached, the next one may fit.
+    const hello = await client.hello(peer, { signal }).catch(() => undefined)
+    if (hello !== undefined && (options.class ?? hello.class) === hello.class) return { peer, running: hello.running }
+  }
+  const known = client.peers().map(({ peer }) => shortPeer(peer))
+  throw new InstarError(
+    'Unreachable',
+    `No reachable peer fits --peer and --class. A client knows peers only by their ids: ${known.join(', ')}.`
+  )
 }
 
 async function describe(options: Options, io: Io): Promise<void> {

@@ -32,10 +32,12 @@ import {
   programSettingsOf,
   type ProgramOptions
 } from '../options/program.js'
-import { collect } from '../options/values.js'
+import { collect, parseDuration } from '../options/values.js'
+import { createToken, tokenLife } from '../trust/new-token.js'
 
 interface Options extends AdoptOptions, JsonOptions, WriteOptions, NewPassphraseOptions, ProgramOptions {
   readonly class?: readonly string[]
+  readonly token?: string
   readonly program?: string
   readonly data?: string
   readonly keys: string
@@ -61,6 +63,10 @@ export function addNetworkCreate(network: Command): void {
     .option('--keys <dir>', `folder for the new private keys ${keysDefaultHelp}`)
     .option('--adopt <dir>', adoptHelp)
     .option('--copy', copyHelp)
+    .option(
+      '--token <name>',
+      'also create a token with which a client can call all methods for a year, and print its secret'
+    )
     .option('--title <text>', 'the title of version 1', 'Genesis')
     .option(
       '--durability <kind>',
@@ -97,9 +103,18 @@ async function create(run: readonly string[], options: Options, io: Io): Promise
   const directory = dataDirectoryOf(options, io)
   if ((await isThere(directory)) && (await readdir(directory)).length > 0)
     throw new InstarError('BadInput', `${directory} is not empty: name a new folder for the first peer.`)
+  const first =
+    options.token === undefined
+      ? undefined
+      : createToken({ name: options.token, scope: 'write' }, io.now() + parseDuration(tokenLife))
   // Ask for the passphrase before the slow build, so that the user learns at once if it is missing.
   const protection = options.dryRun === true ? 'unencrypted' : await newProtectionOf(options, io)
-  const genesis = buildGenesis({ ...options, modules: await buildModules(run, options, io), nowMs: io.now() })
+  const genesis = buildGenesis({
+    ...options,
+    token: first?.token,
+    modules: await buildModules(run, options, io),
+    nowMs: io.now()
+  })
   for (const hint of genesis.hints) io.line(io.style('yellow', `Note: ${hint}`))
   if (options.dryRun === true) {
     const record = { dryRun: true, classes: genesis.classes, data: directory, keys: resolve(io.cwd, options.keys) }
@@ -119,10 +134,12 @@ async function create(run: readonly string[], options: Options, io: Io): Promise
   const config = defined({ name: options.name, allowPrograms: options.program !== undefined || undefined })
   if (Object.keys(config).length > 0)
     await writeFile(join(directory, 'config.json'), `${JSON.stringify(config)}\n`, { mode: 0o600 })
-  io.result({ network, classes: genesis.classes, data: directory, keys: resolve(io.cwd, options.keys) }, () => [
+  const record = { network, classes: genesis.classes, data: directory, keys: resolve(io.cwd, options.keys) }
+  io.result({ ...record, ...defined({ secret: first?.secret }) }, () => [
     `Created the network ${network}.`,
     `Its private keys are in ${options.keys}. Keep them safe: their holder decides which code all peers run.`,
     ...(protection === 'unencrypted' ? [io.style('yellow', unencryptedWords)] : []),
+    ...(first === undefined ? [] : [`The secret of the token ${first.token.name}, shown only now: ${first.secret}`]),
     'One stolen key is enough to control this network. Require several signers with instar keys rotate: with 3 of 4 keys, one dishonest holder can do no harm.',
     '',
     ...nextCommands(options.data ?? directory, options, genesis)

@@ -25,6 +25,7 @@ interface Options extends JsonOptions, ListenerOptions, PassphraseOptions, Progr
   readonly group?: readonly string[]
   readonly label?: Labels
   readonly confineHosts?: boolean
+  readonly public?: boolean
   readonly allowPrograms?: boolean
   readonly metrics?: string | false
   readonly onlineKeys?: string
@@ -140,6 +141,8 @@ function addSettings(command: Command): void {
       'allow versions that run as external programs; a program has all rights of the user that runs the peer (default: as before, or off)'
     )
     .option('--no-allow-programs', 'refuse versions that run as external programs')
+    .option('--public', 'let anyone call this peer without a token, over libp2p and HTTP (default: as before, or off)')
+    .option('--no-public', 'undo --public')
     .option(
       '--metrics <[host:]port>',
       'serve Prometheus metrics over HTTP at /metrics, or "none"; the default host is 127.0.0.1 (default: as before, or none)',
@@ -173,6 +176,7 @@ function settingsOf(options: Options, io: Io): Omit<NodeOptions, 'dataDirectory'
       labels: options.label,
       confineHosts: options.confineHosts,
       allowPrograms: options.allowPrograms,
+      public: options.public,
       metrics: options.metrics
     }),
     programLimits: defined({ memoryMiB: options.programMemory, cpus: options.programCpus }),

@@ -84,7 +84,7 @@ async function introduce(
     ...addresses.map(address => `address  ${address}`),
     ...Object.entries(urls).map(([kind, url]) => `${kind.padEnd(9)}${url}`),
     `ticket   ${ticket}`,
-    `         (for clients; to admit new peers: instar ticket --data ${dataDirectory} --keys <dir>)`,
+    `         (no secret; to admit new peers: instar ticket --data ${dataDirectory} --keys <dir>)`,
     '',
     `Press Ctrl-C to stop. To see its status, run in another terminal: instar status --data ${dataDirectory}`,
     ''

@@ -20,7 +20,7 @@ export function addTicket(program: Command): void {
   const command = program
     .command('ticket')
     .description(
-      'Prints a ticket for instar join. The ticket contains the network id and the addresses of this peer and of up to three others. With --keys, the ticket also contains an invitation that admits new peers. Keep such a ticket secret: its holder can start any number of admitted peers. When the invitation expires or is revoked with instar member revoke <serial>, these peers are no longer admitted. To keep them admitted, run instar member admit --all beforehand. Without --keys, the ticket is not secret. A ticket without an invitation is enough for clients, and for peers that you admit later with instar member admit.'
+      'Prints a ticket for instar join. The ticket contains the network id and the addresses of this peer and of up to three others. With --keys, the ticket also contains an invitation that admits new peers. Keep such a ticket secret: its holder can start any number of admitted peers. When the invitation expires or is revoked with instar member revoke <serial>, these peers are no longer admitted. To keep them admitted, run instar member admit --all beforehand. Without --keys, the ticket is not secret. A ticket without an invitation is enough for peers that you admit later with instar member admit. For a client, use instar service token create --ticket.'
     )
     .option('--keys <dir>', 'add an invitation, signed with the admission key in this keystore')
     .option('--class <name>', 'the class that invited peers run (default: the class of the local peer)')

@@ -1,68 +1,179 @@
-import { defined, InstarError } from '@instar/core'
-import { tokenNamePattern } from '@instar/node/control'
+import { defined, encodeTicket, InstarError, parseTicket, scopeWords, toIsoTime, type Token } from '@instar/core'
+import type { TrustState } from '@instar/signer'
+import { Option } from 'commander'
 import type { Command } from '../command.js'
 import { withPeer } from '../control/connect.js'
+import type { ControlClient } from '../control/control-client.js'
+import type { Io } from '../io.js'
 import type { PeerOptions } from '../options/global.js'
 import { collect } from '../options/values.js'
+import { createOutput } from '../output/output.js'
+import { addAdmissionOptions, changeAdmission, type SignAndPublishOptions } from '../signing/sign-and-publish.js'
+import { assertClassIsKnown } from '../trust/keystore.js'
+import { assertTokenName, createToken, tokenLife } from '../trust/new-token.js'
+import { readTrust, readTrustState } from '../trust/read-trust.js'
+
+interface RenewOptions extends SignAndPublishOptions {
+  readonly expires: number
+}
+
+interface CreateOptions extends RenewOptions {
+  readonly scope?: 'read' | 'write'
+  readonly method?: string[]
+  readonly class?: string
+  readonly ticket?: true
+}
 
 export function addTokenCommands(service: Command): void {
-  const token = service.command('token').description('manage the access tokens of HTTP callers').helpCommand(false)
-  for (const add of [addTokenCreate, addTokenList, addTokenRevoke]) add(token)
+  const token = service.command('token').description('manage the tokens with which clients call').helpCommand(false)
+  for (const add of [addTokenCreate, addTokenList, addTokenRenew, addTokenRevoke]) add(token)
 }
 
 function addTokenCreate(token: Command): void {
-  token
+  const command = token
     .command('create')
-    .argument('<name>', 'a name for the caller, for example shop')
+    .argument('<name>', 'a name for the caller, for example shop; the service sees it as token:shop')
     .summary('create a token, and print its secret once')
     .description(
-      'Creates an access token for HTTP calls to this peer, and prints its secret. The peer stores only a hash, so you cannot show the secret again. Callers send the secret as "Authorization: Bearer <secret>".'
+      'Creates a token that works at every peer, over HTTP and libp2p. The command signs and publishes the next admission document, which lists the token without its secret. Only the secret goes to standard output, and you cannot show it again. HTTP callers send it as "Authorization: Bearer <secret>".'
     )
+    .addOption(
+      new Option(
+        '--scope <scope>',
+        'read allows all queries, write all methods (default: write, unless you give --method)'
+      ).choices(['read', 'write'])
+    )
+    .option('--method <name>', 'allow this method; may be repeated', collect)
     .option('--class <name>', 'allow calls to this class only (default: any class)')
-    .option('--method <name>', 'allow calls to this method only; may be repeated (default: all methods)', collect)
-    .examples('instar service token create reader --class Notes --method list --data ./one')
-    .run(async (io, name: string, options: PeerOptions & { readonly class?: string; readonly method?: string[] }) => {
-      assertName(name)
-      const request = { name, ...defined({ class: options.class, methods: options.method }) }
-      const created = await withPeer(options, io, client => client.createToken(request))
-      io.result(created, () => created.secret)
-    })
+    .duration('--expires <duration>', 'how long the token is valid', tokenLife)
+    .option('--ticket', 'print a ticket that contains the secret, for @instar/client and instar call')
+    .examples(
+      'instar service token create reader --scope read --keys ./keys',
+      'instar service token create shop --method order --expires 30d --ticket --keys ./keys > shop.ticket'
+    )
+    .run(create)
+  addAdmissionOptions(command, 'token.json')
+}
+
+async function create(io: Io, name: string, options: CreateOptions): Promise<void> {
+  const { method: methods, scope = methods === undefined ? 'write' : undefined } = options
+  if (scope === 'write' && methods !== undefined)
+    throw new InstarError('BadInput', '--scope write allows all methods: leave it out to allow only those of --method.')
+  const { token, secret } = createToken(
+    { name, ...defined({ scope, methods, class: options.class }) },
+    io.now() + options.expires
+  )
+  const ticket = await withPeer(options, io, async client => {
+    if (options.class !== undefined) assertClassIsKnown(options.class, (await readTrust(client, io.now())).upgrades)
+    if (methods !== undefined) await assertMethodsExist(methods, client, options)
+    return encodeTicket({ ...parseTicket(await client.ticket()), token: secret })
+  })
+  const change = async (trusted: TrustState) => {
+    if ((await tokensOf(trusted)).has(name))
+      throw new InstarError(
+        'BadInput',
+        `The token ${name} exists already: renew it, revoke it, or choose another name.`
+      )
+    return { tokens: [token] }
+  }
+  const aside = io.isJson ? io : { ...io, out: io.err, ...createOutput({ ...io, out: io.err }, {}) }
+  // Print the secret before the proposal is published. If that step fails, the user can repeat it with the saved file.
+  const onSaved = (): void => {
+    aside.line('Keep this secret. It works once the proposal is published, and cannot be shown again.')
+    io.result({ ...token, secret, ticket }, () => (options.ticket === true ? ticket : secret))
+  }
+  await changeAdmission(change, { ...options, onSaved }, aside)
+}
+
+/** @throws InstarError BadInput if no served version has one of these methods */
+async function assertMethodsExist(
+  methods: readonly string[],
+  client: ControlClient,
+  options: CreateOptions
+): Promise<void> {
+  const { running, served: [low, high] = [running.version, running.version] } = await client.status()
+  const contractAt = (version?: number) =>
+    client.contract({ version, class: options.class, timeoutMs: options.timeout })
+  const { className, methods: current } = await contractAt()
+  const known = new Set(current.map(each => each.name))
+  for (let version = low; version <= high && methods.some(name => !known.has(name)); version++) {
+    // A peer of another class may not serve this version.
+    const contract = await contractAt(version).catch(() => undefined)
+    for (const { name } of contract?.methods ?? []) known.add(name)
+  }
+  const unknown = methods.find(name => !known.has(name))
+  if (unknown !== undefined)
+    throw new InstarError(
+      'BadInput',
+      `${className} has no method ${unknown}: ${known.size === 0 ? 'it declares none, so use --scope' : `choose from ${[...known].join(', ')}`}.`
+    )
 }
 
 function addTokenList(token: Command): void {
   token
     .command('list')
     .summary('list the tokens and what they may call')
-    .description('Lists the access tokens for HTTP calls to this peer, without their secrets.')
+    .description('Lists the tokens of the network, without their secrets.')
     .examples('instar service token list --data ./one')
     .run(async (io, options: PeerOptions) => {
-      const tokens = await withPeer(options, io, client => client.tokens())
-      const rows = tokens.map(each => [each.name, each.class ?? 'any', each.methods?.join(', ') ?? 'all', each.created])
+      const trusted = await withPeer(options, io, readTrustState)
+      const tokens = [...(await tokensOf(trusted)).values()]
+      const flawOf = ({ expires }: Token): string =>
+        Date.parse(expires) <= io.now()
+          ? 'expired'
+          : trusted.admission === undefined
+            ? 'waits for instar network renew --role admission'
+            : ''
+      const rows = tokens.map(each => [each.name, scopeWords(each), each.expires, io.style('yellow', flawOf(each))])
       io.result({ tokens }, () =>
-        rows.length === 0 ? 'This peer has no token.' : io.table(['NAME', 'CLASS', 'METHODS', 'CREATED'], rows)
+        rows.length === 0 ? 'The network has no token.' : io.table(['NAME', 'MAY CALL', 'EXPIRES', ''], rows)
       )
     })
 }
 
+function addTokenRenew(token: Command): void {
+  const command = token
+    .command('renew')
+    .argument('<name>', 'the name of the token')
+    .summary('give a token a new expiry')
+    .description(
+      'Gives a token a new expiry, even if it has expired. Its secret stays the same, so its clients need no change.'
+    )
+    .duration('--expires <duration>', 'how long the token is valid from now', tokenLife)
+    .examples('instar service token renew reader --keys ./keys')
+    .run(async (io, name: string, options: RenewOptions) => {
+      const expires = toIsoTime(io.now() + options.expires)
+      await changeAdmission(
+        async trusted => ({ tokens: [{ ...(await findToken(name, trusted)), expires }] }),
+        options,
+        io
+      )
+    })
+  addAdmissionOptions(command, 'token.json')
+}
+
 function addTokenRevoke(token: Command): void {
-  token
+  const command = token
     .command('revoke')
     .argument('<name>', 'the name of the token')
     .summary('revoke a token')
-    .description('Revokes a token at once. The peer also closes the open requests and streams that use it.')
-    .examples('instar service token revoke reader --data ./one')
-    .run(async (io, name: string, options: PeerOptions) => {
-      assertName(name)
-      await withPeer(options, io, client => client.revokeToken(name))
-      io.result({ revoked: name }, () => `Revoked the token ${name}.`)
-    })
+    .description(
+      'Revokes a token. Each peer that receives the change refuses further calls, also on open connections, and closes the HTTP streams that use the token.'
+    )
+    .examples('instar service token revoke reader --keys ./keys')
+    .run((io, name: string, options: SignAndPublishOptions) =>
+      changeAdmission(async trusted => ({ revokeTokens: [(await findToken(name, trusted)).name] }), options, io)
+    )
+  addAdmissionOptions(command, 'token.json')
 }
 
-/** Keep an invalid name out of the error message, because the user may have typed the secret in its place. */
-function assertName(name: string): void {
-  if (!tokenNamePattern.test(name))
-    throw new InstarError(
-      'BadInput',
-      'The name of a token must begin with a letter, and have at most 40 letters, digits, dots, dashes and underscores.'
-    )
+async function tokensOf(trusted: TrustState): Promise<ReadonlyMap<string, Token>> {
+  return (await import('@instar/signer')).latestAdmission(trusted).tokens
+}
+
+async function findToken(name: string, trusted: TrustState): Promise<Token> {
+  assertTokenName(name)
+  const token = (await tokensOf(trusted)).get(name)
+  if (token !== undefined) return token
+  throw new InstarError('BadInput', `The network has no token ${name}: instar service token list shows the names.`)
 }

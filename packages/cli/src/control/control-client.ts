@@ -36,12 +36,9 @@ import {
   type RehearsalReport,
   type PolicyChange,
   type ShownRule,
-  type NewToken,
   type QueuedCallTarget,
   type ShownQueuedCall,
   type ShownTimer,
-  type ShownToken,
-  type TokenRequest,
   type Submission,
   type TimerTarget,
   type TrustDocuments,
@@ -100,10 +97,6 @@ export function createControlClient(access: ControlAccess, signal?: AbortSignal)
       (await ask<{ rules: ShownRule[] }>('POST', '/v1/policy', change as unknown as Json)).rules,
     config: (): Promise<ConfigReport> => ask('GET', '/v1/config'),
     changeConfig: (change: ConfigChange): Promise<ConfigReport> => ask('POST', '/v1/config', change as Json),
-    tokens: async (): Promise<readonly ShownToken[]> =>
-      (await ask<{ tokens: ShownToken[] }>('GET', '/v1/tokens')).tokens,
-    createToken: (request: TokenRequest): Promise<NewToken> => ask('POST', '/v1/tokens', defined(request)),
-    revokeToken: (name: string): Promise<unknown> => ask('POST', '/v1/revoke-token', { name }),
     timers: async (countMax: number): Promise<readonly ShownTimer[]> =>
       (await ask<{ timers: ShownTimer[] }>('GET', `/v1/timers?limit=${countMax}`)).timers,
     clearTimers: async (target: TimerTarget): Promise<number> =>

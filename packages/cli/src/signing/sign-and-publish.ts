@@ -17,7 +17,10 @@ import { writeProposal, readTrustAfter } from '../trust/read-trust.js'
 import { publishProposals, readNewestTrust } from './publish-proposals.js'
 import { addSignatures, askToSign, availableSigners } from './sign-proposal.js'
 
-export interface SignAndPublishOptions extends OfferOptions, SigningOptions, SpreadingOptions {}
+export interface SignAndPublishOptions extends OfferOptions, SigningOptions, SpreadingOptions {
+  /** Runs when the proposal is in its file, before it is published. */
+  readonly onSaved?: () => void
+}
 
 /**
  * Creates a proposal. `number` overrides the document number, in case the keystore has already signed a document with the default number.
@@ -43,6 +46,7 @@ export async function signAndPublish(make: MakeProposal, options: SignAndPublish
   const path = resolve(io.cwd, options.out)
   const signed = await sign(make, proposal, trusted, options, io)
   await writeProposal(path, signed)
+  options.onSaved?.()
   const complete = isComplete(signed, trusted)
   const record = { kind: signed.kind, out: options.out, signatures: signed.signatures.length, complete }
   io.result(record, () =>

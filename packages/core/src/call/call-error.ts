@@ -29,7 +29,7 @@ export const callErrorCodes = [
   'Failed',
   /** A command waited for another peer, so its changes were discarded (§9). @fix Use `ctx.after`, or make the method a flow. */
   'OutgoingCallInCommand',
-  /** The caller is not admitted to this network. @fix Ask the operator for access. */
+  /** The caller has no valid certificate or token, or the call is outside the token's scope. @fix Ask for a token from `instar service token create`. */
   'NotAdmitted',
   /** The peer has forgotten the session, and did not run this attempt (§12). @fix Use a query to see whether an earlier attempt has run. */
   'SessionLost',

@@ -15,7 +15,7 @@ export type Admission =
       /** The serial number of the invitation with which the peer obtained its certificate. */
       readonly invitation?: string
     }
-  /** The peer is not admitted. It can connect, sync and call, but its announcements have no effect on decisions. */
+  /** The peer is not admitted. It can connect and sync, but cannot call, and its announcements have no effect on decisions. */
   | { readonly by: 'nothing'; readonly code: string; readonly reason: string }
 
 /** The class and version that a peer announces. */

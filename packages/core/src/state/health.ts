@@ -1,4 +1,4 @@
-import { durationWords } from '../words.js'
+import { durationWords, shownCaller } from '../words.js'
 import type { HealthPolicy } from '../descriptor/health.js'
 import type { FailedCall } from './input.js'
 import type { Now } from '../now.js'
@@ -113,7 +113,7 @@ function errorCause({ figures, before, lastError }: HealthSignals, policy: Healt
 }
 
 function callWords(call: FailedCall | undefined): string {
-  return call === undefined ? '' : `, last in ${call.method} called by ${call.caller}`
+  return call === undefined ? '' : `, last in ${call.method} called by ${shownCaller(call.caller)}`
 }
 
 /** Whether the error rate is too high so far, even if the calls are too few for a verdict. */

@@ -6,6 +6,7 @@ import { fromHex, sha256Hex } from '../codec/hash.js'
 import { parseBoundedJson, toCanonicalJson } from '../codec/json.js'
 import { hexDigest } from '../descriptor/fields.js'
 import { InstarError } from '../errors.js'
+import { tokenSecretPattern } from '../call/token.js'
 
 /** The data that a new peer or a client needs to reach a network. People pass a ticket on as a single line of text. */
 export interface Ticket {
@@ -15,6 +16,8 @@ export interface Ticket {
   readonly addresses: readonly string[]
   /** An invitation, with which the owner of the ticket can join the network (§5). A ticket with an invitation must be kept secret. */
   readonly invitation?: TicketInvitation | undefined
+  /** The secret of a token, with which a client can call every peer. A ticket with a token must be kept secret. */
+  readonly token?: string | undefined
 }
 
 /** The invitation in a ticket. Peers verify it before they admit the new peer. */
@@ -33,6 +36,7 @@ const addressesMax = 16
 const ticketSchema = z.object({
   network: hexDigest,
   addresses: z.array(z.string().min(1).max(256).startsWith('/')).max(addressesMax),
+  token: z.string().regex(tokenSecretPattern).optional(),
   invitation: z
     .object({ document: z.base64().max(Math.ceil(certificateBytesMax / 3) * 4), secret: z.base64().max(256) })
     .optional()
@@ -45,15 +49,15 @@ const ticketSchema = z.object({
  * @throws InstarError BadInput if `parseTicket` would refuse the ticket
  */
 export function encodeTicket(ticket: Ticket): string {
-  const { network, addresses, invitation } = ticket
-  const checked = ticketSchema.safeParse({ network, addresses, invitation })
+  const { network, addresses, invitation, token } = ticket
+  const checked = ticketSchema.safeParse({ network, addresses, invitation, token })
   if (!checked.success) {
     throw new InstarError('BadInput', `A ticket cannot contain this: ${oneLine(checked.error)}.`)
   }
   const body = toCanonicalJson({
     network,
     addresses,
-    ...defined({ invitation: invitation && { document: invitation.document, secret: invitation.secret } })
+    ...defined({ token, invitation: invitation && { document: invitation.document, secret: invitation.secret } })
   })
   const text = prefix + toString(concat([body, checksumOf(body)]), 'base58btc')
   if (text.length > ticketCharactersMax)

@@ -1,8 +1,9 @@
 // A demo client in which three users post messages. The faulty patch rejects messages with a percent sign, and the users stop once the
-// service accepts such a message. The program then checks that no acknowledged message was lost. Its only argument is a ticket for
+// service accepts such a message. The program then checks that no acknowledged message was lost. Its only argument is a file with a ticket for
 // connecting to the network.
 import { randomUUID } from 'node:crypto'
 import { setTimeout } from 'node:timers/promises'
+import { readFile } from 'node:fs/promises'
 import { CallError, command, connect, defineContract, query } from '@instar/client'
 import * as z from 'zod'
 
@@ -12,7 +13,7 @@ const threads = defineContract('Chat', {
   readThread: query(z.tuple([z.string(), z.string()]), z.array(z.string()))
 })
 
-const ticket = process.argv[2] ?? ''
+const ticket = await readFile(process.argv[2] ?? '', 'utf8')
 const reports = await Promise.all(['ada', 'ben', 'cleo'].map(talk))
 for (const report of reports) console.log(report)
 

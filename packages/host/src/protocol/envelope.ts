@@ -7,9 +7,9 @@ import type { HttpExchange } from '@instar/simulator-runtime/host'
 
 const prefix = 'http:'
 
-/** Returns the caller name for an HTTP token. A caller without a token is named `(local)` or `(public)`, which no token can be named. */
-export function httpCaller(token = '(local)'): string {
-  return `${prefix}${token}`
+/** Returns the caller name of an HTTP request. `who` is `token:<name>`, or `(local)` or `(public)` for a request without a token. */
+export function httpCaller(who = '(local)'): string {
+  return `${prefix}${who}`
 }
 
 /** Whether this name stands for all HTTP callers without a token. */

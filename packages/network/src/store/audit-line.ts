@@ -42,9 +42,6 @@ export const auditEvents = [
   'policyChanged',
   'hostKeptDown',
   'hostReleased',
-  /** An operator created or revoked a token for HTTP callers. */
-  'tokenCreated',
-  'tokenRevoked',
   /** An operator restored the state of an earlier version (§8). */
   'restored'
 ] as const

@@ -92,7 +92,7 @@ test('a revoked peer is ignored by every peer that knows of the revocation', asy
   await second.admission.submit(certificate)
   await until(() => groundOf(first, second.id) === 'certificate', 'it counts')
   const { serial } = parseCertificate(certificate, network.network)
-  const revocation = await network.admission([serial])
+  const revocation = await network.admission({ revoke: [serial] })
   expect(await first.trust.submit(revocation, 'operator')).toMatchObject({ verdict: 'accept' })
   await until(() => groundOf(first, second.id) === 'CertificateRevoked', 'it does not')
   await until(() => second.admission.ownAdmission().by === 'nothing', 'and knows it')
@@ -108,13 +108,13 @@ test('a revoked peer is ignored until the revocation is undone, and a peer that 
   await second.admission.submit(await network.admit(second.id))
   await until(() => groundOf(first, second.id) === 'certificate', 'it counts')
 
-  await first.trust.submit(await network.admission([], [{ peer: second.id }]), 'operator')
+  await first.trust.submit(await network.admission({ exclude: [{ peer: second.id }] }), 'operator')
   await until(() => groundOf(first, second.id) === 'PeerRevoked', 'it counts no more')
   await until(() => second.admission.ownAdmission().by === 'nothing', 'and knows it')
   expect(first.announcements.passedOn()).toEqual([])
 
   const upToEpoch = second.directory.bootEpoch
-  await first.trust.submit(await network.admission([], [{ peer: second.id, upToEpoch }]), 'operator')
+  await first.trust.submit(await network.admission({ exclude: [{ peer: second.id, upToEpoch }] }), 'operator')
   await until(() => groundOf(first, second.id) === 'PeerGone', 'it is gone')
   const { root } = second.directory.paths
   await second.stop()
@@ -130,7 +130,7 @@ test('a peer that was declared gone and restored from an old copy learns from ot
   const key = await generateKeyPair('Ed25519')
   const peer = peerIdFromPrivateKey(key).toString()
   await submit(first, await statementOf(network.network, key, await network.admit(peer), { epoch: 9 }))
-  await first.trust.submit(await network.admission([], [{ peer, upToEpoch: 9 }]), 'operator')
+  await first.trust.submit(await network.admission({ exclude: [{ peer, upToEpoch: 9 }] }), 'operator')
   await until(() => groundOf(first, peer) === 'PeerGone', 'it is gone')
   const root = await temporaryDirectory()
   await writeFile(join(root, 'identity.key'), privateKeyToProtobuf(key), { mode: 0o600 })

@@ -17,6 +17,8 @@ interface Events {
   readonly copyAnswered: []
   /** Another peer's announcement has arrived, or was restored at startup. */
   readonly announcement: [statement: Announcement]
+  /** This peer shows another certificate from now on. */
+  readonly certificateChanged: []
   readonly hostBroken: []
   /** A simulation object has failed because the database is damaged. */
   readonly stateDamaged: [plan: number]

@@ -4,7 +4,6 @@ import { KeyStore } from '../calls/http/key-store.js'
 import { defaultHttpLimits as limits } from '../calls/http/limits.js'
 import { Listener } from '../calls/http/listener.js'
 import type { HttpSettings } from '../calls/http/settings.js'
-import type { Tokens } from '../calls/http/tokens.js'
 import { monoMs } from '../clock.js'
 import type { Foundation } from './foundation.js'
 import type { NetworkParts } from './network-parts.js'
@@ -15,11 +14,11 @@ export interface RunningHttp {
   stop(): Promise<void>
 }
 
-type Parts = Foundation & NetworkParts & ObjectParts & { readonly tokens: Tokens; readonly isProgram: () => boolean }
+type Parts = Foundation & NetworkParts & ObjectParts & { readonly isProgram: () => boolean }
 
 /** Connects the HTTP listener with the other parts of the peer, and starts it. @throws InstarError PortInUse, BadConfig */
 export async function startHttp(settings: HttpSettings, parts: Parts): Promise<RunningHttp> {
-  const { config, directory, engine, events, host, run, programs, rpc, health, tokens, log } = parts
+  const { config, directory, engine, events, host, run, programs, rpc, health, access, log } = parts
   const { httpKeys } = directory.paths
   const running = (): number => host.lastServed()?.plan.object.version ?? 0
   const keys = await onDisk(httpKeys, () => KeyStore.open(httpKeys, limits.keysMax, running))
@@ -27,7 +26,7 @@ export async function startHttp(settings: HttpSettings, parts: Parts): Promise<R
     keys.saveHistory().catch((thrown: unknown) => log.warn(`${httpKeys} cannot be written: ${messageOf(thrown)}`))
   })
   const listener = new Listener({
-    ...{ settings, limits, rpc, health, tokens, keys, log },
+    ...{ settings, limits, rpc, health, access, keys, log },
     programGate: programs.gate,
     holdMs: config.queue.ageMaxMs,
     served: () => ({

@@ -106,7 +106,10 @@ export async function createNetworkParts(foundation: Foundation) {
   admission.connect({
     epoch: () => announcements.ownEpoch(),
     onChange: () => announcements.rejudge(),
-    onOwnChange: () => announcements.certificateChanged(),
+    onOwnChange: () => {
+      announcements.certificateChanged()
+      events.emit('certificateChanged')
+    },
     reach: async peer => {
       await sync.pullFrom(peer)
     }

@@ -31,6 +31,7 @@ import { measureMachine } from './machine.js'
 import type { NetworkParts } from './network-parts.js'
 import { Performer } from '../engine/perform.js'
 import { StateRehearsals, isStopped } from '../engine/state-rehearsals.js'
+import { Access } from '../calls/access/access.js'
 
 export type ObjectParts = ReturnType<typeof createObjectParts>
 
@@ -157,14 +158,22 @@ function createHostParts(foundation: Foundation, { run }: NetworkParts) {
 // Call handling
 function createCallParts(foundation: Foundation, parts: NetworkParts, { host, outgoing }: HostParts) {
   const { config, log, signal, events, refusals, overlay, engine, input } = foundation
-  const { histories, pullInBackground, run } = parts
+  const { trust, admission, histories, pullInBackground, run } = parts
   const { network } = config
 
   const timers = new TimerRunner({ engine, host, refuseCommands: () => run.refusal(), wallMs, log, signal })
   events.on('timers', revisions => timers.changed(revisions))
+  const access = new Access({
+    trusted: () => trust.state(),
+    judge: announcer => admission.judge(announcer),
+    isPublic: config.public,
+    wallMs
+  })
   const rpc = new Rpc({
+    access,
+    facadeOf: revision => host.lastServed()?.facades.find(each => each.revision === revision),
     overlay,
-    hello: () => helloOf(engine, overlay, network),
+    hello: () => ({ ...helloOf(engine, overlay, network), ...defined({ certificate: admission.own()?.text }) }),
     routes: () => engine.routes(),
     versionLog: () => engine.state.log,
     host,
@@ -184,6 +193,7 @@ function createCallParts(foundation: Foundation, parts: NetworkParts, { host, ou
     log
   })
   outgoing.connect(rpc)
+  events.on('certificateChanged', () => rpc.sendHello())
   events.on('stateChanged', () => rpc.helloChanged())
   const load = new LoadWatch({
     calls: () => Object.values(rpc.received.perVersion()).reduce((sum, { calls }) => sum + calls, 0),
@@ -200,7 +210,7 @@ function createCallParts(foundation: Foundation, parts: NetworkParts, { host, ou
   })
   events.on('fault', fault => metrics.fault(fault))
 
-  return { rpc, load, metrics }
+  return { access, rpc, load, metrics }
 }
 
 // The parts that carry out the core's decisions

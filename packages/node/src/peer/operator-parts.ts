@@ -1,6 +1,5 @@
 import { ControlServer } from '../operator/control/control-server.js'
 import { PeerController } from '../operator/control/peer-control.js'
-import { Tokens } from '../calls/http/tokens.js'
 import { MetricsServer } from '../operator/metrics/metrics-server.js'
 import { StatusReporter } from '../operator/status/status-reporter.js'
 import { TcpListener } from '../calls/tcp-listener.js'
@@ -30,8 +29,7 @@ export function createOperatorParts(foundation: Foundation, network: NetworkPart
   events.on('pause', (version, pauseMs) => reporter.pause(version, pauseMs))
   events.on('rehearsing', (version, progress) => reporter.rehearsing(version, progress))
 
-  const tokens = new Tokens(directory, wallMs)
-  const control = new PeerController({ ...parts, reporter, tokens, logPath: paths.log })
+  const control = new PeerController({ ...parts, reporter, logPath: paths.log })
   const server = new ControlServer({ dataDirectory: paths.root, control, instar: instarVersion, log, now: wallMs })
   const metricsServer =
     config.metrics && new MetricsServer({ address: config.metrics, metrics: () => control.metrics(), log })
@@ -51,6 +49,6 @@ export function createOperatorParts(foundation: Foundation, network: NetworkPart
     })
   // Most peers have no listener, so its code is loaded only when it is needed.
   const startHttp = async () =>
-    config.http && (await import('./http-parts.js')).startHttp(config.http, { ...parts, tokens, isProgram })
-  return { reporter, server, metricsServer, tokens, startHttp, tcpListener }
+    config.http && (await import('./http-parts.js')).startHttp(config.http, { ...parts, isProgram })
+  return { reporter, server, metricsServer, startHttp, tcpListener }
 }

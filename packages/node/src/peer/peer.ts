@@ -112,12 +112,14 @@ export class Peer {
 
   /** Returns a warning for each listener that is public, also if the setting comes from an earlier start. */
   warnings(): string[] {
-    return (['http', 'tcp'] as const)
-      .filter(name => this.#parts.config[name]?.public === true)
-      .map(
-        name =>
-          `With --${name}-public, anyone who reaches the port can call the service, and the service sees every caller as local (127.0.0.1). Make sure that it asks local callers for a password.`
-      )
+    const { config } = this.#parts
+    return [
+      ...(config.public ? ['--public'] : config.http?.public === true ? ['--http-public'] : []),
+      ...(config.tcp?.public === true ? ['--tcp-public'] : [])
+    ].map(
+      name =>
+        `With ${name}, anyone who reaches the port can call the service, and the service sees every caller as local (127.0.0.1). Make sure that it asks local callers for a password.`
+    )
   }
 
   async #startParts(): Promise<void> {
@@ -162,7 +164,6 @@ export class Peer {
     renewal?.start()
     // The first peer of a network has no neighbour to fetch documents from, so it can sign new trust documents immediately.
     if (config.bootstrap.length === 0 && overlay.knownPeers(1).length === 0) renewal?.caughtUp()
-    await parts.tokens.start()
     this.#http = await parts.startHttp()
     await parts.tcpListener?.start()
     for (const warning of this.warnings()) log.warn(warning)

@@ -144,6 +144,7 @@ const errorsOfOnePeer: ReadonlySet<CallErrorCode> = new Set([
   'UnknownVersion',
   'Diverged',
   'UnknownClass',
+  'NotAdmitted',
   'SessionLost'
 ])
 

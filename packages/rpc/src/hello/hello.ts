@@ -25,6 +25,12 @@ const helloSchema = z.object({
   network: z.string().regex(/^[0-9a-f]{64}$/),
   role: z.enum(['peer', 'client']),
   peer: z.string().max(128).optional(),
+  /** The certificate of a member, in base64. With it, a member can call before its announcement has arrived. */
+  certificate: z.base64().optional(),
+  /** A client's proof that it holds a token. */
+  token: z
+    .object({ key: z.string().regex(/^[0-9a-f]{64}$/), signature: z.string().regex(/^[0-9a-f]{128}$/) })
+    .optional(),
   class: z.string().max(64).optional(),
   running: version.optional(),
   floor: version.optional(),
@@ -63,7 +69,9 @@ export function parseHello(payload: Uint8Array): Verdict<Hello> {
   return accept(parsed.data)
 }
 
-export interface GreetInit extends Omit<ChannelInit, 'onHello'> {
+export interface GreetInit extends Omit<ChannelInit, 'onHello' | 'onCall'> {
+  /** Answers a call. The last argument is the caller's latest hello. */
+  readonly onCall?: (...call: [...Parameters<CallHandler>, hello: Hello]) => ReturnType<CallHandler>
   readonly hello: Hello
   /** Called whenever the other end sends an updated hello. */
   readonly onUpdate?: (hello: Hello) => void
@@ -96,7 +104,7 @@ export async function greet(init: GreetInit): Promise<Greeted> {
   const afterHello: CallHandler | undefined =
     onCall &&
     ((header, body, context) => {
-      if (greeted !== undefined) return onCall(header, body, context)
+      if (greeted !== undefined) return onCall(header, body, context, greeted.hello)
       return Promise.reject(new CallError('UnknownVersion', { message: 'a call came before the hello' }))
     })
   const channel = new Channel({

@@ -1,4 +1,4 @@
-import { encodeDescriptor, InstarError, parseDescriptor, sha256Hex, type Descriptor } from '@instar/core'
+import { encodeDescriptor, InstarError, parseDescriptor, sha256Hex, type Descriptor, type Token } from '@instar/core'
 import type { Keystore } from '../keys/keystore.js'
 import { canonicalHash, type JsonObject } from '../metadata/canonical.js'
 import { metadataRoles, type MetadataRole } from '../metadata/document.js'
@@ -17,6 +17,7 @@ import {
   type RoleInit
 } from './bodies.js'
 import { adopt } from './online.js'
+import { tokensPath } from '../metadata/admission.js'
 
 /** Options for a new network. */
 export interface NetworkInit {
@@ -30,6 +31,8 @@ export interface NetworkInit {
    * holder. If such a role has fewer than four keys, the default is a simple majority. The other roles default to 1.
    */
   readonly thresholds?: Partial<Record<MetadataRole, number>>
+  /** The token of a first client. */
+  readonly token?: Token | undefined
 }
 
 /** A new network: its id, and all documents of version 1. */
@@ -66,11 +69,12 @@ export async function createNetwork(init: NetworkInit): Promise<CreatedNetwork> 
   const sign = (role: MetadataRole, body: JsonObject) => signDocument(body, keystore.keysFor(role))
   const expires = (ms: number) => toExpires(nowMs + ms)
   const numbers = { targets: 1, halt: 1, admission: 1 }
+  const tokens = init.token === undefined ? [] : [[tokensPath, { format: 1, tokens: [init.token] }] as const]
   const documents = {
     root: await sign('root', rootSigned),
     targets: await sign('targets', targetsBody(1, [genesis], expires(expiry.targetsMs), delegationsJson(roles))),
     halt: await sign('halt', delegatedBody('halt', 1, [], expires(expiry.haltMs))),
-    admission: await sign('admission', delegatedBody('admission', 1, [], expires(expiry.admissionMs))),
+    admission: await sign('admission', delegatedBody('admission', 1, tokens, expires(expiry.admissionMs))),
     snapshot: await sign('snapshot', snapshotBody(1, numbers, expires(expiry.snapshotMs))),
     timestamp: await sign('timestamp', timestampBody(1, 1, expires(expiry.timestampMs)))
   }

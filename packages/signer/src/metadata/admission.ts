@@ -1,4 +1,4 @@
-import { epochMax, peerIdText } from '@instar/core'
+import { epochMax, peerIdText, tokenSchema, type Token } from '@instar/core'
 import * as z from 'zod'
 import type { JsonObject } from './canonical.js'
 import { digest, parseValue, readDelegatedValues } from './delegated-targets.js'
@@ -17,6 +17,13 @@ export const exclusionSchema = z.strictObject({
 const excludedValue = z.strictObject({
   format: z.literal(1),
   peers: z.array(exclusionSchema).refine(each => isAscending(each.map(({ peer }) => peer)), 'not in ascending order')
+})
+const tokensValue = z.strictObject({
+  format: z.literal(1),
+  tokens: z
+    .array(tokenSchema)
+    .refine(each => isAscending(each.map(({ name }) => name)), 'not in ascending order')
+    .refine(each => new Set(each.map(({ key }) => key)).size === each.length, 'two tokens have the same key')
 })
 export const groupConfigurationSchema = z
   .strictObject({
@@ -40,16 +47,19 @@ export type GroupConfiguration = Readonly<z.infer<typeof groupConfigurationSchem
  */
 export type Exclusion = Readonly<z.infer<typeof exclusionSchema>>
 
-/** The content of an admission document: the revocations, and the members of each group. */
+/** The content of an admission document: the revocations, the tokens of clients, and the members of each group. */
 export interface AdmissionMetadata {
   /** Serial numbers of revoked certificates and invitations. */
   readonly revoked: ReadonlySet<string>
   readonly excluded: ReadonlyMap<string, Exclusion>
+  /** The tokens of clients, by name. */
+  readonly tokens: ReadonlyMap<string, Token>
   readonly groups: ReadonlyMap<string, GroupConfiguration>
 }
 
 export const revokedPath = 'admission/revoked'
 export const excludedPath = 'admission/excluded'
+export const tokensPath = 'admission/tokens'
 const groupPrefix = 'admission/group-'
 
 export function groupPath(group: string): string {
@@ -60,6 +70,7 @@ export function groupPath(group: string): string {
 export function readAdmission(signed: JsonObject): AdmissionMetadata {
   const values = readDelegatedValues(signed)
   const revoked = values.get(revokedPath)
+  const tokens = values.get(tokensPath)
   const excluded = values.get(excludedPath)
   return {
     revoked: new Set(revoked === undefined ? [] : parseValue(revokedValue, revokedPath, revoked).serials),
@@ -68,6 +79,9 @@ export function readAdmission(signed: JsonObject): AdmissionMetadata {
         ? []
         : parseValue(excludedValue, excludedPath, excluded).peers.map(each => [each.peer, each] as const)
     ),
+    tokens: new Map(
+      tokens && parseValue(tokensValue, tokensPath, tokens).tokens.map(each => [each.name, each] as const)
+    ),
     groups: readGroups(values)
   }
 }
@@ -75,7 +89,7 @@ export function readAdmission(signed: JsonObject): AdmissionMetadata {
 function readGroups(values: ReadonlyMap<string, JsonObject>): ReadonlyMap<string, GroupConfiguration> {
   const groups = new Map<string, GroupConfiguration>()
   for (const [path, value] of values) {
-    if (path === revokedPath || path === excludedPath) continue
+    if (path === revokedPath || path === excludedPath || path === tokensPath) continue
     if (!path.startsWith(groupPrefix)) throw new TypeError(`target ${path} does not belong in an admission document`)
     const configuration = parseValue(groupConfigurationSchema, path, value)
     if (groupPath(configuration.group) !== path)

@@ -5,14 +5,16 @@ import type { TrustState } from './state.js'
 const emptyAdmission: AdmissionMetadata = Object.freeze({
   revoked: new Set<string>(),
   excluded: new Map<string, never>(),
+  tokens: new Map<string, never>(),
   groups: new Map<string, never>()
 })
 
 /**
  * Returns the current admission rules (§5). Revocations stay in force even if a key rotation has invalidated the document that lists them.
+ * The tokens of such a document are not valid, because a thief of the old keys may have added them.
  */
 export function admissionOf(state: TrustState): AdmissionMetadata {
-  return state.admission?.model ?? latestAdmission(state)
+  return state.admission?.model ?? { ...latestAdmission(state), tokens: emptyAdmission.tokens }
 }
 
 /**

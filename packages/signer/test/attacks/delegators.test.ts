@@ -1,10 +1,19 @@
 import type { Json } from '@instar/core'
 import { beforeAll, describe, expect, it } from 'vitest'
 import { delegatedBody, signDocument, targetsBody } from '../../src/authoring/bodies.js'
-import { revokedPath } from '../../src/metadata/admission.js'
+import { revokedPath, tokensPath } from '../../src/metadata/admission.js'
 import type { JsonObject } from '../../src/metadata/canonical.js'
 import { haltPath } from '../../src/metadata/halt.js'
-import { admissionOf, authorizedKeys, createKeyPair, freshUntilMs, haltsOf, trust } from '../../src/index.js'
+import {
+  admissionOf,
+  authorizedKeys,
+  createKeyPair,
+  freshUntilMs,
+  haltsOf,
+  trust,
+  describeProposal,
+  propose
+} from '../../src/index.js'
 import {
   dayMs,
   delegationsOf,
@@ -103,6 +112,20 @@ describe('a delegating role whose document has changed', () => {
       expect(freshUntilMs(state)).toBe(0)
     }
     expect(feed(rotated, [await signAdmission(4, [kept])]).admission?.version).toBe(4)
+  })
+
+  it('ends the tokens that a stolen key may have added, and shows them to the next signers', async () => {
+    const [stolen, kept] = [createKeyPair(), createKeyPair()]
+    const tokens = [{ name: 'thief', key: 'ab'.repeat(32), expires: '2100-01-01T00:00:00Z', scope: 'write' }]
+    const robbed = feed(net.state, [
+      await delegate(2, { admission: [stolen, kept] }),
+      await signAdmission(2, [stolen], [[tokensPath, { format: 1, tokens }]])
+    ])
+    expect(admissionOf(robbed).tokens.size).toBe(1)
+    const trusted = feed(robbed, [await delegate(3, { admission: [kept] })])
+    expect(admissionOf(trusted).tokens.size).toBe(0)
+    const renewal = propose('admission', {}, { trusted, nowMs: Date.parse(later(0)) })
+    expect(describeProposal(renewal, trusted).join()).toMatch(/token thief .* may call all methods/)
   })
 
   it('does not fall back to older targets, whose keys for halt and admission may be outdated', async () => {

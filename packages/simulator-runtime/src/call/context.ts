@@ -1,4 +1,4 @@
-import { isTimerCaller } from '@instar/core'
+import { isTimerCaller, shownCaller } from '@instar/core'
 import { timerCaller, type TimerOptions } from '../definition/timer.js'
 import type { AtomicOf, Contract, SendsOf, StubOf } from '../contract/contract.js'
 import type { HttpRoute } from '../contract/route-url.js'
@@ -61,7 +61,7 @@ export class FacadeContext implements SimulationContext<Contract>, DirectoryCont
   }
 
   get caller(): string {
-    return isTimerCaller(this.#scope.caller) ? timerCaller : this.#scope.caller
+    return isTimerCaller(this.#scope.caller) ? timerCaller : shownCaller(this.#scope.caller)
   }
 
   callProgram(route: HttpRoute, argument: unknown): Promise<unknown> {

@@ -17,4 +17,4 @@ export {
   type ServedContract,
   type ServedMethod
 } from './served-contract.js'
-export { fromHttpRequest, parameterNames, pathPattern } from '../contract/route-url.js'
+export { fromHttpRequest, parameterNames, pathPattern, toHttpRequest } from '../contract/route-url.js'

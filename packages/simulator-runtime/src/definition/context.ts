@@ -15,7 +15,10 @@ export interface ObjectContext<Config = unknown> {
    * Aborted when the request is cancelled. While the request waits for other peers, the signal also aborts if the host is about to stop.
    */
   readonly signal: AbortSignal
-  /** The id of the peer or client that makes the call, or `timerCaller` if a timer makes it. */
+  /**
+   * Who makes the call: the peer id of a member, `token:<name>` for a client with a token, or `timerCaller`. A caller without a credential
+   * is `public:<its peer id>`, `http:(public)` or `http:(local)`.
+   */
   readonly caller: string
   /**
    * Returns the time in milliseconds since 1970. It stays the same during a request. All versions that take part in the request see the

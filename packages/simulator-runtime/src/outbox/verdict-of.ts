@@ -28,12 +28,16 @@ export function verdictOf(thrown: unknown, maybeRan: boolean): SendVerdict {
   // then drop the call if the receiver had evicted the session.
   const later = maybeRan || thrown.detail.executed === 'unknown' ? 'retry' : 'renumber'
   if (isRetryable(thrown.code) || isDisallowedForNow) return later
+  const final = thrown.detail.executed === 'unknown' ? 'retryOnce' : 'refused'
   switch (thrown.code) {
     case 'SessionLost':
       return maybeRan ? 'lost' : 'renumber'
     case 'AnswerTooOld':
       // An interrupted call may have had no effect, and a rollback may have undone a call.
       return thrown.detail.reason === answerTooLarge ? 'delivered' : 'lost'
+    case 'NotAdmitted':
+      // The sender's certificate may have expired. The call waits for a new one. A stored error comes from a call that the receiver made.
+      return thrown.detail.isStored === true ? final : later
     case 'MethodBanned':
       // The receiver has temporarily banned this caller from the method because of an earlier call. Retry, because the ban will expire.
       return later
@@ -49,13 +53,13 @@ export function verdictOf(thrown: unknown, maybeRan: boolean): SendVerdict {
       // The receiver has refused this attempt without running it. But an earlier attempt may have run.
       return maybeRan ? 'lost' : 'refused'
     default:
-      return thrown.detail.executed === 'unknown' ? 'retryOnce' : 'refused'
+      return final
   }
 }
 
 /**
- * Whether the receiver holds a call back for a reason that will end: a ban, a version that it does not serve yet, or code that it has not
- * committed. Such a call expires much later. Otherwise a caller could make innocent calls expire, by making the sender forward a harmful
+ * Whether the receiver holds a call back for a reason that will end: a ban, a missing certificate, a version that it does not serve yet,
+ * or code that it has not committed. Such a call expires much later. Otherwise a caller could make innocent calls expire, by making the sender forward a harmful
  * input, or by delaying the receiver's upgrade.
  *
  * @param wasTried whether the receiver may have started the call. Such a call may have caused the ban. It must expire, or it would block
@@ -68,6 +72,7 @@ export function isHeldByReceiver(
   { wasTried, isInTheWay }: { readonly wasTried: boolean; readonly isInTheWay: boolean }
 ): boolean {
   if (!(thrown instanceof CallError)) return false
+  if (thrown.code === 'NotAdmitted') return true
   if (thrown.code === 'NotYet') return !isInTheWay
   return thrown.code === 'MethodBanned' ? !wasTried : mayEndWithCode(thrown)
 }

@@ -10,8 +10,8 @@ import {
 } from '@instar/simulator-runtime/codec'
 import type { Logger } from 'pino'
 import type { Rpc } from '../rpc/rpc.js'
-import { assertClass, assertInScope } from './access.js'
-import { ContractRoutes } from './contract-routes.js'
+import { allows, assertClass, assertRequestInScope, safeVerbs } from '../access/scope.js'
+import { ContractRoutes } from '../access/contract-routes.js'
 import type { Exchange } from './exchange.js'
 import { answerOf, argumentsOf, callHost } from './host-calls.js'
 import { Idempotency, type Keyed } from './idempotency.js'
@@ -40,7 +40,6 @@ export interface DispatcherInit {
   readonly log: Pick<Logger, 'warn'>
 }
 
-const safeVerbs = new Set(['GET', 'HEAD', 'OPTIONS'])
 const repeatableVerbs = new Set([...safeVerbs, 'PUT', 'DELETE'])
 
 /**
@@ -135,11 +134,11 @@ export class Dispatcher {
     }
   }
 
-  #route({ head, token, caller }: Exchange): Target {
+  #route({ head, token, caller, isWebSocket }: Exchange): Target {
     const { served, settings, rpc } = this.#init
     try {
       const target = routeRequest(head, served(), settings.version)
-      if (token !== undefined) assertInScope(token, head, target)
+      if (token !== undefined) assertRequestInScope(token, head, target, isWebSocket)
       return target
     } catch (thrown) {
       // A peer that has just started serves no version yet. Its callers wait, as they do during a switch.
@@ -149,7 +148,8 @@ export class Dispatcher {
           retryAfterMs: 100
         })
       const version = head.version ?? settings.version ?? 0
-      if (thrown instanceof CallError) rpc.received.add(caller, callHeader({ version, className: '' }, ''), thrown.code)
+      if (thrown instanceof CallError && thrown.code !== 'NotAdmitted')
+        rpc.received.add(caller, callHeader({ version, className: '' }, ''), thrown.code)
       throw thrown
     }
   }
@@ -217,7 +217,9 @@ export class Dispatcher {
     const at = chooseVersion(served(), head.version ?? settings.version)
     if (token !== undefined) assertClass(token, at.className)
     const { value } = await callHost(rpc.router, exchange, callHeader(at, contractMethod, limits.callMs), [])
-    const methods = at.contract.methods.filter(({ name }) => token?.methods?.includes(name) !== false)
+    const methods = at.contract.methods.filter(
+      ({ name, kind }) => token === undefined || allows(token, name, kind === 'query')
+    )
     const document = toOpenApi(at, methods, (value as { schemas: Record<string, MethodSchemas> }).schemas)
     exchange.reply({
       status: 200,

@@ -1,9 +1,8 @@
 import type { IncomingHttpHeaders, IncomingMessage, ServerResponse } from 'node:http'
-import { CallError } from '@instar/core'
+import { CallError, shownCaller, type Token } from '@instar/core'
 import { httpCaller } from '@instar/host'
 import type { Cancellation } from '@instar/rpc'
 import { isLoopback } from './listen-address.js'
-import type { ShownToken } from './token-schema.js'
 import { Refusal, type Answer } from './problem.js'
 import type { Quota } from './quota.js'
 import { reply, writeHead } from './reply.js'
@@ -13,7 +12,7 @@ import type { HttpSettings } from './settings.js'
 interface ExchangeInit {
   readonly response: ServerResponse
   readonly head: RequestHead
-  readonly token: ShownToken | undefined
+  readonly token: Token | undefined
   readonly isWebSocket: boolean
   readonly settings: HttpSettings
   readonly memory: Quota
@@ -28,7 +27,7 @@ export class Exchange implements Cancellation {
   readonly request: IncomingMessage
   readonly response: ServerResponse
   readonly head: RequestHead
-  readonly token: ShownToken | undefined
+  readonly token: Token | undefined
   readonly caller: string
   /** Whether the request has no token and came through a public listener. */
   readonly isPublic: boolean
@@ -50,7 +49,7 @@ export class Exchange implements Cancellation {
     this.head = init.head
     this.token = init.token
     this.isPublic = init.token === undefined && init.settings.public === true
-    this.caller = httpCaller(this.isPublic ? '(public)' : init.token?.name)
+    this.caller = httpCaller(this.isPublic ? '(public)' : init.token && `token:${init.token.name}`)
     this.account = this.isPublic ? (this.request.socket.remoteAddress ?? this.caller) : this.caller
     this.isWebSocket = init.isWebSocket
     if (this.announcedBytes === 0 || init.isWebSocket) this.body = noBytes
@@ -125,7 +124,7 @@ export class Exchange implements Cancellation {
     const before = headers['x-forwarded-for']?.toString()
     const address = this.request.socket.remoteAddress ?? 'unknown'
     kept.push('x-forwarded-for', before === undefined ? address : `${before}, ${address}`)
-    kept.push('instar-caller', this.caller)
+    kept.push('instar-caller', shownCaller(this.caller))
     return kept
   }
 

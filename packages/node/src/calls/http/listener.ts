@@ -1,6 +1,6 @@
 import { createServer, ServerResponse, type IncomingMessage, type Server } from 'node:http'
 import type { Socket } from 'node:net'
-import { CallError, InFlightMap, messageOf } from '@instar/core'
+import { CallError, InFlightMap, messageOf, type Token } from '@instar/core'
 import { httpCaller } from '@instar/host'
 import { boundConnections } from './bound-connections.js'
 import { listenAt, parseListenAddress } from './listen-address.js'
@@ -11,11 +11,13 @@ import { Refusal, toProblem, type Answer } from './problem.js'
 import { Quota } from './quota.js'
 import { isPreflight, reply } from './reply.js'
 import { parseRequestHead } from './request-head.js'
-import type { Tokens } from './tokens.js'
+import type { Access } from '../access/access.js'
 
 export interface ListenerInit extends DispatcherInit {
-  readonly tokens: Pick<Tokens, 'find' | 'onRevoked'>
+  readonly access: Access
 }
+
+const checkTokensEveryMs = 1000
 
 interface Connection {
   /** The request that is being answered. */
@@ -33,9 +35,11 @@ export class Listener {
   readonly #unauthorized: Set<Socket>
   readonly #requests: Quota
   readonly #memory: Quota
+  #unrevoked: ReadonlyMap<string, Token>
+  #checking: NodeJS.Timeout | undefined
 
   constructor(init: ListenerInit) {
-    const { limits, tokens } = init
+    const { limits } = init
     this.#init = init
     this.#dispatcher = new Dispatcher(init)
     this.#requests = new Quota('open requests', limits.requestsMax)
@@ -58,13 +62,14 @@ export class Listener {
     server.setTimeout(limits.stallMs, socket => this.#onSilence(socket))
     server.on('request', (request, response) => this.#onRequest(request, response))
     server.on('upgrade', (request, _, first) => this.#onWebSocket(request, first))
-    tokens.onRevoked(name => this.#revoke(httpCaller(name)))
+    this.#unrevoked = init.access.unrevoked()
   }
 
   /** Returns the URL of the listener. @throws InstarError PortInUse, BadConfig */
   async start(): Promise<string> {
     const url = await listenAt(this.#server, parseListenAddress(this.#init.settings.address, 'http'), 'http')
     this.#server.on('error', error => this.#init.log.warn(`an HTTP connection was not accepted: ${error.message}`))
+    this.#checking = setInterval(() => this.#checkTokens(), checkTokensEveryMs).unref()
     return url
   }
 
@@ -75,6 +80,7 @@ export class Listener {
     }, this.#init.limits.stopMs)
     await new Promise(resolve => this.#server.close(resolve))
     clearTimeout(timer)
+    clearInterval(this.#checking)
     this.#dispatcher.stop()
   }
 
@@ -142,7 +148,7 @@ export class Listener {
 
   /** Returns the `Exchange` of an authorized request. Answers all other requests itself, and returns undefined for them. */
   #admit(response: ServerResponse, isWebSocket: boolean): Exchange | undefined {
-    const { settings, tokens } = this.#init
+    const { settings, access } = this.#init
     const { req: request } = response
     try {
       if (isPreflight(request) && allowedOrigin(request.headers, settings) !== undefined) {
@@ -150,7 +156,7 @@ export class Listener {
         return undefined
       }
       const head = parseRequestHead(request)
-      const token = authenticate(head, request.socket.remoteAddress, settings, tokens)
+      const token = authenticate(head, request.socket.remoteAddress, settings, access)
       this.#unauthorized.delete(request.socket)
       return new Exchange({ response, head, token, isWebSocket, settings, memory: this.#memory })
     } catch (thrown) {
@@ -176,8 +182,20 @@ export class Listener {
     else socket.setKeepAlive(true, this.#init.limits.stallMs).setTimeout(this.#init.limits.stallMs)
   }
 
-  async #revoke(caller: string): Promise<void> {
-    for (const [socket, { exchange }] of this.#connections) if (exchange?.caller === caller) socket.destroy()
-    await this.#init.keys.forget(caller)
+  /** Ends the open requests and streams whose token is no longer valid, and deletes the stored answers of revoked tokens. */
+  #checkTokens(): void {
+    const { access, keys, log } = this.#init
+    for (const [socket, { exchange }] of this.#connections)
+      if (exchange?.token !== undefined && access.tokenWithKey(exchange.token.key) instanceof CallError)
+        socket.destroy()
+    const before = this.#unrevoked
+    this.#unrevoked = access.unrevoked()
+    for (const name of before.keys())
+      if (!this.#unrevoked.has(name))
+        keys
+          .forget(httpCaller(`token:${name}`))
+          .catch((thrown: unknown) =>
+            log.warn(`the stored answers of token ${name} were not deleted: ${messageOf(thrown)}`)
+          )
   }
 }

@@ -1,5 +1,5 @@
 import { parameterNames, type JsonSchema, type MethodSchemas } from '@instar/simulator-runtime/codec'
-import type { RoutedMethod } from './contract-routes.js'
+import type { RoutedMethod } from '../access/contract-routes.js'
 import type { ServedVersion } from './route-request.js'
 
 export const openApiPath = '/.instar/openapi.json'

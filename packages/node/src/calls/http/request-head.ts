@@ -1,6 +1,5 @@
 import type { IncomingHttpHeaders, IncomingMessage } from 'node:http'
-import { CallError } from '@instar/core'
-import { tokenPrefix } from './tokens.js'
+import { CallError, tokenPrefix } from '@instar/core'
 
 /** The request line and headers of an HTTP request. The version and the token are separate fields, because only the peer uses them. */
 export interface RequestHead {

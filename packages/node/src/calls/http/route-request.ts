@@ -2,7 +2,7 @@ import { CallError, type Routes } from '@instar/core'
 import type { CallHeader } from '@instar/rpc'
 import type { FacadeDescription } from '@instar/simulator-runtime/host'
 import { routeCall } from '../rpc/router.js'
-import { ContractRoutes, type RoutedMethod } from './contract-routes.js'
+import { ContractRoutes, type RoutedMethod } from '../access/contract-routes.js'
 import { Refusal } from './problem.js'
 import type { RequestHead } from './request-head.js'
 

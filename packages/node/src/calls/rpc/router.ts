@@ -6,17 +6,22 @@ import {
   createThrottle,
   defined,
   type CallErrorDetail,
-  type Route
+  type Route,
+  type Token
 } from '@instar/core'
 import type { HostPort } from '@instar/host'
 import type { CallHeader, Cancellation } from '@instar/rpc'
 import { committedMethod, contractMethod, encodeValue } from '@instar/simulator-runtime/codec'
+import type { FacadeDescription } from '@instar/simulator-runtime/host'
 import { hopsMax, type CallRecord } from './call-record.js'
+import { assertCallInScope } from '../access/scope.js'
 
 export interface RouterInit {
   /** Returns the routing table for all versions. Runs on every call, so it must be fast. */
   readonly routes: () => Routes
   readonly host: Pick<HostPort, 'call'>
+  /** Describes the methods of a revision, for the scopes of tokens. */
+  readonly facadeOf?: (revision: number) => FacadeDescription | undefined
   /** Receives the outcome of every call, even if the router has refused the call. */
   readonly record: CallRecord
   /**
@@ -30,6 +35,8 @@ export interface RouterInit {
 }
 
 interface RoutedCall {
+  /** The token whose scope limits the call. */
+  readonly token?: Token | undefined
   readonly signal: Cancellation
   readonly remainingMs: number
 }
@@ -40,7 +47,7 @@ export type Router = (caller: string, header: CallHeader, body: Uint8Array, call
 const retryAfterMsDefault = 200
 const spanMs = 1_000
 
-/** Creates the function that handles all incoming calls (R2, R3). It reads only the header of a call, and does not change the body. */
+/** Creates the function that handles all incoming calls (R2, R3). It does not change the body of a call. */
 export function createRouter(init: RouterInit): Router {
   const { host, record, now, notYetRetryAfterMs = retryAfterMsDefault } = init
   const isNewsDue = createThrottle<string>({ spanMs, now })
@@ -59,9 +66,11 @@ export function createRouter(init: RouterInit): Router {
     if ((header.hops ?? 0) > hopsMax) throw failed(caller, header, tooManyHops(header))
     const routing = routeCall(header, init.routes(), notYetRetryAfterMs)
     if ('refusal' in routing) {
-      if (routing.news && isNewsDue(caller)) init.onHigherVersion?.(caller, version)
+      // Only members have documents to fetch. The names of all other callers contain a colon.
+      if (routing.news && !caller.includes(':') && isNewsDue(caller)) init.onHigherVersion?.(caller, version)
       throw failed(caller, header, routing.refusal)
     }
+    if (call.token !== undefined) assertCallInScope(call.token, header, body, init.facadeOf?.(routing.revision))
     const isFromObject = (header.hops ?? 0) > 0
     // The question `$committed` passes through the host as a trivial call, so that it waits for the end of a switch.
     const asksIfCommitted = isFromObject && header.method === committedMethod

@@ -16,16 +16,18 @@ import {
 } from '@instar/rpc'
 import type { Stream } from '@libp2p/interface'
 import type { Logger } from 'pino'
+import type { Access } from '../access/access.js'
 import { wallMs } from '../../clock.js'
 import { CallRecord, type CallRecordInit } from './call-record.js'
 import { Outgoing, type CallOut } from './outgoing.js'
 import { createRouter, type Router, type RouterInit } from './router.js'
 
 export interface RpcInit
-  extends Pick<RouterInit, 'onHigherVersion' | 'notYetRetryAfterMs'>, Pick<CallRecordInit, 'onUse'> {
+  extends Pick<RouterInit, 'facadeOf' | 'onHigherVersion' | 'notYetRetryAfterMs'>, Pick<CallRecordInit, 'onUse'> {
   readonly overlay: Pick<Overlay, 'peerId' | 'openStream' | 'handle'>
   /** Returns this peer's current hello, the first message on each connection. The remote hello must have the same network id. */
   readonly hello: () => Hello
+  readonly access: Pick<Access, 'guard'>
   readonly routes: () => Routes
   readonly versionLog: () => VersionLog
   readonly host: Pick<HostPort, 'call'>
@@ -101,7 +103,7 @@ export class Rpc {
 
   /** Resends this peer's hello to all connected peers if the hello has changed. Calls in quick succession cause only one resend. */
   helloChanged(): void {
-    this.#helloTimer ??= setTimeout(() => this.#sendToAll(), helloSpanMs).unref()
+    this.#helloTimer ??= setTimeout(() => this.sendHello(), helloSpanMs).unref()
   }
 
   /** Resends the hello to all connected peers. Call it when the hello's list of other peers' addresses has a new entry. */
@@ -124,6 +126,7 @@ export class Rpc {
 
   #greet(stream: Stream, peer: string, signal?: AbortSignal): Promise<Greeted> {
     const hello = this.#init.hello()
+    const identify = this.#init.access.guard(peer)
     return greet({
       transport: new Libp2pTransport(stream),
       name: peer,
@@ -131,8 +134,13 @@ export class Rpc {
       hello,
       now: this.#init.now,
       // `peer` is the connection's authenticated identity. The caller named in the header can be forged.
-      onCall: (header, body, { cancellation, remainingMs }) =>
-        this.router(peer, header, body, { signal: cancellation, remainingMs }),
+      onCall: (header, body, { cancellation, remainingMs }, theirs) => {
+        const who = identify(theirs)
+        if (!(who instanceof CallError))
+          return this.router(who.caller, header, body, { signal: cancellation, remainingMs, token: who.token })
+        this.#init.refusals?.count('call', who.code, peer, who.message)
+        return Promise.reject(who)
+      },
       onUpdate: hello => this.#init.onHello?.(peer, hello),
       ...defined({ limits: this.#init.limits, signal })
     }).then(greeted => {
@@ -167,7 +175,9 @@ export class Rpc {
     }
   }
 
-  #sendToAll(): void {
+  /** Like `helloChanged`, but sends at once, so that the next call finds the new hello at the receiver. */
+  sendHello(): void {
+    clearTimeout(this.#helloTimer)
     this.#helloTimer = undefined
     const hello = this.#init.hello()
     const content = withoutAddresses(hello)

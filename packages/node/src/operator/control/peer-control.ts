@@ -13,7 +13,6 @@ import type { BundleStore } from '@instar/network/store'
 import { certificateStatus } from '../status/admission-status.js'
 import type { GarbageCollection } from './collect-garbage.js'
 import { readNow, wallMs } from '../../clock.js'
-import type { Tokens } from '../../calls/http/tokens.js'
 import type { PeerMetrics } from '../metrics/peer-metrics.js'
 import { tailOf } from './log.js'
 import type { PeerConfiguration } from '../settings/options.js'
@@ -60,7 +59,6 @@ export interface PeerControllerInit extends ConfigControlInit {
   readonly config: PeerConfiguration
   readonly logPath: string
   readonly reporter: StatusReporter
-  readonly tokens: Tokens
   readonly trust: TrustService
   readonly admission: AdmissionService
   readonly overlay: Overlay
@@ -85,14 +83,11 @@ export type PeerControl = Pick<PeerController, keyof PeerController>
  * `signal` aborts when the client disconnects.
  */
 export class PeerController {
-  /** The bearer tokens of the HTTP listener. `create` (name taken) and `revoke` (name unknown) can throw InstarError `BadInput`. */
-  readonly tokens: Pick<Tokens, 'list' | 'create' | 'revoke'>
   readonly #init: PeerControllerInit
   readonly #serviceConfig: ConfigControl
   readonly #upload: BundleUpload
 
   constructor(init: PeerControllerInit) {
-    this.tokens = init.tokens
     this.#init = init
     this.#serviceConfig = new ConfigControl(init)
     this.#upload = new BundleUpload(init.bundles)

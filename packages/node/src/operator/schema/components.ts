@@ -6,7 +6,6 @@ import { policyChangeSchema, policySchema } from './policy.js'
 import { configChangeSchema, configReportSchema } from './service-config.js'
 import { neighbourStatusSchema, peerPageSchema, peerStatusSchema, namesSchema } from './status.js'
 import { timerListSchema, timersClearedSchema, timerTargetSchema } from './timers.js'
-import { newTokenSchema, tokenListSchema, tokenNameSchema, tokenRequestSchema } from '../../calls/http/token-schema.js'
 import { whySchema } from './why.js'
 
 /** The schemas of all requests and answers of the control API, by their names in the OpenAPI document. */
@@ -22,10 +21,6 @@ export const components = {
   PolicyChange: policyChangeSchema,
   ConfigChange: configChangeSchema,
   ConfigReport: configReportSchema,
-  TokenList: tokenListSchema,
-  TokenRequest: tokenRequestSchema,
-  TokenName: tokenNameSchema,
-  NewToken: newTokenSchema,
   TimerList: timerListSchema,
   TimerTarget: timerTargetSchema,
   TimersCleared: timersClearedSchema,

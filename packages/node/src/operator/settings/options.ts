@@ -77,6 +77,8 @@ export interface PeerOptions {
    * saved.
    */
   readonly allowPrograms?: boolean
+  /** Whether anyone may call this peer without a credential, over libp2p and HTTP. The setting is saved. */
+  readonly public?: boolean
   /**
    * The memory and processor limits for each program and migration. They need a delegated cgroup. `false` removes a saved limit. Default:
    * none.
@@ -144,6 +146,7 @@ const configSchema = z.strictObject({
   /** Whether to keep all bundles for ever, so that peers with very old versions can still fetch them (§14). */
   archive: z.boolean().optional(),
   confineHosts: z.boolean().optional(),
+  public: z.boolean().optional(),
   allowPrograms: z.boolean().optional(),
   programLimits: limitsSchema.optional(),
   http: httpSettingsSchema.optional(),
@@ -170,6 +173,7 @@ export interface PeerConfiguration {
   readonly archive: boolean
   readonly confineHosts: boolean
   readonly allowPrograms: boolean
+  readonly public: boolean
   readonly programLimits: ProgramLimits
   readonly http: HttpSettings | undefined
   readonly tcp: TcpSettings | undefined
@@ -239,7 +243,8 @@ export async function settleConfig(options: PeerOptions, seed: string | undefine
     ...defined({ announce: announce.length === 0 ? undefined : [...announce] }),
     bootstrap: [...bootstrap],
     ...defined({ programLimits: mergeLimits(stored?.programLimits, options.programLimits) }),
-    ...defined({ allowPrograms: options.allowPrograms, relay: options.relay, upnp: options.upnp, mdns: options.mdns }),
+    ...defined({ allowPrograms: options.allowPrograms, public: options.public }),
+    ...defined({ relay: options.relay, upnp: options.upnp, mdns: options.mdns }),
     ...defined({ confineHosts: options.confineHosts, metrics: metrics === false ? undefined : metrics })
   }
   if (next.confineHosts === true && !canLockHosts(process.versions.node)) {
@@ -268,7 +273,11 @@ export async function settleConfig(options: PeerOptions, seed: string | undefine
     programLimits: next.programLimits ?? {},
     allowPrograms: next.allowPrograms ?? false,
     metrics: metrics === false ? undefined : parseListenAddress(metrics),
-    http: next.http,
+    public: next.public ?? false,
+    http:
+      next.public === true && next.http !== undefined && next.http.requireToken !== true
+        ? { ...next.http, public: true }
+        : next.http,
     tcp: next.tcp,
     queue: Object.freeze({ ...defaultHoldLimits, ...(next.queue as Partial<HoldLimits>) }),
     timing: Object.freeze({ ...defaultTiming, ...(next.timing as Partial<Timing>), ...options.timing })

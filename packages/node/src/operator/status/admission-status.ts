@@ -86,7 +86,7 @@ export function admissionProblems(status: AdmissionStatus, state: Readonly<PeerS
     ]
   if (!admitted)
     return [
-      `This peer is not admitted (${reason}): other peers ignore its announcements until ${remedyOf(status, state)}.`
+      `This peer is not admitted (${reason}): other peers refuse its calls and ignore its announcements until ${remedyOf(status, state)}.`
     ]
   const missing = state.config.groups.filter(group => certificate?.groups.includes(group) === false)
   const groups =
@@ -131,7 +131,7 @@ function renewal({ certificate }: AdmissionStatus, state: Readonly<PeerState>, n
   if (first === undefined) return []
   const { certificates, their } = named(ending, state.config.peer)
   return [
-    `${certificates} at ${toIsoTime(first.untilMs)}, in ${leftWords(first.untilMs - now.wallMs)}: after that, other peers ignore ${their} announcements. A holder of an admission key renews every certificate that ends soon: \`instar member admit --all --keys <dir>\`.`
+    `${certificates} at ${toIsoTime(first.untilMs)}, in ${leftWords(first.untilMs - now.wallMs)}: after that, other peers refuse ${their} calls and ignore ${their} announcements. A holder of an admission key renews every certificate that ends soon: \`instar member admit --all --keys <dir>\`.`
   ]
 }
 

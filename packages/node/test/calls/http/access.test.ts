@@ -9,7 +9,7 @@ import { needs } from '../../../../../test/fixtures/needs.js'
 test('a caller on another machine needs a token, and so does every caller if the operator requires it', () => {
   const head = parseRequestHead({ method: 'GET', url: '/', headers: { host: 'localhost' } })
   const from = (address: string, requireToken = false) =>
-    authenticate(head, address, { address: '0', requireToken }, { find: () => undefined })
+    authenticate(head, address, { address: '0', requireToken }, { tokenWithSecret: () => expect.unreachable() })
   for (const address of ['127.0.0.1', '::1', '::ffff:127.0.0.1']) expect(from(address)).toBeUndefined()
   for (const address of ['192.0.2.1', '::ffff:192.0.2.1', '2001:db8::1'])
     expect(() => from(address)).toThrow(/Bearer.*--http-public/)
@@ -85,7 +85,7 @@ test("the program receives the caller's verified name, and never the secret", as
     await ask('GET /a?b=1', { ...forged, 'instar-token': secret }),
     await ask(`GET /a?instar-token=${secret}&b=1&instar-version=1`)
   ]) {
-    expect(body).toMatchObject({ url: '/a?b=1', headers: { 'instar-caller': 'http:shop' } })
+    expect(body).toMatchObject({ url: '/a?b=1', headers: { 'instar-caller': 'token:shop' } })
     expect(JSON.stringify(body)).not.toMatch(/instar_|forged/)
   }
 })
@@ -109,4 +109,32 @@ test('revoking a token ends its open streams', async () => {
   const { begin, tokens } = await startListener({ program: (_, response) => response.flushHeaders() })
   const stream = await begin('GET /events', { 'instar-token': (await tokens.create({ name: 'a' })).secret })
   await Promise.all([expect(stream.toArray()).rejects.toThrow('aborted'), tokens.revoke('a')])
+})
+
+test('the expiry of a token ends its open streams, and later requests are told why', async () => {
+  const { ask, begin, tokens, clock } = await startListener({ program: (_, response) => response.flushHeaders() })
+  const headers = { 'instar-token': (await tokens.create({ name: 'a' })).secret }
+  const stream = await begin('GET /events', headers)
+  clock.aheadMs = 3_600_000
+  await expect(stream.toArray()).rejects.toThrow('aborted')
+  expect(await ask('GET /events', headers)).toMatchObject({
+    status: 401,
+    body: { detail: expect.stringContaining('a expired at') as string }
+  })
+})
+
+test('the scope read allows only requests that change nothing, also on routes that no contract declares', async () => {
+  const { ask, tokens } = await startListener()
+  const reader = { 'instar-token': (await tokens.create({ name: 'a', scope: 'read' })).secret }
+  for (const line of ['GET /notes/1', 'GET /other']) expect(await ask(line, reader)).toMatchObject({ status: 200 })
+  for (const [line, headers] of [
+    ['DELETE /notes/1', {}],
+    ['GET /other?_method=DELETE', {}],
+    ['GET /other', { 'x-http-method-override': 'DELETE' }],
+    ['GET /notes/1', { connection: 'upgrade', upgrade: 'websocket' }]
+  ] as const)
+    expect(await ask(line, { ...reader, ...headers }), line).toMatchObject({
+      status: 403,
+      body: { code: 'NotAdmitted' }
+    })
 })

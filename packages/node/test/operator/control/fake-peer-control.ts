@@ -185,19 +185,6 @@ export function createFakePeerControl(): FakePeerControl {
       note('changeConfig')
       return { names: Object.keys(set) }
     },
-    tokens: {
-      list() {
-        note('tokens')
-        return []
-      },
-      async create(request) {
-        note(`createToken ${request.name}`)
-        return { ...request, created: '2026-01-01T00:00:00.000Z', secret: 'instar_example' }
-      },
-      async revoke(name) {
-        note(`revokeToken ${name}`)
-      }
-    },
     async timers(countMax) {
       note(`timers ${countMax}`)
       return []

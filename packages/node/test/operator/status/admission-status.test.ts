@@ -62,7 +62,7 @@ const status = (own: ByCertificate, over: Partial<AdmissionStatus> = {}): Admiss
 test('the status warns of all certificates that expire soon, with the command that renews them', () => {
   const state = stateWith({ 'one-that-ends-first': { daysLeft: 3 }, 'one-with-months': { daysLeft: 80 } })
   expect(admissionProblems(status(certificate(80)), state, now)).toEqual([
-    `The certificate of …ds-first ends at ${new Date(now.wallMs + 3 * day).toISOString()}, in 3 d: after that, other peers ignore its announcements. A holder of an admission key renews every certificate that ends soon: \`instar member admit --all --keys <dir>\`.`
+    `The certificate of …ds-first ends at ${new Date(now.wallMs + 3 * day).toISOString()}, in 3 d: after that, other peers refuse its calls and ignore its announcements. A holder of an admission key renews every certificate that ends soon: \`instar member admit --all --keys <dir>\`.`
   ])
   expect(admissionProblems(status(certificate(20)), state, now).join()).toContain(
     'The certificates of …ds-first, this peer end soon, the first at'

@@ -1,4 +1,5 @@
 import { isDeepStrictEqual } from 'node:util'
+import { scopeWords, type Token } from '@instar/core'
 import { readAdmission, type Exclusion, type GroupConfiguration } from '../../metadata/admission.js'
 import type { JsonObject } from '../../metadata/canonical.js'
 import { latestAdmission } from '../../trust/admission.js'
@@ -27,6 +28,8 @@ export function describeAdmission(trusted: TrustState, _change: AdmissionChange,
       !isLapsed && isDeepStrictEqual(each, before.excluded.get(each.peer)) ? [] : [describeExclusion(each)]
     ),
     ...[...before.excluded.keys()].filter(each => !after.excluded.has(each)).map(peer => `no longer excludes: ${peer}`),
+    ...[...after.tokens.values()].flatMap(each => describeToken(before.tokens.get(each.name), each, isLapsed)),
+    ...[...before.tokens.keys()].filter(name => !after.tokens.has(name)).map(name => `revokes: token ${name}`),
     ...[...after.groups.values()].flatMap(each => describeGroup(before.groups.get(each.group), each, isLapsed))
   ]
   return [
@@ -39,6 +42,14 @@ function describeExclusion({ peer, upToEpoch }: Exclusion): string {
   return upToEpoch === undefined
     ? `revokes: ${peer}; all peers ignore its announcements`
     : `gone: ${peer}; other peers do not wait for it until it restarts (after start ${upToEpoch})`
+}
+
+function describeToken(before: Token | undefined, token: Token, isLapsed: boolean): readonly string[] {
+  if (!isLapsed && isDeepStrictEqual(before, token)) return []
+  const secret = before === undefined ? 'new' : before.key === token.key ? 'same secret' : 'ANOTHER secret'
+  return [
+    `token ${token.name} (${secret}, key ${token.key.slice(0, 16)}): may call ${scopeWords(token)} until ${token.expires}`
+  ]
 }
 
 function describeGroup(

@@ -1,4 +1,4 @@
-import { defined } from '@instar/core'
+import { defined, tokenSchema, type Token } from '@instar/core'
 import * as z from 'zod'
 import {
   excludedPath,
@@ -6,10 +6,11 @@ import {
   groupConfigurationSchema,
   groupPath,
   revokedPath,
+  tokensPath,
   type Exclusion,
   type GroupConfiguration
 } from '../../metadata/admission.js'
-import { canonicalHash, type JsonObject } from '../../metadata/canonical.js'
+import { canonicalBytes, canonicalHash, type JsonObject } from '../../metadata/canonical.js'
 import { admissionOf, latestAdmission } from '../../trust/admission.js'
 import type { TrustState } from '../../trust/state.js'
 import { delegatedBody } from '../bodies.js'
@@ -28,6 +29,10 @@ export interface AdmissionChange {
   readonly exclude?: readonly Exclusion[]
   /** Ids of peers whose exclusion ends. */
   readonly readmit?: readonly string[]
+  /** Tokens to add. Each replaces an earlier token with the same name. */
+  readonly tokens?: readonly Token[]
+  /** Names of tokens to revoke. */
+  readonly revokeTokens?: readonly string[]
   /** The complete new configurations of groups. Build them with {@link nextGroup}. */
   readonly groups?: readonly GroupConfiguration[]
 }
@@ -38,6 +43,8 @@ const changeSchema = z.strictObject({
   forget: serials.exactOptional(),
   exclude: z.array(exclusionSchema).max(2000).exactOptional(),
   readmit: z.array(z.string()).max(2000).exactOptional(),
+  tokens: z.array(tokenSchema).max(256).exactOptional(),
+  revokeTokens: z.array(z.string()).max(2000).exactOptional(),
   groups: z.array(groupConfigurationSchema).max(256).exactOptional()
 })
 
@@ -78,12 +85,27 @@ function nextAdmission(trusted: TrustState, change: AdmissionChange, { version, 
     assertFollows(trusted, group)
     configurations.set(group.group, group)
   }
+  const tokens = nextTokens(trusted, change)
   const values: readonly (readonly [string, JsonObject])[] = [
     ...(serials.length === 0 ? [] : [[revokedPath, { format: 1, serials }] as const]),
     ...(peers.length === 0 ? [] : [[excludedPath, { format: 1, peers }] as const]),
+    ...(tokens.length === 0 ? [] : [[tokensPath, { format: 1, tokens }] as const]),
     ...[...configurations.values()].map(each => [groupPath(each.group), { ...each }] as const)
   ]
   return delegatedBody('admission', version, values, expires)
+}
+
+/** Tokens may fill half of the admission document, so that there is still room to revoke peers. */
+const tokensBytesMax = 32 * 1024
+
+function nextTokens(trusted: TrustState, change: AdmissionChange): readonly Token[] {
+  const byName = new Map(latestAdmission(trusted).tokens)
+  for (const name of change.revokeTokens ?? []) byName.delete(name)
+  for (const token of change.tokens ?? []) byName.set(token.name, token)
+  const tokens = [...byName.values()].sort((a, b) => (a.name < b.name ? -1 : 1))
+  if (change.tokens !== undefined && canonicalBytes(tokens).byteLength > tokensBytesMax)
+    throw cannotPropose(`the admission document has no room for ${tokens.length} tokens, so revoke some first`)
+  return tokens
 }
 
 function exclusionJson({ peer, upToEpoch }: Exclusion): JsonObject {

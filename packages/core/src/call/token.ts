@@ -1,0 +1,35 @@
+import * as z from 'zod'
+
+/** The names that a token can have. */
+export const tokenNamePattern = /^[A-Za-z][\w.-]{0,39}$/
+
+/** The prefix of every token secret. It distinguishes tokens from the service's own credentials in `Authorization`. */
+export const tokenPrefix = 'instar_'
+
+/** The form of a token's secret: the prefix, and 32 bytes in base64url. */
+export const tokenSecretPattern = /^instar_[\w-]{43}$/
+
+/** The form of a token in the admission document. */
+export const tokenSchema = z
+  .strictObject({
+    name: z.string().regex(tokenNamePattern),
+    /** The Ed25519 public key that belongs to the token's secret. */
+    key: z.string().regex(/^[0-9a-f]{64}$/),
+    expires: z.iso.datetime(),
+    /** `read` allows all queries. `write` allows all methods. */
+    scope: z.enum(['read', 'write']).exactOptional(),
+    /** Methods that the token allows in addition to its scope. */
+    methods: z.array(z.string().min(1).max(255)).min(1).max(256).exactOptional(),
+    /** The only class that the token can call. */
+    class: z.string().min(1).max(255).exactOptional()
+  })
+  .refine(({ scope, methods }) => scope !== undefined || methods !== undefined, 'it allows no method')
+
+/** The public part of a client's credential: who may call what, and until when. The admission document lists all tokens. */
+export type Token = Readonly<z.infer<typeof tokenSchema>>
+
+/** Describes what a token may call, for example "queries, add of class Notes". */
+export function scopeWords({ scope, methods = [], class: className }: Token): string {
+  const allowed = scope === 'write' ? ['all methods'] : scope === 'read' ? ['queries', ...methods] : methods
+  return `${allowed.join(', ')}${className === undefined ? '' : ` of class ${className}`}`
+}

@@ -1,0 +1,147 @@
+import { hash } from 'node:crypto'
+import { CallError, toIsoTime, tokenSecretPattern, type Admission, type Token } from '@instar/core'
+import type { Announcer } from '@instar/network'
+import type { Hello } from '@instar/rpc'
+import { isTokenProven, tokenKeyOf } from '@instar/rpc/token'
+import { admissionOf, latestAdmission, type TrustState } from '@instar/signer'
+
+// Decides who may call this peer, over libp2p and HTTP. A member shows its certificate, and a client shows a token. The admission document
+// lists the tokens and the revocations, so every peer comes to the same decision. `scope.ts` decides what a token may call.
+
+export interface AccessInit {
+  /** Returns the same object until a trust document changes. */
+  readonly trusted: () => TrustState
+  readonly judge: (announcer: Announcer) => Admission
+  /** Whether the operator lets callers in without a credential. */
+  readonly isPublic: boolean
+  readonly wallMs: () => number
+}
+
+/** A caller that may call. */
+export interface Identified {
+  /** The name under which the host keeps the caller's sessions. Clients that share a token have different names. */
+  readonly caller: string
+  readonly token?: Token
+}
+
+interface Decision {
+  readonly outcome: Identified | CallError
+  /** The wall clock time at which the caller must be judged again. */
+  readonly untilMs: number
+}
+
+/** Checks the credentials of callers. */
+export class Access {
+  readonly #init: AccessInit
+  #listed: { trusted: TrustState; byKey: Map<string, Listed>; bySecretHash: Map<string, Listed> } | undefined
+
+  constructor(init: AccessInit) {
+    this.#init = init
+  }
+
+  /**
+   * Returns the check for all calls on one channel. It verifies a credential once, and again only if the hello or the trust documents have
+   * changed, the credential has expired, or the clock was set back.
+   *
+   * @param peer the authenticated id of the other end
+   */
+  guard(peer: string): (hello: Hello) => Identified | CallError {
+    let last: (Decision & { readonly hello: Hello; readonly trusted: TrustState; readonly fromMs: number }) | undefined
+    return hello => {
+      const trusted = this.#init.trusted()
+      const nowMs = this.#init.wallMs()
+      if (last?.hello !== hello || last.trusted !== trusted || nowMs >= last.untilMs || nowMs < last.fromMs)
+        last = { ...this.#decide(peer, hello, nowMs), hello, trusted, fromMs: nowMs }
+      return last.outcome
+    }
+  }
+
+  /** Returns the valid token with this secret, or the reason for a refusal. */
+  tokenWithSecret(secret: string): Token | CallError {
+    const { byKey, bySecretHash } = this.#tokens()
+    const digest = hash('sha256', secret)
+    let listed = bySecretHash.get(digest)
+    if (listed === undefined && tokenSecretPattern.test(secret)) {
+      listed = byKey.get(tokenKeyOf(secret))
+      if (listed !== undefined) bySecretHash.set(digest, listed)
+    }
+    return this.#ifValid(listed)
+  }
+
+  /** Returns the valid token with this public key, or the reason for a refusal. */
+  tokenWithKey(key: string): Token | CallError {
+    return this.#ifValid(this.#tokens().byKey.get(key))
+  }
+
+  /** Returns the tokens that are not revoked, by name. Some may be invalid until they are renewed. */
+  unrevoked(): ReadonlyMap<string, Token> {
+    return latestAdmission(this.#init.trusted()).tokens
+  }
+
+  #decide(peer: string, { token: proof, certificate, role, network }: Hello, nowMs: number): Decision {
+    const lasting = (outcome: Decision['outcome']): Decision => ({ outcome, untilMs: Infinity })
+    if (proof !== undefined) {
+      const token = this.tokenWithKey(proof.key)
+      if (token instanceof CallError) return lasting(token)
+      if (!isTokenProven(proof, network, peer))
+        return lasting(
+          this.#refusal('The proof of the token is not signed for this caller: connect with the secret of the token.')
+        )
+      return { outcome: { caller: `token:${token.name}:${peer}`, token }, untilMs: Date.parse(token.expires) }
+    }
+    // A peer that was declared gone is not revoked, so it may call in any epoch.
+    const admission = this.#init.judge({ peer, epoch: Infinity, certificate })
+    // Certificates are valid from their signing. Checking that time would only lock members out of a peer whose clock is behind.
+    if (admission.by === 'certificate' && nowMs < admission.untilMs)
+      return { outcome: { caller: peer }, untilMs: admission.untilMs }
+    if (this.#init.isPublic) return lasting({ caller: `public:${peer}` })
+    if (role === 'client')
+      return lasting(
+        this.#refusal(
+          'Only members and clients with a token may call this peer: ask for a ticket from `instar service token create <name> --ticket`.'
+        )
+      )
+    const reason =
+      admission.by === 'nothing' ? admission.reason : `its certificate expired at ${toIsoTime(admission.untilMs)}`
+    return lasting(
+      this.#refusal(`The calling peer is not admitted (${reason}): \`instar status\` at that peer says what to do.`)
+    )
+  }
+
+  #ifValid(listed: Listed | undefined): Token | CallError {
+    if (listed === undefined)
+      return this.#refusal(
+        this.#init.trusted().admission === undefined
+          ? 'No token is valid, because the admission keys were replaced: their holders must run `instar network renew --role admission`.'
+          : 'The token is unknown to this peer, or was revoked: ask for a new one from `instar service token create`.'
+      )
+    const { token, expiresMs } = listed
+    if (this.#init.wallMs() < expiresMs) return token
+    return this.#refusal(
+      `The token ${token.name} expired at ${token.expires}: \`instar service token renew ${token.name}\` extends it.`
+    )
+  }
+
+  /** A peer that is still joining cannot judge any caller, so it asks for a retry. */
+  #refusal(message: string): CallError {
+    const { admission, lapsed } = this.#init.trusted()
+    return admission === undefined && lapsed.admissions.length === 0
+      ? new CallError('NotYet', { message: 'This peer does not know yet who may call it.', retryAfterMs: 200 })
+      : new CallError('NotAdmitted', { message })
+  }
+
+  #tokens() {
+    const trusted = this.#init.trusted()
+    if (this.#listed?.trusted !== trusted) {
+      const tokens = [...admissionOf(trusted).tokens.values()]
+      const byKey = new Map(tokens.map(token => [token.key, { token, expiresMs: Date.parse(token.expires) }]))
+      this.#listed = { trusted, byKey, bySecretHash: new Map() }
+    }
+    return this.#listed
+  }
+}
+
+interface Listed {
+  readonly token: Token
+  readonly expiresMs: number
+}

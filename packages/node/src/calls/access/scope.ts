@@ -1,0 +1,103 @@
+import { CallError, scopeWords, type Token } from '@instar/core'
+import type { CallHeader } from '@instar/rpc'
+import { contractMethod, decodeValue, openSessionMethod, toHttpRequest } from '@instar/simulator-runtime/codec'
+import type { FacadeDescription } from '@instar/simulator-runtime/host'
+import { ContractRoutes, type RoutedMethod } from './contract-routes.js'
+
+// Decides what a token may call. The peer checks this before the call reaches the host process or the program.
+
+/** The parts of an HTTP request that a program's router reads. */
+interface Request {
+  readonly verb: string
+  readonly url: string
+  readonly path: string
+  readonly headers: object
+}
+
+/** The HTTP verbs that change nothing. */
+export const safeVerbs: ReadonlySet<string> = new Set(['GET', 'HEAD', 'OPTIONS'])
+
+/** Whether a token may call a method. A request that matches no method of the contract has no name. */
+export function allows({ scope, methods }: Token, name: string | undefined, isQuery: boolean): boolean {
+  return scope === 'write' || (scope === 'read' && isQuery) || (name !== undefined && methods?.includes(name) === true)
+}
+
+/** @throws CallError NotAdmitted if the token is for another class */
+export function assertClass(token: Token, className: string): void {
+  if (token.class !== undefined && token.class !== className) throw outOfScope(token)
+}
+
+/** Checks that a token allows an HTTP request. @throws CallError NotAdmitted */
+export function assertRequestInScope(
+  token: Token,
+  request: Request,
+  { className, method, contract }: { className: string; method: RoutedMethod | undefined; contract: ContractRoutes },
+  isWebSocket: boolean
+): void {
+  assertClass(token, className)
+  if (token.scope === 'write') return
+  // The messages of a WebSocket can change the state.
+  const isQuery = !isWebSocket && (method === undefined ? safeVerbs.has(request.verb) : method.kind === 'query')
+  if (!allows(token, method?.name, isQuery)) throw outOfScope(token)
+  assertUnambiguous(token, request, contract, method)
+}
+
+/**
+ * Checks that a token allows a call over libp2p.
+ *
+ * @param facade the description of the called version, or undefined if no host has served it yet
+ * @throws CallError NotAdmitted, InvalidInput, Upgrading
+ */
+export function assertCallInScope(
+  token: Token,
+  header: CallHeader,
+  args: Uint8Array,
+  facade: FacadeDescription | undefined
+): void {
+  assertClass(token, header.className)
+  if (token.scope === 'write' || header.method === contractMethod || header.method === openSessionMethod) return
+  if (facade === undefined)
+    throw new CallError('Upgrading', { message: 'The service is starting at this peer.', retryAfterMs: 100 })
+  const contract = ContractRoutes.of(facade)
+  const method = contract.methods.find(({ name }) => name === header.method)
+  if (!allows(token, header.method, method?.kind === 'query')) throw outOfScope(token)
+  // The arguments of a route become a URL, so they could select another route of the program.
+  if (method?.http !== undefined) assertUnambiguous(token, requestOf(method.http, args), contract, method)
+}
+
+function requestOf(route: NonNullable<RoutedMethod['http']>, args: Uint8Array): Request {
+  try {
+    const [argument] = decodeValue(args) as readonly object[]
+    const { verb, url } = toHttpRequest(route, { ...argument, body: undefined })
+    return { verb, url, path: url.split('?', 1)[0] ?? '', headers: {} }
+  } catch {
+    throw new CallError('InvalidInput', { message: `The arguments do not fit the route ${route.verb} ${route.path}.` })
+  }
+}
+
+/** Matches paths that web frameworks interpret differently: dot segments, encoded separators, control characters and double encoding. */
+const ambiguousPath = /\/(\.|%2e){1,2}(\/|$)|[\\;]|%(2f|5c|3b|[01]|25[\da-f]{2})/i
+/** Headers that let a caller override the HTTP method or the path in some web frameworks. */
+const overridingHeader = /^x.((http.)?method(.override)?|(original|rewrite).ur[il])$/
+
+/** Refuses a request that the program's own router could send to a route outside the token's scope. */
+function assertUnambiguous(
+  { name }: Token,
+  { verb, url, path, headers }: Request,
+  contract: ContractRoutes,
+  method: RoutedMethod | undefined
+): void {
+  if (
+    ambiguousPath.test(path) ||
+    contract.findLoosely(verb, path) !== method ||
+    Object.keys(headers).some(each => overridingHeader.test(each)) ||
+    (url !== path && new URLSearchParams(url.slice(path.length)).has('_method'))
+  )
+    throw new CallError('NotAdmitted', {
+      message: `The token ${name} is limited to some methods, and this request could be mistaken for a call of another method. Send a plain path, and override neither method nor URL.`
+    })
+}
+
+function outOfScope(token: Token): CallError {
+  return new CallError('NotAdmitted', { message: `The token ${token.name} can only call ${scopeWords(token)}.` })
+}

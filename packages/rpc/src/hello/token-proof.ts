@@ -1,0 +1,49 @@
+import { createPrivateKey, createPublicKey, randomBytes, sign, verify, type KeyObject } from 'node:crypto'
+import { InstarError, tokenPrefix, tokenSecretPattern } from '@instar/core'
+
+// A token's secret is the seed of an Ed25519 key. A libp2p client never sends the secret: it signs its own peer id with it. Noise has
+// authenticated that id, so a peer that sees the proof cannot use it to call other peers.
+
+/** The proof that a client holds the secret of a token. Both fields are hexadecimal. */
+export interface TokenProof {
+  readonly key: string
+  readonly signature: string
+}
+
+/** Creates the secret of a new token. */
+export function createTokenSecret(): string {
+  return `${tokenPrefix}${randomBytes(32).toString('base64url')}`
+}
+
+/** Returns the public key by which the admission document lists the token with this secret. @throws InstarError BadInput */
+export function tokenKeyOf(secret: string): string {
+  const { x = '' } = privateKeyOf(secret).export({ format: 'jwk' })
+  return Buffer.from(x, 'base64url').toString('hex')
+}
+
+/** Creates a proof that is valid only for the client with this peer id. @throws InstarError BadInput */
+export function proveToken(secret: string, network: string, client: string): TokenProof {
+  const signature = sign(undefined, signedText(network, client), privateKeyOf(secret))
+  return { key: tokenKeyOf(secret), signature: signature.toString('hex') }
+}
+
+/** Whether a proof belongs to the client with this authenticated peer id. */
+export function isTokenProven({ key, signature }: TokenProof, network: string, client: string): boolean {
+  const x = Buffer.from(key, 'hex').toString('base64url')
+  const publicKey = createPublicKey({ format: 'jwk', key: { kty: 'OKP', crv: 'Ed25519', x } })
+  return verify(undefined, signedText(network, client), publicKey, Buffer.from(signature, 'hex'))
+}
+
+function signedText(network: string, client: string): Uint8Array {
+  return Buffer.from(`/instar/token-proof/1\n${network}\n${client}`)
+}
+
+/** The bytes that precede an Ed25519 seed in PKCS#8 (RFC 8410). */
+const pkcs8Prefix = Buffer.from('302e020100300506032b657004220420', 'hex')
+
+function privateKeyOf(secret: string): KeyObject {
+  if (!tokenSecretPattern.test(secret))
+    throw new InstarError('BadInput', `A token has 50 characters and begins with "${tokenPrefix}": copy all of it.`)
+  const seed = Buffer.from(secret.slice(tokenPrefix.length), 'base64url')
+  return createPrivateKey({ format: 'der', type: 'pkcs8', key: Buffer.concat([pkcs8Prefix, seed]) })
+}
