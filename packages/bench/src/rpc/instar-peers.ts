@@ -1,3 +1,4 @@
+import { encodeTicket, parseTicket } from '@instar/core'
 import { createLocalNetwork, type LocalNetwork, type LocalPeer } from '@instar/local-network'
 import { fixture } from '../fixture.js'
 
@@ -6,8 +7,9 @@ import { fixture } from '../fixture.js'
  * - `chain` has eight simulation objects that pass calls on.
  * - `twin` keeps a second complete state for another version, and runs every command on both states.
  * - `disk` writes every command to the disk before it answers. The other kinds do not wait for the disk.
+ * - `relayed` is called through a second peer. The measured processor time leaves out that relay.
  */
-export type PeerKind = 'chain' | 'twin' | 'disk'
+export type PeerKind = 'chain' | 'twin' | 'disk' | 'relayed'
 
 interface StartedPeer {
   readonly ticket: string
@@ -18,7 +20,8 @@ interface StartedPeer {
 const kinds: Readonly<Record<PeerKind, { durability: 'os' | 'disk'; upgrade?: string; upgrades: number }>> = {
   chain: { durability: 'os', upgrade: fixture('bench-upgrade'), upgrades: 8 },
   twin: { durability: 'os', upgrade: fixture('bench-twin'), upgrades: 1 },
-  disk: { durability: 'disk', upgrades: 0 }
+  disk: { durability: 'disk', upgrades: 0 },
+  relayed: { durability: 'os', upgrades: 0 }
 }
 
 /** Starts single-peer networks. The object serves version 1, and a call to version n passes through n − 1 simulation objects. */
@@ -52,6 +55,7 @@ export class InstarPeers {
     const network = await createLocalNetwork({ classes: [fixture('bench-class')], durability })
     this.#networks.push(network)
     this.#signal.throwIfAborted()
+    if (kind === 'relayed') return startBehindRelay(network)
     const [peer] = await network.startPeers([kind])
     if (peer?.pid === undefined) throw new Error('the peer ended right after its start')
     for (let version = 2; upgrade !== undefined && version < upgrades + 2; version++) {
@@ -66,5 +70,19 @@ export class InstarPeers {
     // This upgrade waits for an approval that never comes. So the peer keeps answering the new version's calls through simulation objects.
     await network.upgrade(peer, { modules: [module], schedule: 'manual' })
     await peer.until(`serves version ${version}`, ({ served }) => served?.[1] === version)
+  }
+}
+
+async function startBehindRelay(network: LocalNetwork): Promise<StartedPeer> {
+  // An announced name makes a peer a relay. The client uses the relay's real port, which is known only after the start.
+  const [relay, peer] = [network.addPeer('relay'), network.addPeer('relayed')]
+  await relay.start({ words: ['--announce', '/dns4/localhost/tcp/1', '--relay', 'mbits=100000'] })
+  await peer.start()
+  await peer.until('has a relay', ({ reach, served }) => reach?.relays.length === 1 && served !== undefined)
+  const addresses = [`${relay.addresses.at(-1)}/p2p-circuit/p2p/${peer.id}`]
+  return {
+    ticket: encodeTicket({ ...parseTicket(await network.ticket()), addresses }),
+    peer: peer.id,
+    pid: peer.pid ?? 0
   }
 }

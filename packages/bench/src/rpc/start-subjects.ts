@@ -20,6 +20,7 @@ export interface Subjects {
 /** Display names of the RPC implementations that serve as baselines. */
 export const grpcName = 'grpc-js'
 export const bareName = 'Instar without versions, query'
+export const directName = 'Instar, query'
 
 type SubjectPlan =
   | { readonly name: string; readonly served: ServedKind }
@@ -37,7 +38,8 @@ export const subjectPlans: readonly SubjectPlan[] = [
   { name: grpcName, served: 'grpc' },
   { name: 'HTTP/2', served: 'http2' },
   { name: bareName, served: 'bare' },
-  { name: 'Instar, query', peer: 'chain', method: 'echo', version: 1 },
+  { name: directName, peer: 'chain', method: 'echo', version: 1 },
+  { name: 'Instar, query, relayed', peer: 'relayed', method: 'echo', version: 1 },
   { name: 'Instar, query, 1 hop', peer: 'chain', method: 'echo', version: 2 },
   { name: 'Instar, query, 8 hops', peer: 'chain', method: 'echo', version: 9 },
   { name: 'Instar, command (os)', peer: 'chain', method: 'write', version: 1 },

@@ -3,7 +3,15 @@ import { compare } from '../measurement/measurement.js'
 import { importFrom, ofOtherBuild } from '../other-build.js'
 import type { Suite } from '../suite.js'
 import { loads, loadUnits, type Load } from '../measurement/load.js'
-import { bareName, grpcName, startSubjects, subjectPlans, type Subject, type Subjects } from './start-subjects.js'
+import {
+  bareName,
+  directName,
+  grpcName,
+  startSubjects,
+  subjectPlans,
+  type Subject,
+  type Subjects
+} from './start-subjects.js'
 
 const runsDefault = 5
 const durationMs = { full: 1_000, quick: 200 }
@@ -61,7 +69,7 @@ export const rpcSuite: Suite = {
           }
         )
         const units = unitsOf(samples.values())
-        compare({ suite: 'rpc', samples, units, baselines: [grpcName, bareName], caseOf }).forEach(report)
+        compare({ suite: 'rpc', samples, units, baselines: [grpcName, bareName, directName], caseOf }).forEach(report)
       }
     } finally {
       progress('stopping')
