@@ -59,13 +59,19 @@ export async function call(from: LocalPeer, to: LocalPeer, method: string, ...ar
   return (await from.control.call({ peer: to.id, method, args, version: 1, timeoutMs: 60_000 })).result
 }
 
-/** Deposits 1 at each peer, from a client on this machine. Returns the balances. */
-export async function depositFrom(machine: Machine, peers: readonly LocalPeer[]): Promise<unknown> {
+/** Deposits 1 at each peer, from a client on this machine, and returns the balances. The client ends when they reach `awaited`. */
+export async function depositFrom(
+  machine: Machine,
+  peers: readonly LocalPeer[],
+  awaited = -Infinity
+): Promise<unknown> {
   const script = `
     const [ticket, ...peers] = process.argv.slice(1)
     const client = await (await import('@instar/client')).connect({ ticket })
     const call = { className: 'Branch', version: 1, method: 'deposit', args: [1], deadlineMs: 60_000 }
     console.log(JSON.stringify(await Promise.all(peers.map(peer => client.call(peer, call)))))
+    const balanceOf = peer => client.call(peer, { ...call, method: 'balance', args: [] })
+    for (const peer of peers) while ((await balanceOf(peer)) < ${awaited}) await new Promise(resolve => setTimeout(resolve, 200))
     await client.close()`
   return JSON.parse(
     await machine.node('--input-type=module', '-e', script, await network.clientTicket(), ...peers.map(({ id }) => id))

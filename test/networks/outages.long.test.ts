@@ -3,7 +3,17 @@ import { expect, test } from 'vitest'
 import { needsLab, routerKinds } from '../fixtures/lab/lab.js'
 import { fixtureModule } from '../fixtures/modules.js'
 import { network } from '../fixtures/network.js'
-import { call, instarAt, onPort4001, startHome, startOn, startServer, untilRelays, untilRunning } from './homes.js'
+import {
+  call,
+  depositFrom,
+  instarAt,
+  onPort4001,
+  startHome,
+  startOn,
+  startServer,
+  untilRelays,
+  untilRunning
+} from './homes.js'
 
 /** Returns the seconds until a call arrives. The times in this file come from timers, not from the speed of the machine. */
 async function secondsUntilCall(from: LocalPeer, to: LocalPeer, after: string): Promise<number> {
@@ -42,11 +52,16 @@ test.for(routerKinds)(
     anna.home.changeAddress()
     expect(await secondsUntilCall(ben, anna, 'a new outer address')).toBeLessThan(30)
 
+    const client = depositFrom(await lab.addServer(), [anna], 2)
+    await expect.poll(() => call(ben, anna, 'balance'), { timeout: 60_000 }).toBe(1)
     await startOn(await lab.addServer(), ...onPort4001)
     await Promise.all([untilRelays(anna, 2), untilRelays(ben, 2)])
     await call(ben, anna, 'balance')
     machine.line.cut()
     expect(await secondsUntilCall(ben, anna, 'the loss of one relay')).toBeLessThan(30)
+    // The client changes to the other relay too, without a failed call.
+    await call(ben, anna, 'deposit', 1)
+    expect(await client).toEqual([1])
   }
 )
 
