@@ -8,8 +8,8 @@ export const addressesPerPeerMax = 8
 const addressCharactersMax = 256
 const backoffFirstMs = 1000
 const backoffMaxMs = 60_000
-/** Members are dialled more often, so that a peer reconnects within seconds when its link returns. */
-const memberBackoffMaxMs = 4000
+/** Members are redialled soon, so that a peer reconnects quickly when its link returns. `Neighbours` limits the total rate. */
+const memberBackoffMaxMs = 1000
 
 /** A known peer. Its `addresses` are those that it has reported itself. */
 interface Entry extends KnownPeer {

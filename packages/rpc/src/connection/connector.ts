@@ -46,9 +46,14 @@ interface Attempt {
 export class Connector {
   readonly #node: Libp2p
   readonly #attempts = new Map<string, Attempt>()
+  /** Each running race checks for its connection whenever a connection opens. */
+  readonly #races = new Set<() => void>()
 
   constructor(node: Libp2p) {
     this.#node = node
+    node.addEventListener('connection:open', () => {
+      for (const check of this.#races) queueMicrotask(check)
+    })
   }
 
   /** Returns the best open connection to a peer: a direct one if possible, and the newest, because an older one may have died unnoticed. */
@@ -75,6 +80,13 @@ export class Connector {
 
   async #race(addresses: readonly string[], existing: () => Connection | undefined): Promise<Connection> {
     const won = Promise.withResolvers<Connection>()
+    // The peer may connect from its side while a silent address is still awaited.
+    const check = (): void => {
+      const found = existing()
+      if (found !== undefined) won.resolve(found)
+    }
+    check()
+    this.#races.add(check)
     const outcomes: Array<Attempt['outcome']> = []
     for (const address of addresses) {
       if (existing() !== undefined) break
@@ -85,11 +97,10 @@ export class Connector {
       await allow(headStartMs.silent)
       if (attempt.isAnswering()) await allow(headStartMs.answering)
     }
-    const first = existing() ?? (await Promise.race([won.promise, Promise.all(outcomes)]))
-    if (!Array.isArray(first)) return first
-    const inbound = existing()
-    if (inbound === undefined) throw new DialFailure(first.filter(each => 'error' in each))
-    return inbound
+    const first = await Promise.race([won.promise, Promise.all(outcomes)])
+    this.#races.delete(check)
+    if (Array.isArray(first)) throw new DialFailure(first.filter(each => 'error' in each))
+    return first
   }
 
   #attempt(address: string): Attempt {
