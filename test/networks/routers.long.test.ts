@@ -95,10 +95,12 @@ test.for(['router', 'relay'])(
   async shared => {
     const { lab, server } = await startServer()
     const one = await lab.addHome('random')
+    const machines = []
     for (let i = 0; i < 20; i++) {
       const home = shared === 'router' ? one : await lab.addHome(routerKinds[i % 2])
-      await startOn(await home.addMachine())
+      machines.push(await home.addMachine())
     }
+    while (machines.length > 0) await Promise.all(machines.splice(0, 5).map(each => startOn(each)))
     const peers = network.peers.slice(1)
     for (const peer of peers) await untilRelays(peer, 1)
     expect(await depositFrom(await lab.addServer(), peers)).toEqual(peers.map(() => 1))

@@ -81,7 +81,7 @@ async function startBehindRelay(network: LocalNetwork): Promise<StartedPeer> {
   await peer.until('has a relay', ({ reach, served }) => reach?.relays.length === 1 && served !== undefined)
   const addresses = [`${relay.addresses.at(-1)}/p2p-circuit/p2p/${peer.id}`]
   return {
-    ticket: encodeTicket({ ...parseTicket(await network.ticket()), addresses }),
+    ticket: encodeTicket({ ...parseTicket(await network.clientTicket()), addresses }),
     peer: peer.id,
     pid: peer.pid ?? 0
   }
