@@ -5,7 +5,8 @@ import type { KnownPeer } from '../store/store.js'
 const peersMax = 1000
 /** How many addresses of one peer are kept from one source, and passed on. */
 export const addressesPerPeerMax = 8
-const addressCharactersMax = 256
+/** Measured as JSON, where one character can take six bytes. Otherwise a stranger's addresses could overfill this peer's hello. */
+const addressBytesMax = 256
 const backoffFirstMs = 1000
 const backoffMaxMs = 60_000
 /** Members are redialled soon, so that a peer reconnects quickly when its link returns. `Neighbours` limits the total rate. */
@@ -200,7 +201,7 @@ export class AddressBook {
 
 /** Returns the peer id in an address. Undefined if the address cannot be dialled or names no peer. */
 export function peerOf(address: string): string | undefined {
-  if (address.length > addressCharactersMax) return undefined
+  if (Buffer.byteLength(JSON.stringify(address)) > addressBytesMax) return undefined
   try {
     const components = multiaddr(address).getComponents()
     if (!components.some(each => each.name === 'tcp')) return undefined

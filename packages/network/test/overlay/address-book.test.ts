@@ -21,6 +21,16 @@ it('keeps all addresses that others reported for a peer, until the peer reports 
   expect(book.addressesOf(peer)).toEqual([at(3)])
 })
 
+it.each(['\u0001', '"', '語'])('drops an address whose characters %j would overfill a hello', character => {
+  const book = new AddressBook(
+    'self',
+    () => 0,
+    () => 0
+  )
+  book.meet(peer, [`/dns4/${character.repeat(180)}/tcp/1`, at(1)])
+  expect(book.sample(1)).toMatchObject([{ addresses: [at(1)] }])
+})
+
 it('a peer counts as lost after it has disconnected and a dial has failed, until it is reached again', () => {
   let nowMs = 0
   const book = new AddressBook(
