@@ -131,6 +131,11 @@ test('a member can call as soon as it has started and until it is revoked, and q
   await expect
     .poll(async () => (await run('service outbox --json --data guest')).out, patiently)
     .toContain('NotAdmitted')
+  const client = await network.client()
+  const isGuestMember = () => client.peers().find(({ peer }) => peer === guest.id)?.isMember
+  await client.hello(guest.id)
+  expect(isGuestMember()).toBe(false)
   await sign(`member admit ${guest.id}`)
+  await expect.poll(isGuestMember, patiently).toBe(true)
   await expect.poll(() => callFrom(one, one, 'guests'), patiently).toEqual([member.id, guest.id])
 })

@@ -4,6 +4,7 @@ const addressesPerPeerMax = 8
 /** A bounded store of peer addresses, learned from tickets and from other peers. Addresses are unverified until the client connects. */
 export class AddressBook {
   readonly #book = new Map<string, string[]>()
+  readonly #members = new Set<string>()
 
   /** Adds a multiaddr and returns its peer id, or undefined if the multiaddr does not end in `/p2p/<peer id>`. */
   learn(address: string): string | undefined {
@@ -18,6 +19,15 @@ export class AddressBook {
       known.length = Math.min(known.length, addressesPerPeerMax)
     }
     return peer
+  }
+
+  /** Records that the ticket or a member has named this known peer as a member. */
+  admit(peer: string): void {
+    if (this.#book.has(peer)) this.#members.add(peer)
+  }
+
+  isMember(peer: string): boolean {
+    return this.#members.has(peer)
   }
 
   of(peer: string): readonly string[] {

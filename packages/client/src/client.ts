@@ -61,6 +61,8 @@ export interface KnownPeer {
   readonly peer: string
   readonly addresses: readonly string[]
   readonly connected: boolean
+  /** Whether the ticket or a member has named the peer as a member. */
+  readonly isMember: boolean
   /** The peer's latest handshake message, if the client is connected to the peer. */
   readonly hello?: Hello
 }
@@ -140,7 +142,7 @@ export class Client {
   }
 
   /**
-   * Returns a typed stub that sends each call to any live peer that serves the version. If that peer fails, the client tries another peer.
+   * Returns a typed stub that sends each call to any live member that serves the version. If that peer fails, the client tries another peer.
    * It does not do so for a command that may already have run.
    *
    * Each peer has its own state, so commands and flows are available only if they are marked `anyPeer`. All queries are available. Calling
@@ -184,7 +186,13 @@ export class Client {
   peers(): readonly KnownPeer[] {
     return this.#book.peers.map(peer => {
       const live = this.#pool.peek(peer)
-      return { peer, addresses: this.#book.of(peer), connected: live !== undefined, ...defined({ hello: live?.hello }) }
+      return {
+        peer,
+        addresses: this.#book.of(peer),
+        connected: live !== undefined,
+        isMember: this.#book.isMember(peer),
+        ...defined({ hello: live?.hello })
+      }
     })
   }
 
@@ -209,10 +217,10 @@ export class Client {
       hello: this.#hello,
       name: peer,
       signal,
-      onUpdate: hello => this.#learn(hello),
+      onUpdate: hello => this.#learn(peer, hello),
       ...defined({ limits: this.#options.limits })
     })
-    this.#learn(greeted.hello)
+    this.#learn(peer, greeted.hello)
     return greeted
   }
 
@@ -223,8 +231,13 @@ export class Client {
     return others.slice(0, guessesMax).map(relay => relayedAddress(relay, peer))
   }
 
-  #learn({ addresses = [] }: Hello): void {
-    for (const address of addresses) this.#book.learn(address)
+  /** Anyone can connect to a peer and claim to serve a class. So the client believes only members about other peers. */
+  #learn(from: string, { addresses = [], strangers = [] }: Hello): void {
+    if (!this.#book.isMember(from)) return
+    for (const address of addresses) {
+      const peer = this.#book.learn(address)
+      if (peer !== undefined && !strangers.includes(peer)) this.#book.admit(peer)
+    }
   }
 
   #reconnect(): void {
@@ -240,6 +253,7 @@ export class Client {
     const peers = addresses.map(address => {
       const peer = this.#book.learn(address)
       if (peer === undefined) throw new InstarError('BadInput', `${address} does not end in /p2p/<peer id>.`)
+      this.#book.admit(peer)
       return peer
     })
     const timeout = AbortSignal.timeout(this.#timeouts.connectMs)
@@ -272,7 +286,9 @@ export class Client {
    * @throws CallError Unreachable if no peer is known
    */
   #candidates(className: string, version: number): readonly string[] {
-    const all = this.#book.peers.map(peer => ({ peer, hello: this.#pool.peek(peer)?.hello }))
+    const all = this.#book.peers
+      .filter(peer => this.#book.isMember(peer))
+      .map(peer => ({ peer, hello: this.#pool.peek(peer)?.hello }))
     const ofClass = all.filter(each => each.hello?.class === undefined || each.hello.class === className)
     const serving = ofClass.filter(
       ({ hello }) => hello?.served !== undefined && hello.served[0] <= version && version <= hello.served[1]

@@ -141,6 +141,17 @@ describe('a client', () => {
 })
 
 describe('a call that any live peer may answer', () => {
+  it('goes neither to a stranger nor to a peer that only a stranger names', async () => {
+    const accomplice = await peer()
+    const [stranger, member] = [await peer({ addresses: [accomplice.address] }), await peer()]
+    const first = await peer({ addresses: [stranger.address, member.address], strangers: [stranger.peerId] })
+    const client = await clientOf([first])
+    for (const { address } of [stranger, member, accomplice]) await client.hello(address)
+    const set = client.any(contract, { version: 1 })
+    for (let i = 0; i < 4; i++) await set.contains(i)
+    expect([first, member, stranger, accomplice].map(each => each.executed.length)).toEqual([2, 2, 0, 0])
+  })
+
   it('rotates among the peers that serve the version', async () => {
     const peers = [await peer({ served: [1, 1] }), await peer({ served: [1, 2] }), await peer({ served: [2, 2] })]
     const client = await clientOf(peers)

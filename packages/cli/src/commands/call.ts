@@ -122,16 +122,20 @@ async function readTicket(file: string, io: Io): Promise<string> {
   })
 }
 
-/** Returns the first reachable peer that fits the options. Each peer has its own state, so the order is that of the ticket. */
+/** Returns the first reachable member that fits the options. Each peer has its own state, so the order is that of the ticket. */
 async function choosePeer(client: Client, options: Options): Promise<{ peer: string; running: number | undefined }> {
   const ending = options.peer?.replace(/^…/, '') ?? ''
   const signal = AbortSignal.timeout(options.timeout)
-  for (const { peer } of client.peers().filter(each => each.peer.endsWith(ending))) {
+  const fitting = client.peers().filter(({ peer, isMember }) => (isMember ? peer.endsWith(ending) : peer === ending))
+  for (const { peer } of fitting) {
     // If this peer cannot be reached, the next one may fit.
     const hello = await client.hello(peer, { signal }).catch(() => undefined)
     if (hello !== undefined && (options.class ?? hello.class) === hello.class) return { peer, running: hello.running }
   }
-  const known = client.peers().map(({ peer }) => shortPeer(peer))
+  const known = client
+    .peers()
+    .filter(({ isMember }) => isMember)
+    .map(({ peer }) => shortPeer(peer))
   throw new InstarError(
     'Unreachable',
     `No reachable peer fits --peer and --class. A client knows peers only by their ids: ${known.join(', ')}.`

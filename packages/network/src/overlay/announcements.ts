@@ -59,7 +59,7 @@ export interface AnnouncementsInit extends Pick<
   readonly random?: () => number
   /** Decides whether the author of an announcement is an admitted peer, and why (R21). */
   readonly judge: (announcer: Announcer) => Admission
-  /** The peers in the operator's bootstrap list. They are trusted to relay announcements even without a certificate. */
+  /** The peers in the operator's bootstrap list. */
   readonly namedPeers: ReadonlySet<string>
   /** Runs for each new announcement from a peer, and for each announcement restored at startup. */
   onAnnouncement(statement: Announcement): void

@@ -1,4 +1,4 @@
-import { defined, messageOf, unlessAborted } from '@instar/core'
+import { defined, messageOf, shortPeer, unlessAborted } from '@instar/core'
 import {
   Connector,
   DialFailure,
@@ -139,7 +139,7 @@ export class Overlay {
 
   /** Returns the addresses for a ticket: those of this peer, and those of a few admitted neighbours, public ones first. */
   ticketAddresses(): readonly string[] {
-    const members = this.#admittedNeighbours()
+    const members = this.admittedNeighbours()
     // A peer prints a ticket at its start, before it has neighbours.
     const peers = members.length > 0 ? members : this.#init.bootstrap.flatMap(address => peerOf(address) ?? [])
     const others = widestFirst(peers.flatMap(peer => this.#book.vettedAddressesOf(peer))).filter(isBeyondMachine)
@@ -163,6 +163,10 @@ export class Overlay {
 
   neighbours(): ReadonlySet<string> {
     return this.#neighbourIds
+  }
+
+  admittedNeighbours(): string[] {
+    return [...this.#neighbourIds].filter(peer => this.#isAdmitted(peer))
   }
 
   contacts(): Contacts {
@@ -232,7 +236,7 @@ export class Overlay {
       const connection = await unlessAborted(this.#connectTo(peer), bounded)
       return await connection.newStream(protocol, { signal: bounded })
     } catch (thrown) {
-      throw unreachable(`peer ${peer}`, thrown)
+      throw unreachable(`peer ${shortPeer(peer)}`, thrown)
     }
   }
 
@@ -249,7 +253,7 @@ export class Overlay {
       const connections = this.#node.getConnections(peerIdFromString(peer)).filter(({ status }) => status === 'open')
       return await Promise.all(connections.map(each => each.newStream(protocol, { signal: boundedBy(signal) })))
     } catch (thrown) {
-      throw unreachable(`peer ${peer}`, thrown)
+      throw unreachable(`peer ${shortPeer(peer)}`, thrown)
     }
   }
 
@@ -341,12 +345,8 @@ export class Overlay {
     return this.#init.isAdmitted?.(peer) !== false
   }
 
-  #admittedNeighbours(): string[] {
-    return [...this.#neighbourIds].filter(peer => this.#isAdmitted(peer))
-  }
-
   #relayCandidates(): Connection[] {
-    return this.#admittedNeighbours()
+    return this.admittedNeighbours()
       .filter(peer => this.#book.addressesOf(peer).some(isBeyondMachine))
       .flatMap(peer => this.#connector.best(peer) ?? [])
       .filter(({ direct }) => direct)

@@ -1,6 +1,7 @@
-import { defined, chainIdPrefix, classAt, floorOf } from '@instar/core'
+import { defined, chainIdPrefix, classAt, floorOf, isAdmittedPeer } from '@instar/core'
 import type { Overlay } from '@instar/network'
 import { helloAddressesMax, helloVersionsMax, widestFirst, type Hello } from '@instar/rpc'
+import { readNow } from '../clock.js'
 import type { Engine } from '../engine/engine.js'
 import { instarVersion } from '../version.js'
 
@@ -15,7 +16,10 @@ export function helloOf(
 ): Hello {
   const { state } = engine
   const { entries, served } = engine.routes()
-  const others = widestFirst(overlay.knownPeers(helloAddressesMax).flatMap(peer => peer.addresses))
+  const { members = [], strangers = [] } = Object.groupBy(overlay.knownPeers(helloAddressesMax), ({ peer }) =>
+    isAdmittedPeer(state, peer, readNow()) ? 'members' : 'strangers'
+  )
+  const others = [members, strangers].flatMap(peers => widestFirst(peers.flatMap(peer => peer.addresses)))
   return {
     format: { min: 1, max: 1 },
     network,
@@ -33,6 +37,7 @@ export function helloOf(
       .slice(-helloVersionsMax)
       .map(({ version }) => [version, chainIdPrefix(state.log, version) ?? ''] as [number, string]),
     addresses: [...overlay.addresses(), ...others].slice(0, helloAddressesMax),
+    strangers: strangers.map(({ peer }) => peer),
     instar: instarVersion
   }
 }

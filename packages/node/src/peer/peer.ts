@@ -177,7 +177,7 @@ export class Peer {
   }
 
   #followNeighbours(): void {
-    const { overlay, engine, rpc } = this.#parts
+    const { overlay, engine, rpc, events } = this.#parts
     const report = (): void => {
       if (!this.#stopping.signal.aborted) engine.input({ fact: 'neighbours', peers: [...overlay.neighbours()] })
     }
@@ -187,6 +187,14 @@ export class Peer {
     // Clients learn the addresses of peers only from the hello.
     overlay.on('neighbour', () => rpc.addressesChanged())
     overlay.on('moved', () => rpc.addressesChanged())
+    // The hello also says which peers are members, and a new neighbour's certificate arrives after its address.
+    let members = ''
+    events.on('announcement', ({ peer }) => {
+      if (!overlay.neighbours().has(peer)) return
+      const before = members
+      members = overlay.admittedNeighbours().join()
+      if (members !== before) rpc.addressesChanged()
+    })
   }
 
   /** Gives the core its journal and the version of the state on disk. @throws InstarError StateDamaged */

@@ -13,7 +13,8 @@ import * as z from 'zod'
 import type { CallHandler } from '../channel/calls.js'
 import { Channel, type ChannelEnd, type ChannelInit } from '../channel/channel.js'
 
-const helloBytesMax = 16 * 1024
+/** Enough for the largest certificate with full lists of versions, addresses and strangers. */
+const helloBytesMax = 20 * 1024
 export const helloVersionsMax = 64
 export const helloAddressesMax = 32
 
@@ -44,6 +45,8 @@ const helloSchema = z.object({
   heads: z.json().optional(),
   /** Addresses of other peers, so that a client can discover peers that are not listed in its ticket. */
   addresses: z.array(z.string().max(256)).max(helloAddressesMax).optional(),
+  /** The peers in `addresses` that the sender does not know as members. A client calls them only by their id. */
+  strangers: z.array(z.string().max(128)).max(helloAddressesMax).optional(),
   instar: z.string().max(40)
 })
 

@@ -190,6 +190,6 @@ export class Rpc {
 }
 
 /** Leaves out the addresses, because every hello contains a new random selection of them. */
-function withoutAddresses({ addresses: _, ...rest }: Hello): string {
+function withoutAddresses({ addresses: _, strangers: __, ...rest }: Hello): string {
   return JSON.stringify(rest)
 }
