@@ -79,7 +79,7 @@ export {
   type ClassUpgrade,
   type Descriptor
 } from './descriptor/descriptor.js'
-export { durationWords, plural, shortPeer, shownCaller, sizeWords } from './words.js'
+export { durationWords, plural, shortPeer, shownCaller, sizeWords, toClause } from './words.js'
 export {
   flawOfProgram,
   flawOfReplicated,

@@ -28,6 +28,11 @@ export function plural(count: number, noun: string): string {
   return `${count} ${noun}${count === 1 ? '' : 's'}`
 }
 
+/** Removes the full stop from the end of a text, so that the text can stand inside a sentence. */
+export function toClause(text: string): string {
+  return text.replace(/\.$/, '')
+}
+
 /** Shortens a peer id to its end, because all ids share a prefix. The command line shows the peer's name in place of this form. */
 export function shortPeer(peer: string): string {
   // A caller with a token, or over HTTP, has a name in place of an id.

@@ -1,5 +1,9 @@
 import { expect, test } from 'vitest'
-import { durationWords, sizeWords } from '../src/words.js'
+import { durationWords, sizeWords, toClause } from '../src/words.js'
+
+test.each(['v1.2 failed.', 'v1.2 failed'])('turns "%s" into a clause without a full stop', text => {
+  expect(toClause(text)).toBe('v1.2 failed')
+})
 
 test.each([
   [0, '0 ms', '0 ms'],

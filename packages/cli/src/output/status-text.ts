@@ -92,11 +92,11 @@ function reachLines({ reach, unreachable = [], peerCounts }: PeerStatus): string
   ]
 }
 
-/** Formats the status line that lists the remaining callers of an old version. */
+/** Formats the status line that lists the latest callers of an old version. */
 function keptLine({ version, callers, callersCount }: PeerStatus['needed'][number]): string {
-  const shown = callers.slice(0, 3).map(({ peer, calls }) => `${shortPeer(peer)} (${calls} calls)`)
+  const shown = callers.slice(0, 3).map(({ peer, calls }) => `${shortPeer(peer)} (${plural(calls, 'call')})`)
   const more = callersCount > shown.length ? ` and ${callersCount - shown.length} more` : ''
-  return `keeps    v${version}, which is still called by ${shown.join(', ')}${more}`
+  return `keeps    v${version}, which was last called by ${shown.join(', ')}${more}`
 }
 
 /** Formats the numbers of peers, for example `5000 known, 12 connected, 3 failing`. It leaves out numbers that are zero. */

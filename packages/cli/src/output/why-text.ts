@@ -1,4 +1,4 @@
-import { durationWords, shortPeer, stateOf } from '@instar/core'
+import { durationWords, shortPeer, stateOf, toClause } from '@instar/core'
 import type { FaultReason, GateReason, Why } from '@instar/node/control'
 import type { Output } from '../io.js'
 import type { Lines } from './lines.js'
@@ -61,7 +61,7 @@ function chainLines({ chain = [] }: GateReason): readonly string[] {
 
 function gateLine(gate: GateReason, output: Output): string {
   const state = gate.open ? output.style('green', 'open') : output.style('yellow', 'closed')
-  const reason = gate.open ? '' : ` ${gate.reason.replace(/\.$/, '')}.`
+  const reason = gate.open ? '' : ` ${toClause(gate.reason)}.`
   const more = gate.waitsForCount > gate.waitsFor.length ? ` and ${gate.waitsForCount - gate.waitsFor.length} more` : ''
   const names = `${gate.waitsFor.map(shortPeer).join(', ')}${more}`
   const peers = gate.waitsFor.length === 0 ? '' : ` ${gate.gate === 'health' ? 'Closed by' : 'Waits for'} ${names}.`

@@ -12,7 +12,8 @@ import {
   plural,
   shortPeer,
   stateOf,
-  phaseWords
+  phaseWords,
+  toClause
 } from '@instar/core'
 import type { NeighbourStatus, PeerStatus } from '@instar/node/control'
 import { withPeer } from '../control/connect.js'
@@ -53,7 +54,7 @@ export function livePeersOf(status: PeerStatus): readonly PeerProgress[] {
 function failureAt({ peer, versions }: PeerProgress, version: number): string | undefined {
   const failed = versions.find(each => each.version === version && reportsFailure(each))
   if (failed === undefined) return undefined
-  return `Version ${version} failed at peer ${shortPeer(peer)}: ${(failed.reason ?? phaseWords(failed.phase)).replace(/\.$/, '')}`
+  return `Version ${version} failed at peer ${shortPeer(peer)}: ${toClause(failed.reason ?? phaseWords(failed.phase))}`
 }
 
 /** Whether a peer is rolling back, and no attempt has failed so far. */

@@ -1,3 +1,4 @@
+import { toClause } from '../words.js'
 import { isFailurePhase, type Phase, phaseWords } from '../phase.js'
 import type { Now } from '../now.js'
 import { newestKnown, type PeerState } from '../state/state.js'
@@ -42,7 +43,7 @@ export function healthGate(state: PeerState, version: number, now: Now): GateSta
     return closed(
       'health',
       '§1',
-      `version ${version} failed here (${phaseWords(own.phase)}): ${cause}; \`instar resume --local ${version}\` tries it again`,
+      `version ${version} failed here (${phaseWords(own.phase)}): ${toClause(cause)}; \`instar resume --local ${version}\` tries it again`,
       [state.config.peer],
       { kind: 'failures' }
     )

@@ -1,3 +1,4 @@
+import { toClause } from '../words.js'
 import { supersederOf } from '../version-log/version-log.js'
 import { conflictAt } from './history.js'
 import { effectivePolicy } from './policy.js'
@@ -53,7 +54,7 @@ export function haltOrForkOf(state: Readonly<PeerState>, version: number): Stop 
   return {
     phase: 'halted',
     rule: '§4',
-    reason: `version ${version} is halted: ${halt.reason}; \`instar resume ${version}\` ends that`
+    reason: `version ${version} is halted: ${toClause(halt.reason)}; \`instar resume ${version}\` ends that`
   }
 }
 

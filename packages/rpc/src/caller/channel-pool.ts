@@ -1,4 +1,4 @@
-import { CallError, messageOf, unlessAborted } from '@instar/core'
+import { CallError, messageOf, shortPeer, unlessAborted } from '@instar/core'
 import type { Greeted } from '../hello/hello.js'
 
 export interface ChannelPoolInit {
@@ -79,7 +79,9 @@ export class ChannelPool {
       this.add(peer, greeted)
       return greeted
     } catch (thrown) {
-      const error = new CallError('Unreachable', { message: `${peer} cannot be reached: ${messageOf(thrown)}` })
+      const error = new CallError('Unreachable', {
+        message: `${shortPeer(peer)} cannot be reached: ${messageOf(thrown)}`
+      })
       error.cause = thrown
       throw error
     }

@@ -1,5 +1,5 @@
 import { isOnSameState, type ClassUpgrade } from '../../descriptor/descriptor.js'
-import { durationWords } from '../../words.js'
+import { durationWords, toClause } from '../../words.js'
 import type { HostPlan } from '../../host-plan/host-plan.js'
 import { loadingGates } from '../../gates/all-gates.js'
 import { classAt, supersederOf, upgradeAt } from '../../version-log/version-log.js'
@@ -99,7 +99,7 @@ function introduce(turn: Turn, progress: VersionProgress): void {
     progress.reason =
       missing?.cause === undefined
         ? 'its bundle is being fetched'
-        : `its bundle could not be fetched: ${missing.cause}; trying other peers`
+        : `its bundle could not be fetched: ${toClause(missing.cause)}; trying other peers`
     if (missing === undefined)
       setPhase(
         turn,
@@ -225,7 +225,7 @@ export function rehearsed(turn: Turn, progress: VersionProgress, outcome: LoadOu
   } else if (!isFinalFailure(turn.state.config.timing, progress.attempt + 1, outcome)) {
     progress.attempt++
     progress.cause = outcome.cause
-    progress.reason = `its rehearsal could not run: ${outcome.cause}; it is retried`
+    progress.reason = `its rehearsal could not run: ${toClause(outcome.cause)}; it is retried`
     progress.retryMonoMs = turn.now.monoMs + backoffMs(turn.state.config.timing, progress.attempt)
   } else {
     failIntroduction(turn, progress.version, outcome.cause)

@@ -1,6 +1,6 @@
 import { healthGate } from '../../gates/health-gate.js'
 import { trustGate } from '../../gates/trust-gate.js'
-import { durationWords } from '../../words.js'
+import { durationWords, toClause } from '../../words.js'
 import type { HostPlan } from '../../host-plan/host-plan.js'
 import { chainIdPrefix, upgradeAt } from '../../version-log/version-log.js'
 import { backoffMs } from '../../config.js'
@@ -44,7 +44,9 @@ export function rehearseBeforeUpgrade(turn: Turn, progress: VersionProgress): st
   const onCopy = 'on a copy of the state'
   if (rehearsal.effect !== undefined) return `testing ${subject} ${onCopy}`
   const tried =
-    rehearsal.cause === undefined ? undefined : `${subject} could not be tried yet: ${rehearsal.cause}; it is retried`
+    rehearsal.cause === undefined
+      ? undefined
+      : `${subject} could not be tried yet: ${toClause(rehearsal.cause)}; it is retried`
   if (now.monoMs < rehearsal.retryMonoMs) {
     wakeAtMono(turn, rehearsal.retryMonoMs)
     return tried
@@ -179,7 +181,7 @@ function isDue({ phase }: VersionProgress): boolean {
 /** Extends a status text with how long calls will have to wait during the upgrade (§8). */
 export function withPause(state: Readonly<PeerState>, progress: VersionProgress, reason: string): string {
   const pause = pauseReason(state, progress).reason
-  return pause === undefined ? reason : `${reason}; ${pause}`
+  return pause === undefined ? reason : `${toClause(reason)}; ${pause}`
 }
 
 /** Describes how long calls will wait during the upgrade, if a rehearsal has measured that pause. The peer announces the text in advance. */

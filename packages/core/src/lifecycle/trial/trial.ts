@@ -1,5 +1,5 @@
 import { defined } from '../../defined.js'
-import { durationWords } from '../../words.js'
+import { durationWords, toClause } from '../../words.js'
 import { healthPolicyOf } from '../../descriptor/health.js'
 import { healthGate } from '../../gates/health-gate.js'
 import { trustGate } from '../../gates/trust-gate.js'
@@ -117,7 +117,7 @@ function heldWords(state: PeerState, version: number, cause: string): string {
   const remedies = canRollBack(state, version)
     ? `\`instar halt --local ${version}\` rolls it back, \`instar peer approve ${version}\` keeps it`
     : `it cannot be rolled back, so publish a repair; \`instar peer approve ${version}\` keeps it`
-  return `it is held on trial because it failed: ${cause}; it needs a person: ${remedies}, \`resume ${version}\` checks again`
+  return `it is held on trial because it failed: ${toClause(cause)}; it needs a person: ${remedies}, \`resume ${version}\` checks again`
 }
 
 /** Starts to roll back from a trial if the upgrade allows it (§8). Otherwise the peer keeps the version and reports the failure. */
@@ -147,7 +147,7 @@ export function rollbackFailed(turn: Turn, cause: string, isResourceShortage: bo
   const progress = state.versions.get(state.running)
   if (progress?.phase !== 'rollingBack') return
   if (!isResourceShortage) progress.attempt++
-  progress.reason = `${progress.cause ?? 'it rolls back'}; the rollback failed: ${cause}; it is retried`
+  progress.reason = `${toClause(progress.cause ?? 'it rolls back')}; the rollback failed: ${toClause(cause)}; it is retried`
 }
 
 /** Whether the peer has tried to roll back and failed. In that case, a later version with a fix may replace the running version. */

@@ -1,4 +1,4 @@
-import { durationWords } from '../../words.js'
+import { durationWords, toClause } from '../../words.js'
 import { healthGate } from '../../gates/health-gate.js'
 import { trustGate } from '../../gates/trust-gate.js'
 import type { HostPlan, SwitchStage } from '../../host-plan/host-plan.js'
@@ -263,5 +263,5 @@ function upgradeFailed(turn: Turn, version: number, outcome: SwitchFailure): voi
 }
 
 export function retryReason(timing: Timing, attempt: number, cause: string): string {
-  return `attempt ${attempt} failed: ${cause}; it is retried after ${durationWords(backoffMs(timing, attempt))}`
+  return `attempt ${attempt} failed: ${toClause(cause)}; it is retried after ${durationWords(backoffMs(timing, attempt))}`
 }

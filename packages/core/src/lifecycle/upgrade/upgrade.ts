@@ -1,6 +1,6 @@
 import { waitsForMax, type AnnouncedWait } from '../../announcement/announcement.js'
 import { defined } from '../../defined.js'
-import { durationWords } from '../../words.js'
+import { durationWords, toClause } from '../../words.js'
 import { functionsOf, readsWholeClass, type Schedule } from '../../descriptor/schedule.js'
 import { mayBypassStrategy, nextWindowMs, overdueFromMs, scheduleOf } from '../../gates/schedule-gate.js'
 import { firstClosed } from '../../gates/all-gates.js'
@@ -76,7 +76,7 @@ export function decideUpgrade(turn: Turn): void {
     return
   }
   if (host.switching === undefined && host.status === 'down' && !isLooping(turn)) {
-    const reason = `the host process is down: ${host.lastError ?? 'it is starting'}; the upgrade waits for it`
+    const reason = `the host process is down: ${toClause(host.lastError ?? 'it is starting')}; the upgrade waits for it`
     setPhase(turn, version, 'waiting', { reason })
     return
   }
@@ -201,7 +201,7 @@ export function scheduleEvaluated(turn: Turn, progress: VersionProgress, outcome
     const pauseMs = backoffMs(turn.state.config.timing, failuresCount)
     progress.schedule = {
       decision: 'wait',
-      reason: `the schedule could not be evaluated: ${outcome.cause}; retrying after ${durationWords(pauseMs)}`,
+      reason: `the schedule could not be evaluated: ${toClause(outcome.cause)}; retrying after ${durationWords(pauseMs)}`,
       lookAgainAtMs: wallMs + pauseMs,
       lookAgainMonoMs: monoMs + pauseMs,
       keptUntilMonoMs: monoMs + pauseMs,

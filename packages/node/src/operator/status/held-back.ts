@@ -12,7 +12,8 @@ import {
   toIsoTime,
   type Now,
   type PeerState,
-  type VersionProgress
+  type VersionProgress,
+  toClause
 } from '@instar/core'
 import { revokeCommand } from './silent-peers.js'
 
@@ -28,7 +29,7 @@ export function heldBackProblems(state: Readonly<PeerState>, now: Now): string[]
     ...versions.flatMap(progress => deadlineNear(state, progress, now)),
     ...overdueVersions(state, now).map(
       ({ version, sinceMs, reason }) =>
-        `Version ${version} has been overdue here since ${toIsoTime(sinceMs)}, and this peer is held back: ${reason}.`
+        `Version ${version} has been overdue here since ${toIsoTime(sinceMs)}, and this peer is held back: ${toClause(reason)}.`
     )
   ]
 }
@@ -38,7 +39,7 @@ function stoppedByPeers(state: Readonly<PeerState>, { version, phase }: VersionP
   const isPending = version > state.running ? !isFailurePhase(phase) && !isStopped(phase) : phase === 'trial'
   const gate = isPending ? healthGate(state, version, now) : undefined
   if (gate === undefined || gate.open || gate.cause.kind === 'failures') return []
-  return [`Version ${version} is blocked at this peer: ${gate.reason}.`]
+  return [`Version ${version} is blocked at this peer: ${toClause(gate.reason)}.`]
 }
 
 /** Reports a roll-out that has failed or is paused. Every peer reports it, even one that has committed the version. */
@@ -48,7 +49,7 @@ function failedElsewhere(state: Readonly<PeerState>, version: number, now: Now):
   if (first === undefined) return []
   const reason = state.roster.get(first)?.announcement.versions.find(each => each.version === version)?.reason
   return [
-    `Version ${version} has failed at ${namePeers(peers)}: ${reason ?? 'no cause is known'}. Release a repair, run \`instar revert\`, or go on with \`instar resume ${version}\`. If the reports are false, ${revokeCommand(version, [...peers])} excludes all of them.`
+    `Version ${version} has failed at ${namePeers(peers)}: ${toClause(reason ?? 'no cause is known')}. Release a repair, run \`instar revert\`, or go on with \`instar resume ${version}\`. If the reports are false, ${revokeCommand(version, [...peers])} excludes all of them.`
   ]
 }
 

@@ -26,7 +26,8 @@ import {
   bundlesOfUpgrade,
   refusedProgram,
   type VersionProgress,
-  phaseWords
+  phaseWords,
+  toClause
 } from '@instar/core'
 import { fallbackProblems } from '@instar/host'
 import type { FetchProgress, BannedPeer, Contacts } from '@instar/network'
@@ -245,10 +246,10 @@ function problemsOf(state: Readonly<PeerState>, from: StatusSources): string[] {
       )
     if (phase === 'introduceFailed' || phase === 'failed' || phase === 'rolledBack') {
       problems.push(
-        `Version ${version} does not work here (${phaseWords(phase)}): ${cause ?? 'no cause is known'}. \`instar resume --local ${version}\` tries it again.`
+        `Version ${version} does not work here (${phaseWords(phase)}): ${toClause(cause ?? 'no cause is known')}. \`instar resume --local ${version}\` tries it again.`
       )
     } else if (phase === 'rollingBack' && attempt > 0) {
-      problems.push(`Version ${version} cannot be rolled back here: ${reason ?? 'no cause is known'}.`)
+      problems.push(`Version ${version} cannot be rolled back here: ${toClause(reason ?? 'no cause is known')}.`)
     } else if (trial?.failure !== undefined) {
       problems.push(
         `Version ${version} is on trial here and failed: ${trial.failure}. It needs a person: \`instar halt --local ${version}\` rolls it back if that is possible; \`instar peer approve ${version}\` keeps it; a repair replaces it.`
@@ -286,7 +287,8 @@ function whyNotJoined(state: Readonly<PeerState>): string {
   if (waitsForUnknownVersion(state, now))
     return 'It has not joined yet: other peers run a version that it does not know, so it waits for newer trust documents.'
   const block = state.log.map(({ version }) => haltOrForkOf(state, version)).find(each => each !== undefined)
-  if (block !== undefined) return `It has not joined yet: there is no version to begin with, as ${block.reason}.`
+  if (block !== undefined)
+    return `It has not joined yet: there is no version to begin with, as ${toClause(block.reason)}.`
   const known = [...new Set(state.log.flatMap(({ descriptor }) => descriptor.classes.map(each => each.newClass)))]
   const asked = state.config.className
   const since = findLineage(state.log, asked ?? known[0] ?? '')?.since ?? 0

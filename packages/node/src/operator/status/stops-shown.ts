@@ -1,4 +1,12 @@
-import { divergedAt, divergedWords, flawInHistory, isLeftBehind, supersederOf, type PeerState } from '@instar/core'
+import {
+  divergedAt,
+  divergedWords,
+  flawInHistory,
+  isLeftBehind,
+  supersederOf,
+  type PeerState,
+  toClause
+} from '@instar/core'
 import { decisionsOf, forksOf, haltsOf, type TrustState } from '@instar/signer'
 import type { TrustStatus } from '../schema/status.js'
 
@@ -74,7 +82,7 @@ function haltProblem(
   state: Readonly<PeerState>,
   { version, unload, reason, at, signedBy }: Stops['halts'][number]
 ): string {
-  return `Version ${version} is halted${unload ? ' and unloaded' : ''} since ${at} by ${keys(signedBy)}: ${reason}. ${haltEffect(state, version)}`
+  return `Version ${version} is halted${unload ? ' and unloaded' : ''} since ${at} by ${keys(signedBy)}: ${toClause(reason)}. ${haltEffect(state, version)}`
 }
 
 /** Says what the halt of a version means for this peer. */
