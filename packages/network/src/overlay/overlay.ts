@@ -3,6 +3,7 @@ import {
   Connector,
   DialFailure,
   gossipScoreOf,
+  relayAddressOf,
   relayedAddress,
   scopeOf,
   widestFirst,
@@ -328,7 +329,8 @@ export class Overlay {
   }
 
   async #connectTo(peer: string): Promise<Connection> {
-    const known = this.#book.addressesOf(peer)
+    // A relay cannot dial through itself. The attempt would be reported as "another identity".
+    const known = this.#book.addressesOf(peer).filter(each => relayAddressOf(each)?.endsWith(this.peerId) !== true)
     // A member's addresses may be unknown or outdated here, but it often uses the same relays as this peer.
     const relays = this.#isAdmitted(peer) ? this.#reachability.reservations.relayAddresses() : []
     const guessed = relays.filter(relay => peerOf(relay) !== peer).map(relay => relayedAddress(relay, peer))
