@@ -15,6 +15,13 @@ export async function startServer(words = onPort4001, module = 'branch') {
   const lab = await createLab()
   const machine = await lab.addServer('server.example.org')
   await createNetwork({ classes: [fixtureModule(module)] })
+  onTestFinished(() => {
+    const crashed = network.peers.filter(({ running, lastEnd }) => !running && lastEnd?.code !== 0)
+    expect(
+      crashed.flatMap(({ output, lastEnd }) => [...output.slice(-30), JSON.stringify(lastEnd)]).join('\n'),
+      'the last lines of crashed peers'
+    ).toBe('')
+  })
   return { lab, machine, server: await startOn(machine, ...words) }
 }
 

@@ -100,7 +100,7 @@ test.for(['router', 'relay'])(
       const home = shared === 'router' ? one : await lab.addHome(routerKinds[i % 2])
       machines.push(await home.addMachine())
     }
-    while (machines.length > 0) await Promise.all(machines.splice(0, 5).map(each => startOn(each)))
+    while (machines.length > 0) await Promise.all(machines.splice(0, 2).map(each => startOn(each)))
     const peers = network.peers.slice(1)
     for (const peer of peers) await untilRelays(peer, 1)
     expect(await depositFrom(await lab.addServer(), peers)).toEqual(peers.map(() => 1))

@@ -2,6 +2,7 @@ import { randomBytes } from 'node:crypto'
 import { connectionParts, Connector, relayedAddress, relayProtocols, roundTrip } from '@instar/rpc'
 import { generateKeyPair } from '@libp2p/crypto/keys'
 import { accept } from '@instar/core'
+import { multiaddrConnectionPair } from '@libp2p/utils'
 import { multiaddr } from '@multiformats/multiaddr'
 import { createLibp2p } from 'libp2p'
 import { pino } from 'pino'
@@ -130,4 +131,15 @@ test('a peer takes no relayed connection from a program that is not its relay', 
     [fields.stop.peer, encodeMessage([[fields.peer.id, stranger.peerId.toMultihash().bytes]])]
   ])
   await expect(offer).rejects.toThrow(/reset|closed|EOF/i)
+})
+
+test('the muxer throws nothing if the stream below a relayed connection has ended unnoticed', () => {
+  const [connection] = multiaddrConnectionPair()
+  const muxer = connectionParts().streamMuxers[0]!().createStreamMuxer(connection)
+  const sendData = () => {
+    throw new Error('Cannot write to a stream that is closed')
+  }
+  Object.assign(connection, { sendData })
+  expect(() => muxer.abort(new Error('too late'))).not.toThrow()
+  expect([connection.send(Uint8Array.of(1)), connection.status]).toEqual([false, 'aborted'])
 })

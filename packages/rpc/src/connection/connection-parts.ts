@@ -4,6 +4,7 @@ import { yamux } from '@libp2p/yamux'
 import {
   serviceDependencies,
   type ConnectionEncrypter,
+  type MessageStream,
   type SecuredConnection,
   type StreamMuxerFactory,
   type Transport
@@ -86,7 +87,24 @@ function createMuxerFactory(): () => StreamMuxerFactory {
     const factory = create()
     const createStreamMuxer = factory.createStreamMuxer.bind(factory)
     factory.createStreamMuxer = connection =>
-      boundStreams(boundFirstBytes(createStreamMuxer(guardFrames(holdWindowUpdates(connection)))))
+      boundStreams(boundFirstBytes(createStreamMuxer(guardFrames(holdWindowUpdates(dropLateWrites(connection))))))
     return factory
   }
+}
+
+/**
+ * Makes a write to an ended connection return false instead of throwing. Yamux writes inside event listeners, where an exception ends the
+ * process. A relayed connection can end while received bytes still wait for Yamux.
+ */
+function dropLateWrites(connection: MessageStream): MessageStream {
+  const send = connection.send.bind(connection)
+  connection.send = data => {
+    try {
+      return send(data)
+    } catch {
+      // libp2p has closed the connection by now, and the close event reports that to all streams.
+      return false
+    }
+  }
+  return connection
 }
