@@ -40,7 +40,8 @@ export function createObjectParts(foundation: Foundation, network: NetworkParts)
   const hostParts = createHostParts(foundation, network)
   const callParts = createCallParts(foundation, network, hostParts)
   const effectParts = createEffectParts(foundation, network, hostParts)
-  return { ...hostParts, ...callParts, ...effectParts }
+  const { outgoing: _connected, ...shared } = hostParts
+  return { ...shared, ...callParts, ...effectParts }
 }
 
 type HostParts = ReturnType<typeof createHostParts>
@@ -278,7 +279,7 @@ function createEffectParts(foundation: Foundation, { announcements }: NetworkPar
  * Forwards the service's outgoing calls from the host process to `Rpc`. The dependency is unavoidably circular: `Rpc` passes incoming calls
  * to the host, so it has to be created after the host.
  */
-export class OutgoingCalls {
+class OutgoingCalls {
   #rpc: Pick<Rpc, 'call'> | undefined
 
   connect(rpc: Pick<Rpc, 'call'>): void {
