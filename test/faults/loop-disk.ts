@@ -1,5 +1,5 @@
 import { execFile } from 'node:child_process'
-import { chmod, mkdir, rm, rmdir, truncate, writeFile } from 'node:fs/promises'
+import { chmod, copyFile, mkdir, rename, rm, rmdir, truncate, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 
@@ -54,6 +54,9 @@ export async function mountLoopDisk(image: string, folder: string, mebibytes: nu
           await new Promise(resolve => setTimeout(resolve, umountPauseMs))
         }
       }
+      // A mount namespace of another test may still hold the dead file system, and mounting the same file would return that one.
+      await copyFile(image, `${image}.copy`)
+      await rename(`${image}.copy`, image)
       await mount()
     },
     async unmount() {
