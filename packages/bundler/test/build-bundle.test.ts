@@ -130,7 +130,7 @@ describe('building a bundle', () => {
     it('accepts modules of the whole repository and packages of its workspace', async () => {
       await write({
         'shared/word.ts': `export const word = 'shared'`,
-        'packages/other/package.json': `{ "name": "other", "type": "module", "exports": "../src/index.js" }`,
+        'packages/other/package.json': `{ "name": "other", "type": "module", "exports": "./index.js" }`,
         'packages/other/index.js': `export const other = 'other'`,
         'packages/one/package.json': `{ "name": "one" }`,
         'packages/one/a.ts': `import { other } from 'other'\nimport { word } from '../../shared/word.js'\nexport default word + other`

@@ -15,7 +15,7 @@ const project = {
   'package.json': `{ "name": "service", "version": "1.0.0" }`,
   'upgrade.ts': `import { paint } from './paint.js'\nimport { mix } from 'colours'\nexport default (shade: string) => mix(paint(shade), shade)`,
   'paint.ts': `export function paint(wall: string): string {\n  const coat = wall + ' blue'\n  return coat\n}`,
-  'node_modules/colours/package.json': `{ "name": "colours", "version": "1.2.0", "type": "module", "exports": "../src/index.js" }`,
+  'node_modules/colours/package.json': `{ "name": "colours", "version": "1.2.0", "type": "module", "exports": "./index.js" }`,
   'node_modules/colours/index.js': `export function mix(one, other) { return one + other }`
 }
 
