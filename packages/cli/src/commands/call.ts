@@ -36,7 +36,7 @@ export function addCall(program: Command): void {
     )
     .option(
       '--peer <peer>',
-      'the name or id of the peer to call (default: the local peer; with --class, any peer of that class)'
+      'the name or id of the peer to call (default: the local peer or that of the ticket; with --class, any peer of that class)'
     )
     .option(
       '--at-version <version>',
@@ -122,12 +122,14 @@ async function readTicket(file: string, io: Io): Promise<string> {
   })
 }
 
-/** Returns the first reachable member that fits the options. Each peer has its own state, so the order is that of the ticket. */
+/** Returns the first reachable member that fits the options, or without options the ticket's own peer. */
 async function choosePeer(client: Client, options: Options): Promise<{ peer: string; running: number | undefined }> {
   const ending = options.peer?.replace(/^…/, '') ?? ''
   const signal = AbortSignal.timeout(options.timeout)
   const fitting = client.peers().filter(({ peer, isMember }) => (isMember ? peer.endsWith(ending) : peer === ending))
-  for (const { peer } of fitting) {
+  // Each peer has its own state, so a call must not go to another peer unasked.
+  const isOwn = options.peer === undefined && options.class === undefined
+  for (const { peer } of isOwn ? fitting.slice(0, 1) : fitting) {
     // If this peer cannot be reached, the next one may fit.
     const hello = await client.hello(peer, { signal }).catch(() => undefined)
     if (hello !== undefined && (options.class ?? hello.class) === hello.class) return { peer, running: hello.running }
@@ -136,10 +138,10 @@ async function choosePeer(client: Client, options: Options): Promise<{ peer: str
     .peers()
     .filter(({ isMember }) => isMember)
     .map(({ peer }) => shortPeer(peer))
-  throw new InstarError(
-    'Unreachable',
-    `No reachable peer fits --peer and --class. A client knows peers only by their ids: ${known.join(', ')}.`
-  )
+  const what = isOwn
+    ? "The ticket's peer cannot be reached: try again, or choose another with --peer"
+    : 'No reachable peer fits --peer and --class'
+  throw new InstarError('Unreachable', `${what}. A client knows peers only by their ids: ${known.join(', ')}.`)
 }
 
 async function describe(options: Options, io: Io): Promise<void> {
