@@ -95,20 +95,37 @@ async function introduce(
 async function follow(dataDirectory: string, output: Output): Promise<void> {
   const client = createControlClient(await readControlAccess(dataDirectory))
   const lineOf = createEventLines(output)
-  let known: readonly string[] = []
+  const printProblems = createProblemPrinter(output)
   const printPeers = createPeerSummary(output)
   for await (const event of client.events()) {
     if (!output.isJson) await output.names.refresh(client)
     if (event.type === 'status') {
-      const { problems } = event.status
-      for (const problem of problems.filter(each => !known.includes(each)))
-        output.result({ type: 'problem', at: event.at, problem }, () => output.style('red', `! ${problem}`))
-      known = problems
+      printProblems(event.status.problems, event.at)
       printPeers(event)
     }
     if (event.type === 'problem' || event.type === 'status') continue
     const text = lineOf(event)
     if (output.isJson || text !== undefined) output.result(event, () => text ?? '')
+  }
+}
+
+/** Some problems last only for a moment, for example between the arrival of a release and that of its timestamp. */
+const problemDelayMs = 3000
+
+/** Prints each problem once, if it lasts. */
+function createProblemPrinter(output: Output): (problems: readonly string[], at: string) => void {
+  const known = new Map<string, NodeJS.Timeout>()
+  return (problems, at) => {
+    for (const [problem, timer] of known) {
+      if (problems.includes(problem)) continue
+      clearTimeout(timer)
+      known.delete(problem)
+    }
+    for (const problem of problems.filter(each => !known.has(each))) {
+      const print = (): void =>
+        output.result({ type: 'problem', at, problem }, () => output.style('red', `! ${problem}`))
+      known.set(problem, setTimeout(print, output.isJson ? 0 : problemDelayMs).unref())
+    }
   }
 }
 

@@ -60,7 +60,7 @@ export function deadlineOf(state: Readonly<PeerState>, progress: VersionProgress
   return {
     version,
     atMs,
-    then: 'this peer upgrades without waiting for the schedule or for other peers',
+    then: 'this peer upgrades without waiting for the schedule or for other peers, unless it is cut off',
     needsApproval: false
   }
 }

@@ -131,7 +131,7 @@ function needOf(
     return {
       ...known,
       quietLeftMs,
-      reason: `${peers} may still run it (${names}): it is served until they have upgraded`
+      reason: `${peers} may still run it (${names}): it is served until every peer has upgraded`
     }
   }
   // After a compatible upgrade, timers do not delay the retirement. The contract is unchanged, so the next version can run the timers.
