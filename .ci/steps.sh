@@ -1,11 +1,12 @@
 # The start of both CI jobs: defines their steps and their report, installs the tools of the tests, and builds the project.
-# The job sets `minutes`, its time limit.
+# The job sets `minutes`, its time limit, and may add `packages`.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 # The commands that tests need, each with its Debian package.
-declare -A packages=([bwrap]=bubblewrap [curl]=curl [faketime]=faketime [ip]=iproute2 [mkfs.ext4]=e2fsprogs
-  [miniupnpd]=miniupnpd-nftables [nft]=nftables [python3]=python3 [strace]=strace [systemd-analyze]=systemd)
+declare -A packages
+packages+=([bwrap]=bubblewrap [curl]=curl [faketime]=faketime [ip]=iproute2 [mkfs.ext4]=e2fsprogs
+  [nft]=nftables [python3]=python3 [strace]=strace [systemd-analyze]=systemd)
 # A test fails if its tool is missing. Outside CI, it is skipped (test/fixtures/needs.ts).
 export INSTAR_REQUIRE_TOOLS=${INSTAR_REQUIRE_TOOLS:-1}
 
