@@ -114,6 +114,13 @@ test('one token works at every peer over HTTP and libp2p, until it expires or is
     expect(await fromOutside(peer, 'POST /sign', secret)).toMatchObject({ status: 401 })
   }
   expect(await callFrom(one, one, 'guests')).toEqual(['token:shop', 'token:shop'])
+
+  // The ticket names both peers, but the second has another state.
+  await one.stop()
+  expect(await run('call sign --ticket shop.ticket')).toMatchObject({
+    code: 3,
+    err: expect.stringContaining("The ticket's peer cannot be reached") as string
+  })
 })
 
 test('a member can call as soon as it has started and until it is revoked, and queued calls wait for an admission', async () => {
