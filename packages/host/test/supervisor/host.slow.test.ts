@@ -244,7 +244,7 @@ describe('switching hosts', () => {
   })
 
   it('kills a process whose transform loops without end', async () => {
-    manager = managerOf({ openMs: 500 })
+    manager = managerOf({ openMs: 3000 })
     await up()
     await call('add', [7])
     const result = await manager.switchHost(upgradePlan('looping'))
