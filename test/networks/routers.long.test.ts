@@ -104,9 +104,7 @@ test.for(['router', 'relay'])(
     const peers = network.peers.slice(1)
     for (const peer of peers) await untilRelays(peer, 1)
     expect(await depositFrom(await lab.addServer(), peers)).toEqual(peers.map(() => 1))
-    // Without the class, the operator's call would first ask for it, and that step has no retries.
-    const deposit = { peer: peers[0]!.id, class: 'Branch', method: 'deposit', args: [1], timeoutMs: 60_000 }
-    await Promise.all(peers.map(peer => peer.control.call(deposit)))
+    await Promise.all(peers.map(peer => call(peer, peers[0]!, 'deposit', 1)))
     expect(await call(server, peers[0]!, 'balance')).toBe(21)
     await network.upgrade(peers[0]!, { modules: [fixtureModule('branch-v2')] })
     for (const peer of network.peers) await untilRunning(peer, 2, 600_000)
