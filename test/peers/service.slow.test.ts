@@ -40,7 +40,14 @@ beforeAll(async () => {
   await behind.start({ words: ['--announce', `/ip4/127.0.0.1/tcp/${forwarder.port}`] })
   forwarder.to(portOf(behind.addresses[1]!))
   service = new LocalPeer('service', join(network.directory, 'service'), async () => {
-    const ticket = parseTicket(await network.ticket())
+    const invited = await runInstar([
+      'ticket',
+      '--data',
+      behind.dataDirectory,
+      '--keys',
+      join(network.directory, 'keys')
+    ])
+    const ticket = parseTicket(invited.out.trim())
     return encodeTicket({ ...ticket, addresses: ticket.addresses.filter(each => portOf(each) === forwarder.port) })
   })
 })
