@@ -26,6 +26,10 @@ test(
     const [right, wrong] = [network.addPeer('right'), network.addPeer('wrong')]
     await right.start()
     const clock = await createFakedClock(join(network.directory, 'clock'))
+    // Check this while the peer is alone. Two peers cannot know which of their clocks is wrong.
+    await clock.setDays(400)
+    expect((await refresh(right, clock)).err).toContain('is 400 d ahead of that of the peer')
+    await clock.setDays(0)
     await wrong.start({ env: clock.env })
     await wrong.until('has met its neighbour', ({ joined, peers }) => joined && peers.length === 1)
     await clock.setDays(400)
@@ -37,7 +41,6 @@ test(
       code: 4,
       err: expect.stringContaining('--trust-clock') as unknown
     })
-    expect((await refresh(right, clock)).err).toContain('is 400 d ahead of that of the peer')
     expect(await refresh(wrong, clock, '--trust-clock')).toMatchObject({ code: 0, err: '' })
     expect(await freshForDays(wrong)).toBeGreaterThan(400)
     const { documents } = await wrong.control.trustDocuments()
@@ -49,7 +52,8 @@ test(
     expect(await freshForDays(right)).toBeLessThan(8)
 
     await clock.setDays(0)
-    expect(await refresh(right)).toMatchObject({ code: 0, err: '' })
+    // The peer may still remember the wrong time of its only neighbour.
+    expect(await refresh(right, undefined, '--trust-clock')).toMatchObject({ code: 0, err: '' })
     const { freshUntil } = (await right.status()).trust
     await wrong.until('trusts what the others trust', ({ trust }) => trust.freshUntil === freshUntil)
   }
