@@ -27,7 +27,7 @@ export const patienceMs = 120_000
 export const reasonOf = ({ versions }: PeerStatus): string => versions.find(each => each.version === 2)?.reason ?? ''
 
 /** A test case: a fault to inject, and the phase and reason that the status must then show for version 2. */
-interface Cell {
+export interface Cell {
   readonly planted: string
   readonly ends: RegExp
   readonly reason?: RegExp

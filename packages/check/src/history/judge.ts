@@ -41,7 +41,7 @@ export class Judge {
 
   /** Throws if the code has thrown an error or given an answer that its contract does not allow (R6). */
   assertInContract(answer: Answer): void {
-    if (isError(answer) && answer.code === 'OutOfContract') throw flawed('type', `${answer.message}`)
+    if (isError(answer) && answer.code === 'OutOfContract') throw flawed('type', answer.message)
   }
 
   /** Returns whether a call was refused. @throws Flawed if the specification does not allow this (R8) */
