@@ -68,7 +68,7 @@ export class Reachability {
 
   /** Returns this peer's multiaddrs, each with `/p2p/<peer id>`. Announced addresses come first, then those with the widest scope. */
   addresses(): readonly string[] {
-    return this.#addresses
+    return this.#init.node.status === 'stopped' ? [] : this.#addresses
   }
 
   /** Undefined if only programs on this machine can reach the peer. */
