@@ -3,7 +3,7 @@ import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { runCaptured } from '@instar/cli'
 import { connect, type ConnectOptions } from '@instar/client'
-import { parseTicket } from '@instar/core'
+import { encodeTicket, parseTicket } from '@instar/core'
 import type { LocalPeer } from '@instar/local-network'
 import { expect, onTestFinished, test } from 'vitest'
 import { fixtureModule } from '../fixtures/modules.js'
@@ -115,7 +115,9 @@ test('one token works at every peer over HTTP and libp2p, until it expires or is
   }
   expect(await callFrom(one, one, 'guests')).toEqual(['token:shop', 'token:shop'])
 
-  // The ticket names both peers, but the second has another state.
+  // This ticket names both peers, but the second has another state.
+  const addresses = peers.flatMap(peer => peer.addresses)
+  await writeFile(join(network.directory, 'shop.ticket'), encodeTicket({ ...parseTicket(ticket), addresses }))
   await one.stop()
   expect(await run('call sign --ticket shop.ticket')).toMatchObject({
     code: 3,

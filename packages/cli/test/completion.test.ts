@@ -7,7 +7,7 @@ import { runCaptured } from '../src/run.js'
 test.each([
   ['re', 'release revert resume'],
   ['--data peer me', 'member'],
-  ['service token r', 'revoke'],
+  ['service token r', 'renew revoke'],
   ['halt 3 --lo', '--local'],
   ['peer stop --t', '--timeout'],
   ['release v2.ts --durability ', 'os disk'],

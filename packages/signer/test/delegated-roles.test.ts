@@ -185,6 +185,7 @@ describe('admission', () => {
     const state = feed(net.state, [document])
     expect(admissionOf(state)).toEqual({
       revoked: new Set(serials),
+      tokens: new Map(),
       excluded: new Map([
         [gone, { peer: gone, upToEpoch: 7 }],
         [member, { peer: member }]
