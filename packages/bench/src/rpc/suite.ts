@@ -37,12 +37,12 @@ export const rpcSuite: Suite = {
     let others: Subjects | undefined
     try {
       if (against !== undefined) {
-        const other = await importFrom<{ startSubjects: typeof startSubjects }>(
+        const other = await importFrom<{ startSubjects: typeof startSubjects; subjectPlans: typeof subjectPlans }>(
           against,
           'bench/dist/rpc/start-subjects.js'
         )
         others = await other.startSubjects(
-          plans.filter(({ name }) => /instar/i.test(name)),
+          other.subjectPlans.filter(({ name }) => /instar/i.test(name) && plans.some(each => each.name === name)),
           signal,
           progress
         )
