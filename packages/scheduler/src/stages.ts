@@ -109,12 +109,13 @@ export function inOrderOfTurns(peers: readonly PeerFacts[], { stages }: Schedule
  * Turns follow the stages, or else peers would wait for each other in a circle. With percentage stages, they also follow the roll-out
  * positions. Peers that know different peers can disagree about who is in such a stage, but they agree on who has the lower position.
  */
-function compareTurns(stages: readonly Stage[], a: Placed, b: Placed): number {
+export function compareTurns(stages: readonly Stage[], a: Placed, b: Placed): number {
   const difference = stageOf(stages, a) - stageOf(stages, b)
   return difference === 0 && stages.some(stage => 'percent' in stage) ? a.place - b.place : difference
 }
 
-function stageOf(stages: readonly Stage[], peer: Placed): number {
+/** Returns the index of a peer's stage. A peer that matches no stage comes after all of them. */
+export function stageOf(stages: readonly Stage[], peer: Placed): number {
   const found = stages.findIndex(stage => isInStage(stage, peer))
   return found === -1 ? stages.length : found
 }

@@ -39,6 +39,14 @@ export function waves(): ScheduleFunction {
   return Object.assign(decide, { stages })
 }
 
+/** Returns the position in the line at which each wave starts. */
+export function waveStarts(peersCount: number): number[] {
+  const waveMax = Math.max(1, Math.floor(peersCount / 4))
+  const starts: number[] = []
+  for (let start = 0; start < peersCount; start += Math.min(start + 1, waveMax)) starts.push(start)
+  return starts
+}
+
 /**
  * Joins a pause that another peer announces. Otherwise a peer that returns or joins could take the first place, and so end the pause. One
  * liar cannot cause this, because the failure and the pause must come from different peers.
@@ -58,24 +66,27 @@ function waitAmong(others: readonly PeerFacts[], facts: ScheduleFacts): Schedule
     present.filter(each => comesBefore(each, facts)),
     facts
   )
-  const waveMax = Math.max(1, Math.floor((present.length + 1) / 4))
+  const starts = waveStarts(present.length + 1)
   const isPassed = (peer: PeerFacts): boolean =>
     !hasBegun(peer) && (peer.isBlocked === true || (leftMs <= 0 && standingOf(peer) === 'behind'))
   const decision = waitBehind(
     ahead.filter(each => !isPassed(each)),
-    waveMax,
+    starts,
     facts
   )
   if (leftMs <= 0) return decision
-  const patient = decision ?? waitBehind(ahead, waveMax, facts)
+  const patient = decision ?? waitBehind(ahead, starts, facts)
   return patient?.decision === 'wait' ? { ...patient, lookAgainMs: leftMs } : undefined
 }
 
 /** Returns why a peer behind these peers must wait, or undefined if its wave has begun. */
-function waitBehind(ahead: readonly PeerFacts[], waveMax: number, facts: ScheduleFacts): ScheduleDecision | undefined {
+function waitBehind(
+  ahead: readonly PeerFacts[],
+  starts: readonly number[],
+  facts: ScheduleFacts
+): ScheduleDecision | undefined {
   // For each wave up to that of this peer, the peers before it.
-  const before: Array<readonly PeerFacts[]> = []
-  for (let count = 0; count <= ahead.length; count += Math.min(count + 1, waveMax)) before.push(ahead.slice(0, count))
+  const before = starts.filter(start => start <= ahead.length).map(start => ahead.slice(0, start))
   const current = before.findLastIndex(peers => peers.filter(hasCommitted).length >= doneShare * peers.length)
   const begun = before[current + 1]
   if (begun === undefined) return undefined
