@@ -89,7 +89,7 @@ test('its status is short, and its list of peers is complete', async () => {
   ]
   expect(status).toContain(`peers    ${count} known\n`)
   expect(status).toContain(`and ${count - 40} more: instar status --peers\n`)
-  expect(upgrade).toContain(`v1: ${count + 1} of ${count + 1} peers run it or a later one.\n`)
+  expect(upgrade).toContain(`Version 1 is committed at all ${count + 1} peers.\n`)
   expect(upgrade.split('\n').length).toBeLessThan(60)
   expect(
     new Set(

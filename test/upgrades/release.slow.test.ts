@@ -78,7 +78,11 @@ test('a failed release names the peer and its error, and the next release supers
   await rm(author.path('total.ts'))
   await author.succeed(`revert ${quickly}`)
   expect(await read()).toEqual(['moved 150', 'moved 150'])
-  await author.succeed('status --check')
+  expect(await author.succeed('status --check')).toMatch(/\nv4 .* stopped .* reverted by version 5/)
+  expect(await author.succeed('status 4')).toContain(
+    '2 stopped\nVersion 4 is reverted by version 5, and no peer runs it.'
+  )
+  expect(await author.succeed('status 2')).toMatch(/peer-\d .* failed .*no luck/)
   expect(await author.fail(2, `revert ${quickly}`)).toContain('already a revert')
 })
 

@@ -3,6 +3,7 @@ import { ControlServer } from '@instar/node'
 import type { ControlEvent, Garbage, NeighbourHeads, PeerControl, PeerStatus } from '@instar/node/control'
 import { emptyTrust, parseCertificate, trust, trustedUpgrades } from '@instar/signer'
 import { pino } from 'pino'
+import { someOverview, someRollOut } from '../../node/test/operator/control/fake-peer-control.js'
 
 const self = '12D3KooWGzAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAself'
 const other = '12D3KooWGzBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBother'
@@ -62,6 +63,13 @@ export async function startFakePeer(
       const last = found[limit - 1]
       return { peers: found.slice(0, limit), ...defined({ next: last?.peer }) }
     },
+    rollOut(version = 2) {
+      if (version > 2) throw new InstarError('UnknownVersion', `Version ${version} is not known here.`)
+      const peers = fake.status().peers.map(({ peer }) => ({ ...someRollOut.peers[0]!, peer }))
+      return { ...someRollOut, peers, states: { ...someRollOut.states, upgrading: peers.length } }
+    },
+    overview: () => someOverview,
+    history: () => ({ shares: [], steps: {} }),
     async rehearse(version = 2) {
       const measured = { copyMs: 20, transformMs: 30, pauseMs: 40, elapsedMs: 100 }
       const sizes = { entries: 7, files: 0, bytesBefore: 700, entriesAfter: 7, bytesAfter: 900, diskBytes: 900 }

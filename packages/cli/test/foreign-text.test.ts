@@ -14,7 +14,7 @@ const hostile = 'x\u001b[1A\u001b[45m\n! forged\r! forged\u2028! forged\u009b2J\
 
 /** Names of fields that the command parses. These must keep their format, so the hostile text is not added to them. */
 const formats =
-  /^(peer|self|network|phase|since|last|at|made|role|kind|rule|from|type|status|hash|freshUntil|addresses|ticket|gate|waitsFor|name)$/
+  /^(peer|self|network|phase|state|since|last|at|made|role|kind|rule|from|type|status|hash|freshUntil|addresses|ticket|gate|waitsFor|name)$/
 
 /** Adds the hostile text to all texts of an answer, except those that must keep their format. */
 function spoil<T>(value: T, field = ''): T {

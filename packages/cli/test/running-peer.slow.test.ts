@@ -50,8 +50,8 @@ describe('the state of a running peer', () => {
     expect(out).toContain('peers    1203 known, 12 connected, 7 silent, 3 failing')
     expect(out).toMatch(/eer-0039 [^\n]+\nand 1163 more: instar status --peers\n/)
     expect(all.map(each => each['peer'])).toEqual(peers.map(each => each.peer))
-    expect(upgrade).toContain('0 of 1204 peers run it or a later one; 1203 upgrading, 1 waiting.')
-    expect(upgrade).toContain('and 1164 more: instar status 2 --peers')
+    expect(upgrade).toContain('v2 Colours: 1203 upgrading\n')
+    expect(upgrade).toContain('and 1163 more: instar status 2 --peers')
   })
 
   it('status --json prints one object on one line', async () => {
@@ -99,7 +99,7 @@ describe('the state of a running peer', () => {
   it('ticket, log and the status of a version print the answers of the peer', async () => {
     expect((await instar(folder, 'ticket')).out).toMatch(/^instar1[1-9A-HJ-NP-Za-km-z]+\n$/)
     expect((await instar(folder, 'log', '-n', '7')).out).toBe('7 lines were asked for\n')
-    expect((await instar(folder, 'status', 'newest')).out).toMatch(/^v2 Colours: 0 of 2 peers run it/)
+    expect((await instar(folder, 'status', 'newest')).out).toMatch(/^v2 Colours: 1 upgrading\nVersion 2 is rolling out/)
     expect((await instar(folder, 'status', '9')).code).toBe(1)
   })
 })

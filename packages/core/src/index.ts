@@ -79,7 +79,7 @@ export {
   type ClassUpgrade,
   type Descriptor
 } from './descriptor/descriptor.js'
-export { durationWords, plural, shortPeer, shownCaller, sizeWords, toClause } from './words.js'
+export { createNamer, durationWords, plural, shortPeer, shownCaller, sizeWords, toClause } from './words.js'
 export {
   flawOfProgram,
   flawOfReplicated,
@@ -167,6 +167,7 @@ export {
   type Phase,
   phaseWords,
   stateOf,
+  versionStates,
   type VersionState
 } from './phase.js'
 export { encodeTicket, parseTicket, type Ticket, type TicketInvitation } from './ticket/ticket.js'
@@ -181,7 +182,8 @@ export { peerWaits, type PeerWait } from './gates/peer-waits.js'
 export { isJournalEntry, type JournalEntry, type OperatorCommand } from './state/journal-entries.js'
 export { floorOf } from './lifecycle/announce.js'
 export { isAdmittedPeer, differsFrom, stoppingShare } from './gates/count.js'
-export { alarmingFailures } from './gates/pause.js'
+export { alarmingFailures, isPaused } from './gates/pause.js'
+export { downtimeGate, evaluatingReason, lacksApproval } from './gates/schedule-gate.js'
 export { guides, hasSyncedWithMember, waitsForTicketPeer, waitsForUnknownVersion, isAlone } from './lifecycle/join.js'
 export { compactEntries } from './lifecycle/start/compact.js'
 export { divergedAt } from './state/history.js'
@@ -214,6 +216,7 @@ export { trialReport, type TrialReport } from './lifecycle/trial/trial-report.js
 export { flawOfCertificate, type Admission } from './roster/admission.js'
 export {
   admittedPeers,
+  announcedProgress,
   byPeer,
   groupsOf,
   isAdmitted,
@@ -226,6 +229,7 @@ export {
   type RosterEntry
 } from './roster/entry.js'
 export { admittedMax, strangersMax, type Roster } from './roster/roster.js'
+export { placeOf } from './roster/roll-out-position.js'
 export { firstOf } from './roster/sorted-list.js'
 export { contractIdOf, findSameContract, type CalledClass } from './version-log/same-contract.js'
 export { flawInHistory } from './version-log/flaw-in-history.js'

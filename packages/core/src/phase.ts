@@ -30,8 +30,11 @@ export const phases = [
  */
 export type Phase = (typeof phases)[number]
 
+/** All states that users see, in the order of a successful upgrade. */
+export const versionStates = ['waiting', 'upgrading', 'trial', 'committed', 'failed', 'stopped'] as const
+
 /** What users see in place of a phase. */
-export type VersionState = 'waiting' | 'upgrading' | 'trial' | 'committed' | 'failed' | 'stopped'
+export type VersionState = (typeof versionStates)[number]
 
 const shown: Readonly<Record<Phase, readonly [state: VersionState, words: string]>> = {
   known: ['waiting', 'not downloaded yet'],

@@ -39,6 +39,24 @@ export function shortPeer(peer: string): string {
   return /^(http|token):/.test(peer) ? shownCaller(peer) : `…${peer.slice(-8)}`
 }
 
+/** Matches a suggested command, or a short id that follows no name. */
+const commandOrShortId = /`instar [^`]*`|(?<![\w-])…[A-Za-z0-9]{8}\b/g
+
+/**
+ * Returns a function that replaces the short ids in a text by names. A suggested command keeps its ids, because a name can pass to another
+ * peer before the command runs.
+ *
+ * @param names the name of each peer, by its id
+ */
+export function createNamer(names: ReadonlyMap<string, string>): (text: string) => string {
+  const byShortId = new Map<string, string>()
+  for (const [peer, name] of names) {
+    const short = shortPeer(peer)
+    byShortId.set(short, byShortId.has(short) ? short : name)
+  }
+  return text => text.replace(commandOrShortId, found => byShortId.get(found) ?? found)
+}
+
 /** Returns the name under which the service sees a caller. All clients of one token are `token:<name>`, over HTTP and over libp2p. */
 export function shownCaller(caller: string): string {
   return /^(?:http:)?(token:[^:]+)/.exec(caller)?.[1] ?? caller

@@ -16,6 +16,8 @@ export function dataPaths(root: string) {
     state: join(root, 'state'),
     /** The Idempotency-Keys of HTTP callers, with their answers. */
     httpKeys: join(root, 'http-keys'),
+    /** The steps of all members through the newest releases. */
+    history: join(root, 'history.json'),
     log: join(root, 'log'),
     audit: join(root, 'audit'),
     /** The list of host processes that may still be running. */

@@ -30,6 +30,16 @@ export {
   type ConfigChange,
   type ConfigReport
 } from './operator/schema/service-config.js'
+export type {
+  OperatorAction,
+  Overview,
+  RollOut,
+  RollOutHistory,
+  RollOutPeer,
+  StepKind,
+  SuggestedCommand
+} from './operator/schema/roll-out.js'
+export { detailOf, reachWords, trialSummary, versionWords } from './operator/status/status-words.js'
 export type { ShownTimer, TimerTarget } from './operator/schema/timers.js'
 export { createTokenSecret, tokenKeyOf } from '@instar/rpc/token'
 export type { ControlEvent } from './operator/schema/events.js'

@@ -11,6 +11,7 @@ export {
 } from './admission/issue.js'
 export { certificateLifeMaxMs } from './admission/terms.js'
 export { describeProposal } from './authoring/describe.js'
+export { strategyWords } from './authoring/descriptions/strategy.js'
 export { finishProposals, type FinishedProposals } from './authoring/finish.js'
 export { nextGroup, type AdmissionChange } from './authoring/kinds/admission.js'
 export { orderFor } from './authoring/kinds/halt.js'

@@ -1,5 +1,5 @@
-import { InstarError, isFailurePhase, occupiesLimit, type Phase, defined, shortPeer, stateOf } from '@instar/core'
-import type { PeerStatus, NeededVersion, ControlEvent } from '@instar/node/control'
+import { InstarError, defined, shortPeer } from '@instar/core'
+import type { RollOutPeer, NeededVersion, ControlEvent } from '@instar/node/control'
 import { Option } from 'commander'
 import type { Command } from '../command.js'
 import { withPeer } from '../control/connect.js'
@@ -10,15 +10,7 @@ import type { PeerOptions } from '../options/global.js'
 import { parseVersion } from '../options/values.js'
 import type { Lines } from '../output/lines.js'
 import { resolvePeer } from '../control/resolve-peer.js'
-import {
-  inPages,
-  peerTable,
-  statusText,
-  peerRowsMax,
-  createEventLines,
-  detailOf,
-  stateText
-} from '../output/status-text.js'
+import { inPages, peerTable, statusText, peerRowsMax, createEventLines, paintState } from '../output/status-text.js'
 import { whyText } from '../output/why-text.js'
 
 interface Options extends PeerOptions {
@@ -90,81 +82,34 @@ export function addWhy(program: Command): void {
     })
 }
 
-interface At {
-  readonly peer: string
-  readonly class: string
-  readonly running: number
-  /** The phase that the peer announces for the version. Absent if the peer has committed the version or does not know it. */
-  readonly phase: Phase | undefined
-  readonly reason: string | undefined
-}
-
 /** Prints how far a version has come at all admitted peers. */
 async function showRollOut(asked: number | 'newest', options: Options, io: Io): Promise<void> {
-  const status = await withPeer(options, io, async client => client.wholeStatus())
-  const version = asked === 'newest' ? status.newest : asked
-  if (version > status.newest)
-    throw new InstarError('UnknownVersion', `Version ${version} is not known here; the newest is ${status.newest}.`)
-  // Ignore announcements from peers that are not admitted (R21).
-  const admitted = status.peers.filter(each => each.admitted)
-  const all = [self(status, version), ...admitted.map(peer => phaseAt(peer, version))]
-  all.sort((a, b) => urgency(a, version) - urgency(b, version))
-
+  const [rollOut, status] = await withPeer(options, io, client =>
+    Promise.all([client.rollOut(asked === 'newest' ? undefined : asked), client.status()])
+  )
+  const { version, title, summary, states, expectedEnd, peers: all } = rollOut
   const peers = options.peers === true ? all : all.slice(0, peerRowsMax)
-  const running = all.filter(each => each.running >= version).length
-  const states = statesOf(all.filter(each => each.running < version))
-  const title = status.versions.find(each => each.version === version)?.title
+  const counts = Object.entries(states).flatMap(([state, count]) => (count === 0 ? [] : `${count} ${state}`))
   const needed = status.needed.filter(each => each.version <= version)
-  io.result({ version, title, running, peersCount: all.length, states, peers, needed }, () => [
-    `v${version}${title === undefined ? '' : ` ${title}`}: ${running} of ${all.length} peers run it or a later one${stateCounts(states)}.`,
+  io.result({ ...rollOut, peers, needed }, () => [
+    `v${version} ${title}: ${counts.join(', ')}`,
+    expectedEnd === undefined ? summary : `${summary} It should end at about ${expectedEnd.slice(0, 16)}Z.`,
     '',
-    inPages(peers, page => table(page, version, io)),
+    inPages(peers, page => table(page, io)),
     ...(peers.length === all.length ? [] : [`and ${all.length - peers.length} more: instar status ${version} --peers`]),
     ...needed.flatMap(each => ['', neededText(each)])
   ])
 }
 
-function self(status: PeerStatus, version: number): At {
-  return phaseAt({ ...status, running: status.running.version }, version)
-}
-
-function phaseAt(peer: Pick<PeerStatus['peers'][number], 'peer' | 'class' | 'running' | 'versions'>, version: number) {
-  const at = peer.versions.find(each => each.version === version)
-  return { peer: peer.peer, class: peer.class, running: peer.running, phase: at?.phase, reason: at?.reason }
-}
-
-function urgency({ phase, running }: At, version: number): number {
-  if (phase !== undefined && isFailurePhase(phase)) return 0
-  if (phase !== undefined && occupiesLimit(phase)) return 1
-  return running < version ? 2 : 3
-}
-
-/** Counts the peers in each state. A peer that does not know the version yet is waiting. */
-function statesOf(peers: readonly At[]): Readonly<Record<string, number>> {
-  const counts: Record<string, number> = {}
-  for (const { phase = 'known' } of peers) counts[stateOf(phase)] = (counts[stateOf(phase)] ?? 0) + 1
-  return counts
-}
-
-function stateCounts(states: Readonly<Record<string, number>>): string {
-  const words = Object.entries(states).map(([state, count]) => `${count} ${state}`)
-  return words.length === 0 ? '' : `; ${words.join(', ')}`
-}
-
-function table(peers: readonly At[], version: number, output: Output): Lines {
+function table(peers: readonly RollOutPeer[], output: Output): Lines {
   const rows = peers.map(each => [
     shortPeer(each.peer),
     each.class,
     `v${each.running}`,
-    stateText(phaseOf(each, version), output),
-    detailOf({ ...each, phase: phaseOf(each, version) }) ?? ''
+    paintState(each.state, output),
+    each.detail ?? ''
   ])
   return output.table(['PEER', 'CLASS', 'RUNS', 'STATE', 'REASON'], rows)
-}
-
-/** Peers announce a phase only until the upgrade has ended. So a peer that runs the version and announces no phase has committed it. */
-function phaseOf({ phase, running }: At, version: number): Phase {
-  return phase ?? (running >= version ? 'committed' : 'known')
 }
 
 /** Describes which peers and callers still need an old version, and when the peer will retire it (§14). */

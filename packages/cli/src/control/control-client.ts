@@ -34,6 +34,7 @@ import {
   type PeerPage,
   type PeerStatus,
   type RehearsalReport,
+  type RollOut,
   type PolicyChange,
   type ShownRule,
   type QueuedCallTarget,
@@ -81,6 +82,7 @@ export function createControlClient(access: ControlAccess, signal?: AbortSignal)
       ...(await ask<PeerStatus>('GET', '/v1/status')),
       peers: await peers()
     }),
+    rollOut: (version?: number): Promise<RollOut> => ask('GET', `/v1/roll-out?${toQuery({ version })}`),
     why: (peer?: string, limit = 20): Promise<Why> =>
       ask('GET', `/v1/why?limit=${limit}${peer === undefined ? '' : `&peer=${encodeURIComponent(peer)}`}`),
     names: async () => (await ask<{ names: Record<string, string> }>('GET', '/v1/names')).names,

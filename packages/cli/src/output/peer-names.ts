@@ -1,7 +1,4 @@
-import { shortPeer } from '@instar/core'
-
-/** Matches a suggested command, or a short id that follows no name. */
-const commandOrShortId = /`instar [^`]*`|(?<![\w-])…[A-Za-z0-9]{8}\b/g
+import { createNamer } from '@instar/core'
 
 /** In a large network, the names are fetched less often: every 50 s with 5,000 peers. */
 const keepMsPerPeer = 10
@@ -9,7 +6,7 @@ const keepMsPerPeer = 10
 /** The names of peers, for display. Messages of all packages name a peer by its short id, and get its name only when they are printed. */
 export class PeerNames {
   #byId = new Map<string, string>()
-  #byShortId = new Map<string, readonly string[]>()
+  #namer = createNamer(this.#byId)
   #keepUntilMs = 0
 
   /** Fetches the names from a peer, unless they are recent. Never fails, because every command also works with short ids. */
@@ -19,16 +16,13 @@ export class PeerNames {
       names => new Map(Object.entries(names)),
       () => this.#byId
     )
-    this.#byShortId = Map.groupBy(this.#byId.keys(), shortPeer)
+    this.#namer = createNamer(this.#byId)
     this.#keepUntilMs = performance.now() + keepMsPerPeer * this.#byId.size
   }
 
-  /** Replaces short ids by names. A suggested command keeps its ids, because a name can pass to another peer before the command runs. */
+  /** Replaces short ids by names, except in suggested commands. */
   inText(text: string): string {
-    return text.replace(commandOrShortId, found => {
-      const [peer = '', other] = this.#byShortId.get(found) ?? []
-      return other === undefined ? (this.#byId.get(peer) ?? found) : found
-    })
+    return this.#namer(text)
   }
 
   /** Returns the name of a peer, if it is known, followed by the full id. */

@@ -1,5 +1,23 @@
-import { durationWords, type Phase, setNewest, sizeWords, plural, shortPeer, stateOf, phaseWords } from '@instar/core'
-import type { NeighbourStatus, PeerCounts, PeerStatus, ControlEvent } from '@instar/node/control'
+import {
+  durationWords,
+  type Phase,
+  setNewest,
+  sizeWords,
+  plural,
+  shortPeer,
+  stateOf,
+  type VersionState
+} from '@instar/core'
+import {
+  detailOf,
+  reachWords,
+  trialSummary,
+  versionWords,
+  type NeighbourStatus,
+  type PeerCounts,
+  type PeerStatus,
+  type ControlEvent
+} from '@instar/node/control'
 import type { Output } from '../io.js'
 import type { Lines } from './lines.js'
 
@@ -70,18 +88,9 @@ function reachLines({ reach, unreachable = [], peerCounts }: PeerStatus): string
       ? []
       : unreachable.map(({ address, error }) => `tried    ${address.replace(/\/p2p\/\w+/g, '')}: ${error}`)
   if (reach === undefined) return tried
-  const { direct, isConfirmed, relays, relaying, upnpError } = reach
-  const places = direct.map(address => address.replace(/\/p2p\/.*/, '')).join(', ')
-  const ways = [
-    ...(direct.length === 0
-      ? []
-      : [`directly at ${places}${isConfirmed ? '' : ' (no other network has connected yet)'}`]),
-    ...(relays.length === 0
-      ? []
-      : [`through the relay${relays.length === 1 ? '' : 's'} ${relays.map(peer => shortPeer(peer)).join(' and ')}`])
-  ]
+  const { relaying, upnpError } = reach
   return [
-    `reached  ${ways.join(', or ') || 'only from its local network: it has no public address and no relay'}`,
+    `reached  ${reachWords(reach)}`,
     ...(relaying === undefined
       ? []
       : [
@@ -163,15 +172,7 @@ function versionTable(status: PeerStatus, output: Output, nowMs: number): Lines 
     durationWords(Math.max(0, nowMs - Date.parse(each.since))),
     each.lastPauseMs === undefined ? '' : durationWords(each.lastPauseMs),
     spreadWords(each.spread, status.peerCounts, output),
-    [
-      stateOf(each.phase) === 'upgrading' && each.progress?.done === undefined
-        ? undefined
-        : progressWords(each.progress),
-      each.trial === undefined ? undefined : trialSummary(each.trial),
-      detailOf(each)
-    ]
-      .filter(text => text !== undefined)
-      .join(': ')
+    versionWords(each)
   ])
   return output.table(['VERSION', 'TITLE', 'STATE', 'FOR', 'PAUSE', 'RUN BY', 'REASON'], rows)
 }
@@ -195,19 +196,6 @@ function bannedTable(banned: NonNullable<PeerStatus['banned']>, output: Output):
 /** Whether the version is committed or retired. An operator's hold has no effect on such a version, so the status table hides the hold. */
 function isSettled(phase: Phase): boolean {
   return phase === 'committed' || phase === 'retired'
-}
-
-function progressWords(progress: PeerStatus['versions'][number]['progress']): string | undefined {
-  if (progress?.done === undefined) return progress?.stage
-  const { stage, done, total, bytes, share, leftMs } = progress
-  if (stage === 'copying') return `${stage}, ${sizeWords(done)} so far`
-  if (total !== undefined) return `${stage} ${done}/${total}`
-  return [
-    `${stage} ${done} entries`,
-    ...(bytes === undefined ? [] : [sizeWords(bytes)]),
-    ...(share === undefined ? [] : [`${Math.floor(share * 100)} %`]),
-    ...(leftMs === undefined || share === 1 ? [] : [`about ${durationWords(leftMs)} left`])
-  ].join(', ')
 }
 
 export function peerTable(peers: readonly NeighbourStatus[], output: Output, { withIds = false } = {}): Lines {
@@ -252,21 +240,11 @@ const colours = { upgrading: 'cyan', trial: 'cyan', committed: 'green', failed: 
 
 /** Returns the state that users see for a phase, in its colour. */
 export function stateText(phase: Phase, output: Output): string {
-  const state = stateOf(phase)
-  return state === 'waiting' ? state : output.style(colours[state], state)
+  return paintState(stateOf(phase), output)
 }
 
-/** Returns the text beside a state. Undefined if the state says it all. */
-export function detailOf({
-  phase,
-  reason
-}: {
-  readonly phase: Phase
-  readonly reason?: string | undefined
-}): string | undefined {
-  const state = stateOf(phase)
-  if (reason !== undefined) return state === 'failed' ? `${phaseWords(phase)}: ${reason}` : reason
-  return state === 'upgrading' || phase === 'trial' || phase === 'committed' ? undefined : phaseWords(phase)
+export function paintState(state: VersionState, output: Output): string {
+  return state === 'waiting' ? state : output.style(colours[state], state)
 }
 
 function setAsideLine({ version, path, isComplete }: NonNullable<PeerStatus['setAside']>[number]): string {
@@ -290,12 +268,6 @@ function programLimitsLines({ programLimits }: PeerStatus, output: Output): read
 }
 
 type Trial = NonNullable<PeerStatus['versions'][number]['trial']>
-
-function trialSummary({ calls, errors, answered, answeredMin }: Trial): string {
-  if (calls === 0) return 'no calls yet'
-  const enough = answered >= answeredMin ? '' : ` (${answered} of ${answeredMin} required successes)`
-  return `${errors} errors in ${calls} calls${enough}`
-}
 
 /** Describes the results and the remaining time of a trial (§15). */
 export function trialLines(trial: Trial): readonly string[] {

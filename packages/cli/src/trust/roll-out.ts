@@ -15,12 +15,11 @@ import {
   phaseWords,
   toClause
 } from '@instar/core'
-import type { NeighbourStatus, PeerStatus } from '@instar/node/control'
+import { detailOf, type NeighbourStatus, type PeerStatus } from '@instar/node/control'
 import { withPeer } from '../control/connect.js'
 import { CheckFailed } from '../exit-code.js'
 import type { Io } from '../io.js'
 import type { PeerOptions } from '../options/global.js'
-import { detailOf } from '../output/status-text.js'
 
 // These functions read from a peer's status how far the published versions have come, and what that means for the next version.
 

@@ -109,6 +109,14 @@ const announcementSchema = z.strictObject({
     .array(progressSchema.refine(({ phase }) => isFailurePhase(phase), 'not a failure'))
     .max(pastFailuresMax)
     .optional(),
+  /**
+   * The peer's timeline in its latest roll-out, only for display. The version comes first. Each step has the first letter of its kind, and
+   * the milliseconds since the step before, or since 1970: `3 d1798478567000 w340 u1200 t45 c60000`.
+   */
+  steps: z
+    .string()
+    .regex(/^\d{1,7}( [a-z]\d{1,14}){1,12}$/)
+    .optional(),
   /** The newest version whose descriptor the peer trusts. Neighbours use it to notice and fetch descriptors that they lack (R3). */
   newest: versionNumber,
   instar: z.string().max(40),

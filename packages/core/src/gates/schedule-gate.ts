@@ -199,16 +199,19 @@ function isOnItsWay({ announcement }: RosterEntry, version: number): boolean {
   return !isLeftOut && !isFailurePhase(phase) && !isStopped(phase)
 }
 
+/** The reason of the short wait before each decision of a schedule. */
+export const evaluatingReason = 'the schedule is being evaluated'
+
 /** Returns the schedule's latest decision. If the inputs have changed since then, the gate is closed until a new decision arrives. */
 export function strategyGate(state: PeerState, { schedule }: VersionProgress, now: Now): GateState {
-  if (schedule === undefined) return closed('schedule', 'R15', 'the schedule is being evaluated')
+  if (schedule === undefined) return closed('schedule', 'R15', evaluatingReason)
   if (schedule.decision === 'wait') {
     const { reason, waitsFor, blockedBy = [], cause } = schedule
     // A wait without a timeout has only `blockedBy`. The status must still report these peers if they are silent.
     return closed('schedule', 'R15', reason, waitsFor.length > 0 ? waitsFor : blockedBy, cause)
   }
   if (schedule.rosterRevision !== state.rosterRevision && now.monoMs >= schedule.keptUntilMonoMs) {
-    return closed('schedule', 'R15', 'the schedule is being evaluated: its inputs have changed')
+    return closed('schedule', 'R15', `${evaluatingReason}: its inputs have changed`)
   }
   return open
 }

@@ -81,7 +81,7 @@ export function byPeer(a: RosterEntry, b: RosterEntry): number {
 
 /** Returns what a peer announces about a version. A failure still counts after a repair has superseded the version. */
 export function announcedProgress(
-  { pastFailures, versions }: Announcement,
+  { pastFailures, versions }: Pick<Announcement, 'pastFailures' | 'versions'>,
   version: number
 ): AnnouncedProgress | undefined {
   return pastFailures?.find(each => each.version === version) ?? versions.find(each => each.version === version)

@@ -3,6 +3,7 @@ import {
   defined,
   messageOf,
   type CodeRef,
+  type AnnouncementContent,
   type Effect,
   type ErrorCode,
   type Fact,
@@ -37,6 +38,8 @@ export interface PerformInit {
   readonly probe: (probe: Extract<Effect, { effect: 'probe' }>) => Promise<ProbeOutcome>
   readonly stateRehearsals: Pick<StateRehearsals, 'run'>
   readonly announcements: Pick<Announcements, 'announce' | 'forget'>
+  /** Adds this peer's timeline to its announcement. */
+  readonly withSteps: (content: AnnouncementContent) => AnnouncementContent
   readonly input: (fact: Fact) => void
   readonly log: Logger
   readonly wallMs: () => number
@@ -102,7 +105,7 @@ export class Performer {
         compactJournal()
         return cleaner.clean(effect).then(() => this.#done(effect.id, { of: 'clean', ok: true }))
       case 'announce':
-        announcements.announce(effect.content)
+        announcements.announce(this.#init.withSteps(effect.content))
         return undefined
       case 'forgetPeers':
         void announcements.forget(effect.peers)

@@ -12,6 +12,7 @@ import {
   HistoryWatch
 } from '@instar/network'
 import { monoMs, readNow, wallMs } from '../clock.js'
+import { History } from '../operator/roll-out/history.js'
 import type { Foundation } from './foundation.js'
 
 export type NetworkParts = Awaited<ReturnType<typeof createNetworkParts>>
@@ -129,5 +130,29 @@ export async function createNetworkParts(foundation: Foundation) {
   })
   const headTopic = new HeadTopic({ overlay, network, trust, pullFrom, log })
 
-  return { trust, clocks, renewal, run, admission, announcements, sync, pullInBackground, histories, headTopic }
+  const history = new History({
+    path: directory.paths.history,
+    state: () => engine.state,
+    signersOf(version) {
+      const { targets, named } = trust.state()
+      return version === named.run.length ? (targets?.signatures.map(each => each.keyId) ?? []) : []
+    },
+    now: readNow,
+    log
+  })
+  events.on('stateChanged', () => history.changed())
+
+  return {
+    history,
+    trust,
+    clocks,
+    renewal,
+    run,
+    admission,
+    announcements,
+    sync,
+    pullInBackground,
+    histories,
+    headTopic
+  }
 }

@@ -215,7 +215,7 @@ function createCallParts(foundation: Foundation, parts: NetworkParts, { host, ou
 }
 
 // The parts that carry out the core's decisions
-function createEffectParts(foundation: Foundation, { announcements }: NetworkParts, hostParts: HostParts) {
+function createEffectParts(foundation: Foundation, { announcements, history }: NetworkParts, hostParts: HostParts) {
   const { config, serviceConfig, directory, log, signal, events, overlay, engine, input } = foundation
   const { bundles, exchange, modulePath, stateSize, scratch, hostRecord, programs, host } = hostParts
   const { paths } = directory
@@ -249,6 +249,7 @@ function createEffectParts(foundation: Foundation, { announcements }: NetworkPar
   events.on('stateChanged', () => stateRehearsals.end(version => isStopped(engine.state, version)))
   const performer = new Performer({
     ...{ cleaner, bundles, exchange, host, stateRehearsals, announcements, input, log, wallMs, signal },
+    withSteps: content => history.withSteps(content),
     compactJournal: () => engine.compact(),
     providers: bundle => bundleSources(engine.state, [...overlay.neighbours()], bundle, readNow()),
     searchProviders: () => overlay.search(),

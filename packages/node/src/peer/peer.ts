@@ -152,6 +152,7 @@ export class Peer {
     await parts.exchange.start()
     await rpc.start()
     this.#followNeighbours()
+    await parts.history.start()
     await this.#startCore()
     sync.onSynced((peer, isNewcomer) => {
       // A new peer picks its initial version from its neighbours' announcements. Before that, it must check their certificates against the
@@ -247,6 +248,7 @@ export class Peer {
     await parts.admission.stop()
     await parts.overlay.stop()
     parts.reporter.close()
+    await parts.history.stop()
     await parts.journal.close()
     // Ignore errors, so that the peer can stop even if the disk is full.
     await parts.directory.audit.append({ event: 'stopped', epoch: parts.directory.bootEpoch }).catch(() => undefined)

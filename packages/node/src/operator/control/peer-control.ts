@@ -45,13 +45,16 @@ import type {
   TrustDocuments
 } from '../schema/control-types.js'
 import { callForOperator, describeForOperator } from './operator-call.js'
-import { assertCanRollBack, operate } from '../../engine/operator-commands.js'
+import { assertCanRollBack, assertKnown, operate } from '../../engine/operator-commands.js'
 import type { ControlEvent } from '../schema/events.js'
 import type { PolicyChange } from '../schema/policy.js'
 import type { ConfigChange, ConfigReport } from '../schema/service-config.js'
 import type { PeerPage, PeerStatus } from '../schema/status.js'
 import type { QueuedCallTarget, ShownQueuedCall } from '../schema/outbox.js'
 import type { ShownTimer, TimerTarget } from '../schema/timers.js'
+import type { History } from '../roll-out/history.js'
+import { overviewOf, pausedVersions, rollOutOf, type Knowledge } from '../roll-out/roll-out.js'
+import type { Overview, RollOut, RollOutHistory } from '../schema/roll-out.js'
 import type { Why } from '../schema/why.js'
 import { submitAll, trustDocumentsOf } from './trust-documents.js'
 
@@ -59,6 +62,7 @@ export interface PeerControllerInit extends ConfigControlInit {
   readonly config: PeerConfiguration
   readonly logPath: string
   readonly reporter: StatusReporter
+  readonly history: History
   readonly trust: TrustService
   readonly admission: AdmissionService
   readonly overlay: Overlay
@@ -101,6 +105,27 @@ export class PeerController {
   peers(query: PeerQuery): PeerPage {
     const { engine, overlay } = this.#init
     return pageOfPeers(engine.state, overlay.contacts(), readNow(), query)
+  }
+
+  /** Sums up the state of the network, and lists its releases. */
+  overview(): Overview {
+    return overviewOf(this.#knowledge())
+  }
+
+  /** Describes the roll-out of a version, by default the newest. @throws InstarError `UnknownVersion` */
+  rollOut(version = Math.max(1, this.#init.engine.state.log.length)): RollOut {
+    assertKnown(this.#init.engine, version)
+    return rollOutOf(this.#knowledge(), version)
+  }
+
+  /** Returns what this peer has seen of a roll-out, with the steps of the given peers. */
+  history(version: number, peers: readonly string[]): RollOutHistory {
+    return this.#init.history.of(version, peers)
+  }
+
+  #knowledge(): Knowledge {
+    const { engine, overlay, history } = this.#init
+    return { state: engine.state, now: readNow(), contacts: overlay.contacts(), status: this.status(), history }
   }
 
   /** Explains what this peer or another one is waiting for. @throws InstarError `BadInput` for an unknown peer */
@@ -308,7 +333,8 @@ export class PeerController {
   }
 
   metrics(): Promise<string> {
-    return this.#init.metrics.text()
+    const knowledge = this.#knowledge()
+    return this.#init.metrics.text({ ...knowledge.status, pausedVersions: pausedVersions(knowledge) })
   }
 
   /** Returns the last lines of the peer's log, oldest first. */

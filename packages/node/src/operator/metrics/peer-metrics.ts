@@ -6,6 +6,7 @@ import { committedMethod, contractMethod, openSessionMethod } from '@instar/simu
 import type { FacadeDescription } from '@instar/simulator-runtime/host'
 import type * as Prometheus from 'prom-client'
 import type { CallRecord } from '../../calls/rpc/call-record.js'
+import type { PeerCounts } from '../schema/status.js'
 
 export interface MetricsInit {
   readonly state: () => Readonly<PeerState>
@@ -14,6 +15,14 @@ export interface MetricsInit {
   readonly calls: CallRecord
   readonly refusals: () => readonly Refusal[]
   readonly outgoing: () => Readonly<RetryCounters>
+}
+
+/** The peer's own verdicts, as its status shows them. Alert rules read these, and so need not repeat the peer's rules. */
+export interface Condition {
+  readonly problems: readonly string[]
+  readonly peerCounts: PeerCounts
+  readonly host: { readonly crashLoop?: string | undefined }
+  readonly pausedVersions: readonly number[]
 }
 
 /** The built-in methods that every service has, each with the `kind` that the metrics show for it. */
@@ -35,7 +44,7 @@ interface FaultCount {
 export class PeerMetrics {
   readonly #init: MetricsInit
   readonly #faults = new Map<string, FaultCount>()
-  #reader: Promise<() => Promise<string>> | undefined
+  #reader: Promise<(condition?: Condition) => Promise<string>> | undefined
 
   constructor(init: MetricsInit) {
     this.#init = init
@@ -48,10 +57,10 @@ export class PeerMetrics {
     this.#faults.set(key, { labels, count: (this.#faults.get(key)?.count ?? 0) + 1 })
   }
 
-  async text(): Promise<string> {
+  async text(condition?: Condition): Promise<string> {
     // Many peers are never asked for metrics, so the library is loaded at the first request.
     this.#reader ??= import('prom-client').then(library => createReader(library.default, this.#init, this.#faults))
-    return (await this.#reader)()
+    return (await this.#reader)(condition)
   }
 }
 
@@ -60,7 +69,7 @@ function createReader(
   { Counter, Gauge, Registry }: Pick<typeof Prometheus, 'Counter' | 'Gauge' | 'Registry'>,
   init: MetricsInit,
   faultCounts: ReadonlyMap<string, FaultCount>
-): () => Promise<string> {
+): (condition?: Condition) => Promise<string> {
   const registry = new Registry()
   const registers = [registry]
   const faults = counter(
@@ -117,6 +126,10 @@ function createReader(
     'instar_diverged_version',
     'The lowest version at which this peer refuses all calls, because the root keys decided against a version that it has committed. 0 if there is none.'
   )
+  const problems = gauge('instar_problems', 'Problems that need an operator: see `instar status`.')
+  const peers = gauge('instar_peers', 'Other peers: known, admitted, connected, silent and failing.', ['is'])
+  const up = gauge('instar_service_up', '1 if the service answers calls and does not keep crashing, otherwise 0.')
+  const paused = gauge('instar_roll_out_paused', 'Always 1. Labels: each version that failures hold up.', ['version'])
 
   function counter<L extends string>(name: string, help: string, labelNames: readonly L[] = []) {
     return new Counter({ name, help, labelNames, registers })
@@ -169,12 +182,21 @@ function createReader(
     memory.set(stats.memory?.used ?? 0)
   }
 
-  return async () => {
+  function readCondition(condition: Condition, { serving }: HostStats): void {
+    problems.set(condition.problems.length)
+    for (const [is, count] of Object.entries(condition.peerCounts)) peers.set({ is }, count)
+    up.set(Number(serving && condition.host.crashLoop === undefined))
+    paused.reset()
+    for (const version of condition.pausedVersions) paused.set({ version }, 1)
+  }
+
+  return async condition => {
     const stats = await init.hostStats()
     const { calls, retries: again } = init.outgoing()
     readCalls(stats.facades)
     readState(init.state())
     readHost(stats)
+    if (condition !== undefined) readCondition(condition, stats)
     faults.reset()
     for (const { labels, count } of faultCounts.values()) faults.inc(labels, count)
     refusals.reset()

@@ -3,6 +3,7 @@ import { controlEventSchema } from './events.js'
 import * as requests from './requests.js'
 import { queuedCallListSchema, queuedCallTargetSchema } from './outbox.js'
 import { policyChangeSchema, policySchema } from './policy.js'
+import { historySchema, overviewSchema, rollOutSchema } from './roll-out.js'
 import { configChangeSchema, configReportSchema } from './service-config.js'
 import { neighbourStatusSchema, peerPageSchema, peerStatusSchema, namesSchema } from './status.js'
 import { timerListSchema, timersClearedSchema, timerTargetSchema } from './timers.js'
@@ -13,6 +14,9 @@ export const components = {
   PeerStatus: peerStatusSchema,
   NeighbourStatus: neighbourStatusSchema,
   PeerPage: peerPageSchema,
+  Overview: overviewSchema,
+  RollOut: rollOutSchema,
+  History: historySchema,
   Why: whySchema,
   ControlEvent: controlEventSchema,
   Approval: requests.approvalSchema,

@@ -47,7 +47,9 @@ function failedElsewhere(state: Readonly<PeerState>, version: number, now: Now):
   const peers = supersederOf(state.log, version) === undefined ? alarmingFailures(state, version, now) : []
   const [first] = firstOf(peers, 1)
   if (first === undefined) return []
-  const reason = state.roster.get(first)?.announcement.versions.find(each => each.version === version)?.reason
+  const announced = state.roster.get(first)?.announcement.versions.find(each => each.version === version)
+  // Backticks mark the commands that this peer suggests, so another peer must not write any.
+  const reason = announced?.reason?.replaceAll('`', "'")
   return [
     `Version ${version} has failed at ${namePeers(peers)}: ${toClause(reason ?? 'no cause is known')}. Release a repair, run \`instar revert\`, or go on with \`instar resume ${version}\`. If the reports are false, ${revokeCommand(version, [...peers])} excludes all of them.`
   ]

@@ -48,6 +48,7 @@ import { surveyPeers } from './known-peers.js'
 import { silenceProblems } from './silent-peers.js'
 import type { StateRehearsals } from '../../engine/state-rehearsals.js'
 import { neededVersions } from './needed-versions.js'
+import { supersededWords } from './status-words.js'
 import { stopProblems } from './stops-shown.js'
 
 /** The status data that comes from outside the core. */
@@ -140,11 +141,11 @@ function versionStatus(
   from: StatusSources,
   spread: VersionStatus['spread'] = { known: 0, running: 0, failing: 0 }
 ): VersionStatus {
-  const { version, phase } = progress
+  const { version } = progress
   const pause = from.pausesMs.get(version)
   const shown = progressShown(state, progress, from)
   const trial = trialReport(state, version, monoMs())
-  const reason = progress.reason ?? progress.cause
+  const { phase, reason } = shownPhase(state, progress)
   const { passed } = progress.rehearsal
   return {
     version,
@@ -157,6 +158,15 @@ function versionStatus(
     spread,
     ...defined({ rehearsed: passed === undefined || version <= state.running ? undefined : rehearsedShown(passed) })
   }
+}
+
+/** Returns a version's phase and reason for users. The core keeps a replaced version as committed for as long as it serves its callers. */
+export function shownPhase(
+  { log, running }: Readonly<PeerState>,
+  { version, phase, reason, cause }: VersionProgress
+): Pick<VersionStatus, 'phase' | 'reason'> {
+  const replaced = phase === 'committed' && version < running ? supersededWords(log, version) : undefined
+  return replaced === undefined ? { phase, reason: reason ?? cause } : { phase: 'superseded', reason: replaced }
 }
 
 /** Copies the report of a trial. The types of the control API need mutable arrays. */

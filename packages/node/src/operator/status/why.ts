@@ -31,7 +31,7 @@ import { type Fault, fallbackReason } from '@instar/host'
 import { isNewcomer } from './admission-status.js'
 import type { FacadeReason, FaultReason, GateReason, VersionReason, Why } from '../schema/why.js'
 import { revokeCommand, until } from './silent-peers.js'
-import { toTrialStatus } from './status.js'
+import { shownPhase, toTrialStatus } from './status.js'
 import { untilOf, waitChain } from './wait-chain.js'
 
 /**
@@ -80,7 +80,7 @@ function facadesHere({ host, log, lineage, running }: Readonly<PeerState>): Faca
  * Describes what the peer would lose if it rolled the version back, and which failures cause a rollback. Undefined if the version is
  * committed.
  */
-function rollback(
+export function rollbackTerms(
   state: Readonly<PeerState>,
   progress: VersionProgress
 ): Pick<VersionReason, 'back' | 'backLosesWrites' | 'judged'> | undefined {
@@ -130,8 +130,9 @@ function summaryHere(state: Readonly<PeerState>, versions: readonly VersionReaso
 }
 
 function reasonHere(state: Readonly<PeerState>, progress: VersionProgress, now: Now, limit: number): VersionReason {
-  const { version, phase } = progress
-  const back = rollback(state, progress)
+  const { version } = progress
+  const { phase, reason } = shownPhase(state, progress)
+  const back = rollbackTerms(state, progress)
   const trial = trialReport(state, version, now.monoMs)
   const deadline = deadlineOf(state, progress, now)
   return {
@@ -140,7 +141,7 @@ function reasonHere(state: Readonly<PeerState>, progress: VersionProgress, now: 
     phase,
     ...back,
     ...defined({ trial: trial && toTrialStatus(trial) }),
-    summary: blockedWords(state, progress) ?? progress.reason ?? progress.cause ?? `It is ${phaseWords(phase)}.`,
+    summary: blockedWords(state, progress) ?? reason ?? `It is ${phaseWords(phase)}.`,
     ...defined({ deadline: deadline && { at: new Date(deadline.atMs).toISOString(), then: deadline.then } }),
     gates: gatesInForce(state, progress, now).map(gate => ({
       ...gateReason(gate.name, withAllPeers(state, progress, gate.state, now), progress, limit),

@@ -42,6 +42,9 @@ const send = async (method: string, path: string, body?: unknown) =>
 const good: Record<string, [path: string, body: unknown, asked: string]> = {
   status: ['/v1/status', undefined, 'status'],
   peers: ['/v1/peers?after=12D3&limit=5', undefined, 'peers {"after":"12D3","limit":5}'],
+  overview: ['/v1/overview', undefined, 'overview'],
+  rollOut: ['/v1/roll-out?version=2', undefined, 'rollOut 2'],
+  history: ['/v1/history?version=2&peers=a,b', undefined, 'history 2 a b'],
   why: ['/v1/why?peer=12D3KooWother', undefined, 'why 12D3KooWother'],
   contract: ['/v1/contract?class=Set&version=1', undefined, 'contract {"class":"Set","version":1,"timeoutMs":10000}'],
   names: ['/v1/names', undefined, 'names'],

@@ -3,6 +3,7 @@ import type { BundleState } from '../../../src/operator/schema/control-types.js'
 import type { RehearsalReport } from '../../../src/engine/state-rehearsals.js'
 import type { PeerControl } from '../../../src/operator/control/peer-control.js'
 import type { ControlEvent } from '../../../src/operator/schema/events.js'
+import type { Overview, RollOut } from '../../../src/operator/schema/roll-out.js'
 import type { PeerStatus } from '../../../src/operator/schema/status.js'
 
 export const someBundle = 'b'.repeat(64)
@@ -98,6 +99,17 @@ const someRehearsal: RehearsalReport = {
   unread: []
 }
 
+export const someOverview: Overview = { summary: 'Version 2 is rolling out.', level: 'busy', reached: '', releases: [] }
+
+export const someRollOut: RollOut = {
+  ...{ version: 2, title: 'Colours', notes: '', createdAt: '2026-01-01T00:00:00.000Z', signedBy: [], upgrades: [] },
+  ...{ outcome: 'underWay', summary: someOverview.summary, actions: [], commands: [] },
+  states: { waiting: 0, upgrading: 1, trial: 0, committed: 0, failed: 0, stopped: 0 },
+  peers: [
+    { peer: '12D3KooWother', class: 'Set', running: 1, state: 'upgrading', detail: 'copying', reachable: true, wave: 0 }
+  ]
+}
+
 export interface FakePeerControl extends PeerControl {
   /** A description of each request so far, in order, such as `approve 2`. */
   readonly asked: string[]
@@ -134,6 +146,18 @@ export function createFakePeerControl(): FakePeerControl {
     peers(query) {
       note(`peers ${JSON.stringify(query)}`)
       return { peers: someStatus.peers, next: '12D3KooWother' }
+    },
+    overview() {
+      note('overview')
+      return someOverview
+    },
+    rollOut(version) {
+      note(`rollOut ${version}`)
+      return someRollOut
+    },
+    history(version, peers) {
+      note(`history ${version} ${peers.join(' ')}`)
+      return { shares: [], steps: {} }
     },
     why(peer) {
       note(`why ${peer ?? 'self'}`)

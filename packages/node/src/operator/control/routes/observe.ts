@@ -2,6 +2,8 @@ import * as z from 'zod'
 import { defineRoute, type Route } from '../route.js'
 import { contractQuerySchema } from '../../schema/requests.js'
 
+const version = z.coerce.number().int().min(1)
+
 /** The routes that only read the state of the peer. */
 export const observeRoutes: readonly Route[] = [
   defineRoute({
@@ -27,6 +29,32 @@ export const observeRoutes: readonly Route[] = [
     }),
     answer: 'PeerPage',
     handle: (control, { query }) => control.peers(query)
+  }),
+  defineRoute({
+    method: 'GET',
+    path: '/v1/overview',
+    name: 'overview',
+    summary: 'The state of the network in one sentence, and all releases.',
+    answer: 'Overview',
+    handle: control => control.overview()
+  }),
+  defineRoute({
+    method: 'GET',
+    path: '/v1/roll-out',
+    name: 'rollOut',
+    summary: 'A release, its state and wave at each member, and what people can do about it now.',
+    query: z.object({ version: version.optional().describe('Absent: the newest version.') }),
+    answer: 'RollOut',
+    handle: (control, { query }) => control.rollOut(query.version)
+  }),
+  defineRoute({
+    method: 'GET',
+    path: '/v1/history',
+    name: 'history',
+    summary: 'What this peer has seen of a roll-out. The peer keeps up to 20 releases, and fewer in a large network.',
+    query: z.object({ version, peers: z.string().optional().describe('Peer ids, separated by commas.') }),
+    answer: 'History',
+    handle: (control, { query }) => control.history(query.version, query.peers?.split(',').filter(Boolean) ?? [])
   }),
   defineRoute({
     method: 'GET',

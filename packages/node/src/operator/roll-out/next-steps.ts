@@ -1,0 +1,79 @@
+import {
+  downtimeGate,
+  effectivePolicy,
+  entryOf,
+  haltOrForkOf,
+  isFailurePhase,
+  isPaused,
+  lacksApproval,
+  stateOf,
+  supersederOf,
+  upgradeAt,
+  type Now,
+  type PeerState
+} from '@instar/core'
+import type { OperatorAction, RollOut, SuggestedCommand } from '../schema/roll-out.js'
+import { rollbackTerms } from '../status/why.js'
+
+/** Lists the operator's commands that would change something about a version at this peer. */
+export function actionsFor(state: Readonly<PeerState>, version: number, now: Now): OperatorAction[] {
+  const progress = state.versions.get(version)
+  if (progress === undefined || state.lineage === undefined) return []
+  const upgrade = upgradeAt(state.log, state.lineage, version)
+  const { hold, highestVersion = Infinity } = effectivePolicy(state)
+  const actions: OperatorAction[] = []
+  const offer = (label: string, route: string, effect: string, more: Partial<OperatorAction> = {}) =>
+    actions.push({ label, effect, isRisky: false, path: `/v1/${route}`, body: { version }, ...more })
+  const risky = { isRisky: true }
+
+  if (version === state.running && state.host.keptDown !== undefined)
+    offer('Start again', 'resume', 'This peer starts the service again.')
+  if (version === state.running && progress.phase === 'trial') {
+    if (progress.trial?.failure !== undefined)
+      offer('Keep', 'approve', 'This peer keeps the version, and turns off the health checks of its trial.', risky)
+    const terms = rollbackTerms(state, progress)
+    const loss = terms?.backLosesWrites === true ? 'The old version will lack some writes.' : 'No write is lost.'
+    if (terms !== undefined && upgrade?.back !== 'none')
+      offer('Roll back', 'roll-back', `${loss} The rollback is ${terms.back}.`, risky)
+  }
+  if (hold) offer('Resume', 'resume', 'This peer ends its hold on all versions.', { body: {} })
+  if (version <= state.running || supersederOf(state.log, version) !== undefined || hold) return actions
+
+  const isStopped = haltOrForkOf(state, version) !== undefined
+  if (isFailurePhase(progress.phase)) {
+    if (!isStopped) offer('Try again', 'resume', 'This peer tries the version once more.')
+  } else if (progress.held) offer('Resume', 'resume', 'This peer ends the hold, and follows the schedule again.')
+  else if (stateOf(progress.phase) === 'waiting' && !isStopped && version <= highestVersion) {
+    const skip = { ...risky, body: { version, now: true } }
+    if (isPaused(state, progress, now))
+      offer('Upgrade anyway', 'approve', 'This peer upgrades, although the version has failed at other peers.', risky)
+    else if (!downtimeGate(state, progress).open)
+      offer('Approve', 'approve', 'This peer upgrades, although that takes longer than callers can wait.', risky)
+    else if (upgrade !== undefined && lacksApproval(state, progress, upgrade.schedule))
+      offer('Approve', 'approve', 'This peer upgrades when its other checks pass.')
+    else if (!progress.goNow)
+      offer('Upgrade now', 'approve', 'This peer waits neither for its turn nor for a maintenance window.', skip)
+    offer('Hold', 'hold', 'This peer does not upgrade until you resume it, even after the deadline.')
+  }
+  return actions
+}
+
+/** Lists the commands with which the holders of keys can steer a roll-out now. The most useful one comes first. */
+export function commandsFor(
+  { log, halted, forked }: Readonly<PeerState>,
+  version: number,
+  outcome: RollOut['outcome']
+): SuggestedCommand[] {
+  if (version === 1 || supersederOf(log, version) !== undefined) return []
+  if (forked.has(version)) return [{ purpose: 'See how to resolve the fork', command: 'instar network resolve --help' }]
+  const canRevert = version === log.length && !entryOf(log, version).descriptor.reverts
+  const revert = canRevert ? [{ purpose: 'Take the release back', command: 'instar revert' }] : []
+  if (outcome === 'underWay')
+    return [{ purpose: 'Stop the roll-out', command: `instar halt ${version} --reason <text>` }, ...revert]
+  if (outcome !== 'paused' && !halted.has(version)) return revert
+  return [
+    ...revert,
+    { purpose: 'Release a repair', command: 'instar release <code>' },
+    { purpose: 'Go on with this release', command: `instar resume ${version} --reason <text>` }
+  ]
+}

@@ -1,0 +1,195 @@
+import {
+  admittedPeers,
+  defined,
+  entryOf,
+  haltOrForkOf,
+  namePeers,
+  plural,
+  shortPeer,
+  startOf,
+  upgradeWords,
+  versionStates,
+  type Descriptor,
+  type Now,
+  type PeerState,
+  type VersionState
+} from '@instar/core'
+import type { Contacts } from '@instar/network'
+import { strategyWords } from '@instar/signer'
+import type { Overview, RollOut, RollOutPeer } from '../schema/roll-out.js'
+import type { PeerStatus } from '../schema/status.js'
+import { silentSinceMs } from '../status/silent-peers.js'
+import { reachWords, supersededWords, versionWords } from '../status/status-words.js'
+import { forecastOf, type Participant } from './forecast.js'
+import { standingIn, type History } from './history.js'
+import { actionsFor, commandsFor } from './next-steps.js'
+
+/** All that a peer knows at one moment. */
+export interface Knowledge {
+  readonly state: Readonly<PeerState>
+  readonly now: Now
+  readonly contacts: Contacts
+  readonly status: PeerStatus
+  readonly history: History
+}
+
+type Member = Pick<Participant, 'peer' | 'announced' | 'reachable'>
+type Row = Participant & Omit<RollOutPeer, 'wave'>
+
+/** Any peer can announce that it waits for centuries. An end beyond this time is not shown. */
+const foreseenMsMax = 400 * 86_400_000
+
+const byUrgency: readonly VersionState[] = ['failed', 'upgrading', 'trial', 'waiting', 'stopped', 'committed']
+
+/** Describes a known version, and how far it has come at this peer and at all members. */
+export function rollOutOf(knowledge: Knowledge, version: number): RollOut {
+  const { state, now, history } = knowledge
+  const { descriptor } = entryOf(state.log, version)
+  const members = membersOf(knowledge)
+  const rows = rowsOf(knowledge, members, version)
+  const { outcome, summary } = outcomeOf(state, rows, version)
+  const { waves, endMs } = forecastOf(state.log, version, rows, now.wallMs)
+  const counts = versionStates.map(each => [each, rows.filter(row => row.state === each).length])
+  return {
+    version,
+    title: descriptor.title,
+    notes: descriptor.notes,
+    createdAt: descriptor.createdAt,
+    signedBy: history.signersOf(version),
+    upgrades: termsOf(descriptor),
+    outcome,
+    summary,
+    ...(outcome === 'underWay' && endMs < now.wallMs + foreseenMsMax && { expectedEnd: new Date(endMs).toISOString() }),
+    states: Object.fromEntries(counts) as RollOut['states'],
+    peers: rows
+      .map(({ announced: _, sinceMs: _since, ...row }) => ({ ...row, wave: waves.get(row.peer) ?? 0 }))
+      .sort((a, b) => byUrgency.indexOf(a.state) - byUrgency.indexOf(b.state) || a.wave - b.wave),
+    actions: actionsFor(state, version, now),
+    commands: commandsFor(state, version, outcome)
+  }
+}
+
+/** Sums up the state of the network, and lists its releases. */
+export function overviewOf(knowledge: Knowledge): Overview {
+  const { state, status } = knowledge
+  const members = membersOf(knowledge)
+  const runners = Map.groupBy(members, ({ announced }) => announced.running.version)
+  const releases = state.log.toReversed().map(({ version, descriptor: { title, createdAt } }) => ({
+    ...{ version, title, createdAt, runBy: runners.get(version)?.length ?? 0 },
+    ...defined({ stop: stopWords(state, version) })
+  }))
+  const rest = { releases, reached: reachWords(status.reach) }
+  if (!status.joined) return { summary: 'This peer has not joined the network yet.', level: 'bad', ...rest }
+  const { outcome, summary } = outcomeOf(state, rowsOf(knowledge, members, status.newest), status.newest)
+  if (outcome === 'paused' || outcome === 'stopped') return { summary, level: 'bad', ...rest }
+  const { length } = status.problems
+  if (length === 0) return { summary, level: outcome === 'complete' ? 'good' : 'busy', ...rest }
+  return {
+    summary: summary.replace(/\.$/, `, but this peer reports ${plural(length, 'problem')}.`),
+    level: 'bad',
+    ...rest
+  }
+}
+
+/** Returns the versions whose roll-out failures have paused. */
+export function pausedVersions(knowledge: Knowledge): number[] {
+  const members = membersOf(knowledge)
+  const { state, status } = knowledge
+  return state.log
+    .slice(Math.max(1, status.floor - 1))
+    .map(({ version }) => version)
+    .filter(version => outcomeOf(state, rowsOf(knowledge, members, version), version).outcome === 'paused')
+}
+
+/** Returns this peer and the admitted peers. Announcements of other peers do not count (R21). */
+function membersOf({ state, now, contacts }: Knowledge): Member[] {
+  const others = admittedPeers(state, now).map(entry => ({
+    peer: entry.announcement.peer,
+    announced: entry.announcement,
+    reachable: silentSinceMs(state, entry, now, contacts) === undefined
+  }))
+  const { announced, config } = state
+  return announced === undefined ? others : [{ peer: config.peer, announced, reachable: true }, ...others]
+}
+
+function rowsOf({ state: { log }, status, history }: Knowledge, members: readonly Member[], version: number): Row[] {
+  const here = status.versions.find(each => each.version === version && supersededWords(log, version) === undefined)
+  return members.map(({ peer, announced, reachable }) => {
+    const { state, detail = history.failureAt(peer, version) ?? '' } = standingIn(log, announced, version)
+    // This peer knows more about itself than it announces, such as the progress of a download.
+    const own = peer === status.peer && here !== undefined && state !== 'committed' ? versionWords(here) : ''
+    return {
+      ...{ peer, announced, class: announced.class, running: announced.running.version, state, reachable },
+      sinceMs: history.movedMs(peer, version),
+      ...defined({
+        detail: own || detail || undefined,
+        waitsFor: state === 'waiting' ? waitWords(announced, version) : undefined
+      })
+    }
+  })
+}
+
+const awaited = {
+  time: 'its time',
+  peers: 'other peers',
+  failures: 'a decision',
+  load: 'less load',
+  approval: 'its operator',
+  condition: undefined
+}
+
+function waitWords({ versions }: Member['announced'], version: number): string | undefined {
+  const { phase = 'known', wait } = versions.find(each => each.version === version) ?? {}
+  if (wait === undefined) return phase === 'known' || phase === 'fetching' ? 'the download' : undefined
+  const [first, second] = wait.kind === 'peers' ? (wait.for ?? []) : []
+  return first === undefined ? awaited[wait.kind] : `${shortPeer(first)}${second === undefined ? '' : ' and others'}`
+}
+
+function stopWords(state: Readonly<PeerState>, version: number): string | undefined {
+  return supersededWords(state.log, version) ?? haltOrForkOf(state, version)?.phase
+}
+
+function outcomeOf(
+  state: Readonly<PeerState>,
+  rows: readonly Row[],
+  version: number
+): Pick<RollOut, 'outcome' | 'summary'> {
+  const name = `Version ${version}`
+  const of = (some: readonly Row[]): string => `${some.length} of ${plural(rows.length, 'peer')}`
+  const stop = stopWords(state, version)
+  if (stop !== undefined) {
+    const running = rows.filter(each => each.running === version)
+    const where = running.length === 0 ? 'no peer runs it' : `it still runs at ${of(running)}`
+    return { outcome: 'stopped', summary: `${name} is ${stop}, and ${where}.` }
+  }
+  const committed = rows.filter(each => each.state === 'committed')
+  const failed = rows.filter(each => each.state === 'failed').map(each => each.peer)
+  const isOver = rows.every(each => !each.reachable || each.state === 'committed' || each.state === 'failed')
+  const waitsForFailures = ({ announced, reachable }: Member): boolean =>
+    reachable && announced.versions.some(each => each.version === version && each.wait?.kind === 'failures')
+  if (failed.length > 0 && rows.some(waitsForFailures))
+    return { outcome: 'paused', summary: `${name} has failed at ${namePeers(failed)}, so its roll-out is paused.` }
+  const failures = failed.length === 0 ? '' : `, and has failed at ${namePeers(failed)}`
+  if (!isOver)
+    return { outcome: 'underWay', summary: `${name} is rolling out: it is committed at ${of(committed)}${failures}.` }
+  if (failed.length > committed.length)
+    return { outcome: 'paused', summary: `${name} has failed at ${namePeers(failed)}.` }
+  const where = committed.length === rows.length && rows.length > 1 ? `all ${rows.length} peers` : of(committed)
+  return { outcome: 'complete', summary: `${name} is committed at ${where}${failures}.` }
+}
+
+function termsOf({ classes, version }: Descriptor): RollOut['upgrades'] {
+  return classes
+    .filter(each => each.oldClass !== undefined)
+    .map(upgrade => {
+      const words = upgradeWords(upgrade, { old: `version ${startOf(upgrade, version)}`, new: `version ${version}` })
+      const { strategy, deadline } = upgrade.schedule
+      return {
+        class: upgrade.newClass,
+        schedule: strategyWords(strategy),
+        deadline,
+        trial: words.health,
+        back: words.back
+      }
+    })
+}

@@ -1,0 +1,88 @@
+import { versionStates } from '@instar/core'
+import * as z from 'zod'
+
+const version = z.int().min(1)
+const count = z.int().min(0)
+const isoTime = z.iso.datetime()
+
+/** The steps of a timeline: the states that users see, with the download apart from the other waits. */
+export const stepKindSchema = z.enum(['downloading', ...versionStates])
+
+const suggestedCommandSchema = z.object({ purpose: z.string(), command: z.string() })
+
+export const overviewSchema = z.object({
+  summary: z.string().describe('One sentence on the state of the network.'),
+  level: z.enum(['good', 'busy', 'bad']).describe('`busy` during a roll-out, and `bad` if a person is needed.'),
+  reached: z.string().describe('How other machines reach this peer. The text is a sentence fragment.'),
+  releases: z
+    .array(
+      z.object({
+        version,
+        title: z.string(),
+        createdAt: isoTime,
+        runBy: count.describe('The members that run exactly this version.'),
+        stop: z.string().optional().describe('Why no peer upgrades to the version.')
+      })
+    )
+    .describe('All versions, the newest first.')
+})
+
+const rollOutPeerSchema = z.object({
+  peer: z.string(),
+  class: z.string(),
+  running: version,
+  state: z.enum(versionStates),
+  waitsFor: z.string().optional().describe('Completes "waiting for …" in a few words.'),
+  detail: z.string().optional().describe('What the peer does or waits for, or why the version has failed there.'),
+  reachable: z.boolean(),
+  wave: count.describe('The index of the wave in which the peer is expected to upgrade.')
+})
+
+const actionSchema = z.object({
+  label: z.string(),
+  effect: z.string().describe('What the action does, and what it loses.'),
+  isRisky: z.boolean().describe('Whether the operator should confirm the effect first.'),
+  path: z.string().describe('A POST of `body` to this path of the control API performs the action.'),
+  body: z.object({ version: version.optional(), now: z.boolean().optional() })
+})
+
+export const rollOutSchema = z.object({
+  version,
+  title: z.string(),
+  notes: z.string(),
+  createdAt: isoTime,
+  signedBy: z
+    .array(z.string())
+    .describe('The keys that signed the list in which this peer first saw the version as the newest. Can be empty.'),
+  upgrades: z
+    .array(
+      z.object({ class: z.string(), schedule: z.string(), deadline: isoTime, trial: z.string(), back: z.string() })
+    )
+    .describe('The terms of the upgrade of each class, as sentence fragments.'),
+  outcome: z.enum(['underWay', 'paused', 'stopped', 'complete']),
+  summary: z.string().describe('One sentence on the state of the roll-out.'),
+  expectedEnd: isoTime.optional().describe('An estimate. Absent if the roll-out is over, or depends on people.'),
+  states: z.record(z.enum(versionStates), count).describe('The number of members in each state.'),
+  peers: z.array(rollOutPeerSchema).describe('This peer and all members. Failed and upgrading peers come first.'),
+  actions: z.array(actionSchema).describe('What the operator of this peer can do with the version now.'),
+  commands: z.array(suggestedCommandSchema).describe('What the holders of keys can do now. Contains no foreign text.')
+})
+
+const stepSchema = z.object({ at: isoTime, kind: stepKindSchema, detail: z.string() })
+
+export const historySchema = z.object({
+  shares: z
+    .array(z.object({ at: isoTime, peers: z.record(z.string(), count) }))
+    .describe('How many members ran each version, from the first step of the roll-out to the last.'),
+  steps: z
+    .record(z.string(), z.array(stepSchema))
+    .describe('The steps of the requested peers, by their ids. Each peer reports its own times.')
+})
+
+export type StepKind = z.infer<typeof stepKindSchema>
+export type Overview = z.infer<typeof overviewSchema>
+export type RollOut = z.infer<typeof rollOutSchema>
+export type RollOutPeer = z.infer<typeof rollOutPeerSchema>
+export type OperatorAction = z.infer<typeof actionSchema>
+export type SuggestedCommand = z.infer<typeof suggestedCommandSchema>
+export type RollOutHistory = z.infer<typeof historySchema>

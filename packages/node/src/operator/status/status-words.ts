@@ -1,0 +1,80 @@
+// The phrases for parts of a status. The command line prints them, and the dashboard gets them through the control API.
+import {
+  durationWords,
+  entryOf,
+  phaseWords,
+  shortPeer,
+  sizeWords,
+  stateOf,
+  supersederOf,
+  type Phase,
+  type VersionLog
+} from '@instar/core'
+import type { PeerStatus, VersionStatus } from '../schema/status.js'
+
+/** Describes the progress of a version at this peer, and why it waits. Empty if its state says it all. */
+export function versionWords({ phase, reason, progress, trial }: VersionStatus): string {
+  return [
+    stateOf(phase) === 'upgrading' && progress?.done === undefined ? undefined : progressWords(progress),
+    trial === undefined ? undefined : trialSummary(trial),
+    detailOf({ phase, reason })
+  ]
+    .filter(text => text !== undefined)
+    .join(': ')
+}
+
+/** Returns the text beside a state. Undefined if the state says it all. */
+export function detailOf({
+  phase,
+  reason
+}: {
+  readonly phase: Phase
+  readonly reason?: string | undefined
+}): string | undefined {
+  const state = stateOf(phase)
+  if (reason !== undefined) return state === 'failed' ? `${phaseWords(phase)}: ${reason}` : reason
+  return state === 'upgrading' || phase === 'trial' || phase === 'committed' ? undefined : phaseWords(phase)
+}
+
+/** Completes the sentence "The version is …" for a version that a later one has replaced. Undefined for all other versions. */
+export function supersededWords(log: VersionLog, version: number): string | undefined {
+  const by = supersederOf(log, version)
+  if (by === undefined) return undefined
+  return `${entryOf(log, by).descriptor.reverts ? 'reverted' : 'superseded'} by version ${by}`
+}
+
+function progressWords(progress: VersionStatus['progress']): string | undefined {
+  if (progress?.done === undefined) return progress?.stage
+  const { stage, done, total, bytes, share, leftMs } = progress
+  if (stage === 'copying') return `${stage}, ${sizeWords(done)} so far`
+  if (total !== undefined) return `${stage} ${done}/${total}`
+  return [
+    `${stage} ${done} entries`,
+    ...(bytes === undefined ? [] : [sizeWords(bytes)]),
+    ...(share === undefined ? [] : [`${Math.floor(share * 100)} %`]),
+    ...(leftMs === undefined || share === 1 ? [] : [`about ${durationWords(leftMs)} left`])
+  ].join(', ')
+}
+
+/** Counts the calls and errors of a trial. */
+export function trialSummary({ calls, errors, answered, answeredMin }: NonNullable<VersionStatus['trial']>): string {
+  if (calls === 0) return 'no calls yet'
+  const enough = answered >= answeredMin ? '' : ` (${answered} of ${answeredMin} required successes)`
+  return `${errors} errors in ${calls} calls${enough}`
+}
+
+/** Completes the sentence "This peer is reached …". */
+export function reachWords(reach: PeerStatus['reach']): string {
+  if (reach === undefined) return 'only from its own machine'
+  const { direct, isConfirmed, relays } = reach
+  const places = direct.map(address => address.replace(/\/p2p\/.*/, '')).join(', ')
+  const ways = [
+    ...(direct.length === 0
+      ? []
+      : [`directly at ${places}${isConfirmed ? '' : ' (no other network has connected yet)'}`]),
+    ...(relays.length === 0
+      ? []
+      : [`through the relay${relays.length === 1 ? '' : 's'} ${relays.map(peer => shortPeer(peer)).join(' and ')}`])
+  ]
+  return ways.join(', or ') || 'only from its local network: it has no public address and no relay'
+}
