@@ -13,9 +13,10 @@ const arrows = {
   host: ['core', 'disk', 'simulator-runtime', 'rpc'],
   node: ['core', 'disk', 'signer', 'scheduler', 'simulator-runtime', 'rpc', 'network', 'host'],
   client: ['core', 'rpc', 'simulator-runtime'],
-  cli: ['core', 'signer', 'scheduler', 'simulator-runtime', 'check', 'bundler', 'node', 'client'],
+  dashboard: ['core', 'node'],
+  cli: ['core', 'signer', 'scheduler', 'simulator-runtime', 'check', 'bundler', 'node', 'client', 'dashboard'],
   'local-network': ['core', 'node', 'client', 'cli'],
-  examples: ['core', 'simulator-runtime', 'check', 'client', 'local-network'],
+  examples: ['core', 'simulator-runtime', 'check', 'client', 'dashboard', 'local-network'],
   bench: [
     'core',
     'signer',
@@ -109,7 +110,7 @@ export default {
     enhancedResolveOptions: {
       exportsFields: ['exports'],
       conditionNames: ['import', 'node', 'default', 'types'],
-      extensions: ['.ts', '.js', '.mjs', '.d.ts', '.json']
+      extensions: ['.ts', '.tsx', '.js', '.mjs', '.d.ts', '.json']
     }
   }
 }

@@ -42,7 +42,7 @@ export default defineConfig({
   },
   overrides: [
     {
-      files: ['**/*.ts'],
+      files: ['**/*.{ts,tsx}'],
       rules: {
         ...Object.fromEntries(
           strict
@@ -77,7 +77,7 @@ export default defineConfig({
       }
     },
     {
-      files: ['packages/*/src/**/*.ts'],
+      files: ['packages/*/src/**/*.{ts,tsx}'],
       excludeFiles: tests,
       rules: { 'max-lines': ['error', { max: 500 }] }
     },

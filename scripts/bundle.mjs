@@ -1,7 +1,7 @@
-// Bundles the programs of Instar from the output of `tsc -b`: the command, the host process, and the process that inspects modules.
+// Bundles the programs of Instar from the output of `tsc -b`: the command, the host process, the process that inspects modules, and the page.
 // Without bundles, a peer imports about 1,600 files at each start (decision 26). Does nothing if the bundles are up to date.
 //
-//   node scripts/bundle.mjs [bundler | cli | host]
+//   node scripts/bundle.mjs [bundler | cli | dashboard | host]
 
 import { copyFileSync, globSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import { dirname, join, relative, sep } from 'node:path'
@@ -15,6 +15,7 @@ const packages = join(root, 'packages')
 const programs = {
   bundler: ['dist/inspect-child.js'],
   cli: ['dist/main.js'],
+  dashboard: ['dist/page/main.js', 'src/page/style.css', 'src/page/index.html', 'src/page/icon.svg'],
   host: ['dist/child/child.js', 'dist/watchdog/watch-worker.js']
 }
 
@@ -116,11 +117,12 @@ for (const name of process.argv.length > 2 ? process.argv.slice(2) : Object.keys
   const outdir = join(packages, name, 'dist', 'bundled')
   // This file is written last, so an interrupted run is repeated.
   const licences = join(outdir, 'LICENSES.txt')
-  if (changedMs(licences) > compiledMs) continue
+  const entries = programs[name].map(file => join(packages, name, file))
+  if (changedMs(licences) > Math.max(compiledMs, ...entries.map(changedMs))) continue
   rmSync(outdir, { recursive: true, force: true })
   const cached = Object.entries(cachedPrograms[name] ?? {})
   const built = await Promise.all([
-    bundleModules(name, outdir),
+    name === 'dashboard' ? bundlePage(entries, outdir) : bundleModules(name, entries, outdir),
     ...cached.map(([program, entry]) => bundleForLoader(join(packages, name, entry), join(outdir, program)))
   ])
   const parts = built
@@ -131,10 +133,24 @@ for (const name of process.argv.length > 2 ? process.argv.slice(2) : Object.keys
   writeFileSync(licences, licencesOf(built.flatMap(({ metafile }) => Object.keys(metafile.inputs))))
 }
 
-function bundleModules(name, outdir) {
+function bundlePage(entryPoints, outdir) {
+  return build({
+    absWorkingDir: root,
+    entryPoints,
+    outdir,
+    entryNames: '[name]',
+    loader: { '.html': 'copy', '.svg': 'copy' },
+    bundle: true,
+    format: 'esm',
+    minify: true,
+    metafile: true
+  })
+}
+
+function bundleModules(name, entryPoints, outdir) {
   return build({
     ...commonOptions,
-    entryPoints: programs[name].map(file => join(packages, name, file)),
+    entryPoints,
     outdir,
     entryNames: '[name]',
     // Each command loads only the parts that it needs.

@@ -71,6 +71,10 @@ const tasks: Readonly<Record<string, Readonly<Record<string, Entry>>>> = {
     }
   },
   'Observe:': {
+    open: {
+      summary: 'show the network and its roll-out in a browser',
+      command: async () => (await import('./commands/open.js')).addOpen
+    },
     status: {
       summary: 'show the peers, or the roll-out of a version',
       command: async () => (await import('./commands/status.js')).addStatus

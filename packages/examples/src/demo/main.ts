@@ -1,4 +1,5 @@
 import { messageOf } from '@instar/core'
+import { serveDashboard } from '@instar/dashboard'
 import { helpText, parseDemoOptions, type DemoOptions } from './options.js'
 import { DemoRun } from './run-demo.js'
 import { Screen } from './screen.js'
@@ -51,11 +52,15 @@ async function play(run: DemoRun, screen: Screen, options: DemoOptions, signal: 
 }
 
 async function keepRunning(run: DemoRun, stream: NodeJS.WriteStream, signal: AbortSignal): Promise<void> {
-  const data = `--data ${run.directory}/peer-1`
+  const dataDirectory = `${run.directory}/peer-1`
+  const data = `--data ${dataDirectory}`
+  const dashboard = await serveDashboard({ dataDirectory })
   stream.write(
     [
       '',
-      'The network runs until Ctrl-C. Try these commands in another terminal, in this folder:',
+      'The network runs until Ctrl-C. See it in a browser:',
+      `  ${dashboard.url}`,
+      'Or try these commands in another terminal, in this folder:',
       '  export PATH="$PWD/bin:$PATH"',
       `  instar status --watch ${data}`,
       `  instar why ${data}`,
@@ -65,6 +70,7 @@ async function keepRunning(run: DemoRun, stream: NodeJS.WriteStream, signal: Abo
     ].join('\n')
   )
   if (!signal.aborted) await new Promise(resolve => signal.addEventListener('abort', resolve, { once: true }))
+  await dashboard.close()
 }
 
 function parse(): DemoOptions | string {

@@ -1,0 +1,32 @@
+import { serveDashboard } from '@instar/dashboard'
+import type { Command } from '../command.js'
+import { withPeer } from '../control/connect.js'
+import { dataDirectoryOf, type PeerOptions } from '../options/global.js'
+import { parseCount } from '../options/values.js'
+
+export function addOpen(program: Command): void {
+  program
+    .command('open')
+    .description(
+      'Serves a page that shows the roll-out, the peers and their problems, and prints its address. The page also lets you approve, hold, resume and roll back a version at this peer. Only this machine can reach the page, and the address contains a secret. The command runs until Ctrl-C, also while the peer restarts.'
+    )
+    .option('--port <number>', 'the port on 127.0.0.1 (default: a free one)', parseCount)
+    .examples('instar open --data ./one', 'ssh -t -L 7070:127.0.0.1:7070 my-server instar open --port 7070')
+    .run(async (io, options: PeerOptions & { readonly port?: number }) => {
+      // Report a wrong folder here, instead of serving a page that waits for ever.
+      await withPeer(options, io, client => client.status())
+      const { url, close } = await serveDashboard({ dataDirectory: dataDirectoryOf(options, io), port: options.port })
+      const interrupted = Promise.withResolvers<undefined>()
+      const stopListening = io.onInterrupt(() => interrupted.resolve(undefined))
+      io.result({ url }, () => [
+        'Open this address in a browser. Keep it secret, because the page can steer this peer.',
+        '',
+        `  ${io.style('cyan', url)}`,
+        '',
+        'Ctrl-C closes the page. The peer keeps running.'
+      ])
+      await interrupted.promise
+      stopListening()
+      await close()
+    })
+}

@@ -1,0 +1,118 @@
+// The server runs outside the peer, so the page outlives a restart of the peer and costs the peer nothing while it is closed. The server
+// hands out the page's files, and passes a few routes on to the control API. The browser never gets the secret of the control API.
+import { hash, randomBytes, timingSafeEqual } from 'node:crypto'
+import { once } from 'node:events'
+import { readFile } from 'node:fs/promises'
+import { createServer, request, type IncomingMessage, type ServerResponse } from 'node:http'
+import type { AddressInfo } from 'node:net'
+import { pipeline } from 'node:stream/promises'
+import { defined, InstarError, messageOf } from '@instar/core'
+import { readControlAccess } from '@instar/node/control'
+
+export interface DashboardInit {
+  /** The folder of the peer. The peer need not run. */
+  readonly dataDirectory: string
+  /** The port on 127.0.0.1. Default: a free one. */
+  readonly port?: number | undefined
+}
+
+export interface Dashboard {
+  /** The address of the page. Its fragment contains the secret. */
+  readonly url: string
+  readonly close: () => Promise<void>
+}
+
+/** The files of the page by their paths. They contain no data, so they need no secret. */
+const files = new Map([
+  ['/', { name: 'index.html', type: 'text/html' }],
+  ['/main.js', { name: 'main.js', type: 'text/javascript' }],
+  ['/style.css', { name: 'style.css', type: 'text/css' }],
+  ['/icon.svg', { name: 'icon.svg', type: 'image/svg+xml' }]
+])
+
+/** The page cannot use the other routes, which call the service, change its configuration or stop the peer. */
+const routes = new Set([
+  ...['overview', 'status', 'names', 'peers', 'roll-out', 'history', 'why', 'log'].map(name => `GET /v1/${name}`),
+  ...['approve', 'hold', 'resume', 'roll-back'].map(name => `POST /v1/${name}`)
+])
+
+const safetyHeaders = new Map([
+  [
+    'content-security-policy',
+    "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'"
+  ],
+  ['cross-origin-opener-policy', 'same-origin'],
+  ['cross-origin-resource-policy', 'same-origin'],
+  ['x-content-type-options', 'nosniff'],
+  ['cache-control', 'no-store']
+])
+
+/** Any port is allowed, because an SSH tunnel can have another one. */
+const loopbackHost = /^(127\.0\.0\.1|localhost|\[::1\])(:\d+)?$/
+
+/** Serves the page of a peer on loopback, with a new secret. @throws InstarError `BadInput` if the port cannot be used */
+export async function serveDashboard({ dataDirectory, port = 0 }: DashboardInit): Promise<Dashboard> {
+  const secret = randomBytes(24).toString('base64url')
+  const server = createServer((asked, response) => {
+    answer(asked, response, dataDirectory, secret).catch(() => {
+      if (response.headersSent) response.destroy()
+      else refuse(response, 503, 'The peer does not answer. Check that it runs.')
+    })
+  })
+  try {
+    await once(server.listen(port, '127.0.0.1'), 'listening')
+  } catch (cause) {
+    const message = `The page cannot listen on port ${port} (${messageOf(cause)}): choose another one with --port.`
+    throw new InstarError('BadInput', message, { cause })
+  }
+  return {
+    url: `http://127.0.0.1:${(server.address() as AddressInfo).port}/#secret=${secret}`,
+    async close() {
+      server.close().closeAllConnections()
+      await once(server, 'close')
+    }
+  }
+}
+
+async function answer(
+  asked: IncomingMessage,
+  response: ServerResponse,
+  directory: string,
+  secret: string
+): Promise<void> {
+  const { host = '', origin = `http://${host}`, authorization = '' } = asked.headers
+  const [path = ''] = (asked.url ?? '').split('?')
+  response.setHeaders(safetyHeaders)
+  // Another site can send requests to loopback, and can make its own name resolve to 127.0.0.1.
+  if (!loopbackHost.test(host) || origin !== `http://${host}`)
+    return refuse(response, 403, 'Only the page itself may send requests, and only to 127.0.0.1.')
+  const file = asked.method === 'GET' ? files.get(path) : undefined
+  if (file !== undefined) {
+    const content = await readFile(new URL(`../dist/bundled/${file.name}`, import.meta.url))
+    response.writeHead(200, { 'content-type': `${file.type}; charset=utf-8` }).end(content)
+    return
+  }
+  // The secret is no cookie, because a browser sends a cookie to all ports, and so to the programs of other users.
+  if (!timingSafeEqual(hash('sha256', authorization, 'buffer'), hash('sha256', `Bearer ${secret}`, 'buffer')))
+    return refuse(response, 401, 'The secret is missing or outdated. Use the whole address that `instar open` prints.')
+  if (!routes.has(`${asked.method} ${path}`)) return refuse(response, 404, 'The page has no such route.')
+  await forward(asked, response, directory)
+}
+
+async function forward(asked: IncomingMessage, response: ServerResponse, directory: string): Promise<void> {
+  // The peer has a new secret after each start.
+  const { socketPath, authorization } = await readControlAccess(directory)
+  const headers = { authorization, ...defined({ 'content-type': asked.headers['content-type'] }) }
+  const answered = await new Promise<IncomingMessage>((resolve, fail) => {
+    const sent = request({ socketPath, method: asked.method, path: asked.url, headers, agent: false }, resolve)
+    response.on('close', () => sent.destroy())
+    // A GET is sent without a length, so the peer would read its body as a second request.
+    if (asked.method === 'GET') sent.on('error', fail).end()
+    else asked.pipe(sent.on('error', fail))
+  })
+  await pipeline(answered, response.writeHead(answered.statusCode ?? 502, { 'content-type': 'application/json' }))
+}
+
+function refuse(response: ServerResponse, status: number, message: string): void {
+  response.writeHead(status, { 'content-type': 'application/json' }).end(JSON.stringify({ error: { message } }))
+}

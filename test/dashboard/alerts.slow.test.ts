@@ -1,0 +1,67 @@
+import { spawnSync } from 'node:child_process'
+import { writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import type { LocalPeer } from '@instar/local-network'
+import { expect, test } from 'vitest'
+import { metricsOf } from '../fixtures/metrics.js'
+import { needs } from '../fixtures/needs.js'
+import { Author, http, quickly } from '../fixtures/releases.js'
+
+const service = (body: string): string => `
+import { command, defineClass, defineContract, query } from '@instar/simulator-runtime'
+import * as z from 'zod'
+const contract = defineContract('Fragile', { read: query(z.tuple([]), z.void()), crash: command(z.tuple([]), z.void()) })
+export default defineClass(contract, class { async read() { ${body} } async crash() { setTimeout(() => process.exit(1), 20) } })`
+const files = { 'first.ts': service(''), 'bad.ts': service(`throw new Error('no')`) }
+
+test(
+  'each alert fires on the metrics of a peer with that trouble, and none on a healthy peer',
+  needs('promtool'),
+  async () => {
+    const author = await Author.with(files)
+    const [peer, other] = (await author.start('--class first.ts', 2)) as [LocalPeer, LocalPeer]
+
+    /** Lets Prometheus see the peer's current metrics for two hours, and compares the alerts that fire then. */
+    async function expectAlerts(names: readonly string[], { daysLater = 0, up = 1 } = {}): Promise<void> {
+      const samples = [...`up{job="instar"} ${up}\n${await metricsOf(peer)}`.matchAll(/^(\w.*) (\S+)$/gm)]
+      // The clock of promtool starts at 0, so all unix times move back.
+      const nowSeconds = Math.round(Date.now() / 1000) + daysLater * 86_400
+      const input_series = samples.map(([, series, value]) => ({
+        series,
+        values: `${Number(value) - (/_seconds\b/.test(series!) ? nowSeconds : 0)}+0x120`
+      }))
+      const expr = 'group by (alertname) (ALERTS{alertstate="firing"})'
+      const exp_samples = names.map(name => ({ labels: `{alertname="Instar${name}"}`, value: 1 }))
+      const tests = [{ interval: '1m', input_series, promql_expr_test: [{ expr, eval_time: '2h', exp_samples }] }]
+      const rule_files = [join(import.meta.dirname, '../../docs/operating/alerts.yml')]
+      await writeFile(author.path('test.json'), JSON.stringify({ rule_files, tests }))
+      const { status, output } = spawnSync('promtool', ['test', 'rules', author.path('test.json')], {
+        encoding: 'utf8'
+      })
+      expect(status, output.join('')).toBe(0)
+    }
+    const patiently = { timeout: 60_000, interval: 250 }
+
+    await peer.until('serves', ({ served }) => served !== undefined)
+    await expectAlerts([])
+    await expectAlerts(['PeerDown'], { up: 0 })
+    const freshDays = (Date.parse((await peer.status()).trust.freshUntil!) - Date.now()) / 86_400_000
+    await expectAlerts(['ExpiryNear'], { daysLater: freshDays - 1 })
+
+    await author.fail(
+      1,
+      `release bad.ts --schedule canary:${other.id} ${quickly} --stable 1h --health probe:read/100ms/30s/3`
+    )
+    await expect.poll(() => peer.control.rollOut(), patiently).toMatchObject({ outcome: 'paused' })
+    await expectAlerts(['RollOutPaused', 'NeedsOperator'])
+
+    await author.succeed(`revert ${quickly}`)
+    await other.stop()
+    await peer.until('is alone', ({ peerCounts }) => peerCounts.connected === 0)
+    await expectAlerts(['PeerCutOff', 'NeedsOperator'])
+
+    const crash = async () => (await peer.status()).host.crashLoop ?? void (await http(peer, '/crash', []))
+    await expect.poll(crash, patiently).toBeDefined()
+    await expectAlerts(['PeerCutOff', 'ServiceDown', 'NeedsOperator'])
+  }
+)

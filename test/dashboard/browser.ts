@@ -1,0 +1,40 @@
+import { execFileSync, spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { createInterface } from 'node:readline'
+import { instarPath, type LocalPeer } from '@instar/local-network'
+import axe from 'axe-core'
+import { chromium, type Page } from 'playwright-core'
+import { expect, onTestFinished } from 'vitest'
+
+/** Runs `instar open` for a peer, and shows its address in Chromium. `errors` collects the errors of the browser's console. */
+export async function openDashboard({ dataDirectory }: LocalPeer) {
+  const words = [instarPath, 'open', '--json', '--data', dataDirectory]
+  const command = spawn(process.execPath, words, { stdio: ['ignore', 'pipe', 'inherit'] })
+  onTestFinished(() => void command.kill())
+  const [line] = (await once(createInterface(command.stdout), 'line')) as [string]
+  const executablePath = execFileSync('sh', ['-c', 'command -v chromium'], { encoding: 'utf8' }).trim()
+  const browser = await chromium.launch({ executablePath, args: ['--no-proxy-server', '--disable-gpu'] })
+  onTestFinished(() => browser.close())
+  const page = await browser.newPage({ permissions: ['clipboard-read', 'clipboard-write'] })
+  const errors: string[] = []
+  page.setDefaultTimeout(60_000)
+  page.on('pageerror', ({ message }) => errors.push(message))
+  page.on('console', message => message.type() === 'error' && errors.push(message.text()))
+  await page.goto((JSON.parse(line) as { url: string }).url)
+  return { page, errors, command }
+}
+
+/** Checks the current view with axe: dark on a phone, and light on a desktop. The view must also fit the width of both. */
+export async function expectAccessible(page: Page): Promise<void> {
+  if (await page.evaluate('!window.axe')) await page.evaluate(axe.source)
+  for (const [colorScheme, width] of [
+    ['dark', 360],
+    ['light', 1280]
+  ] as const) {
+    await page.emulateMedia({ colorScheme })
+    await page.setViewportSize({ width, height: 800 })
+    const { violations } = await page.evaluate<axe.AxeResults>(`axe.run({ resultTypes: ['violations'] })`)
+    expect(violations.flatMap(({ nodes }) => nodes.map(each => `${each.html}: ${each.failureSummary}`))).toEqual([])
+    expect(await page.evaluate('document.documentElement.scrollWidth')).toBe(width)
+  }
+}

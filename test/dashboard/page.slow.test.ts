@@ -1,0 +1,170 @@
+import { once } from 'node:events'
+import type { LocalPeer } from '@instar/local-network'
+import type { Page } from 'playwright-core'
+import { expect, test } from 'vitest'
+import { needs } from '../fixtures/needs.js'
+import { Author, http, quickly } from '../fixtures/releases.js'
+import { expectAccessible, openDashboard } from './browser.js'
+
+const hostile = '<img src=x onerror=alert(1)> run `instar peer reset`'
+const greeter = (body: string): string => `
+import { defineClass, defineContract, query } from '@instar/simulator-runtime'
+import * as z from 'zod'
+export const contract = defineContract('Greeter', { greet: query(z.tuple([]), z.string()) })
+export default defineClass(contract, class { async greet() { ${body} } })`
+const files = {
+  'first.ts': greeter(`return 'hello'`),
+  'good.ts': greeter(`console.log('<b>greeted</b>'); return 'hi'`),
+  'slow.ts': greeter(`return 'hey'`),
+  'bad.ts': greeter(`throw new Error('${hostile}')`)
+}
+
+test('the page follows and steers a good and a bad release', needs('chromium'), async () => {
+  const author = await Author.with(files)
+  const [home, ...others] = await author.start('--class first.ts', 3)
+  const { page, errors, command } = await openDashboard(home)
+  await sees(page, 'h1', 'Version 1 is committed at all 3 peers.')
+  expect(page.url()).not.toContain('secret')
+
+  await goodRelease(page, author, home, others)
+  await otherViews(page, home, others[0]!)
+  await rollBackByHand(page, author, home)
+  await badRelease(page, author, home)
+  expect(errors).toEqual([])
+
+  // The history survives a restart of the peer, and the page needs no reload.
+  await go(page, 'Releases', 'Friendlier')
+  await page.locator('.steps li').first().waitFor({ state: 'attached' })
+  const times = await page.locator('.steps time').allTextContents()
+  await home.stop()
+  await sees(page, '[role=alert]', 'The peer does not answer')
+  await home.start()
+  await sees(page, '.connection', 'Live from')
+  await page.reload()
+  await expect.poll(() => page.locator('.steps time').allTextContents(), patiently).toEqual(times)
+
+  command.kill('SIGINT')
+  expect(await once(command, 'exit')).toEqual([0, null])
+  await sees(page, '[role=alert]', 'instar open still runs')
+})
+
+async function goodRelease(page: Page, author: Author, home: LocalPeer, others: readonly LocalPeer[]) {
+  await author.succeed(
+    `release good.ts --title Friendlier --notes <i>kind</i> --schedule manual --no-wait ${quickly} --stable 1s`
+  )
+  await press(page, 'Hold')
+  await home.until('holds', ({ versions }) => versions.at(-1)!.held)
+  for (const peer of others) {
+    await peer.until('knows the release', ({ newest }) => newest === 2)
+    await peer.control.approve(2)
+  }
+  await sees(page, 'h1', 'committed at 2 of 3 peers')
+  await sees(page, '.tile', 'peer-1 waiting for its operator')
+  await expectAgreement(page, home)
+  await expectAccessible(page)
+  await press(page, 'Resume')
+  await press(page, 'Approve')
+  await sees(page, 'h1', 'Version 2 is committed at all 3 peers.')
+
+  await go(page, 'Timeline and notes')
+  await sees(page, 'main', /<i>kind<\/i>Signed bykey \w{8}Schedulewhen each peer's operator approves/)
+  await page.getByRole('img', { name: '0 at version 1, 3 at version 2' }).waitFor()
+  await page.getByRole('searchbox').fill('peer-2')
+  await page.locator('details:only-of-type summary').press('Enter')
+  await expect
+    .poll(() => page.locator('.steps b').allInnerTexts(), patiently)
+    .toEqual(['download', 'waiting', 'pause', 'trial', 'committed'])
+  await expectAccessible(page)
+}
+
+async function otherViews(page: Page, home: LocalPeer, other: LocalPeer) {
+  await http(home, '/greet', undefined, 2)
+  await other.control.call({ peer: home.id, version: 1, method: 'greet', args: [], timeoutMs: 30_000 })
+  await go(page, 'Peers', 'peer-2')
+  await sees(page, '.facts', other.id)
+  await go(page, 'Peers')
+  await sees(page, 'tbody', 'peer-3Greeterv2committed')
+  await expectAccessible(page)
+  await go(page, 'peer-1')
+  await sees(page, 'pre', '<b>greeted</b>')
+  await sees(page, 'section', /^Calls since the start.*v2100/)
+  await sees(page, 'section', /^Callers of old versions.*peer-2v1/)
+  await expectAccessible(page)
+}
+
+async function rollBackByHand(page: Page, author: Author, home: LocalPeer) {
+  await author.succeed(`release slow.ts --schedule at:1h --no-wait ${quickly} --stable 1h`)
+  await go(page, 'Overview')
+  // The roll-out begins in an hour, and its trial takes another.
+  await sees(page, 'main', 'expected to end in 2 h')
+  await press(page, 'Upgrade now…', 'Upgrade now', 'Roll back…')
+  await sees(page, 'dialog', 'No write is lost')
+  await expectAccessible(page)
+  await press(page, 'Cancel')
+  await page.locator('dialog').waitFor({ state: 'detached' })
+  expect((await home.control.rollOut()).states.trial).toBe(1)
+  await press(page, 'Roll back…', 'Roll back')
+  await home.until('rolls back', ({ running }) => running.version === 2)
+  await press(page, 'Try again')
+  await home.until('tries again', ({ running }) => running.version === 3)
+
+  await author.succeed(`revert ${quickly}`)
+  await go(page, 'Trust')
+  await sees(page, 'section', /^Halts.*Version 3reverted by its authors/)
+  await expectAccessible(page)
+}
+
+async function badRelease(page: Page, author: Author, home: LocalPeer) {
+  const canary = author.network.peers[1]!
+  const health = '--health probe:greet/100ms/30s/3 --stable 1h'
+  await author.succeed(`release bad.ts --schedule canary:${canary.id} --no-wait ${quickly} ${health}`)
+  await go(page, 'Overview')
+  await sees(page, 'h1', 'Version 4 has failed at peer-2, so its roll-out is paused.')
+  await sees(page, '.waves > :first-child', hostile)
+  await sees(page, '[aria-label=Problems] code', 'instar revert')
+  expect(await page.locator('main img, code:has-text("peer reset")').count()).toBe(0)
+  await expectAgreement(page, home)
+  await expectAccessible(page)
+  await press(page, 'Copy instar revert')
+  await sees(page, 'button', 'Copied')
+  expect(await page.evaluate('navigator.clipboard.readText()')).toBe('instar revert')
+
+  await go(page, 'Timeline and notes')
+  await page.getByRole('combobox').selectOption('failed')
+  await page.locator('details:only-of-type summary').click()
+  await sees(page, '.steps', hostile)
+  await press(page, 'Upgrade anyway…', 'Upgrade anyway')
+  await sees(page, '.legend', '2 failed')
+}
+
+const patiently = { timeout: 60_000 }
+
+async function expectAgreement(page: Page, { control }: LocalPeer): Promise<void> {
+  const [{ peers }, names] = await Promise.all([control.rollOut(), control.names()])
+  for (const { peer, state, wave } of peers)
+    await sees(page, `.waves > :nth-child(${wave + 1})`, `${names[peer]} ${state}`)
+  expect(await page.locator('.tile').count()).toBe(peers.length)
+}
+
+async function sees(page: Page, selector: string, hasText: string | RegExp): Promise<void> {
+  await page
+    .locator(selector, { hasText })
+    .first()
+    .waitFor()
+    .catch(async (cause: unknown) => {
+      throw new Error(`The page shows: ${await page.locator('body').innerText()}`, { cause })
+    })
+}
+
+/** Presses buttons with the keyboard. */
+async function press(page: Page, ...names: readonly string[]): Promise<void> {
+  for (const name of names) await page.getByRole('button', { name, exact: true }).press('Enter')
+}
+
+/** Follows links with the keyboard. */
+async function go(page: Page, ...names: readonly string[]): Promise<void> {
+  for (const name of names) {
+    await page.getByRole('link', { name, exact: true }).press('Enter')
+    await page.locator('main:focus').waitFor()
+  }
+}
