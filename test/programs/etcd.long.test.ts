@@ -1,54 +1,151 @@
+import { execFile } from 'node:child_process'
+import { promisify } from 'node:util'
 import { readdir } from 'node:fs/promises'
 import { join } from 'node:path'
+import { shortPeer } from '@instar/core'
 import type { LocalPeer } from '@instar/local-network'
 import { describe, expect, it } from 'vitest'
-import { ask, BusyClient, missingAt } from '../fixtures/etcd/client.js'
-import { etcdctl, instarAt, startCluster } from '../fixtures/etcd/cluster.js'
+import { ask, BusyClient, missingAt } from '../fixtures/clusters/etcd-client.js'
+import {
+  instarAt,
+  needsClusters,
+  release,
+  startCluster,
+  untilAllUp,
+  watchMembers,
+  type Member
+} from '../fixtures/clusters/cluster.js'
 import { exampleModule } from '../fixtures/modules.js'
-import { needs } from '../fixtures/needs.js'
+import { network } from '../fixtures/network.js'
 
 const patch = { modules: [exampleModule('etcd/v2')], health: 'probe:health' } as const
-const patiently = { timeout: 120_000 }
+const patiently = { timeout: 240_000 }
 
 async function untilRuns(peer: LocalPeer, server: string, cluster: string): Promise<void> {
   const etcdserver: unknown = expect.stringMatching(`^${server}`)
   await expect.poll(() => ask(peer, '/version'), patiently).toEqual({ etcdserver, etcdcluster: `${cluster}.0` })
 }
 
+const etcdctl = join(import.meta.dirname, '../../.cache/etcd/3.4/etcdctl')
+
+function values(ip: string, all: readonly string[]) {
+  const urlOf = (host: string) => `http://${host}:2380`
+  return {
+    ETCD_NAME: ip,
+    ETCD_INITIAL_CLUSTER: all.map(each => `${each}=${urlOf(each)}`).join(),
+    ETCD_LISTEN_PEER_URLS: urlOf(ip),
+    ETCD_INITIAL_ADVERTISE_PEER_URLS: urlOf(ip)
+  }
+}
+
+async function startUnderWrites() {
+  const peers = await startCluster({ example: 'etcd', values })
+  const client = new BusyClient(peers)
+  const watch = watchMembers(peers, 2380)
+  await client.untilMoreWrites()
+  const finish = async (): Promise<void> => {
+    for (const peer of peers) await peer.until('has committed', ({ floor }) => floor > 1, patiently.timeout)
+    for (const peer of peers) await untilRuns(peer, '3.5', '3.5')
+    await client.verify()
+    expect(watch.upMin).toBe(2)
+  }
+  return { peers, client, watch, finish }
+}
+
+/** Waits until the other members report that the lost one stops them, which takes half a minute. They must still run etcd 3.4. */
+async function expectStoppedBy(lost: Member, peers: readonly Member[]): Promise<void> {
+  for (const peer of peers.filter(each => each !== lost)) {
+    await peer.until('waits for a slot', ({ versions }) =>
+      versions.some(({ reason }) => reason?.includes('at most 1 of the 3'))
+    )
+    const advice = `\`instar member gone ${shortPeer(lost.id)} --keys <dir>\` lets the others go on`
+    await peer.until('reports the stop', ({ problems }) => problems.join().includes(advice), patiently.timeout)
+    await untilRuns(peer, '3.4', '3.4')
+  }
+}
+
+/** With these options, only the limit keeps the members from upgrading at once. */
+const overdue = ['--schedule', 'eager', '--deadline', '1s', '--deadline-spread', '0s']
+
 async function approve(peer: LocalPeer, version: number): Promise<void> {
   await peer.until(`waits for version ${version}`, ({ versions }) =>
     versions.some(each => each.version === version && each.phase === 'waiting')
   )
   await peer.control.approve(version)
-  await peer.until(`runs version ${version}`, ({ running }) => running.version === version)
+  await peer.until(`runs version ${version}`, ({ running }) => running.version === version, patiently.timeout)
 }
 
 const directoriesOf = (peer: LocalPeer) => readdir(join(peer.dataDirectory, 'state/occupant'))
 
-describe('three members of etcd, with a client that reads and writes', needs('the files of .ci/fetch-etcd'), () => {
+describe('three members of etcd, with a client that reads and writes', needsClusters, () => {
   it('upgrade one at a time and in their own directories, and lose no write', async () => {
-    const { network, peers, raftPorts } = await startCluster()
+    const { peers, finish } = await startUnderWrites()
     const directories = await Promise.all(peers.map(directoriesOf))
-    const client = new BusyClient(peers, raftPorts)
     await expect(network.upgrade(peers[0], { ...patch, back: 'copy' })).rejects.toThrow('never return to older files')
-    await network.upgrade(peers[0], { ...patch, schedule: 'rolling:1', stable: '2s', back: 'none' })
-    for (const peer of peers) await untilRuns(peer, '3.5', '3.5')
-    await client.verify()
+    await release(peers[0], 'etcd/v2')
+    await finish()
     expect(await Promise.all(peers.map(directoriesOf))).toEqual(directories)
   })
 
+  it('wait for a member that is already down', async () => {
+    const { peers, client, finish } = await startUnderWrites()
+    await peers[2].stop()
+    await release(peers[0], 'etcd/v2', ...overdue)
+    await expectStoppedBy(peers[2], peers)
+    await client.untilMoreWrites()
+    await peers[2].boot()
+    await finish()
+  })
+
+  it('wait during a partition, on both of its sides', async () => {
+    const { peers, client, watch, finish } = await startUnderWrites()
+    const [first, , cutOff] = peers
+    // The hold lets the release reach all members before the line is cut.
+    for (const peer of peers) await instarAt(peer, 'halt', '--local')
+    await release(first, 'etcd/v2', ...overdue)
+    for (const peer of peers)
+      await peer.until('is ready', ({ versions }) => versions.some(({ phase }) => phase === 'waiting'))
+    cutOff.machine.line.cut()
+    watch.disturbed.add(cutOff)
+    for (const peer of peers) await instarAt(peer, 'resume', '--local')
+    await expectStoppedBy(cutOff, peers)
+    await client.untilMoreWrites()
+    await untilRuns(cutOff, '3.4', '3.4')
+    cutOff.machine.line.restore()
+    watch.disturbed.clear()
+    await finish()
+  })
+
+  it('wait for the holder of the slot after it was killed', async () => {
+    const { peers, client, watch, finish } = await startUnderWrites()
+    await release(peers[0], 'etcd/v2', ...overdue)
+    const upgraded = (peer: Member) =>
+      peer.until('runs version 2', ({ running }) => running.version === 2).then(() => peer)
+    const holder = await Promise.any(peers.map(upgraded))
+    await holder.kill()
+    watch.disturbed.add(holder)
+    await expectStoppedBy(holder, peers)
+    await client.untilMoreWrites()
+    await holder.boot()
+    watch.disturbed.clear()
+    await finish()
+  })
+
   it('can roll back while one member is old, and afterwards only by a snapshot', async () => {
-    const { network, peers, raftPorts } = await startCluster()
+    const { peers, client, watch } = await startUnderWrites()
     const [first, , last] = peers
     const directories = await directoriesOf(first)
-    const client = new BusyClient(peers, raftPorts)
-    await client.untilMoreWrites()
     const snapshot = join(network.directory, 'before.db')
     const saved = [...client.acknowledged]
-    const { members } = await ask<{ members: [{ clientURLs: [string] }] }>(first, '/v3/cluster/member/list', {})
-    await etcdctl('--endpoints', members[0].clientURLs[0], 'snapshot', 'save', snapshot)
+    const { members } = await ask<{ members: Array<{ name: string; clientURLs: [string] }> }>(
+      first,
+      '/v3/cluster/member/list',
+      {}
+    )
+    const [url] = members.find(({ name }) => name === first.machine.ip)!.clientURLs
+    first.machine.sh(`'${etcdctl}' --endpoints ${url} snapshot save '${snapshot}' 2>&1`)
 
-    await network.upgrade(first, { ...patch, schedule: 'manual', stable: '1h' })
+    await network.upgrade(first, { ...patch, schedule: 'manual', stable: '40s' })
     await approve(first, 2)
     await untilRuns(first, '3.5', '3.4')
     await client.untilMoreWrites()
@@ -62,18 +159,30 @@ describe('three members of etcd, with a client that reads and writes', needs('th
     await untilRuns(first, '3.5', '3.4')
     for (const peer of peers.slice(1)) await approve(peer, 2)
     for (const peer of peers) await untilRuns(peer, '3.5', '3.5')
-    // The rollback fails, although no peer has committed the version yet. etcd 3.4 refuses the files once all cluster members have
+    // The rollback fails, although this peer has not committed the version yet. etcd 3.4 refuses the files once all cluster members have
     // upgraded, as etcd's manual documents.
     await instarAt(last, 'halt', '--local', '2')
-    await last.until('reports the refusal', ({ problems }) => problems.join().includes('cannot be downgraded'))
+    await last.until(
+      'reports the refusal',
+      ({ problems }) => /cannot be downgraded.*has given up/.test(problems.join()),
+      patiently.timeout
+    )
     await untilRuns(last, '3.5', '3.5')
     await network.upgrade(first, { ...patch, supersedes: 2, schedule: 'manual' })
     await approve(last, 3)
+    await untilAllUp(last)
     await client.verify()
+    expect(watch.upMin).toBe(2)
 
     await network.stop({ keep: true })
     const tooLate = client.acknowledged.slice(-10)
-    for (const peer of (await startCluster(snapshot)).peers) {
+    const restore = (folder: string, own: Record<string, string>) =>
+      promisify(execFile)(etcdctl, [
+        ...['snapshot', 'restore', snapshot, '--name', own['ETCD_NAME']!, '--data-dir', join(folder, 'etcd')],
+        ...['--initial-cluster', own['ETCD_INITIAL_CLUSTER']!, '--initial-cluster-token', 'restored'],
+        ...['--initial-advertise-peer-urls', own['ETCD_LISTEN_PEER_URLS']!]
+      ])
+    for (const peer of await startCluster({ example: 'etcd', values, restore })) {
       await untilRuns(peer, '3.4', '3.4')
       expect(await missingAt(peer, [...saved, ...tooLate])).toEqual(tooLate)
     }

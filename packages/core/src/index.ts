@@ -4,6 +4,7 @@ export { InFlightMap } from './in-flight-map.js'
 export { setNewest } from './set-newest.js'
 export { unlessAborted } from './unless-aborted.js'
 export {
+  groupsPerPeerMax,
   announcementBytesMax,
   certificateBytesMax,
   encodeAnnouncement,
@@ -81,6 +82,7 @@ export {
 } from './descriptor/descriptor.js'
 export { createNamer, durationWords, plural, shortPeer, shownCaller, sizeWords, toClause } from './words.js'
 export {
+  caughtUpMsOf,
   flawOfProgram,
   flawOfReplicated,
   keepsSnapshot,
@@ -173,6 +175,9 @@ export {
 export { encodeTicket, parseTicket, type Ticket, type TicketInvitation } from './ticket/ticket.js'
 export { accept, ignore, reject, type Verdict } from './verdict.js'
 export { firstClosed, gatesOf } from './gates/all-gates.js'
+export { awaitedGroup, groupWords, limitGate } from './gates/limit-gate.js'
+export { slotViewOf } from './hosting/standing.js'
+export { limitedGroups, type Group } from './roster/slots.js'
 export { healthGate } from './gates/health-gate.js'
 export { gates, namePeers, type GateName, type GateState } from './state/gate.js'
 export { weekdays, type MaintenanceWindow } from './descriptor/maintenance-window.js'
@@ -201,14 +206,22 @@ export { effectivePolicy, trialPolicy } from './state/policy.js'
 export { crashLoopOf, crashLoopWords } from './hosting/supervise.js'
 export type { Effect } from './state/effect.js'
 export type { CallFigures } from './state/error-rate.js'
-export type { Fact, FailedCall, FoundState, Outcome, ProbeOutcome, RehearsalOutcome } from './state/input.js'
+export type {
+  MemberOutcome,
+  Fact,
+  FailedCall,
+  FoundState,
+  Outcome,
+  ProbeOutcome,
+  RehearsalOutcome
+} from './state/input.js'
 export type { Now } from './now.js'
 export { introduceOverMsDefault } from './lifecycle/introduce/ramp.js'
 export type { MachineFacts, OldState } from './state/host-state.js'
 export { servedOldVersions, type Need } from './lifecycle/retire/retire.js'
 export { routesOf, servedRange, type Route, type Routes } from './hosting/routes.js'
 export { createPeerState, type PeerState, type VersionProgress } from './state/state.js'
-export { nextVersion, effectiveBack, needsRoundTrip } from './hosting/goal.js'
+export { isRollbackRefused, nextVersion, effectiveBack, needsRoundTrip } from './hosting/goal.js'
 export type { RehearsedState, RoundTrip, RoundTripPlans } from './state/rehearsed-state.js'
 export { rehearsalPlan, type RehearsedPlans } from './lifecycle/introduce/rehearse-state.js'
 export { step } from './lifecycle/step.js'

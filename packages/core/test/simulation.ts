@@ -12,6 +12,7 @@ import {
   type Descriptor,
   type Effect,
   type Fact,
+  type Group,
   type HostPlan,
   type JournalEntry,
   type LocalPolicy,
@@ -48,6 +49,8 @@ interface Disk {
   twins: Set<number>
   /** The states that the peer keeps after an upgrade, so that an operator can restore them. */
   old: OldState[]
+  /** The signed groups. */
+  groups?: readonly Group[]
   epoch: number
 }
 
@@ -65,7 +68,6 @@ const rehearsed = {
 
 interface Pending {
   atMs: number
-  order: number
   peer: number
   /** The number of the peer start during which this event was scheduled. A restart cancels the event, unless this field is undefined. */
   boot: number | undefined
@@ -82,6 +84,10 @@ export interface SimulationOptions {
   /** Faults to inject. If a function returns a cause, the step fails for this reason. */
   readonly faults?: {
     readonly machine?: (peer: SimulatedPeer) => Partial<MachineFacts>
+    /** Returns which check of the peer's program fails now. */
+    readonly member?: (peer: SimulatedPeer) => 'unready' | 'behind' | undefined
+    /** Returns the delay of each copy of an announcement that arrives. Default: one copy, within 50 ms. */
+    readonly delaysMs?: (from: SimulatedPeer, to: SimulatedPeer) => readonly number[]
     /** If this returns true, the peer never finishes building the state of a twin. */
     readonly endlessBuild?: (peer: SimulatedPeer) => boolean
     readonly rehearse?: (bundleOrVersion: number) => string | undefined
@@ -136,7 +142,6 @@ export class Simulation {
   /** How far the wall clock was set forward. A negative number means that it was set back. */
   wallJumpMs = 0
   #queue: Pending[] = []
-  #order = 0
   #random: () => number
 
   constructor(options: SimulationOptions) {
@@ -150,12 +155,17 @@ export class Simulation {
   }
 
   later(peer: SimulatedPeer, delayMs: number, run: () => void): void {
-    this.#queue.push({ atMs: this.nowMs + delayMs, order: this.#order++, peer: peer.index, boot: peer.disk.epoch, run })
+    this.#enqueue({ atMs: this.nowMs + delayMs, peer: peer.index, boot: peer.disk.epoch, run })
   }
 
   /** Schedules an event that happens even if the peer process is down. */
   always(peer: SimulatedPeer, delayMs: number, run: () => void): void {
-    this.#queue.push({ atMs: this.nowMs + delayMs, order: this.#order++, peer: peer.index, boot: undefined, run })
+    this.#enqueue({ atMs: this.nowMs + delayMs, peer: peer.index, boot: undefined, run })
+  }
+
+  /** The next event is the last of the queue. Events of the same time run in the order in which they were added. */
+  #enqueue(event: Pending): void {
+    this.#queue.splice(this.#queue.findLastIndex(each => each.atMs > event.atMs) + 1, 0, event)
   }
 
   rebootLater(peer: SimulatedPeer, delayMs: number): void {
@@ -166,8 +176,7 @@ export class Simulation {
   run(until: () => boolean, limitMs = 600_000): void {
     const endMs = this.nowMs + limitMs
     while (!until()) {
-      this.#queue.sort((a, b) => a.atMs - b.atMs || a.order - b.order)
-      const next = this.#queue.shift()
+      const next = this.#queue.pop()
       if (next === undefined || next.atMs > endMs)
         throw new Error(`stuck at ${this.nowMs} ms: ${this.peers.map(peer => peer.describe()).join(' | ')}`)
       this.nowMs = Math.max(this.nowMs, next.atMs)
@@ -187,9 +196,10 @@ export class Simulation {
   deliver(from: SimulatedPeer, announcement: Announcement): void {
     for (const peer of this.peers) {
       if (peer === from || !peer.isUp) continue
-      this.later(peer, 1 + this.random(50), () =>
-        peer.input({ fact: 'announcement', announcement, ageMs: 0, admission: certificate })
-      )
+      for (const delayMs of this.options.faults?.delaysMs?.(from, peer) ?? [1 + this.random(50)])
+        this.later(peer, delayMs, () =>
+          peer.input({ fact: 'announcement', announcement, ageMs: 0, admission: certificate })
+        )
     }
   }
 
@@ -217,6 +227,8 @@ export class SimulatedPeer {
   }
   state: PeerState
   isUp = false
+  /** How far this peer's wall clock is ahead. */
+  clockErrorMs = 0
   /** Called before and after each effect. If it returns true, the peer process is killed. */
   killAt: ((when: 'before' | 'after', effect: Effect) => boolean) | undefined
   /** The bundles that this peer has deleted because it did not need them. */
@@ -261,6 +273,7 @@ export class SimulatedPeer {
     this.disk.epoch++
     this.state = createPeerState(this.config())
     for (const word of [...this.disk.words.values()].flat()) this.input(word)
+    if (this.disk.groups !== undefined) this.input({ fact: 'groups', groups: this.disk.groups })
     for (const descriptor of this.disk.trusted) this.input({ fact: 'versionTrusted', descriptor })
     this.input({ fact: 'freshUntil', untilMs: Number.MAX_SAFE_INTEGER })
     this.input({
@@ -333,7 +346,7 @@ export class SimulatedPeer {
   }
 
   get now(): Now {
-    return { wallMs: this.simulation.wallMs(), monoMs: this.simulation.nowMs }
+    return { wallMs: this.simulation.wallMs() + this.clockErrorMs, monoMs: this.simulation.nowMs }
   }
 
   input(fact: Fact): void {
@@ -414,6 +427,13 @@ export class SimulatedPeer {
         return simulation.later(this, 5, () =>
           this.done(effect.id, simulation.options.probe?.(this, effect) ?? { of: 'probe', ok: true })
         )
+      case 'checkMember': {
+        const result = simulation.options.faults?.member?.(this)
+        const of = 'checkMember'
+        return simulation.later(this, 5, () =>
+          this.done(effect.id, result === undefined ? { of, ok: true } : { of, ok: false, result, cause: result })
+        )
+      }
       case 'cancelRehearsal':
         // A cancelled rehearsal still delivers its result, which the core must ignore.
         return

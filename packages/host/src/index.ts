@@ -1,5 +1,5 @@
 export { canLockHosts } from './child/lock-host.js'
-export { askProbe, askReady } from './health/ask-probe.js'
+export { askProbe, askReady, checkMember } from './health/ask-probe.js'
 export { HealthWatch } from './health/health-watch.js'
 export { LoadWatch } from './health/load-watch.js'
 export { Launcher } from './process/launcher.js'

@@ -207,7 +207,12 @@ function classUpgradeOf(
     // Callers rely on the current durability, so keep it unless the author chooses another one.
     durability: init.durability ?? known.get(oldClass ?? newClass)?.durability ?? 'os',
     ...rollbackModeOf(change, init.back),
-    schedule: { strategy: init.schedule.strategy, deadline: init.deadline, deadlineSpreadMs: init.deadlineSpread },
+    schedule: {
+      strategy: init.schedule.strategy,
+      deadline: init.deadline,
+      deadlineSpreadMs: init.deadlineSpread,
+      ...defined({ beforeLast: init.beforeLast })
+    },
     introduceOverMs: init.introduceOver,
     probationMs: init.probation,
     ...defined({ needs: init.needs }),

@@ -214,7 +214,7 @@ function addGroup(member: Command): void {
     .argument('<name>', 'the name of the group')
     .summary('change the members and the limit of a replica group')
     .description(
-      'Sets which peers belong to a replica group, and how many of them may be down for an upgrade at the same time. Peers do not enforce this limit yet, but schedules such as rolling:1:<group> use the list of members. The command creates the group if it does not exist. It signs and publishes the new settings of the group.'
+      'Sets which peers belong to a replica group, and how many of them may be down at the same time. No upgrade, revert or change of the configuration takes a further member down. The peers of a replicated program that are in no group have a limit of 1 together. The command creates the group if it does not exist. It signs and publishes the new settings of the group.'
     )
     .option('--add <peer>', 'add this peer; may be repeated', collect)
     .option('--remove <peer>', 'remove this peer; may be repeated', collect)

@@ -44,7 +44,9 @@ function find(text: string, status: PeerStatus): { peer: string; isByName: boole
   const ending = text.replace(/^.*…/, '')
   const announced = [{ peer: status.peer, name: status.name, admitted: true }, ...status.peers]
   const named = announced.filter(({ name }) => name === text)
-  const byId = [...announced, ...status.admission.excluded].filter(
+  // A group can list a member that this peer has forgotten, or has never heard of.
+  const listed = status.admission.groups.flatMap(({ members }) => members.map(peer => ({ peer })))
+  const byId = [...announced, ...status.admission.excluded, ...listed].filter(
     ({ peer }) => ending.length >= 4 && peer.endsWith(ending)
   )
   const found = [...new Set([...named, ...byId].map(({ peer }) => peer))]

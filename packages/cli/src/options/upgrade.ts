@@ -37,6 +37,11 @@ export function addUpgradeOptions(command: Command): Command {
       'spread the upgrades of overdue peers over this period after the deadline',
       '1h'
     )
+    .option(
+      '--before-last <wait>',
+      'what the last member of a group or cluster waits for: "approval", or a duration for which the upgraded members must be up',
+      (text: string) => (text === 'approval' ? text : Math.max(1, parseDuration(text)))
+    )
     .duration('--stable <duration>', 'minimum length of the trial, in which a peer can still roll back', '1m')
     .duration(
       '--introduce-over <duration>',
@@ -233,6 +238,7 @@ export interface UpgradeTerms {
   readonly notes: string
   readonly deadline: string
   readonly deadlineSpread: number
+  readonly beforeLast?: number | 'approval'
   readonly retireAfter: number
   readonly retireBy?: string | undefined
   readonly stable: number

@@ -69,6 +69,10 @@ function peerLines(status: PeerStatus, output: Output): Lines {
     `calls    ${calls.join('; ') || 'none yet'}`,
     ...status.needed.filter(({ callers }) => callers.length > 0).map(keptLine),
     `peers    ${countsText(status.peerCounts, output)}`,
+    ...(status.limits ?? []).map(
+      ({ group, limit, membersCount, down }) =>
+        `limit    ${limit} of ${membersCount} in ${group === undefined ? 'the cluster' : `group ${group}`} may be down; down now: ${down.map(shortPeer).join(', ') || 'none'}`
+    ),
     ...reachLines(status),
     ...renewalLine(trust),
     `audit    line ${status.audit.seq}, head ${status.audit.hash.slice(0, 16)}`,

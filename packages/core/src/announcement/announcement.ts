@@ -62,6 +62,29 @@ const progressSchema = z.strictObject({
 /** An announcement lists at most this many failures of superseded versions. */
 export const pastFailuresMax = 4
 
+/** A member grants at most this many requests at once. Further requests wait until these have ended. */
+export const grantsMax = 16
+/** A peer can be a member of at most this many signed groups. */
+export const groupsPerPeerMax = 16
+
+const shortHash = z.string().regex(/^[0-9a-f]{1,16}$/)
+
+const slotSchema = z.strictObject({
+  /**
+   * All values but `up` count against the limit.
+   * - `down`: the member is upgrading, on trial or out of service.
+   * - `recovering`: its service is starting, or has not passed its checks for long enough.
+   * - `behind`: its program is ready, but has failed the `caughtUp` check for a long time.
+   */
+  standing: z.enum(['up', 'down', 'recovering', 'behind']),
+  /** For each group of the member, a hash of the members and the limit. */
+  lists: z.array(shortHash).max(groupsPerPeerMax),
+  /** The id of the member's request for a slot. */
+  request: shortHash.optional(),
+  /** The requests of other members that this member has granted. */
+  grants: z.array(shortHash).max(grantsMax)
+})
+
 const announcementSchema = z.strictObject({
   format: z.literal(1),
   network: hexDigest,
@@ -70,6 +93,8 @@ const announcementSchema = z.strictObject({
   name: z.string().regex(peerNamePattern).optional(),
   class: className,
   groups: z.array(groupName).max(16),
+  /** Present if the peer is a member of a group with a limit (§3). */
+  slot: slotSchema.optional(),
   /** The labels that the operator has given to the peer, if any. */
   labels: labelsSchema.optional(),
   /** The approximate number of calls to the object per second. Absent if the rate is below one call per second. */
@@ -137,6 +162,8 @@ export type AnnouncementContent = Omit<
 >
 /** The machine-readable reason why a peer has not upgraded to a version yet. */
 export type AnnouncedWait = Readonly<z.infer<typeof waitSchema>>
+/** What a member tells its groups, so that they keep their limits (§3). */
+export type AnnouncedSlot = Readonly<z.infer<typeof slotSchema>>
 /** The phase of one version at another peer. */
 export type AnnouncedProgress = Readonly<z.infer<typeof progressSchema>>
 /** A version number with a prefix of its chain id, the hash that identifies the version's history (R1). */

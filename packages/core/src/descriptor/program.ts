@@ -14,6 +14,7 @@ const command = z
   .refine(([executable]) => executable !== '', 'the first word must name the executable')
 
 const readyForms = 'must be an HTTP path such as /healthz, the word port, or a command as a list of words'
+const caughtUpForms = 'must be an HTTP path such as /readyz, or a command as a list of words'
 const timeLimitMs = z.int().min(1).max(3_600_000)
 
 /** The part of a class upgrade that describes a program. It is signed, so a peer runs only commands that the signers have seen. */
@@ -41,6 +42,10 @@ export const programSchema = z.strictObject({
   rehearse: z.union([z.boolean(), command]).optional(),
   /** Whether the program is a member of a cluster. Such a program never runs on a copy of its directory (decision 24). */
   replicated: z.boolean().optional(),
+  /** A second check of a replicated program, which passes only when the member has the current data of its cluster. */
+  caughtUp: z.union([z.string().regex(/^\/[!-~]{0,500}$/, caughtUpForms), command], caughtUpForms).optional(),
+  /** How long `ready` and `caughtUp` must pass before the next member of the group may go down. */
+  caughtUpMs: timeLimitMs.optional(),
   /** How long the program may take to stop before it is killed. */
   stopMs: timeLimitMs.optional(),
   /** How long the program may take to become ready. */
@@ -60,6 +65,11 @@ export type ProgramPlan = Omit<Program, 'files'> & { readonly bundle: string }
 /** Returns the id of the bundle that a platform runs, or undefined if the program has no files for the platform. */
 export function bundleForPlatform({ files }: Program, platform: string): string | undefined {
   return files[platform] ?? files['any']
+}
+
+/** Returns how long the checks of a program must pass before it counts as up in its group. */
+export function caughtUpMsOf({ caughtUpMs, replicated }: Omit<Program, 'files'>): number {
+  return caughtUpMs ?? (replicated === true ? 10_000 : 0)
 }
 
 /** Says what is wrong with the description of a program. Returns undefined if the description is valid. */

@@ -24,17 +24,17 @@ export function loadingGates(state: PeerState, version: number, now: Now): reado
 export function gatesOf(state: PeerState, progress: VersionProgress, now: Now): readonly NamedGate[] {
   return [
     ...loadingGates(state, progress.version, now),
-    { name: 'limit', state: limitGate(state, progress.version) },
+    { name: 'limit', state: limitGate(state, progress.version, now) },
     { name: 'schedule', state: scheduleGate(state, progress, now) }
   ]
 }
 
-/** Returns the first closed gate, or undefined if the upgrade can begin. */
+/** Returns the first closed gate, if there is one. The limit comes last, because a peer asks for a slot only when nothing else stops it. */
 export function firstClosed(
   state: PeerState,
   progress: VersionProgress,
   now: Now
 ): Extract<GateState, { open: false }> | undefined {
-  for (const gate of gatesOf(state, progress, now)) if (!gate.state.open) return gate.state
-  return undefined
+  const closed = gatesOf(state, progress, now).flatMap(gate => (gate.state.open ? [] : gate.state))
+  return closed.find(({ gate }) => gate !== 'limit') ?? closed[0]
 }

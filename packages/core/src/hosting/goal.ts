@@ -86,7 +86,16 @@ function objectVersion(state: PeerState): number {
   const left = switching.find(({ phase }) => phase === 'rollingBack')
   // If a failed rollback left the host process down, first restart it with the current version, and only then retry the rollback (P2).
   if (left === undefined || (left.attempt > 0 && state.host.status === 'down')) return state.running
-  return rollbackTargetOf(state, left.version)
+  return isRollbackRefused(state) ? state.running : rollbackTargetOf(state, left.version)
+}
+
+const programRollbacksMax = 3
+
+/** Whether the peer has given up rolling a program back. Each attempt restarts the program, and the old release may never accept the files. */
+export function isRollbackRefused({ versions, running, log, lineage }: Readonly<PeerState>): boolean {
+  const { phase, attempt = 0 } = versions.get(running) ?? {}
+  if (phase !== 'rollingBack' || attempt < programRollbacksMax || lineage === undefined) return false
+  return classAt(log, lineage, running).upgrade.program !== undefined
 }
 
 function isLeftOutAt({ versions }: PeerState, version: number): boolean {

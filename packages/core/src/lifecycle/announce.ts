@@ -9,6 +9,7 @@ import { isSameJson } from '../codec/json.js'
 import { chainIdPrefix, classAt, supersederOf, type Lineage } from '../version-log/version-log.js'
 import { divergedAt, rollbackTargetOf } from '../state/history.js'
 import { defined } from '../defined.js'
+import { waitsForRepairOfMember } from '../gates/limit-gate.js'
 import { isBlockedHere } from '../gates/schedule-gate.js'
 import type { Now } from '../now.js'
 import { trialPolicy } from '../state/policy.js'
@@ -46,7 +47,7 @@ function contentOf(state: PeerState, lineage: Lineage, now: Now): AnnouncementCo
   const served = servedRange(state)
   return {
     class: classAt(log, lineage, state.running).className,
-    ...defined({ name: state.config.name }),
+    ...defined({ name: state.config.name, slot: state.slots.own }),
     groups: [...state.config.groups],
     ...defined({ labels: Object.keys(state.config.labels).length === 0 ? undefined : { ...state.config.labels } }),
     ...loadOf(state),
@@ -148,7 +149,10 @@ function unsettled(state: PeerState, now: Now): Announcement['versions'] {
       .map(({ version, phase, reason, cause, wait, trial }) => {
         const text = reason ?? cause
         const hasFailed = trial?.failure !== undefined || undefined
-        const isBlocked = isBlockedHere(state, version, now) || undefined
+        const isBlocked =
+          isBlockedHere(state, version, now) ||
+          (phase === 'waiting' && waitsForRepairOfMember(state, version, now)) ||
+          undefined
         return {
           version,
           chainId: chainIdPrefix(state.log, version) ?? '',

@@ -1,6 +1,7 @@
 import { invariant } from '../errors.js'
 import { talliesOf } from '../gates/count.js'
 import { announce } from './announce.js'
+import { driveSlots, memberChecked } from './drive-slots.js'
 import { fetched, fillArchive } from './introduce/bundles.js'
 import { cleaned, cleanUp } from './retire/clean.js'
 import type { Effect } from '../state/effect.js'
@@ -56,7 +57,8 @@ export function step(state: PeerState, input: Input): Step {
   const tallies = talliesOf(state, input.now)
   watchCertificateValidity(turn)
   const isAboutPeers = input.fact === 'announcement' || input.fact === 'admissions'
-  const isNews = !isAboutPeers || tallies.hasChanged || outdatesSchedule(state, rosterRevision)
+  const isNews =
+    !isAboutPeers || isAboutGroup(state, input) || tallies.hasChanged || outdatesSchedule(state, rosterRevision)
   if (!isNews && input.now.monoMs < state.idleUntilMonoMs) wakeAtMono(turn, state.idleUntilMonoMs)
   else if (state.started) {
     tallies.watchReads(input.now)
@@ -70,6 +72,17 @@ export function step(state: PeerState, input: Input): Step {
     ? [{ effect: 'wake', afterMs: Math.max(0, Math.ceil(turn.wakeMonoMs - input.now.monoMs)) }]
     : []
   return { state, effects: [...persist, ...turn.effects, ...wake] }
+}
+
+/** Whether news about other peers can change the slots of this peer's groups. */
+function isAboutGroup({ slots, config }: PeerState, fact: Fact): boolean {
+  if (slots.own === undefined) return false
+  const own = slots.signed.filter(({ members }) => members.includes(config.peer))
+  return (
+    fact.fact !== 'announcement' ||
+    own.length === 0 ||
+    own.some(({ members }) => members.includes(fact.announcement.peer))
+  )
 }
 
 /** Whether this step has changed the inputs of a schedule, so that the schedule's last decision is out of date. */
@@ -102,6 +115,7 @@ function runRules(turn: Turn): void {
   if (!isWalking) introduceVersions(turn)
   driveHost(turn)
   driveProbes(turn)
+  driveSlots(turn)
   watchCrashLoop(turn)
   fillArchive(turn)
   cleanUp(turn)
@@ -156,6 +170,9 @@ function applyFact(turn: Turn, fact: Fact): void {
       return receiveAnnouncement(turn, fact)
     case 'admissions':
       if (state.roster.rejudge(fact.admissions)) state.rosterRevision++
+      return
+    case 'groups':
+      state.slots.signed = fact.groups
       return
     case 'neighbours':
       state.neighbours = fact.peers
@@ -230,6 +247,7 @@ function done(turn: Turn, id: number, outcome: Outcome): void {
     if (bundle !== undefined) fetched(turn, bundle, outcome)
     return
   }
+  if (outcome.of === 'checkMember') return memberChecked(turn, id, outcome)
   if (outcome.of === 'clean') return cleaned(turn, id)
   if (outcome.of === 'rehearseState') {
     const rehearsing = [...state.versions.values()].find(each => each.rehearsal.effect === id)

@@ -42,7 +42,7 @@ export function flawOfCertificate(
  * Whether two class names can refer to the same class. Also true if a name is unknown, because it may come from a version that this peer
  * has not received yet.
  */
-function isOfClass(log: VersionLog, { class: name, running }: Runs, certified: string): boolean {
+export function isOfClass(log: VersionLog, { class: name, running }: Runs, certified: string): boolean {
   if (name === certified) return true
   const runs = findLineage(log, name, running.version)
   const may = findLineage(log, certified)

@@ -73,6 +73,8 @@ export type Effect =
       /** True if the operator requested this cleanup. Unneeded files are then removed without the usual delay. */
       readonly isAsked: boolean
     }
+  /** Run the `ready` and `caughtUp` checks of the running program (§3). */
+  | { readonly effect: 'checkMember'; readonly id: number }
   | { readonly effect: 'announce'; readonly content: AnnouncementContent }
   /** These peers have departed (§14). Delete their stored announcements. */
   | { readonly effect: 'forgetPeers'; readonly peers: readonly string[] }

@@ -6,6 +6,7 @@ import type { SwitchStage } from '../host-plan/host-plan.js'
 import type { JournalEntry, OperatorCommand } from './journal-entries.js'
 import type { MachineFacts, OldState } from './host-state.js'
 import type { Admission } from '../roster/admission.js'
+import type { Group } from '../roster/slots.js'
 import type { RehearsedState } from './rehearsed-state.js'
 import type { PolicyField, PolicyOverrides } from '../config.js'
 import type { CallFigures } from './error-rate.js'
@@ -75,6 +76,8 @@ export type Fact =
   | { readonly fact: 'admissions'; readonly admissions: ReadonlyMap<string, Admission> }
   /** This peer has completed a sync with this neighbour. `isNewcomer` is true if that is a peer of the ticket, and had not joined yet. */
   | { readonly fact: 'synced'; readonly peer: string; readonly isNewcomer?: boolean }
+  /** All signed groups of the network. Sent before the start, and whenever they change. */
+  | { readonly fact: 'groups'; readonly groups: readonly Group[] }
   /** The peers that are connected now. */
   | { readonly fact: 'neighbours'; readonly peers: readonly string[] }
   | { readonly fact: 'operator'; readonly word: OperatorCommand; readonly version?: number }
@@ -170,6 +173,7 @@ export type Outcome =
   | ScheduleOutcome
   | RehearsalOutcome
   | ProbeOutcome
+  | MemberOutcome
   | { readonly of: 'clean'; readonly ok: true }
 
 export type LoadOutcome =
@@ -237,6 +241,16 @@ export type ProbeOutcome =
       readonly of: 'probe'
       readonly ok: false
       readonly code: CallErrorCode
+      readonly cause: string
+    }
+
+/** The result of a program's checks: `ready` has failed (`unready`), `caughtUp` has failed (`behind`), or the peer could not check. */
+export type MemberOutcome =
+  | { readonly of: 'checkMember'; readonly ok: true }
+  | {
+      readonly of: 'checkMember'
+      readonly ok: false
+      readonly result: 'unready' | 'behind' | 'unknown'
       readonly cause: string
     }
 

@@ -7,6 +7,7 @@ import type { PeerConfig, PolicyOverrides } from '../config.js'
 import type { HealthSignals, TrialWatch } from './health.js'
 import { createHostState, type HostState, type OldState, type Lack, type Machine } from './host-state.js'
 import type { PastFailure, Phase } from '../phase.js'
+import { createSlotState, type SlotState } from './slot-state.js'
 import type { RehearsedState } from './rehearsed-state.js'
 
 /**
@@ -91,6 +92,7 @@ export interface PeerState {
   oneByOne: { readonly first: number; readonly last: number } | undefined
 
   host: HostState
+  readonly slots: SlotState
   bundles: Map<string, BundleState>
   /** For each version, when it was last called. */
   quiet: Map<number, Quiet>
@@ -323,6 +325,7 @@ export function createPeerState(config: PeerConfig): PeerState {
     walk: undefined,
     oneByOne: undefined,
     host: createHostState(),
+    slots: createSlotState(),
     restoring: undefined,
     oldStates: undefined,
     bundles: new Map(),

@@ -1,4 +1,13 @@
-import { CallError, messageOf, unlessAborted, type Effect, type Json, type ProbeOutcome } from '@instar/core'
+import {
+  CallError,
+  messageOf,
+  readyCheckMs,
+  unlessAborted,
+  type Effect,
+  type Json,
+  type MemberOutcome,
+  type ProbeOutcome
+} from '@instar/core'
 import { encodeValue } from '@instar/simulator-runtime/codec'
 import type { HostPort } from '../protocol/host-port.js'
 import type { ProgramRunner } from '../program/program-runner.js'
@@ -42,6 +51,19 @@ export async function askReady(programs: Pick<ProgramRunner, 'check'>, { timeout
     return unready === undefined ? { of: 'probe', ok: true } : failed(new Error(unready.words))
   } catch (thrown) {
     return failed(new CallError('Busy', { message: messageOf(thrown) }))
+  }
+}
+
+/** Runs a program's `ready` check, and then its `caughtUp` check. Never throws. */
+export async function checkMember(programs: Pick<ProgramRunner, 'check'>): Promise<MemberOutcome> {
+  const of = 'checkMember'
+  try {
+    const unready = await programs.check()
+    if (unready !== undefined) return { of, ok: false, result: 'unready', cause: unready.words }
+    const behind = await programs.check(readyCheckMs, 'caughtUp')
+    return behind === undefined ? { of, ok: true } : { of, ok: false, result: 'behind', cause: behind.words }
+  } catch (thrown) {
+    return { of, ok: false, result: 'unknown', cause: messageOf(thrown, 200) }
   }
 }
 

@@ -125,14 +125,16 @@ export class ProgramRunner {
   }
 
   /**
-   * Runs the `ready` check of the running program. Returns undefined if the program is ready.
+   * Runs a check of the running program. Returns undefined if the program passes, or has no such check.
    *
    * @throws if the check says nothing about the program, for example because the peer has suspended or stopped it
    */
-  async check(timeoutMs = readyCheckMs): Promise<Unready | undefined> {
+  async check(timeoutMs = readyCheckMs, name: 'ready' | 'caughtUp' = 'ready'): Promise<Unready | undefined> {
     const current = this.#current
     if (current !== undefined && isRunning(current)) {
-      const unready = await checkReady(current.check, timeoutMs, current.over.signal)
+      const ready = current.job.program[name]
+      if (ready === undefined) return undefined
+      const unready = await checkReady({ ...current.check, ready, name }, timeoutMs, current.over.signal)
       if (isRunning(current)) return unready
     }
     throw new CallError('Upgrading', { message: 'the program does not run now' })

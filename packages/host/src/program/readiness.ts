@@ -10,6 +10,8 @@ import type { RunningCommand } from '../process/running-command.js'
 
 /** The `ready` check of one running program. */
 export interface ReadyCheck extends Pick<ProgramPlan, 'ready'> {
+  /** The name of the check in messages. Default: `ready`. */
+  readonly name?: string
   readonly port: number
   /** Starts a command with the program's folder, placeholders and environment. */
   readonly launch: (words: readonly string[]) => Promise<RunningCommand>
@@ -63,11 +65,14 @@ export async function checkReady(
   }
 }
 
-async function checkUntil({ ready, port, launch }: ReadyCheck, signal: AbortSignal): Promise<Unready | undefined> {
+async function checkUntil(
+  { ready, port, launch, name = 'ready' }: ReadyCheck,
+  signal: AbortSignal
+): Promise<Unready | undefined> {
   if (typeof ready === 'string' && ready !== 'port') return checkPath(port, ready, signal)
   // A command runs only once the port is open. Otherwise its failure would look like an answer of the program.
   const closed = await checkPort(port, signal)
-  return closed ?? (ready === 'port' ? undefined : checkCommand(await launch(ready), signal))
+  return closed ?? (ready === 'port' ? undefined : checkCommand(name, await launch(ready), signal))
 }
 
 /** Repeats the check until it passes, and then returns undefined. If `signal` aborts first, describes the last result. */
@@ -110,14 +115,14 @@ async function checkPort(port: number, signal: AbortSignal): Promise<Unready | u
   }
 }
 
-async function checkCommand(command: RunningCommand, signal: AbortSignal): Promise<Unready | undefined> {
+async function checkCommand(name: string, command: RunningCommand, signal: AbortSignal): Promise<Unready | undefined> {
   const killing = addAbortListener(signal, () => void command.kill())
   const exit = await command.exited
   killing[Symbol.dispose]()
   if (exit.code === 0) return undefined
   return signal.aborted
-    ? { words: 'its `ready` command gave no answer', isSilent: true }
-    : { words: `its \`ready\` command failed with ${describeProcessExit(exit)}`, isSilent: false }
+    ? { words: `its \`${name}\` command gave no answer`, isSilent: true }
+    : { words: `its \`${name}\` command failed with ${describeProcessExit(exit)}`, isSilent: false }
 }
 
 function silence(words: string, cause: unknown): Unready {

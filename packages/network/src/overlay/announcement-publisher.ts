@@ -207,7 +207,7 @@ function withoutExplanations(content: AnnouncementContent): AnnouncementContent 
   return { ...content, versions: content.versions.map(({ reason: _reason, wait: _wait, ...rest }) => rest) }
 }
 
-function urgentPart({ running, floor, served, versions }: AnnouncementContent): string {
+function urgentPart({ running, floor, served, versions, slot }: AnnouncementContent): string {
   const phases = versions.map(decisivePartOf)
-  return JSON.stringify([running.version, running.chainId, floor, served, phases])
+  return JSON.stringify([running.version, running.chainId, floor, served, phases, slot])
 }

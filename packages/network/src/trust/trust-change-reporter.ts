@@ -1,5 +1,7 @@
-import { parseDescriptor, type Descriptor, type Fact } from '@instar/core'
+import { isDeepStrictEqual } from 'node:util'
+import { parseDescriptor, type Descriptor, type Fact, type Group } from '@instar/core'
 import {
+  admissionOf,
   decisionsOf,
   freshUntilMs,
   haltsOf,
@@ -15,7 +17,7 @@ import type { Logger } from 'pino'
  */
 export type TrustFact = Extract<
   Fact,
-  { fact: 'versionTrusted' | 'freshUntil' | 'forked' | 'unforked' | 'decided' | 'halt' | 'resume' }
+  { fact: 'versionTrusted' | 'freshUntil' | 'forked' | 'unforked' | 'decided' | 'halt' | 'resume' | 'groups' }
 >
 
 interface TrustNewsInit {
@@ -29,6 +31,7 @@ export class TrustChangeReporter {
   readonly #init: TrustNewsInit
   #reported: { readonly version: number; readonly chainId: string }[] = []
   #freshUntil = 0
+  #groups: readonly Group[] = []
 
   constructor(init: TrustNewsInit) {
     this.#init = init
@@ -50,6 +53,7 @@ export class TrustChangeReporter {
       if (order === 'halt') init.onFact({ fact: 'halt', version, unload, reason })
       else init.onFact({ fact: 'resume', version, order: at })
     }
+    this.#reportGroups(state)
     this.#reportVersions(state)
     this.#reportFreshness(state)
   }
@@ -84,6 +88,7 @@ export class TrustChangeReporter {
       if (!decisions.has(version) && !forks.some(each => each.version === version))
         init.onFact({ fact: 'unforked', version })
     }
+    this.#reportGroups(state)
     this.#reportVersions(state)
     for (const fact of late) init.onFact(fact)
     this.#reportFreshness(state)
@@ -118,6 +123,13 @@ export class TrustChangeReporter {
     if (descriptor.version !== named.version) return `it defines version ${descriptor.version}`
     if (descriptor.previous !== this.newest().chainId) return 'it does not follow the version before'
     return undefined
+  }
+
+  #reportGroups(state: TrustState): void {
+    const groups = [...admissionOf(state).groups.values()]
+    if (isDeepStrictEqual(groups, this.#groups)) return
+    this.#groups = groups
+    this.#init.onFact({ fact: 'groups', groups })
   }
 
   #reportFreshness(state: TrustState): void {

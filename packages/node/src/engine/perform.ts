@@ -10,6 +10,7 @@ import {
   type HostPlan,
   type InstarError,
   type MachineFacts,
+  type MemberOutcome,
   type Outcome,
   type ProbeOutcome,
   type ScheduleDecision,
@@ -36,6 +37,7 @@ export interface PerformInit {
   readonly cleaner: Cleaner
   readonly compactJournal: () => void
   readonly probe: (probe: Extract<Effect, { effect: 'probe' }>) => Promise<ProbeOutcome>
+  readonly checkMember: () => Promise<MemberOutcome>
   readonly stateRehearsals: Pick<StateRehearsals, 'run'>
   readonly announcements: Pick<Announcements, 'announce' | 'forget'>
   /** Adds this peer's timeline to its announcement. */
@@ -101,6 +103,8 @@ export class Performer {
         )
       case 'probe':
         return probe(effect).then(outcome => this.#done(effect.id, outcome))
+      case 'checkMember':
+        return this.#init.checkMember().then(outcome => this.#done(effect.id, outcome))
       case 'clean':
         compactJournal()
         return cleaner.clean(effect).then(() => this.#done(effect.id, { of: 'clean', ok: true }))

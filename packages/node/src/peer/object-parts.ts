@@ -3,6 +3,7 @@ import { isDiskFull, ScratchFolder } from '@instar/disk'
 import {
   askProbe,
   askReady,
+  checkMember,
   HealthWatch,
   LoadWatch,
   HostManager,
@@ -262,6 +263,7 @@ function createEffectParts(foundation: Foundation, { announcements, history }: N
         record: hostRecord,
         locked: config.confineHosts
       }),
+    checkMember: () => checkMember(programs),
     async probe(probe) {
       const outcome = await (probe.method === readyProbeMethod
         ? askReady(programs, probe)

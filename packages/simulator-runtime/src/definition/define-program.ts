@@ -50,14 +50,18 @@ export function migrate(command: readonly string[]): Migration {
 
 function assertConsistent(
   name: string,
-  { run, ready, config = [], rehearse = false, replicated }: ProgramOptions
+  { run, ready, config = [], rehearse = false, replicated, caughtUp }: ProgramOptions
 ): void {
-  for (const [placeholder, value = ''] of [run, ready]
+  for (const [placeholder, value = ''] of [run, ready, caughtUp]
     .flat()
     .join(' ')
     .matchAll(/(?<![$%{])\{([A-Z][A-Z0-9_]+)\}/g))
     if (!config.includes(value))
       throw new TypeError(`The command of the program ${name} uses ${placeholder}: add '${value}' to its \`config\`.`)
+  if (caughtUp !== undefined && replicated !== true)
+    throw new TypeError(
+      `The program ${name} has a \`caughtUp\` check, which is for clusters: add \`replicated: true\`.`
+    )
   if (replicated === true && rehearse !== false)
     throw new TypeError(`A copy of the replicated program ${name} could join the real cluster: remove \`rehearse\`.`)
 }

@@ -28,6 +28,13 @@ export interface ProgramOptions {
    * share one data directory, and no rehearsal (dry run of the upgrade) starts the program. See docs/authoring/replicated-programs.md.
    */
   readonly replicated?: boolean
+  /**
+   * A second check of a replicated program, as a path or a command. It must pass only when this member has the current data of its
+   * cluster. Until then, the member counts as down, and the next member does not upgrade.
+   */
+  readonly caughtUp?: string | readonly string[]
+  /** How long `ready` and `caughtUp` must keep passing before the member counts as up. Default: 10 seconds for a replicated program. */
+  readonly caughtUpMs?: number
   /** How long the program may take to end after SIGTERM, before the peer kills it. Default: 10 seconds. */
   readonly stopMs?: number
   /** How long the program may take to become ready. Default: 60 seconds. */

@@ -1,4 +1,5 @@
 import { lacksApproval, policyGate } from '../../gates/schedule-gate.js'
+import { askForSlot } from '../../gates/limit-gate.js'
 import { trustGate } from '../../gates/trust-gate.js'
 import { lowestServable } from '../../host-plan/servable.js'
 import { isRevertible } from '../../version-log/layout.js'
@@ -22,7 +23,7 @@ export function maybeRollBackForRepair(turn: Turn): void {
   const phase = state.versions.get(state.running)?.phase
   if (phase === 'trial') rollBack(turn, state.running, `version ${repair} supersedes it, and has no upgrade from it`)
   else if (phase === 'committed' && entryOf(state.log, repair).descriptor.reverts && !isHeld(turn, repair))
-    maybeRevert(turn, `version ${repair} reverts it`)
+    maybeRevert(turn, repair)
 }
 
 /** The operator's hold, maintenance windows and approval apply to a revert as they do to an upgrade. */
@@ -33,7 +34,7 @@ function isHeld({ state, now }: Turn, repair: number): boolean {
   )
 }
 
-function maybeRevert(turn: Turn, cause: string): void {
+function maybeRevert(turn: Turn, repair: number): void {
   const { state, now } = turn
   const { log, lineage, running } = state
   if (lineage === undefined || running === state.joinedAt) return
@@ -41,6 +42,12 @@ function maybeRevert(turn: Turn, cause: string): void {
   const target = rollbackTargetOf(state, running)
   // A retired twin has missed commands.
   if (upgrade === undefined || !isRevertible(upgrade) || (upgrade.past === 'twin' && target < state.lowest)) return
+  const limit = askForSlot(turn, 'restart')
+  if (!limit.open) {
+    progressOf(state, repair).reason = `version ${running} is rolled back first, but ${limit.reason}`
+    return
+  }
+  const cause = `version ${repair} reverts it`
   // The commit has deleted the states of the simulation objects that the running version cannot serve.
   const lowestIntact = Math.min(target, lowestServable(log, lineage, running))
   retireBelow(turn, lowestIntact, `it has missed the commands of version ${running}`)

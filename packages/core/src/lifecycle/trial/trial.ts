@@ -3,9 +3,10 @@ import { durationWords, toClause } from '../../words.js'
 import { healthPolicyOf } from '../../descriptor/health.js'
 import { healthGate } from '../../gates/health-gate.js'
 import { trustGate } from '../../gates/trust-gate.js'
-import { upgradeAt } from '../../version-log/version-log.js'
+import { chainIdPrefix, upgradeAt } from '../../version-log/version-log.js'
 import { noCalls } from '../../state/error-rate.js'
 import { isSuspect, judgeHealth, keptCrashingBefore, missingEvidence, type TrialWatch } from '../../state/health.js'
+import { isRollbackRefused } from '../../hosting/goal.js'
 import { resetCrashCounts } from '../../hosting/supervise.js'
 import type { Fact, FailedCall } from '../../state/input.js'
 import { isSwitching } from '../../phase.js'
@@ -147,7 +148,14 @@ export function rollbackFailed(turn: Turn, cause: string, isResourceShortage: bo
   const progress = state.versions.get(state.running)
   if (progress?.phase !== 'rollingBack') return
   if (!isResourceShortage) progress.attempt++
-  progress.reason = `${toClause(progress.cause ?? 'it rolls back')}; the rollback failed: ${toClause(cause)}; it is retried`
+  progress.reason = `${toClause(progress.cause ?? 'it rolls back')}; the rollback failed: ${toClause(cause)}`
+  if (!isRollbackRefused(state)) {
+    progress.reason += '; it is retried'
+    return
+  }
+  const { version, phase, attempt } = progress
+  const chainId = chainIdPrefix(state.log, version) ?? ''
+  turn.entries.push({ type: 'phase', version, chainId, phase, attempt, cause: progress.reason })
 }
 
 /** Whether the peer has tried to roll back and failed. In that case, a later version with a fix may replace the running version. */

@@ -2,7 +2,7 @@ import type { ClassUpgrade } from '../../descriptor/descriptor.js'
 import { durationWords } from '../../words.js'
 import { open, type GateState } from '../../state/gate.js'
 import { healthGate } from '../../gates/health-gate.js'
-import { limitGate } from '../../gates/limit-gate.js'
+import { askForSlot } from '../../gates/limit-gate.js'
 import { contactGate, mayBypassStrategy, policyGate, strategyGate } from '../../gates/schedule-gate.js'
 import { trustGate } from '../../gates/trust-gate.js'
 import { peersWhere, admittedOfOwnClass } from '../../gates/count.js'
@@ -73,11 +73,9 @@ function prepareWalk(turn: Turn, walk: Walk): string | undefined {
     else if (walk.effect === undefined) rehearse(turn, walk)
     return `the ${steps.length} upgrades leading to it are tried in a test process`
   }
-  const gates = [
-    ...steps.map(({ progress, upgrade }) => timeGate(state, progress, upgrade, now)),
-    limitGate(state, walk.to)
-  ]
-  return gates.find(each => !each.open)?.reason
+  const gates = steps.map(({ progress, upgrade }) => timeGate(state, progress, upgrade, now))
+  const gate = gates.find(each => !each.open) ?? askForSlot(turn, walk.to)
+  return gate.open ? undefined : gate.reason
 }
 
 /** Whether a switch or a trial is in progress. If so, no other upgrade begins (§4). */
@@ -165,6 +163,8 @@ function canBeWalked(turn: Turn, progress: VersionProgress): boolean {
   const upgrade = state.lineage === undefined ? undefined : upgradeAt(state.log, state.lineage, version)
   // Each version of a program needs its own snapshot and start. One switch would add up these pauses, and no rehearsal would predict them.
   if (upgrade?.program !== undefined && upgrade.program.replicated !== true) return false
+  // The last member of a group must stop before this version.
+  if (upgrade?.schedule.beforeLast !== undefined) return false
   const gates = [
     trustGate(state, version, now),
     healthGate(state, version, now),

@@ -1,5 +1,6 @@
 import { durationWords, toClause } from '../../words.js'
 import { healthGate } from '../../gates/health-gate.js'
+import { askForSlot } from '../../gates/limit-gate.js'
 import { trustGate } from '../../gates/trust-gate.js'
 import type { HostPlan, SwitchStage } from '../../host-plan/host-plan.js'
 import { classAt, upgradeAt } from '../../version-log/version-log.js'
@@ -49,7 +50,17 @@ export function driveHost(turn: Turn): void {
   if (needsRefusedProgram(state, plan)) return
   const missing = bundlesOf(plan).filter(bundle => ensureBundle(turn, bundle).status !== 'ready')
   if (missing.length > 0) return
+  if (restartsForConfig(state, goal) && !askForSlot(turn, 'restart').open) return
   switchHost(turn, goal, plan)
+}
+
+/** Whether the next switch restarts a working service for a changed configuration. An upgrade or a rollback has its slot already. */
+function restartsForConfig(state: PeerState, goal: Goal): boolean {
+  const { status, isSpent, plan, configChanges } = state.host
+  if (status === 'down' || isSpent || plan?.configChanges === configChanges || goal.object !== state.running)
+    return false
+  // Every new host gets the new values, and restarts its program with them. A class must still be able to unload bad code at once.
+  return plan?.object.program !== undefined || purposeOf(state, goal).purpose !== 'withdraw'
 }
 
 /** Whether an upgrade is in progress. During an upgrade, the host may start even if the old version has reached the restart limit. */

@@ -4,6 +4,7 @@ import { durationWords, toClause } from '../../words.js'
 import { functionsOf, readsWholeClass, type Schedule } from '../../descriptor/schedule.js'
 import { mayBypassStrategy, nextWindowMs, overdueFromMs, scheduleOf } from '../../gates/schedule-gate.js'
 import { firstClosed } from '../../gates/all-gates.js'
+import { askForSlot } from '../../gates/limit-gate.js'
 import type { GateState } from '../../state/gate.js'
 import type { ScheduleDecision } from '../../state/schedule-inputs.js'
 import { firstOf } from '../../roster/sorted-list.js'
@@ -62,7 +63,8 @@ export function decideUpgrade(turn: Turn): void {
   // Keep reporting the resource shortage while the schedule is being evaluated, so that the status text does not flicker.
   if (progress.lack !== undefined && progress.effect !== undefined) return
   const rehearsal = rehearseBeforeUpgrade(turn, progress)
-  const gate = firstClosed(state, progress, now)
+  const closed = firstClosed(state, progress, now)
+  const gate = closed?.gate === 'limit' ? undefined : closed
   const reason = rehearsal ?? (gate === undefined ? undefined : withPause(state, progress, gate.reason))
   if (reason !== undefined) {
     const wait = rehearsal === undefined && gate !== undefined ? { wait: announcedWait(gate) } : {}
@@ -85,17 +87,27 @@ export function decideUpgrade(turn: Turn): void {
     setPhase(turn, version, 'waiting', { reason: 'it probes the running version first, to compare the two versions' })
     return
   }
-  // Check the machine's resources last, so that the measurement is fresh. A shortage during the switch would make the upgrade fail.
+  beginUpgrade(turn, progress)
+}
+
+/** Begins an upgrade as soon as the machine has the resources, and this peer has a slot in its groups. */
+function beginUpgrade(turn: Turn, progress: VersionProgress): void {
+  const { state, now } = turn
+  const { host } = state
+  const { version } = progress
+  // Check the machine's resources late, so that the measurement is fresh. A shortage during the switch would make the upgrade fail.
   const checked = preflight(turn, progress, 'upgrade')
   if (checked === 'asked') return
   if (checked !== 'clear') {
     setPhase(turn, version, 'waiting', { reason: checked.lacks })
     return
   }
-  if (upgradeAt(state.log, state.lineage, version) === undefined) {
+  if (scheduleOf(state, version) === undefined) {
     recordUpgradeTo(turn, version)
     return
   }
+  const limit = askForSlot(turn, version)
+  if (!limit.open) return setPhase(turn, version, 'waiting', { reason: limit.reason, wait: announcedWait(limit) })
   setPhase(turn, version, 'preparing', pauseReason(state, progress))
   // The restart backoff applies only to the old version's host, so the new version's host starts immediately.
   if (host.status === 'down') host.retryMonoMs = now.monoMs

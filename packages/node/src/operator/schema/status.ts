@@ -238,6 +238,17 @@ export const peerStatusSchema = z.object({
   network: z.string(),
   class: z.string(),
   groups: z.array(z.string()),
+  limits: z
+    .array(
+      z.object({
+        group: z.string().optional().describe('Absent for the default group of a replicated program.'),
+        limit: z.int(),
+        membersCount: z.int(),
+        down: z.array(z.string()).describe('The members that count against the limit now.')
+      })
+    )
+    .optional()
+    .describe('The groups of this peer that limit how many members may be down at once.'),
   name,
   labels,
   instar: z.string().describe('The release of Instar that this peer runs.'),

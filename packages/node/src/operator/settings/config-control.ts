@@ -1,9 +1,10 @@
 import { once } from 'node:events'
 import { isDeepStrictEqual } from 'node:util'
-import { defined, InstarError, type PeerState } from '@instar/core'
+import { defined, InstarError, limitGate, type PeerState } from '@instar/core'
 import type { HostManager } from '@instar/host'
 import type { Logger } from 'pino'
 import type { ConfigChange, ConfigReport } from '../schema/service-config.js'
+import { readNow } from '../../clock.js'
 import type { Engine } from '../../engine/engine.js'
 import type { PeerEvents } from '../../engine/peer-events.js'
 import type { ConfigFile } from './config-file.js'
@@ -69,7 +70,8 @@ export class ConfigControl {
     const { engine, events } = this.#init
     const late = AbortSignal.timeout(switchMsMax)
     const signal = AbortSignal.any([this.#init.signal, late])
-    while (engine.state.host.switching !== undefined && whyPending(engine.state) !== undefined) {
+    const isUnderWay = ({ host, slots }: Readonly<PeerState>) => (host.switching ?? slots.own?.request) !== undefined
+    while (isUnderWay(engine.state) && whyPending(engine.state) !== undefined) {
       // Ignore an abort: the change is already stored, and the response reports it as pending.
       await once(events, 'stateChanged', { signal }).catch(() => undefined)
       if (late.aborted || this.#init.signal.aborted) return
@@ -89,8 +91,12 @@ export function configProblems(state: Readonly<PeerState>): string[] {
   return pending === undefined ? problems : [...problems, `The service still uses its old configuration. ${pending}`]
 }
 
-function whyPending({ host }: Readonly<PeerState>): string | undefined {
+function whyPending(state: Readonly<PeerState>): string | undefined {
+  const { host } = state
   if (host.status === 'up' && host.plan?.configChanges === host.configChanges) return undefined
   if (host.switching !== undefined) return 'A new host process is starting.'
+  const limit = limitGate(state, 'restart', readNow())
+  if (host.status === 'up' && host.lastError === undefined && !limit.open)
+    return `It restarts with the new values when its group allows that: ${limit.reason}.`
   return host.lastError ?? 'No host process has started with the stored values.'
 }

@@ -149,7 +149,7 @@ function silentWords(peers: readonly string[], silent: Silent): string {
 const commandPeersMax = 20
 
 /** Formats an `instar member gone` or `instar member revoke` command line for the given peers, to suggest to the operator. */
-function admissionCommand(command: 'gone' | 'revoke', peers: readonly string[]): string {
+export function admissionCommand(command: 'gone' | 'revoke', peers: readonly string[]): string {
   const names = peers.slice(0, commandPeersMax).map(peer => shortPeer(peer))
   return `\`instar member ${command} ${names.join(' ')} --keys <dir>\``
 }

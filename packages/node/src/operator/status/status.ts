@@ -24,6 +24,7 @@ import {
   type RehearsedState,
   type TrialReport,
   bundlesOfUpgrade,
+  isRollbackRefused,
   refusedProgram,
   type VersionProgress,
   phaseWords,
@@ -43,6 +44,7 @@ import type {
 } from '../schema/status.js'
 import type { CallRecord } from '../../calls/rpc/call-record.js'
 import { monoMs, readNow } from '../../clock.js'
+import { groupProblems, limitsOf } from './group-status.js'
 import { heldBackProblems } from './held-back.js'
 import { surveyPeers } from './known-peers.js'
 import { silenceProblems } from './silent-peers.js'
@@ -95,6 +97,7 @@ export function statusOf(state: Readonly<PeerState>, from: StatusSources): PeerS
     network: from.network,
     class: lineage === undefined ? (config.className ?? 'not chosen') : classAt(log, lineage, state.running).className,
     groups: [...config.groups],
+    ...defined({ limits: limitsOf(state, now, from.contacts) }),
     labels: { ...config.labels },
     instar: config.instar,
     epoch: Math.max(state.epoch, 1),
@@ -121,6 +124,7 @@ export function statusOf(state: Readonly<PeerState>, from: StatusSources): PeerS
       ...problemsOf(state, from),
       ...fallbackProblems(state),
       ...heldBackProblems(state, now),
+      ...groupProblems(state, now, from.contacts),
       ...silenceProblems(state, now, from.contacts, held),
       ...stopProblems(state, from.trust)
     ],
@@ -259,7 +263,12 @@ function problemsOf(state: Readonly<PeerState>, from: StatusSources): string[] {
         `Version ${version} does not work here (${phaseWords(phase)}): ${toClause(cause ?? 'no cause is known')}. \`instar resume --local ${version}\` tries it again.`
       )
     } else if (phase === 'rollingBack' && attempt > 0) {
-      problems.push(`Version ${version} cannot be rolled back here: ${toClause(reason ?? 'no cause is known')}.`)
+      const help = isRollbackRefused(state)
+        ? ` The peer has given up, and keeps running it. Release a version with \`--supersedes ${version}\`, or try again with \`instar resume --local ${version}\`.`
+        : ''
+      problems.push(
+        `Version ${version} cannot be rolled back here: ${toClause(reason ?? cause ?? 'no cause is known')}.${help}`
+      )
     } else if (trial?.failure !== undefined) {
       problems.push(
         `Version ${version} is on trial here and failed: ${trial.failure}. It needs a person: \`instar halt --local ${version}\` rolls it back if that is possible; \`instar peer approve ${version}\` keeps it; a repair replaces it.`

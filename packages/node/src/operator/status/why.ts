@@ -1,4 +1,5 @@
 import {
+  awaitedGroup,
   defined,
   classAt,
   deadlineOf,
@@ -30,6 +31,7 @@ import {
 import { type Fault, fallbackReason } from '@instar/host'
 import { isNewcomer } from './admission-status.js'
 import type { FacadeReason, FaultReason, GateReason, VersionReason, Why } from '../schema/why.js'
+import { leaveCommand } from './group-status.js'
 import { revokeCommand, until } from './silent-peers.js'
 import { shownPhase, toTrialStatus } from './status.js'
 import { untilOf, waitChain } from './wait-chain.js'
@@ -200,6 +202,11 @@ function endOfWait(state: Readonly<PeerState>, version: number, gate: GateState,
   if (gate.open) return {}
   const peers = [...gate.waitsFor]
   if (peers.length === 0 || peers.includes(state.config.peer)) return {}
+  const full = gate.gate === 'limit' ? awaitedGroup(state, now) : undefined
+  if (full !== undefined)
+    return {
+      ends: `no deadline ends this wait; if they are gone for good, ${leaveCommand(full.group, peers)} goes on without them`
+    }
   if (gate.gate === 'health')
     return gate.cause.kind === 'failures'
       ? { ends: `if their reports are false, ${revokeCommand(version, peers)} excludes all of them` }

@@ -51,9 +51,19 @@ function describeClass(upgrade: ClassUpgrade, { manifests, descriptor }: Upgrade
     ...(upgrade.program === undefined ? [] : describeProgram(upgrade.program)),
     ...(oldClass === undefined ? [`  state: ${stateWords(upgrade)}`] : costs(upgrade, descriptor)),
     `  schedule: ${strategyWords(upgrade.schedule.strategy)}; at the latest ${upgrade.schedule.deadline}, spread over ${durationWords(upgrade.schedule.deadlineSpreadMs, 'exact')}`,
+    ...describeLastMember(upgrade),
     ...(oldClass === undefined ? [] : introduction(upgrade)),
     `  the previous version is retired after ${durationWords(upgrade.retirement.quietMs, 'exact')} without calls${upgrade.retirement.notAfter === undefined ? '' : `, at the latest ${upgrade.retirement.notAfter}`}`
   ]
+}
+
+function describeLastMember({ schedule: { beforeLast } }: ClassUpgrade): readonly string[] {
+  if (beforeLast === undefined) return []
+  const wait =
+    beforeLast === 'approval'
+      ? "for its operator's approval"
+      : `until the others have been up for ${durationWords(beforeLast, 'exact')}`
+  return [`  the last member of each group waits ${wait}`]
 }
 
 /** Lists every field of a program. Values are shown as JSON, so that the signer sees where each argument begins and ends. */
@@ -86,7 +96,7 @@ function describeSuperseding({ version, supersedes }: Descriptor): string {
 
 function describeMissingStart(start: number, { reverts }: Descriptor): string {
   return reverts
-    ? `REVERTS version ${start}: peers that have committed it roll back at once, by its reverse transform or its twin, and LOSE what such a rollback loses`
+    ? `REVERTS version ${start}: peers that have committed it roll back as soon as their groups allow, by its reverse transform or its twin, and LOSE what such a rollback loses`
     : `has NO upgrade from version ${start}: a peer that has committed it stays there until a later repair has one`
 }
 

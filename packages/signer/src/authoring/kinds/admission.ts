@@ -1,4 +1,4 @@
-import { defined, tokenSchema, type Token } from '@instar/core'
+import { groupsPerPeerMax, InstarError, defined, tokenSchema, type Token } from '@instar/core'
 import * as z from 'zod'
 import {
   excludedPath,
@@ -85,6 +85,7 @@ function nextAdmission(trusted: TrustState, change: AdmissionChange, { version, 
     assertFollows(trusted, group)
     configurations.set(group.group, group)
   }
+  assertFewGroups([...configurations.values()])
   const tokens = nextTokens(trusted, change)
   const values: readonly (readonly [string, JsonObject])[] = [
     ...(serials.length === 0 ? [] : [[revokedPath, { format: 1, serials }] as const]),
@@ -113,8 +114,7 @@ function exclusionJson({ peer, upToEpoch }: Exclusion): JsonObject {
 }
 
 /**
- * Checks that a group's new configuration builds on its current one. Two configurations with the same predecessor could each grant the same
- * upgrade slot, and too many peers would upgrade at once (§3).
+ * Checks that a group's new configuration builds on its current one. Otherwise it would undo a change that its signers have not seen.
  */
 function assertFollows(trusted: TrustState, group: GroupConfiguration): void {
   const next = nextGroup(trusted, group)
@@ -123,4 +123,15 @@ function assertFollows(trusted: TrustState, group: GroupConfiguration): void {
       `its configuration ${group.configuration} of group ${group.group} does not follow configuration ${next.configuration - 1}`
     )
   }
+}
+
+function assertFewGroups(groups: readonly GroupConfiguration[]): void {
+  const counts = new Map<string, number>()
+  for (const peer of groups.flatMap(each => each.members)) counts.set(peer, (counts.get(peer) ?? 0) + 1)
+  for (const [peer, count] of counts)
+    if (count > groupsPerPeerMax)
+      throw new InstarError(
+        'BadInput',
+        `${peer} would be in more than ${groupsPerPeerMax} groups: remove it from another group first.`
+      )
 }

@@ -1,0 +1,77 @@
+// Which groups this peer belongs to, and whether it counts as up in them (§3).
+
+import type { AnnouncedSlot } from '../announcement/announcement.js'
+import { caughtUpMsOf } from '../descriptor/program.js'
+import type { Now } from '../now.js'
+import { occupiesLimit } from '../phase.js'
+import { isOfClass } from '../roster/admission.js'
+import { limitedGroups, type Member, type SlotView } from '../roster/slots.js'
+import type { PeerState } from '../state/state.js'
+import { classAt, upgradeAt } from '../version-log/version-log.js'
+import { currentAndPendingUpgrades } from './programs.js'
+import { crashLoopOf } from './supervise.js'
+
+/** Returns what this peer knows about its groups, or undefined if it is in no group. */
+export function slotViewOf(state: Readonly<PeerState>, now: Now): SlotView | undefined {
+  const { config, slots, roster, running } = state
+  const groups = limitedGroups(slots.signed, replicasOf(state)).filter(each => each.members.includes(config.peer))
+  if (groups.length === 0) return undefined
+  const others = new Map<string, Member>()
+  for (const peer of groups.flatMap(each => each.members)) {
+    const { announcement, admission } = roster.get(peer) ?? {}
+    if (announcement?.slot !== undefined && admission?.by === 'certificate')
+      others.set(peer, { peer, running: announcement.running.version, slot: announcement.slot })
+  }
+  const slot = { lists: [], grants: [], ...slots.own, standing: standingOf(state, now) }
+  return { self: { peer: config.peer, running, slot }, groups, others }
+}
+
+/** Returns the peers that run the same replicated program as this one. Peers that have never allowed programs are left out. */
+function replicasOf(state: Readonly<PeerState>): readonly string[] {
+  const { config, host, lineage, log, roster, running } = state
+  if (lineage === undefined || (config.programs === undefined && !host.began)) return []
+  if (![...currentAndPendingUpgrades(state)].some(({ upgrade }) => upgrade.program?.replicated === true)) return []
+  const { className } = classAt(log, lineage, running)
+  // The dates of certificates are ignored, because a wrong clock must not make the group smaller.
+  const others = [...roster.values()]
+    .filter(({ admission, announcement }) => admission.by === 'certificate' && isOfClass(log, announcement, className))
+    .filter(({ announcement }) => announcement.slot !== undefined || announcement.served !== undefined)
+  return [config.peer, ...others.map(each => each.announcement.peer)]
+}
+
+function standingOf(state: Readonly<PeerState>, now: Now): AnnouncedSlot['standing'] {
+  const { host, slots } = state
+  if (isChangingVersion(state) || isOutOfService(state, now)) return 'down'
+  if (isRestarting(state) || host.isSpent) return 'recovering'
+  const program = host.plan?.object.program
+  if (program === undefined || hasLasted(slots, 'passed', caughtUpMsOf(program))) return 'up'
+  return hasLasted(slots, 'behind', state.config.timing.programSilenceMs) ? 'behind' : 'recovering'
+}
+
+/** Whether this peer is between the start of an upgrade and its commit or rollback. All that time it holds its slot. */
+export function isChangingVersion({ versions, log, lineage }: Readonly<PeerState>): boolean {
+  return [...versions.values()].some(
+    ({ version, phase }) => occupiesLimit(phase) && lineage && upgradeAt(log, lineage, version) !== undefined
+  )
+}
+
+/**
+ * Whether the service has stopped working, so that a restart takes nothing away from the group. A short failure is not enough, because
+ * an election can make all members of a cluster unready at once.
+ */
+export function isOutOfService(state: Readonly<PeerState>, now: Now): boolean {
+  if (state.host.status === 'down') return crashLoopOf(state, now.monoMs) !== undefined
+  return hasLasted(state.slots, 'unready', state.config.timing.programSilenceMs)
+}
+
+/** Whether the service is stopped, or is being replaced by another version or configuration. */
+export function isRestarting({ host: { status, switching, plan } }: Readonly<PeerState>): boolean {
+  const next = switching?.plan ?? plan
+  return (
+    status === 'down' || next?.object.version !== plan?.object.version || next?.configChanges !== plan?.configChanges
+  )
+}
+
+function hasLasted({ check: { last } }: PeerState['slots'], result: string, durationMs: number): boolean {
+  return last?.result === result && last.monoMs - last.sinceMonoMs >= durationMs
+}

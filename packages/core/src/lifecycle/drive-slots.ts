@@ -1,0 +1,104 @@
+// Runs the rules of roster/slots.ts for this peer: checks its program, and updates its request and its grants (§3).
+
+import { sha256Hex } from '../codec/hash.js'
+import { caughtUpMsOf } from '../descriptor/program.js'
+import { beforeLastOf, membersBefore, requestAgeMsMax } from '../gates/limit-gate.js'
+import { nextVersion } from '../hosting/goal.js'
+import { isRestarting, slotViewOf } from '../hosting/standing.js'
+import { groupWithoutSlot, nextSlot, requestsToGrant, type SlotView } from '../roster/slots.js'
+import type { MemberOutcome } from '../state/input.js'
+import { nextEffectId, wakeAtMono, type Turn } from '../state/turn.js'
+
+/** A request outlasts a gate that closes for a moment, as the schedule does while it is evaluated again. */
+const lingerMs = 2000
+/** A request that is not granted is made anew after this time, in case an announcement was lost. */
+const askAgainMs = 60_000
+/** The pause between checks while a result is new, and afterwards. */
+const checkPauseMs = { short: 500, long: 5000 }
+
+/** Updates what this peer announces to its groups. Call it after all rules that can ask for a slot or take the service down. */
+export function driveSlots(turn: Turn): void {
+  const { state, now } = turn
+  const { slots } = state
+  slots.unwantedMonoMs = slots.isWanted ? Infinity : Math.min(slots.unwantedMonoMs, now.monoMs)
+  slots.isWanted = false
+  // A request serves for one restart.
+  if (isRestarting(state)) Object.assign(slots, { check: {}, unwantedMonoMs: -Infinity })
+  const view = slotViewOf(state, now)
+  if (view === undefined) {
+    slots.own = undefined
+    return
+  }
+  const wantsSlot = now.monoMs < slots.unwantedMonoMs + lingerMs
+  if (wantsSlot) wakeAtMono(turn, slots.unwantedMonoMs + lingerMs)
+  const hasProgram = state.host.plan?.object.program !== undefined
+  slots.own = nextSlot(withoutOldRequest(turn, view), {
+    wantsSlot,
+    isChecked: request => !hasProgram || slots.check.last?.requests.includes(request) === true,
+    newRequest() {
+      slots.askedMonoMs = now.monoMs
+      // The time tells apart two starts from one backup.
+      return sha256Hex([state.config.peer, state.epoch, now.wallMs, nextEffectId(turn)].join()).slice(0, 16)
+    }
+  })
+  if (slots.own.request !== undefined) wakeAtMono(turn, slots.askedMonoMs + askAgainMs)
+  // Let the waiting rule name the members that have not answered.
+  if (slots.own.request !== view.self.slot.request) wakeAtMono(turn, now.monoMs + lingerMs)
+  maybeCheckProgram(turn, { ...view, self: { ...view.self, slot: slots.own } }, wantsSlot)
+  watchSoak(turn, view)
+}
+
+function withoutOldRequest({ state, now }: Turn, view: SlotView): SlotView {
+  const ageMs = now.monoMs - state.slots.askedMonoMs
+  const isOld = ageMs >= askAgainMs || (ageMs > requestAgeMsMax && groupWithoutSlot(view) === undefined)
+  return isOld ? { ...view, self: { ...view.self, slot: { ...view.self.slot, request: undefined } } } : view
+}
+
+/** Checks the program before each grant, and regularly while this member is not up or a member waits. An idle group runs no checks. */
+function maybeCheckProgram(turn: Turn, view: SlotView, wantsSlot: boolean): void {
+  const { state, now } = turn
+  const { check } = state.slots
+  const program = state.host.plan?.object.program
+  if (program === undefined || isRestarting(state) || check.running !== undefined) return
+  const { standing, grants, request } = view.self.slot
+  const requests = requestsToGrant(view, request !== undefined).filter(each => !grants.includes(each))
+  const isRollingOut =
+    nextVersion(state) !== undefined || [...view.others.values()].some(each => each.running < state.running)
+  if (standing === 'up' && requests.length === 0 && !wantsSlot && !isRollingOut) return
+  const { last } = check
+  if (last !== undefined && requests.every(each => last.requests.includes(each))) {
+    const isNew = last.monoMs - last.sinceMonoMs <= caughtUpMsOf(program)
+    const dueMonoMs = last.monoMs + (isNew ? checkPauseMs.short : checkPauseMs.long)
+    if (now.monoMs < dueMonoMs) return wakeAtMono(turn, dueMonoMs)
+  }
+  check.running = { effect: nextEffectId(turn), requests }
+  turn.effects.push({ effect: 'checkMember', id: check.running.effect })
+}
+
+/** Records the result of a `checkMember` effect. */
+export function memberChecked({ state: { slots }, now: { monoMs } }: Turn, id: number, outcome: MemberOutcome): void {
+  const { running, last } = slots.check
+  if (running?.effect !== id) return
+  const { result, cause } = outcome.ok ? ({ result: 'passed', cause: undefined } as const) : outcome
+  const sinceMonoMs = last?.result === result ? last.sinceMonoMs : monoMs
+  slots.check = { last: { result, cause, sinceMonoMs, monoMs, requests: running.requests } }
+}
+
+/** Measures for how long this peer has been the last member of a group on the old version, with all others up. */
+function watchSoak(turn: Turn, view: SlotView): void {
+  const { state, now } = turn
+  const { slots } = state
+  const version = nextVersion(state)
+  const soakMs = version === undefined ? undefined : beforeLastOf(state, version)
+  const isSoaking =
+    version !== undefined &&
+    typeof soakMs === 'number' &&
+    view.groups.some(group => membersBefore(view, group, version).length === 0) &&
+    [...view.others.values()].every(each => each.slot.standing === 'up')
+  if (!isSoaking) {
+    slots.soak = undefined
+    return
+  }
+  if (slots.soak?.version !== version) slots.soak = { version, sinceMonoMs: now.monoMs }
+  if (now.monoMs < slots.soak.sinceMonoMs + soakMs) wakeAtMono(turn, slots.soak.sinceMonoMs + soakMs)
+}

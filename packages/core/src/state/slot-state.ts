@@ -1,0 +1,46 @@
+import type { AnnouncedSlot } from '../announcement/announcement.js'
+import type { Group } from '../roster/slots.js'
+import type { MemberOutcome } from './input.js'
+
+/** This peer's part in the limits of its groups (§3). None of it needs to survive a restart. */
+export interface SlotState {
+  /** All signed groups of the network. */
+  signed: readonly Group[]
+  /** What this peer announces. Undefined if it is in no group. */
+  own: AnnouncedSlot | undefined
+  /** When this peer made its current request. */
+  askedMonoMs: number
+  /** Whether a rule has asked for a slot in the current step. */
+  isWanted: boolean
+  /** The first step since which no rule has asked for a slot. Infinity while rules ask. */
+  unwantedMonoMs: number
+  check: MemberCheck
+  /** Since when all other members have run this version without going down; see `beforeLast` of a schedule. */
+  soak: { readonly version: number; readonly sinceMonoMs: number } | undefined
+}
+
+/** The results of a program's `ready` and `caughtUp` checks since its start. */
+interface MemberCheck {
+  /** The check that runs now, with the requests of other members that this peer knew before it began. */
+  running?: { readonly effect: number; readonly requests: readonly string[] }
+  last?: {
+    readonly result: 'passed' | Extract<MemberOutcome, { ok: false }>['result']
+    readonly cause: string | undefined
+    /** Since when all checks have had this result. */
+    readonly sinceMonoMs: number
+    readonly monoMs: number
+    readonly requests: readonly string[]
+  }
+}
+
+export function createSlotState(): SlotState {
+  return {
+    signed: [],
+    own: undefined,
+    askedMonoMs: 0,
+    isWanted: false,
+    unwantedMonoMs: -Infinity,
+    check: {},
+    soak: undefined
+  }
+}

@@ -1,0 +1,4 @@
+import { defineProgram } from '@instar/simulator-runtime'
+import { api, member } from './member.js'
+
+export default defineProgram(api, { ...member, files: '../../../../.cache/nats/2.9' })
