@@ -46,7 +46,7 @@ it('a group waits for a member that has not caught up, and goes on without it af
   await holder.kill()
   await at.until('reports the stop', ({ problems }) => problems.join().includes('Upgrades of group g are stopped'))
   const status = await runInstar(['status', '--data', at.dataDirectory])
-  console.log(status.out, await instarAt(at, 'why')) // TEMP
+  expect(status.out).toContain('1 of 3 in group g may be down; down now: peer-')
   const [, command = ''] = /`instar (member group .*?) --keys/.exec(status.out) ?? []
   for (const peer of others) await catchUp(peer, 'second')
   await instarAt(at, ...command.split(' '), ...signing)

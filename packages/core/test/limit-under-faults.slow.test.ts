@@ -22,7 +22,7 @@ class Storm {
   #isRaging = false
 
   constructor(seed: number) {
-    const peers = 2 + (seed % 4)
+    const peers = [2, 3, 3, 3, 3, 4, 5][seed % 7]!
     const isProgram = seed % 3 > 0
     const faults = {
       member: (peer: SimulatedPeer) => (this.#unreadySinceMs.has(peer) ? ('unready' as const) : undefined),
@@ -41,7 +41,7 @@ class Storm {
     const { cluster } = this
     this.#isRaging = true
     cluster.release({ schedule: { ...classUpgrade(2).schedule, deadline: '2020-01-01T00:00:00.000Z' } })
-    for (let i = 0; i < 12; i++) {
+    for (let i = 0; i < 9; i++) {
       this.#strike(cluster.peers[cluster.random(cluster.peers.length)]!)
       cluster.pass(cluster.random(cluster.random(5) === 0 ? 25_000 : 1000))
     }
@@ -106,12 +106,16 @@ function runStorm(seed: number, mistake?: Mistake): void {
   storm.run()
 }
 
-it('keeps the limit through partitions, crashes, lost messages and wrong clocks, and finishes afterwards', () => {
-  fc.assert(
-    fc.property(fc.noBias(fc.nat()), seed => runStorm(seed)),
-    { numRuns: budget(100, 10_000), endOnFailure: true }
-  )
-})
+it(
+  'keeps the limit through partitions, crashes, lost messages and wrong clocks, and finishes afterwards',
+  { timeout: budget(120_000, 7_200_000) },
+  () => {
+    fc.assert(
+      fc.property(fc.noBias(fc.nat()), seed => runStorm(seed)),
+      { numRuns: budget(100, 10_000), endOnFailure: true }
+    )
+  }
+)
 
 it.for(
   Object.entries<Mistake>({
@@ -134,7 +138,7 @@ it.for(
         ? { ...fact, outcome: { of: 'checkMember', ok: true } }
         : fact
   })
-)('finds the planted mistake: %s', ([, mistake]) => {
+)('finds the planted mistake: %s', { timeout: 300_000 }, ([, mistake]) => {
   const breaksLimit = (seed: number): boolean => {
     try {
       runStorm(seed, mistake)

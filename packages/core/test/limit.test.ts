@@ -34,7 +34,7 @@ describe('the members of a replicated program', () => {
     a.input({ fact: 'operator', word: 'goNow', version: 2 })
     cluster.pass(longMs)
     expect(cluster.running()).toEqual([1, 1, 1])
-    expect(cluster.peers.map(peer => reasonAt(peer)).join()).toContain(`no answer from: …${c.id.slice(-8)}`)
+    expect(cluster.peers.map(peer => reasonAt(peer)).join()).toContain(`not answering: …${c.id.slice(-8)}`)
     c.boot()
     cluster.finish()
   })

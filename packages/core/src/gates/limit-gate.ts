@@ -96,8 +96,8 @@ const obstacleWords: Readonly<Record<Obstacle, string>> = {
   recovering: 'starting or catching up',
   behind: 'not caught up',
   ahead: 'next in turn',
-  otherList: 'another list of members is known at',
-  silent: 'no answer from'
+  otherList: 'with another list of members',
+  silent: 'not answering'
 }
 
 function fullGate({ group, obstacles }: FullGroup): GateState {

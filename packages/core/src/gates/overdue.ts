@@ -60,7 +60,9 @@ export function deadlineOf(state: Readonly<PeerState>, progress: VersionProgress
   return {
     version,
     atMs,
-    then: 'this peer upgrades without waiting for the schedule or for other peers, unless it is cut off',
+    then:
+      'this peer upgrades without waiting for the schedule or for other peers, unless it is cut off' +
+      (state.slots.own === undefined ? '' : '; the limit of its group still holds'),
     needsApproval: false
   }
 }

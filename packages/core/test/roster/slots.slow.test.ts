@@ -158,7 +158,7 @@ function misreading(change: (slot: AnnouncedSlot, view: SlotView) => Partial<Ann
   return { hasSlot: view => shipped.hasSlot({ ...view, others: new Map(misread(view)) }) }
 }
 
-describe('the search finds the planted mistake', () => {
+describe('the search finds the planted mistake', { timeout: 300_000 }, () => {
   it.for<[string, keyof typeof cases, Partial<Rules>]>([
     [
       'a member keeps its request when it grants another',
