@@ -67,6 +67,14 @@ async function expectStoppedBy(lost: Member, peers: readonly Member[]): Promise<
 /** With these options, only the limit keeps the members from upgrading at once. */
 const overdue = ['--schedule', 'eager', '--deadline', '1s', '--deadline-spread', '0s']
 
+/** Lets the release reach all members before a fault begins. */
+async function releaseOnHold(peers: readonly Member[]): Promise<void> {
+  for (const peer of peers) await instarAt(peer, 'halt', '--local')
+  await release(peers[0]!, 'etcd/v2', ...overdue)
+  for (const peer of peers)
+    await peer.until('is ready', ({ versions }) => versions.some(({ phase }) => phase === 'waiting'), patiently.timeout)
+}
+
 async function approve(peer: LocalPeer, version: number): Promise<void> {
   await peer.until(`waits for version ${version}`, ({ versions }) =>
     versions.some(each => each.version === version && each.phase === 'waiting')
@@ -99,12 +107,8 @@ describe('three members of etcd, with a client that reads and writes', needsClus
 
   it('wait during a partition, on both of its sides', async () => {
     const { peers, client, watch, finish } = await startUnderWrites()
-    const [first, , cutOff] = peers
-    // The hold lets the release reach all members before the line is cut.
-    for (const peer of peers) await instarAt(peer, 'halt', '--local')
-    await release(first, 'etcd/v2', ...overdue)
-    for (const peer of peers)
-      await peer.until('is ready', ({ versions }) => versions.some(({ phase }) => phase === 'waiting'))
+    const cutOff = peers[2]
+    await releaseOnHold(peers)
     cutOff.machine.line.cut()
     watch.disturbed.add(cutOff)
     for (const peer of peers) await instarAt(peer, 'resume', '--local')
@@ -118,7 +122,8 @@ describe('three members of etcd, with a client that reads and writes', needsClus
 
   it('wait for the holder of the slot after it was killed', async () => {
     const { peers, client, watch, finish } = await startUnderWrites()
-    await release(peers[0], 'etcd/v2', ...overdue)
+    await releaseOnHold(peers)
+    await Promise.all(peers.map(peer => instarAt(peer, 'resume', '--local')))
     const upgraded = (peer: Member) =>
       peer.until('runs version 2', ({ running }) => running.version === 2).then(() => peer)
     const holder = await Promise.any(peers.map(upgraded))
@@ -129,6 +134,23 @@ describe('three members of etcd, with a client that reads and writes', needsClus
     await holder.boot()
     watch.disturbed.clear()
     await finish()
+  })
+
+  it('stop before the last member, so that a revert still works', async () => {
+    const { peers, client, watch } = await startUnderWrites()
+    await release(peers[0], 'etcd/v2', '--before-last', 'approval')
+    const floors = async () =>
+      (await Promise.all(peers.map(peer => peer.control.status())))
+        .map(({ floor }) => floor)
+        .sort()
+        .join()
+    await expect.poll(floors, patiently).toBe('1,2,2')
+    await untilAllUp(peers[0])
+    await instarAt(peers[0], 'revert', '--keys', network.keysDirectory, '--stable', '2s', '--yes', '--no-wait')
+    await expect.poll(floors, patiently).toBe('3,3,3')
+    for (const peer of peers) await untilRuns(peer, '3.4', '3.4')
+    await client.verify()
+    expect(watch.upMin).toBe(2)
   })
 
   it('can roll back while one member is old, and afterwards only by a snapshot', async () => {

@@ -53,14 +53,15 @@ it('three members of NATS upgrade one at a time with `caughtUp`, and lose no mes
   })()
   const watch = watchMembers(members, 6222)
 
+  await expect.poll(() => acknowledged.length, patiently).toBeGreaterThan(100)
   await release(members[0], 'nats/v2')
   for (const member of members) await member.until('has committed', ({ floor }) => floor === 2, 300_000)
   await untilAllUp(members[0])
+  await expect.poll(() => acknowledged.length, patiently).toBeGreaterThan(acknowledged.length + 20)
   stop.abort()
   await writing
 
   expect(watch.upMin).toBe(2)
-  expect(acknowledged.length).toBeGreaterThan(100)
   for (const { seq, value } of acknowledged)
     await expect
       .poll(() => request(ports[seq % 3]!, '$JS.API.STREAM.MSG.GET.log', { seq }), patiently)

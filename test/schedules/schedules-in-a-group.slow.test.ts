@@ -6,7 +6,9 @@ import { Cluster, replicated } from '../../packages/core/test/cluster.js'
 import { classUpgrade, repair } from '../../packages/core/test/descriptors.js'
 import type { SimulationOptions } from '../../packages/core/test/simulation.js'
 
-const real: Partial<SimulationOptions> = { evaluate: ({ schedule, inputs }) => evaluate(schedule.strategy, inputs, timeIn) }
+const real: Partial<SimulationOptions> = {
+  evaluate: ({ schedule, inputs }) => evaluate(schedule.strategy, inputs, timeIn)
+}
 /** Schedules skip a peer after ten minutes, which must not be needed here. */
 const soonMs = 180_000
 

@@ -81,6 +81,8 @@ const slotSchema = z.strictObject({
   lists: z.array(shortHash).max(groupsPerPeerMax),
   /** The id of the member's request for a slot. */
   request: shortHash.optional(),
+  /** The schedule lets the member upgrade to this version, but a member that is down needs the version first, and may take the turn. */
+  cedes: versionNumber.optional(),
   /** The requests of other members that this member has granted. */
   grants: z.array(shortHash).max(grantsMax)
 })

@@ -20,8 +20,7 @@ import { scheduleOf } from './schedule-gate.js'
 /** A peer uses no grants of an older request, because their members may have failed since. The limit itself needs no clock. */
 export const requestAgeMsMax = 15_000
 
-/** What a peer needs a slot for: the upgrade to a version, or a restart for a revert or a new configuration. */
-type Purpose = number | 'restart'
+type Purpose = NonNullable<PeerState['slots']['purpose']>
 
 /** Returns what is known to keep this peer from getting a slot (R17). An open gate is no permission: only `askForSlot` gives that. */
 export function limitGate(state: Readonly<PeerState>, purpose: Purpose, now: Now): GateState {
@@ -43,6 +42,7 @@ export function askForSlot({ state, now }: Turn, purpose: Purpose): GateState {
   const last = lastMemberGate(state, view, purpose, now)
   if (!last.open || needsNoSlot(state, purpose, now)) return last
   state.slots.isWanted = true
+  state.slots.purpose = purpose
   const gate = limitGate(state, purpose, now)
   if (!gate.open) return gate
   const isGranted = groupWithoutSlot(view) === undefined && now.monoMs - state.slots.askedMonoMs <= requestAgeMsMax
@@ -54,20 +54,6 @@ export function askForSlot({ state, now }: Turn, purpose: Purpose): GateState {
 export function awaitedGroup(state: Readonly<PeerState>, now: Now): FullGroup | undefined {
   const view = slotViewOf(state, now)
   return view && fullGroupOf(view)
-}
-
-/**
- * Whether a member that is down must get this version before this peer can have a slot. This peer then announces that it is blocked, so
- * that the schedule does not make that member wait for it.
- */
-export function waitsForRepairOfMember(state: Readonly<PeerState>, version: number, now: Now): boolean {
-  const view = limitedView(state, version, now)
-  if (view === undefined || needsNoSlot(state, version, now)) return false
-  return (busyGroup(view)?.obstacles ?? []).some(
-    ({ peer, obstacle }) =>
-      (obstacle === 'down' || obstacle === 'behind') &&
-      state.roster.get(peer)?.announcement.versions.some(each => each.version === version && each.phase === 'waiting')
-  )
 }
 
 /** Names a group within a sentence. */

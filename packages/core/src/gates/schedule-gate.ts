@@ -3,6 +3,7 @@ import { durationWords } from '../words.js'
 import { needsApproval, type Schedule } from '../descriptor/schedule.js'
 import { isServableBefore } from '../hosting/goal.js'
 import { refusedProgram } from '../hosting/programs.js'
+import { hasCededTurn } from '../hosting/standing.js'
 import type { Now } from '../now.js'
 import { isStopped, isFailurePhase } from '../phase.js'
 import { effectivePolicy } from '../state/policy.js'
@@ -37,7 +38,9 @@ export function scheduleGate(state: PeerState, progress: VersionProgress, now: N
   // A peer that is cut off must not blame the others for their silence.
   if (!others.open) return contact.open ? others : contact
   const strategy = strategyGate(state, progress, now)
-  return strategy.open ? contact : strategy
+  if (strategy.open) return contact
+  const isInQueue = strategy.cause.kind === 'peers' && !lacksApproval(state, progress, schedule)
+  return isInQueue && hasCededTurn(state, progress.version, now) ? contact : strategy
 }
 
 /** Whether the upgrade may bypass the schedule's strategy, because the operator has forced it or the deadline has passed (R16). */

@@ -48,6 +48,13 @@ function standingOf(state: Readonly<PeerState>, now: Now): AnnouncedSlot['standi
   return hasLasted(slots, 'behind', state.config.timing.programSilenceMs) ? 'behind' : 'recovering'
 }
 
+/** Whether this peer counts as down, and a member that therefore gets no slot has ceded its turn. Otherwise each would wait for the other. */
+export function hasCededTurn(state: Readonly<PeerState>, version: number, now: Now): boolean {
+  const view = slotViewOf(state, now)
+  if (view?.self.slot.standing !== 'down' && view?.self.slot.standing !== 'behind') return false
+  return [...view.others.values()].some(({ slot }) => slot.cedes === version)
+}
+
 /** Whether this peer is between the start of an upgrade and its commit or rollback. All that time it holds its slot. */
 export function isChangingVersion({ versions, log, lineage }: Readonly<PeerState>): boolean {
   return [...versions.values()].some(

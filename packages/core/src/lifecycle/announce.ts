@@ -9,7 +9,6 @@ import { isSameJson } from '../codec/json.js'
 import { chainIdPrefix, classAt, supersederOf, type Lineage } from '../version-log/version-log.js'
 import { divergedAt, rollbackTargetOf } from '../state/history.js'
 import { defined } from '../defined.js'
-import { waitsForRepairOfMember } from '../gates/limit-gate.js'
 import { isBlockedHere } from '../gates/schedule-gate.js'
 import type { Now } from '../now.js'
 import { trialPolicy } from '../state/policy.js'
@@ -149,9 +148,10 @@ function unsettled(state: PeerState, now: Now): Announcement['versions'] {
       .map(({ version, phase, reason, cause, wait, trial }) => {
         const text = reason ?? cause
         const hasFailed = trial?.failure !== undefined || undefined
+        // A peer that waits for a slot to restart cannot load a version meanwhile.
         const isBlocked =
           isBlockedHere(state, version, now) ||
-          (phase === 'waiting' && waitsForRepairOfMember(state, version, now)) ||
+          (phase === 'introducing' && state.slots.purpose === 'restart') ||
           undefined
         return {
           version,

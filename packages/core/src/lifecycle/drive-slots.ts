@@ -1,11 +1,12 @@
 // Runs the rules of roster/slots.ts for this peer: checks its program, and updates its request and its grants (§3).
 
 import { sha256Hex } from '../codec/hash.js'
+import { defined } from '../defined.js'
 import { caughtUpMsOf } from '../descriptor/program.js'
 import { beforeLastOf, membersBefore, requestAgeMsMax } from '../gates/limit-gate.js'
 import { nextVersion } from '../hosting/goal.js'
 import { isRestarting, slotViewOf } from '../hosting/standing.js'
-import { groupWithoutSlot, nextSlot, requestsToGrant, type SlotView } from '../roster/slots.js'
+import { busyGroup, groupWithoutSlot, nextSlot, requestsToGrant, type SlotView } from '../roster/slots.js'
 import type { MemberOutcome } from '../state/input.js'
 import { nextEffectId, wakeAtMono, type Turn } from '../state/turn.js'
 
@@ -26,13 +27,14 @@ export function driveSlots(turn: Turn): void {
   if (isRestarting(state)) Object.assign(slots, { check: {}, unwantedMonoMs: -Infinity })
   const view = slotViewOf(state, now)
   if (view === undefined) {
-    slots.own = undefined
+    slots.own = slots.purpose = undefined
     return
   }
   const wantsSlot = now.monoMs < slots.unwantedMonoMs + lingerMs
   if (wantsSlot) wakeAtMono(turn, slots.unwantedMonoMs + lingerMs)
+  else slots.purpose = undefined
   const hasProgram = state.host.plan?.object.program !== undefined
-  slots.own = nextSlot(withoutOldRequest(turn, view), {
+  const next = nextSlot(withoutOldRequest(turn, view), {
     wantsSlot,
     isChecked: request => !hasProgram || slots.check.last?.requests.includes(request) === true,
     newRequest() {
@@ -41,11 +43,20 @@ export function driveSlots(turn: Turn): void {
       return sha256Hex([state.config.peer, state.epoch, now.wallMs, nextEffectId(turn)].join()).slice(0, 16)
     }
   })
+  slots.own = { ...next, ...defined({ cedes: cededVersion(turn, view) }) }
   if (slots.own.request !== undefined) wakeAtMono(turn, slots.askedMonoMs + askAgainMs)
   // Let the waiting rule name the members that have not answered.
   if (slots.own.request !== view.self.slot.request) wakeAtMono(turn, now.monoMs + lingerMs)
   maybeCheckProgram(turn, { ...view, self: { ...view.self, slot: slots.own } }, wantsSlot)
   watchSoak(turn, view)
+}
+
+/** Returns the version for which this peer has no slot, if the cause is a member that waits for the same version. */
+function cededVersion({ state: { slots, roster } }: Turn, view: SlotView): number | undefined {
+  return busyGroup(view)
+    ?.obstacles.filter(({ obstacle }) => obstacle === 'down' || obstacle === 'behind')
+    .flatMap(({ peer }) => roster.get(peer)?.announcement.versions ?? [])
+    .find(({ version, phase }) => version === slots.purpose && phase === 'waiting')?.version
 }
 
 function withoutOldRequest({ state, now }: Turn, view: SlotView): SlotView {

@@ -12,6 +12,8 @@ export interface SlotState {
   askedMonoMs: number
   /** Whether a rule has asked for a slot in the current step. */
   isWanted: boolean
+  /** What a rule has last asked a slot for: the upgrade to a version, or a restart for a revert or a new configuration. */
+  purpose: number | 'restart' | undefined
   /** The first step since which no rule has asked for a slot. Infinity while rules ask. */
   unwantedMonoMs: number
   check: MemberCheck
@@ -39,6 +41,7 @@ export function createSlotState(): SlotState {
     own: undefined,
     askedMonoMs: 0,
     isWanted: false,
+    purpose: undefined,
     unwantedMonoMs: -Infinity,
     check: {},
     soak: undefined
