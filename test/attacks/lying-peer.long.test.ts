@@ -3,13 +3,18 @@ import { join } from 'node:path'
 import { encodeManifest, bundleId } from '@instar/core'
 import { Channel, Libp2pTransport } from '@instar/rpc'
 import { describe, expect, it, onTestFinished } from 'vitest'
-import { bundleFrameBytesMax, bundleProtocol } from '../../packages/network/src/bundles/bundle-server.js'
+import {
+  bundleFrameBytesMax,
+  bundleProtocol,
+  encodeBundleMessage,
+  requestSchema
+} from '../../packages/network/src/bundles/bundle-messages.js'
+import { compress, decodeBundleMessage, toRuns } from '../../packages/network/src/bundles/piece.js'
 import { startAttacker } from '../fixtures/attacker.js'
 import { trustedBy } from '../fixtures/forgeries.js'
 import { network } from '../fixtures/network.js'
 import { builtBundle, runs2, startPeers, writeLargeUpgrade } from './lying-peer.js'
 
-const chunkNumber = (body: Uint8Array): number => Number(Buffer.from(body).toString().split(' ')[1])
 const chunkBytes = 256 * 1024
 
 describe('a bundle', () => {
@@ -31,12 +36,15 @@ describe('a bundle', () => {
           new Channel({
             transport: new Libp2pTransport(stream),
             limits: { frameBytesMax: bundleFrameBytesMax },
-            onCall: async ({ method }, body) => {
-              if (method === 'manifest') return encodeManifest(manifest)
-              const from = chunkNumber(body) * chunkBytes
+            onCall: async (_header, body) => {
+              const request = decodeBundleMessage(requestSchema, body)!
+              if (!('chunks' in request)) return compress(encodeManifest(manifest))
+              const header = encodeBundleMessage({ chunks: toRuns(request.chunks.slice(0, 1)), bytes: 1 })
+              if (request.ask === 'offer') return header
+              const from = request.chunks[0]! * chunkBytes
               const bytes = Uint8Array.from(code.subarray(from, from + chunkBytes))
               bytes[lies++ % bytes.length]! ^= 1
-              return bytes
+              return Buffer.concat([header, Buffer.from('\n'), await compress(bytes)])
             }
           })
         })
@@ -63,7 +71,7 @@ describe('a bundle', () => {
       victim!
         .until('is in the middle', ({ versions }) => {
           const progress = versions.find(({ version }) => version === 2)?.progress
-          if (progress?.stage !== 'bytes' || (progress.done ?? 0) === 0) return false
+          if (progress?.stage !== 'downloading' || (progress.done ?? 0) === 0) return false
           resolve(progress.done ?? 0)
           return true
         })
@@ -83,7 +91,7 @@ describe('a bundle', () => {
         'runs version 2',
         ({ versions, running }) => {
           const progress = versions.find(({ version }) => version === 2)?.progress
-          if (progress?.stage === 'bytes' && progress.done !== undefined) least = Math.min(least, progress.done)
+          if (progress?.stage === 'downloading' && progress.done !== undefined) least = Math.min(least, progress.done)
           return running.version === 2
         },
         120_000

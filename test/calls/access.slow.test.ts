@@ -1,5 +1,5 @@
 // Who may call, with real peers: members, clients with a token, and nobody else unless the operator says so.
-import { writeFile } from 'node:fs/promises'
+import { cp, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { runCaptured } from '@instar/cli'
 import { connect, type ConnectOptions } from '@instar/client'
@@ -133,6 +133,8 @@ test('a member can call as soon as it has started and until it is revoked, and q
   await sign(`member revoke ${member.id}`)
   expect(await callFrom(member, one, 'sign')).toMatchObject(refused('it was revoked'))
 
+  // A stranger gets no code from members, but may have it from elsewhere.
+  await cp(join(one.dataDirectory, 'bundles'), join(network.directory, 'guest/bundles'), { recursive: true })
   const guest = await joinWith('guest', await network.ticket())
   await countsAt(one, guest, false)
   expect(await callFrom(guest, one, 'sign')).toMatchObject(refused('no certificate'))

@@ -1,4 +1,4 @@
-import { rm } from 'node:fs/promises'
+import { cp, readdir, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { LocalPeer } from '@instar/local-network'
 import type { PeerStatus } from '@instar/node/control'
@@ -19,17 +19,24 @@ test('a peer whose only neighbour is a stranger downloads no new version', async
   await cutOff.stop()
   await network.upgrade(first, { modules: [intSetModule(2)], schedule: 'manual', introduceOver: '0s', probation: '0s' })
   const phaseOf = ({ versions }: PeerStatus) => versions.find(({ version }) => version === 2)?.phase
+  await stranger.until('knows the version', ({ newest }) => newest === 2)
+  await expect.poll(async () => (await stranger.control.why()).summary, { timeout: 30_000 }).toContain('were asked')
+  expect(await readdir(join(stranger.dataDirectory, 'bundles'))).toEqual(['.partial'])
+  // No member sends code to a stranger, so this one gets it by other means.
+  await stranger.stop()
+  await cp(join(first.dataDirectory, 'bundles'), join(stranger.dataDirectory, 'bundles'), { recursive: true })
+  await stranger.start()
   await stranger.until('has the code', status => phaseOf(status) === 'waiting')
   await first.stop()
 
   // The peer has also lost the code of its running version. It may fetch that from the stranger.
   await rm(join(cutOff.dataDirectory, 'bundles'), { recursive: true })
-  await cutOff.start()
+  await cutOff.start({ words: ['--bootstrap', stranger.addresses[0]!] })
   await cutOff.until('serves version 1', ({ served }) => served !== undefined)
-  const waiting = await cutOff.until('says why it waits', ({ problems }) =>
-    problems.join().includes('waits for a connection to an admitted peer')
-  )
-  expect(phaseOf(waiting)).toBe('fetching')
+  await expect
+    .poll(async () => (await cutOff.control.why()).summary, { timeout: 30_000 })
+    .toContain('waits for a connection to an admitted peer')
+  expect(phaseOf(await cutOff.status())).toBe('fetching')
   await first.start()
   await cutOff.until('has the code', status => phaseOf(status) === 'waiting')
 })

@@ -15,19 +15,19 @@ test('a network admits its first peer and those with an invitation; other peers 
   await countsAt(first, guest, true)
   await countsAt(guest, first, true)
 
-  // A peer without an invitation can join and answer calls. The other peers show it as not admitted.
+  // A peer without an invitation can join, but gets no code. The other peers show it as not admitted.
   const stranger = await joinWith('stranger', await network.ticket())
   await countsAt(first, stranger, false)
-  const client = await network.client()
-  const set = client.object(intSet, stranger.id, { version: 1, deadlineMs: 30_000 })
-  await set.insert(1)
-  expect(await set.contains(1)).toBe(true)
+  await expect.poll(async () => (await stranger.control.why()).summary, { timeout: 30_000 }).toContain('were asked')
   await stranger.until('it says what to do', ({ problems }) =>
     problems.join().includes(`instar member admit ${stranger.id} --class IntSet`)
   )
   const admitted = await instar(first, 'member', 'admit', shortName(stranger), '--expires', '20d')
   expect(admitted.at(-1)).toMatchObject({ peer: stranger.id, outcome: 'handedOver' })
   await countsAt(first, stranger, true)
+  const set = (await network.client()).object(intSet, stranger.id, { version: 1, deadlineMs: 30_000 })
+  await set.insert(1)
+  expect(await set.contains(1)).toBe(true)
 
   // One command renews all certificates that came from an invitation or expire soon.
   const renewed = await instar(first, 'member', 'admit', '--all', '--yes')

@@ -24,11 +24,11 @@ export async function hashFile(path: string): Promise<Pick<ManifestFile, 'bytes'
       const chunk = buffer.subarray(0, size - from)
       const bytesRead = readSync(file, chunk, 0, chunk.byteLength, from)
       if (bytesRead < chunk.byteLength) throw new Error(`${path} changed while it was read`)
-      whole.update(chunk)
+      if (size > chunkBytes) whole.update(chunk)
       chunks.push(sha256(chunk))
       await setImmediate()
     }
-    return { bytes: size, sha256: whole.digest('hex'), chunks }
+    return { bytes: size, sha256: (size > chunkBytes ? undefined : chunks[0]) ?? whole.digest('hex'), chunks }
   } finally {
     closeSync(file)
   }

@@ -1,5 +1,5 @@
-import { constants, mkdirSync, statSync } from 'node:fs'
-import { copyFile, readdir, realpath, rm, stat, writeFile } from 'node:fs/promises'
+import { constants, copyFileSync, mkdirSync, statSync } from 'node:fs'
+import { readdir, realpath, rm, stat, writeFile } from 'node:fs/promises'
 import { dirname, join, relative, resolve, sep } from 'node:path'
 import {
   bundleBytesMax,
@@ -56,11 +56,10 @@ export async function readProgramFiles(named: string, module?: string): Promise<
 export async function writeProgramFiles(dir: string, { manifest, manifestBytes, folder }: ProgramFiles): Promise<void> {
   // An earlier build may have left read-only files, which cannot be overwritten.
   await rm(join(dir, 'files'), { recursive: true, force: true })
-  for (const { path } of manifest.files) {
-    const target = join(dir, 'files', path)
-    mkdirSync(dirname(target), { recursive: true })
-    await copyFile(join(folder, path), target, constants.COPYFILE_FICLONE)
-  }
+  for (const parent of new Set(manifest.files.map(({ path }) => dirname(path))))
+    mkdirSync(join(dir, 'files', parent), { recursive: true })
+  for (const { path } of manifest.files)
+    copyFileSync(join(folder, path), join(dir, 'files', path), constants.COPYFILE_FICLONE)
   await writeFile(join(dir, 'manifest.json'), manifestBytes)
 }
 

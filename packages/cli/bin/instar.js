@@ -7,6 +7,9 @@ var older = have[0] - need[0] || have[1] - need[1] || have[2] - need[2]
 if (older < 0) {
   console.error('instar needs Node.js ' + need.join('.') + ' or newer; this is ' + process.versions.node + '.')
   process.exitCode = 1
+} else if (!process.versions.zstd) {
+  console.error('instar needs zstd, which Node.js ' + process.versions.node + ' lacks: install Node.js 24.')
+  process.exitCode = 1
 } else {
   // Node keeps compiled code in this folder if it may write there. Its default folder is shared by all users, who could plant code in it.
   var cache = process.getBuiltinModule('node:path').join(import.meta.dirname, '../dist/bundled/compiled')

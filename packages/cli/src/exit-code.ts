@@ -47,3 +47,6 @@ export class CheckFailed extends Error {
   override readonly name = 'CheckFailed'
   readonly code = 'CheckFailed'
 }
+
+/** Shells use this exit code for a process that Ctrl-C has ended. */
+export const interruptedExitCode = 130

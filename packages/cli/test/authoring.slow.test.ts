@@ -347,7 +347,7 @@ describe('publishing an upgrade', () => {
     const { code, out, err } = await instar(folder, ...publish, '--json')
     expect({ code, err }).toEqual({ code: 0, err: '' })
     expect(lastObject(out)).toEqual({ published: 2 })
-    expect(peer.asked).toEqual(['putFile counter-with-history.mjs with bytes'])
+    expect(peer.asked).toEqual(['putFiles with bytes'])
     expect((await instar(folder, 'network', 'show', '--data', 'one')).out).toMatch(/v2 +History/)
   })
 

@@ -1,3 +1,4 @@
+import { buffer } from 'node:stream/consumers'
 import { defined, bundleId, encodeTicket, InstarError, parseManifest } from '@instar/core'
 import { ControlServer } from '@instar/node'
 import type { ControlEvent, Garbage, NeighbourHeads, PeerControl, PeerStatus } from '@instar/node/control'
@@ -211,6 +212,13 @@ export async function startFakePeer(
       bundles.get(id)?.files.add(path)
       return bundleState(id)
     },
+    async putFiles(id, bytes) {
+      fake.asked.push(`putFiles ${(await buffer(bytes)).byteLength > 0 ? 'with bytes' : 'empty'}`)
+      for (const path of bundleState(id).missing) bundles.get(id)?.files.add(path)
+      return bundleState(id)
+    },
+    makeDeltas: async () => 0,
+    copies: async () => [],
     names: () => ({}),
     ticket: () => encodeTicket({ network, addresses: ['/ip4/127.0.0.1/tcp/4001'] }),
     metrics: async () => 'instar_calls_total 1\n',

@@ -25,6 +25,8 @@ export interface PeerConfig {
   readonly policy: LocalPolicy
   /** Whether this peer keeps all bundles, so that other peers can catch up from any version (§14). */
   readonly archive: boolean
+  /** Whether the peer only publishes for an author. It never joins, so it runs no service and announces nothing. */
+  readonly isVisitor?: boolean
   /** How long the peer holds a call during an upgrade before the call fails. Default: no limit. */
   readonly holdMs?: number
   /** Present if the operator allows programs. `platform` selects their files, for example `linux-x64`. */

@@ -61,3 +61,18 @@ export function createNamer(names: ReadonlyMap<string, string>): (text: string) 
 export function shownCaller(caller: string): string {
   return /^(?:http:)?(token:[^:]+)/.exec(caller)?.[1] ?? caller
 }
+
+/** Describes a download. The sizes are those of the files, and the rate is that of the compressed bytes on the line. */
+export function downloadWords({
+  done = 0,
+  total,
+  bytesPerSecond,
+  leftMs
+}: Readonly<Partial<Record<'done' | 'total' | 'bytesPerSecond' | 'leftMs', number | undefined>>>): string {
+  if (total === undefined) return 'asking for the list of files'
+  return [
+    `downloading ${sizeWords(done)} of ${sizeWords(total)}`,
+    ...(bytesPerSecond === undefined ? [] : [`${sizeWords(bytesPerSecond)}/s`]),
+    ...(leftMs === undefined || done === total ? [] : [`about ${durationWords(leftMs)} left`])
+  ].join(', ')
+}

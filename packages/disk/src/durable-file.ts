@@ -1,6 +1,8 @@
 // Only this file syncs files to disk. A test checks that.
-import { open, rename, rm, type FileHandle } from 'node:fs/promises'
-import { dirname } from 'node:path'
+import { execFile } from 'node:child_process'
+import { open, readdir, rename, rm, type FileHandle } from 'node:fs/promises'
+import { dirname, join } from 'node:path'
+import { promisify } from 'node:util'
 import { closing } from '@instar/core'
 
 /** The data to write at the current position, or a function that changes the file. */
@@ -15,6 +17,34 @@ export async function writeSynced(file: FileHandle, content: Content): Promise<v
 /** Syncs an existing file or directory. Until a directory is synced, a power cut can undo the creation or renaming of a file in it. */
 export async function syncPath(path: string | Buffer): Promise<void> {
   await closing(await open(path, 'r'), handle => handle.sync())
+}
+
+/** Above this number of files, one sync of the whole file system is faster than a sync of each file. */
+const singleSyncsMax = 200
+
+/** Syncs a folder with all its files and folders. Does not follow links. */
+export async function syncTree(folder: string): Promise<void> {
+  const paths = [folder]
+  const folders = [folder]
+  let mayTryWhole = process.platform === 'linux'
+  for (const parent of folders) {
+    for (const entry of await readdir(parent, { withFileTypes: true })) {
+      if (entry.isDirectory()) folders.push(join(parent, entry.name))
+      if (entry.isDirectory() || entry.isFile()) paths.push(join(parent, entry.name))
+    }
+    if (!mayTryWhole || paths.length <= singleSyncsMax) continue
+    if (await maybeSyncFileSystem(folder)) return
+    mayTryWhole = false
+  }
+  for (const path of paths.reverse()) await syncPath(path)
+}
+
+/** Node has no `syncfs`, so this runs the system's command. Returns false if the command is missing or fails. */
+async function maybeSyncFileSystem(path: string): Promise<boolean> {
+  return promisify(execFile)('/bin/sync', ['-f', '--', path]).then(
+    () => true,
+    () => false
+  )
 }
 
 /** Writes a private file in place, and waits until the file and its name are on disk. */

@@ -1,7 +1,7 @@
 export { AppendOnlyFile } from './append-only-file.js'
 export { dataPaths, type DataPaths, bundleFolderOf, bundlesFolderOf, stateFolderOf } from './data-paths.js'
 export { onDisk, isLocked, toDiskError } from './disk-errors.js'
-export { syncPath, replaceFile, writeFileSynced, writeSynced } from './durable-file.js'
+export { syncPath, syncTree, replaceFile, writeFileSynced, writeSynced } from './durable-file.js'
 export { sizeOfFolder, sizeWithin } from './folder-size.js'
 export { spareBytes, FreeSpaceWatch, type FreeSpace, freeBytes, isDiskFull } from './free-space.js'
 export { isThere, assertNotRootIn, toPathError } from './path-errors.js'

@@ -1,6 +1,7 @@
 export { toAdmission, AdmissionChecker, countsAt, type Announcer } from './admission/admission-checker.js'
 export { AdmissionService } from './admission/admission-service.js'
-export { type FetchProgress, BundleExchange } from './bundles/bundle-exchange.js'
+export type { FetchProgress } from './bundles/download.js'
+export { BundleExchange } from './bundles/bundle-exchange.js'
 export { bundleSources } from './bundles/bundle-sources.js'
 export { peerOf } from './overlay/address-book.js'
 export { assertAddresses, isBootstrapAddress } from './overlay/address-forms.js'

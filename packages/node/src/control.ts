@@ -2,6 +2,7 @@
 export { fromBase64, toBase64 } from './operator/schema/base64.js'
 export { readControlAccess, type ControlAccess } from './operator/control/control-access.js'
 export type {
+  BundleCopy,
   BundleState,
   CallAnswer,
   CallRequest,

@@ -1,4 +1,5 @@
 export { openAdmissionLedger, type AdmissionLedger } from './admission/admission-ledger.js'
+export { createAuthorPass, isAuthorPass } from './admission/author-pass.js'
 export { isRevoked, judgeCertificate, verifyCertificate, type Certificate } from './admission/certificate.js'
 export { createInvitation, parseInvitation, type BearerInvitation, type Invitation } from './admission/invitation.js'
 export {

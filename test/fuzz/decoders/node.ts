@@ -17,6 +17,8 @@ import { parseOfflineHeader } from '../../../packages/node/dist/transfer/offline
 import { composeHeadMessage, readHeadMessage } from '../../../packages/network/dist/overlay/head-message.js'
 import { decodeRecord, encodeRecord } from '../../../packages/network/dist/store/stored-record.js'
 import { decodeMessage, encodeMessage } from '../../../packages/network/dist/sync/messages.js'
+import { copySchema, offerSchema, requestSchema } from '../../../packages/network/dist/bundles/bundle-messages.js'
+import { decodeBundleMessage, decodePiece } from '../../../packages/network/dist/bundles/piece.js'
 import { base58 } from '../base58.js'
 import { seed, type Decoder } from '../decoder.js'
 import { bytesOf } from '../keys.js'
@@ -79,6 +81,18 @@ export async function nodeDecoders(net: FuzzedNetwork): Promise<readonly Decoder
       covers: ['network:decodeContainer'],
       seeds: [...messages, encodeContainer({}, [])],
       decode: decodeContainer
+    },
+    {
+      name: 'message about a bundle',
+      covers: ['network:decodeBundleMessage', 'network:decodePiece'],
+      seeds: [
+        { ask: 'offer', bundle: network, chunks: [[1, 2]], takesDelta: true, bytes: 9 },
+        { chunks: [[0, 3]], base: { bundle: network, chunks: [[2, 1]] }, complete: false, done: 1 }
+      ].map(seed),
+      decode: bytes => [
+        ...[requestSchema, offerSchema, copySchema].map(schema => decodeBundleMessage<unknown>(schema, bytes)),
+        decodePiece(Buffer.concat([bytes, Buffer.from('\n')]))
+      ]
     },
     { name: 'sync message', covers: ['network:decodeMessage'], seeds: messages, decode: decodeMessage },
     {

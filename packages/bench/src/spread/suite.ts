@@ -1,6 +1,7 @@
 import { measureCases } from '../measurement/cases.js'
 import { compare } from '../measurement/measurement.js'
 import type { Suite } from '../suite.js'
+import { measurePrograms } from './program-releases.js'
 import { spreadNetworkName, SpreadNetwork } from './spread-network.js'
 import { spreadUnits } from './spread-times.js'
 
@@ -16,8 +17,12 @@ const bundles = [
 
 export const spreadSuite: Suite = {
   name: 'spread',
-  summary: 'the time until all n peers know an upgrade, have its bundle, and have introduced it',
-  async run({ runs, quick, peers, signal, report, progress }) {
+  summary: 'the time and the bytes that a release needs to reach all peers',
+  async run(context) {
+    const { runs, quick, only, peers, signal, report, progress } = context
+    await measurePrograms(context)
+    const chosen = bundles.filter(({ name }) => only?.test(name) ?? true)
+    if (chosen.length === 0) return
     const rounds = runs ?? (quick ? 1 : runsDefault)
     const sizes = [...new Set([alone, ...(peers ?? (quick ? peersDefault.quick : peersDefault.full))])]
     const networks: SpreadNetwork[] = []
@@ -26,7 +31,7 @@ export const spreadSuite: Suite = {
         progress(`starting ${size} peers`)
         networks.push(await SpreadNetwork.start(size, signal))
       }
-      for (const bundle of bundles) {
+      for (const bundle of chosen) {
         const caseOf = (network: string): string => `${bundle.name}: ${network}`
         const measure = (network: SpreadNetwork) => network.publish(bundle.bytes)
         const samples = await measureCases({ quick, signal, progress }, { subjects: networks, rounds, caseOf, measure })

@@ -59,8 +59,11 @@ export async function inspectClass(built: BuiltBundle, entry: string): Promise<B
 export class PublishedClasses {
   readonly #log: VersionLog
   readonly #dataDirectory: string
+  readonly #fetch: ((bundle: string) => Promise<void>) | undefined
 
-  constructor(log: VersionLog, dataDirectory: string) {
+  /** @param fetch lets the peer download a bundle that it lacks */
+  constructor(log: VersionLog, dataDirectory: string, fetch?: (bundle: string) => Promise<void>) {
+    this.#fetch = fetch
     this.#log = log
     this.#dataDirectory = dataDirectory
   }
@@ -79,6 +82,7 @@ export class PublishedClasses {
     const { bundle, entry, program } = found
     const source = `${className} at version ${version}`
     const folder = bundleFolderOf(this.#dataDirectory, bundle)
+    await this.#fetch?.(bundle)
     const held = await readBundle(folder).catch((cause: unknown) => {
       throw new InstarError(
         'BundleUnavailable',

@@ -106,7 +106,7 @@ export async function buildUpgrade(init: UpgradeInit): Promise<BuiltUpgrade> {
   const programFiles = [...new Map(files.map(each => [each.bundle, each])).values()]
   const lowestServed = livePeersOf(status).reduce(
     (low, each) => Math.min(low, each.served?.[0] ?? low),
-    status.running.version
+    status.joined ? status.running.version : log.length
   )
   const hints = [
     ...built.flatMap(({ change }) => [...change.hints, init.back === undefined ? rollbackHint(change) : undefined]),

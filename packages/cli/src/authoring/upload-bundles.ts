@@ -1,7 +1,16 @@
-import { createReadStream, existsSync } from 'node:fs'
+import { createReadStream, existsSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Bundle } from '@instar/bundler'
-import { bundlesOfUpgrade, InstarError, type Descriptor, type VersionLog } from '@instar/core'
+import {
+  chunkBytes,
+  classesAt,
+  startOf,
+  type Manifest,
+  bundlesOfUpgrade,
+  InstarError,
+  type Descriptor,
+  type VersionLog
+} from '@instar/core'
 import type { ControlClient } from '../control/control-client.js'
 
 /** Returns the bundles of an upgrade that `folder` must contain. It may lack those of earlier versions, which peers fetch from each other. */
@@ -10,7 +19,7 @@ export function newBundlesOf({ classes, version }: Descriptor, log: VersionLog, 
   return [...new Set(classes.flatMap(bundlesOfUpgrade))].filter(id => !earlier.has(id) || existsSync(join(folder, id)))
 }
 
-/** Uploads the bundles of an upgrade to the local peer. It skips bundles and files that the peer already has. */
+/** Uploads the bundles of an upgrade to the local peer. It skips bundles that the peer already has. */
 export async function uploadBundles(
   client: ControlClient,
   ids: readonly string[],
@@ -44,9 +53,37 @@ function withId<Read extends Pick<Bundle, 'bundle'>>(id: string, folder: string,
 async function uploadBundle(client: ControlClient, id: string, folder: string): Promise<number> {
   const { manifest, manifestBytes } = await verifyNamedBundle(id, folder)
   const missing = new Set((await client.putManifest(id, manifestBytes)).missing)
-  for (const { path } of manifest.files)
-    if (missing.has(path)) await client.putFile(id, path, createReadStream(join(folder, 'files', path)))
+  if (missing.size > 0) await client.putFiles(id, contentOf(manifest, folder))
   if (!(await client.bundle(id)).complete)
     throw new InstarError('BundleInvalid', `The peer did not accept all files of the bundle ${id}: see instar log.`)
   return missing.size
+}
+
+/** Yields the bytes of all files. It joins small files, because each write to the peer has its cost. */
+async function* contentOf({ files }: Manifest, folder: string): AsyncGenerator<Uint8Array> {
+  const small: Uint8Array[] = []
+  for (const { path, bytes } of files) {
+    const isLarge = bytes > chunkBytes
+    if (isLarge || small.length === 64) yield Buffer.concat(small.splice(0))
+    if (isLarge) yield* createReadStream(join(folder, 'files', path), { highWaterMark: chunkBytes })
+    else small.push(readFileSync(join(folder, 'files', path)))
+  }
+  yield Buffer.concat(small)
+}
+
+/** Maps each changed bundle of an upgrade to the bundle that it replaces, which is the base of its deltas. */
+export function basesOf({ classes, version }: Descriptor, log: VersionLog): ReadonlyMap<string, string> {
+  // A bundle has one base. The lowest start wins, because peers may have skipped the superseded versions.
+  const pairs = classes
+    .toSorted((a, b) => startOf(b, version) - startOf(a, version))
+    .flatMap(each => {
+      const start = startOf(each, version)
+      const old = start > log.length ? undefined : classesAt(log, start).get(each.oldClass ?? '')
+      const files = Object.entries(each.program?.files ?? {}).map(([platform, id]) => ({
+        id,
+        base: old?.program?.files[platform]
+      }))
+      return [{ id: each.bundle, base: old?.bundle }, ...files]
+    })
+  return new Map(pairs.flatMap(({ id, base }) => (base === undefined || base === id ? [] : [[id, base] as const])))
 }

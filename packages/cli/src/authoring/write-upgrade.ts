@@ -9,6 +9,7 @@ import {
   sizeWords,
   plural
 } from '@instar/core'
+import { maybeFetchBundle } from '../control/bundle-copies.js'
 import { withPeer } from '../control/connect.js'
 import { isFolder, writeAtomically } from '../files.js'
 import type { Io } from '../io.js'
@@ -59,7 +60,9 @@ export function readNetwork(options: PeerOptions, io: Io): Promise<NetworkView> 
   return withPeer(options, io, async client => {
     const trust = await readTrust(client, io.now())
     const { log } = trust
-    const published = new PublishedClasses(log, dataDirectoryOf(options, io))
+    const published = new PublishedClasses(log, dataDirectoryOf(options, io), bundle =>
+      withPeer(options, io, patient => maybeFetchBundle(patient, bundle, options.timeout, io), 'endless')
+    )
     return { trust, log, published, status: await client.wholeStatus() }
   })
 }

@@ -18,6 +18,7 @@ interface Options extends JsonOptions, ListenerOptions, PassphraseOptions, Progr
   readonly listen?: readonly string[]
   readonly announce?: readonly string[]
   readonly relay?: NodeOptions['relay']
+  readonly bundleMbits?: NodeOptions['bundleMbits']
   readonly upnp?: boolean
   readonly mdns?: boolean
   readonly bootstrap?: readonly string[]
@@ -113,6 +114,11 @@ function addAddressOptions(command: Command): Command {
       'how much a publicly reachable peer relays for members behind routers, or "none" (default: as before, or members=128,connections=1024,mbits=100)',
       parseRelay
     )
+    .option(
+      '--bundle-mbits <limits>',
+      'how fast the peer sends and fetches code, in Mbit/s, such as up=8,down=50, or "none" (default: as before, or none)',
+      parseBundleMbits
+    )
     .option('--upnp', 'ask the router to forward a port to this peer (default: as before, or off)')
     .option('--no-upnp', 'do not ask the router for a port')
     .option('--mdns', 'find other peers with --mdns in the local network (default: as before, or off)')
@@ -168,6 +174,7 @@ function settingsOf(options: Options, io: Io): Omit<NodeOptions, 'dataDirectory'
       announce: options.announce?.filter(each => each !== 'none'),
       bootstrap: options.bootstrap,
       relay: options.relay,
+      bundleMbits: options.bundleMbits,
       upnp: options.upnp,
       mdns: options.mdns,
       className: options.class,
@@ -214,6 +221,16 @@ function parseRelay(text: string): NonNullable<NodeOptions['relay']> {
     const [, name = '', value] = /^(members|connections|mbits)=([\d.]{1,9})$/.exec(each) ?? []
     if (Number(value) > 0) return [name, Number(value)] as const
     throw new InvalidArgumentError('Give none, or limits above 0 such as members=20,connections=200,mbits=10.')
+  })
+  return Object.fromEntries(limits)
+}
+
+/** Parses `none`, or limits such as `up=8,down=50`. @throws InvalidArgumentError */
+function parseBundleMbits(text: string): NonNullable<NodeOptions['bundleMbits']> {
+  const limits = (text === 'none' ? [] : text.split(',')).map(each => {
+    const [, direction = '', mbits] = /^(up|down)=([\d.]{1,9})$/.exec(each) ?? []
+    if (Number(mbits) >= 0.1) return [direction, Number(mbits)] as const
+    throw new InvalidArgumentError('Give none, or limits of at least 0.1, such as up=8,down=50.')
   })
   return Object.fromEntries(limits)
 }

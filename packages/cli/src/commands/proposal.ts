@@ -19,7 +19,8 @@ import { addDryRunOption, type PeerOptions } from '../options/global.js'
 import { addKeystoreOptions } from '../options/keystore.js'
 import { addAfterOption, addNumberOption, addWaitOption, addYesOption } from '../options/proposal.js'
 import { deliverCertificates, holdsCertificates, readCertificates, signCertificates } from '../signing/certificates.js'
-import { publishProposals, type PublishOptions } from '../signing/publish-proposals.js'
+import { publishProposals, type PublishOptions, type ReadyProposal } from '../signing/publish-proposals.js'
+import { addTicketOption, maybeVisit } from '../signing/visit-network.js'
 import {
   discardProposal,
   type DiscardOptions,
@@ -109,21 +110,26 @@ function addProposalPublish(proposal: Command): void {
       'instar proposal publish halt.json',
       'instar proposal publish rotation.json targets.json --wait 1m'
     )
-    .run(async (io, files: readonly string[], options: PublishOptions) => {
-      const ready = []
-      const certificates = []
+    .run(async (io, files: readonly string[], given: PublishOptions) => {
+      const ready: ReadyProposal[] = []
+      const certificates: string[] = []
       for (const file of files) {
         const path = resolve(io.cwd, file)
         if (await holdsCertificates(file, io)) certificates.push(file)
         else ready.push({ path, proposal: await readProposal(path) })
       }
-      if (ready.length > 0) await publishProposals(ready, options, io)
-      // Certificates come last, because a proposal may introduce the key that has signed them.
-      for (const path of certificates) await deliverCertificates(path, options, io)
+      const publish = async (options: PublishOptions): Promise<void> => {
+        if (ready.length > 0) await publishProposals(ready, options, io)
+        // Certificates come last, because a proposal may introduce the key that has signed them.
+        for (const path of certificates) await deliverCertificates(path, options, io)
+      }
+      await (given.ticket === undefined ? publish(given) : maybeVisit(given, io, publish))
     })
     .timeout('1m')
   addDryRunOption(
-    addKeystoreOptions(addWaitOption(command, 'until the change is complete and has reached other peers'))
+    addKeystoreOptions(
+      addWaitOption(addTicketOption(command), 'until the change is complete and has reached other peers')
+    )
   )
 }
 

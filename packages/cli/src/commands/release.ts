@@ -12,7 +12,8 @@ import {
   addUpgradeOptions,
   type UpgradeOptions
 } from '../options/upgrade.js'
-import { releaseUpgrade, withKeystore } from '../signing/release-upgrade.js'
+import { releaseUpgrade } from '../signing/release-upgrade.js'
+import { addTicketOption, maybeVisit, type TicketOptions } from '../signing/visit-network.js'
 
 interface SourceOptions extends RepairOptions, ProgramOptions {
   readonly title?: string
@@ -26,19 +27,20 @@ export function addRelease(program: Command): void {
     .description(
       'Builds the next version, shows the plan, signs and publishes it, and follows the roll-out. A module with only a class, or the folder of a program, becomes a patch. If an earlier release has failed or is halted, the new one supersedes it. The command exits with 0 when all live peers have committed. Otherwise it names the peer, its error and the next command. If more signatures are needed, it leaves a proposal for the other signers and exits with 1.'
     )
-  addReleaseOptions(addSources(command))
+  addReleaseOptions(addTicketOption(addSources(command)))
     .examples(
       'instar release ./counter.ts --keys ./keys',
       'instar release ./color-set.ts --title Colours --yes --no-wait',
       'instar release ./gitea-1.25.5',
       'instar release ./notes-2 -- ./notes serve --dir {data} --port {port}'
     )
-    .run(async (io, words: Words, given: ReleaseOptions & SourceOptions) => {
+    .run(async (io, words: Words, given: ReleaseOptions & SourceOptions & TicketOptions) => {
       const { modules, ...source } = sourcesOf(words, given, io)
-      const options = await withKeystore({ ...given, ...source }, io)
-      const view = await readNetwork(options, io)
-      io.line(`Building ${modules.join(', ')}…`)
-      await releaseUpgrade(await buildNext(modules, view, options, io), view, options, io)
+      await maybeVisit({ ...given, ...source }, io, async options => {
+        const view = await readNetwork(options, io)
+        io.line(`Building ${modules.join(', ')}…`)
+        await releaseUpgrade(await buildNext(modules, view, options, io), view, options, io)
+      })
     })
 }
 

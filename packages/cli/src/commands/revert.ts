@@ -20,8 +20,9 @@ import type { Command } from '../command.js'
 import { CheckFailed } from '../exit-code.js'
 import type { Io } from '../io.js'
 import { addReleaseOptions, type ReleaseOptions } from '../options/upgrade.js'
-import { releaseUpgrade, withKeystore, type OpenedOptions } from '../signing/release-upgrade.js'
+import { releaseUpgrade, type OpenedOptions } from '../signing/release-upgrade.js'
 import { signAndPublish, type MakeProposal } from '../signing/sign-and-publish.js'
+import { withKeystore } from '../trust/keystore.js'
 import {
   admittedPeersOf,
   badVersionsOf,

@@ -2,11 +2,9 @@ import { defined } from '@instar/core'
 import type { Peer, PeerOptions } from '@instar/node'
 import { readControlAccess, type ControlEvent } from '@instar/node/control'
 import { createControlClient } from '../control/control-client.js'
+import { interruptedExitCode } from '../exit-code.js'
 import type { Io, Output } from '../io.js'
 import { countsText, createEventLines } from '../output/status-text.js'
-
-/** Shells use this exit code for a process that Ctrl-C has ended. */
-const interruptedExitCode = 130
 
 export async function runPeer(io: Io, peerOptions: PeerOptions): Promise<void> {
   // Install the signal handlers first. In a container this process may be PID 1, which ignores signals that have no handler.

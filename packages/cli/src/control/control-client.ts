@@ -15,6 +15,7 @@ import {
 import {
   fromBase64,
   toBase64,
+  type BundleCopy,
   type BundleState,
   type CallAnswer,
   type CallRequest,
@@ -142,6 +143,17 @@ export function createControlClient(access: ControlAccess, signal?: AbortSignal)
     /** Uploads one file of a bundle. If `bytes` is an async iterable, the client sends each chunk as soon as it arrives. */
     putFile: (id: string, path: string, bytes: Uint8Array | AsyncIterable<Uint8Array>): Promise<BundleState> =>
       ask('PUT', `/v1/bundles/${id}/file?path=${encodeURIComponent(path)}`, bytes),
+    putFiles: (id: string, bytes: AsyncIterable<Uint8Array>): Promise<BundleState> =>
+      ask('PUT', `/v1/bundles/${id}/files`, bytes),
+    makeDeltas: async (id: string, base: string): Promise<number> =>
+      (await ask<{ bytes: number }>('POST', `/v1/bundles/${id}/deltas?base=${base}`)).bytes,
+    copies: async (id: string, keeper?: string): Promise<readonly BundleCopy[]> =>
+      (
+        await ask<{ copies: BundleCopy[] }>(
+          'POST',
+          `/v1/bundles/${id}/copies${keeper === undefined ? '' : `?keeper=${keeper}`}`
+        )
+      ).copies,
     /** Stops the peer. Resolves when the process of the peer has ended. */
     stop: (): Promise<void> => ask('POST', '/v1/stop'),
     /** Yields the status of the peer, and then all later events. Ends when the peer stops. */

@@ -92,7 +92,7 @@ export interface ReleaseOptions extends UpgradeOptions, SigningOptions, Irrevers
 export function addReleaseOptions(command: Command): Command {
   command
     .option('--keys <dir>', `the keystore with your keys ${keysDefaultHelp}`)
-    .option('--no-wait', 'end after publishing, and do not follow the roll-out')
+    .option('--no-wait', 'end when another member has the code, and do not follow the roll-out')
     .option('--irreversible', 'do not ask before signing an upgrade that cannot be rolled back')
   return addUpgradeOptions(addYesOption(command))
 }

@@ -1,10 +1,19 @@
 import { dirname, join } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
-import { durationWords, InstarError } from '@instar/core'
+import {
+  bundlesOfUpgrade,
+  shortPeer,
+  sizeWords,
+  toClause,
+  type Descriptor,
+  durationWords,
+  InstarError
+} from '@instar/core'
 import type { DocumentVerdict, Submission, NeighbourHeads, PeerStatus } from '@instar/node/control'
 import type { FinishedProposals, OnlineKeys, Proposal, TrustState } from '@instar/signer'
 import { askIfIrreversible } from '../authoring/rollback.js'
-import { newBundlesOf, uploadBundles } from '../authoring/upload-bundles.js'
+import { basesOf, newBundlesOf, uploadBundles } from '../authoring/upload-bundles.js'
+import { handOverBundle, maybeFetchBundle } from '../control/bundle-copies.js'
 import { withPeer } from '../control/connect.js'
 import type { ControlClient } from '../control/control-client.js'
 import { Refused } from '../exit-code.js'
@@ -15,8 +24,10 @@ import type { SpreadingOptions } from '../options/proposal.js'
 import type { IrreversibleOptions } from '../options/upgrade.js'
 import { maybeOnlineKeysOf, openKeystore } from '../trust/keystore.js'
 import { readAnyTrust, readTrustState, readTrustAfter } from '../trust/read-trust.js'
+import type { TicketOptions } from './visit-network.js'
 
-export interface PublishOptions extends WriteOptions, KeystoreOptions, SpreadingOptions, IrreversibleOptions {
+export interface PublishOptions
+  extends WriteOptions, KeystoreOptions, SpreadingOptions, IrreversibleOptions, TicketOptions {
   /** The keystore to sign with. If it lacks the snapshot and timestamp keys, a peer that holds those keys signs the new timestamp. */
   readonly keys?: string
 }
@@ -32,6 +43,7 @@ export interface ReadyProposal {
  * 1. Fetch the newest documents from all reachable peers, to detect a conflicting document with the same number.
  * 2. Give the signed documents to the local peer.
  * 3. Sign a new snapshot and timestamp, if the keystore has the keys for them (the online keys). If not, wait until a peer signs them.
+ * 4. Wait until other members have the bundles.
  *
  * @throws InstarError ProposalOutdated, ProposalConflict, NotTrusted, or Timeout if no peer signs a new timestamp in time
  */
@@ -111,10 +123,15 @@ async function uploadAll(ready: readonly ReadyProposal[], options: PublishOption
     await finishProposals(proposals, await readTrustState(client), undefined, io.now())
   })
   for (const { proposal, path } of ready)
-    await withPeer(options, io, client => upload(proposal, path, client, io), 'endless')
+    await withPeer(options, io, client => upload({ proposal, path }, client, options, io), 'endless')
 }
 
-async function upload(proposal: Proposal, path: string, client: ControlClient, io: Io): Promise<void> {
+async function upload(
+  { proposal, path }: ReadyProposal,
+  client: ControlClient,
+  options: PublishOptions,
+  io: Io
+): Promise<void> {
   if (proposal.kind !== 'upgrade') return
   const folder = join(dirname(path), 'bundles')
   const { log } = await readAnyTrust(client, io.now())
@@ -123,6 +140,56 @@ async function upload(proposal: Proposal, path: string, client: ControlClient, i
       uploaded === 0 ? `The peer already has bundle ${id.slice(0, 16)}.` : `Uploaded bundle ${id.slice(0, 16)}.`
     )
   )
+  for (const [bundle, base] of basesOf(proposal.change.descriptor, log)) {
+    if (!(await client.bundle(bundle)).complete) continue
+    await maybeFetchBundle(client, base, options.timeout, io)
+    const slow = setTimeout(() => io.line(`Comparing bundle ${bundle.slice(0, 16)} with the previous version…`), 2000)
+    const deltaBytes = await client.makeDeltas(bundle, base).finally(() => clearTimeout(slow))
+    if (deltaBytes > 0) io.line(`Made ${sizeWords(deltaBytes)} of deltas for bundle ${bundle.slice(0, 16)}.`)
+  }
+}
+
+/**
+ * Waits until other members have the bundles of a published version, so that it outlives the local peer. If that peer stays, and no other
+ * member is connected, only prints a note.
+ *
+ * @throws InstarError BundleUnavailable if no member makes progress with a bundle for `patienceMs`
+ */
+export function handOver(
+  { classes, version }: Descriptor,
+  options: PeerOptions & TicketOptions,
+  patienceMs: number,
+  io: Io
+): Promise<void> {
+  const isStaying = options.ticket === undefined
+  const operation = async (client: ControlClient): Promise<void> => {
+    const holders = new Set<string>()
+    for (const bundle of new Set(classes.flatMap(bundlesOfUpgrade))) {
+      if (!(await client.bundle(bundle)).complete) continue
+      const copies = await handOverBundle(client, bundle, patienceMs, io)
+      const holder = copies.find(each => each.complete)?.peer
+      if (holder !== undefined) holders.add(holder)
+      else if (copies.length === 0 && isStaying && (await client.status()).admission.admitted) {
+        const note = `Note: no other member has the code of version ${version} yet, because none is connected. Keep this peer running.`
+        return io.result({ version, holders: [] }, () => io.style('yellow', note))
+      } else {
+        const causes = copies.flatMap(({ peer, reason }) =>
+          reason === undefined ? [] : [` (${shortPeer(peer)}: ${toClause(reason)})`]
+        )
+        throw new InstarError(
+          'BundleUnavailable',
+          `Version ${version} is published, but no other member has its bundle ${bundle.slice(0, 16)}${causes[0] ?? ''}: ${isStaying ? 'keep this peer running, and ' : ''}try again with instar proposal publish.`,
+          { detail: { bundle } }
+        )
+      }
+    }
+    if (holders.size > 0)
+      io.result(
+        { version, holders: [...holders] },
+        () => `The code is also stored at ${[...holders].map(each => shortPeer(each)).join(', ')}.`
+      )
+  }
+  return withPeer(options, io, operation, 'endless')
 }
 
 function publishedWords(
@@ -146,6 +213,8 @@ async function follow(
   const upgrade = ready.map(each => each.proposal).find(each => each.kind === 'upgrade')
   if (upgrade === undefined) await tellWhoHeard(state, options, io)
   else await tellWhoKnows(upgrade.change.descriptor.version, options, io)
+  for (const { proposal } of ready)
+    if (proposal.kind === 'upgrade') await handOver(proposal.change.descriptor, options, options.wait, io)
   const { rolesToSign } = await import('@instar/signer')
   const missing = rolesToSign(state, io.now()).filter(role => role !== 'snapshot' && role !== 'timestamp')
   for (const role of missing) {

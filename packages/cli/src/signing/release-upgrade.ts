@@ -1,6 +1,6 @@
 import { rm } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
-import { bundlesOfUpgrade, InstarError, isOnSameState } from '@instar/core'
+import { bundlesOfUpgrade, isOnSameState } from '@instar/core'
 import type { BuiltUpgrade, NetworkView } from '../authoring/build-upgrade.js'
 import { checksOf } from '../authoring/check-record.js'
 import { peerPlanText, planUpgrade } from '../authoring/plan-upgrade.js'
@@ -8,29 +8,17 @@ import { askIfIrreversible } from '../authoring/rollback.js'
 import { writeBuilt } from '../authoring/write-upgrade.js'
 import { withPeer } from '../control/connect.js'
 import { CheckFailed } from '../exit-code.js'
-import { isFolder } from '../files.js'
 import type { Io } from '../io.js'
-import { keysDirectoryOf, type KeystoreOptions } from '../options/keystore.js'
 import type { ReleaseOptions } from '../options/upgrade.js'
-import { openKeystore } from '../trust/keystore.js'
+import type { OpenKeys } from '../trust/keystore.js'
 import { writeProposal, readTrust } from '../trust/read-trust.js'
 import { followRollOut, assertNotBlocked } from '../trust/roll-out.js'
-import { publishProposals } from './publish-proposals.js'
+import { handOver, publishProposals } from './publish-proposals.js'
 import { addSignatures, askToSign, availableSigners, missingSignatures } from './sign-proposal.js'
+import type { TicketOptions } from './visit-network.js'
 
 /** The options of a release, with its opened keystore. */
-export type OpenedOptions = ReleaseOptions & Required<Pick<KeystoreOptions, 'keystore'>> & { readonly keys: string }
-
-/** Opens the keystore before the slow build, and only once, so that the user types the passphrase once. */
-export async function withKeystore<Options extends ReleaseOptions>(
-  options: Options,
-  io: Io
-): Promise<Options & OpenedOptions> {
-  const keys = keysDirectoryOf(options, io)
-  if (!isFolder(resolve(io.cwd, keys)))
-    throw new InstarError('BadInput', `There are no keys in ${keys}: name their folder with --keys or INSTAR_KEYS.`)
-  return { ...options, keys, keystore: await openKeystore({ ...options, keys }, io) }
-}
+export type OpenedOptions = ReleaseOptions & TicketOptions & OpenKeys
 
 /**
  * Shows the plan of a built upgrade, signs and publishes it, and follows its roll-out.
@@ -66,7 +54,7 @@ export async function releaseUpgrade(
   const path = join(out, 'proposal.json')
   await writeProposal(path, proposal)
   const file = join(options.out, 'proposal.json')
-  const publish = `instar proposal publish ${file} --keys ${options.keys}`
+  const publish = `instar proposal publish ${file} --keys ${options.keys}${options.ticket === undefined ? '' : ' --ticket <ticket>'}`
   if (!isComplete(proposal, trusted)) {
     const missing = await missingSignatures(proposal, trusted)
     io.result({ version, complete: false, proposal: path, missing }, () => [
@@ -78,12 +66,12 @@ export async function releaseUpgrade(
     throw new CheckFailed(`Version ${version} is not published yet, because it needs ${missing}.`)
   }
 
-  await publishProposals([{ proposal, path }], { ...options, irreversible: true, wait: 0 }, io).catch(
-    (thrown: unknown) => {
+  await publishProposals([{ proposal, path }], { ...options, irreversible: true, wait: 0 }, io)
+    .then(() => handOver(descriptor, options, options.timeout, io))
+    .catch((thrown: unknown) => {
       io.line(`Version ${version} is signed. To try again: ${publish}`)
       throw thrown
-    }
-  )
+    })
   // The peer has the bundles now. Their copies would fill the folder release by release.
   for (const id of descriptor.classes.flatMap(bundlesOfUpgrade))
     await rm(join(out, 'bundles', id), { recursive: true, force: true })

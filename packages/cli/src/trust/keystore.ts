@@ -11,8 +11,9 @@ import type {
 } from '@instar/signer'
 import { withPeer } from '../control/connect.js'
 import { Refused } from '../exit-code.js'
+import { isFolder } from '../files.js'
 import type { Io } from '../io.js'
-import { type KeystoreOptions, passphraseOf } from '../options/keystore.js'
+import { keysDirectoryOf, type KeystoreOptions, passphraseOf } from '../options/keystore.js'
 
 /**
  * Opens the keystore of `--keys` for signing. It asks for the passphrase only when a key signs.
@@ -25,6 +26,23 @@ export async function openKeystore(options: KeystoreOptions & { readonly keys: s
   const keystore = await loadKeystore(resolve(io.cwd, options.keys), { passphrase: passphraseOf(options, io) })
   await assertClock(options, io)
   return keystore
+}
+
+/** An opened keystore and its folder. */
+export interface OpenKeys {
+  readonly keys: string
+  readonly keystore: Keystore
+}
+
+/** Opens the keystore before the slow build, and only once, so that the user types the passphrase once. */
+export async function withKeystore<Options extends KeystoreOptions & { readonly keys?: string }>(
+  options: Options,
+  io: Io
+): Promise<Options & OpenKeys> {
+  const keys = keysDirectoryOf(options, io)
+  if (!isFolder(resolve(io.cwd, keys)))
+    throw new InstarError('BadInput', `There are no keys in ${keys}: name their folder with --keys or INSTAR_KEYS.`)
+  return { ...options, keys, keystore: await openKeystore({ ...options, keys }, io) }
 }
 
 /** Maximum allowed clock skew. Peers use the same limit. */

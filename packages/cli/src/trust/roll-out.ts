@@ -77,7 +77,8 @@ export interface BadVersion {
 export function badVersionsOf(log: VersionLog, status: PeerStatus): readonly BadVersion[] {
   // A failure still counts if its peer has gone silent, because the version may be the cause.
   const peers = admittedPeersOf(status)
-  return log.slice(Math.max(1, status.floor - 1)).flatMap(({ version }) => {
+  const floor = status.joined ? status.floor : peers.reduce((high, each) => Math.max(high, each.floor), 0)
+  return log.slice(Math.max(1, floor - 1)).flatMap(({ version }) => {
     const cause = haltOf(status, version) ?? peers.map(each => failureAt(each, version)).find(Boolean)
     return cause === undefined || supersederOf(log, version) !== undefined ? [] : [{ version, cause }]
   })
@@ -147,6 +148,9 @@ export async function followRollOut(log: VersionLog, options: PeerOptions, io: I
       io.result({ ...counts, done: false, peer, error, next }, () => words)
       throw new CheckFailed(`${error}. ${next}`)
     }
+    // Only a visitor can see no live peer at all.
+    if (peers.length === 0)
+      throw new InstarError('Unreachable', `No member answers any more: see instar status ${version} at one of them.`)
     if (pending.length === 0) {
       const silent = admittedPeersOf(status).filter(each => !each.reachable && each.floor < version).length
       const later = silent === 0 ? '' : ` ${plural(silent, 'silent peer')} will get it later.`

@@ -18,7 +18,7 @@ export function maybeJoin(turn: Turn): void {
   const { state } = turn
   if (!state.started || state.lineage !== undefined || state.damage !== undefined || state.log.length === 0) return
   const lineage = lineageToJoin(state)
-  if (lineage === undefined) return
+  if (lineage === undefined || state.config.isVisitor === true) return
   if (!isAlone(state) && (waitsForTicketPeer(state) || !hasSyncedWithMember(state, turn.now))) return
   const { committed, served } = versionsInUse(state, lineage, turn.now)
   // A stranger may have sent old documents. Their newest version can be one that the network has halted and skipped.

@@ -1,10 +1,12 @@
 import { createHash } from 'node:crypto'
-import type { Stats } from 'node:fs'
-import { open, readlink, stat } from 'node:fs/promises'
+import { closeSync, constants, lstatSync, openSync, read, readSync, write, writeSync, type Stats } from 'node:fs'
+import { open, readlink } from 'node:fs/promises'
 import { join, posix, resolve, sep } from 'node:path'
+import { setImmediate } from 'node:timers/promises'
+import { promisify } from 'node:util'
 import { chunkBytes, closing, invariant, unlessMissing, type Manifest, type ManifestFile } from '@instar/core'
 
-/** One part of a file, as the manifest lists it. Bundles are sent in such parts (chunks). */
+/** One part of a file, as the manifest lists it. Each such part (chunk) has its own hash. */
 export interface ChunkRef {
   readonly path: string
   readonly chunk: number
@@ -16,14 +18,20 @@ export interface ChunkRef {
 /** Maps the path of each verified file to its change time (`ctime`) at the moment of verification. */
 export type VerifiedFiles = Map<string, number>
 
-export function chunksOf(file: ManifestFile): ChunkRef[] {
-  return file.chunks.flatMap((_, chunk) => chunkOf(file, chunk) ?? [])
+export function chunksOf({ path, bytes, chunks }: ManifestFile): ChunkRef[] {
+  return chunks.map((sha256, chunk) => {
+    const offset = chunk * chunkBytes
+    return { path, chunk, offset, bytes: Math.min(chunkBytes, bytes - offset), sha256 }
+  })
 }
 
-export function chunkOf({ path, bytes, chunks }: ManifestFile, chunk: number): ChunkRef | undefined {
-  const sha256 = chunks[chunk]
-  const offset = chunk * chunkBytes
-  return sha256 === undefined ? undefined : { path, chunk, offset, bytes: Math.min(chunkBytes, bytes - offset), sha256 }
+export function bytesOf(refs: readonly ChunkRef[]): number {
+  return refs.reduce((sum, ref) => sum + ref.bytes, 0)
+}
+
+/** Returns the permissions of a stored file. */
+export function modeOf(file: ManifestFile | undefined): number {
+  return file?.executable === true ? 0o700 : 0o600
 }
 
 /** Returns the content of a symbolic link. It is relative, so that the bundle's folder can be moved. */
@@ -31,20 +39,28 @@ export function linkText({ path, target }: { readonly path: string; readonly tar
   return posix.relative(posix.dirname(`/${path}`), `/${target}`) || '.'
 }
 
-/** Node has four threads for file operations. Work on a bundle leaves one thread free, so that journal writes are not delayed. */
-const filesAtOnce = 3
+/** Smaller reads and writes are synchronous. For thousands of small files, the detour through Node's threads would take most of the time. */
+export const smallBytesMax = 64 * 1024
+const sliceMs = 4
+let yieldedMs = 0
 
-/** Runs a task on several files at once. If one task fails, waits for the other tasks to end and then throws. */
-export async function forEachFile(
-  files: readonly ManifestFile[],
-  work: (file: ManifestFile) => Promise<void>
-): Promise<void> {
-  const remaining = files.values()
-  const workers = Array.from({ length: filesAtOnce }, async () => {
-    for (const file of remaining) await work(file)
-  })
-  await Promise.allSettled(workers)
-  await Promise.all(workers)
+/** Lets the peer answer calls, if work on bundles has not done so for a few milliseconds. Call it before each synchronous file operation. */
+export async function maybeYield(): Promise<void> {
+  if (performance.now() - yieldedMs < sliceMs) return
+  await setImmediate()
+  yieldedMs = performance.now()
+}
+
+/** Runs a task when all earlier tasks have ended. */
+export type InTurn = <T>(task: () => Promise<T>) => Promise<T>
+
+export function createTurns(): InTurn {
+  let last: Promise<unknown> = Promise.resolve()
+  return task => {
+    const result = last.then(task)
+    last = Promise.allSettled([result])
+    return result
+  }
 }
 
 /** Returns the path of a file in a bundle's folder. Rejects paths that escape the folder, as a second check after the manifest parser (R19). */
@@ -60,9 +76,50 @@ export function sha256(bytes: Uint8Array): string {
 }
 
 /** Reads a chunk from disk without verifying it. Undefined if the file is missing or too short. */
-export async function readChunkAt(folder: string, ref: ChunkRef): Promise<Uint8Array | undefined> {
-  const bytes = await readRange(pathInside(folder, ref.path), ref.offset, ref.bytes)
-  return bytes?.byteLength === ref.bytes ? bytes : undefined
+export async function readChunkAt(
+  folder: string,
+  { path, offset, bytes }: ChunkRef,
+  into: Uint8Array = Buffer.allocUnsafe(bytes)
+): Promise<Uint8Array | undefined> {
+  const bytesRead = await withFile(pathInside(folder, path), constants.O_RDONLY, undefined, async file =>
+    bytes <= smallBytesMax
+      ? readSync(file, into, 0, bytes, offset)
+      : (await promisify(read)(file, into, 0, bytes, offset)).bytesRead
+  ).catch(unlessMissing)
+  return bytesRead === bytes ? into : undefined
+}
+
+/** Writes a chunk, and creates its file if necessary. */
+export function writeChunkAt(
+  folder: string,
+  { path, offset }: ChunkRef,
+  bytes: Uint8Array,
+  mode: number
+): Promise<void> {
+  return withFile(pathInside(folder, path), constants.O_WRONLY | constants.O_CREAT, mode, async file => {
+    for (let at = 0; at < bytes.byteLength;) {
+      const rest = [file, bytes, at, bytes.byteLength - at, offset + at] as const
+      at += bytes.byteLength <= smallBytesMax ? writeSync(...rest) : (await promisify(write)(...rest)).bytesWritten
+    }
+  })
+}
+
+async function withFile<T>(
+  path: string,
+  flags: number,
+  mode: number | undefined,
+  use: (file: number) => Promise<T>
+): Promise<T> {
+  await maybeYield()
+  const file = openSync(path, flags, mode)
+  return use(file).finally(() => closeSync(file))
+}
+
+/** Returns the facts of a file, or undefined if they cannot be read. Does not follow a link. */
+export function statOf(path: string): Promise<Stats | undefined> {
+  return maybeYield()
+    .then(() => lstatSync(path, { throwIfNoEntry: false }))
+    .catch(() => undefined)
 }
 
 /** Reads up to `bytesMax` bytes of a file. Undefined if the file is missing. */
@@ -103,18 +160,14 @@ async function firstFlawOfFiles(
   { files }: Manifest,
   check: (file: ManifestFile, found: Stats) => Promise<string | undefined>
 ): Promise<string | undefined> {
-  const flaws: string[] = []
-  await forEachFile(files, async file => {
-    if (flaws.length > 0) return
-    const found = await stat(pathInside(folder, file.path)).catch(() => undefined)
-    if (found === undefined) flaws.push(`${file.path} is missing`)
-    else if (found.size !== file.bytes) flaws.push(`${file.path} has ${found.size} bytes instead of ${file.bytes}`)
-    else {
-      const flaw = await check(file, found)
-      if (flaw !== undefined) flaws.push(flaw)
-    }
-  })
-  return flaws[0]
+  for (const file of files) {
+    const found = await statOf(pathInside(folder, file.path))
+    if (found === undefined) return `${file.path} is missing`
+    if (found.size !== file.bytes) return `${file.path} has ${found.size} bytes instead of ${file.bytes}`
+    const flaw = await check(file, found)
+    if (flaw !== undefined) return flaw
+  }
+  return undefined
 }
 
 async function flawOfBytes(folder: string, file: ManifestFile): Promise<string | undefined> {
@@ -122,6 +175,7 @@ async function flawOfBytes(folder: string, file: ManifestFile): Promise<string |
   for (const ref of chunksOf(file)) {
     const bytes = await readChunkAt(folder, ref)
     if (bytes === undefined || sha256(bytes) !== ref.sha256) return `chunk ${ref.chunk} of ${file.path} is damaged`
+    if (ref.bytes === file.bytes && ref.sha256 === file.sha256) return undefined
     whole.update(bytes)
   }
   return whole.digest('hex') === file.sha256 ? undefined : `${file.path} does not match its digest`

@@ -1,53 +1,44 @@
-import { bundlePathLengthMax, chunkBytes } from '@instar/core'
+import { setTimeout as wait } from 'node:timers/promises'
 import type { Connection, Stream } from '@libp2p/interface'
 import { CallerQuotas, Channel } from '@instar/rpc'
-import { fromString, toString } from 'uint8arrays'
 import { bundleLimits } from '../overlay/limits.js'
 import type { Refusals } from '../overlay/refusals.js'
-import { BulkTransport } from '../overlay/slow-lines.js'
-import { manifestPartBytes, type BundleStore } from './bundle-store.js'
+import { BulkTransport, type RateLimit } from '../overlay/slow-lines.js'
+import { createTurns } from './bundle-folder.js'
+import { bundleFrameBytesMax, encodeBundleMessage, requestSchema, type Copy } from './bundle-messages.js'
+import type { BundleStore } from './bundle-store.js'
+import type { HeldBundle } from './deltas.js'
+import { Offers } from './offers.js'
+import { compress, decodeBundleMessage, messageBytesMax, toRuns } from './piece.js'
 
-/**
- * The protocol for fetching bundles. It has two methods, `manifest` and `chunk`, and uses the message format of the rpc package. Requests
- * are text, and answers are raw bytes. An empty answer means that the peer does not have the requested data.
- */
-export const bundleProtocol = '/instar/bundle/1'
-export const bundleClass = 'bundle'
-/** The maximum message size in bytes: the largest answer plus its header. */
-export const bundleFrameBytesMax = Math.max(manifestPartBytes, chunkBytes) + 1024
-
-export interface BundleRequest {
-  readonly bundle: string
-  readonly path: string
-  readonly chunk: number
+export interface BundleServerInit {
+  readonly store: Pick<BundleStore, 'manifestBytes' | 'held'>
+  readonly mayDownload: (peer: string, pass: string | undefined) => boolean
+  /** Says how much of a bundle this peer has. If a peer is given, also downloads the rest from that peer. */
+  readonly copy: (bundle: string, from: string | undefined) => Copy
+  /** How long a request for an offer waits for this peer's own download to bring a wanted chunk. */
+  readonly offerWaitMs: number
+  readonly rate: RateLimit | undefined
+  readonly refusals?: Refusals
 }
-
-export function encodeManifestRequest(bundle: string, part = 0): Uint8Array {
-  return fromString(part === 0 ? bundle : `${bundle} ${part}`, 'utf8')
-}
-
-export function encodeChunkRequest({ bundle, chunk, path }: BundleRequest): Uint8Array {
-  return fromString(`${bundle} ${chunk} ${path}`, 'utf8')
-}
-
-const manifestRequest = /^([0-9a-f]{64})(?: (\d{1,2}))?$/
-const chunkRequest = /^([0-9a-f]{64}) (\d{1,6}) (.+)$/s
-/** The maximum request size. A request contains a bundle id, a number and a path, with up to three bytes for each character of the path. */
-const requestBytesMax = 100 + 3 * bundlePathLengthMax
 
 const { streamsPerPeerMax, servingPerPeerMax, servingMax, waitingBytesPerPeerMax, waitingBytesMax } = bundleLimits
 const notFound = new Uint8Array()
-const servingBytesMax = 64 * 1024
+const servingBytesMax = 2 * messageBytesMax
+const lookEveryMs = 100
 const queuedBytesMax = 4 * 1024 * 1024
 
-/** Serves stored bundles to other peers. If a peer opens more streams than its limit allows, its oldest stream is closed. */
+/** Serves complete and unfinished bundles to other peers. If a peer opens more streams than its limit allows, its oldest stream is closed. */
 export class BundleServer {
-  readonly #store: Pick<BundleStore, 'manifestBytes' | 'readChunk'>
+  readonly #init: BundleServerInit
+  readonly #offers = new WeakMap<HeldBundle, Offers>()
+  /** Compression uses one thread, so that the service and the journal keep the others. */
+  readonly #inTurn = createTurns()
   readonly #quotas: CallerQuotas
   readonly #channels = new Map<string, Set<Channel>>()
 
-  constructor(store: Pick<BundleStore, 'manifestBytes' | 'readChunk'>, refusals?: Refusals) {
-    this.#store = store
+  constructor(init: BundleServerInit) {
+    this.#init = init
     this.#quotas = new CallerQuotas({
       limits: {
         servingMax: servingPerPeerMax,
@@ -55,7 +46,7 @@ export class BundleServer {
         bytesMax: waitingBytesPerPeerMax,
         bytesAllMax: waitingBytesMax
       },
-      onRefused: (peer, reason) => refusals?.count('bundle', reason, peer)
+      onRefused: (peer, reason) => init.refusals?.count('bundle', reason, peer)
     })
   }
 
@@ -64,10 +55,10 @@ export class BundleServer {
     const [oldest] = ofPeer
     if (ofPeer.size >= streamsPerPeerMax) oldest?.abort('replaced by a newer stream of the same peer')
     const channel = new Channel({
-      transport: new BulkTransport(stream, connection),
+      transport: new BulkTransport(stream, connection, this.#init.rate),
       name: peer,
       quotas: this.#quotas,
-      onCall: ({ method }, body) => this.#answer(method, body),
+      onCall: async (_header, body, { signal }) => (await this.#answer(peer, body, signal)) ?? notFound,
       limits: {
         servingMax: servingPerPeerMax,
         frameBytesMax: bundleFrameBytesMax,
@@ -85,18 +76,47 @@ export class BundleServer {
     })
   }
 
-  async close(): Promise<void> {
-    await Promise.all([...this.#channels.values()].flatMap(ofPeer => [...ofPeer].map(channel => channel.close())))
+  close(): void {
+    for (const ofPeer of this.#channels.values()) for (const channel of ofPeer) channel.abort('the peer stops')
   }
 
-  async #answer(method: string, body: Uint8Array): Promise<Uint8Array> {
-    const text = toString(body.subarray(0, requestBytesMax), 'utf8')
-    if (method === 'manifest') {
-      const [, bundle, part = 0] = manifestRequest.exec(text) ?? []
-      return (bundle && (await this.#store.manifestBytes(bundle, Number(part)))) || notFound
+  async #answer(peer: string, body: Uint8Array, signal: AbortSignal): Promise<Uint8Array | undefined> {
+    const { store, mayDownload, copy } = this.#init
+    const request = decodeBundleMessage(requestSchema, body)
+    if (request === undefined || !mayDownload(peer, request.pass)) return undefined
+    const { bundle } = request
+    switch (request.ask) {
+      case 'manifest':
+        return this.#inTurn(() =>
+          store.manifestBytes(bundle, request.part).then(part => (part?.byteLength ? compress(part) : undefined))
+        )
+      case 'offer':
+        return this.#offer(bundle, request.chunks, request.takesDelta, signal)
+      case 'piece':
+        return this.#inTurn(async () =>
+          signal.aborted ? undefined : (await this.#offersOf(bundle))?.pack(request.chunks)
+        )
+      case 'delta':
+        return (await store.held(bundle))?.deltas.read(request.first)
+      case 'copy':
+        return encodeBundleMessage(copy(bundle, request.keep ? peer : undefined))
     }
-    const [, bundle, chunk, path] = chunkRequest.exec(text) ?? []
-    if (method !== 'chunk' || bundle === undefined || path === undefined) return notFound
-    return (await this.#store.readChunk(bundle, path, Number(chunk))) ?? notFound
+  }
+
+  async #offer(bundle: string, wanted: readonly number[], takesDelta: boolean, signal: AbortSignal) {
+    for (let waitedMs = 0; waitedMs <= this.#init.offerWaitMs && !signal.aborted; waitedMs += lookEveryMs) {
+      const offers = await this.#offersOf(bundle)
+      if (offers === undefined) break
+      const offer = await offers.next(wanted, takesDelta)
+      if (offer !== undefined) return encodeBundleMessage({ ...offer, chunks: toRuns(offer.chunks) })
+      await wait(lookEveryMs)
+    }
+    return undefined
+  }
+
+  async #offersOf(bundle: string): Promise<Offers | undefined> {
+    const held = await this.#init.store.held(bundle)
+    if (held !== undefined && !this.#offers.has(held)) this.#offers.set(held, new Offers(held))
+    return held && this.#offers.get(held)
   }
 }

@@ -2,8 +2,9 @@ import { mkdir, readdir, rename, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { InstarError, messageOf, parseManifest, type CodeRef, type Manifest } from '@instar/core'
 import { onDisk, syncPath } from '@instar/disk'
-import { chunkOf, pathInside, readChunkAt, readRange, sha256 } from './bundle-folder.js'
-import type { LocalCopies } from './lay-out-files.js'
+import { pathInside, readRange, sha256 } from './bundle-folder.js'
+import { makeDeltas, type HeldBundle } from './deltas.js'
+import type { LocalCopies, LocalCopy } from './lay-out-files.js'
 import { PartialBundle } from './partial-bundle.js'
 import { readIfThere, StoredBundle } from './stored-bundle.js'
 
@@ -29,6 +30,8 @@ export class BundleStore {
   readonly #stored = new Map<string, StoredBundle>()
   readonly #removing = new Map<string, Promise<void>>()
   readonly #opened = new Map<string, Promise<PartialBundle>>()
+  /** The bundles whose code this process has handed out to run. They share no file with another bundle. */
+  readonly #inUse = new Set<string>()
 
   constructor(init: BundleStoreInit) {
     this.#init = init
@@ -84,15 +87,21 @@ export class BundleStore {
 
   /** Reads one part of a manifest for another peer. The default is the first part. */
   async manifestBytes(bundle: string, part = 0): Promise<Uint8Array | undefined> {
-    if (!this.#stored.has(bundle)) return undefined
-    return readRange(join(this.#finalFolderOf(bundle), 'manifest.json'), part * manifestPartBytes, manifestPartBytes)
+    if (!this.#stored.has(bundle) && !this.#opened.has(bundle)) return undefined
+    return readRange(join(this.folderOf(bundle), 'manifest.json'), part * manifestPartBytes, manifestPartBytes)
   }
 
-  /** Reads one part (chunk) of a file for another peer. It is not verified here, because the other peer verifies it. */
-  async readChunk(bundle: string, path: string, chunk: number): Promise<Uint8Array | undefined> {
-    const file = await this.#stored.get(bundle)?.file(path)
-    const ref = file && chunkOf(file, chunk)
-    return ref && readChunkAt(this.#finalFolderOf(bundle), ref)
+  /** Returns a complete bundle or a running download, as a source of pieces. It is not verified here, because each receiver verifies it. */
+  async held(bundle: string): Promise<HeldBundle | undefined> {
+    return this.#stored.get(bundle)?.held() ?? this.#opened.get(bundle)
+  }
+
+  /** Makes the deltas that lead from one stored bundle to another, and returns their size in bytes. Makes none if a bundle is missing. */
+  async makeDeltas(bundle: string, base: string, signal: AbortSignal): Promise<number> {
+    const [target, source] = [await this.#stored.get(bundle)?.held(), await this.#stored.get(base)?.held()]
+    if (target === undefined || source === undefined) return 0
+    await makeDeltas(target, source, signal)
+    return (await target.deltas.list()).reduce((sum, delta) => sum + delta.bytes, 0)
   }
 
   /** Stores a complete bundle, which was imported or comes from its author. @throws InstarError BundleInvalid, DiskFull */
@@ -173,11 +182,15 @@ export class BundleStore {
     const found = this.#stored.get(bundle)
     if (found === undefined)
       throw new InstarError('BundleUnavailable', `The bundle ${bundle} is not on this peer.`, { detail: { bundle } })
+    this.#inUse.add(bundle)
     // A disk error must get this code. Otherwise the rehearsal or the switch would blame the version.
-    const flaw = await found.flaw().catch((thrown: unknown) => {
-      const message = `The bundle ${bundle} cannot be read now: ${messageOf(thrown)}.`
-      throw new InstarError('BundleUnavailable', message, { detail: { bundle }, cause: thrown })
-    })
+    const flaw = await found
+      .unshare()
+      .then(() => found.flaw())
+      .catch((thrown: unknown) => {
+        const message = `The bundle ${bundle} cannot be read now: ${messageOf(thrown)}.`
+        throw new InstarError('BundleUnavailable', message, { detail: { bundle }, cause: thrown })
+      })
     if (flaw !== undefined) {
       // A concurrent check may have found the damage first.
       if (this.#stored.get(bundle) === found) await this.#setAside(bundle, flaw)
@@ -212,22 +225,24 @@ export class BundleStore {
       manifestBytes,
       partials: this.#partials,
       directory,
-      copies: copies ?? (await findCopies(parsed.value, [...this.#stored.values()])),
+      copies: copies ?? (await this.#findCopies(parsed.value, sha256(manifestBytes))),
       onFinished: (bundle, files) => {
         this.#opened.delete(bundle)
         if (files !== undefined) this.#stored.set(bundle, new StoredBundle(directory, bundle, files))
       }
     })
   }
-}
 
-/** Finds the files of a program that stored bundles already contain, under any name. */
-async function findCopies({ format, files }: Manifest, others: readonly StoredBundle[]): Promise<LocalCopies> {
-  const copies = new Map<string, string>()
-  if (format === 1) return copies
-  const wanted = new Set(files.map(file => file.sha256))
-  for (const other of others)
-    for (const file of (await other.readManifest())?.files ?? [])
-      if (wanted.has(file.sha256)) copies.set(file.sha256, pathInside(other.folder, file.path))
-  return copies
+  /** Finds the files of a program that stored bundles already contain, under any name. */
+  async #findCopies({ format, files }: Manifest, bundle: string): Promise<LocalCopies> {
+    const copies = new Map<string, LocalCopy>()
+    if (format === 1) return copies
+    const wanted = new Set(files.map(file => file.sha256))
+    for (const [id, other] of [...this.#stored]) {
+      const mayShare = (): boolean => !this.#inUse.has(id) && !this.#inUse.has(bundle)
+      for (const file of (await other.readManifest())?.files ?? [])
+        if (wanted.has(file.sha256)) copies.set(file.sha256, { path: pathInside(other.folder, file.path), mayShare })
+    }
+    return copies
+  }
 }

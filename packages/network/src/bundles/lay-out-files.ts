@@ -1,11 +1,30 @@
-import { constants, existsSync } from 'node:fs'
-import { chmod, copyFile, lstat, mkdir, open, rm, statfs, symlink } from 'node:fs/promises'
+import { chmodSync, constants, copyFileSync, existsSync, linkSync, mkdirSync, renameSync, writeFileSync } from 'node:fs'
+import { copyFile, rm, statfs, symlink, truncate } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { bundleBytes, errorCodeOf, InstarError, type Manifest, type ManifestFile, sizeWords } from '@instar/core'
-import { chunksOf, forEachFile, linkText, pathInside, readChunkAt, sha256, type ChunkRef } from './bundle-folder.js'
+import { syncTree } from '@instar/disk'
+import {
+  chunksOf,
+  linkText,
+  maybeYield,
+  modeOf,
+  smallBytesMax,
+  statOf,
+  pathInside,
+  readChunkAt,
+  sha256,
+  type ChunkRef
+} from './bundle-folder.js'
 
-/** Paths of local files, keyed by file hash. A new bundle can copy these files instead of downloading them. */
-export type LocalCopies = ReadonlyMap<string, string>
+/** A local file that a new bundle can use instead of downloading it. */
+export interface LocalCopy {
+  readonly path: string
+  /** Whether both bundles may share the file through a hard link. A running program could change a shared file, and damage both. */
+  readonly mayShare?: () => boolean
+}
+
+/** Local files, by their hash. */
+export type LocalCopies = ReadonlyMap<string, LocalCopy>
 
 /** The chunks that a download still needs, by path and chunk number. A complete file has no entry. */
 export type MissingChunks = Map<string, Map<number, ChunkRef>>
@@ -26,20 +45,22 @@ export async function assertRoom(folder: string, manifest: Manifest): Promise<vo
   )
 }
 
-/** Creates all folders, files and links of a download. Keeps the correct chunks that are already there, and returns the missing ones. */
+/** Creates the folders and links of a download, and the files that need no download. Keeps the correct chunks that are already there, and returns the missing ones. */
 export async function layOutFiles(folder: string, manifest: Manifest, copies: LocalCopies): Promise<MissingChunks> {
   const { files, links = [] } = manifest
-  for (const parent of new Set([...files, ...links].map(({ path }) => dirname(pathInside(folder, path)))))
-    await mkdir(parent, { recursive: true, mode: 0o700 })
+  for (const parent of new Set([...files, ...links].map(({ path }) => dirname(pathInside(folder, path))))) {
+    await maybeYield()
+    mkdirSync(parent, { recursive: true, mode: 0o700 })
+  }
   const missing: MissingChunks = new Map(files.map(({ path }) => [path, new Map<number, ChunkRef>()]))
-  await forEachFile(files, async file => {
-    const hasContent = await createFile(pathInside(folder, file.path), file, copies.get(file.sha256))
+  for (const file of files) {
+    const hasContent = await prepareFile(pathInside(folder, file.path), file, copies.get(file.sha256))
     for (const ref of chunksOf(file)) {
       const bytes = hasContent ? await readChunkAt(folder, ref) : undefined
       if (bytes === undefined || sha256(bytes) !== ref.sha256) missing.get(file.path)?.set(ref.chunk, ref)
     }
     if (missing.get(file.path)?.size === 0) missing.delete(file.path)
-  })
+  }
   // Create symbolic links last and never in place of a folder, so that nothing is written through a link.
   for (const link of links) {
     await rm(pathInside(folder, link.path), { force: true })
@@ -48,38 +69,52 @@ export async function layOutFiles(folder: string, manifest: Manifest, copies: Lo
   return missing
 }
 
-/**
- * Sets a file's mode and extends it to its full size, so that chunks can be written in any order. Returns whether the file may already have
- * content.
- */
-async function createFile(
-  path: string,
-  { bytes, executable }: ManifestFile,
-  copy: string | undefined
-): Promise<boolean> {
-  const mode = executable === true ? 0o700 : 0o600
-  const found = await lstat(path).catch(() => undefined)
-  if (found?.isFile() === false) await rm(path, { recursive: true })
-  const hasContent = found?.isFile() === true || (copy !== undefined && (await maybeCopy(copy, path)))
-  if (hasContent) await chmod(path, mode)
-  // Linux refuses to open a running executable for writing, and a bundle can be repaired while its program runs.
-  if (found?.isFile() === true && found.size === bytes) return true
-  const file = await open(path, 'a', mode)
-  await file.truncate(bytes).finally(() => file.close())
-  return hasContent
+/** Gives a bundle its own copy of each file that it shares with another bundle. A program may run only in such a bundle. */
+export async function unshareFiles(folder: string, { files }: Manifest): Promise<void> {
+  const temporary = join(folder, 'unshared')
+  let hasChanged = false
+  for (const file of files) {
+    const path = pathInside(folder, file.path)
+    const found = await statOf(path)
+    if (found?.isFile() !== true || found.nlink === 1) continue
+    await cloneFile(path, temporary, file)
+    renameSync(temporary, path)
+    hasChanged = true
+  }
+  if (hasChanged) await syncTree(folder)
 }
 
-/**
- * Copies the file instead of hard-linking it. With a link, a program that changed the file would also damage the older version's bundle. A
- * rollback needs that bundle intact.
- */
-async function maybeCopy(from: string, to: string): Promise<boolean> {
+/** Returns whether the file exists now, with its mode and at most its size. Otherwise its first chunk will create it. */
+async function prepareFile(path: string, file: ManifestFile, copy: LocalCopy | undefined): Promise<boolean> {
+  const found = await statOf(path)
+  if (found?.isFile() === true) {
+    chmodSync(path, modeOf(file))
+    if (found.size > file.bytes) await truncate(path, file.bytes)
+    return true
+  }
+  if (found !== undefined) await rm(path, { recursive: true })
+  if (file.bytes > 0) return copy !== undefined && maybeCopy(copy, path, file)
+  writeFileSync(path, '', { mode: modeOf(file) })
+  return true
+}
+
+async function maybeCopy({ path: from, mayShare }: LocalCopy, to: string, file: ManifestFile): Promise<boolean> {
+  const found = await statOf(from)
+  if (found?.size !== file.bytes) return false
   try {
-    await copyFile(from, to, constants.COPYFILE_FICLONE)
+    if ((found.mode & 0o777) === modeOf(file) && mayShare?.() === true) linkSync(from, to)
+    else await cloneFile(from, to, file)
     return true
   } catch (thrown) {
     if (errorCodeOf(thrown) === 'ENOSPC') throw thrown
-    // The bundle to copy from is unreadable or has just been removed. The file will be downloaded instead.
-    return false
+    // Some file systems have no hard links. If a copy fails too, the file is downloaded.
+    return mayShare !== undefined && maybeCopy({ path: from }, to, file)
   }
+}
+
+/** Copies a file. Btrfs and XFS store its content only once, until one of the two files changes. */
+async function cloneFile(from: string, to: string, file: ManifestFile): Promise<void> {
+  if (file.bytes <= smallBytesMax) copyFileSync(from, to, constants.COPYFILE_FICLONE)
+  else await copyFile(from, to, constants.COPYFILE_FICLONE)
+  chmodSync(to, modeOf(file))
 }

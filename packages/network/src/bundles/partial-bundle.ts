@@ -1,15 +1,17 @@
-import { mkdir, open, readdir, rename, rm } from 'node:fs/promises'
+import { mkdir, rename, rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import { bundleBytes, closing, InstarError, type Manifest, type ManifestFile } from '@instar/core'
-import { onDisk, replaceFile, syncPath } from '@instar/disk'
+import { bundleBytes, InstarError, type Manifest, type ManifestFile } from '@instar/core'
+import { onDisk, replaceFile, syncPath, syncTree } from '@instar/disk'
 import {
   firstFlawOfProgram,
-  forEachFile,
-  pathInside,
+  chunksOf,
+  modeOf,
+  writeChunkAt,
   sha256,
   type ChunkRef,
   type VerifiedFiles
 } from './bundle-folder.js'
+import { Deltas, type HeldBundle } from './deltas.js'
 import { assertRoom, layOutFiles, type LocalCopies } from './lay-out-files.js'
 
 export interface PartialBundleInit {
@@ -26,11 +28,13 @@ export interface PartialBundleInit {
 }
 
 /** An unfinished download of a bundle. It can continue after the process was killed, because the next start verifies the files on disk. */
-export class PartialBundle {
+export class PartialBundle implements HeldBundle {
   readonly bundle: string
   readonly bytesTotal: number
+  readonly folder: string
+  readonly chunks: readonly ChunkRef[]
+  readonly deltas: Deltas
   readonly #init: PartialBundleInit
-  readonly #folder: string
   readonly #files: ReadonlyMap<string, ManifestFile>
   readonly #missingByFile: Map<string, Map<number, ChunkRef>>
   #missingBytes: number
@@ -40,7 +44,9 @@ export class PartialBundle {
     this.bundle = bundle
     this.bytesTotal = bundleBytes(init.manifest)
     this.#init = init
-    this.#folder = join(init.partials, bundle)
+    this.folder = join(init.partials, bundle)
+    this.chunks = init.manifest.files.flatMap(chunksOf)
+    this.deltas = new Deltas(this.folder)
     this.#files = new Map(init.manifest.files.map(file => [file.path, file]))
     this.#missingByFile = missingByFile
     this.#missingBytes = this.missing().reduce((sum, ref) => sum + ref.bytes, 0)
@@ -67,6 +73,15 @@ export class PartialBundle {
     return [...this.#missingByFile.values()].flatMap(chunks => [...chunks.values()])
   }
 
+  holds(chunk: number): boolean {
+    const ref = this.chunks[chunk]
+    return ref !== undefined && !this.#lacks(ref)
+  }
+
+  #lacks({ path, chunk }: ChunkRef): boolean {
+    return this.#missingByFile.get(path)?.has(chunk) === true
+  }
+
   missingBytes(): number {
     return this.#missingBytes
   }
@@ -83,17 +98,17 @@ export class PartialBundle {
    */
   async write(ref: ChunkRef, bytes: Uint8Array): Promise<boolean> {
     if (bytes.byteLength !== ref.bytes || sha256(bytes) !== ref.sha256) return false
-    await onDisk(this.#folder, async () => {
-      await closing(await open(pathInside(this.#folder, ref.path), 'r+'), async file => {
-        for (let at = 0; at < bytes.byteLength;) {
-          at += (await file.write(bytes, at, bytes.byteLength - at, ref.offset + at)).bytesWritten
-        }
-      })
-    })
+    await this.writeVerified(ref, bytes)
+    return true
+  }
+
+  /** Writes a chunk that the caller has verified, if it is still missing. @throws InstarError DiskFull */
+  async writeVerified(ref: ChunkRef, bytes: Uint8Array): Promise<void> {
+    if (!this.#lacks(ref)) return
+    await onDisk(this.folder, () => writeChunkAt(this.folder, ref, bytes, modeOf(this.file(ref.path))))
     const chunks = this.#missingByFile.get(ref.path)
     if (chunks?.delete(ref.chunk) === true) this.#missingBytes -= ref.bytes
     if (chunks?.size === 0) this.#missingByFile.delete(ref.path)
-    return true
   }
 
   /**
@@ -113,7 +128,7 @@ export class PartialBundle {
   async #moveIntoPlace(): Promise<void> {
     const { manifest, partials, directory, onFinished } = this.#init
     const { bundle } = this
-    const folder = this.#folder
+    const folder = this.folder
     const verified: VerifiedFiles = new Map()
     const flaw = await onDisk(folder, () => firstFlawOfProgram(folder, manifest, verified))
     if (flaw !== undefined) {
@@ -122,7 +137,6 @@ export class PartialBundle {
       throw new InstarError('BundleInvalid', `The bundle ${bundle} cannot be used: ${flaw}.`, { detail: { bundle } })
     }
     await onDisk(folder, async () => {
-      await forEachFile(manifest.files, file => syncPath(pathInside(folder, file.path)))
       await syncTree(folder)
       await rm(join(directory, bundle), { recursive: true, force: true })
       await rename(folder, join(directory, bundle))
@@ -131,12 +145,4 @@ export class PartialBundle {
     })
     onFinished(bundle, verified)
   }
-}
-
-/** Flushes a directory tree to disk, innermost directories first, so that a power cut leaves no entry that points to missing files. */
-async function syncTree(folder: string): Promise<void> {
-  for (const entry of await readdir(folder, { withFileTypes: true })) {
-    if (entry.isDirectory()) await syncTree(join(folder, entry.name))
-  }
-  await syncPath(folder)
 }

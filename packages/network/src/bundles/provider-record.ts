@@ -2,7 +2,7 @@ import { setNewest } from '@instar/core'
 import { bundleLimits } from '../overlay/limits.js'
 
 interface Experience {
-  /** The number of rounds since the peer last sent a chunk. */
+  /** The number of attempts since the peer last sent a chunk. */
   readonly failures: number
   readonly liarUntilMs: number
 }
@@ -22,9 +22,9 @@ export class ProviderRecord {
   }
 
   /**
-   * Selects peers for the next download round, preferring peers with the fewest failed rounds. Ties are broken at random.
+   * Selects peers for the free places of a download, preferring peers with the fewest failed attempts. Ties are broken at random.
    *
-   * Half of the places go to admitted peers. A new identity has no failed round, so strangers could otherwise take all places.
+   * Half of the places go to admitted peers. A new identity has no failed attempt, so strangers could otherwise take all places.
    */
   choose(known: readonly string[], countMax: number, isAdmitted?: (peer: string) => boolean): readonly string[] {
     const nowMs = this.#now()

@@ -3,95 +3,117 @@ import { Channel, Libp2pTransport } from '@instar/rpc'
 import type { Stream } from '@libp2p/interface'
 import type { Overlay } from '../overlay/overlay.js'
 import { whileProgressing } from '../overlay/slow-lines.js'
-import { sha256, type ChunkRef } from './bundle-folder.js'
+import { sha256 } from './bundle-folder.js'
 import {
-  bundleClass,
   bundleFrameBytesMax,
   bundleProtocol,
-  encodeChunkRequest,
-  encodeManifestRequest
-} from './bundle-server.js'
+  copySchema,
+  encodeBundleMessage,
+  offerSchema,
+  type BundleRequest,
+  type Copy,
+  type Offer
+} from './bundle-messages.js'
 import { manifestPartBytes } from './bundle-store.js'
+import { decodeBundleMessage, decompress, toRuns } from './piece.js'
 
 export interface ProviderInit {
   readonly overlay: Pick<Overlay, 'openStream'>
   readonly peer: string
-  readonly limits: { readonly stallMs: number; readonly window: number }
-  readonly signal: AbortSignal
+  readonly stallMs: number
+  readonly pass: string | undefined
+  readonly onBytes: ((bytes: number) => void) | undefined
 }
 
 /** The time limit for an answer whose bytes keep arriving. */
-const answerMsMax = 10 * 60_000
+const answerMsMax = 30 * 60_000
 
-/** A peer that may have a bundle, and the connection to it. */
+/** A peer that may have a bundle, and the stream to it. A request returns undefined if the peer has nothing, or if the stream has closed. */
 export class Provider {
   readonly peer: string
+  hasDelivered = false
+  /** When the last bytes arrived, by `performance.now`. */
+  heardMs = 0
   readonly #init: ProviderInit
-  #isOpen = true
-  #hasDelivered = false
+  readonly #closed = new AbortController()
   readonly #connecting: Promise<{ stream: Stream; channel: Channel } | undefined>
 
   /** Starts connecting to a peer, and returns without waiting for the connection. */
   constructor(init: ProviderInit) {
+    const { peer, stallMs } = init
     this.#init = init
-    this.peer = init.peer
-    const opening = AbortSignal.any([init.signal, AbortSignal.timeout(init.limits.stallMs)])
-    this.#connecting = init.overlay.openStream(init.peer, bundleProtocol, { signal: opening }).then(
-      stream => ({
-        stream,
-        channel: new Channel({
-          transport: new Libp2pTransport(stream),
-          name: `bundles of ${init.peer}`,
-          limits: { frameBytesMax: bundleFrameBytesMax, stallMs: init.limits.stallMs }
-        })
-      }),
-      () => undefined
-    )
+    this.peer = peer
+    const timer = setTimeout(() => this.close(), stallMs)
+    this.#connecting = init.overlay
+      .openStream(peer, bundleProtocol, { signal: this.#closed.signal })
+      .then(
+        stream => {
+          const limits = { frameBytesMax: bundleFrameBytesMax, stallMs }
+          const channel = new Channel({ transport: new Libp2pTransport(stream), name: `bundles of ${peer}`, limits })
+          stream.addEventListener('message', ({ data }) => {
+            this.heardMs = performance.now()
+            init.onBytes?.(data.byteLength)
+          })
+          return { stream, channel }
+        },
+        () => undefined
+      )
+      .finally(() => clearTimeout(timer))
   }
 
   async reached(): Promise<boolean> {
     return (await this.#connecting) !== undefined
   }
 
-  get open(): boolean {
-    return this.#isOpen
+  get isOpen(): boolean {
+    return !this.#closed.signal.aborted
   }
 
-  /** Requests the manifest. Returns undefined if the peer does not have the manifest or the request times out. */
   manifest(bundle: string): Promise<Uint8Array | undefined> {
-    return joinManifest(bundle, part => this.#request('manifest', encodeManifestRequest(bundle, part)))
+    return joinManifest(bundle, async part => {
+      const packed = await this.#request({ ask: 'manifest', bundle, part })
+      return packed && decompress(packed, manifestPartBytes)
+    })
   }
 
-  chunk(bundle: string, { path, chunk }: ChunkRef): Promise<Uint8Array | undefined> {
-    return this.#request('chunk', encodeChunkRequest({ bundle, path, chunk }))
+  async offer(bundle: string, wanted: readonly number[], takesDelta: boolean): Promise<Offer | undefined> {
+    const answer = await this.#request({ ask: 'offer', bundle, chunks: toRuns(wanted), takesDelta })
+    return answer && decodeBundleMessage(offerSchema, answer)
   }
 
-  noteDelivery(): void {
-    this.#hasDelivered = true
+  piece(bundle: string, chunks: readonly number[]): Promise<Uint8Array | undefined> {
+    return this.#request({ ask: 'piece', bundle, chunks: toRuns(chunks) })
   }
 
-  hasDelivered(): boolean {
-    return this.#hasDelivered
+  delta(bundle: string, { chunks: [first = 0] }: Offer): Promise<Uint8Array | undefined> {
+    return this.#request({ ask: 'delta', bundle, first })
   }
 
+  async copy(bundle: string, keep: boolean): Promise<Copy | undefined> {
+    const answer = await this.#request({ ask: 'copy', bundle, keep })
+    return answer && decodeBundleMessage(copySchema, answer)
+  }
+
+  /** Resets the stream, so that the peer also drops the pieces that it has queued. */
   close(): void {
-    this.#isOpen = false
-    void this.#connecting.then(open => open?.channel.close())
+    this.#closed.abort()
+    void this.#connecting.then(open => open?.channel.abort('no more pieces are needed'))
   }
 
-  async #request(method: string, body: Uint8Array): Promise<Uint8Array | undefined> {
-    const { limits, signal } = this.#init
+  async #request(request: BundleRequest): Promise<Uint8Array | undefined> {
+    const { stallMs, pass } = this.#init
     const open = await this.#connecting
-    if (open === undefined) return undefined
-    const header = { version: 1, className: bundleClass, method, seq: 0, doneBelow: 0, remainingMs: answerMsMax }
+    if (open === undefined || !this.isOpen) return undefined
+    const header = { version: 1, className: 'bundle', method: 'ask', seq: 0, doneBelow: 0, remainingMs: answerMsMax }
     try {
-      const answer = await whileProgressing(open.stream, limits.stallMs, stalled =>
-        open.channel.request(header, body, { signal: AbortSignal.any([signal, stalled]) })
+      const answer = await whileProgressing(open.stream, stallMs, signal =>
+        open.channel.request(header, encodeBundleMessage({ ...request, pass }), { signal })
       )
       if (answer.byteLength > 0) return answer
     } catch (thrown) {
       if (!(thrown instanceof CallError)) throw thrown
-      // The peer was too slow or busy, or has disconnected. Other peers will send the chunk.
+      // The peer was too slow or busy, or has disconnected. Other peers will send its chunks.
+      this.close()
     }
     return undefined
   }

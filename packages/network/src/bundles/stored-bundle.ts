@@ -1,7 +1,9 @@
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { unlessMissing, type Manifest, type ManifestFile } from '@instar/core'
-import { firstFlaw, firstFlawOfProgram, sha256, type VerifiedFiles } from './bundle-folder.js'
+import { chunksOf, createTurns, firstFlaw, firstFlawOfProgram, sha256, type VerifiedFiles } from './bundle-folder.js'
+import { Deltas, type HeldBundle } from './deltas.js'
+import { unshareFiles } from './lay-out-files.js'
 
 interface Listing {
   readonly manifest: Manifest
@@ -14,6 +16,9 @@ export class StoredBundle {
   readonly #id: string
   readonly #verified: VerifiedFiles
   #listing: Promise<Listing | undefined> | undefined
+  #held: HeldBundle | undefined
+  #isUnshared = false
+  readonly #inTurn = createTurns()
 
   constructor(directory: string, id: string, verified: VerifiedFiles = new Map()) {
     this.folder = join(directory, id)
@@ -35,6 +40,29 @@ export class StoredBundle {
 
   async file(path: string): Promise<ManifestFile | undefined> {
     return (await this.#list())?.files.get(path)
+  }
+
+  async held(): Promise<HeldBundle | undefined> {
+    const manifest = (await this.#list())?.manifest
+    if (manifest === undefined || this.#held !== undefined) return this.#held
+    const { folder } = this
+    const chunks = manifest.files.flatMap(chunksOf)
+    return (this.#held = {
+      bundle: this.#id,
+      folder,
+      chunks,
+      deltas: new Deltas(folder),
+      holds: chunk => chunk < chunks.length
+    })
+  }
+
+  /** Ends the sharing of files with other bundles. Only the first call does any work. */
+  unshare(): Promise<void> {
+    return this.#inTurn(async () => {
+      const manifest = (await this.#list())?.manifest
+      if (manifest !== undefined && !this.#isUnshared) await unshareFiles(this.folder, manifest)
+      this.#isUnshared = true
+    })
   }
 
   /** Describes the first defect in the bundle's files. A program's file is hashed again only if the file system reports a change. */

@@ -149,7 +149,7 @@ export const syncLimits = limits({
 export const bundleLimits = limits({
   /** The maximum number of bundle streams per peer. Each download uses one stream. Above the limit, the peer's oldest stream is closed. */
   streamsPerPeerMax: 4,
-  /** The maximum number of bundle chunks served concurrently: per peer, and in total. Further requests are answered with `Busy`. */
+  /** The maximum number of requests for bundles that are served concurrently: per peer, and in total. Further requests are answered with `Busy`. */
   servingPerPeerMax: 8,
   servingMax: 64,
   /**
@@ -158,6 +158,10 @@ export const bundleLimits = limits({
    */
   waitingBytesPerPeerMax: 8 * mebibyte,
   waitingBytesMax: 64 * mebibyte,
+  /** The maximum size of a piece of a bundle: as it travels, unpacked, and the part of an older bundle that a delta may use. */
+  pieceBytesMax: mebibyte,
+  unpackedBytesMax: 8 * mebibyte,
+  dictionaryBytesMax: 20 * mebibyte,
   /** If a peer sends wrong bytes, no bundles are requested from it for this long. */
   liarMs: 10 * 60_000
 })

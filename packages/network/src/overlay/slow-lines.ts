@@ -9,6 +9,27 @@ const portionMs = 1000
 const portionBytes = { min: 4 * 1024, first: 32 * 1024, max: 16 * 1024 * 1024 }
 const roundTripMsMax = 60_000
 
+/** An operator's limit on the rate of several transfers together. */
+export class RateLimit {
+  readonly bytesPerMs: number
+  #freeAtMs = 0
+
+  constructor(mbits: number) {
+    this.bytesPerMs = mbits * 125
+  }
+
+  /** Books bytes, and returns how many milliseconds they must wait for those booked earlier. A negative number corrects a booking. */
+  reserve(bytes: number): number {
+    const nowMs = performance.now()
+    const waitMs = Math.max(0, this.#freeAtMs - nowMs)
+    this.#freeAtMs = nowMs + waitMs + bytes / this.bytesPerMs
+    return waitMs
+  }
+}
+
+/** Under a rate limit, the streams take turns of this length. */
+const turnMs = 50
+
 /** A transport for large transfers that leaves room for the other streams of its connection. The receiver needs nothing special. */
 export class BulkTransport extends Libp2pTransport {
   readonly #connection: Connection
@@ -18,11 +39,16 @@ export class BulkTransport extends Libp2pTransport {
   /** The bytes of the current portion that are not sent yet. */
   #left = portionBytes.first
   #isStreamFull = false
+  readonly #rate: RateLimit | undefined
+  /** The bytes that the rate limit has granted, and that are not sent yet. */
+  #granted = 0
+  #turn: NodeJS.Timeout | undefined
   /** The shortest round trip so far. Smaller portions would not shorten it. */
   #delayMs = portionMs
 
-  constructor(stream: Stream, connection: Connection) {
+  constructor(stream: Stream, connection: Connection, rate?: RateLimit) {
     super(stream)
+    this.#rate = rate
     this.#connection = connection
   }
 
@@ -30,7 +56,10 @@ export class BulkTransport extends Libp2pTransport {
     this.#events = events
     super.listen({
       data: chunk => events.data(chunk),
-      end: error => events.end(error),
+      end: error => {
+        this.#queue.length = 0
+        events.end(error)
+      },
       drain: () => {
         this.#isStreamFull = false
         if (this.#flush()) events.drain()
@@ -51,15 +80,32 @@ export class BulkTransport extends Libp2pTransport {
   /** Sends as much as the portion allows. Returns whether the transport takes more. */
   #flush(): boolean {
     while (this.#left > 0 && !this.#isStreamFull) {
-      const piece = this.#queue.shift()
+      const [piece] = this.#queue
       if (piece === undefined) return true
-      const part = piece.subarray(0, this.#left)
-      if (part.length < piece.length) this.#queue.unshift(piece.subarray(part.length))
+      if (this.#granted === 0 && !this.#askForTurn(piece.length)) return false
+      const part = piece.subarray(0, Math.min(this.#left, this.#granted))
+      if (part.length < piece.length) this.#queue[0] = piece.subarray(part.length)
+      else this.#queue.shift()
+      this.#granted -= part.length
       this.#left -= part.length
       this.#isStreamFull = !super.send([part])
       if (this.#left === 0) void this.#awaitArrival()
     }
     return false
+  }
+
+  /** Returns whether bytes are granted now. If not, sending continues when they are. */
+  #askForTurn(wanted: number): boolean {
+    if (this.#rate === undefined) this.#granted = Infinity
+    else if (this.#turn === undefined) {
+      const bytes = Math.ceil(Math.min(wanted + 1, this.#rate.bytesPerMs * turnMs))
+      this.#turn = setTimeout(() => {
+        this.#turn = undefined
+        this.#granted = bytes
+        if (this.#queue.length > 0 && this.#flush()) this.#events?.drain()
+      }, this.#rate.reserve(bytes)).unref()
+    }
+    return this.#granted > 0
   }
 
   async #awaitArrival(): Promise<void> {

@@ -1,27 +1,28 @@
 import { createHash, randomBytes } from 'node:crypto'
-import { mkdtemp, rm } from 'node:fs/promises'
+import { appendFile, mkdtemp, rm, truncate, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { chunkBytes, encodeManifest } from '@instar/core'
-import { connectionParts, Channel, Libp2pTransport, type CallHandler } from '@instar/rpc'
+import { connectionParts, Channel, Libp2pTransport } from '@instar/rpc'
 import { identify } from '@libp2p/identify'
 import { createLibp2p, type Libp2p } from 'libp2p'
 import { afterEach, describe, expect, it } from 'vitest'
 import { pino } from 'pino'
 import { Refusals } from '../../src/overlay/refusals.js'
-import {
-  BundleExchange,
-  type BundleExchangeInit,
-  type FetchLimits,
-  type FetchProgress
-} from '../../src/bundles/bundle-exchange.js'
-import { bundleProtocol } from '../../src/bundles/bundle-server.js'
+import { BundleExchange, type BundleExchangeInit } from '../../src/bundles/bundle-exchange.js'
+import { bundleProtocol, encodeBundleMessage, requestSchema } from '../../src/bundles/bundle-messages.js'
+import type { FetchLimits } from '../../src/bundles/download.js'
+import { compress, decodeBundleMessage, toRuns } from '../../src/bundles/piece.js'
 import { BundleStore, manifestPartBytes } from '../../src/bundles/bundle-store.js'
 
 const cleanUp: (() => Promise<void>)[] = []
 afterEach(async () => {
   for (const clean of cleanUp.splice(0).reverse()) await clean()
 })
+
+/** The bytes of all answers so far. */
+let wireBytes = 0
+const open = { isAdmitted: () => true, mayDownload: () => true, isPublished: () => true }
 
 type Streams = ConstructorParameters<typeof BundleExchange>[0]['overlay']
 
@@ -58,16 +59,18 @@ async function network(count: number): Promise<Peer[]> {
           options
         )
       },
-      openStream(peer, protocol, options) {
+      async openStream(peer, protocol, options) {
         const to = nodes.find(each => each.peerId.toString() === peer)
         if (to === undefined) throw new Error('no such peer')
-        return node.dialProtocol(to.getMultiaddrs(), protocol, options ?? {})
+        const stream = await node.dialProtocol(to.getMultiaddrs(), protocol, options ?? {})
+        stream.addEventListener('message', ({ data }) => (wireBytes += data.byteLength))
+        return stream
       }
     }
   }))
 }
 
-const quick: Partial<FetchLimits> = { stallMs: 1_000, slowMs: 200, backoffMs: [10, 50] }
+const quick: Partial<FetchLimits> = { stallMs: 5_000, slowMs: 200, backoffMs: [10, 50] }
 
 async function member(
   peer: Peer,
@@ -77,7 +80,7 @@ async function member(
   const folder = directory ?? (await temporary())
   const store = new BundleStore({ directory: folder })
   await store.start()
-  const exchange = new BundleExchange({ store, overlay: peer.streams, limits: quick, ...more })
+  const exchange = new BundleExchange({ ...open, store, overlay: peer.streams, limits: quick, ...more })
   await exchange.start()
   cleanUp.push(() => exchange.stop())
   return { store, exchange }
@@ -89,11 +92,43 @@ async function temporary(): Promise<string> {
   return folder
 }
 
-/** Lets a peer answer bundle requests with the given handler. */
-async function impostor(peer: Peer, onCall: CallHandler): Promise<void> {
+/** Lets a peer offer the first wanted chunk, and send what `chunkOf` returns. Returns the requests that it has got. */
+async function impostor(
+  peer: Peer,
+  chunkOf: (number: number) => Promise<Uint8Array | undefined>,
+  manifest = manifestBytes
+) {
+  const asked: string[] = []
+  const onCall = async (_header: unknown, body: Uint8Array): Promise<Uint8Array> => {
+    const request = decodeBundleMessage(requestSchema, body)!
+    asked.push(request.ask)
+    if (!('chunks' in request)) return compress(manifest)
+    const header = encodeBundleMessage({ chunks: toRuns(request.chunks.slice(0, 1)), bytes: 1 })
+    if (request.ask === 'offer') return header
+    const chunk = await chunkOf(request.chunks[0]!)
+    return Buffer.concat(chunk === undefined ? [] : [header, Buffer.from('\n'), await compress(chunk)])
+  }
   await peer.streams.handle(bundleProtocol, stream => {
     new Channel({ transport: new Libp2pTransport(stream), onCall })
   })
+  return asked
+}
+
+/** Fetches a bundle, and returns the bytes on the wire. */
+async function fetchFrom({ exchange }: { exchange: BundleExchange }, id: string, ...peers: Peer[]): Promise<number> {
+  const before = wireBytes
+  await exchange.fetch(id, { providers: () => peers.map(each => each.id), signal: AbortSignal.timeout(30_000) })
+  return wireBytes - before
+}
+
+function programOf(contents: Record<string, Uint8Array>): [Uint8Array, Map<string, Uint8Array>] {
+  const listed = Object.entries(contents).map(([path, bytes]) => ({
+    ...{ path, bytes: bytes.length, sha256: digest(bytes) },
+    chunks: Array.from({ length: Math.ceil(bytes.length / chunkBytes) }, (_, i) =>
+      digest(bytes.subarray(i * chunkBytes, (i + 1) * chunkBytes))
+    )
+  }))
+  return [encodeManifest({ format: 2, files: listed }), new Map(Object.entries(contents))]
 }
 
 const digest = (bytes: Uint8Array): string => createHash('sha256').update(bytes).digest('hex')
@@ -105,22 +140,18 @@ const manifestBytes = encodeManifest({
 })
 const bundle = digest(manifestBytes)
 const files = new Map([['a/code.mjs', new Uint8Array(large)]])
-const numberOf = (body: Uint8Array): number => Number(Buffer.from(body).toString().split(' ')[1])
 
 describe('fetching a bundle', () => {
   it('fetches chunks from several peers, and then serves them itself', async () => {
     const [a, b, c, d] = await network(4)
     const from = [await member(a!), await member(b!)]
     for (const { store } of from) await store.put(manifestBytes, files)
-    const progress: FetchProgress[] = []
     const { exchange, store } = await member(c!)
     await exchange.fetch(bundle, {
       providers: () => [a!.id, b!.id],
-      signal: AbortSignal.timeout(10_000),
-      onProgress: each => progress.push(each)
+      signal: AbortSignal.timeout(10_000)
     })
     expect(store.has(bundle)).toBe(true)
-    expect(progress.at(-1)).toMatchObject({ bytes: large.byteLength, bytesTotal: large.byteLength })
     await a!.node.stop()
     await b!.node.stop()
     const late = await member(d!)
@@ -143,58 +174,73 @@ describe('fetching a bundle', () => {
     }
   )
 
-  it('drops a peer that sends a wrong chunk, and fetches the chunk from another peer', async () => {
+  it.each([
+    ['a wrong piece', manifestBytes],
+    ['the manifest of another bundle', encodeManifest({ format: 1, files: [] })]
+  ])('drops a peer that sends %s, and asks it for no other bundle', async (_what, manifest) => {
     const [honest, evil, me] = await network(3)
     const { store: theirs } = await member(honest!)
+    const asked = await impostor(evil!, async () => randomBytes(chunkBytes), manifest)
+    const refusals = new Refusals({ log: pino({ level: 'silent' }) })
+    const liar = Promise.withResolvers<string>()
+    const mine = await member(me!, undefined, { refusals, onLiar: liar.resolve })
+    const fetched = fetchFrom(mine, bundle, evil!, honest!)
+    expect(await liar.promise).toBe(evil!.id)
     await theirs.put(manifestBytes, files)
-    let lies = 0
-    await impostor(evil!, async (header, body) => {
-      if (header.method === 'manifest') return manifestBytes
-      const bytes = new Uint8Array(chunks[numberOf(body)]!)
-      bytes[5]! ^= 1
-      lies++
-      return bytes
-    })
-    const { exchange, store } = await member(me!)
-    const liars: string[] = []
-    await exchange.fetch(bundle, {
-      providers: () => [evil!.id, honest!.id],
-      signal: AbortSignal.timeout(10_000),
-      onLiar: (peer, detail) => liars.push(`${peer} ${detail}`)
-    })
-    expect(liars).toHaveLength(1)
-    expect(liars[0]).toContain(evil!.id)
-    expect(lies).toBeLessThanOrEqual(4)
-    expect(await store.modulePath({ bundle, entry: 'a/code.mjs' })).toContain(bundle)
+    await fetched
+    const before = asked.length
+    await fetchFrom(mine, await theirs.put(...programOf({ other: randomBytes(9) })), evil!, honest!)
+    expect(asked).toHaveLength(before)
+    expect(refusals.all()).toEqual([{ kind: 'bundle', reason: 'Lied', count: 1 }])
   })
 
-  it('refuses the manifest of another bundle', async () => {
-    const [honest, evil, me] = await network(3)
-    await impostor(evil!, async () => encodeManifest({ format: 1, files: [] }))
-    const { store: theirs } = await member(honest!)
-    const { exchange } = await member(me!)
-    const liars: string[] = []
-    let given: Promise<string> | undefined
-    await exchange.fetch(bundle, {
-      providers: () => {
-        if (liars.length > 0) given ??= theirs.put(manifestBytes, files)
-        return [evil!.id, honest!.id]
-      },
-      signal: AbortSignal.timeout(10_000),
-      onLiar: peer => liars.push(peer)
+  it('compresses many small files together', async () => {
+    const [a, b] = await network(2)
+    const shared = randomBytes(2000)
+    const small = Array.from(
+      { length: 500 },
+      (_, i) => [`f${1000 + i}`, Buffer.concat([shared, Buffer.from(`${i}`)])] as const
+    )
+    const id = await (await member(a!)).store.put(...programOf(Object.fromEntries(small)))
+    expect(await fetchFrom(await member(b!), id, a!)).toBeLessThan(100_000)
+  })
+
+  it('gets pieces from peers whose own downloads are not complete', async () => {
+    const [me, ...halves] = await network(3)
+    for (const [i, half] of halves.entries()) {
+      const partial = await (await member(half)).store.openPartial(manifestBytes)
+      for (const ref of partial.chunks) if (ref.chunk % 2 === i) await partial.write(ref, chunks[ref.chunk]!)
+    }
+    expect(await fetchFrom(await member(me!), bundle, ...halves)).toBeLessThan(1.2 * large.length)
+  })
+
+  it('answers only peers that may download, and keeps only published bundles for them', async () => {
+    const [server, stranger, author] = await network(3)
+    const theirs = await member(server!, undefined, {
+      mayDownload: (_peer, pass) => pass === 'right',
+      isPublished: () => false
     })
-    expect(liars).toEqual([evil!.id])
+    expect(await (await member(stranger!)).exchange.copyAt(server!.id, bundle, true)).toBeUndefined()
+    const { exchange } = await member(author!, undefined, { pass: () => 'right' })
+    expect(await exchange.copyAt(server!.id, bundle, true)).toEqual({ complete: false, done: 0 })
+    expect(theirs.exchange.progress().size).toBe(0)
+  })
+
+  it.each(['up', 'down'])('is never faster than the limit %s', async direction => {
+    const [a, b] = await network(2)
+    const limited = { mbits: { [direction]: 20 } }
+    await (await member(a!, undefined, limited)).store.put(manifestBytes, files)
+    const [mine, beganMs] = [await member(b!, undefined, limited), performance.now()]
+    const bytes = await fetchFrom(mine, bundle, a!)
+    // The first piece needs no wait. A slow machine only makes this easier to pass.
+    expect(bytes - 3 * chunkBytes).toBeLessThan(2500 * (performance.now() - beganMs))
   })
 
   it('completes although one peer never sends its chunks', async () => {
     const [honest, slow, me] = await network(3)
     const { store: theirs } = await member(honest!)
     await theirs.put(manifestBytes, files)
-    await impostor(slow!, (header, _body, { signal }) =>
-      header.method === 'manifest'
-        ? Promise.resolve(manifestBytes)
-        : new Promise((_, reject) => signal.addEventListener('abort', () => reject(new Error('given up'))))
-    )
+    await impostor(slow!, () => new Promise(() => undefined))
     const { exchange, store } = await member(me!)
     await exchange.fetch(bundle, { providers: () => [slow!.id, honest!.id], signal: AbortSignal.timeout(10_000) })
     expect(store.has(bundle)).toBe(true)
@@ -202,55 +248,33 @@ describe('fetching a bundle', () => {
 
   it('continues a download after a restart', async () => {
     const [half, honest, me] = await network(3)
-    await impostor(half!, async (header, body) => {
-      if (header.method === 'manifest') return manifestBytes
-      const number = numberOf(body)
-      return number < 10 ? new Uint8Array(chunks[number]!) : new Uint8Array()
-    })
+    await impostor(half!, async number => (number < 10 ? chunks[number] : undefined))
     const directory = await temporary()
     const first = await member(me!, directory)
-    const killed = new AbortController()
-    await expect(
-      first.exchange.fetch(bundle, {
-        providers: () => [half!.id],
-        signal: killed.signal,
-        onProgress: ({ bytes }) => {
-          if (bytes >= 8 * chunkBytes) killed.abort()
-        }
-      })
-    ).rejects.toMatchObject({ code: 'Stopped' })
-    const { store: theirs } = await member(honest!)
-    await theirs.put(manifestBytes, files)
-    // This store is new, and knows only the files on disk, as after a restart.
-    const store = new BundleStore({ directory })
-    await store.start()
-    const exchange = new BundleExchange({ store, overlay: me!.streams, limits: quick })
-    const progress: number[] = []
-    await exchange.fetch(bundle, {
-      providers: () => [honest!.id],
-      signal: AbortSignal.timeout(10_000),
-      onProgress: ({ bytes }) => progress.push(bytes)
-    })
-    expect(progress[0]).toBeGreaterThan(8 * chunkBytes)
-    expect(store.has(bundle)).toBe(true)
+    const stopped = fetchFrom(first, bundle, half!).catch((thrown: unknown) => thrown)
+    await expect
+      .poll(() => first.exchange.progress().get(bundle)?.done, { timeout: 20_000 })
+      .toBeGreaterThan(8 * chunkBytes)
+    await first.exchange.stop()
+    expect(await stopped).toMatchObject({ code: 'Stopped' })
+    await (await member(honest!)).store.put(manifestBytes, files)
+    await me!.node.unhandle(bundleProtocol)
+    expect(await fetchFrom(await member(me!, directory), bundle, honest!)).toBeLessThan(12 * chunkBytes)
   })
 
   it('reports why it waits, and continues when a peer has the bundle', async () => {
     const [honest, me] = await network(2)
     const { store: theirs } = await member(honest!)
     const { exchange, store } = await member(me!)
-    const reasons: string[] = []
-    await exchange.fetch(bundle, {
-      providers: () => (reasons.length === 0 ? [] : [honest!.id]),
-      signal: AbortSignal.timeout(10_000),
-      onProgress: ({ reason }) => {
-        if (reason === undefined) return
-        reasons.push(reason)
-        if (reasons.length === 2) void theirs.put(manifestBytes, files)
-      }
-    })
-    expect(reasons[0]).toMatch(/waits for a connection to an admitted peer/)
-    expect(reasons[1]).toMatch(/none of the 1 peers/)
+    const known: string[] = []
+    const fetched = exchange.fetch(bundle, { providers: () => known, signal: AbortSignal.timeout(20_000) })
+    const reason = () => exchange.progress().get(bundle)?.reason
+    await expect.poll(reason, { timeout: 10_000 }).toMatch(/waits for a connection to an admitted peer/)
+    expect(exchange.progress().get(bundle)?.isStalled).toBe(false)
+    known.push(honest!.id)
+    await expect.poll(reason, { timeout: 10_000 }).toMatch(/none of the 1 peers/)
+    await theirs.put(manifestBytes, files)
+    await fetched
     expect(store.has(bundle)).toBe(true)
   })
 
@@ -259,7 +283,7 @@ describe('fetching a bundle', () => {
     const { store: theirs } = await member(honest!)
     await theirs.put(manifestBytes, files)
     for (const each of crowd) {
-      await impostor(each, async ({ method }) => (method === 'manifest' ? manifestBytes : new Uint8Array()))
+      await impostor(each, async () => undefined)
     }
     // Each round asks only two peers, and the fixed `random` function makes the fetch try the dishonest peers first.
     const { exchange, store } = await member(me!, undefined, { limits: { ...quick, providersMax: 2 }, random: () => 0 })
@@ -282,34 +306,7 @@ describe('fetching a bundle', () => {
     const { exchange, store } = await member(me!, undefined, { overlay, isAdmitted: peer => peer === honest!.id })
     const strangers = () => Array.from({ length: ++rounds === 1 ? 0 : 6 }, () => `stranger ${invented++}`)
     await exchange.fetch(bundle, { providers: () => [honest!.id, ...strangers()], signal: AbortSignal.timeout(20_000) })
-    expect([store.has(bundle), rounds]).toEqual([true, 2])
-  })
-
-  it('requests no other bundle from a peer that has just sent wrong chunks', async () => {
-    const [honest, evil, me] = await network(3)
-    const { store: theirs } = await member(honest!)
-    await theirs.put(manifestBytes, files)
-    const small = randomBytes(1000)
-    const other = encodeManifest({
-      format: 1,
-      files: [{ path: 'b.mjs', bytes: small.byteLength, sha256: digest(small), chunks: [digest(small)] }]
-    })
-    await theirs.put(other, new Map([['b.mjs', new Uint8Array(small)]]))
-    let asked = 0
-    await impostor(evil!, async ({ method }) => {
-      asked++
-      return method === 'manifest' ? manifestBytes : randomBytes(chunkBytes)
-    })
-    const refusals = new Refusals({ log: pino({ level: 'silent' }) })
-    const { exchange, store } = await member(me!, undefined, { refusals })
-    const providers = () => [evil!.id, honest!.id]
-    await exchange.fetch(bundle, { providers, signal: AbortSignal.timeout(20_000) })
-    const before = asked
-    expect(before).toBeGreaterThan(0)
-    await exchange.fetch(digest(other), { providers, signal: AbortSignal.timeout(20_000) })
-    expect(asked).toBe(before)
-    expect(store.has(digest(other))).toBe(true)
-    expect(refusals.all()).toEqual([{ kind: 'bundle', reason: 'Lied', count: 1 }])
+    expect(store.has(bundle)).toBe(true)
   })
 
   it('serves other peers while one peer requests many chunks and reads none', async () => {
@@ -326,12 +323,57 @@ describe('fetching a bundle', () => {
       stream.pause()
       for (let chunk = 0; chunk < 20; chunk++) {
         const header = { version: 1, className: 'bundle', method: 'chunk', seq: 0, doneBelow: 0, remainingMs: 60_000 }
-        channel.request(header, Buffer.from(`${bundle} ${chunk} a/code.mjs`)).catch(() => undefined)
+        channel
+          .request(header, encodeBundleMessage({ ask: 'piece', bundle, chunks: [[chunk, 1]] }))
+          .catch(() => undefined)
       }
     }
     await expect.poll(() => refusals.all().map(({ reason }) => reason)).toContain('Busy')
     const { exchange, store } = await member(me!)
     await exchange.fetch(bundle, { providers: () => [server!.id], signal: AbortSignal.timeout(20_000) })
     expect(store.has(bundle)).toBe(true)
+  })
+})
+
+describe('a changed file', () => {
+  /** Starts an author with deltas, and two peers that have only the base. The file has a new name, and its content has moved. */
+  async function release(old: Uint8Array) {
+    const peers = await network(3)
+    const [author, second, third] = await Promise.all(peers.map(async peer => ({ ...peer, ...(await member(peer)) })))
+    const [base] = await Promise.all(
+      [author!, second!, third!].map(({ store }) => store.put(...programOf({ 'app-1': old })))
+    )
+    const id = await author!.store.put(...programOf({ 'app-2': Buffer.concat([randomBytes(999), old]) }))
+    await author!.store.makeDeltas(id, base!, AbortSignal.timeout(30_000))
+    return {
+      author: author!,
+      second: second!,
+      third: third!,
+      id,
+      base: base!,
+      delta: join(author!.store.folderOf(id), 'deltas/0')
+    }
+  }
+  type Release = Awaited<ReturnType<typeof release>>
+
+  it('travels as deltas, also from a peer that is not its author', async () => {
+    const { author, second, third, id } = await release(randomBytes(9_000_000))
+    expect(await fetchFrom(second, id, author)).toBeLessThan(50_000)
+    expect(await fetchFrom(third, id, second)).toBeLessThan(50_000)
+  })
+
+  it.each<[string, (release: Release) => Promise<void>]>([
+    ['the delta is missing', ({ delta }) => rm(delta)],
+    ['the delta is damaged', ({ delta }) => truncate(delta, 500)],
+    ['the delta is too large', ({ delta }) => appendFile(delta, Buffer.alloc(2_000_000))],
+    ['the base is missing', ({ second, base }) => second.store.remove(base)],
+    [
+      'the base is damaged',
+      ({ second, base }) => writeFile(join(second.store.folderOf(base), 'files/app-1'), 'damage', { flag: 'r+' })
+    ]
+  ])('travels whole if %s', async (_what, damage) => {
+    const released = await release(randomBytes(600_000))
+    await damage(released)
+    expect(await fetchFrom(released.second, released.id, released.author)).toBeGreaterThan(600_000)
   })
 })

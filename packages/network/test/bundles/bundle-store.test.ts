@@ -60,9 +60,6 @@ describe('the store of bundles', () => {
     const path = await again.modulePath({ bundle: sample.bundle, entry: 'a.mjs' })
     expect(await readFile(path, 'utf8')).toBe('export default 1')
     expect(await again.manifestBytes(sample.bundle)).toEqual(Buffer.from(sample.bytes))
-    expect(await again.readChunk(sample.bundle, 'deep/large.bin', 2)).toHaveLength(7)
-    expect(await again.readChunk(sample.bundle, 'deep/large.bin', 3)).toBeUndefined()
-    expect(await again.readChunk(sample.bundle, '../../secret', 0)).toBeUndefined()
   })
 
   it('continues a download after a restart with only the missing chunks', async () => {

@@ -42,6 +42,14 @@ describe('the files of a program', () => {
     expect(await store.programFolder(id)).toBe(folder)
   })
 
+  it('are stored once while neither version runs', async () => {
+    const idle = await store.put(...second)
+    const third = await store.put(...programOf({ serve: 'two', z: 'new' }))
+    expect((await stat(join(store.folderOf(third), 'files/serve'))).nlink).toBe(2)
+    await writeFile(join(await store.programFolder(third), 'serve'), 'TWO')
+    expect(await readFile(join(await store.programFolder(idle), 'serve'), 'utf8')).toBe('two')
+  })
+
   it('are fetched if the file of the other version is damaged', async () => {
     await writeFile(join(folder, '@lib/a b'), 'LIBRARY')
     expect([...(await store.openPartial(second[0])).missingByFile.keys()]).toEqual(['moved', 'serve'])

@@ -56,7 +56,6 @@ export interface PerformInit {
  */
 export class Performer {
   readonly #init: PerformInit
-  readonly #fetches = new Map<string, FetchProgress>()
   /** The running actions that the core can cancel, by id. */
   readonly #underWay = new Map<number, AbortController>()
   readonly #sandbox = new ScheduleSandbox()
@@ -66,7 +65,7 @@ export class Performer {
   }
 
   get fetches(): ReadonlyMap<string, FetchProgress> {
-    return this.#fetches
+    return this.#init.exchange.progress()
   }
 
   /** Starts an action that the core has decided on. When it is finished, `input` gets its result. */
@@ -132,7 +131,7 @@ export class Performer {
   }
 
   async #fetchBundle(id: number, bundle: string): Promise<void> {
-    const { cleaner, bundles, exchange, providers, searchProviders, signal, log } = this.#init
+    const { cleaner, bundles, exchange, providers, searchProviders, signal } = this.#init
     cleaner.wanted(bundle)
     if (bundles.has(bundle)) {
       this.#done(id, { of: 'fetchBundle', ok: true })
@@ -142,15 +141,11 @@ export class Performer {
       await exchange.fetch(bundle, {
         providers: () => providers(bundle),
         search: searchProviders,
-        signal,
-        onProgress: progress => this.#fetches.set(bundle, progress),
-        onLiar: (peer, detail) => log.warn({ peer, bundle, detail }, 'a peer sent bytes that are not the bundle')
+        signal
       })
       this.#done(id, { of: 'fetchBundle', ok: true })
     } catch (thrown) {
       this.#done(id, { of: 'fetchBundle', ok: false, cause: messageOf(thrown), transient: true })
-    } finally {
-      this.#fetches.delete(bundle)
     }
   }
 

@@ -21,6 +21,7 @@ export function coreConfig(peer: string, config: PeerConfiguration, isFirst: boo
     policy: filePolicy(config.policy),
     holdMs: config.queue.ageMaxMs,
     archive: config.archive,
+    isVisitor: config.isVisitor,
     ...defined({ programs: config.allowPrograms ? { platform: thisPlatform } : undefined })
   }
 }

@@ -1,4 +1,12 @@
-import { defined, floorOf, isAdmittedPeer, readyProbeMethod, type CodeRef, invariant } from '@instar/core'
+import {
+  bundlesOfUpgrade,
+  defined,
+  floorOf,
+  isAdmittedPeer,
+  readyProbeMethod,
+  type CodeRef,
+  invariant
+} from '@instar/core'
 import { isDiskFull, ScratchFolder } from '@instar/disk'
 import {
   askProbe,
@@ -20,6 +28,7 @@ import {
 } from '@instar/host'
 import { BundleExchange, bundleSources } from '@instar/network'
 import { BundleStore } from '@instar/network/store'
+import { isAuthorPass } from '@instar/signer'
 import { Cleaner } from '../storage/cleaner.js'
 import { GarbageCollection } from '../operator/control/collect-garbage.js'
 import { PeerMetrics } from '../operator/metrics/peer-metrics.js'
@@ -47,8 +56,8 @@ export function createObjectParts(foundation: Foundation, network: NetworkParts)
 
 type HostParts = ReturnType<typeof createHostParts>
 
-function createHostParts(foundation: Foundation, { run }: NetworkParts) {
-  const { config, serviceConfig, directory, log, faults, events, refusals, overlay, engine, input } = foundation
+function createHostParts(foundation: Foundation, { run, trust }: NetworkParts) {
+  const { config, serviceConfig, directory, log, faults, events, engine, input } = foundation
   const { paths } = directory
   const { network } = config
 
@@ -61,7 +70,7 @@ function createHostParts(foundation: Foundation, { run }: NetworkParts) {
     }
   })
   const isAdmitted = (peer: string): boolean => isAdmittedPeer(engine.state, peer, readNow())
-  const exchange = new BundleExchange({ store: bundles, overlay, refusals, isAdmitted: isAdmitted })
+  const exchange = createExchange(foundation, trust, { store: bundles, isAdmitted })
   const modulePath = (ref: CodeRef): Promise<string> => bundles.modulePath(ref)
   const stateTables = new StateTables({ directory: paths.state, log, now: monoMs })
   const stateSize = new StateSize({ directory: paths.state, log, now: monoMs })
@@ -155,6 +164,21 @@ function createHostParts(foundation: Foundation, { run }: NetworkParts) {
     ...{ bundles, exchange, modulePath, stateTables, stateSize, scratch },
     ...{ health, faultRecord, hostRecord, launcher, programs, watchdog, outgoing, host, spentHost }
   }
+}
+
+function createExchange(
+  { options, config, log, events, refusals, overlay, engine }: Foundation,
+  trust: NetworkParts['trust'],
+  init: { readonly store: BundleStore; readonly isAdmitted: (peer: string) => boolean }
+): BundleExchange {
+  return new BundleExchange({
+    ...{ ...init, overlay, refusals, mbits: config.bundleMbits, ...options.visitor },
+    mayDownload: (peer, pass) => (pass === undefined ? init.isAdmitted(peer) : isAuthorPass(trust.state(), peer, pass)),
+    isPublished: bundle =>
+      engine.state.trusted.some(({ descriptor }) => descriptor.classes.flatMap(bundlesOfUpgrade).includes(bundle)),
+    onProgress: () => events.emit('statusChanged'),
+    onLiar: (peer, bundle, detail) => log.warn({ peer, bundle, detail }, 'a peer sent bytes that are not the bundle')
+  })
 }
 
 // Call handling

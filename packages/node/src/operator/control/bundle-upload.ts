@@ -1,5 +1,5 @@
-import { chunkBytes, InstarError, parseManifest, type ManifestFile } from '@instar/core'
-import type { BundleStore, PartialBundle } from '@instar/network/store'
+import { chunkBytes, InstarError } from '@instar/core'
+import { chunksOf, sha256, type BundleStore, type ChunkRef, type PartialBundle } from '@instar/network/store'
 import type { BundleState } from '../schema/control-types.js'
 
 const uploadsMax = 16
@@ -20,9 +20,7 @@ export class BundleUpload {
   }
 
   async putManifest(id: string, manifest: Uint8Array): Promise<BundleState> {
-    const read = parseManifest(manifest, id)
-    if (read.verdict !== 'accept')
-      throw new InstarError('BundleInvalid', `This is not the manifest of the bundle: ${read.detail}.`)
+    if (sha256(manifest) !== id) throw new InstarError('BundleInvalid', `This is not the manifest of the bundle ${id}.`)
     if (this.#store.has(id) || this.#uploads.has(id)) return this.#stateOf(id)
     if (this.#uploads.size >= uploadsMax)
       throw new InstarError('BundleInvalid', `${uploadsMax} bundles are being uploaded; finish one of them first.`)
@@ -32,14 +30,28 @@ export class BundleUpload {
     return this.#stateOf(id)
   }
 
-  async putFile(id: string, path: string, bytes: AsyncIterable<Uint8Array>): Promise<BundleState> {
+  putFile(id: string, path: string, bytes: AsyncIterable<Uint8Array>): Promise<BundleState> {
+    return this.#put(id, bytes, upload => {
+      const file = upload.file(path)
+      if (file !== undefined) return chunksOf(file)
+      throw new InstarError('BundleInvalid', `The manifest names no file ${path}.`)
+    })
+  }
+
+  putFiles(id: string, bytes: AsyncIterable<Uint8Array>): Promise<BundleState> {
+    return this.#put(id, bytes, upload => upload.chunks)
+  }
+
+  async #put(
+    id: string,
+    bytes: AsyncIterable<Uint8Array>,
+    refsOf: (upload: PartialBundle) => readonly ChunkRef[]
+  ): Promise<BundleState> {
     if (this.#store.has(id)) return this.#stateOf(id)
     const upload = this.#uploads.get(id)
     if (upload === undefined)
       throw new InstarError('BundleInvalid', `Upload the manifest of bundle ${id} before its files.`)
-    const file = upload.file(path)
-    if (file === undefined) throw new InstarError('BundleInvalid', `The manifest names no file ${path}.`)
-    await writeChunks(upload, file, bytes)
+    await writeChunks(upload, refsOf(upload), bytes)
     await this.#finishWhenWhole(id, upload)
     return this.#stateOf(id, namedPerFileMax)
   }
@@ -57,39 +69,33 @@ export class BundleUpload {
   }
 }
 
-/** Writes a file in parts (chunks) while it arrives. Keeps at most one part in memory. */
-async function writeChunks(upload: PartialBundle, file: ManifestFile, bytes: AsyncIterable<Uint8Array>): Promise<void> {
-  const missing = upload.missingByFile.get(file.path)
-  let index = 0
-  for await (const chunk of toChunks(bytes, file)) {
-    const place = missing?.get(index)
-    if (place !== undefined && !(await upload.write(place, chunk))) throw wrongFile(file, `chunk ${index} differs`)
-    index++
-  }
-  // The file is truncated: the chunks received were valid, but the manifest lists more (R19).
-  if (index < file.chunks.length) throw wrongFile(file, 'it is shorter than in the manifest')
-}
-
-async function* toChunks(bytes: AsyncIterable<Uint8Array>, file: ManifestFile): AsyncGenerator<Uint8Array> {
-  const chunk = Buffer.alloc(Math.min(chunkBytes, file.bytes))
-  let filled = 0
-  let total = 0
+/** Writes these chunks while their bytes arrive. Keeps at most one chunk in memory. */
+async function writeChunks(
+  upload: PartialBundle,
+  refs: readonly ChunkRef[],
+  bytes: AsyncIterable<Uint8Array>
+): Promise<void> {
+  const chunk = Buffer.alloc(chunkBytes)
+  let [index, filled] = [0, 0]
   for await (let part of bytes) {
-    total += part.byteLength
-    if (total > file.bytes) throw wrongFile(file, 'it is longer than in the manifest')
     while (part.byteLength > 0) {
-      const taken = Math.min(part.byteLength, chunk.byteLength - filled)
+      const ref = refs[index]
+      const taken = Math.min(part.byteLength, (ref?.bytes ?? 0) - filled)
+      if (ref === undefined || (index === refs.length - 1 && taken < part.byteLength))
+        throw wrongFile(refs.at(-1), 'it is longer than in the manifest')
       chunk.set(part.subarray(0, taken), filled)
       filled += taken
       part = part.subarray(taken)
-      if (filled < chunk.byteLength) continue
-      yield new Uint8Array(chunk)
+      if (filled < ref.bytes) continue
+      if (!(await upload.write(ref, chunk.subarray(0, filled)))) throw wrongFile(ref, `chunk ${ref.chunk} differs`)
       filled = 0
+      index++
     }
   }
-  if (filled > 0) yield new Uint8Array(chunk.subarray(0, filled))
+  if (index < refs.length) throw wrongFile(refs[index], 'it is shorter than in the manifest')
 }
 
-function wrongFile(file: ManifestFile, flaw: string): InstarError {
-  return new InstarError('BundleInvalid', `The file ${file.path} does not match the manifest: ${flaw}.`)
+function wrongFile(ref: ChunkRef | undefined, flaw: string): InstarError {
+  const file = ref === undefined ? 'An empty file' : `The file ${ref.path}`
+  return new InstarError('BundleInvalid', `${file} does not match the manifest: ${flaw}.`)
 }

@@ -1,6 +1,7 @@
-import { encodeTicket } from '@instar/core'
+import { downloadWords, encodeTicket } from '@instar/core'
 import type { FaultRecord } from '@instar/host'
 import {
+  type BundleExchange,
   type AdmissionService,
   toAdmission,
   type Announcements,
@@ -29,6 +30,7 @@ import { toShownTimer } from '../status/timer-status.js'
 import { BundleUpload } from './bundle-upload.js'
 import { announcementsToCarry, submitAnnouncements } from './carried-announcements.js'
 import type {
+  BundleCopy,
   BundleState,
   CallAnswer,
   CallRequest,
@@ -70,6 +72,7 @@ export interface PeerControllerInit extends ConfigControlInit {
   readonly sync: Sync
   readonly rpc: Rpc
   readonly bundles: BundleStore
+  readonly exchange: BundleExchange
   readonly stateRehearsals: StateRehearsals
   readonly garbage: GarbageCollection
   readonly faultRecord: FaultRecord
@@ -133,6 +136,8 @@ export class PeerController {
     const { engine, faultRecord, admission } = this.#init
     const now = readNow()
     const why = whyOf(engine.state, now, faultRecord.list(), admission.ownAdmission(), { peer, limit })
+    for (const each of why.self ? this.#init.exchange.progress().values() : [])
+      why.summary += ` It is ${downloadWords(each)}${each.reason === undefined ? '' : `, but ${each.reason}`}.`
     const { output } = faultRecord
     return why.self && output !== undefined && output.version >= engine.state.running ? { ...why, output } : why
   }
@@ -310,6 +315,35 @@ export class PeerController {
    */
   putFile(id: string, path: string, bytes: AsyncIterable<Uint8Array>): Promise<BundleState> {
     return this.#upload.putFile(id, path, bytes)
+  }
+
+  /** Like {@link putFile}, for all files in the order of the manifest. */
+  putFiles(id: string, bytes: AsyncIterable<Uint8Array>): Promise<BundleState> {
+    return this.#upload.putFiles(id, bytes)
+  }
+
+  /** Makes the deltas from `base` to a bundle, if this peer has both. Returns their size in bytes. */
+  makeDeltas(id: string, base: string, signal: AbortSignal): Promise<number> {
+    return this.#init.bundles.makeDeltas(id, base, signal)
+  }
+
+  /**
+   * Asks the connected members how much of a bundle they have, until one has all. `keeper` also downloads it. If that is this peer, the
+   * result has only this peer's copy.
+   */
+  async copies(id: string, keeper: string | undefined): Promise<BundleCopy[]> {
+    const { overlay, exchange } = this.#init
+    const members = overlay.admittedNeighbours()
+    if (keeper === overlay.peerId) return [{ peer: keeper, ...exchange.keep(id, members) }]
+    const copies: BundleCopy[] = []
+    const found = Promise.withResolvers<undefined>()
+    const asked = members.map(async peer => {
+      const copy = await exchange.copyAt(peer, id, peer === keeper)
+      if (copy !== undefined) copies.push({ peer, ...copy })
+      if (copy?.complete === true) found.resolve(undefined)
+    })
+    await Promise.race([found.promise, Promise.all(asked)])
+    return copies
   }
 
   /** Returns the text to show for each known peer, by its id. */

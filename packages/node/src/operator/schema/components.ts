@@ -42,6 +42,8 @@ export const components = {
   CertificateAnswer: requests.certificateAnswerSchema,
   TrustDocuments: requests.trustDocumentsSchema,
   CaughtUp: requests.caughtUpSchema,
+  BundleCopies: requests.bundleCopiesSchema,
+  Deltas: requests.deltasSchema,
   BundleState: requests.bundleStateSchema,
   CallRequest: requests.callRequestSchema,
   CallAnswer: requests.callAnswerSchema,

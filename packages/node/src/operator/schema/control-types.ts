@@ -42,6 +42,8 @@ export interface TrustDocuments {
 export type CertificateAnswer = Component<'CertificateAnswer'>
 
 export type BundleState = Component<'BundleState'>
+/** How much of a bundle one peer has. */
+export type BundleCopy = Component<'BundleCopies'>['copies'][number]
 
 export interface CallRequest {
   /** The peer to call. Default: any reachable peer that runs `class`. If `class` is omitted too, this peer is called. */

@@ -149,6 +149,22 @@ export const bundleStateSchema = z.object({
     .describe('Paths of missing files. If this is empty and `complete` is false, the manifest is missing.')
 })
 
+export const deltasSchema = z.object({ bytes: z.number().describe('The size of all deltas of the bundle.') })
+
+export const bundleCopiesSchema = z.object({
+  copies: z.array(
+    z.object({
+      peer: z.string(),
+      complete: z.boolean(),
+      done: z.number().describe('The bytes of files that a running download has stored.'),
+      total: z.number().optional(),
+      bytesPerSecond: z.number().optional().describe('Present while a download runs.'),
+      leftMs: z.number().optional(),
+      reason: z.string().optional().describe('Why the download does not advance.')
+    })
+  )
+})
+
 export const callRequestSchema = z.object({
   peer: z.string().min(1).optional(),
   class: z.string().min(1).optional(),

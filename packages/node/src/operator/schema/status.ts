@@ -59,6 +59,7 @@ const versionStatusSchema = z.object({
       done: z.number().optional(),
       total: z.number().optional(),
       bytes: z.number().optional().describe('Bytes of the finished entries.'),
+      bytesPerSecond: z.number().optional().describe('The compressed bytes that a download receives per second.'),
       share: z.number().min(0).max(1).optional().describe('The finished share, estimated from sizes on disk.'),
       leftMs: z.number().optional().describe('The remaining time, estimated from the speed so far.')
     })

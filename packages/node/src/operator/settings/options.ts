@@ -47,6 +47,10 @@ export interface PeerOptions {
   readonly announce?: readonly string[]
   /** Limits for relaying, which only a publicly reachable peer does. They replace the saved limits. `false` turns relaying off. */
   readonly relay?: RelaySettings
+  /** Limits for sending and fetching bundles, in megabits per second. They replace the saved limits. Default: none. */
+  readonly bundleMbits?: BundleMbits
+  /** Makes this an author's temporary peer, which runs no service. `pass` returns the author's pass as soon as it is signed. */
+  readonly visitor?: { readonly pass: () => string | undefined }
   /** Whether to ask the router for a forwarded port with UPnP. Default: false. */
   readonly upnp?: boolean
   /** Whether to find peers in the local network with multicast DNS. Default: false. */
@@ -107,6 +111,10 @@ const relaySchema = z.union([
 
 type RelaySettings = z.infer<typeof relaySchema>
 
+const bundleMbitsSchema = z.partialRecord(z.enum(['up', 'down']), z.number().min(0.1))
+
+type BundleMbits = z.infer<typeof bundleMbitsSchema>
+
 const milliseconds = z.int().min(0)
 
 /** The content of `config.json`, where the peer saves its options at each start. All fields are optional. */
@@ -145,6 +153,7 @@ const configSchema = z.strictObject({
   policy: policyFileSchema.optional(),
   /** Whether to keep all bundles for ever, so that peers with very old versions can still fetch them (§14). */
   archive: z.boolean().optional(),
+  bundleMbits: bundleMbitsSchema.optional(),
   confineHosts: z.boolean().optional(),
   public: z.boolean().optional(),
   allowPrograms: z.boolean().optional(),
@@ -171,6 +180,8 @@ export interface PeerConfiguration {
   readonly queue: HoldLimits
   readonly policy: z.output<typeof policyFileSchema>
   readonly archive: boolean
+  readonly bundleMbits: BundleMbits
+  readonly isVisitor: boolean
   readonly confineHosts: boolean
   readonly allowPrograms: boolean
   readonly public: boolean
@@ -244,7 +255,7 @@ export async function settleConfig(options: PeerOptions, seed: string | undefine
     bootstrap: [...bootstrap],
     ...defined({ programLimits: mergeLimits(stored?.programLimits, options.programLimits) }),
     ...defined({ allowPrograms: options.allowPrograms, public: options.public }),
-    ...defined({ relay: options.relay, upnp: options.upnp, mdns: options.mdns }),
+    ...defined({ relay: options.relay, upnp: options.upnp, mdns: options.mdns, bundleMbits: options.bundleMbits }),
     ...defined({ confineHosts: options.confineHosts, metrics: metrics === false ? undefined : metrics })
   }
   if (next.confineHosts === true && !canLockHosts(process.versions.node)) {
@@ -269,6 +280,7 @@ export async function settleConfig(options: PeerOptions, seed: string | undefine
     invitation: invited?.bearer,
     policy: next.policy ?? {},
     archive: next.archive ?? false,
+    ...{ bundleMbits: next.bundleMbits ?? {}, isVisitor: options.visitor !== undefined },
     confineHosts: next.confineHosts ?? false,
     programLimits: next.programLimits ?? {},
     allowPrograms: next.allowPrograms ?? false,

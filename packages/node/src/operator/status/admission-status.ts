@@ -86,7 +86,7 @@ export function admissionProblems(status: AdmissionStatus, state: Readonly<PeerS
     ]
   if (!admitted)
     return [
-      `This peer is not admitted (${reason}): other peers refuse its calls and ignore its announcements until ${remedyOf(status, state)}.`
+      `This peer is not admitted (${reason}): other peers send it no code, refuse its calls and ignore its announcements until ${remedyOf(status, state)}.`
     ]
   const missing = state.config.groups.filter(group => certificate?.groups.includes(group) === false)
   const groups =

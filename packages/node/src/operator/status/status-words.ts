@@ -1,6 +1,6 @@
 // The phrases for parts of a status. The command line prints them, and the dashboard gets them through the control API.
 import {
-  durationWords,
+  downloadWords, durationWords,
   entryOf,
   phaseWords,
   shortPeer,
@@ -46,6 +46,7 @@ export function supersededWords(log: VersionLog, version: number): string | unde
 function progressWords(progress: VersionStatus['progress']): string | undefined {
   if (progress?.done === undefined) return progress?.stage
   const { stage, done, total, bytes, share, leftMs } = progress
+  if (stage === 'downloading') return downloadWords(progress)
   if (stage === 'copying') return `${stage}, ${sizeWords(done)} so far`
   if (total !== undefined) return `${stage} ${done}/${total}`
   return [

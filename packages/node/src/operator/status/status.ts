@@ -187,13 +187,17 @@ function progressShown(
   { version, phase }: VersionProgress,
   from: StatusSources
 ): VersionStatus['progress'] {
-  if (phase === 'fetching') {
-    const bundle = entryOf(state.log, version)
-      .descriptor.classes.flatMap(bundlesOfUpgrade)
-      .find(id => from.fetches.has(id))
-    const fetch = bundle === undefined ? undefined : from.fetches.get(bundle)
-    if (fetch === undefined) return undefined
-    return { stage: 'bytes', done: fetch.bytes, ...defined({ total: fetch.bytesTotal }) }
+  // A peer that has just joined downloads the version that it runs.
+  const [fetch] = (
+    from.fetches.size === 0 || (phase !== 'fetching' && version !== state.running)
+      ? []
+      : entryOf(state.log, version).descriptor.classes
+  )
+    .flatMap(bundlesOfUpgrade)
+    .flatMap(id => from.fetches.get(id) ?? [])
+  if (fetch !== undefined) {
+    const { done, total, bytesPerSecond, leftMs } = fetch
+    return { stage: 'downloading', done, ...defined({ total, bytesPerSecond, leftMs }) }
   }
   if (phase === 'introducing' && state.lineage !== undefined) {
     const { revision } = classAt(state.log, state.lineage, version)
@@ -251,7 +255,7 @@ function problemsOf(state: Readonly<PeerState>, from: StatusSources): string[] {
   } else if (host.status === 'down' && host.lastError !== undefined)
     problems.push(`The host process is not running: ${host.lastError}`)
   for (const [bundle, fetch] of from.fetches) {
-    if (fetch.reason !== undefined) problems.push(`Bundle ${bundle.slice(0, 12)}… is not here yet: ${fetch.reason}`)
+    if (fetch.isStalled) problems.push(`Bundle ${bundle.slice(0, 12)}… is not here yet: ${fetch.reason}`)
   }
   for (const { version, phase, cause, lack, trial, attempt, reason, leftOut } of state.versions.values()) {
     if (version > state.running && leftOut === 'untilUpgrade')

@@ -61,7 +61,7 @@ function whyHere(state: Readonly<PeerState>, now: Now, faults: readonly Fault[],
     .map(progress => reasonHere(state, progress, now, limit))
   const stranger =
     own.by === 'nothing' && !isNewcomer(state)
-      ? ` It is not admitted (${own.reason}), so other peers ignore its announcements.`
+      ? ` It is not admitted (${own.reason}), so other peers ignore its announcements. They send it no code.`
       : ''
   const summary = `${summaryHere(state, versions)}${stranger}`
   const facades = facadesHere(state)

@@ -78,6 +78,9 @@ const good: Record<string, [path: string, body: unknown, asked: string]> = {
   submitCertificate: ['/v1/certificates', { certificate: 'AQID' }, 'submitCertificate 3'],
   bundle: [`/v1/bundles/${someBundle}`, undefined, 'bundle bbbb'],
   putManifest: [`/v1/bundles/${someBundle}/manifest`, new Uint8Array(7), 'putManifest 7 bytes'],
+  putFiles: [`/v1/bundles/${someBundle}/files`, new Uint8Array(600_000), 'putFiles 600000 bytes'],
+  makeDeltas: [`/v1/bundles/${someBundle}/deltas?base=${someBundle}`, undefined, 'makeDeltas bbbb'],
+  copies: [`/v1/bundles/${someBundle}/copies?keeper=two`, undefined, 'copies two'],
   putFile: [`/v1/bundles/${someBundle}/file?path=lib/a.js`, new Uint8Array(600_000), 'putFile lib/a.js 600000 bytes']
 }
 

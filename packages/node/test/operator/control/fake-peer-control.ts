@@ -1,3 +1,4 @@
+import { buffer } from 'node:stream/consumers'
 import { setImmediate } from 'node:timers/promises'
 import type { BundleState } from '../../../src/operator/schema/control-types.js'
 import type { RehearsalReport } from '../../../src/engine/state-rehearsals.js'
@@ -276,6 +277,18 @@ export function createFakePeerControl(): FakePeerControl {
       for await (const part of bytes) count += part.byteLength
       note(`putFile ${path} ${count} bytes`)
       return state([])
+    },
+    async putFiles(_id, bytes) {
+      note(`putFiles ${(await buffer(bytes)).byteLength} bytes`)
+      return state([])
+    },
+    async makeDeltas(_id, base) {
+      note(`makeDeltas ${base.slice(0, 4)}`)
+      return 7
+    },
+    async copies(_id, keeper) {
+      note(`copies ${keeper}`)
+      return [{ peer: 'two', complete: false, done: 1, total: 2 }]
     },
     names() {
       note('names')

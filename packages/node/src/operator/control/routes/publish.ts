@@ -93,6 +93,39 @@ export const publishRoutes: readonly Route[] = [
     body: 'bytes',
     answer: 'BundleState',
     handle: (control, { params, query, body }) => control.putFile(params.id, query.path, body)
+  }),
+  defineRoute({
+    method: 'PUT',
+    path: '/v1/bundles/{id}/files',
+    name: 'putFiles',
+    summary: 'Upload all files of a bundle, one directly after the other, in the order of its manifest.',
+    params: bundleParams,
+    body: 'bytes',
+    answer: 'BundleState',
+    handle: (control, { params, body }) => control.putFiles(params.id, body)
+  }),
+  defineRoute({
+    method: 'POST',
+    path: '/v1/bundles/{id}/deltas',
+    name: 'makeDeltas',
+    summary: 'Make the deltas with which other peers get from the bundle `base` to this one.',
+    params: bundleParams,
+    query: z.object({ base: bundleParams.shape.id }),
+    answer: 'Deltas',
+    handle: async (control, { params, query, signal }) => ({
+      bytes: await control.makeDeltas(params.id, query.base, signal)
+    })
+  }),
+  defineRoute({
+    method: 'POST',
+    path: '/v1/bundles/{id}/copies',
+    name: 'copies',
+    summary:
+      'Ask the connected members how much of a bundle they have. The peer `keeper` downloads it, as long as this request is repeated.',
+    params: bundleParams,
+    query: z.object({ keeper: z.string().max(200).optional() }),
+    answer: 'BundleCopies',
+    handle: async (control, { params, query }) => ({ copies: await control.copies(params.id, query.keeper) })
   })
 ]
 

@@ -1,0 +1,47 @@
+import { execFileSync, spawn, type ChildProcess } from 'node:child_process'
+import { once } from 'node:events'
+import { readFileSync } from 'node:fs'
+
+/** A network namespace with one line to the other machines. */
+export interface Machine {
+  /** The words that run a command on this machine. */
+  readonly enter: readonly string[]
+  /** The bytes on its line so far, with all headers. */
+  traffic(): { readonly received: number; readonly sent: number }
+}
+
+/** Network namespaces on one bridge, with no link to this machine's own network. They need root. */
+export class Lines {
+  readonly #holders: ChildProcess[] = []
+  #bridge: number | undefined
+
+  async addMachine(uplinkMbits?: number): Promise<Machine> {
+    if (this.#bridge === undefined) run((this.#bridge = await this.#namespace()), 'ip link add lan up type bridge')
+    const pid = await this.#namespace()
+    run(this.#bridge, `ip link add to${pid} up master lan type veth peer name wan netns ${pid}`)
+    run(pid, `ip link set lo up; ip link set wan up; ip address add 10.0.0.${this.#holders.length}/24 dev wan`)
+    if (uplinkMbits !== undefined)
+      run(pid, `tc qdisc add dev wan root tbf rate ${uplinkMbits}mbit burst 16k latency 200ms`)
+    const traffic = () => {
+      const counters = /wan: *(.*)/.exec(readFileSync(`/proc/${pid}/net/dev`, 'utf8'))?.[1]?.split(/ +/) ?? []
+      return { received: Number(counters[0]), sent: Number(counters[8]) }
+    }
+    return { enter: ['nsenter', '--net', `--target=${pid}`], traffic }
+  }
+
+  stop(): void {
+    for (const holder of this.#holders) holder.kill()
+  }
+
+  async #namespace(): Promise<number> {
+    const holder = spawn('unshare', ['--net', 'sh', '-c', 'echo; exec cat'])
+    this.#holders.push(holder)
+    await Promise.race([once(holder.stdout, 'data'), once(holder, 'exit')])
+    if (holder.exitCode === null && holder.pid !== undefined) return holder.pid
+    throw new Error("this case needs network namespaces: run it as root, or choose others with --only 'bundle'")
+  }
+}
+
+function run(pid: number, script: string): void {
+  execFileSync('nsenter', ['--net', `--target=${pid}`, 'sh', '-ec', script])
+}

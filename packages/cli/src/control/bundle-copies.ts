@@ -1,0 +1,78 @@
+import { setTimeout as pause } from 'node:timers/promises'
+import { downloadWords, shortPeer } from '@instar/core'
+import type { BundleCopy } from '@instar/node/control'
+import type { Io } from '../io.js'
+import type { ControlClient } from './control-client.js'
+
+const lookEveryMs = 250
+/** A peer gets this long to begin a download, before the next peer is asked. */
+const turnMs = 2000
+const printEveryMs = 3000
+
+/** Lets the local peer download a bundle that it lacks, if a connected member has it. Gives up after `patienceMs` without progress. */
+export async function maybeFetchBundle(
+  client: ControlClient,
+  bundle: string,
+  patienceMs: number,
+  io: Io
+): Promise<void> {
+  if ((await client.bundle(bundle)).complete || !(await client.copies(bundle)).some(each => each.complete)) return
+  const { peer } = await client.status()
+  await followCopies(bundle, () => client.copies(bundle, peer), patienceMs, io)
+}
+
+/**
+ * Waits until a connected member has a bundle. If none downloads it, for example because all run on another platform, asks one after the
+ * other to keep it. Gives up after `patienceMs` without progress, or at once if no member answers.
+ *
+ * @returns the last answers of the members
+ */
+export function handOverBundle(
+  client: ControlClient,
+  bundle: string,
+  patienceMs: number,
+  io: Io
+): Promise<readonly BundleCopy[]> {
+  let keeper: string | undefined
+  let turns = 0
+  let turnBeganMs = performance.now()
+  const look = async (): Promise<readonly BundleCopy[]> => {
+    const copies = await client.copies(bundle, keeper)
+    if (copies.some(isAdvancing)) turnBeganMs = performance.now()
+    else if (performance.now() - turnBeganMs > Math.min(turnMs, patienceMs / 2)) {
+      keeper = copies.map(each => each.peer).sort()[turns++ % copies.length]
+      turnBeganMs = performance.now()
+    }
+    return copies
+  }
+  return followCopies(bundle, look, patienceMs, io)
+}
+
+/** Prints the progress of the most advanced copy until one is complete. */
+async function followCopies(
+  bundle: string,
+  look: () => Promise<readonly BundleCopy[]>,
+  patienceMs: number,
+  io: Io
+): Promise<readonly BundleCopy[]> {
+  let printedMs = performance.now()
+  let last: readonly BundleCopy[] = []
+  // Only the pauses count, because a single look can take long on a slow line.
+  for (let idleMs = 0; idleMs <= patienceMs; idleMs += lookEveryMs) {
+    const copies = await look()
+    if (copies.length > 0) last = copies
+    if (last.length === 0 || copies.some(each => each.complete)) break
+    const [first] = copies.filter(isAdvancing).sort((a, b) => b.done - a.done)
+    if (first !== undefined) idleMs = 0
+    if (first !== undefined && performance.now() - printedMs > printEveryMs) {
+      printedMs = performance.now()
+      io.result({ bundle, ...first }, () => `  ${shortPeer(first.peer)} is ${downloadWords(first)}`)
+    }
+    await pause(lookEveryMs)
+  }
+  return last
+}
+
+function isAdvancing({ bytesPerSecond, reason }: BundleCopy): boolean {
+  return bytesPerSecond !== undefined && reason === undefined
+}

@@ -1,0 +1,94 @@
+import { rmSync } from 'node:fs'
+import { mkdtemp } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { setTimeout as pause } from 'node:timers/promises'
+import { durationWords, encodeTicket, InstarError, parseTicket } from '@instar/core'
+import type { Keystore, TrustState } from '@instar/signer'
+import type { Command } from '../command.js'
+import { withPeer } from '../control/connect.js'
+import { interruptedExitCode } from '../exit-code.js'
+import type { Io } from '../io.js'
+import type { PeerOptions } from '../options/global.js'
+import type { KeystoreOptions } from '../options/keystore.js'
+import { withKeystore, type OpenKeys } from '../trust/keystore.js'
+import { readTrustState } from '../trust/read-trust.js'
+
+export interface TicketOptions {
+  readonly ticket?: string
+}
+
+export function addTicketOption(command: Command): Command {
+  return command.option(
+    '--ticket <ticket>',
+    'work without a local peer, for example in CI: reach the network of this ticket (see instar ticket)'
+  )
+}
+
+/**
+ * Opens the keystore, and runs an operation with the local peer. With a ticket, it uses a visitor: a temporary peer in this process that
+ * runs no service and announces nothing, so it leaves no member behind.
+ *
+ * @throws InstarError BadTicket, Unreachable, KeyNotAuthorized
+ */
+export async function maybeVisit<Options extends KeystoreOptions & TicketOptions & { readonly keys?: string }>(
+  given: Options,
+  io: Io,
+  operation: (options: Options & OpenKeys) => Promise<void>
+): Promise<void> {
+  if (given.ticket === undefined) return operation(await withKeystore(given, io))
+  const { invitation: _, ...ticket } = parseTicket(given.ticket)
+  const { createPeer } = await import('@instar/node')
+  const options = { ...given, data: await mkdtemp(join(tmpdir(), 'instar-visit-')) }
+  const remove = (): void => rmSync(options.data, { recursive: true, force: true, maxRetries: 3 })
+  const release = io.onInterrupt(() => {
+    remove()
+    io.exit(interruptedExitCode)
+  })
+  let pass: string | undefined
+  try {
+    const peer = await createPeer({
+      dataDirectory: options.data,
+      ticket: encodeTicket(ticket),
+      name: 'visitor',
+      listen: ['/ip4/127.0.0.1/tcp/0'],
+      relay: false,
+      visitor: { pass: () => pass }
+    })
+    try {
+      await peer.start()
+      const trusted = await awaitMember(options, io)
+      const opened = await withKeystore(options, io)
+      pass = await passFor(peer.peerId, trusted, opened.keystore)
+      await operation(opened)
+    } finally {
+      await Promise.all([peer.stop(), peer.stopped])
+    }
+  } finally {
+    release()
+    remove()
+  }
+}
+
+async function awaitMember(options: PeerOptions, io: Io): Promise<TrustState> {
+  for (const endMs = performance.now() + options.timeout; performance.now() < endMs; await pause(100)) {
+    const trusted = await withPeer(options, io, async client => {
+      if (!(await client.wholeStatus()).peers.some(each => each.admitted && each.connected)) return undefined
+      await client.catchUp()
+      return readTrustState(client)
+    })
+    if (trusted !== undefined) return trusted
+  }
+  throw new InstarError(
+    'Unreachable',
+    `No member at the ticket's addresses answered within ${durationWords(options.timeout)}: check that one is running, or get a new ticket with instar ticket.`
+  )
+}
+
+async function passFor(peer: string, trusted: TrustState, { keys, directory }: Keystore): Promise<string> {
+  const { authorizedKeys, createAuthorPass } = await import('@instar/signer')
+  const authors = authorizedKeys(trusted, 'targets')
+  const signer = keys.find(each => each.signer !== undefined && authors.includes(each.key.keyId))?.signer
+  if (signer !== undefined) return createAuthorPass(signer, trusted.network, peer)
+  throw new InstarError('KeyNotAuthorized', `${directory} has no targets key of the ticket's network: correct --keys.`)
+}

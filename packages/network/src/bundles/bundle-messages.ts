@@ -1,0 +1,60 @@
+import * as z from 'zod'
+import { bundleLimits } from '../overlay/limits.js'
+import { bundleIdSchema, chunkNumbersSchema, messageBytesMax } from './piece.js'
+
+/**
+ * The protocol for fetching bundles. It uses the frames of the rpc package, and its requests are JSON. An empty answer means that the peer
+ * has nothing to give.
+ */
+export const bundleProtocol = '/instar/bundle/2'
+/** The maximum message size in bytes: the largest answer plus its header. */
+export const bundleFrameBytesMax = bundleLimits.pieceBytesMax + messageBytesMax
+
+/** `pass` proves that an author runs the asking peer. A member needs none. */
+const asking = z.object({ bundle: bundleIdSchema, pass: z.string().max(2000).optional() })
+
+export const requestSchema = z.discriminatedUnion('ask', [
+  // The answer is one compressed part of the manifest.
+  asking.extend({ ask: z.literal('manifest'), part: z.int().min(0).max(99) }),
+  // The answer is an `Offer` for some of these chunks.
+  asking.extend({ ask: z.literal('offer'), chunks: chunkNumbersSchema, takesDelta: z.boolean() }),
+  // The answer is a piece with the first of these chunks, and usually with all.
+  asking.extend({ ask: z.literal('piece'), chunks: chunkNumbersSchema }),
+  // The answer is the stored delta that begins with this chunk.
+  asking.extend({ ask: z.literal('delta'), first: z.int().min(0) }),
+  // The answer is a `Copy`. With `keep`, the asked peer downloads the bundle even if it will not run it.
+  asking.extend({ ask: z.literal('copy'), keep: z.boolean() })
+])
+
+/** A request as the asking peer writes it. */
+export type BundleRequest = z.input<typeof requestSchema>
+
+export const offerSchema = z.object({
+  chunks: chunkNumbersSchema,
+  bytes: z.int().min(0).max(bundleLimits.pieceBytesMax),
+  base: bundleIdSchema.optional()
+})
+
+/** The piece that a peer proposes to send next, with its estimated size. Only a delta has a `base`. */
+export type Offer = z.output<typeof offerSchema>
+
+const amount = z.number().min(0)
+
+export const copySchema = z.object({
+  complete: z.boolean(),
+  /** The bytes of the bundle's files that are on disk, and those of all its files. */
+  done: amount,
+  total: amount.optional(),
+  /** The compressed bytes that arrive per second. */
+  bytesPerSecond: amount.optional(),
+  leftMs: amount.optional(),
+  /** Why the download does not advance (R18). */
+  reason: z.string().max(1000).optional()
+})
+
+/** How much of a bundle a peer has. */
+export type Copy = z.output<typeof copySchema>
+
+export function encodeBundleMessage(message: BundleRequest | z.input<typeof offerSchema> | Copy): Uint8Array {
+  return Buffer.from(JSON.stringify(message))
+}

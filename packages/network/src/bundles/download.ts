@@ -1,0 +1,316 @@
+// A download asks several peers at once. It tells each peer which chunks it wants, gets an offer, claims the offered chunks, and fetches
+// them as one piece. A peer that has nothing more to give leaves its place to another one. Each piece is verified and written when it
+// arrives, so this peer can pass it on at once, and a killed download loses only the pieces in transit.
+
+import { setTimeout as wait } from 'node:timers/promises'
+import { defined } from '@instar/core'
+import type { RateLimit } from '../overlay/slow-lines.js'
+import { bytesOf, sha256, type InTurn } from './bundle-folder.js'
+import type { Copy, Offer } from './bundle-messages.js'
+import type { BundleStore } from './bundle-store.js'
+import type { PartialBundle } from './partial-bundle.js'
+import { decodePiece, hasDictionaries, unpackPiece } from './piece.js'
+import type { Provider } from './provider.js'
+import type { ProviderRecord } from './provider-record.js'
+
+export interface FetchOptions {
+  /** Returns the ids of peers that may have the bundle. */
+  readonly providers: () => readonly string[]
+  /** Looks for more peers that may have the bundle. It runs regularly while no data arrives. */
+  readonly search?: () => void
+  readonly signal: AbortSignal
+}
+
+export interface FetchLimits {
+  readonly providersMax: number
+  /** If a peer sends almost nothing for this long, it loses its place. */
+  readonly stallMs: number
+  /** If a peer sends nothing for this long, an idle peer is also asked for its chunks. */
+  readonly slowMs: number
+  readonly backoffMs: readonly [first: number, last: number]
+}
+
+/** The progress of a download. `isStalled` says that no data has arrived for so long that an operator should look. */
+export type FetchProgress = Omit<Copy, 'complete'> & { readonly isStalled: boolean }
+
+export interface DownloadInit {
+  readonly bundle: string
+  readonly store: BundleStore
+  readonly limits: FetchLimits
+  readonly record: ProviderRecord
+  readonly rate: RateLimit | undefined
+  /** All downloads unpack their pieces in turn, which bounds their memory. */
+  readonly inTurn: InTurn
+  readonly connect: (peer: string, onBytes: (bytes: number) => void) => Provider
+  readonly isAdmitted: (peer: string) => boolean
+  readonly onLiar: (peer: string, detail: string) => void
+  readonly onProgress: () => void
+}
+
+/** Chunks that one peer is about to send. */
+interface Claim {
+  readonly provider: Provider
+  readonly chunks: readonly number[]
+  askedMs: number
+}
+
+/** The rate and the remaining time are averages over this period. */
+const averageMs = 60_000
+const idleMs = 50
+
+/** The download of one bundle. */
+export class Download {
+  /** The callers that wait for the bundle. The download uses the providers of all of them. */
+  readonly callers = new Set<FetchOptions>()
+  readonly #init: DownloadInit
+  readonly #ended = new AbortController()
+  readonly #working = new Map<Provider, Promise<void>>()
+  readonly #claims = new Set<Claim>()
+  /** Ordinary pieces wait for these providers until the given time, because a delta from them would be far smaller. */
+  readonly #awaited = new Map<Provider, number>()
+  readonly #liars = new Set<string>()
+  #partial: PartialBundle | undefined
+  /** The peers whose deltas were of no use. */
+  readonly #withoutDeltas = new Set<string>()
+  #receivedBytes = 0
+  #samples: { atMs: number; received: number; missing: number }[] = []
+  #advancedMs = performance.now()
+  #reachedMs = -Infinity
+  #reason: string | undefined
+
+  constructor(init: DownloadInit) {
+    this.#init = init
+  }
+
+  /** Resolves when the bundle is verified and stored. Rejects after {@link stop} or a local error. */
+  async run(): Promise<void> {
+    const { bundle, store, limits, onProgress } = this.#init
+    const { signal } = this.#ended
+    const [firstMs, lastMs] = limits.backoffMs
+    const manifest = await store.partialManifest(bundle)
+    // If the manifest of an interrupted download is damaged, it is fetched again.
+    if (manifest !== undefined && sha256(manifest) === bundle) await this.#open(manifest)
+    for (let backoffMs = firstMs; !signal.aborted && !store.has(bundle);) {
+      const known = [...new Set([...this.callers].flatMap(each => each.providers()))]
+      const beganMs = performance.now()
+      this.#fillPlaces(known)
+      // The loop's condition handles the abort.
+      await wait(backoffMs, undefined, { signal }).catch(() => undefined)
+      const isAdvancing = signal.aborted || this.#claims.size > 0 || this.#advancedMs > beganMs
+      this.#reason = isAdvancing ? undefined : this.#whyIdle(known.length)
+      this.#sample()
+      onProgress()
+      // If all neighbours run on another platform, none of them will ever have this bundle.
+      if (backoffMs === lastMs) for (const each of this.callers) each.search?.()
+      backoffMs = Math.min(2 * backoffMs, isAdvancing ? lastMs / 5 : lastMs)
+    }
+    this.stop()
+    await Promise.all(this.#working.values())
+    if (store.has(bundle)) return
+    if (this.#partial?.missingBytes() !== 0) throw signal.reason
+    await this.#partial.finish()
+  }
+
+  /** Ends all requests. If chunks are missing, {@link run} rejects with the reason. */
+  stop(reason?: unknown): void {
+    this.#ended.abort(reason)
+    for (const provider of this.#working.keys()) provider.close()
+  }
+
+  progress(): FetchProgress {
+    const nowMs = performance.now()
+    const isStalled = this.#reason !== undefined && nowMs - this.#advancedMs > this.#init.limits.stallMs
+    const waiting = { isStalled, ...defined({ reason: this.#reason }) }
+    const [first] = this.#samples
+    if (this.#partial === undefined || first === undefined) return { done: 0, bytesPerSecond: 0, ...waiting }
+    const [total, missing, spanMs] = [this.#partial.bytesTotal, this.#partial.missingBytes(), nowMs - first.atMs + 1]
+    const speed = defined({
+      bytesPerSecond: Math.round((1000 * (this.#receivedBytes - first.received)) / spanMs),
+      leftMs:
+        missing < first.missing ? 1000 * Math.ceil((missing * spanMs) / (first.missing - missing) / 1000) : undefined
+    })
+    return { done: total - missing, total, ...waiting, ...(this.#reason === undefined && speed) }
+  }
+
+  #sample(): void {
+    if (this.#partial === undefined) return
+    const atMs = performance.now()
+    this.#samples = this.#samples.filter(each => this.#reason === undefined && atMs - each.atMs < averageMs)
+    this.#samples.push({ atMs, received: this.#receivedBytes, missing: this.#partial.missingBytes() })
+  }
+
+  #whyIdle(known: number): string {
+    const lied = this.#liars.size === 0 ? '' : `; ${this.#liars.size} sent bytes that do not belong to it`
+    if (known === 0) return `this peer waits for a connection to an admitted peer that has the bundle${lied}`
+    return performance.now() - this.#reachedMs > this.#init.limits.stallMs
+      ? `none of the ${known} peers that may have the bundle can be reached${lied}`
+      : `none of the ${known} peers that were asked sent the complete bundle${lied}`
+  }
+
+  #fillPlaces(known: readonly string[]): void {
+    const { record, limits, connect, isAdmitted } = this.#init
+    const busy = new Set([...this.#working.keys()].map(each => each.peer))
+    const free = known.filter(peer => !busy.has(peer))
+    for (const peer of record.choose(free, limits.providersMax - busy.size, isAdmitted)) {
+      const provider = connect(peer, bytes => (this.#receivedBytes += bytes))
+      const work = this.#use(provider).catch((thrown: unknown) => this.stop(thrown))
+      this.#working.set(provider, work)
+      void work.then(() => {
+        provider.close()
+        if (!provider.hasDelivered) record.gaveNothing(peer)
+        this.#working.delete(provider)
+        this.#awaited.delete(provider)
+      })
+    }
+  }
+
+  /** Fetches from one peer until it has nothing more. Rejects after a local error, which another peer would not cure. */
+  async #use(provider: Provider): Promise<void> {
+    if (!(await provider.reached())) return
+    this.#reachedMs = performance.now()
+    const partial = await this.#fetchManifest(provider)
+    if (partial === undefined) return
+    // One piece travels while the other one is packed or written.
+    await Promise.all(
+      [0, 1].map(() => this.#fetchPieces(provider, partial).catch((thrown: unknown) => this.stop(thrown)))
+    )
+  }
+
+  async #fetchManifest(provider: Provider): Promise<PartialBundle | undefined> {
+    const { bundle, limits } = this.#init
+    // A manifest can be larger than a delta, so one peer at a time sends it.
+    const isTaken = (): boolean => [...this.#claims].some(claim => !isSlow(claim, limits.slowMs / 4))
+    while (this.#partial === undefined && provider.isOpen && isTaken()) await wait(idleMs / 10)
+    if (this.#partial !== undefined) return this.#partial
+    const claim = { provider, chunks: [], askedMs: performance.now() }
+    this.#claims.add(claim)
+    try {
+      const bytes = await provider.manifest(bundle)
+      claim.askedMs = Infinity
+      if (bytes === undefined) return undefined
+      if (sha256(bytes) === bundle) return await this.#open(bytes)
+      this.#dropLiar(provider, 'its manifest does not match the bundle id')
+      return undefined
+    } finally {
+      this.#claims.delete(claim)
+    }
+  }
+
+  async #open(manifest: Uint8Array): Promise<PartialBundle | undefined> {
+    const { store, bundle, limits } = this.#init
+    if (this.#partial !== undefined || store.has(bundle)) return this.#partial
+    this.#partial = await store.openPartial(manifest)
+    for (const provider of this.#working.keys()) this.#awaited.set(provider, performance.now() + limits.slowMs / 4)
+    this.#sample()
+    this.#advance()
+    return this.#partial
+  }
+
+  #advance(): void {
+    this.#advancedMs = performance.now()
+    this.#reason = undefined
+    if (this.#partial?.missingBytes() === 0) this.stop()
+    this.#init.onProgress()
+  }
+
+  async #fetchPieces(provider: Provider, partial: PartialBundle): Promise<void> {
+    const { bundle, store, isAdmitted } = this.#init
+    while (provider.isOpen) {
+      const wanted = this.#wantedFrom(provider, partial)
+      if (wanted.length === 0) {
+        this.#awaited.delete(provider)
+        await wait(4 * idleMs, undefined, { signal: this.#ended.signal }).catch(() => undefined)
+        continue
+      }
+      const takesDelta = this.#takesDeltas(provider)
+      const offer = await provider.offer(bundle, wanted, takesDelta)
+      this.#awaited.delete(provider)
+      const asked = new Set(wanted)
+      if (offer?.chunks.some(chunk => asked.has(chunk)) !== true || (offer.base !== undefined && !takesDelta)) return
+      if (offer.base === undefined) await this.#awaitDeltas(provider)
+      else if (!store.has(offer.base) || !(await hasDictionaries())) this.#withoutDeltas.add(provider.peer)
+      // A stranger could hold up all other peers with deltas that it sends very slowly.
+      else if (isAdmitted(provider.peer)) this.#awaited.set(provider, Infinity)
+      if (offer.base === undefined || this.#takesDeltas(provider)) await this.#accept(offer, provider, partial)
+    }
+  }
+
+  /** After a member's delta has failed, the base is probably missing or damaged. A stranger's delta proves nothing about the others. */
+  #takesDeltas({ peer }: Provider): boolean {
+    return ![...this.#withoutDeltas].some(each => each === peer || this.#init.isAdmitted(each))
+  }
+
+  async #awaitDeltas(provider: Provider): Promise<void> {
+    const isAwaited = (): boolean => [...this.#awaited.values()].some(untilMs => untilMs > performance.now())
+    while (provider.isOpen && isAwaited()) await wait(idleMs)
+  }
+
+  /** Returns the missing chunks without a claim. If there are none, returns those that only slow other peers have claimed. */
+  #wantedFrom(provider: Provider, partial: PartialBundle): readonly number[] {
+    const missing = [...partial.chunks.keys()].filter(chunk => !partial.holds(chunk))
+    const without = (claims: readonly Claim[]): number[] => {
+      const claimed = new Set(claims.flatMap(each => each.chunks))
+      return missing.filter(chunk => !claimed.has(chunk))
+    }
+    const free = without([...this.#claims])
+    if (free.length > 0) return free
+    return without(
+      [...this.#claims].filter(each => each.provider === provider || !isSlow(each, this.#init.limits.slowMs))
+    )
+  }
+
+  async #accept(offer: Offer, provider: Provider, partial: PartialBundle): Promise<void> {
+    const { bundle, rate, record, inTurn } = this.#init
+    // Another peer may have offered the same chunks in the meantime.
+    const wanted = new Set(this.#wantedFrom(provider, partial))
+    const claim = { provider, chunks: offer.chunks.filter(chunk => wanted.has(chunk)), askedMs: Infinity }
+    if (claim.chunks.length === 0 || !provider.isOpen) return
+    this.#claims.add(claim)
+    try {
+      if (rate !== undefined) await wait(rate.reserve(offer.bytes), undefined, { signal: this.#ended.signal })
+      claim.askedMs = performance.now()
+      const isDelta = offer.base !== undefined
+      const bytes = await (isDelta ? provider.delta(bundle, offer) : provider.piece(bundle, claim.chunks))
+      claim.askedMs = Infinity
+      rate?.reserve((bytes?.byteLength ?? 0) - offer.bytes)
+      if (bytes !== undefined && (await inTurn(() => this.#write(bytes, claim, partial)))) {
+        provider.hasDelivered = true
+        record.gave(provider.peer)
+        this.#advance()
+      } else if (isDelta && provider.isOpen) {
+        // The sender may be honest, because the damage can also be in this peer's base.
+        this.#withoutDeltas.add(provider.peer)
+      } else if (bytes === undefined) provider.close()
+      else if (!isDelta) this.#dropLiar(provider, 'its piece does not match the manifest')
+    } finally {
+      this.#claims.delete(claim)
+    }
+  }
+
+  /** Verifies a piece, and then writes it (R19). Returns false if it is wrong, or if it lacks the first chunk of its claim. */
+  async #write(bytes: Uint8Array, { chunks: [first = 0] }: Claim, partial: PartialBundle): Promise<boolean> {
+    const piece = decodePiece(bytes)
+    if (piece?.chunks.includes(first) !== true) return false
+    const base = piece.base && (await this.#init.store.held(piece.base.bundle).catch(() => undefined))
+    const chunks = await unpackPiece(piece, partial, base)
+    if (chunks === undefined) return false
+    // The delta comes first, so that this peer never offers its chunks in the larger form.
+    if (base !== undefined && bytes.byteLength < bytesOf([...chunks.keys()])) await partial.deltas.add(bytes)
+    for (const [ref, plain] of chunks) await partial.writeVerified(ref, plain)
+    return true
+  }
+
+  #dropLiar(provider: Provider, detail: string): void {
+    if (!provider.isOpen) return
+    provider.close()
+    this.#liars.add(provider.peer)
+    this.#init.record.lied(provider.peer)
+    this.#init.onLiar(provider.peer, detail)
+  }
+}
+
+/** A peer that keeps sending gets much more time, because a second request would only share this peer's slow line. */
+function isSlow({ provider, askedMs }: Claim, slowMs: number): boolean {
+  const nowMs = performance.now()
+  return nowMs - Math.max(askedMs, provider.heardMs) > slowMs || nowMs - askedMs > 30 * slowMs
+}

@@ -1,0 +1,61 @@
+import { bundleLimits } from '../overlay/limits.js'
+import type { Offer } from './bundle-messages.js'
+import type { HeldBundle } from './deltas.js'
+import { packPiece, runsMax } from './piece.js'
+
+/** The intended size of a piece. Larger pieces compress better, and smaller ones can be passed on sooner. */
+const pieceBytes = bundleLimits.pieceBytesMax / 2
+
+/**
+ * Chooses and packs the pieces that this peer sends of one bundle. It offers first the chunks that it has offered least often. So its
+ * neighbours get different pieces, and fetch the others from each other.
+ */
+export class Offers {
+  readonly #held: HeldBundle
+  readonly #counts = new Map<number, number>()
+  /** By how much the last piece shrank. */
+  #ratio = 1
+
+  constructor(held: HeldBundle) {
+    this.#held = held
+  }
+
+  /** Returns an offer for some of the wanted chunks, or undefined if this peer has none of them. */
+  async next(wanted: readonly number[], takesDelta: boolean): Promise<Offer | undefined> {
+    const offer = (takesDelta ? await this.#delta(new Set(wanted)) : undefined) ?? this.#ordinary(wanted)
+    for (const chunk of offer?.chunks ?? []) this.#counts.set(chunk, this.#countOf(chunk) + 1)
+    return offer
+  }
+
+  /** Packs these chunks, or only the first ones if the piece would be too large. */
+  async pack(chunks: readonly number[]): Promise<Uint8Array | undefined> {
+    const piece = chunks.every(chunk => this.#held.holds(chunk)) ? await packPiece(this.#held, chunks) : undefined
+    if (piece === undefined) return undefined
+    this.#ratio = Math.max(1, this.#bytesOf(chunks) / piece.byteLength)
+    return piece.byteLength > bundleLimits.pieceBytesMax ? this.pack(chunks.slice(0, chunks.length >> 1)) : piece
+  }
+
+  async #delta(wanted: ReadonlySet<number>): Promise<Offer | undefined> {
+    const [delta] = (await this.#held.deltas.list())
+      .filter(({ chunks, bytes }) => this.#bytesOf(chunks.filter(chunk => wanted.has(chunk))) > bytes)
+      .sort((a, b) => this.#countOf(a.chunks[0]) - this.#countOf(b.chunks[0]))
+    return delta && { ...delta, chunks: [...delta.chunks] }
+  }
+
+  #ordinary(wanted: readonly number[]): Offer | undefined {
+    const ranked = wanted.filter(chunk => this.#held.holds(chunk)).sort((a, b) => this.#countOf(a) - this.#countOf(b))
+    const bytesMax = Math.min(pieceBytes * this.#ratio, bundleLimits.unpackedBytesMax)
+    let bytes = 0
+    const chunks = ranked.slice(0, runsMax).filter(chunk => (bytes += this.#bytesOf([chunk])) <= bytesMax)
+    if (chunks.length === 0) return undefined
+    return { chunks: chunks.sort((a, b) => a - b), bytes: Math.round(this.#bytesOf(chunks) / this.#ratio) }
+  }
+
+  #countOf(chunk = 0): number {
+    return this.#counts.get(chunk) ?? 0
+  }
+
+  #bytesOf(chunks: readonly number[]): number {
+    return chunks.reduce((sum, chunk) => sum + (this.#held.chunks[chunk]?.bytes ?? 0), 0)
+  }
+}

@@ -1,0 +1,157 @@
+// Bundles travel in pieces. A piece is one line of JSON that names some chunks, followed by these chunks as one zstd frame. A delta is a
+// piece whose zstd dictionary consists of chunks of an older bundle, its base. No piece is signed: the receiver takes all sizes from the
+// signed manifests, and checks each unpacked chunk against its signed hash (R19).
+
+import { randomBytes } from 'node:crypto'
+import { promisify } from 'node:util'
+import zlib from 'node:zlib'
+import { bundleBytesMax, bundleFilesMax, chunkBytes, parseBoundedJson } from '@instar/core'
+import * as z from 'zod'
+import { bundleLimits } from '../overlay/limits.js'
+import { bytesOf, readChunkAt, sha256, type ChunkRef } from './bundle-folder.js'
+
+/** A message names at most this many runs of consecutive chunks. */
+export const runsMax = 2000
+/** The size limit of a request, an offer or the first line of a piece. */
+export const messageBytesMax = 64 * 1024
+const chunksMax = bundleFilesMax + bundleBytesMax / chunkBytes
+const windowLog = 25
+
+export const bundleIdSchema = z.string().regex(/^[0-9a-f]{64}$/)
+
+/** Reads the result of {@link toRuns} as ascending chunk numbers. */
+export const chunkNumbersSchema = z
+  .array(z.tuple([z.int().min(0), z.int().min(1)]))
+  .min(1)
+  .max(runsMax)
+  .refine(runs => runs.every(run => Math.min(...run) >= 0) && runs.flat().reduce((a, b) => a + b, 0) <= chunksMax)
+  .transform(runs => {
+    let next = 0
+    return runs.flatMap(([skipped, taken]) => {
+      next += skipped
+      return Array.from({ length: taken }, () => next++)
+    })
+  })
+
+/** Writes ascending chunk numbers as pairs: how many chunks to skip, and how many to take. Leaves out the runs after {@link runsMax}. */
+export function toRuns(numbers: readonly number[]): [skipped: number, taken: number][] {
+  const runs: [number, number][] = []
+  let next = 0
+  for (const number of numbers) {
+    const last = runs.at(-1)
+    if (last !== undefined && number === next) last[1]++
+    else runs.push([number - next, 1])
+    next = number + 1
+  }
+  return runs.slice(0, runsMax)
+}
+
+const headerSchema = z.object({
+  chunks: chunkNumbersSchema,
+  base: z.object({ bundle: bundleIdSchema, chunks: chunkNumbersSchema }).optional()
+})
+
+/** A piece that is still packed. Only a delta has a `base`. */
+export type Piece = z.output<typeof headerSchema> & { readonly frame: Uint8Array }
+
+/** The chunks of a bundle on this peer's disk. A chunk's number is its index in `chunks`. */
+export interface ChunkSource {
+  readonly bundle: string
+  readonly folder: string
+  readonly chunks: readonly ChunkRef[]
+}
+
+/** Reads JSON from another peer. Returns undefined if it does not match the schema. */
+export function decodeBundleMessage<T>(schema: z.ZodType<T>, bytes: Uint8Array): T | undefined {
+  const json = parseBoundedJson(bytes, { bytesMax: messageBytesMax, depthMax: 5, itemsMax: 7 * runsMax })
+  return json.verdict === 'accept' ? schema.safeParse(json.value).data : undefined
+}
+
+/** Reads a piece without unpacking it. Returns undefined if it is malformed or too large. */
+export function decodePiece(bytes: Uint8Array): Piece | undefined {
+  const end = bytes.indexOf(0x0a)
+  if (end < 0 || bytes.byteLength > bundleLimits.pieceBytesMax) return undefined
+  const header = decodeBundleMessage(headerSchema, bytes.subarray(0, end))
+  return header && { ...header, frame: bytes.subarray(end + 1) }
+}
+
+/** Packs chunks into a piece, or into a delta if a base is given. Returns undefined if the chunks are missing or too many. */
+export async function packPiece(
+  source: ChunkSource,
+  chunks: readonly number[],
+  base?: { readonly source: ChunkSource; readonly chunks: readonly number[] }
+): Promise<Uint8Array | undefined> {
+  const plain = await joinChunks(source, chunks, bundleLimits.unpackedBytesMax)
+  const dictionary = base && (await dictionaryOf(base.source, base.chunks))
+  if (plain === undefined || (base !== undefined && dictionary === undefined)) return undefined
+  const header = { chunks: toRuns(chunks), base: base && { bundle: base.source.bundle, chunks: toRuns(base.chunks) } }
+  return Buffer.concat([Buffer.from(`${JSON.stringify(header)}\n`), await compress(plain, dictionary)])
+}
+
+/** Unpacks a piece, and verifies its chunks. Returns undefined unless all of them match the manifest. */
+export async function unpackPiece(
+  piece: Piece,
+  target: Pick<ChunkSource, 'chunks'>,
+  base?: ChunkSource
+): Promise<ReadonlyMap<ChunkRef, Uint8Array> | undefined> {
+  const refs = refsOf(target, piece.chunks, bundleLimits.unpackedBytesMax)
+  if (refs === undefined) return undefined
+  const dictionary = base && piece.base && (await dictionaryOf(base, piece.base.chunks))
+  const plain = await decompress(piece.frame, bytesOf(refs), dictionary)
+  if (plain === undefined) return undefined
+  let at = 0
+  const chunks = new Map(refs.map(ref => [ref, plain.subarray(at, (at += ref.bytes))]))
+  return [...chunks].every(([ref, bytes]) => sha256(bytes) === ref.sha256) ? chunks : undefined
+}
+
+/** Compresses bytes in a background thread. */
+export function compress(plain: Uint8Array, dictionary?: Uint8Array): Promise<Uint8Array> {
+  const { ZSTD_c_compressionLevel, ZSTD_c_windowLog, ZSTD_c_hashLog } = zlib.constants
+  const params = {
+    [ZSTD_c_compressionLevel]: 9,
+    [ZSTD_c_windowLog]: windowLog,
+    // With the level's own small hash table, zstd forgets most of a large dictionary.
+    ...(dictionary && { [ZSTD_c_hashLog]: 23 })
+  }
+  const options = { params, dictionary, pledgedSrcSize: plain.byteLength, chunkSize: chunkBytes }
+  return promisify(zlib.zstdCompress)(plain, options)
+}
+
+/** Decompresses bytes in a background thread. Returns undefined if they are damaged, or as soon as the result exceeds `bytesMax`. */
+export function decompress(
+  frame: Uint8Array,
+  bytesMax: number,
+  dictionary?: Uint8Array
+): Promise<Uint8Array | undefined> {
+  const params = { [zlib.constants.ZSTD_d_windowLogMax]: windowLog }
+  const options = { params, dictionary, maxOutputLength: bytesMax, chunkSize: chunkBytes }
+  return promisify(zlib.zstdDecompress)(frame, options).catch(() => undefined)
+}
+
+/** Whether this Node can make and apply deltas. Node 23, and Node 24 before 24.6, ignore a dictionary without an error. */
+export async function hasDictionaries(): Promise<boolean> {
+  const sample = randomBytes(256)
+  return (await compress(sample, sample)).byteLength < sample.byteLength
+}
+
+function refsOf({ chunks }: Pick<ChunkSource, 'chunks'>, numbers: readonly number[], bytesMax: number) {
+  const refs = numbers.flatMap(number => chunks[number] ?? [])
+  return refs.length === numbers.length && bytesOf(refs) <= bytesMax ? refs : undefined
+}
+
+async function joinChunks(source: ChunkSource, numbers: readonly number[], bytesMax: number) {
+  const refs = refsOf(source, numbers, bytesMax)
+  if (refs === undefined) return undefined
+  const joined = Buffer.allocUnsafe(bytesOf(refs))
+  let at = 0
+  for (const ref of refs)
+    if ((await readChunkAt(source.folder, ref, joined.subarray(at, (at += ref.bytes)))) === undefined) return undefined
+  return joined
+}
+
+async function dictionaryOf(base: ChunkSource, numbers: readonly number[]): Promise<Uint8Array | undefined> {
+  // An unreadable base only costs the full download.
+  const joined = await joinChunks(base, numbers, bundleLimits.dictionaryBytesMax).catch(() => undefined)
+  // zstd would interpret a file that begins like one of its trained dictionaries.
+  return joined?.fill(0, 0, 1)
+}

@@ -1,0 +1,98 @@
+import { randomBytes } from 'node:crypto'
+import { existsSync } from 'node:fs'
+import { mkdir, mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { runInstar, type LocalPeer } from '@instar/local-network'
+import { expect, onTestFinished, test } from 'vitest'
+import { createNetwork, network } from '../fixtures/network.js'
+
+const quickly = '--yes --irreversible --schedule eager --introduce-over 0s --probation 0s --stable 0s'.split(' ')
+const allowed = { words: ['--allow-programs'] }
+const bundlesOf = (peer: LocalPeer): string => join(peer.dataDirectory, 'bundles')
+
+/** Creates a network whose program has files for this platform, and for one that no peer has. */
+async function createProgram() {
+  const folder = await mkdtemp(join(tmpdir(), 'instar-spreading-'))
+  onTestFinished(() => rm(folder, { recursive: true }))
+  const module = join(folder, 'program.ts')
+  const write = (path: string, content: string | Uint8Array) => writeFile(join(folder, path), content)
+  for (const name of ['here', 'other']) await mkdir(join(folder, name))
+  await write('here/main.cjs', `require('http').createServer((_, answer) => answer.end('""')).listen(process.argv[2])`)
+  await write('other/main.cjs', '// 1')
+  const ballast = randomBytes(300_000)
+  await write('here/ballast', ballast)
+  await write(
+    'program.ts',
+    `import { defineContract, defineProgram, get, json } from '@instar/simulator-runtime'
+    export default defineProgram(defineContract('Site', { read: get('/', json()) }), {
+      files: { any: './here', 'aix-ppc64': './other' }, run: ['{node}', 'main.cjs', '{port}'], ready: '/' })`
+  )
+  await createNetwork({ classes: [module] })
+  const keys = ['--keys', network.keysDirectory]
+  const out = join(folder, 'out')
+  return {
+    ...{ write, ballast },
+    release: (...words: string[]) => runInstar(['release', module, ...quickly, ...keys, '--out', out, ...words]),
+    publish: (...words: string[]) =>
+      runInstar(['proposal', 'publish', join(out, 'proposal.json'), '--irreversible', ...keys, ...words])
+  }
+}
+
+async function textsAt(peer: LocalPeer): Promise<string[]> {
+  const paths = (await readdir(bundlesOf(peer))).map(id => join(bundlesOf(peer), id, 'files/main.cjs'))
+  return Promise.all(paths.filter(path => existsSync(path)).map(path => readFile(path, 'utf8')))
+}
+
+test('a release with only a ticket and keys sends a delta, and leaves all platforms but no peer behind', async () => {
+  const { write, ballast, release } = await createProgram()
+  const [only] = (await network.startPeers(['only'], allowed)) as [LocalPeer]
+  await write('here/ballast', Buffer.concat([Buffer.from('moved'), ballast]))
+  await write('other/main.cjs', '// 2')
+  const ran = await release('--ticket', await network.ticket())
+  expect(ran, ran.out).toMatchObject({ code: 0, err: '' })
+  expect(ran.out).toMatch(/Made \d+ (B|bytes) of deltas[^]*also stored at[^]*committed at 1 of 1/)
+  expect(await textsAt(only)).toContain('// 2')
+  expect(await only.status()).toMatchObject({ floor: 2, peers: [], problems: [] })
+})
+
+test('a release fails if no other member can store its code, and can be published again', async () => {
+  const { write, release, publish } = await createProgram()
+  const [author, other] = (await network.startPeers(['author', 'other'], allowed)) as [LocalPeer, LocalPeer]
+  await other.until('serves', ({ served }) => served !== undefined)
+  await rm(join(bundlesOf(other), '.partial'), { recursive: true })
+  await write('other/main.cjs', '// 2')
+  const ran = await release('--data', author.dataDirectory, '--no-wait', '--timeout', '8s')
+  expect(ran.err).toContain('no other member has its bundle')
+  expect(ran.code).not.toBe(0)
+  await other.stop()
+  expect((await publish('--data', author.dataDirectory, '--wait', '1s')).out).toContain('no other member has the code')
+  await other.start()
+  await author.stop()
+  expect(await publish('--ticket', await network.ticket())).toMatchObject({ code: 0, err: '' })
+  expect(await textsAt(other)).toContain('// 2')
+})
+
+test('a download under a rate limit shows its progress, is no problem, and continues after a kill', async () => {
+  const { write, release } = await createProgram()
+  const [author, slow] = (await network.startPeers(['author', 'slow'], {
+    words: [...allowed.words, '--bundle-mbits', 'down=0.5']
+  })) as [LocalPeer, LocalPeer]
+  await write('here/large', randomBytes(8_000_000))
+  const released = release('--data', author.dataDirectory, '--no-wait', '--timeout', '1m')
+  const status = await slow.until(
+    'has two pieces',
+    ({ versions }) => (versions.at(-1)?.progress?.done ?? 0) > 1_000_000,
+    90_000
+  )
+  expect(status.problems).toEqual([])
+  const words = /downloading .+ of .+\/s, about .+ left/
+  for (const command of ['status', 'why'])
+    expect((await runInstar([command, '--data', slow.dataDirectory])).out).toMatch(words)
+  await slow.kill()
+  // The author's peer loses the first piece, so the download can only finish if it has kept that piece.
+  const [id = ''] = await readdir(join(bundlesOf(slow), '.partial'))
+  await writeFile(join(bundlesOf(author), id, 'files/large'), 'lost', { flag: 'r+' })
+  await slow.start({ words: ['--bundle-mbits', 'none'] })
+  expect(await released).toMatchObject({ code: 0, out: expect.stringMatching(words) as string })
+})
