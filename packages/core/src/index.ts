@@ -80,7 +80,16 @@ export {
   type ClassUpgrade,
   type Descriptor
 } from './descriptor/descriptor.js'
-export { createNamer, downloadWords, durationWords, plural, shortPeer, shownCaller, sizeWords, toClause } from './words.js'
+export {
+  createNamer,
+  downloadWords,
+  durationWords,
+  plural,
+  shortPeer,
+  shownCaller,
+  sizeWords,
+  toClause
+} from './words.js'
 export {
   caughtUpMsOf,
   flawOfProgram,

@@ -185,7 +185,7 @@ async function watchRelease(
   while (!receivers.every(hasNew)) {
     const calledMs = performance.now()
     if (!hasNew(publisher)) uploadedMs = calledMs
-    await first.peer.control.call({ method: 'read', args: ['1'], timeoutMs: 60_000 })
+    await first.peer.control.call({ method: 'read', args: [{ id: '1' }], timeoutMs: 60_000 })
     slowestMs = Math.max(slowestMs, performance.now() - calledMs)
     await pause(100, undefined, { signal }).catch(() => signal.throwIfAborted())
   }

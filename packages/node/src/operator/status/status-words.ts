@@ -1,6 +1,7 @@
 // The phrases for parts of a status. The command line prints them, and the dashboard gets them through the control API.
 import {
-  downloadWords, durationWords,
+  downloadWords,
+  durationWords,
   entryOf,
   phaseWords,
   shortPeer,

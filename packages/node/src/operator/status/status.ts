@@ -197,7 +197,7 @@ function progressShown(
     .flatMap(id => from.fetches.get(id) ?? [])
   if (fetch !== undefined) {
     const { done, total, bytesPerSecond, leftMs } = fetch
-    return { stage: 'downloading', done, ...defined({ total, bytesPerSecond, leftMs }) }
+    return { stage: 'downloading', ...(total !== undefined && defined({ done, total, bytesPerSecond, leftMs })) }
   }
   if (phase === 'introducing' && state.lineage !== undefined) {
     const { revision } = classAt(state.log, state.lineage, version)
