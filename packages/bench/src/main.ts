@@ -6,6 +6,7 @@ import { describeMachine } from './output/machine.js'
 import { createProgress } from './output/progress.js'
 import { toTable } from './output/table.js'
 import { catchUpSuite } from './catch-up/suite.js'
+import { fleetSuite } from './fleet/suite.js'
 import { hostSuite } from './host/suite.js'
 import { httpSuite } from './http/suite.js'
 import { peerSuite } from './peer/suite.js'
@@ -23,6 +24,7 @@ const suites: readonly Suite[] = [
   peerSuite,
   hostSuite,
   spreadSuite,
+  fleetSuite,
   switchSuite,
   scheduleSuite,
   catchUpSuite,

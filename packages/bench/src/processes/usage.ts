@@ -6,10 +6,20 @@ import { readdirSync, readFileSync } from 'node:fs'
  */
 export function cpuTimeMs(pid: number): number | undefined {
   try {
-    return treeOf(pid).reduce((sum, each) => sum + timeMs(each, 11), 0)
+    return sumOverTree(pid, each => timeMs(each, 11))
   } catch {
     return undefined
   }
+}
+
+/** Like `cpuTimeMs`, but includes the children that have ended. Linux only. */
+export function totalCpuTimeMs(pid: number): number {
+  return sumOverTree(pid, each => timeMs(each, 11) + timeMs(each, 13))
+}
+
+/** Returns the bytes that all programs have sent over loopback, with the headers of TCP and IP. Linux only. */
+export function loopbackBytes(): number {
+  return Number(/^\s*lo:\s*(\d+)/m.exec(readFileSync('/proc/net/dev', 'utf8'))?.[1])
 }
 
 /** Returns the milliseconds of processor time of all child processes that have ended. Linux only. */
@@ -22,10 +32,20 @@ export function endedChildrenMs(): number {
  * use it. Linux only.
  */
 export function memoryMB(pid: number): number {
-  const kibibytes = treeOf(pid).map(
-    each => /^Pss:\s+(\d+)/m.exec(readFileSync(`/proc/${each}/smaps_rollup`, 'utf8'))?.[1]
+  const kibibytes = sumOverTree(pid, each =>
+    Number(/^Pss:\s+(\d+)/m.exec(readFileSync(`/proc/${each}/smaps_rollup`, 'utf8'))?.[1] ?? 0)
   )
-  return (kibibytes.reduce((sum, each) => sum + Number(each), 0) * 1024) / 1e6
+  return (kibibytes * 1024) / 1e6
+}
+
+/** Adds up a figure of a process and its children. Starts again if a child ends meanwhile. */
+function sumOverTree(pid: number, measure: (pid: number) => number, attempts = 1000): number {
+  try {
+    return treeOf(pid).reduce((sum, each) => sum + measure(each), 0)
+  } catch (thrown) {
+    if (attempts === 1) throw thrown
+    return sumOverTree(pid, measure, attempts - 1)
+  }
 }
 
 function treeOf(pid: number): number[] {

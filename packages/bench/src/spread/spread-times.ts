@@ -26,7 +26,7 @@ export function spreadTimes(
 }
 
 /** Returns when a peer entered a phase. If the peer skipped that phase, returns when it entered the next one. */
-function reached(began: ReadonlyMap<Phase, number>, phase: Phase): number {
+export function reached(began: ReadonlyMap<Phase, number>, phase: Phase): number {
   const at = Math.min(
     ...[...began].filter(([each]) => phases.indexOf(each) >= phases.indexOf(phase)).map(([, at]) => at)
   )

@@ -1,0 +1,41 @@
+/** The methods of one peer's object that the checked calls use. */
+export interface Entries {
+  write(at: number, value: number): Promise<unknown>
+  read(at: number): Promise<number | undefined>
+}
+
+const callEveryMs = 200
+
+/** Writes a new entry five times a second, to one object after the other. */
+export class CheckedCalls {
+  readonly #writes: Array<{ readonly object: Entries; readonly failure: Promise<string | undefined> }> = []
+  readonly #timer: NodeJS.Timeout
+
+  constructor(objects: readonly Entries[]) {
+    this.#timer = setInterval(() => {
+      const at = this.#writes.length
+      const object = objects[at % objects.length] as Entries
+      this.#writes.push({ object, failure: object.write(at, valueAt(at)).then(() => undefined, String) })
+    }, callEveryMs)
+  }
+
+  stop(): void {
+    clearInterval(this.#timer)
+  }
+
+  /** Stops, and reads every entry back. Returns the number of writes, and a reason for each write that failed or is missing. */
+  async check(): Promise<{ readonly calls: number; readonly lost: readonly string[] }> {
+    this.stop()
+    const lost: string[] = []
+    for (const [at, write] of this.#writes.entries()) {
+      const failure = await write.failure
+      if (failure !== undefined) lost.push(failure)
+      else if ((await write.object.read(at)) !== valueAt(at)) lost.push(`the acknowledged write ${at} is missing`)
+    }
+    return { calls: this.#writes.length, lost }
+  }
+}
+
+function valueAt(at: number): number {
+  return at % 256
+}

@@ -1,0 +1,200 @@
+import { setTimeout as wait } from 'node:timers/promises'
+import type { Phase } from '@instar/core'
+import type { createLocalNetwork, LocalNetwork, LocalPeer } from '@instar/local-network'
+import type { fixture } from '../fixture.js'
+import type { store } from '../fixtures/store.js'
+import { loopbackBytes, memoryMB, totalCpuTimeMs } from '../processes/usage.js'
+import { reached } from '../spread/spread-times.js'
+import { CheckedCalls } from './checked-calls.js'
+
+/** The modules that must come from the measured build of Instar. */
+export interface Build {
+  readonly createLocalNetwork: typeof createLocalNetwork
+  readonly fixture: typeof fixture
+  readonly store: typeof store
+}
+
+/** Processor time, traffic and memory are given per peer. `cpu` is the sum for joining and for the good release. */
+export const fleetUnits = {
+  known: 's',
+  code: 's',
+  committed: 's',
+  cpu: 's',
+  'join cpu': 's',
+  'release cpu': 's',
+  'join sent': 'MB',
+  'release sent': 'MB',
+  memory: 'MB',
+  calls: 'calls',
+  lost: 'calls',
+  'bad patch': 'peers'
+} as const
+export type FleetSample = Record<keyof typeof fleetUnits, number>
+
+export interface FleetInit {
+  readonly build: Build
+  readonly count: number
+  readonly releasesBadPatch: boolean
+  readonly signal: AbortSignal
+  readonly progress: (text: string) => void
+}
+
+/** Older builds have this schedule too, so `--against` can compare them. */
+const schedule = 'canary:1%,10%,50%'
+const startedAtOnce = 4
+const patienceMs = 600_000
+
+/** Starts real peers, releases patches under calls and kills, and stops all peers again. */
+export async function measureFleet(init: FleetInit): Promise<FleetSample> {
+  const network = await init.build.createLocalNetwork({ classes: [init.build.fixture('store')] })
+  try {
+    return await new Fleet(init, network).measure()
+  } finally {
+    await network.stop()
+  }
+}
+
+/** Follows the peers by the lines that they print. Asking all of them for their status would add to their processor time. */
+class Fleet {
+  readonly #init: FleetInit
+  readonly #network: LocalNetwork
+  readonly #first: LocalPeer
+  /** When each phase began, by the name of the peer and the version. */
+  readonly #began = new Map<string, Map<Phase, number>>()
+  #cpuOfKilledMs = 0
+
+  constructor(init: FleetInit, network: LocalNetwork) {
+    this.#init = init
+    this.#network = network
+    this.#first = network.addPeer('peer 1')
+    for (let i = 2; i <= init.count; i++) network.addPeer(`peer ${i}`)
+  }
+
+  async measure(): Promise<FleetSample> {
+    const { build, count, releasesBadPatch } = this.#init
+    const { peers } = this.#network
+    const before = this.#usage()
+    await this.#join()
+    const joined = this.#usage()
+    const client = await this.#network.client()
+    const calls = new CheckedCalls(
+      peers.map(({ id }) => client.object(build.store, id, { version: 1, deadlineMs: 120_000 }))
+    )
+    try {
+      await this.#releasePatch()
+      const released = this.#usage()
+      const memory = this.#sum(memoryMB) / count
+      const ranBadPatch = releasesBadPatch ? await this.#releaseBadPatch() : NaN
+      const checked = await calls.check()
+      for (const reason of new Set(checked.lost)) console.error(`A call was lost: ${reason}`)
+      return {
+        known: this.#secondsUntil('known'),
+        code: this.#secondsUntil('rehearsing'),
+        committed: this.#secondsUntil('committed'),
+        cpu: released.cpu,
+        'join cpu': joined.cpu,
+        'release cpu': released.cpu - joined.cpu,
+        'join sent': joined.sent - before.sent,
+        'release sent': released.sent - joined.sent,
+        memory,
+        calls: checked.calls,
+        lost: checked.lost.length,
+        'bad patch': ranBadPatch
+      }
+    } finally {
+      calls.stop()
+    }
+  }
+
+  async #join(): Promise<void> {
+    const { count, signal, progress } = this.#init
+    const { peers } = this.#network
+    await this.#start(this.#first)
+    for (let i = 1; i < count; i += startedAtOnce) {
+      signal.throwIfAborted()
+      progress(`${i} peers have started`)
+      await Promise.all(peers.slice(i, i + startedAtOnce).map(peer => this.#start(peer)))
+    }
+    await this.#untilAll('serve, and know all others', async peer => {
+      const { served, peerCounts } = await peer.status()
+      return served !== undefined && peerCounts.known === count - 1
+    })
+  }
+
+  /** Kills and restarts a tenth of the peers, spread over the first half of the roll-out. */
+  async #releasePatch(): Promise<void> {
+    const { peers } = this.#network
+    const modules = [this.#init.build.fixture('store-patch')]
+    await this.#network.upgrade(this.#first, { modules, schedule, stable: '2s' })
+    const hasCommitted = (peer: LocalPeer): boolean => this.#phasesOf(peer, 2).has('committed')
+    const killed = peers.slice(-Math.ceil(peers.length / 10))
+    for (const [i, peer] of killed.entries()) {
+      await this.#until(`${5 * i + 1} peers have committed`, () => peers.filter(hasCommitted).length > 5 * i)
+      this.#cpuOfKilledMs += totalCpuTimeMs(peer.pid ?? 0)
+      await peer.kill()
+      await this.#start(peer)
+    }
+    await this.#untilAll('have committed the patch', hasCommitted)
+  }
+
+  /** Releases a patch that crashes, with the default schedule. Returns at how many peers it has run. */
+  async #releaseBadPatch(): Promise<number> {
+    const modules = [this.#init.build.fixture('store-bad-patch')]
+    await this.#network.upgrade(this.#first, { modules, schedule: 'waves', stable: '1m' })
+    await this.#untilAll('have paused or rolled back', async peer => {
+      const progress = (await peer.status()).versions.find(({ version }) => version === 3)
+      return progress?.phase === 'rolledBack' || /paused/.test(progress?.reason ?? '')
+    })
+    return this.#network.peers.filter(peer => this.#phasesOf(peer, 3).has('preparing')).length
+  }
+
+  /** A peer that restarts listens at its old address again, as it would on a server. */
+  #start(peer: LocalPeer): Promise<void> {
+    return peer.start({
+      words: peer.addresses.flatMap(address => ['--listen', address.replace(/\/p2p\/.*/, '')]),
+      onLine: line => {
+        if (!line.includes('"type":"phase"')) return
+        const { version, phase, at } = JSON.parse(line) as { version: number; phase: Phase; at: string }
+        const began = this.#phasesOf(peer, version)
+        if (!began.has(phase)) began.set(phase, Date.parse(at))
+      }
+    })
+  }
+
+  #phasesOf({ name }: LocalPeer, version: number): Map<Phase, number> {
+    const key = `${name} ${version}`
+    const began = this.#began.get(key) ?? new Map<Phase, number>()
+    this.#began.set(key, began)
+    return began
+  }
+
+  #secondsUntil(phase: Phase): number {
+    const lastMs = Math.max(...this.#network.peers.map(peer => reached(this.#phasesOf(peer, 2), phase)))
+    return (lastMs - reached(this.#phasesOf(this.#first, 2), 'known')) / 1000
+  }
+
+  #usage(): { readonly cpu: number; readonly sent: number } {
+    const { count } = this.#init
+    return { cpu: (this.#sum(totalCpuTimeMs) + this.#cpuOfKilledMs) / 1000 / count, sent: loopbackBytes() / 1e6 / count }
+  }
+
+  #sum(measure: (pid: number) => number): number {
+    return this.#network.peers.reduce((sum, { pid }) => sum + (pid === undefined ? 0 : measure(pid)), 0)
+  }
+
+  async #untilAll(what: string, holds: (peer: LocalPeer) => boolean | Promise<boolean>): Promise<void> {
+    for (const peer of this.#network.peers) await this.#until(`all peers ${what}`, () => holds(peer))
+  }
+
+  async #until(what: string, holds: () => boolean | Promise<boolean>): Promise<void> {
+    const { signal, progress } = this.#init
+    const endMs = performance.now() + patienceMs
+    while (!(await holds())) {
+      progress(`waiting until ${what}`)
+      const ended = this.#network.peers.find(peer => !peer.running)
+      if (ended !== undefined) throw new Error(`${ended.name} has ended: ${ended.output.slice(-5).join(' | ')}`)
+      if (performance.now() > endMs) throw new Error(`gave up waiting until ${what}`)
+      await wait(500, undefined, { signal })
+    }
+  }
+}
