@@ -1,7 +1,7 @@
 import { repeatMsMax, repeatMsMin } from '@instar/core'
 
 export interface AnnouncementRates {
-  /** How many urgent changes can be announced in a minute (§13: 12). A new phase of an upgrade is urgent, for example. */
+  /** How many urgent changes can be announced in a minute (§13: 12). A commit is urgent, for example. */
   readonly urgentPerMinute: number
   /** The minimum interval between announcements of non-urgent changes (§13: 10 s). Changes within one interval are combined. */
   readonly coalesceMs: number
@@ -21,6 +21,29 @@ const msPerRepeat = 1000
 export function longRepeatMs(livePeers: number): number | undefined {
   const repeatMs = Math.min(repeatMsMax, livePeers * msPerRepeat)
   return repeatMs > repeatMsMin ? repeatMs : undefined
+}
+
+/**
+ * How much a change matters to other peers.
+ * - `urgent`: it can start or stop their upgrade.
+ * - `step`: a phase has changed on the way to an urgent change.
+ * - `explanation`: only the reason for a wait has changed.
+ * - `slow`: any other change.
+ */
+export type Change = 'urgent' | 'step' | 'slow' | 'explanation'
+
+/** With at most this many other peers, announcements cost too little to hold any back. */
+const fewPeers = 4
+const stepDelay = { msPerPeer: 250, msMax: 10_000 }
+
+/**
+ * Returns how long a change waits for a later one that replaces it. Every peer must verify each announcement, and each commit changes the
+ * reason of every waiting peer. So the delays grow with the network.
+ */
+export function delayOfChange(change: Change, livePeers: number): number {
+  const peers = Math.max(0, livePeers - fewPeers)
+  if (change === 'step') return Math.min(stepDelay.msMax, peers * stepDelay.msPerPeer)
+  return change === 'explanation' ? peers * msPerRepeat : 0
 }
 
 /** Limits how often a peer sends announcements. The caller supplies the current time. */

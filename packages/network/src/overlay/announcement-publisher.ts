@@ -3,7 +3,9 @@ import {
   defined,
   epochMax,
   ignore,
+  comparePhases,
   messageOf,
+  type Phase,
   type Announcement,
   type AnnouncementContent,
   type Verdict
@@ -11,7 +13,7 @@ import {
 import type { PrivateKey } from '@libp2p/interface'
 import type { Logger } from 'pino'
 import { sealAnnouncement } from './announcement-envelope.js'
-import { AnnouncementPace, longRepeatMs, type AnnouncementRates } from './announcement-pace.js'
+import { AnnouncementPace, delayOfChange, longRepeatMs, type AnnouncementRates, type Change } from './announcement-pace.js'
 import type { RunRecord } from './own-run.js'
 
 export interface AnnouncementPublisherInit {
@@ -56,7 +58,9 @@ export class AnnouncementPublisher {
   #timer: NodeJS.Timeout | undefined
   #running = false
   #hasAnswered = false
-  #isLargeNetwork = false
+  #livePeers = 0
+  /** When the next announcement is due. Later changes can only bring this time forward. */
+  #dueAtMs = Infinity
   #publishing: Promise<void> = Promise.resolve()
 
   constructor(init: AnnouncementPublisherInit) {
@@ -147,13 +151,17 @@ export class AnnouncementPublisher {
     clearTimeout(this.#timer)
     if (!this.#running || this.#content === undefined || this.#isSilent()) return
     const hasSameCertificate = this.#publishedCertificate === this.#init.ownCertificate?.()
-    const change = hasSameCertificate ? changeBetween(this.#published, this.#content, this.#isLargeNetwork) : 'urgent'
-    const waitMs =
-      change === 'none'
-        ? Math.max(0, this.#refreshAtMs - this.#init.now())
-        : this.#pace.waitMs(change === 'urgent', this.#init.now())
-    if (change !== 'none' && waitMs === 0) this.#publish(change === 'urgent')
-    else this.#timer = setTimeout(() => this.#publish(change === 'urgent'), waitMs)
+    const change = hasSameCertificate ? changeBetween(this.#published, this.#content) : 'urgent'
+    const nowMs = this.#init.now()
+    const isDecisive = change === 'urgent' || change === 'step'
+    let waitMs = Math.max(0, this.#refreshAtMs - nowMs)
+    if (change === undefined) this.#dueAtMs = Infinity
+    else {
+      this.#dueAtMs = Math.min(this.#dueAtMs, this.#refreshAtMs, nowMs + delayOfChange(change, this.#livePeers))
+      waitMs = Math.max(this.#dueAtMs - nowMs, this.#pace.waitMs(isDecisive, nowMs))
+    }
+    if (change !== undefined && waitMs === 0) this.#publish(isDecisive)
+    else this.#timer = setTimeout(() => this.#publish(isDecisive), waitMs)
   }
 
   #publish(urgent: boolean): void {
@@ -161,8 +169,9 @@ export class AnnouncementPublisher {
     if (content === undefined || !this.#running || this.#isSilent()) return
     this.#published = content
     this.#pace.sent(urgent, this.#init.now())
-    const repeatMs = longRepeatMs(this.#init.livePeers())
-    this.#isLargeNetwork = repeatMs !== undefined
+    this.#dueAtMs = Infinity
+    this.#livePeers = this.#init.livePeers()
+    const repeatMs = longRepeatMs(this.#livePeers)
     this.#refreshAtMs = this.#init.now() + (repeatMs ?? this.#init.rates.refreshMs) * (0.75 + this.#init.random() / 2)
     const { network, peer, identity } = this.#init
     const certificate = this.#init.ownCertificate?.()
@@ -191,18 +200,33 @@ export class AnnouncementPublisher {
   }
 }
 
-function changeBetween(
-  before: AnnouncementContent | undefined,
-  after: AnnouncementContent,
-  isLargeNetwork: boolean
-): 'urgent' | 'slow' | 'none' {
-  if (before === undefined || urgentPart(before) !== urgentPart(after)) return 'urgent'
-  const textOf = (content: AnnouncementContent) =>
-    JSON.stringify(isLargeNetwork ? withoutExplanations(content) : content)
-  return textOf(before) === textOf(after) ? 'none' : 'slow'
+function changeBetween(before: AnnouncementContent | undefined, after: AnnouncementContent): Change | undefined {
+  if (before === undefined) return 'urgent'
+  const differ = (partOf: (content: AnnouncementContent) => unknown): boolean =>
+    JSON.stringify(partOf(before)) !== JSON.stringify(partOf(after))
+  if (differ(content => urgentPart(withoutSteps(content)))) return 'urgent'
+  if (differ(urgentPart)) return 'step'
+  if (differ(withoutExplanations)) return 'slow'
+  return differ(content => content) ? 'explanation' : undefined
 }
 
-/** Removes the reasons for waits. They change with each step of a roll-out, and no decision reads them, so the next repeat is soon enough. */
+/** Schedules of other peers treat each of these phases like the one that it maps to. */
+const sameStanding: Partial<Record<Phase, Phase>> = {
+  waiting: 'introduced',
+  draining: 'preparing',
+  transforming: 'preparing',
+  activating: 'preparing',
+  trial: 'preparing'
+}
+
+/** Keeps only whether each version is ready, upgrading, committed, failed, stopped or blocked. */
+function withoutSteps(content: AnnouncementContent): AnnouncementContent {
+  const versions = content.versions
+    .filter(({ phase, isBlocked }) => isBlocked === true || comparePhases(phase, 'introduced') >= 0)
+    .map(each => ({ ...each, phase: sameStanding[each.phase] ?? each.phase }))
+  return { ...content, running: { version: content.floor, chainId: '' }, versions }
+}
+
 function withoutExplanations(content: AnnouncementContent): AnnouncementContent {
   return { ...content, versions: content.versions.map(({ reason: _reason, wait: _wait, ...rest }) => rest) }
 }

@@ -137,10 +137,7 @@ export class Announcements {
     return this.#publisher.stop()
   }
 
-  /**
-   * Announces this peer's state. Changes that affect other peers' decisions are sent immediately. These are changes to the running version,
-   * the oldest possible rollback target, or the served versions and their phases. Other changes are batched.
-   */
+  /** Announces this peer's state: at once if other peers act on the change, and otherwise together with later changes. */
   announce(content: AnnouncementContent): void {
     this.#publisher.announce(content)
   }

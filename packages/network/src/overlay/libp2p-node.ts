@@ -152,6 +152,8 @@ function pacedGossipsub(init: NodeInit, now: () => number): (components: GossipS
     idontwantMinDataSize: Infinity,
     // Offer each message to all neighbours outside the mesh. Strangers can fill the mesh, and would get most offers of a random choice.
     gossipFactor: 1,
+    // A peer gets each message from most of its mesh. The offers fill any gap, so the mesh can be smaller than the default of 4 to 12.
+    ...{ D: 4, Dlo: 3, Dhi: 6, Dscore: 2, Dout: 2 },
     floodPublish: false,
     fallbackToFloodsub: false,
     allowPublishToZeroTopicPeers: true,

@@ -154,7 +154,8 @@ export class Overlay {
   }
 
   connected(): ReadonlySet<string> {
-    return new Set(this.#node.getPeers().map(String))
+    // libp2p's `getPeers` would parse and print every id again.
+    return new Set(this.#node.getConnections().map(({ remotePeer }) => remotePeer.toString()))
   }
 
   /** The score that gossipsub gives a neighbour. Rejected messages lower it. */

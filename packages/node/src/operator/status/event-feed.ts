@@ -4,8 +4,6 @@ import type { NeighbourStatus, PeerStatus } from '../schema/status.js'
 
 /** All changes within this interval are combined into one status event. */
 const statusEveryMs = 100
-/** Each known peer adds this much delay between status events, because the status takes longer to build in a large network. */
-const msForEachPeer = 1
 /**
  * The minimum interval between events in which only the explanation of a phase has changed. That text can change with every announcement.
  */
@@ -94,7 +92,7 @@ export class EventFeed {
 
   #sendChanges(): void {
     this.#timer = undefined
-    this.#dueMs = this.#init.monoMs() + Math.max(statusEveryMs, msForEachPeer * this.#init.state().roster.size)
+    this.#dueMs = this.#init.monoMs() + statusIntervalMs(this.#init.state().roster.size)
     this.#reportPhases(this.#init.monoMs() >= this.#reasonsDueMs)
     const seen = this.#init.status()
     seen.peers.forEach(this.#reportPeer)
@@ -103,6 +101,14 @@ export class EventFeed {
     this.#shape = seenShape
     this.#send({ type: 'status', at: this.#now(), status: seen })
   }
+}
+
+/**
+ * Returns the time between two status events. With more peers, the status changes more often and takes longer to build. The first peers
+ * cost most, because the status lists them and only counts the others.
+ */
+function statusIntervalMs(knownPeers: number): number {
+  return Math.max(statusEveryMs, Math.min(25 * knownPeers, 1000), knownPeers)
 }
 
 /** Serializes another peer's fields for change detection. Explanatory texts are left out, because they change too often. */
