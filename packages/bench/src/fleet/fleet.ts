@@ -125,7 +125,9 @@ class Fleet {
   async #releasePatch(): Promise<void> {
     const { peers } = this.#network
     const modules = [this.#init.build.fixture('store-patch')]
-    await this.#network.upgrade(this.#first, { modules, schedule, stable: '2s' })
+    // Only older builds read `command`.
+    const release = { modules, schedule, stable: '2s', command: 'patch' }
+    await this.#network.upgrade(this.#first, release)
     const hasCommitted = (peer: LocalPeer): boolean => this.#phasesOf(peer, 2).has('committed')
     const killed = peers.slice(-Math.ceil(peers.length / 10))
     for (const [i, peer] of killed.entries()) {
@@ -175,7 +177,10 @@ class Fleet {
 
   #usage(): { readonly cpu: number; readonly sent: number } {
     const { count } = this.#init
-    return { cpu: (this.#sum(totalCpuTimeMs) + this.#cpuOfKilledMs) / 1000 / count, sent: loopbackBytes() / 1e6 / count }
+    return {
+      cpu: (this.#sum(totalCpuTimeMs) + this.#cpuOfKilledMs) / 1000 / count,
+      sent: loopbackBytes() / 1e6 / count
+    }
   }
 
   #sum(measure: (pid: number) => number): number {

@@ -19,7 +19,9 @@ export const fleetSuite: Suite = {
     const { runs = 1, quick, peers = quick ? [4] : [10, 40], against, signal, progress, report } = context
     const neededGB = Math.max(...peers) * gigabytesPerPeer
     if (neededGB * 1e9 > freemem())
-      throw new Error(`${Math.max(...peers)} peers need ${Math.ceil(neededGB)} GB of free memory: choose fewer --peers.`)
+      throw new Error(
+        `${Math.max(...peers)} peers need ${Math.ceil(neededGB)} GB of free memory: choose fewer --peers.`
+      )
     const own: Build = { createLocalNetwork, fixture, store }
     const other = against === undefined ? [] : [await importBuild(against)]
     for (const count of peers) {

@@ -34,7 +34,8 @@ export type Change = 'urgent' | 'step' | 'slow' | 'explanation'
 
 /** With at most this many other peers, announcements cost too little to hold any back. */
 const fewPeers = 4
-const stepDelay = { msPerPeer: 250, msMax: 10_000 }
+const stepDelay = { msPerPeer: 1000, msMax: 60_000 }
+const explanationMsPerPeer = 3000
 
 /**
  * Returns how long a change waits for a later one that replaces it. Every peer must verify each announcement, and each commit changes the
@@ -43,7 +44,7 @@ const stepDelay = { msPerPeer: 250, msMax: 10_000 }
 export function delayOfChange(change: Change, livePeers: number): number {
   const peers = Math.max(0, livePeers - fewPeers)
   if (change === 'step') return Math.min(stepDelay.msMax, peers * stepDelay.msPerPeer)
-  return change === 'explanation' ? peers * msPerRepeat : 0
+  return change === 'explanation' ? peers * explanationMsPerPeer : 0
 }
 
 /** Limits how often a peer sends announcements. The caller supplies the current time. */

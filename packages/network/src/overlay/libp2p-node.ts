@@ -2,7 +2,7 @@ import { createHash } from 'node:crypto'
 import { messageOf } from '@instar/core'
 import { gossipsub, StrictNoSign, type GossipSub, type GossipSubComponents } from '@chainsafe/libp2p-gossipsub'
 import { createTopicScoreParams } from '@chainsafe/libp2p-gossipsub/score'
-import { connectionParts, dialTimeoutMs, forgetGossip } from '@instar/rpc'
+import { connectionParts, dialTimeoutMs, forgetGossip, gateGossipOffers } from '@instar/rpc'
 import { identify, type Identify } from '@libp2p/identify'
 import type { ConnectionGater, Libp2p, PeerId, PrivateKey } from '@libp2p/interface'
 import { ping } from '@libp2p/ping'
@@ -154,6 +154,8 @@ function pacedGossipsub(init: NodeInit, now: () => number): (components: GossipS
     gossipFactor: 1,
     // A peer gets each message from most of its mesh. The offers fill any gap, so the mesh can be smaller than the default of 4 to 12.
     ...{ D: 4, Dlo: 3, Dhi: 6, Dscore: 2, Dout: 2 },
+    mcacheGossip: heartbeatsPerOfferMax,
+    mcacheLength: 2 * heartbeatsPerOfferMax,
     floodPublish: false,
     fallbackToFloodsub: false,
     allowPublishToZeroTopicPeers: true,
@@ -166,14 +168,31 @@ function pacedGossipsub(init: NodeInit, now: () => number): (components: GossipS
     }
   })
   return ({ privateKey, peerId, peerStore, registrar, connectionManager, logger }) =>
-    create({
-      privateKey,
-      peerId,
-      peerStore,
-      registrar: pacedRegistrar(registrar, now),
-      connectionManager,
-      logger
-    })
+    withFewerOffers(
+      create({
+        privateKey,
+        peerId,
+        peerStore,
+        registrar: pacedRegistrar(registrar, now),
+        connectionManager,
+        logger
+      })
+    )
+}
+
+/** An offer lists the messages of this many heartbeats, which are one second apart. So no message is left out. */
+const heartbeatsPerOfferMax = 6
+const offersPerHeartbeat = 3
+
+/** Offers less often with more neighbours. One offer to each neighbour in every second would cost more than the messages themselves. */
+function withFewerOffers(pubsub: GossipSub): GossipSub {
+  let heartbeats = 0
+  gateGossipOffers(pubsub, () => {
+    const isDue = ++heartbeats >= Math.min(heartbeatsPerOfferMax, pubsub.getPeers().length / offersPerHeartbeat)
+    if (isDue) heartbeats = 0
+    return isDue
+  })
+  return pubsub
 }
 
 /** Makes gossipsub forget that it has received a message, so that it checks the next copy. */

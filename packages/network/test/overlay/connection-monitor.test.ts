@@ -1,4 +1,4 @@
-import { connectionParts } from '@instar/rpc'
+import { connectionParts, roundTrip } from '@instar/rpc'
 import { generateKeyPair } from '@libp2p/crypto/keys'
 import type { Libp2p, MultiaddrConnection } from '@libp2p/interface'
 import { multiaddr } from '@multiformats/multiaddr'
@@ -30,9 +30,15 @@ async function startNode(listen: string[] = []): Promise<Libp2p> {
 /** Connects a new node to `peer`, and returns its id. */
 async function connect(peer: Libp2p, onPing?: () => void): Promise<string> {
   const node = await startNode()
-  if (onPing !== undefined) await node.handle('/instar/ping', onPing)
   const connected = new Promise(resolve => peer.addEventListener('peer:connect', resolve, { once: true }))
   await Promise.all([node.dial(peer.getMultiaddrs()), connected])
+  const { muxer } = node.getConnections()[0] as unknown as { muxer: { sendPing(id: number, flag: number): void } }
+  const answer = muxer.sendPing.bind(muxer)
+  muxer.sendPing = (id, flag) => {
+    // Yamux sends the ping 0 by itself, when the connection opens.
+    if (id > 0) onPing?.()
+    answer(id, flag)
+  }
   return node.peerId.toString()
 }
 
@@ -86,6 +92,7 @@ test('pings many connections in turn, without delaying the pings of an admitted 
     isPreferred: id => id === neighbour,
     limits: { ...pingLimits, perRoundMax: 1 }
   })
+  await Promise.all(peer.getConnections().map(each => roundTrip(each, 20_000)))
   for (const name of ['a', 'b', 'c', 'a']) {
     await monitor.pingRound()
     await expect.poll(() => pinged.length, { timeout: 20_000 }).toBe(2)

@@ -1,4 +1,5 @@
 import { BlockList, isIP } from 'node:net'
+import { setNewest } from '@instar/core'
 
 const scopes = ['public', 'relayed', 'local', 'loopback'] as const
 
@@ -9,11 +10,21 @@ const circuit = '/p2p-circuit'
 const loopback = subnets('127.0.0.0/8 ::1/128')
 const local = subnets('10.0.0.0/8 100.64.0.0/10 169.254.0.0/16 172.16.0.0/12 192.168.0.0/16 fc00::/7 fe80::/10')
 
+/** `BlockList` is slow, and a peer asks about the same addresses several times a second. */
+const scopesByIp = new Map<string, AddressScope>()
+const cachedMax = 1000
+
 /** Judges an address by its form alone. A DNS name counts as public. */
 export function scopeOf(address: string): AddressScope {
   if (address.includes(circuit)) return 'relayed'
   const [, kind, ip = ''] = address.split('/')
   if (kind === 'ip6zone') return 'local'
+  const scope = scopesByIp.get(ip) ?? scopeOfIp(ip)
+  if (!scopesByIp.has(ip)) setNewest(scopesByIp, ip, scope, cachedMax)
+  return scope
+}
+
+function scopeOfIp(ip: string): AddressScope {
   if (loopback.check(ip, familyOf(ip))) return 'loopback'
   return local.check(ip, familyOf(ip)) ? 'local' : 'public'
 }

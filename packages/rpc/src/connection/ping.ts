@@ -1,6 +1,7 @@
 import { setImmediate } from 'node:timers/promises'
+import { unlessAborted } from '@instar/core'
 import type { Connection } from '@libp2p/interface'
-import { onReceivedBytes } from './private-fields.js'
+import { maybePingByFrame, onReceivedBytes } from './private-fields.js'
 
 /** A ping asks for this protocol, which no program supports. So every libp2p program answers, even a client. */
 const pingProtocol = '/instar/ping'
@@ -20,9 +21,19 @@ export async function roundTrip(connection: Connection, withinMs: number): Promi
 export async function closeIfSilent(connection: Connection, silenceMs: number): Promise<void> {
   let arrivals = 0
   const stopCounting = onReceivedBytes(connection, () => arrivals++)
-  const hasAnswered = await roundTrip(connection, silenceMs)
+  const hasAnswered = await answersPing(connection, silenceMs)
   // If this process was suspended, the answer may still wait in the socket.
   await setImmediate()
   stopCounting()
   if (!hasAnswered && arrivals === 0) connection.abort(new Error(`silent for ${silenceMs} ms`))
+}
+
+/** A ping frame costs much less than a stream. While a frame waits on a slow line, streams show the other end that this end is alive. */
+function answersPing(connection: Connection, withinMs: number): Promise<boolean> {
+  const answer = maybePingByFrame(connection)
+  if (answer === undefined) return roundTrip(connection, withinMs)
+  return unlessAborted(answer, AbortSignal.timeout(withinMs)).then(
+    () => true,
+    () => false
+  )
 }

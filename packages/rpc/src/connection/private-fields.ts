@@ -19,6 +19,19 @@ export function onReceivedBytes(
   return () => connection.maConn?.removeEventListener('message', listener)
 }
 
+interface Yamux {
+  readonly activePing?: unknown
+  ping?(): Promise<unknown>
+}
+
+/**
+ * Sends a ping frame of Yamux, and resolves at the answer. Returns undefined while an earlier frame has no answer. There is no timeout,
+ * because Yamux ends the connection at the answer to a cancelled ping.
+ */
+export function maybePingByFrame({ muxer }: Connection & { readonly muxer?: Yamux }): Promise<unknown> | undefined {
+  return muxer?.activePing === undefined ? muxer?.ping?.() : undefined
+}
+
 type Decode = (pieces: Uint8Array | Iterable<Uint8Array>) => Generator<Uint8Array>
 
 interface NoiseDecoder {
@@ -71,6 +84,7 @@ interface Gossipsub {
   readonly seenCache?: { readonly entries?: Map<string, unknown> }
   readonly fastMsgIdCache?: { readonly entries?: Map<string, { readonly value?: string }> }
   getScore?(peer: string): number
+  emitGossip?: (peers: unknown) => void
 }
 
 /** Makes gossipsub forget a received message, so that it checks the next copy. `fastId` is the result of its `fastMsgIdFn`. */
@@ -83,4 +97,13 @@ export function forgetGossip(pubsub: object, fastId: string): void {
 /** Returns the score that gossipsub gives a neighbour. */
 export function gossipScoreOf(pubsub: object, peer: string): number {
   return (pubsub as Gossipsub).getScore?.(peer) ?? 0
+}
+
+/** Asks `isDue` at each heartbeat whether gossipsub may offer its recent messages to the neighbours outside the mesh. */
+export function gateGossipOffers(pubsub: object, isDue: () => boolean): void {
+  const gossipsub: Gossipsub = pubsub
+  const offer = gossipsub.emitGossip?.bind(pubsub)
+  gossipsub.emitGossip = peers => {
+    if (isDue()) offer?.(peers)
+  }
 }

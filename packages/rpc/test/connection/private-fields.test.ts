@@ -108,3 +108,17 @@ test('gossipsub checks a second copy of a forgotten message, and reports scores'
     expect(fields.gossipScoreOf(pubsub, sender.node.peerId.toString())).toBe(7)
   }
 })
+
+test('Yamux sends one ping frame at a time', async () => {
+  const { connection, open } = await connect()
+  await open()
+  const answer = fields.maybePingByFrame(connection)
+  expect(fields.maybePingByFrame(connection)).toBeUndefined()
+  expect(await answer).toBeTypeOf('number')
+})
+
+test('gossipsub asks before it offers messages', async () => {
+  const isDue = vi.fn(() => true)
+  fields.gateGossipOffers((await startNode()).pubsub, isDue)
+  await expect.poll(() => isDue, patience).toHaveBeenCalled()
+})

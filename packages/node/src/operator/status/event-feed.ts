@@ -108,7 +108,7 @@ export class EventFeed {
  * cost most, because the status lists them and only counts the others.
  */
 function statusIntervalMs(knownPeers: number): number {
-  return Math.max(statusEveryMs, Math.min(25 * knownPeers, 1000), knownPeers)
+  return Math.max(statusEveryMs, Math.min(100 * (knownPeers - 4), 5000), knownPeers)
 }
 
 /** Serializes another peer's fields for change detection. Explanatory texts are left out, because they change too often. */
