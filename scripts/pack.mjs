@@ -1,10 +1,15 @@
 // Packs packages into files that npm can install alone. Writes the files to the folder in which npm was started.
 //
-//   npm run pack [client] [simulator-runtime] [check] [scheduler] [cli]
+//   npm run pack [client] [simulator-runtime] [check] [scheduler] [cli] [server]
+//
+// `server` is an archive with its own Node instead. It is packed only if it is named.
 
 import { packPackage } from '../packages/cli/dist/project/pack-package.js'
+import { packServer } from './pack-server.mjs'
 
-const known = ['client', 'simulator-runtime', 'check', 'scheduler', 'cli']
+const packages = ['client', 'simulator-runtime', 'check', 'scheduler', 'cli']
+const known = [...packages, 'server']
+const destination = process.env.INIT_CWD ?? process.cwd()
 const asked = process.argv.slice(2)
 const unknown = asked.filter(name => !known.includes(name))
 if (unknown.length > 0) {
@@ -13,8 +18,8 @@ if (unknown.length > 0) {
 }
 
 try {
-  for (const name of asked.length === 0 ? known : asked)
-    console.log(await packPackage(`@instar/${name}`, process.env.INIT_CWD ?? process.cwd()))
+  for (const name of asked.length === 0 ? packages : asked)
+    console.log(name === 'server' ? packServer(destination) : await packPackage(`@instar/${name}`, destination))
 } catch (error) {
   console.error(error.message)
   process.exitCode = 1

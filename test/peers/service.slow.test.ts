@@ -4,7 +4,7 @@
 import { execFile, spawn, type ChildProcess } from 'node:child_process'
 import { once } from 'node:events'
 import { existsSync } from 'node:fs'
-import { readdir, readFile, writeFile } from 'node:fs/promises'
+import { mkdir, readdir, readFile, symlink, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { encodeTicket, parseTicket } from '@instar/core'
@@ -140,20 +140,33 @@ test('the entry point of a container joins once, and stops with its container', 
   expect(await again.ended).toMatchObject({ code: 0 })
 })
 
-test('the command of the systemd unit starts a peer that stops cleanly', async () => {
-  const unit = replaced(shown('ini', 'ExecStart'), {
-    '/usr/local/bin/instar': command,
-    '/var/lib/instar': service.dataDirectory
-  })
-  const [, start = ''] = /^ExecStart=(.*)$/m.exec(unit) ?? []
-  const variables = [...unit.matchAll(/^Environment=(\w+)=(.*)$/gm)].map(([, name = '', value = '']) => [name, value])
-  const env = Object.fromEntries(variables) as Record<string, string>
-  const { child, ended } = await startService(start.split(' '), env)
-  const hosts = await hostsOf(child.pid!)
-  // Send SIGTERM only to the main process, as systemd does with `KillMode=mixed`.
-  child.kill('SIGTERM')
+async function unitOf(...words: readonly string[]): Promise<string> {
+  return (await run(command, ['peer', 'unit', '--data', ...words])).stdout
+}
+
+test('the commands of the systemd unit start a peer and stop it cleanly', async () => {
+  const unit = await unitOf(service.dataDirectory)
+  const wordsOf = (name: string) => new RegExp(`^${name}=-?(.*)$`, 'm').exec(unit)![1]!.split(' ')
+  const { child, ended } = await startService(wordsOf('ExecStart'), {})
+  const processes = [child.pid, ...(await hostsOf(child.pid!))]
+  const [program = '', ...args] = wordsOf('ExecStop')
+  await run(program, args, { cwd: '/', env: { PATH: plainPath } })
+  // systemd now signals all processes that are left.
+  expect(processes.filter(pid => existsSync(`/proc/${pid}/exe`))).toEqual([])
   expect(await ended).toMatchObject({ code: 0, out: expect.stringMatching(/Stopped\.\n$/) as string })
-  expect(hosts.filter(pid => existsSync(`/proc/${pid}/exe`))).toEqual([])
+})
+
+test('the unit allows an adopted folder and a low port, and quotes its paths', async () => {
+  const data = join(network.directory, '100% $mine')
+  await mkdir(join(data, 'state'), { recursive: true })
+  await expect(unitOf(data)).rejects.toThrow('No peer has run')
+  await writeFile(join(data, 'config.json'), JSON.stringify({ http: { address: '0.0.0.0:80' } }))
+  await symlink('/usr', join(data, 'state/data'))
+  const unit = await unitOf(data, '--', '--online-keys', '/keys')
+  expect(unit).toContain(`peer start --online-keys /keys --data "${network.directory}/100%% $$mine"\n`)
+  expect(unit).toContain(`ReadWritePaths="${network.directory}/100%% $mine" /usr\n`)
+  expect(unit).toContain('CAP_NET_BIND_SERVICE')
+  expect(await unitOf(service.dataDirectory)).not.toContain('CAP_NET_BIND_SERVICE')
 })
 
 test('a peer that npx has started stops together with npx, which does not forward SIGTERM', async () => {
@@ -166,10 +179,7 @@ test('a peer that npx has started stops together with npx, which does not forwar
 
 test('systemd-analyze finds no fault in the unit', needs('systemd-analyze'), async () => {
   const file = join(network.directory, 'instar.service')
-  await writeFile(
-    file,
-    replaced(shown('ini', 'ExecStart'), { '/usr/local/bin/instar': command, 'User=instar': 'User=root' })
-  )
+  await writeFile(file, await unitOf(service.dataDirectory))
   const { stdout, stderr } = await run('systemd-analyze', ['verify', '--man=no', file])
   expect((stdout + stderr).split('\n').filter(line => line.includes('instar.service'))).toEqual([])
 })

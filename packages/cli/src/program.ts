@@ -27,6 +27,7 @@ const tasks: Readonly<Record<string, Readonly<Record<string, Entry>>>> = {
       subcommands: [
         async () => (await import('./commands/peer-start.js')).addPeerStart,
         async () => (await import('./commands/peer.js')).addPeerCommands,
+        async () => (await import('./commands/peer-unit.js')).addPeerUnit,
         async () => (await import('./commands/policy.js')).addPeerPolicy,
         async () => (await import('./commands/peer-upgrade.js')).addPeerUpgradeCommands
       ]
