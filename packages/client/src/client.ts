@@ -1,4 +1,4 @@
-import { assertNodeVersion, defined, CallError, InstarError, messageOf } from '@instar/core'
+import { assertNodeVersion, defined, CallError, InstarError, messageOf, instarVersion } from '@instar/core'
 import {
   Caller,
   ChannelPool,
@@ -106,7 +106,7 @@ export class Client {
     this.peerId = dialler.peerId
     this.counters = this.#caller.counters
     this.#dialler = dialler
-    this.#hello = { format: { min: 1, max: 1 }, network, role: 'client', versions: [], instar: '0.0.0' }
+    this.#hello = { format: { min: 1, max: 1 }, network, role: 'client', versions: [], instar: instarVersion }
     this.#options = options
     this.#timeouts = { ...defaultTimeouts, ...options.timeouts }
     this.#reconnecting = setInterval(() => this.#reconnect(), this.#timeouts.reconnectMs).unref()

@@ -90,6 +90,11 @@ export const errorCodes = [
   'OfflineFileInvalid',
   /** This release of Node.js is too old for the library. @fix Use the release that the message names, or a newer one. */
   'NodeTooOld',
+  /**
+   * A command, a running peer or a file belongs to another release of Instar. Nothing is damaged.
+   * @fix Update the older Instar, and restart the peer.
+   */
+  'OtherRelease',
   /** A package of Instar could not be packed. @fix Check that `npm` is on the `PATH`, and that the folder is writable. */
   'PackFailed',
   /** Lines of the audit log have changed or are missing. @fix Keep the files, and compare them with a copy. */

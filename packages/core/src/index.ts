@@ -119,7 +119,7 @@ export {
   type Strategy
 } from './descriptor/schedule.js'
 export type { Needs } from './descriptor/needs.js'
-export { canRun } from './descriptor/runtime.js'
+export { canRun, instarVersion, isNewerInstar, seriesOf } from './descriptor/runtime.js'
 export { startOf, startsOf } from './descriptor/starts.js'
 export { stateWords, upgradeWords, type UpgradeWords } from './descriptor/upgrade-words.js'
 export {

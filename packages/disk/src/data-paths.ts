@@ -7,6 +7,8 @@ export function dataPaths(root: string) {
   return {
     root,
     identityKey: join(root, 'identity.key'),
+    /** The format of the directory, and the newest release of Instar that has used it. */
+    release: join(root, 'release.json'),
     config: join(root, 'config.json'),
     /** The values of `instar service config --set`, which can be secrets. */
     serviceConfig: join(root, 'service-config.json'),

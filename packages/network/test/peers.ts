@@ -41,6 +41,8 @@ export interface TestPeer {
   readonly sync: Sync
   readonly heads: HeadTopic
   readonly facts: TrustFact[]
+  /** The data of newer releases that the peer could not read. */
+  readonly unreadable: readonly string[]
   readonly statements: Map<string, Announcement>
   /** For each peer that has sent an announcement: whether it is admitted now, and why. */
   readonly admissions: Map<string, Admission>
@@ -121,7 +123,10 @@ export async function startPeer(init: TestPeerInit): Promise<TestPeer> {
     store,
     log
   })
+  const unreadable: string[] = []
+  const onUnreadable = (what: string) => void unreadable.push(what)
   const trust = new TrustService({
+    onUnreadable,
     network,
     ...defined({ documents: init.documents }),
     store,
@@ -150,6 +155,7 @@ export async function startPeer(init: TestPeerInit): Promise<TestPeer> {
     alone: init.isJoining !== true
   })
   const announcements = new Announcements({
+    onUnreadable,
     overlay,
     identity,
     network,
@@ -179,6 +185,7 @@ export async function startPeer(init: TestPeerInit): Promise<TestPeer> {
     }
   })
   const sync = new Sync({
+    onUnreadable,
     overlay,
     network,
     trust,
@@ -244,6 +251,7 @@ export async function startPeer(init: TestPeerInit): Promise<TestPeer> {
     roster: state.roster,
     heads,
     facts,
+    unreadable,
     statements,
     admissions,
     admission,

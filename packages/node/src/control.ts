@@ -1,6 +1,11 @@
 /** The exports of `@instar/node/control`, for programs that control a running peer. Importing them does not load the peer itself. */
 export { fromBase64, toBase64 } from './operator/schema/base64.js'
-export { readControlAccess, type ControlAccess } from './operator/control/control-access.js'
+export {
+  readControlAccess,
+  releaseHeader,
+  releaseMismatch,
+  type ControlAccess
+} from './operator/control/control-access.js'
 export type {
   BundleCopy,
   BundleState,
@@ -62,5 +67,5 @@ export { createFirstIdentity } from './storage/first-peer.js'
 export { readGenesisSeed, writeGenesisSeed, type GenesisSeed, type SeedBundle } from './storage/genesis-seed.js'
 export { storeProgramFiles } from './storage/store-program-files.js'
 export { bundleFolderOf, bundlesFolderOf, stateFolderOf, isThere, toPathError } from '@instar/disk'
-export { instarVersion } from './version.js'
+export { instarVersion } from '@instar/core'
 export { toJsonText } from './calls/http/reply.js'

@@ -8,7 +8,8 @@ import {
   type ClassUpgrade,
   type Descriptor,
   type StateKind,
-  type Token
+  type Token,
+  seriesOf
 } from '@instar/core'
 import { createFirstIdentity, instarVersion, storeProgramFiles, writeGenesisSeed } from '@instar/node/control'
 import type { NewProtection } from '@instar/signer'
@@ -67,7 +68,7 @@ export function buildGenesis(init: GenesisInit): Genesis {
         title: init.title,
         notes: '',
         createdAt: new Date(init.nowMs).toISOString(),
-        runtime: `>=${instarVersion}`,
+        runtime: `>=${seriesOf(instarVersion)}`,
         supersedes: [],
         classes: classes.map(each => genesisClass(each, init))
       })

@@ -7,7 +7,8 @@ import {
   soakMsOf,
   type ClassUpgrade,
   type Descriptor,
-  type VersionLog
+  type VersionLog,
+  seriesOf
 } from '@instar/core'
 import { instarVersion, type PeerStatus } from '@instar/node/control'
 import type { Proposal } from '@instar/signer'
@@ -76,7 +77,7 @@ export async function buildUpgrade(init: UpgradeInit): Promise<BuiltUpgrade> {
     title: init.title,
     notes: init.notes,
     createdAt: new Date(init.nowMs).toISOString(),
-    runtime: `>=${instarVersion}`,
+    runtime: `>=${seriesOf(instarVersion)}`,
     supersedes: versionsAbove(log, lowest),
     ...defined({
       withoutUpgradeFrom: missing.length === 0 ? undefined : missing,

@@ -10,10 +10,13 @@ import {
   InstarError,
   isCallErrorCode,
   type CallErrorDetail,
-  type ErrorCode
+  type ErrorCode,
+  instarVersion
 } from '@instar/core'
 import {
   fromBase64,
+  releaseHeader,
+  releaseMismatch,
   toBase64,
   type BundleCopy,
   type BundleState,
@@ -181,6 +184,7 @@ async function send({ signal, authorization, ...target }: Target, body?: Body): 
   const payload = body === undefined || isBytes ? body : JSON.stringify(body)
   const headers = {
     authorization,
+    [releaseHeader]: instarVersion,
     ...defined({
       'content-type': payload === undefined ? undefined : isBytes ? 'application/octet-stream' : 'application/json',
       'content-length':
@@ -195,6 +199,13 @@ async function send({ signal, authorization, ...target }: Target, body?: Body): 
     else asked.end(payload)
   })
   const status = response.statusCode ?? 0
+  // Builds from before the first release neither send nor check the header.
+  const isUnreleased = response.headers[releaseHeader] === undefined && (status < 300 || status === 404)
+  const mismatch = isUnreleased ? releaseMismatch(target.path, instarVersion, '0.0.0') : undefined
+  if (mismatch !== undefined) {
+    response.destroy()
+    throw mismatch
+  }
   if (status < 300) return response
   const failure: unknown = await json(response).catch(() => undefined)
   throw toRemoteError(failure, status)

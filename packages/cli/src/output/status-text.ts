@@ -217,9 +217,10 @@ export function peerTable(peers: readonly NeighbourStatus[], output: Output, { w
       )
       .join(', '),
     reachability(each, output),
+    each.instar,
     reasonOf(each, output)
   ])
-  return output.table(['PEER', 'ID', 'CLASS', 'RUNS', 'SERVES', 'PENDING', 'HEARD', 'REASON'], rows)
+  return output.table(['PEER', 'ID', 'CLASS', 'RUNS', 'SERVES', 'PENDING', 'HEARD', 'INSTAR', 'REASON'], rows)
 }
 
 /** Returns the reason shown beside another peer in the status table. "Not admitted" takes priority over any announced reason. */

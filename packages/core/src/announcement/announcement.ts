@@ -2,8 +2,9 @@ import * as z from 'zod'
 import { parseBoundedJson, toCanonicalJson, type Json } from '../codec/json.js'
 import { chainIdPrefix, className, groupName, hexDigest, peerIdText, versionNumber } from '../descriptor/fields.js'
 import { isFailurePhase, phases } from '../phase.js'
-import { accept, reject, type Verdict } from '../verdict.js'
+import { accept, ignore, reject, type Verdict } from '../verdict.js'
 import { labelsSchema, peerNamePattern } from '../descriptor/labels.js'
+import { isNewerInstar } from '../descriptor/runtime.js'
 import { runSchema } from './duplicate-run.js'
 
 /**
@@ -35,12 +36,12 @@ export const repeatMsMax = 10_800_000
 /** The highest load that a peer announces. */
 export const loadMax = 1_000_000
 
-const versionRef = z.strictObject({ version: versionNumber, chainId: chainIdPrefix })
+const versionRef = z.object({ version: versionNumber, chainId: chainIdPrefix })
 
 /** When an upgrade is waiting for other peers, the announcement lists at most this many of those peers. */
 export const waitsForMax = 3
 
-const waitSchema = z.strictObject({
+const waitSchema = z.object({
   kind: z.enum(waitKinds),
   /** When the wait ends, in milliseconds since 1970. Present only if the wait depends on time alone. */
   untilMs: z.int().min(0).optional(),
@@ -48,7 +49,7 @@ const waitSchema = z.strictObject({
   for: z.array(peerIdText).min(1).max(waitsForMax).optional()
 })
 
-const progressSchema = z.strictObject({
+const progressSchema = z.object({
   version: versionNumber,
   phase: z.enum(phases),
   /** Set if the version has failed, but the peer still runs it: its trial has failed, or it is committed and keeps crashing. */
@@ -69,7 +70,7 @@ export const groupsPerPeerMax = 16
 
 const shortHash = z.string().regex(/^[0-9a-f]{1,16}$/)
 
-const slotSchema = z.strictObject({
+const slotSchema = z.object({
   /**
    * All values but `up` count against the limit.
    * - `down`: the member is upgrading, on trial or out of service.
@@ -87,7 +88,8 @@ const slotSchema = z.strictObject({
   grants: z.array(shortHash).max(grantsMax)
 })
 
-const announcementSchema = z.strictObject({
+/** Unknown fields are dropped, so that a later release can add some (§16). */
+const announcementSchema = z.object({
   format: z.literal(1),
   network: hexDigest,
   peer: peerIdText,
@@ -192,10 +194,15 @@ export function parseAnnouncement(payload: Uint8Array): Verdict<Announcement> {
   const json = parseBoundedJson(payload, { bytesMax: announcementBytesMax, depthMax: 5, itemsMax: 500 })
   if (json.verdict !== 'accept') return json
   const parsed = announcementSchema.safeParse(json.value)
-  if (!parsed.success)
-    return reject('NotAnAnnouncement', z.prettifyError(parsed.error).replace(/\n/g, ' ').slice(0, 500))
-  return accept(parsed.data)
+  if (parsed.success) return accept(parsed.data)
+  const flaw = z.prettifyError(parsed.error).replace(/\n/g, ' ').slice(0, 500)
+  const instar = releaseSchema.safeParse(json.value).data?.instar
+  if (instar === undefined) return reject('NotAnAnnouncement', flaw)
+  // A neighbour of another release may be able to read the announcement, and then relays it in good faith.
+  return ignore(isNewerInstar(instar) ? 'NeedsNewerInstar' : 'NotAnAnnouncement', flaw)
 }
+
+const releaseSchema = z.object({ instar: z.string() })
 
 /** Encodes an announcement as canonical JSON, for signing. */
 export function encodeAnnouncement(announcement: Announcement): Uint8Array {

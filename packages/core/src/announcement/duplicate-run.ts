@@ -10,7 +10,7 @@ import * as z from 'zod'
 
 const runId = z.string().regex(/^[0-9a-f]{16}$/)
 
-export const runSchema = z.strictObject({
+export const runSchema = z.object({
   /** A random id that is new at each start. */
   id: runId,
   /**

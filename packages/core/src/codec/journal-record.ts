@@ -22,7 +22,7 @@ const sectorBytes = 512
 export interface JournalRecord {
   /** The sequence number of the record: one more than in the previous record. */
   readonly seq: number
-  /** The format of the body (§16). A release can read its own format and the two formats before it. */
+  /** The format of the body (§16). */
   readonly format: number
   readonly type: string
   readonly body: Json

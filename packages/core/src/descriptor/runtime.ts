@@ -1,3 +1,16 @@
+/** This release of Instar. A test compares it with every `package.json`. */
+export const instarVersion: string = '0.1.0'
+
+/** Returns the first release that has the same formats and features as this one. Releases that differ in the last number only fix faults. */
+export function seriesOf(release: string): string {
+  return `${release.split('.', 2).join('.')}.0`
+}
+
+/** Whether a text names a later release of Instar than this one. */
+export function isNewerInstar(release: string): boolean {
+  return runtimePattern.test(`>=${release}`) && !canRun(`>=${release}`, instarVersion)
+}
+
 /** Matches the minimum Instar release that a version requires, for example `>=0.3.0` (§16). */
 export const runtimePattern = /^>=(\d{1,5})\.(\d{1,5})\.(\d{1,5})$/
 

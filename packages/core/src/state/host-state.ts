@@ -103,6 +103,8 @@ export interface MachineFacts {
   readonly platform: string
   /** The release of Node, for example `24.1.0`. */
   readonly node: string
+  /** Whether the files of Instar have changed since the peer started. A new host might then fail, through no fault of its version. */
+  readonly isInstarReplaced?: boolean
   /** Bytes that this process can still write to the disk of the data directory. */
   readonly freeDiskBytes?: number
   /** Bytes that the stored states use on the disk, including backups and states that are being built. */

@@ -88,7 +88,10 @@ export function parseTicket(text: string): Ticket {
   const json = parseBoundedJson(body, { bytesMax: ticketCharactersMax, depthMax: 3, itemsMax: 64 })
   const parsed = ticketSchema.safeParse(json.verdict === 'accept' ? json.value : undefined)
   if (!parsed.success) {
-    throw new InstarError('BadTicket', `The ticket has an unknown format: ${oneLine(parsed.error)}.`)
+    throw new InstarError(
+      'BadTicket',
+      `The ticket has an unknown format: ${oneLine(parsed.error)}. If a newer release has printed it, update Instar.`
+    )
   }
   return parsed.data
 }

@@ -175,7 +175,7 @@ interface ForkInit {
 }
 
 /** The main script of a host process: `child.ts` with all its imports, bundled by `scripts/bundle.mjs`. */
-const childModule = fileURLToPath(new URL('../../dist/bundled/child.js', import.meta.url))
+export const childModule = fileURLToPath(new URL('../../dist/bundled/child.js', import.meta.url))
 
 /** Whether a command line belongs to a host process, in any installation of Instar. */
 export function isHostCommand(commandLine: readonly string[]): boolean {

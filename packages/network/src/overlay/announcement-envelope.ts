@@ -30,8 +30,8 @@ export async function sealAnnouncement(statement: Announcement, identity: Privat
 }
 
 /**
- * Verifies a signed announcement. An invalid announcement gets the verdict `reject` rather than `ignore`, because it can never become
- * valid, even with newer trust documents (§13).
+ * Verifies a signed announcement. A forged one gets the verdict `reject`, because it can never become valid (§13). An announcement that
+ * another release may be able to read is ignored (§16).
  */
 export async function openAnnouncement(bytes: Uint8Array, network: string): Promise<Verdict<Announcement>> {
   if (bytes.length > envelopeBytesMax)

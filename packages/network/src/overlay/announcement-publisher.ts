@@ -13,7 +13,13 @@ import {
 import type { PrivateKey } from '@libp2p/interface'
 import type { Logger } from 'pino'
 import { sealAnnouncement } from './announcement-envelope.js'
-import { AnnouncementPace, delayOfChange, longRepeatMs, type AnnouncementRates, type Change } from './announcement-pace.js'
+import {
+  AnnouncementPace,
+  delayOfChange,
+  longRepeatMs,
+  type AnnouncementRates,
+  type Change
+} from './announcement-pace.js'
 import type { RunRecord } from './own-run.js'
 
 export interface AnnouncementPublisherInit {

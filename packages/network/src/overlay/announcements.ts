@@ -13,7 +13,8 @@ import {
   type RosterEntry,
   type Verdict,
   type Fact,
-  type PeerState
+  type PeerState,
+  shortPeer
 } from '@instar/core'
 import { countsAt, type Announcer } from '../admission/admission-checker.js'
 import type { StoredAnnouncement } from '../store/store.js'
@@ -63,6 +64,8 @@ export interface AnnouncementsInit extends Pick<
   readonly namedPeers: ReadonlySet<string>
   /** Runs for each new announcement from a peer, and for each announcement restored at startup. */
   onAnnouncement(statement: Announcement): void
+  /** Runs if a member sends or relays an announcement that only a newer release can read. */
+  onUnreadable?(what: string): void
 }
 
 const alreadyKnown = ignore('Known', 'the same or a newer announcement of this peer is known')
@@ -243,6 +246,9 @@ export class Announcements {
    */
   async submit(envelope: Uint8Array, from: string, ageMs = 0): Promise<Verdict<Announcement>> {
     const opened = await openAnnouncement(envelope, this.#init.network)
+    const isFromNewer = opened.verdict === 'ignore' && opened.code === 'NeedsNewerInstar'
+    if (isFromNewer && (this.namedPeers.has(from) || this.isAdmitted(from)))
+      this.#init.onUnreadable?.(`an announcement that ${shortPeer(from)} has sent`)
     if (opened.verdict !== 'accept') return opened
     const statement = opened.value
     const nowMs = this.#now()

@@ -1,4 +1,4 @@
-import { accept, reject, type Json, type Verdict } from '@instar/core'
+import { accept, reject, type Json, type Verdict, ignore } from '@instar/core'
 import {
   documentsOf,
   headsOf,
@@ -83,7 +83,8 @@ function urgentOf(documents: readonly TrustedDocument[]): readonly TrustedDocume
 }
 
 export function readHeadMessage({ header, parts }: Container): Verdict<HeadMessage> {
-  if (header['format'] !== 1) return reject('UnknownFormat', 'the message has a format that this release does not read')
+  if (header['format'] !== 1)
+    return ignore('NeedsNewerInstar', 'the message has a format that this release does not read')
   if (parts.length > 16) return reject('TooManyDocuments', `${parts.length} documents in one message`)
   const heads = parseHeads(header['heads'])
   return heads.verdict === 'accept' ? accept({ heads: heads.value, documents: parts }) : heads

@@ -5,6 +5,7 @@ import { dataPaths, type DataPaths, isLocked, onDisk, toDiskError, syncPath, ass
 import type { PrivateKey } from '@libp2p/interface'
 import { AuditLog } from './audit-log.js'
 import { readOrMakeIdentity } from './identity.js'
+import { assertKnownFormat, markRelease } from './release-mark.js'
 import { Store } from './store.js'
 
 /** An open data directory, locked by this process. */
@@ -32,7 +33,7 @@ const bootEpochKey = 'boot-epoch'
  * The lock is an operating system lock on `store/LOCK`, so it is released when the process is killed. The pid file is used only to identify
  * the process in error messages.
  *
- * @throws InstarError DataDirectoryInUse, DataDirectoryDamaged, KeyUnsafe, DiskFull, AccessDenied
+ * @throws InstarError DataDirectoryInUse, DataDirectoryDamaged, KeyUnsafe, DiskFull, AccessDenied, OtherRelease
  */
 export async function openDataDirectory(
   root: string,
@@ -41,10 +42,12 @@ export async function openDataDirectory(
   const paths = dataPaths(root)
   await onDisk(root, () => makeDirectory(root))
   assertNotRootIn(root, paths.identityKey)
+  await assertKnownFormat(root)
   const store = await lockedStore(paths)
   try {
     await onDisk(pidPath(paths), () => writeFile(pidPath(paths), `${process.pid}\n`, { mode: 0o600 }))
     const identity = await readOrMakeIdentity(paths.identityKey)
+    await markRelease(root)
     const bootEpoch = await nextBootEpoch(store)
     const audit = await AuditLog.open({ directory: paths.audit, store, now: options.now ?? Date.now })
     return {

@@ -1,4 +1,4 @@
-import { InstarError, messageOf } from '@instar/core'
+import { InstarError, messageOf, shortPeer } from '@instar/core'
 import type { Heads } from '@instar/signer'
 import type { Connection, Stream } from '@libp2p/interface'
 import type { Logger } from 'pino'
@@ -6,7 +6,7 @@ import { syncLimits } from '../overlay/limits.js'
 import type { Refusals } from '../overlay/refusals.js'
 import { FalseClaimBackoff } from './false-claim-backoff.js'
 import { pull, serve, type ExchangeInit, type Pulled } from './exchange.js'
-import { Frames, PeerLied, PeerStalled } from './frames.js'
+import { Frames, PeerIsNewer, PeerLied, PeerStalled } from './frames.js'
 import { syncProtocol } from './messages.js'
 import { Serving } from './serving.js'
 
@@ -17,6 +17,8 @@ export interface ExchangeRunnerInit extends Omit<ExchangeInit, 'pulledBytesMax' 
   readonly refusals?: Refusals
   readonly random?: () => number
   readonly log: Logger
+  /** Runs if this release cannot read the messages of a member. */
+  onUnreadable?(what: string): void
   /** Runs when a peer has no more documents for this peer. See `Pulled.isNewcomer`. */
   onComplete(peer: string, isNewcomer: boolean): void
 }
@@ -198,7 +200,7 @@ export class ExchangeRunner {
     } catch (thrown) {
       stream.abort(thrown as Error)
       // Ban only for invalid data. A slow peer does little harm here, because it can open only a few streams.
-      if (thrown instanceof PeerLied) this.#judge(peer, thrown)
+      if (thrown instanceof PeerLied || thrown instanceof PeerIsNewer) this.#judge(peer, thrown)
     } finally {
       served.end()
     }
@@ -208,6 +210,8 @@ export class ExchangeRunner {
     if (thrown instanceof InstarError && thrown.code !== 'Unreachable')
       this.#init.log.warn({ peer, cause: thrown.message }, 'could not store the documents of an exchange')
     const { overlay, refusals } = this.#init
+    if (thrown instanceof PeerIsNewer && this.isAdmitted(peer))
+      this.#init.onUnreadable?.(`the messages of ${shortPeer(peer)}`)
     if (thrown instanceof PeerLied) {
       refusals?.count('sync', 'Lied', peer, thrown.message)
       overlay.ban(peer, thrown.message)

@@ -9,6 +9,11 @@ export class PeerLied extends Error {
   override readonly name = 'PeerLied'
 }
 
+/** The other peer runs a release of Instar whose messages this release cannot read. */
+export class PeerIsNewer extends Error {
+  override readonly name = 'PeerIsNewer'
+}
+
 /** The other peer did not answer before the timeout. */
 export class PeerStalled extends Error {
   override readonly name = 'PeerStalled'
@@ -47,8 +52,8 @@ export class Frames {
   }
 
   /**
-   * Returns the next message. @returns undefined if the other side has ended the exchange @throws PeerLied, PeerStalled, InstarError
-   * Unreachable
+   * Returns the next message. @returns undefined if the other side has ended the exchange @throws PeerLied, PeerStalled,
+   * PeerIsNewer, InstarError Unreachable
    */
   async receive(): Promise<SyncMessage | undefined> {
     const bytes = await this.#bounded(async limit => {
@@ -62,6 +67,7 @@ export class Frames {
     if (bytes === undefined) return undefined
     this.#receivedBytes += bytes.length
     const message = decodeMessage(bytes)
+    if (message.verdict === 'ignore') throw new PeerIsNewer(message.detail)
     if (message.verdict !== 'accept') throw new PeerLied(`${message.code}: ${message.detail}`)
     return message.value
   }

@@ -1,7 +1,7 @@
 // The messages of the protocol `/instar/sync/1`, in which two peers compare trust documents. Each exchange has its own stream. One peer
 // sends requests, and the other answers. Each peer first sends a hello, so that both learn whether they lack documents.
 
-import { accept, certificateBytesMax, reject, type Json, type Verdict } from '@instar/core'
+import { accept, certificateBytesMax, reject, type Json, type Verdict, ignore } from '@instar/core'
 import { parseHeads, type Heads } from '@instar/signer'
 import * as z from 'zod'
 import { decodeContainer, encodeContainer } from '../overlay/container.js'
@@ -115,6 +115,10 @@ export function decodeMessage(bytes: Uint8Array): Verdict<SyncMessage> {
   const container = decodeContainer(bytes)
   if (container.verdict !== 'accept') return container
   const { header, parts } = container.value
+  // Look at the formats first, because a later format can change every other field.
+  const [lowest = 0] = helloSchema.shape.formats.safeParse(header['formats']).data ?? []
+  if (lowest > formats[1])
+    return ignore('NeedsNewerInstar', `it needs format ${lowest}, and this peer supports ${formats.join(' to ')}`)
   const parsed = headerSchema.safeParse(header)
   if (!parsed.success) return reject('NotASyncMessage', z.prettifyError(parsed.error).replace(/\n/g, ' ').slice(0, 300))
   const message = parsed.data
@@ -122,11 +126,6 @@ export function decodeMessage(bytes: Uint8Array): Verdict<SyncMessage> {
   const heads = parseHeads(message.heads)
   if (heads.verdict !== 'accept') return heads
   if (message.type === 'pull') return accept({ type: 'pull', heads: heads.value })
-  if (message.formats[0] > formats[1] || message.formats[1] < formats[0])
-    return reject(
-      'NoCommonFormat',
-      `it supports formats ${message.formats.join(' to ')}, this peer supports ${formats.join(' to ')}`
-    )
   const certificates = message.certificates.map(each => new Uint8Array(Buffer.from(each, 'base64')))
   return accept({ ...message, heads: heads.value, announcements: parts, certificates })
 }

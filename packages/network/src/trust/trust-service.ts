@@ -1,4 +1,4 @@
-import { InstarError, parseDescriptor, type Descriptor, type ErrorDetail, type Verdict } from '@instar/core'
+import { InstarError, parseDescriptor, type Descriptor, type ErrorDetail, type Verdict, ignore } from '@instar/core'
 import {
   documentsMissingFrom,
   documentsOf,
@@ -32,6 +32,8 @@ export interface TrustServiceInit {
   readonly now?: () => number
   readonly log: Logger
   onFact(fact: TrustFact): void
+  /** Runs if this release cannot read a correctly signed document. */
+  onUnreadable?(what: string): void
 }
 
 /** Verifies and stores all trust documents and descriptors, regardless of their source (§5). */
@@ -188,6 +190,11 @@ export class TrustService {
     const { verdict, state, facts } = trust(this.#trusted, document, this.#now())
     if (verdict.verdict !== 'accept') {
       const { code, detail } = verdict
+      // The right keys have signed it, so a newer release can probably read it. Its sender is not at fault (§16).
+      if (code === 'BadMetadata') {
+        this.#init.onUnreadable?.('the newest signed documents of the network')
+        return ignore('NeedsNewerInstar', `${detail}; update Instar at this peer`)
+      }
       // A rejected document can never become valid, so log its sender. The overlay bans a peer that sends several rejected documents.
       if (verdict.verdict === 'reject') {
         this.#init.log.warn({ from, code, detail }, 'a trust document was refused')

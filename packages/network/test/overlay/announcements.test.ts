@@ -1,8 +1,12 @@
-import { type Announcement } from '@instar/core'
+import { phases, type Announcement, type Phase } from '@instar/core'
 import { generateKeyPair } from '@libp2p/crypto/keys'
 import type { PrivateKey } from '@libp2p/interface'
 import { peerIdFromPrivateKey } from '@libp2p/peer-id'
 import { afterEach, expect, test } from 'vitest'
+import { pino } from 'pino'
+import { defaultRates } from '../../src/overlay/announcement-pace.js'
+import { AnnouncementPublisher } from '../../src/overlay/announcement-publisher.js'
+import type { RunRecord } from '../../src/overlay/own-run.js'
 import { contentAt, startPeer, stopPeers, until } from '../peers.js'
 import { envelopeBytesMax, readStoredAnnouncement, sealAnnouncement } from '../../src/overlay/announcement-envelope.js'
 import { certificate } from '../../../core/test/claims.js'
@@ -56,6 +60,43 @@ test('a peer announces a longer interval between its repeats if many peers are l
   announcements.announce(contentAt(2))
   await until(() => readStoredAnnouncement(announcements.own()!)?.floor === 2, 'the peer announces its upgrade')
   expect(readStoredAnnouncement(announcements.own()!)?.seq).toBe(3)
+})
+
+test('among forty peers, an upgrade takes three announcements, and a phase that lasts is announced later', async () => {
+  let nowMs = Date.now()
+  const identity = await generateKeyPair('Ed25519')
+  const sent: unknown[] = []
+  const publisher = new AnnouncementPublisher({
+    ...{ network, identity, peer: statementOf(identity).peer, bootEpoch: 1, rates: defaultRates, random: Math.random },
+    ...{ log: pino({ level: 'silent' }), now: () => nowMs, livePeers: () => 39, keepEpoch: () => Promise.resolve() },
+    run: { describe: () => undefined } as unknown as RunRecord,
+    publish: envelope => Promise.resolve(sent.push(readStoredAnnouncement(envelope)?.versions[0]?.phase))
+  })
+  const enter = (version: number, phase: Phase) =>
+    publisher.announce(contentAt(version - 1, { versions: [{ version, chainId: '0'.repeat(16), phase }] }))
+  publisher.start()
+  publisher.announce(contentAt(1))
+  for (const phase of phases.slice(0, phases.indexOf('committed'))) enter(2, phase)
+  publisher.announce(contentAt(2))
+  enter(3, 'known')
+  nowMs += 60_000
+  enter(3, 'fetching')
+  await publisher.stop()
+  expect(sent).toEqual([undefined, 'introduced', 'preparing', undefined, 'fetching'])
+})
+
+test('an announcement with a new field counts, and one with a new phase is ignored without blame', async () => {
+  const { announcements, unreadable } = await startPeer({ network, isStranger: peer => peer === 'stranger' })
+  const key = await generateKeyPair('Ed25519')
+  const submit = async (from: string, fields: object) =>
+    (await announcements.submit(await sealAnnouncement(statementOf(key, { instar: '99.0.0', ...fields }), key), from))
+      .verdict
+  expect(await submit('member', { novelty: true })).toBe('accept')
+  const versions = [{ version: 2, chainId: '0'.repeat(16), phase: 'novel' }]
+  expect(await submit('stranger', { seq: 2, versions })).toBe('ignore')
+  expect(unreadable).toEqual([])
+  expect(await submit('member', { seq: 2, versions })).toBe('ignore')
+  expect(unreadable).toHaveLength(1)
 })
 
 test('a peer announces a failed trial at once, although the phase stays the same', async () => {

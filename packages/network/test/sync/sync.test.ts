@@ -150,6 +150,16 @@ test('does not ban a peer that stops during a sync', async () => {
   expect(peer.overlay.connected()).toContain(leaving.id)
 })
 
+test('does not ban a member whose sync has a newer format, and asks for an update', async () => {
+  const { network, documents } = await makeNetwork()
+  const [peer, newer] = [await startPeer({ network, documents }), await startPeer({ network, documents })]
+  const answer = (stream: Stream) => lpStream(stream).write(encodeContainer({ type: 'novel', formats: [2, 3] }, []))
+  await newer.overlay.handle(syncProtocol, answer, { force: true })
+  await peer.overlay.connect(newer.address)
+  await until(() => peer.unreadable.length > 0, 'it notices the newer format')
+  expect(peer.overlay.banned()).toEqual([])
+})
+
 test('a peer without the root document pulls it from the sender of a gossiped message', async () => {
   const { network, documents } = await makeNetwork()
   const [first, ...others] = await startNetwork(4, [], network)

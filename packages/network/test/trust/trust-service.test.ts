@@ -137,3 +137,14 @@ test('adds the trusted documents to the audit log if a crash prevented their ent
   const last = (await auditTail(root, 1)).map(line => JSON.parse(line) as Record<string, unknown>)
   expect(last).toMatchObject([{ event: 'recovered', set, root: 1, targets: 1, snapshot: 1, timestamp: 1, version: 1 }])
 })
+
+test('asks for an update only if the right keys have signed an unreadable document', async () => {
+  const { network, documents, sign, state } = await makeNetwork()
+  const peer = await startPeer({ network, documents })
+  const body = { ...state().roots[0]!.signed, version: 2, keys: 'of a new kind' }
+  const forged = await (await makeNetwork()).sign('root', body)
+  expect(await peer.trust.submit(forged, 'x')).toMatchObject({ verdict: 'reject' })
+  expect(peer.unreadable).toEqual([])
+  expect(await peer.trust.submit(await sign('root', body), 'x')).toMatchObject({ verdict: 'ignore' })
+  expect(peer.unreadable).toHaveLength(1)
+})

@@ -1,7 +1,6 @@
-import { defined, type PeerConfig } from '@instar/core'
+import { defined, type PeerConfig, instarVersion } from '@instar/core'
 import { peerOf } from '@instar/network'
 import { filePolicy } from '../operator/schema/policy-schema.js'
-import { instarVersion } from '../version.js'
 import { thisPlatform } from './machine.js'
 import type { PeerConfiguration } from '../operator/settings/options.js'
 

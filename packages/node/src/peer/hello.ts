@@ -1,9 +1,8 @@
-import { defined, chainIdPrefix, classAt, floorOf, isAdmittedPeer } from '@instar/core'
+import { defined, chainIdPrefix, classAt, floorOf, isAdmittedPeer, instarVersion } from '@instar/core'
 import type { Overlay } from '@instar/network'
 import { helloAddressesMax, helloVersionsMax, widestFirst, type Hello } from '@instar/rpc'
 import { readNow } from '../clock.js'
 import type { Engine } from '../engine/engine.js'
-import { instarVersion } from '../version.js'
 
 /**
  * Creates the hello, the first message that this peer sends to each connected peer or client. The hello is sent again when its content

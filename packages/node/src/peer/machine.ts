@@ -5,6 +5,7 @@ import { defined, errorCodeOf, type MachineFacts } from '@instar/core'
 import { freeBytes } from '@instar/disk'
 import type { StateSize } from '@instar/host'
 import type { Logger } from 'pino'
+import { isInstarReplaced } from '../installation.js'
 
 /** The operating system and processor of this machine, for example `linux-x64`. */
 export const thisPlatform = `${process.platform}-${process.arch}`
@@ -36,6 +37,7 @@ export async function measureMachine({ directory, stateSize, log }: MachineInit)
   return {
     platform: thisPlatform,
     node: process.versions.node,
+    isInstarReplaced: isInstarReplaced(),
     ...defined({ freeDiskBytes, stateBytes, freeMemoryBytes })
   }
 }

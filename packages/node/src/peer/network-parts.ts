@@ -9,7 +9,8 @@ import {
   Sync,
   Renewal,
   TrustService,
-  HistoryWatch
+  HistoryWatch,
+  UnreadableData
 } from '@instar/network'
 import { monoMs, readNow, wallMs } from '../clock.js'
 import { History } from '../operator/roll-out/history.js'
@@ -23,7 +24,13 @@ export async function createNetworkParts(foundation: Foundation) {
   const { identity, store, audit } = directory
   const { network } = config
 
+  const unreadable = new UnreadableData(monoMs)
+  const onUnreadable = (what: string): void => {
+    unreadable.note(what)
+    events.emit('statusChanged')
+  }
   const trust = new TrustService({
+    onUnreadable,
     network,
     ...defined({ documents: seed && [...seed.documents, seed.descriptor] }),
     store,
@@ -71,6 +78,7 @@ export async function createNetworkParts(foundation: Foundation) {
     log
   })
   const announcements = new Announcements({
+    onUnreadable,
     overlay,
     identity,
     network,
@@ -93,6 +101,7 @@ export async function createNetworkParts(foundation: Foundation) {
   })
 
   const sync = new Sync({
+    onUnreadable,
     overlay,
     network,
     trust,
@@ -153,6 +162,7 @@ export async function createNetworkParts(foundation: Foundation) {
     sync,
     pullInBackground,
     histories,
-    headTopic
+    headTopic,
+    unreadable
   }
 }

@@ -1,14 +1,13 @@
 import { mkdir } from 'node:fs/promises'
-import { InstarError } from '@instar/core'
+import { InstarError, instarVersion } from '@instar/core'
 import { isHostCommand, endOrphans, readStateVersion } from '@instar/host'
 import { openOnlineSigner } from '@instar/network'
-import { openDataDirectory } from '@instar/network/store'
+import { openDataDirectory, toStartError } from '@instar/network/store'
 import { removeDirectory } from '@instar/disk'
 import { toEntries } from '../engine/engine.js'
 import { parseFaults } from '../engine/faults.js'
 import { readGenesisSeed, type GenesisSeed } from '../storage/genesis-seed.js'
 import { Journal } from '../storage/journal.js'
-import { instarVersion } from '../version.js'
 import { openLog } from '../operator/control/log.js'
 import { settleConfig, type PeerOptions } from '../operator/settings/options.js'
 import type { RunningHttp } from './http-parts.js'
@@ -20,9 +19,18 @@ const releaseMs = 10_000
 /**
  * Opens a data directory and creates a peer with it. The peer starts to work only when `start` is called.
  *
- * @throws InstarError DataDirectoryInUse, DataDirectoryDamaged, JournalDamaged, StateDamaged, BadConfig, BadTicket, WrongNetwork, BadInput
+ * @throws InstarError DataDirectoryInUse, DataDirectoryDamaged, JournalDamaged, StateDamaged, BadConfig, BadTicket, WrongNetwork, BadInput,
+ * OtherRelease
  */
 export async function createPeer(options: PeerOptions): Promise<Peer> {
+  try {
+    return await assemblePeer(options)
+  } catch (thrown) {
+    throw await toStartError(options.dataDirectory, thrown)
+  }
+}
+
+async function assemblePeer(options: PeerOptions): Promise<Peer> {
   const faults = parseFaults(options.faults ?? process.env['INSTAR_FAULTS'])
   const seed = await readGenesisSeed(options.dataDirectory)
   const config = await settleConfig(options, seed?.network)
@@ -71,7 +79,7 @@ export class Peer {
       await this.#starting
     } catch (thrown) {
       await this.stop().catch(() => undefined)
-      throw thrown
+      throw await toStartError(this.#parts.directory.paths.root, thrown)
     }
   }
 

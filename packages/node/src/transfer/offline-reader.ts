@@ -36,7 +36,7 @@ async function* readRecords(cursor: Cursor, path: string): AsyncGenerator<Offlin
     const isNewer = magic?.toString('latin1').startsWith('instar-offline ') === true
     throw offlineFileInvalid(
       path,
-      isNewer ? 'this release reads formats 1 and 2 only' : 'it was not written by instar network export'
+      isNewer ? 'a newer release has written it, so update Instar' : 'it was not written by instar network export'
     )
   }
   hash.update(magic)

@@ -88,5 +88,8 @@ function accepted<T>(verdict: Verdict<T>): T {
 }
 
 function bad(flaw: string): InstarError {
-  return new InstarError('BadInput', `This is not a proposal that can be used: ${flaw}.`)
+  return new InstarError(
+    'BadInput',
+    `This is not a proposal that can be used: ${flaw}. If a newer release has written it, update Instar.`
+  )
 }

@@ -98,9 +98,13 @@ export function parseKeyFile(text: string, file: string, unlock: Unlock): Stored
 }
 
 function damaged(file: string): InstarError {
-  return new InstarError('BadInput', `${file} is not a key file, or it is damaged: restore it from a copy.`, {
-    detail: { path: file }
-  })
+  return new InstarError(
+    'BadInput',
+    `${file} is not a key file, or it is damaged: restore it from a copy. If a newer release has written it, update Instar.`,
+    {
+      detail: { path: file }
+    }
+  )
 }
 
 function signerOf(part: PrivatePart, stored: StoredKey, unlock: Unlock): Signer | undefined {

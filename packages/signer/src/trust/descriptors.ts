@@ -1,4 +1,5 @@
 import { accept, ignore, parseDescriptor, reject, sha256Hex, type Verdict } from '@instar/core'
+import { field, type JsonObject } from '../metadata/canonical.js'
 import { descriptorMismatch } from './reading.js'
 import type { HeldDescriptor, TrustState } from './state.js'
 
@@ -14,9 +15,9 @@ export interface JudgedDescriptor {
  * - Verified targets documents also list all lower versions.
  * - The descriptor links to the previous version.
  */
-export function judgeDescriptor(state: TrustState, bytes: Uint8Array): Verdict<JudgedDescriptor> {
+export function judgeDescriptor(state: TrustState, bytes: Uint8Array, shape: JsonObject): Verdict<JudgedDescriptor> {
   const parsed = parseDescriptor(bytes)
-  if (parsed.verdict !== 'accept') return parsed
+  if (parsed.verdict !== 'accept') return judgeUnreadable(state, bytes, shape) ?? parsed
   const { network, version, previous } = parsed.value
   if (network !== state.network) return reject('WrongNetwork', 'the descriptor belongs to another network')
   // Copy the bytes, because the caller's buffer can be part of a network frame and can be overwritten.
@@ -27,6 +28,17 @@ export function judgeDescriptor(state: TrustState, bytes: Uint8Array): Verdict<J
   if (flaw !== undefined)
     return ignore(flaw, `the descriptor does not match the entry for version ${version} in the targets`)
   return accept({ state: keepDescriptor(state, held), version, hash: held.hash })
+}
+
+/** A newer release can write descriptors that this release cannot read. They can also arrive before their targets document (§16). */
+function judgeUnreadable(state: TrustState, bytes: Uint8Array, shape: JsonObject): Verdict<never> | undefined {
+  const hash = sha256Hex(bytes)
+  const named = state.named.run.find(each => each.hash === hash)
+  if (named !== undefined)
+    return reject('BadMetadata', `the descriptor of version ${named.version} has an unknown form`)
+  return field(shape, 'network') === state.network && field(shape, 'runtime') !== undefined
+    ? ignore('NeedsNewerTrust', 'no trusted targets name this descriptor')
+    : undefined
 }
 
 function whyUnnamed(state: TrustState, { version, hash }: HeldDescriptor): [code: string, detail: string] {

@@ -21,7 +21,11 @@ export function judgeRoot(state: TrustState, document: Document): Verdict<TrustS
     return reject('WrongNetwork', 'this root 1 belongs to another network')
   }
   const own = readModel(document, readRootKeys)
-  if (own.verdict !== 'accept') return own
+  if (own.verdict !== 'accept') {
+    // Peers take `BadMetadata` for the work of a newer release, so a forger must not be able to cause it.
+    const signed = before && final(verifyThreshold(document, 'root', before.model))
+    return signed === undefined || signed.verdict === 'accept' ? own : signed
+  }
   const byOld = final(verifyThreshold(document, 'root', before?.model ?? own.value))
   if (byOld.verdict !== 'accept') return byOld
   const byNew = final(verifyThreshold(document, 'root', own.value))

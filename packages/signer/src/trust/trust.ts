@@ -1,5 +1,5 @@
 import { accept, ignore, type Verdict } from '@instar/core'
-import { field, hashOf } from '../metadata/canonical.js'
+import { field, hashOf, type JsonObject } from '../metadata/canonical.js'
 import { canonicalise, documentBytesMax, parseEnvelope, parseShape, type Document } from '../metadata/document.js'
 import { claimedSignatures } from '../metadata/threshold.js'
 import { judgeDescriptor } from './descriptors.js'
@@ -25,7 +25,8 @@ export interface TrustResult {
  * - `ignore` with `NeedsNewerTrust`: fetch newer documents from the sender, then retry.
  * - `ignore` with `Older`: the sender is behind.
  * - `ignore` with `LivesTooLong`: the signer's or this peer's clock is wrong.
- * - `reject`: the document can never become valid.
+ * - `reject` with `BadMetadata`: the right keys have signed the document, but this release cannot read its content.
+ * - any other `reject`: the document can never become valid.
  */
 export function trust(state: TrustState, document: Uint8Array, nowMs: number): TrustResult {
   const judged = judge(state, document, nowMs)
@@ -43,7 +44,7 @@ function judge(state: TrustState, bytes: Uint8Array, nowMs: number): Verdict<Jud
   if (isHeld(state, bytes)) return ignore('Known', 'this document is here already')
   const shape = parseShape(bytes)
   if (shape.verdict !== 'accept') return shape
-  if (field(shape.value, 'signed') === undefined) return judgeAsDescriptor(state, bytes)
+  if (field(shape.value, 'signed') === undefined) return judgeAsDescriptor(state, bytes, shape.value)
   const envelope = parseEnvelope(shape.value, bytes.byteLength)
   if (envelope.verdict !== 'accept') return envelope
   const { role } = envelope.value
@@ -69,8 +70,8 @@ function isHeld(state: TrustState, bytes: Uint8Array): boolean {
   return state.descriptors.has(hash) || [...state.roots, ...heldDocuments(state)].some(each => each.hash === hash)
 }
 
-function judgeAsDescriptor(state: TrustState, bytes: Uint8Array): Verdict<Judged> {
-  const judged = judgeDescriptor(state, bytes)
+function judgeAsDescriptor(state: TrustState, bytes: Uint8Array, shape: JsonObject): Verdict<Judged> {
+  const judged = judgeDescriptor(state, bytes, shape)
   if (judged.verdict !== 'accept') return judged
   const { version, hash, state: next } = judged.value
   return accept({ info: { role: 'descriptor', version, hash, as: 'trusted', expired: false }, next })

@@ -21,7 +21,7 @@ export function toDefinition(exported: unknown): Definition {
   }
   if (definition?.format !== 1)
     throw new TypeError(
-      `it uses format ${String(definition?.format)} of the authoring functions, but this release supports only format 1`
+      `it uses format ${String(definition?.format)} of the authoring functions, but this release supports only format 1: update Instar`
     )
   return exported as Definition
 }

@@ -15,6 +15,7 @@ const instarStatus: Partial<Record<ErrorCode, number>> = {
   BundleUnavailable: 404,
   KeyNotFound: 404,
   UnknownVersion: 404,
+  OtherRelease: 409,
   ProposalConflict: 409,
   ProposalOutdated: 409,
   WrongNetwork: 409,

@@ -1,16 +1,19 @@
 import { timingSafeEqual } from 'node:crypto'
+import { instarVersion } from '@instar/core'
 import type { FastifyInstance } from 'fastify'
 import { boundConnections } from '../../calls/http/bound-connections.js'
+import { releaseHeader, releaseMismatch } from './control-access.js'
 import { answer } from './error-answer.js'
 import { crossSiteReason } from '../../calls/http/cross-site-request.js'
 
 const unauthorizedMax = 64
 
 /**
- * Allows only the operator to use the control API. Two kinds of requests are refused before their body is read:
+ * Allows only the operator to use the control API. Three kinds of requests are refused before their body is read:
  *
  * - Requests without the secret. Any process of the same user can open the socket, including a host process that runs an author's code.
  * - Requests from web pages of other sites. These are refused even with the secret, because a proxy may have added the secret.
+ * - Requests from the `instar` command of another release.
  */
 export function guardRequests(app: FastifyInstance, authorization: string): void {
   const unauthorized = boundConnections(app.server, unauthorizedMax)
@@ -24,6 +27,13 @@ export function guardRequests(app: FastifyInstance, authorization: string): void
     const foreign = crossSiteReason(raw.headers)
     if (foreign === undefined && isOperator(raw.headers.authorization)) {
       unauthorized.delete(raw.socket)
+      reply.raw.setHeader(releaseHeader, instarVersion)
+      const mismatch = releaseMismatch(
+        raw.url ?? '',
+        String(raw.headers[releaseHeader] ?? instarVersion),
+        instarVersion
+      )
+      if (mismatch !== undefined) throw mismatch
       return undefined
     }
     const { status, body } =

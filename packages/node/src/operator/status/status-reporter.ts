@@ -14,13 +14,15 @@ import {
   type RunRecord,
   clockProblem,
   type NeighbourClocks,
-  type TrustService
+  type TrustService,
+  type UnreadableData
 } from '@instar/network'
 import type { AuditLog } from '@instar/network/store'
 import { listSetAside } from '@instar/simulator-runtime/host'
 import type { Logger } from 'pino'
 import { admissionProblems, admissionStatus } from './admission-status.js'
 import { monoMs, readNow, wallMs } from '../../clock.js'
+import { installationProblem } from '../../installation.js'
 import type { ControlEvent } from '../schema/events.js'
 import type { PeerStatus } from '../schema/status.js'
 import type { Engine } from '../../engine/engine.js'
@@ -47,6 +49,7 @@ export interface StatusReporterInit {
   readonly audit: Pick<AuditLog, 'head' | 'problem'>
   readonly overlay: Overlay
   readonly run: Pick<RunRecord, 'problem'>
+  readonly unreadable: UnreadableData
   readonly clocks: NeighbourClocks
   readonly host: HostManager
   readonly launcher: Launcher
@@ -117,6 +120,7 @@ export class StatusReporter {
         init.renewal?.status().problem,
         clock === undefined ? undefined : clockProblem(clock),
         init.run.problem(),
+        installationProblem() ?? init.unreadable.problem(),
         init.watchdog.problem,
         ...outboxProblems(hostStats?.outbox),
         ...timerProblems(engine),
