@@ -1,0 +1,87 @@
+// Writes the test vectors of this release to test/releases/vectors/<release>/: two data directories, keys, a ticket and wire messages.
+// Run it as the last step of a release. The commit that adds its files is that release. The keys protect nothing.
+//
+//   npm run vectors
+
+import { execFileSync } from 'node:child_process'
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { basename, join } from 'node:path'
+import { gzipSync } from 'node:zlib'
+import { createControlClient } from '@instar/cli'
+import { CallError, instarVersion } from '@instar/core'
+import { readControlAccess } from '@instar/node/control'
+import { encodeHello } from '@instar/rpc'
+import { headsOf, restoreTrust } from '@instar/signer'
+import { encodeValue } from '@instar/simulator-runtime/codec'
+import { composeHeadMessage } from '../packages/network/dist/overlay/head-message.js'
+import { encodeMessage } from '../packages/network/dist/sync/messages.js'
+import { encodeCallHeader } from '../packages/rpc/dist/call/call-header.js'
+import { encodeFailure } from '../packages/rpc/dist/call/failure.js'
+import { clone, Installation, stopPeers } from '../test/releases/installation.ts'
+import { contentOf } from '../test/releases/messages.ts'
+
+const home = mkdtempSync(join(tmpdir(), 'instar-vectors-'))
+const instar = new Installation(clone, home)
+try {
+  await instar.create('one')
+  const ticket = await instar.run('one', 'ticket', '--keys', 'keys')
+  await instar.start('two', ticket)
+  await instar.call('one', 'add', '40')
+  await instar.release('one', 2)
+  await instar.committed('two', 2)
+  const status = await instar.committed('one', 2)
+  await instar.call('one', 'add', '2')
+  await instar.call('two', 'add', '7')
+  const { network } = status
+  const messages = []
+  for (const [kind, bytes] of [['ticket', ticket], ...(await messagesOf(status))]) {
+    const message = { kind, base64: Buffer.from(bytes).toString('base64') }
+    messages.push({ ...message, content: await contentOf(message, network) })
+  }
+  await stopPeers()
+  write({ writtenAt: new Date().toISOString(), network, ticket, messages })
+} finally {
+  await stopPeers()
+  rmSync(home, { recursive: true, force: true })
+}
+
+async function messagesOf({ network, peer, addresses, running: { version, chainId } }) {
+  const control = createControlClient(await readControlAccess(join(home, 'one')))
+  const documents = Object.values(await control.trustDocuments()).flat()
+  const trusted = restoreTrust(network, documents)
+  const heads = headsOf(trusted)
+  const [{ envelope }] = await control.announcements()
+  const peers = [{ peer, addresses, lastSeenMs: Date.now() }]
+  const carried = { peers, known: [[peer, 1, 1]], announcements: [envelope], ages: [0], certificates: [] }
+  const call = { version, chainId: chainId.slice(0, 16), className: 'Tally', method: 'add', remainingMs: 5000 }
+  return [
+    ['announcement', envelope],
+    ['heads', composeHeadMessage(trusted)],
+    ['sync', encodeMessage({ type: 'hello', network, version, chainId, clockMs: Date.now(), heads, ...carried })],
+    ['sync', encodeMessage({ type: 'pull', heads })],
+    ['sync', encodeMessage({ type: 'documents', documents })],
+    [
+      'hello',
+      encodeHello({ format: { min: 1, max: 1 }, network, role: 'client', versions: [], instar: instarVersion })
+    ],
+    ['call', encodeCallHeader({ ...call, session: 'ab'.repeat(16), seq: 9, doneBelow: 4 })],
+    ['value', encodeValue([42, 'text', { at: new Date(0), bytes: new Uint8Array(3) }])],
+    ['failure', encodeFailure(new CallError('Retired', { message: 'gone', executed: 'no', served: [2, 2] }))]
+  ]
+}
+
+/** The directories go into an archive, because git would lose their modes and ignore the files `*.log` of LevelDB. */
+function write(facts) {
+  const options = ['--owner=0', '--group=0', '--numeric-owner', '--exclude=log', '--exclude=LOG*']
+  const tar = execFileSync('tar', ['--create', ...options, 'keys', 'one', 'two'], { cwd: home, maxBuffer: 2 ** 24 })
+  const json = `${JSON.stringify(facts, undefined, 2)}\n`
+  for (const path of [basename(home), `${clone}/`])
+    if (tar.includes(path) || json.includes(path))
+      throw new Error(`The vectors contain the path ${path} of this machine.`)
+  const folder = join(clone, 'test/releases/vectors', instarVersion)
+  mkdirSync(folder, { recursive: true })
+  writeFileSync(join(folder, 'home.tar.gz'), gzipSync(tar))
+  writeFileSync(join(folder, 'messages.json'), json)
+  console.log(`Wrote ${folder}. Commit it: that commit is Instar ${instarVersion}.`)
+}

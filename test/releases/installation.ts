@@ -1,0 +1,101 @@
+// Drives any release of Instar through its own command, because the control API of one release refuses the client of another.
+// `scripts/write-vectors.mjs` imports this file without compiling it.
+
+import { execFile, spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { copyFile, mkdir, symlink, writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { setTimeout as delay } from 'node:timers/promises'
+import { promisify } from 'node:util'
+import type { PeerStatus } from '@instar/node/control'
+
+/** The folder of this clone. */
+export const clone = join(import.meta.dirname, '../..')
+
+const stops = new Map<string, () => Promise<unknown>>()
+const patienceMs = 120_000
+
+/** Stops all peers that any installation has started. */
+export async function stopPeers(): Promise<void> {
+  await Promise.all([...stops.values()].map(stop => stop()))
+}
+
+/** A clone or an unpacked archive. Its commands run in `home`, which holds the folder `keys` and one data directory for each peer. */
+export class Installation {
+  readonly #folder: string
+  readonly #options: { readonly cwd: string; readonly env: NodeJS.ProcessEnv }
+
+  constructor(folder: string, home: string, env: NodeJS.ProcessEnv = {}) {
+    this.#folder = folder
+    this.#options = { cwd: home, env: { ...process.env, ...env } }
+  }
+
+  /** Runs a command for a peer, and returns its output. Rejects with its error message if it fails. */
+  async run(peer: string, ...words: readonly string[]): Promise<string> {
+    const command = join(this.#folder, 'bin/instar')
+    return (await promisify(execFile)(command, [...words, '--data', peer], this.#options)).stdout.trim()
+  }
+
+  /** Creates a network of the class `Tally`, and starts its first peer. */
+  async create(peer: string): Promise<void> {
+    await this.run(peer, 'network', 'create', '--class', await this.#module(1), '--keys', 'keys', '--no-passphrase')
+    await this.start(peer)
+  }
+
+  /** Starts a peer, or lets it join with a ticket. Resolves when it serves calls. */
+  async start(peer: string, ticket?: string): Promise<void> {
+    const words = [...(ticket === undefined ? ['peer', 'start'] : ['join', '-']), '--data', peer, '--json']
+    const child = spawn(join(this.#folder, 'bin/instar'), [...words, '--listen', '/ip4/127.0.0.1/tcp/0'], this.#options)
+    child.stdin.on('error', () => undefined).end(ticket)
+    const ended = once(child, 'close')
+    stops.set(peer, () => (child.kill() ? ended : Promise.resolve()))
+    let output = ''
+    await new Promise((resolve, reject) => {
+      for (const stream of [child.stdout, child.stderr])
+        stream.on('data', data => (output += String(data)).includes('"ticket"') && resolve(undefined))
+      ended.then(() => reject(new Error(`${peer} has ended: ${output}`)), reject)
+    })
+    await this.until(peer, 'serves', ({ served }) => served !== undefined)
+  }
+
+  /** Builds a patch with the libraries of this installation, and publishes it as this version. */
+  async release(peer: string, version: number): Promise<void> {
+    const quickly = ['--schedule', 'eager', '--probation', '0s', '--stable', '0s', '--no-wait']
+    await this.run(peer, 'release', await this.#module(version), ...quickly, '--keys', 'keys', '--yes')
+  }
+
+  /** Calls a method through a peer, and returns the result. */
+  async call(peer: string, ...words: readonly string[]): Promise<unknown> {
+    return (JSON.parse(await this.run(peer, 'call', ...words, '--json')) as { result: unknown }).result
+  }
+
+  /** Waits until the status of a peer meets a condition. */
+  async until(peer: string, what: string, holds: (status: PeerStatus) => boolean): Promise<PeerStatus> {
+    for (const endMs = performance.now() + patienceMs; ; await delay(300)) {
+      const text = await this.run(peer, 'status', '--json')
+      const status = JSON.parse(text) as PeerStatus
+      if (holds(status)) return status
+      if (performance.now() > endMs) throw new Error(`${peer} never ${what}: ${text}`)
+    }
+  }
+
+  /** Waits until a peer has committed a version. */
+  committed(peer: string, wanted: number): Promise<PeerStatus> {
+    return this.until(peer, `commits version ${wanted}`, ({ versions }) =>
+      versions.some(({ version, phase }) => version === wanted && phase === 'committed')
+    )
+  }
+
+  async #module(version: number): Promise<string> {
+    const project = join(this.#options.cwd, `source-${version}`)
+    await mkdir(project)
+    await symlink(join(this.#folder, 'node_modules'), join(project, 'node_modules'))
+    await copyFile(join(import.meta.dirname, 'tally.ts'), join(project, 'tally.ts'))
+    await writeFile(join(project, 'package.json'), '{ "name": "tally", "type": "module" }')
+    await writeFile(
+      join(project, 'main.ts'),
+      `export { default } from './tally.js'\nexport const version = ${version}\n`
+    )
+    return join(project, 'main.ts')
+  }
+}

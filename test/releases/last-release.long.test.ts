@@ -1,0 +1,72 @@
+import { join } from 'node:path'
+import { instarVersion, messageOf, seriesOf } from '@instar/core'
+import { expect, test } from 'vitest'
+import { createHome, releases, run, vectors } from './home.js'
+import { clone, Installation } from './installation.js'
+
+const release = releases.at(-1)!
+
+/** A release is the commit that last wrote its vectors. Tags would not survive every copy of the repository. */
+async function buildLastRelease(home: string): Promise<string> {
+  const git = async (...words: string[]) => (await run('git', words, { cwd: clone })).stdout.trim()
+  try {
+    const commit = await git('log', '-1', '--format=%H', '--', join(vectors, release))
+    if (commit === '') throw new Error('no commit has its vectors')
+    // In a shallow clone, the oldest commit seems to have written every file.
+    const { version } = JSON.parse(await git('show', `${commit}:package.json`)) as { version: string }
+    if (version !== release) throw new Error(`the history begins with Instar ${version}`)
+    await git('archive', '--prefix=last/', '--output', join(home, 'last.tar'), commit)
+  } catch (cause) {
+    const remedy =
+      'run git fetch --unshallow, or set INSTAR_LAST_RELEASE to a folder in which that release is installed'
+    throw new Error(`Cannot find Instar ${release} (${messageOf(cause).trim()}): ${remedy}.`, { cause })
+  }
+  await run('tar', ['-xf', 'last.tar'], { cwd: home })
+  await run('npm', ['run', 'setup'], { cwd: join(home, 'last') })
+  return join(home, 'last')
+}
+
+test('the last release and this build share a network, and replace each other in both directions', async () => {
+  const home = await createHome()
+  const last = new Installation(process.env['INSTAR_LAST_RELEASE'] ?? (await buildLastRelease(home)), home)
+  const current = new Installation(clone, home)
+  const runs = { one: last, two: current }
+  let total = 0
+
+  async function swap(peer: 'one' | 'two', to: Installation): Promise<void> {
+    await to.run(peer, 'peer', 'stop')
+    await to.start(peer)
+    runs[peer] = to
+    await to.until(peer, 'is connected again', ({ peerCounts }) => peerCounts.connected === 1)
+  }
+
+  async function expectBothAt(version: number): Promise<void> {
+    total += version
+    for (const [peer, instar] of Object.entries(runs)) {
+      const other = peer === 'one' ? 'two' : 'one'
+      await instar.committed(peer, version)
+      const status = await instar.until(peer, 'hears the commit', ({ peers }) => peers[0]?.floor === version)
+      const peers = [{ admitted: true, instar: runs[other] === last ? release : instarVersion }]
+      expect(status).toMatchObject({ problems: [], peers })
+      expect(await instar.call(peer, 'add', String(version), '--peer', other)).toBe(total)
+      expect(await instar.run(peer, 'log')).not.toContain('banned')
+    }
+  }
+
+  await last.create('one')
+  await current.start('two', await last.run('one', 'ticket', '--keys', 'keys'))
+  await last.release('one', 2)
+  await expectBothAt(2)
+
+  await swap('one', current)
+  await swap('two', last)
+  await last.release('two', 3)
+  await expectBothAt(3)
+
+  await current.release('one', 4)
+  if (seriesOf(release) !== seriesOf(instarVersion)) {
+    await last.until('two', 'asks for an update', status => JSON.stringify(status).includes('update Instar'))
+    await swap('two', current)
+  }
+  await expectBothAt(4)
+}, 1_200_000)

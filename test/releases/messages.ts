@@ -1,0 +1,42 @@
+// Reads the wire messages of the test vectors. `scripts/write-vectors.mjs` stores the results, and later builds must get the same ones.
+
+import { invariant, parseTicket, type Verdict } from '@instar/core'
+import { openAnnouncement } from '@instar/network'
+import { decodeValue } from '@instar/simulator-runtime/codec'
+import { decodeContainer } from '../../packages/network/dist/overlay/container.js'
+import { readHeadMessage } from '../../packages/network/dist/overlay/head-message.js'
+import { decodeMessage } from '../../packages/network/dist/sync/messages.js'
+import { decodeCallHeader } from '../../packages/rpc/dist/call/call-header.js'
+import { decodeFailure } from '../../packages/rpc/dist/call/failure.js'
+import { parseHello } from '../../packages/rpc/dist/hello/hello.js'
+
+const readers = {
+  ticket: bytes => parseTicket(bytes.toString()),
+  announcement: async (bytes, network) => accepted(await openAnnouncement(bytes, network)),
+  heads: bytes => accepted(readHeadMessage(accepted(decodeContainer(bytes)))),
+  sync: bytes => accepted(decodeMessage(bytes)),
+  hello: bytes => accepted(parseHello(bytes)),
+  call: bytes => decodeCallHeader(bytes, true),
+  value: bytes => decodeValue(bytes),
+  failure: bytes => ({ code: decodeFailure(bytes).code, ...decodeFailure(bytes).detail })
+} satisfies Record<string, (bytes: Buffer, network: string) => unknown>
+
+export interface Message {
+  readonly kind: keyof typeof readers
+  readonly base64: string
+}
+
+/** Returns the content of a message as JSON, with lengths in place of embedded bytes. Throws if this build cannot read it. */
+export async function contentOf({ kind, base64 }: Message, network: string): Promise<unknown> {
+  const content: unknown = await readers[kind](Buffer.from(base64, 'base64'), network)
+  return JSON.parse(
+    JSON.stringify(content, function (this: Record<string, unknown>, key, value: unknown) {
+      return this[key] instanceof Uint8Array ? `${this[key].length} bytes` : value
+    })
+  )
+}
+
+function accepted<T>(verdict: Verdict<T>): T {
+  invariant(verdict.verdict === 'accept', `the message is accepted: ${JSON.stringify(verdict)}`)
+  return verdict.value
+}
