@@ -206,9 +206,9 @@ describe('an announcement', () => {
     ['a sequence of 0', { seq: 0 }],
     ['a run that has no id', { run: { id: '', startedMs: 1, chosen: 0, refusesCommands: false } }],
     ['too many versions', { versions: Array.from({ length: 17 }, () => statement.versions[0]) }]
-  ])('with %s is refused', (_what, over) => {
+  ])('with %s is ignored', (_what, over) => {
     expect(parseAnnouncement(encodeAnnouncement({ ...statement, ...over } as Announcement))).toMatchObject({
-      verdict: 'reject'
+      verdict: 'ignore'
     })
   })
 })

@@ -83,8 +83,8 @@ function urgentOf(documents: readonly TrustedDocument[]): readonly TrustedDocume
 }
 
 export function readHeadMessage({ header, parts }: Container): Verdict<HeadMessage> {
-  if (header['format'] !== 1)
-    return ignore('NeedsNewerInstar', 'the message has a format that this release does not read')
+  if (typeof header['format'] !== 'number') return reject('UnknownFormat', 'the message names no format')
+  if (header['format'] !== 1) return ignore('NeedsNewerInstar', 'this release cannot read the format of the message')
   if (parts.length > 16) return reject('TooManyDocuments', `${parts.length} documents in one message`)
   const heads = parseHeads(header['heads'])
   return heads.verdict === 'accept' ? accept({ heads: heads.value, documents: parts }) : heads

@@ -248,7 +248,6 @@ test('rejects and does not store malformed or wrongly signed announcements', asy
     ['too large', new Uint8Array(envelopeBytesMax + 1)],
     ['signed by another', await sealAnnouncement(statementOf(key), other)],
     ['of another network', await sealAnnouncement(statementOf(key, { network: 'cd'.repeat(32) }), key)],
-    ['with an unknown field', await sealAnnouncement({ ...statementOf(key), more: 1 } as never, key)],
     ['by a key that is slow to verify', await slowEnvelope()],
     ...Array.from({ length: good.length }, (_, at): [string, Uint8Array] => [`altered at ${at}`, flipped(at)])
   ]

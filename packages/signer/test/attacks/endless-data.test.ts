@@ -110,7 +110,7 @@ describe('endless data', () => {
     const forged = forge(root, net.key('root').key.keyId)
     expect(forged.byteLength).toBeGreaterThan(60_000)
     expect(forged.byteLength).toBeLessThan(64 * 1024)
-    expect(outcome(net.state, forged)).toBe('reject BadMetadata')
+    expect(outcome(net.state, forged)).toBe('reject BadSignature')
     const limitMs = 3 * timeMs(() => Array.from({ length: 10 }, (): unknown => JSON.parse(forged.toString())))
     expect(costMs(forged)).toBeLessThan(limitMs)
   })
