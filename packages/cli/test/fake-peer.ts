@@ -261,7 +261,7 @@ export async function startFakePeer(
         }
     }),
     dataDirectory,
-    instar: '0.0.0',
+    instar: '0.1.0',
     log: pino({ enabled: false }),
     now: Date.now
   })
@@ -291,7 +291,7 @@ function someStatus(network: string): PeerStatus {
     class: 'int-set',
     groups: ['north'],
     labels: { region: 'eu' },
-    instar: '0.0.0',
+    instar: '0.1.0',
     epoch: 1,
     joined: true,
     addresses: ['/ip4/127.0.0.1/tcp/4001'],
@@ -349,7 +349,7 @@ function someStatus(network: string): PeerStatus {
         class: 'int-set',
         groups: [],
         labels: {},
-        instar: '0.0.0',
+        instar: '0.1.0',
         epoch: 3,
         running: 1,
         floor: 1,

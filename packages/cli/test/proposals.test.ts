@@ -75,7 +75,7 @@ function genesis(id: string): Descriptor {
     title: 'Genesis',
     notes: '',
     createdAt,
-    runtime: '>=0.0.0',
+    runtime: '>=0.1.0',
     supersedes: [],
     classes: [
       {
