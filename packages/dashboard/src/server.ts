@@ -6,8 +6,8 @@ import { readFile } from 'node:fs/promises'
 import { createServer, request, type IncomingMessage, type ServerResponse } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { pipeline } from 'node:stream/promises'
-import { defined, InstarError, messageOf } from '@instar/core'
-import { readControlAccess } from '@instar/node/control'
+import { defined, InstarError, instarVersion, messageOf } from '@instar/core'
+import { readControlAccess, releaseHeader } from '@instar/node/control'
 
 export interface DashboardInit {
   /** The folder of the peer. The peer need not run. */
@@ -102,7 +102,11 @@ async function answer(
 async function forward(asked: IncomingMessage, response: ServerResponse, directory: string): Promise<void> {
   // The peer has a new secret after each start.
   const { socketPath, authorization } = await readControlAccess(directory)
-  const headers = { authorization, ...defined({ 'content-type': asked.headers['content-type'] }) }
+  const headers = {
+    authorization,
+    [releaseHeader]: instarVersion,
+    ...defined({ 'content-type': asked.headers['content-type'] })
+  }
   const answered = await new Promise<IncomingMessage>((resolve, fail) => {
     const sent = request({ socketPath, method: asked.method, path: asked.url, headers, agent: false }, resolve)
     response.on('close', () => sent.destroy())

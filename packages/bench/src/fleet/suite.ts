@@ -29,7 +29,8 @@ export const fleetSuite: Suite = {
       const samples = await measureCases(context, {
         subjects: [{ name, build: own }, ...other.map(build => ({ name: ofOtherBuild(name), build }))],
         rounds: runs,
-        measure: ({ build }) => measureFleet({ build, count, releasesBadPatch: against === undefined, signal, progress })
+        measure: ({ build }) =>
+          measureFleet({ build, count, releasesBadPatch: against === undefined, signal, progress })
       })
       compare({ suite: 'fleet', samples, units: fleetUnits, baselines: [ofOtherBuild(name)] }).forEach(report)
     }

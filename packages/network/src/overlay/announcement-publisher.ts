@@ -230,7 +230,9 @@ function withoutSteps(content: AnnouncementContent): AnnouncementContent {
   const versions = content.versions
     .filter(({ phase, isBlocked }) => isBlocked === true || comparePhases(phase, 'introduced') >= 0)
     .map(each => ({ ...each, phase: sameStanding[each.phase] ?? each.phase }))
-  return { ...content, running: { version: content.floor, chainId: '' }, versions }
+  // The members of a group also act on the start of a trial.
+  const running = content.slot === undefined ? { version: content.floor, chainId: '' } : content.running
+  return { ...content, running, versions }
 }
 
 function withoutExplanations(content: AnnouncementContent): AnnouncementContent {
