@@ -14,6 +14,8 @@ export interface Manifest {
   readonly lastSequence: number
   /** The size in bytes of each table of the database, by the table's number. */
   readonly tables: ReadonlyMap<number, number>
+  /** The table that ends where the log `logsFrom` begins. Absent if that log was begun when the database was opened. */
+  readonly flushedTable?: number | undefined
   readonly damagedAt?: number
 }
 
@@ -35,10 +37,12 @@ const skip: Readonly<Record<number, (reader: ByteReader) => readonly unknown[]>>
  */
 export function parseManifest(bytes: Buffer): Manifest | undefined {
   const tables = new Map<number, number>()
-  const found = { logsFrom: 0, previousLog: 0, lastSequence: 0, tables }
+  const found = { logsFrom: 0, previousLog: 0, lastSequence: 0, tables, flushedTable: undefined as number | undefined }
   const { records, end, endsAt } = readLogRecords(bytes)
   for (const record of records) {
     const reader = new ByteReader(record, 0)
+    const { logsFrom } = found
+    let added: number | undefined
     while (!reader.ended) {
       const field = reader.number()
       if (field === logNumber) found.logsFrom = reader.number()
@@ -49,12 +53,14 @@ export function parseManifest(bytes: Buffer): Manifest | undefined {
         tables.delete(reader.number())
       } else if (field === newFile) {
         reader.number()
-        tables.set(reader.number(), reader.number())
+        added = reader.number()
+        tables.set(added, reader.number())
         reader.bytes()
         reader.bytes()
       } else if (skip[field] !== undefined) skip[field](reader)
       else return undefined
     }
+    if (logsFrom !== 0 && found.logsFrom !== logsFrom) found.flushedTable = added
   }
   return end === 'damaged' ? { ...found, damagedAt: endsAt } : found
 }

@@ -1,12 +1,12 @@
-import { readdir, readFile } from 'node:fs/promises'
+import { readdir, readFile, rename, rm, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setTimeout as wait } from 'node:timers/promises'
 import { InstarError, errorCodeOf, unlessMissing } from '@instar/core'
 import type { Level } from 'level'
 import { syncPath } from '../durable-file.js'
 import { parseBatch, type LoggedBatch, readLogRecords } from './log.js'
-import { type Damaged, readManifest } from './manifest.js'
-import type { TableVerifier } from './table.js'
+import { type Damaged, type Manifest, readManifest } from './manifest.js'
+import { lastSequenceOf, type TableVerifier } from './table.js'
 
 export interface OpenVerifiedInit<K, V> {
   readonly directory: string
@@ -50,16 +50,33 @@ export async function openVerified<K, V>(init: OpenVerifiedInit<K, V>): Promise<
 
 /** Reads LevelDB's log and then opens the database. Each attempt reads the log again, because another process may have written to it. */
 async function openNow<K, V>({ directory, make, damaged }: OpenVerifiedInit<K, V>): Promise<Level<K, V>> {
-  const unwritten = await readUnwritten(directory, damaged)
+  await undoUnfinishedCreation(directory)
+  const { batches, afterGap } = await readUnwritten(directory, damaged)
+  // LevelDB would replay these logs, and so apply writes without the writes before them.
+  for (const path of afterGap.toReversed()) {
+    await rename(path, `${path}.after-gap`).catch(unlessMissing)
+    await syncPath(directory)
+  }
   const db = make()
   try {
     await db.open()
-    await assureWritten(db as unknown as Database, directory, unwritten, damaged)
+    await assureWritten(db as unknown as Database, directory, batches, damaged)
     return db
   } catch (error) {
     await db.close().catch(() => undefined)
     throw error
   }
+}
+
+/**
+ * LevelDB does not sync the first manifest of a new database, so a power cut can leave that file empty. LevelDB replaces the manifest
+ * before it accepts a write. Without the file `CURRENT`, it creates the database again.
+ */
+async function undoUnfinishedCreation(directory: string): Promise<void> {
+  const first = 'MANIFEST-000001'
+  if ((await stat(join(directory, first)).catch(unlessMissing))?.size !== 0) return
+  const current = join(directory, 'CURRENT')
+  if ((await readFile(current, 'latin1').catch(unlessMissing)) === `${first}\n`) await rm(current, { force: true })
 }
 
 function isInUse(error: unknown): boolean {
@@ -78,12 +95,23 @@ export type Snapshot = ReturnType<Database['snapshot']>
 // This module therefore reads the log first, and later checks that LevelDB recovered every batch. `assureWritten` also detects writes by
 // another process between these two steps.
 
+/** The writes that are in the logs of a database, but not in its tables. */
+export interface Unwritten {
+  /** The batches up to the first lost one, oldest first. */
+  readonly batches: readonly LoggedBatch[]
+  /**
+   * The paths of the logs that follow a log whose end is lost. A power cut causes such a gap if a new log reaches the disk first. No write
+   * in these logs was acknowledged as durable, because {@link syncOlderLogs} would have closed the gap.
+   */
+  readonly afterGap: readonly string[]
+}
+
 /**
- * Reads the batches that are in the log of a database but not in its tables. The oldest comes first.
+ * Reads the logs of a database, and changes nothing.
  *
  * @throws InstarError DataDirectoryInUse if another process changes the database, and the error that `damaged` creates for damaged files
  */
-export async function readUnwritten(directory: string, damaged: Damaged): Promise<readonly LoggedBatch[]> {
+export async function readUnwritten(directory: string, damaged: Damaged): Promise<Unwritten> {
   try {
     return await readLogs(directory, damaged)
   } catch (error) {
@@ -99,21 +127,36 @@ export async function readUnwritten(directory: string, damaged: Damaged): Promis
   }
 }
 
-async function readLogs(directory: string, damaged: Damaged): Promise<readonly LoggedBatch[]> {
+async function readLogs(directory: string, damaged: Damaged): Promise<Unwritten> {
+  const names = await readdir(directory).catch(unlessMissing)
+  const manifest = await readManifest(directory, damaged)
   const batches: LoggedBatch[] = []
-  for (const path of await liveLogs(directory, damaged)) {
+  if (names === undefined || manifest === undefined) return { batches, afterGap: [] }
+  const logs = liveLogs(names, manifest).map(name => join(directory, name))
+  for (const [index, path] of logs.entries()) {
     const { records, end, endsAt } = readLogRecords(await readFile(path))
     if (end === 'damaged') throw damaged(path, `it is damaged at byte ${endsAt}`)
     for (const record of records) {
       const batch = parseBatch(record)
       const next = nextSequence(batches)
-      // A gap in the sequence numbers means that the end of the previous log is missing.
+      const followsLog = index > 0 && record === records[0]
+      if (followsLog && batch.sequence > (next ?? (await firstLogged(directory, manifest))))
+        return { batches, afterGap: logs.slice(index) }
       if (next !== undefined && batch.sequence !== next)
         throw damaged(path, `operation ${batch.sequence} follows where ${next} is expected`)
       batches.push(batch)
     }
   }
-  return batches
+  return { batches, afterGap: [] }
+}
+
+/**
+ * Returns the number at which the logs must begin. It shows whether an empty log has lost all its writes, or never had any. The manifest
+ * gives only an upper bound, because its number includes writes that were still in the log.
+ */
+async function firstLogged(directory: string, { flushedTable, lastSequence }: Manifest): Promise<number> {
+  const flushed = flushedTable === undefined ? undefined : await lastSequenceOf(directory, flushedTable)
+  return (flushed ?? lastSequence) + 1
 }
 
 /**
@@ -144,11 +187,8 @@ function nextSequence(batches: readonly LoggedBatch[]): number | undefined {
   return last === undefined ? undefined : last.sequence + last.operations.length
 }
 
-/** Returns the log files that LevelDB will read, in order. Empty if there is no database yet. */
-async function liveLogs(directory: string, damaged: Damaged): Promise<readonly string[]> {
-  const names = await readdir(directory).catch(unlessMissing)
-  const manifest = await readManifest(directory, damaged)
-  if (names === undefined || manifest === undefined) return []
+/** Returns the names of the logs that LevelDB will read, in order. */
+function liveLogs(names: readonly string[], manifest: Manifest): readonly string[] {
   return names
     .flatMap(name => {
       const number = Number(/^([0-9]+)\.log$/.exec(name)?.[1] ?? Number.NaN)
@@ -156,7 +196,7 @@ async function liveLogs(directory: string, damaged: Damaged): Promise<readonly s
       return isLive ? [{ name, number }] : []
     })
     .sort((a, b) => a.number - b.number)
-    .map(({ name }) => join(directory, name))
+    .map(({ name }) => name)
 }
 
 /**

@@ -44,7 +44,7 @@ export class TableVerifier {
     const seen = new Set<string>()
     for (const [number, size] of await liveTables(directory, damaged)) {
       signal?.throwIfAborted()
-      const path = join(directory, `${String(number).padStart(6, '0')}.ldb`)
+      const path = tablePath(directory, number)
       const found = await stat(path, { bigint: true }).catch(unlessMissing)
       const same = found && `${found.ino} ${found.size} ${found.mtimeNs}`
       seen.add(path)
@@ -71,6 +71,26 @@ export class TableVerifier {
     for (const path of this.#whole.keys())
       if (dirname(path) === join(directory) && !seen.has(path)) this.#whole.delete(path)
   }
+}
+
+function tablePath(directory: string, number: number): string {
+  return join(directory, `${String(number).padStart(6, '0')}.ldb`)
+}
+
+/** Returns the number of the newest operation in a table. Undefined if the table is gone or damaged. */
+export async function lastSequenceOf(directory: string, table: number): Promise<number | undefined> {
+  const bytes = await readFile(tablePath(directory, table)).catch(unlessMissing)
+  if (bytes === undefined || judgeTable(bytes) !== undefined) return undefined
+  let last = 0
+  for (const block of handlesIn(bytes, footerOf(bytes).index)) {
+    let key = Buffer.alloc(0)
+    for (const { sharedBytes, keyEnd } of entriesIn(bytes, block)) {
+      key = Buffer.concat([key.subarray(0, sharedBytes), keyEnd])
+      // A key ends with one byte for the kind of the operation, and seven bytes for its number.
+      last = Math.max(last, Number(key.readBigUInt64LE(key.length - 8) >> 8n))
+    }
+  }
+  return last
 }
 
 async function liveTables(directory: string, damaged: Damaged): Promise<ReadonlyMap<number, number>> {
@@ -160,20 +180,24 @@ function* blocksOf(bytes: Buffer, metaIndex: Handle, index: Handle): Generator<H
 }
 
 function* handlesIn(bytes: Buffer, index: Handle): Generator<Handle> {
-  assertWhole(bytes, index)
-  const stored = bytes.subarray(index.offset, index.offset + index.size)
-  const block = bytes.readUInt8(index.offset + index.size) === compressed ? decompress(stored) : stored
-  if (block === undefined) throw new Flaw(`the index at byte ${index.offset} cannot be read`)
-  // An index block ends with a list of restart points (offsets where a search can begin), followed by their count.
+  for (const { value } of entriesIn(bytes, index)) yield handleOf(new ByteReader(value, 0))
+}
+
+/** Yields the entries of a block. Each key begins with `sharedBytes` of the key before it. */
+function* entriesIn(bytes: Buffer, at: Handle): Generator<{ sharedBytes: number; keyEnd: Buffer; value: Buffer }> {
+  assertWhole(bytes, at)
+  const stored = bytes.subarray(at.offset, at.offset + at.size)
+  const block = bytes.readUInt8(at.offset + at.size) === compressed ? decompress(stored) : stored
+  if (block === undefined) throw new Flaw(`the block at byte ${at.offset} cannot be read`)
+  // A block ends with a list of restart points (offsets where a search can begin), followed by their count.
   const restarts = block.readUInt32LE(block.length - 4)
   const entries = block.subarray(0, Math.max(0, block.length - 4 * (restarts + 1)))
   const reader = new ByteReader(entries, 0)
   while (!reader.ended) {
-    reader.number()
+    const sharedBytes = reader.number()
     const keyBytes = reader.number()
     const valueBytes = reader.number()
-    reader.take(keyBytes)
-    yield handleOf(new ByteReader(reader.take(valueBytes), 0))
+    yield { sharedBytes, keyEnd: reader.take(keyBytes), value: reader.take(valueBytes) }
   }
 }
 

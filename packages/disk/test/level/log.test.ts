@@ -1,9 +1,9 @@
-import { copyFile, mkdir, mkdtemp, readdir, readFile, rm, truncate, writeFile } from 'node:fs/promises'
+import { copyFile, cp, mkdir, mkdtemp, readdir, readFile, rm, truncate, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { Level } from 'level'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
-import { damagedState, openDatabase } from './database.js'
+import { damagedState, openDatabase, writeTables } from './database.js'
 import { assureWritten, readUnwritten } from '../../src/level/open-verified.js'
 
 let folder: string
@@ -87,7 +87,7 @@ describe('the log of a state', () => {
   it('that a crash has cut off anywhere ends with the last complete batch', async () => {
     const log = await leaveBehind()
     const bytes = await readFile(log)
-    const batches = await readUnwritten(state, damagedState)
+    const { batches } = await readUnwritten(state, damagedState)
     for (const length of [0, 3, 200, 32_768, 60_000, bytes.length - 1]) {
       await leaveBehind()
       await truncate(log, length)
@@ -111,7 +111,7 @@ describe('the log of a state', () => {
 
   it('that LevelDB has skipped is written again', async () => {
     const log = await leaveBehind()
-    const batches = await readUnwritten(state, damagedState)
+    const { batches } = await readUnwritten(state, damagedState)
     // Simulate a read error in LevelDB. It skips the rest of the log and then deletes the log.
     await truncate(log, 60_000)
     const db = new Level<Buffer, Buffer>(state, { keyEncoding: 'buffer', valueEncoding: 'buffer' })
@@ -123,11 +123,67 @@ describe('the log of a state', () => {
 
   it('that another process has continued is left unchanged', async () => {
     await leaveBehind()
-    const batches = (await readUnwritten(state, damagedState)).slice(0, 20)
+    const batches = (await readUnwritten(state, damagedState)).batches.slice(0, 20)
     const db = new Level<Buffer, Buffer>(state, { keyEncoding: 'buffer', valueEncoding: 'buffer' })
     await db.open()
     expect(await assureWritten(db, state, batches, damagedState)).toBe(false)
     await db.close()
     expect(await held()).toBe(batchesCount)
+  })
+})
+
+/**
+ * Creates the files of a database that has just begun a new log. Key 0 is in a table, the keys `older` are in the old log, and key 9 is in
+ * the new log. Returns the path of the old log.
+ */
+async function leaveTwoLogs(older: readonly number[]): Promise<string> {
+  const alive = join(folder, 'alive')
+  const logName = async () => (await readdir(alive)).find(name => name.endsWith('.log')) ?? ''
+  const db = await openDatabase(alive)
+  // This value fills the log, so the next write begins another one. The manifest then usually counts that write too.
+  await db.put(keyOf(0), Buffer.alloc(5_000_000))
+  if (older.length === 0) await writeTables(db)
+  for (const i of older) await db.put(keyOf(i), valueOf(i))
+  await expect.poll(async () => (await readdir(alive)).filter(name => name.endsWith('.log'))).toHaveLength(1)
+  await cp(alive, state, { recursive: true })
+  const old = await logName()
+  await writeTables(db)
+  await db.put(keyOf(9), valueOf(9))
+  await copyFile(join(alive, await logName()), join(state, await logName()))
+  await db.close()
+  return join(state, old)
+}
+
+async function keysAfterOpen(): Promise<number[]> {
+  const db = await openDatabase(state)
+  const keys = await db.keys().all()
+  await db.close()
+  return keys.map(key => Number(key.toString().slice(4)))
+}
+
+describe('after a power cut, a database', () => {
+  it.each([
+    { old: 'is whole', older: [1, 2], keptBytes: undefined, keys: [0, 1, 2, 9] },
+    { old: 'never had a write', older: [], keptBytes: undefined, keys: [0, 9] },
+    { old: 'has lost its end', older: [1, 2], keptBytes: 150, keys: [0, 1] },
+    { old: 'has lost all its writes', older: [1], keptBytes: 0, keys: [0] }
+  ])('has no write without the earlier ones if the older of two logs $old', async ({ older, keptBytes, keys }) => {
+    const log = await leaveTwoLogs(older)
+    if (keptBytes !== undefined) await truncate(log, keptBytes)
+    expect(await keysAfterOpen()).toEqual(keys)
+    expect(await keysAfterOpen(), 'and again').toEqual(keys)
+  })
+
+  it('still reports a changed byte in the older of two logs', async () => {
+    const log = await leaveTwoLogs([1, 2])
+    await writeFile(log, (await readFile(log)).fill(77, 200, 201))
+    await expect(openDatabase(state)).rejects.toMatchObject({ code: 'StateDamaged' })
+  })
+
+  it('opens although its creation was interrupted', async () => {
+    await mkdir(state)
+    await writeFile(join(state, 'MANIFEST-000001'), '')
+    await writeFile(join(state, 'CURRENT'), 'MANIFEST-000001\n')
+    expect(await keysAfterOpen()).toEqual([])
   })
 })

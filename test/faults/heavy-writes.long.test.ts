@@ -1,0 +1,80 @@
+// Cuts the power of one peer again and again, while its database begins a new log several times a second.
+
+import { cp, open, readdir, rename } from 'node:fs/promises'
+import { join } from 'node:path'
+import { setTimeout as wait } from 'node:timers/promises'
+import { connect } from '@instar/client'
+import { closing } from '@instar/core'
+import { describe, expect, it } from 'vitest'
+import { heavyWriter } from '../fixtures/heavy-writer.js'
+import { fixtureModule } from '../fixtures/modules.js'
+import { needs } from '../fixtures/needs.js'
+import { createNetwork } from '../fixtures/network.js'
+import { hostsOf, killNow } from '../fixtures/processes.js'
+import { mountLoopDisk } from './loop-disk.js'
+import { isServing } from './recover.js'
+import { randomOf, seed } from './seed.js'
+
+const cutsCount = Number(process.env['INSTAR_POWER_CUTS'] ?? '200')
+
+describe('a peer under heavy writes', needs('root', 'e2fsprogs', 'loop devices'), () => {
+  it.for([
+    { durability: 'os', cuts: Math.ceil(cutsCount * 0.8) },
+    { durability: 'disk', cuts: Math.floor(cutsCount * 0.2) }
+  ] as const)(
+    'starts after each of $cuts power cuts, with all that durability $durability promises',
+    { timeout: cutsCount * 60_000 },
+    async ({ durability, cuts }) => {
+      const random = randomOf(`heavy writes ${durability}`)
+      const network = await createNetwork({ classes: [fixtureModule('heavy-writer')], durability })
+      const peer = network.addPeer('peer')
+      const [created, state] = [join(network.directory, 'created'), join(peer.dataDirectory, 'state')]
+      await rename(peer.dataDirectory, created)
+      const disk = await mountLoopDisk(join(network.directory, 'image'), peer.dataDirectory, 96)
+      try {
+        await cp(created, peer.dataDirectory, { recursive: true })
+        await disk.sync()
+        let promised = 0
+        for (let cut = 0; cut <= cuts; cut++) {
+          await peer.start()
+          await peer.until(`serves after cut ${cut}`, isServing)
+          const client = await connect({ ticket: await network.clientTicket() })
+          const object = client.object(heavyWriter, peer.id, { version: 1, deadlineMs: 60_000 })
+          const { last, stored } = await object.count()
+          expect(stored, `cut ${cut}, seed ${seed}`).toBe(last)
+          expect(last, `cut ${cut}, seed ${seed}`).toBeGreaterThanOrEqual(promised)
+          let acknowledged = await object.write()
+          const hosts = await hostsOf(peer.pid!)
+          const gaps = (await readdir(state)).filter(name => name.endsWith('.after-gap')).length
+          if (cut === cuts) console.log(`${durability}: ${cuts} starts, ${last} writes, ${gaps} gaps, seed ${seed}`)
+          const ended = new AbortController()
+          const write = async () => void (acknowledged = await object.write())
+          const load = Promise.all(
+            [write, write, write, () => syncNewestLog(state)].map(async work => {
+              // The power cut makes all work fail.
+              while (!ended.signal.aborted) await work().catch(() => wait(10))
+            })
+          )
+          await wait(random() * 400)
+          // Later answers do not count, because the kernel can report success after the simulated cut.
+          promised = durability === 'disk' ? acknowledged : last
+          await disk.cut()
+          ended.abort()
+          killNow(hosts)
+          await Promise.all([peer.kill(), client.close(), load])
+          await disk.mountAgain()
+        }
+      } finally {
+        await peer.kill()
+        await disk.unmount()
+      }
+    }
+  )
+})
+
+/** The kernel may write files in any order. This function provokes the worst one: the new log before the old log. */
+async function syncNewestLog(state: string): Promise<void> {
+  const [, newer] = (await readdir(state)).filter(name => name.endsWith('.log')).sort()
+  if (newer !== undefined) await closing(await open(join(state, newer)), file => file.datasync())
+  await wait(3)
+}
