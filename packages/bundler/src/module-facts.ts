@@ -30,6 +30,8 @@ export interface ModuleFacts {
   readonly reverse?: { readonly loses: string }
   /** How the new class stores its state: as keys and values, or as files. */
   readonly state: StateKind
+  /** The names of the configuration values that the new class requires, if any. */
+  readonly config?: string[]
   /** How to run the class, if it is an external program. */
   readonly program?: ProgramFacts
   /** The policy that decides whether a trial has failed (§15). */
@@ -62,7 +64,7 @@ export function factsOf(exported: unknown): ModuleFacts {
   if (definition.instar === 'class') {
     const contract = classFacts(definition)
     const state = stateOf(definition)
-    const program = defined({ program: programFacts(definition) })
+    const program = defined({ program: programFacts(definition), config: requiredConfig(definition) })
     return { kind: 'class', newClass: contract.name, contract, transform: 'none', state, ...program, compatible: false }
   }
   const { from, to, future, past, map } = definition as Partial<UpgradeDefinition>
@@ -81,6 +83,7 @@ export function factsOf(exported: unknown): ModuleFacts {
     contract,
     ...defined({
       program: programFacts(to, definition as Partial<UpgradeDefinition>),
+      config: requiredConfig(to),
       future: future && modelOf(future, to.contract, from),
       past: past && modelOf(past, from, to.contract)
     }),
@@ -162,6 +165,15 @@ function assertConfigValidator(config: Partial<NonNullable<ClassDefinition['conf
   }
   if (countIssues({ NAME_OF_A_LATER_VERSION: 'value' }) > countIssues({}))
     throw new TypeError('its `config` must allow unknown names, because later versions can need more values')
+}
+
+/** Finds the values that a class requires, by validating an empty configuration. */
+function requiredConfig({ config }: Partial<ClassDefinition>): string[] | undefined {
+  const result = config?.['~standard'].validate({})
+  const issues = result instanceof Promise ? [] : (result?.issues ?? [])
+  const keys = issues.flatMap(({ path = [] }) => path.slice(0, 1))
+  const names = new Set(keys.map(key => String(typeof key === 'object' ? key.key : key)))
+  return names.size === 0 ? undefined : [...names].sort()
 }
 
 function modelOf(simulation: SimulationDefinition, serves: Contract, delegate: Contract): SimulationModel {

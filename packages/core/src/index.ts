@@ -192,7 +192,7 @@ export { gates, namePeers, type GateName, type GateState } from './state/gate.js
 export { weekdays, type MaintenanceWindow } from './descriptor/maintenance-window.js'
 export { timeIn, type LocalTime } from './descriptor/local-time.js'
 export { deadlineOf, overdueVersions } from './gates/overdue.js'
-export { peerWaits, type PeerWait } from './gates/peer-waits.js'
+export { peerWaits, stuckPeers, type PeerWait } from './gates/peer-waits.js'
 export { isJournalEntry, type JournalEntry, type OperatorCommand } from './state/journal-entries.js'
 export { floorOf } from './lifecycle/announce.js'
 export { isAdmittedPeer, differsFrom, stoppingShare } from './gates/count.js'
@@ -272,6 +272,7 @@ export {
   type VersionLog
 } from './version-log/version-log.js'
 export { previewCleanUp, whyNotCleaned, type Staying } from './lifecycle/retire/clean.js'
+export { keptForMember } from './lifecycle/retire/needed.js'
 export { whyNotRestored } from './lifecycle/retire/old-states.js'
 export { refusedProgram } from './hosting/programs.js'
 export { isRevertible, lacksUpgrade, layoutOf } from './version-log/layout.js'

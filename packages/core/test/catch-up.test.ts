@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
 import { routesOf, type ClassUpgrade, type Effect } from '../src/index.js'
-import { classUpgrade, repair, twinUpgrade, versions } from './descriptors.js'
+import { asPatch, classUpgrade, repair, twinUpgrade, versions } from './descriptors.js'
 import { phaseOf } from './one-peer.js'
 import { Simulation, type SimulatedPeer, type SimulationOptions } from './simulation.js'
 import { budget } from '../../../test/property-budget.js'
@@ -85,6 +85,27 @@ describe('a peer that returns after the others have upgraded', () => {
     if (event === 'a member connects') away.input({ fact: 'neighbours', peers: [ahead.state.config.peer] })
     else away.input({ fact: 'operator', word: 'approve', version })
     simulation.run(() => away.isCommittedAt(version))
+  })
+
+  it.each([
+    ['managed', [5]],
+    ['directory', [2, 3, 4, 5]]
+  ] as const)('with %s state needs the code of the patches %j', (state, needed) => {
+    const { simulation, away, effects } = late(5, () => ({ ...asPatch, state }))
+    away.boot()
+    simulation.run(() => away.isCommittedAt(5))
+    const fetched = effects.flatMap(each => (each.effect === 'fetchBundle' ? each.bundle : []))
+    expect(runsOf(away)).toEqual(needed)
+    expect(fetched).toEqual(expect.arrayContaining(needed.map(version => classUpgrade(version).bundle)))
+  })
+
+  it('skips patches whose code no peer has any more', () => {
+    const lost = [2, 3, 4].map(version => classUpgrade(version).bundle)
+    const lostBundle = (peer: SimulatedPeer, bundle: string) => peer.index === 1 && lost.includes(bundle)
+    const { simulation, away } = late(5, () => asPatch, { faults: { lostBundle } })
+    away.boot()
+    simulation.run(() => away.isCommittedAt(5))
+    expect(runsOf(away)).toEqual([5])
   })
 
   it('needs disk space for two states when it upgrades through several versions', () => {

@@ -78,3 +78,9 @@ export function repair(
     )
   })
 }
+
+/** Turns a class upgrade into a patch of version 1's class. */
+export const asPatch: Partial<ClassUpgrade> = {
+  ...{ oldClass: 'Counter1', newClass: 'Counter1', compatible: true, future: undefined, past: undefined },
+  ...{ transform: 'none', back: 'exact' }
+}

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest'
-import { deadlineOf, defaultTiming, peerWaits, type ClassUpgrade } from '../src/index.js'
+import { deadlineOf, defaultTiming, peerWaits, stuckPeers, type ClassUpgrade } from '../src/index.js'
 import { certificate, claim, hear } from './claims.js'
-import { classUpgrade, versions } from './descriptors.js'
+import { asPatch, classUpgrade, versions } from './descriptors.js'
 import { phaseOf } from './one-peer.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
 
@@ -9,7 +9,7 @@ const hour = 3_600_000
 const day = 24 * hour
 
 function publish(simulation: Simulation, over: Partial<ClassUpgrade>): () => void {
-  const [first, second] = versions(2, version => ({ classes: [classUpgrade(version, over)] }))
+  const [first, second] = versions(2, version => ({ classes: [classUpgrade(version, version === 1 ? {} : over)] }))
   simulation.publish(first!.descriptor)
   return () => simulation.publish(second!.descriptor)
 }
@@ -65,6 +65,46 @@ it.each([
   publishUpgrade()
   simulation.run(() => peer.state.running === 2, day)
   expect(Math.floor((simulation.nowMs - heardMs) / 60_000)).toBe(minutes)
+})
+
+describe('a wait for a live peer', () => {
+  it.each([0, 1, 2])('ends within minutes if peer %i cannot fetch the bundle', stuck => {
+    const lostBundle = (peer: SimulatedPeer, bundle: string) =>
+      peer.index === stuck && bundle === classUpgrade(2).bundle
+    const simulation = new Simulation({ peers: 3, seed: 1, faults: { lostBundle } })
+    const { peers } = simulation
+    for (const peer of peers) peer.boot()
+    const publishUpgrade = publish(simulation, { introduceOverMs: 60_000 })
+    simulation.run(() => peers.every(peer => peer.state.roster.size === 2))
+    publishUpgrade()
+    simulation.run(() => peers.filter(peer => peer.state.running === 2).length === 2, 180_000)
+    expect(phaseOf(peers[stuck]!, 2)).toBe('fetching')
+  })
+
+  function besideIdlePeer(over: Partial<ClassUpgrade>) {
+    const simulation = new Simulation({ peers: 1, seed: 1 })
+    const peer = simulation.peers[0]!
+    peer.boot()
+    const publishUpgrade = publish(simulation, over)
+    simulation.run(() => peer.isSettledAt(1))
+    hear(peer, { ...claim(peer, 'idle', 1, 'committed'), repeatMs: 3 * hour }, certificate)
+    publishUpgrade()
+    return { simulation, peer }
+  }
+
+  it('becomes a problem if that peer makes no progress and gives no reason', () => {
+    const { simulation, peer } = besideIdlePeer({})
+    const stuck = () => stuckPeers(peer.state, peer.now, peerWaits(peer.state, peer.now))
+    simulation.run(() => phaseOf(peer, 2) === 'waiting')
+    expect(stuck()).toEqual([])
+    simulation.run(() => stuck().length === 1, hour / 4)
+  })
+
+  it('does not begin for a patch', () => {
+    const { simulation, peer } = besideIdlePeer(asPatch)
+    simulation.run(() => peer.isCommittedAt(2), 60_000)
+    expect(peer.state.running).toBe(2)
+  })
 })
 
 describe('the announced effect of a deadline', () => {

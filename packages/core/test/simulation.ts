@@ -56,6 +56,14 @@ interface Disk {
 
 type TrustWord = Extract<Fact, { fact: 'halt' | 'resume' | 'forked' | 'decided' }>
 
+const stalledFetch = {
+  of: 'fetchBundle',
+  ok: false,
+  cause: 'no peer has it',
+  transient: true,
+  isStalled: true
+} as const
+
 const rehearsed = {
   pauseMs: 40,
   transformMs: 30,
@@ -88,6 +96,8 @@ export interface SimulationOptions {
     readonly member?: (peer: SimulatedPeer) => 'unready' | 'behind' | undefined
     /** Returns the delay of each copy of an announcement that arrives. Default: one copy, within 50 ms. */
     readonly delaysMs?: (from: SimulatedPeer, to: SimulatedPeer) => readonly number[]
+    /** If this returns true, no other peer sends the bundle. */
+    readonly lostBundle?: (peer: SimulatedPeer, bundle: string) => boolean
     /** If this returns true, the peer never finishes building the state of a twin. */
     readonly endlessBuild?: (peer: SimulatedPeer) => boolean
     readonly rehearse?: (bundleOrVersion: number) => string | undefined
@@ -370,6 +380,8 @@ export class SimulatedPeer {
         this.disk.journal.push(...structuredClone(effect.entries))
         return
       case 'fetchBundle':
+        if (simulation.options.faults?.lostBundle?.(this, effect.bundle) === true)
+          return simulation.later(this, 20_000, () => this.done(effect.id, stalledFetch))
         return simulation.later(this, 5 + simulation.random(100), () => this.#fetch(effect))
       case 'clean':
         this.#clean(effect)

@@ -2,7 +2,7 @@ import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
 import type { BuiltBundle, ModuleFacts } from '@instar/bundler'
-import { InstarError, messageOf, classesAt, type VersionLog } from '@instar/core'
+import { defined, InstarError, messageOf, classesAt, type VersionLog } from '@instar/core'
 import { bundleFolderOf } from '@instar/node/control'
 import { describeAttempts } from '@instar/simulator-runtime/confinement'
 import { buildProgram, type BuiltProgram } from './build-program.js'
@@ -27,8 +27,16 @@ export async function buildClass(entry: string): Promise<BuiltClass> {
 
 /** Returns only the class to which a module leads, so that the module can serve as a patch. */
 export function withoutUpgrade(module: BuiltClass): BuiltClass {
-  const { newClass, contract, state } = module.facts
-  const facts = { kind: 'class', newClass, contract, state, transform: 'none', compatible: false } as const
+  const { newClass, contract, state, config } = module.facts
+  const facts = {
+    kind: 'class',
+    newClass,
+    contract,
+    state,
+    ...defined({ config }),
+    transform: 'none',
+    compatible: false
+  } as const
   if (module.builtProgram === undefined) return { ...module, facts }
   const { migrate: _migrate, reverse: _reverse, ...program } = module.builtProgram.program
   return { ...module, facts, builtProgram: { ...module.builtProgram, program } }

@@ -37,6 +37,7 @@ interface GenesisClass {
   readonly built: BuiltBundle
   readonly className: string
   readonly state: StateKind
+  readonly config: string[] | undefined
   readonly builtProgram: BuiltProgram | undefined
 }
 
@@ -50,7 +51,7 @@ export function buildGenesis(init: GenesisInit): Genesis {
       throw new InstarError('BadInput', `${entry} defines an upgrade, but version 1 needs a class (defineClass).`)
     if (name !== undefined && name !== facts.newClass)
       throw new InstarError('BadInput', `${entry} defines the class ${facts.newClass}, not ${name}.`)
-    classes.push({ built, builtProgram, className: facts.newClass, state: facts.state })
+    classes.push({ built, builtProgram, className: facts.newClass, state: facts.state, config: facts.config })
     hints.push(...found)
   }
   return {
@@ -108,7 +109,10 @@ export function buildGenesis(init: GenesisInit): Genesis {
   }
 }
 
-function genesisClass({ className, built, builtProgram, state }: GenesisClass, init: GenesisInit): ClassUpgrade {
+function genesisClass(
+  { className, built, builtProgram, state, config }: GenesisClass,
+  init: GenesisInit
+): ClassUpgrade {
   return {
     newClass: className,
     bundle: built.bundle,
@@ -116,7 +120,7 @@ function genesisClass({ className, built, builtProgram, state }: GenesisClass, i
     compatible: false,
     transform: 'none',
     state,
-    ...defined({ program: builtProgram?.program }),
+    ...defined({ program: builtProgram?.program, needs: config && { config } }),
     durability: init.durability,
     back: 'none',
     // Version 1 needs no schedule, but the descriptor format requires these fields.

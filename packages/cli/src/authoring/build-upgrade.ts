@@ -85,7 +85,7 @@ export async function buildUpgrade(init: UpgradeInit): Promise<BuiltUpgrade> {
     }),
     classes: built.map(({ start, module, change }) => ({
       ...defined({ from: start === log.length ? undefined : start }),
-      ...classUpgradeOf(module.built, change, classesAt(log, start), init)
+      ...classUpgradeOf(module, change, classesAt(log, start), init)
     }))
   }
   const extended = appendVersion(log, descriptor)
@@ -195,7 +195,7 @@ async function isInstalled(
 }
 
 function classUpgradeOf(
-  { bundle, entry }: BuiltBundle,
+  { built: { bundle, entry }, facts: { config } }: StartModule,
   change: ClassChange,
   known: ReadonlyMap<string, ClassUpgrade>,
   init: UpgradeInit
@@ -216,7 +216,7 @@ function classUpgradeOf(
     },
     introduceOverMs: init.introduceOver,
     probationMs: init.probation,
-    ...defined({ needs: init.needs }),
+    ...defined({ needs: config === undefined ? init.needs : { ...init.needs, config } }),
     // The next roll-out stage starts when this stage's trials end. So each trial must last at least the schedule's soak time.
     stableMs: Math.max(init.stable, soakMsOf(init.schedule.strategy)),
     ...defined({ health: change.health }),

@@ -28,6 +28,7 @@ import type { UpgradeChange } from '@instar/signer'
 import type { Output } from '../io.js'
 import type { Lines } from '../output/lines.js'
 import { peerRowsMax } from '../output/status-text.js'
+import { newRequirements } from './requirements.js'
 
 /** What an upgrade will probably do at each peer, according to what the local peer knows now. */
 export interface UpgradePlan {
@@ -35,6 +36,8 @@ export interface UpgradePlan {
   readonly title: string
   readonly classes: readonly ClassPlan[]
   readonly peers: readonly PeerPlan[]
+  /** What peers need for this version, but did not need before. */
+  readonly requirements: readonly string[]
   /** Size of the local peer's state, if known. An upgrade that builds a second state needs about this much extra disk space. */
   readonly stateBytes?: number
   readonly blockers: readonly string[]
@@ -97,6 +100,7 @@ export function planUpgrade(
     })),
     peers: (status.joined ? [self, ...others] : others).map(each => planPeer(each, log, descriptor)),
     ...defined({ stateBytes: status.host.stateBytes, warnings: status.warnings }),
+    requirements: newRequirements(log, descriptor),
     blockers: blockersOfAll(status)
   }
 }
@@ -190,7 +194,10 @@ export function planText(plan: UpgradePlan, output: Output): Lines {
 }
 
 /** Returns the part of a plan that says what each peer will do, and what delays it. */
-export function peerPlanText({ peers, stateBytes, blockers, warnings = [] }: UpgradePlan, output: Output): Lines {
+export function peerPlanText(
+  { peers, stateBytes, blockers, requirements, warnings = [] }: UpgradePlan,
+  output: Output
+): Lines {
   const shown = [...peers].sort((a, b) => b.blockers.length - a.blockers.length).slice(0, peerRowsMax)
   return [
     output.table(
@@ -199,6 +206,7 @@ export function peerPlanText({ peers, stateBytes, blockers, warnings = [] }: Upg
     ),
     ...(peers.length > shown.length ? [`and ${peers.length - shown.length} more: list all with --json`] : []),
     ...(stateBytes === undefined ? [] : ['', `The state of this peer now has ${sizeWords(stateBytes)}.`]),
+    ...requirements.map(each => `New requirement: ${each}. A peer that lacks it does not upgrade.`),
     ...warnings.map(each => `Warning: ${each}`),
     ...(blockers.length === 0 ? [] : ['', ...blockers.map(each => output.style('red', `! ${each}`))])
   ]

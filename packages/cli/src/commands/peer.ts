@@ -13,9 +13,10 @@ import {
   dataDirectoryOf
 } from '../options/global.js'
 import type { Lines } from '../output/lines.js'
+import { addPeerAddBundle } from './peer-add-bundle.js'
 
 export function addPeerCommands(peer: Command): void {
-  for (const add of [addPeerStop, addGc, addPeerRestore, addPeerReset]) add(peer)
+  for (const add of [addPeerStop, addGc, addPeerAddBundle, addPeerRestore, addPeerReset]) add(peer)
 }
 
 const progressEveryMs = 5000

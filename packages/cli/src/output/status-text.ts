@@ -78,6 +78,7 @@ function peerLines(status: PeerStatus, output: Output): Lines {
     `audit    line ${status.audit.seq}, head ${status.audit.hash.slice(0, 16)}`,
     ...programLimitsLines(status, output),
     ...(status.setAside ?? []).map(setAsideLine),
+    ...(status.keeps === undefined ? [] : [`keeps    ${status.keeps}`]),
     ...(status.warnings ?? []).map(each => `warning  ${each}`),
     ...outboxLine(host, output),
     ...((host.timers ?? 0) === 0 ? [] : [`timers   ${host.timers} set`]),

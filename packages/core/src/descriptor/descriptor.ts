@@ -236,6 +236,15 @@ export function isOnSameState({ compatible, transform }: Pick<ClassUpgrade, 'com
   return compatible && transform === 'none'
 }
 
+/**
+ * Whether a peer can pass an upgrade without its code, on its way to a later version (§14). This holds for a patch of a class without
+ * files. Code with files may convert them when it opens them.
+ */
+export function isSkippable(upgrade: ClassUpgrade): boolean {
+  const { state, program, oldClass, newClass } = upgrade
+  return isOnSameState(upgrade) && state !== 'directory' && program === undefined && oldClass === newClass
+}
+
 /** Checks that `loses` is set if the upgrade rolls back by a reverse transform, and absent otherwise (R22). */
 function flawOfBack({ oldClass, newClass, back, loses }: ClassUpgrade): string | undefined {
   if (back === 'transform' && oldClass === undefined)

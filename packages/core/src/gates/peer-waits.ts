@@ -1,8 +1,9 @@
 import { nextVersion } from '../hosting/goal.js'
 import type { Now } from '../now.js'
-import { occupiesLimit } from '../phase.js'
+import { comparePhases, occupiesLimit } from '../phase.js'
 import type { PeerState, VersionProgress } from '../state/state.js'
-import { isReachable, phaseAt, silentFromMonoMs, type RosterEntry } from '../roster/entry.js'
+import { isBlockedAt, isReachable, phaseAt, silentFromMonoMs, type RosterEntry } from '../roster/entry.js'
+import { upgradeAt } from '../version-log/version-log.js'
 import { firstClosed } from './all-gates.js'
 import { overdueFromMs, scheduleOf } from './schedule-gate.js'
 
@@ -23,6 +24,26 @@ export function peerWaits(state: Readonly<PeerState>, now: Now): readonly PeerWa
   return [...ahead].flatMap(peer => {
     const entry = state.roster.get(peer)
     return entry === undefined ? [] : [{ version: progress.version, peer, untilMs: untilMs(entry) }]
+  })
+}
+
+/**
+ * Selects the waits that need a person: the other peer is alive, but it is blocked, or is not ready long after this peer. A peer that is
+ * ready and waits for its own turn is not stuck.
+ */
+export function stuckPeers(state: Readonly<PeerState>, now: Now, waits: readonly PeerWait[]): readonly PeerWait[] {
+  const { introduceGraceMs, unreachableAfterMs } = state.config.timing
+  return waits.filter(({ version, peer }) => {
+    const entry = state.roster.get(peer)
+    const upgrade = state.lineage && upgradeAt(state.log, state.lineage, version)
+    if (entry === undefined || upgrade === undefined || !isReachable(entry, now.monoMs, unreachableAfterMs))
+      return false
+    const { readyMs = now.wallMs } = state.versions.get(version) ?? {}
+    const isLate = now.wallMs - readyMs > (upgrade.introduceOverMs ?? 0) + upgrade.probationMs + introduceGraceMs
+    const isBlocked = isBlockedAt(entry.announcement, version)
+    const isReady = comparePhases(phaseAt(entry.announcement, version) ?? 'known', 'introduced') >= 0
+    // A ready peer is blocked by a choice of its operator, such as a hold. That is not a problem at once.
+    return isReady ? isBlocked && isLate : isBlocked || isLate
   })
 }
 

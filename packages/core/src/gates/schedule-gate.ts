@@ -2,17 +2,17 @@ import { defined } from '../defined.js'
 import { durationWords } from '../words.js'
 import { needsApproval, type Schedule } from '../descriptor/schedule.js'
 import { isServableBefore } from '../hosting/goal.js'
-import { refusedProgram } from '../hosting/programs.js'
 import { hasCededTurn } from '../hosting/standing.js'
+import { refusedProgram, unavailableBundle } from '../hosting/programs.js'
 import type { Now } from '../now.js'
 import { isStopped, isFailurePhase } from '../phase.js'
 import { effectivePolicy } from '../state/policy.js'
 import type { PeerState, VersionProgress } from '../state/state.js'
-import { announcesCrashLoop, isAdmitted, phaseAt, serves, type RosterEntry } from '../roster/entry.js'
+import { announcesCrashLoop, isAdmitted, isBlockedAt, phaseAt, serves, type RosterEntry } from '../roster/entry.js'
 import { stoppingClasses } from './count.js'
 import { joined } from '../roster/sorted-list.js'
 import { byId } from '../roster/tally.js'
-import { entryOf, upgradeAt } from '../version-log/version-log.js'
+import { classAt, entryOf, upgradeAt } from '../version-log/version-log.js'
 import { closed, namePeers, open, type GateState } from '../state/gate.js'
 import { isInWindow, nextOpeningMs } from '../descriptor/maintenance-window.js'
 import { isPausedBySchedule, mayBePaused } from './pause.js'
@@ -58,6 +58,7 @@ export function isBlockedHere(state: PeerState, version: number, now: Now): bool
     if (each.version <= state.running || each.version > version || each.phase === 'superseded') return false
     if (isFailurePhase(each.phase)) return each.version < version
     if (each.lack !== undefined || each.neededConfig !== undefined || each.isBuildSlow) return true
+    if (isRetrying(state, each)) return true
     // A peer on hold still serves the version, and other peers must wait for that.
     if (each.version < version || (each.phase !== 'introduced' && each.phase !== 'waiting')) return false
     if (!downtimeGate(state, each).open) return true
@@ -66,6 +67,13 @@ export function isBlockedHere(state: PeerState, version: number, now: Now): bool
       schedule !== undefined && (!policyGate(state, each, schedule, now).open || lacksApproval(state, each, schedule))
     )
   })
+}
+
+/** Whether this peer has tried in vain to fetch a version or to run its rehearsal. */
+function isRetrying(state: PeerState, { version, phase, attempt }: VersionProgress): boolean {
+  if (phase !== 'fetching') return phase === 'rehearsing' && attempt > 1
+  const upgrade = state.lineage && upgradeAt(state.log, state.lineage, version)
+  return upgrade !== undefined && unavailableBundle(state, upgrade) !== undefined
 }
 
 /** Whether the schedule needs an approval that the operator of this peer has not given. */
@@ -174,6 +182,7 @@ export function overdueFromMs(state: PeerState, schedule: Schedule, version: num
  */
 export function othersServe(state: PeerState, { version, readyMs }: VersionProgress, now: Now): GateState {
   if (state.lineage === undefined || !isServableBefore(state, state.lineage, version)) return open
+  if (keepsContracts(state, version)) return open
   const { introduceGraceMs } = state.config.timing
   const newMs = (readyMs ?? now.wallMs) + introduceGraceMs
   const late = stoppingClasses(state, now, {
@@ -191,10 +200,16 @@ export function othersServe(state: PeerState, { version, readyMs }: VersionProgr
   return closed('schedule', '§1', reason, missing)
 }
 
+/** Whether a version changes no contract since the code that runs here. Other peers then answer its calls at the version that they serve. */
+function keepsContracts({ log, lineage, running }: PeerState, version: number): boolean {
+  const since = lineage === undefined ? running : classAt(log, lineage, running).codeVersion
+  return log.slice(since, version).every(({ descriptor }) => descriptor.classes.every(each => each.compatible))
+}
+
 /** Whether a peer does not serve the version yet, but will probably do so soon. */
 function isOnItsWay({ announcement }: RosterEntry, version: number): boolean {
   if (announcement.floor >= version || serves(announcement, version) || announcesCrashLoop(announcement)) return false
-  if (announcement.versions.some(each => each.version === version && each.isBlocked === true)) return false
+  if (isBlockedAt(announcement, version)) return false
   const phase = phaseAt(announcement, version)
   if (phase === undefined) return true
   // The other peer has unloaded this version's simulation object (§2c). That peer will serve the version only after its own upgrade.

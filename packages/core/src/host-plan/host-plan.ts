@@ -91,6 +91,8 @@ export interface UpgradeStep extends CodeRef {
   /** The chain id prefix of version `to`. */
   readonly chainId: string
   readonly transform: TransformKind
+  /** Set for a patch that a later step replaces. The host does not load its code, so the bundle may be missing. */
+  readonly isSkipped?: true
   /** The revisions of the contract before and after the upgrade. They are equal if the upgrade does not change the contract. */
   readonly fromRevision: number
   readonly toRevision: number
@@ -112,7 +114,8 @@ export type StateKind = (typeof stateKinds)[number]
 
 /** Returns all modules that a host with this plan loads. */
 export function codeOfPlan({ object, past, future, steps, reverse = [], rollback }: HostPlan): readonly CodeRef[] {
-  return [object, ...past, ...future, ...steps, ...reverse, ...(rollback?.by === 'exact' ? [rollback.object] : [])]
+  const run = steps.filter(step => step.isSkipped !== true)
+  return [object, ...past, ...future, ...run, ...reverse, ...(rollback?.by === 'exact' ? [rollback.object] : [])]
 }
 
 /** Returns all programs whose commands the peer may run for a host with this plan. */

@@ -1,6 +1,6 @@
 import { isSameJson } from '../codec/json.js'
 import { invariant } from '../errors.js'
-import { isOnSameState, type ClassUpgrade } from '../descriptor/descriptor.js'
+import { isOnSameState, isSkippable, type ClassUpgrade } from '../descriptor/descriptor.js'
 import {
   codeOfPlan,
   programsOfPlan,
@@ -268,6 +268,7 @@ function futureChainUpTo({ log, versions, lowest }: PeerState, lineage: Lineage,
 /** Returns the upgrade steps from this peer's initial version to the given version. The host skips steps that are already applied. */
 function upgradeSteps(state: PeerState, lineage: Lineage, object: number): UpgradeStep[] {
   const steps: UpgradeStep[] = []
+  const last = classAt(state.log, lineage, object).codeVersion
   let before = classAt(state.log, lineage, state.joinedAt)
   for (const v of upgradePathTo(state.log, lineage, object)) {
     if (v <= state.joinedAt) continue
@@ -281,6 +282,7 @@ function upgradeSteps(state: PeerState, lineage: Lineage, object: number): Upgra
       fromRevision: before.revision,
       toRevision: after.revision,
       transform: upgrade.transform,
+      ...(v < last && isSkippable(upgrade) && { isSkipped: true }),
       ...codeOf(state.config, upgrade)
     })
     before = after

@@ -23,6 +23,11 @@ export function bundlesToRun(config: PeerConfig, upgrade: ClassUpgrade): readonl
   return program === undefined ? [upgrade.bundle] : [upgrade.bundle, program.bundle]
 }
 
+/** Returns a bundle of a class upgrade that this peer has tried to fetch in vain, if there is one. */
+export function unavailableBundle({ config, bundles }: Readonly<PeerState>, upgrade: ClassUpgrade): string | undefined {
+  return bundlesToRun(config, upgrade).find(id => (bundles.get(id)?.attempt ?? 0) > 0)
+}
+
 /**
  * Returns why this peer refuses to run the external program of a class upgrade. Returns undefined if the peer can run it, or if the class
  * is not a program.

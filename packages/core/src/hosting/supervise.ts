@@ -125,6 +125,8 @@ export function resetCrashCounts(turn: Turn): void {
 /** Requests a new host with the operator's new configuration, and cancels any retry delays that the old configuration may have caused. */
 export function configChanged(turn: Turn): void {
   const { host, versions } = turn.state
+  // A multi-version upgrade may have failed only for a missing value.
+  turn.state.oneByOne = undefined
   host.configChanges = (host.configChanges ?? 0) + 1
   resetCrashCounts(turn)
   for (const progress of versions.values()) {

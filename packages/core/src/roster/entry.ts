@@ -112,3 +112,8 @@ export function serves(announcement: Announcement, version: number): boolean {
   const served = announcement.served
   return served !== undefined && served[0] <= version && version <= served[1]
 }
+
+/** Whether the peer announces that it cannot go on to this version, for a reason of its own. */
+export function isBlockedAt({ versions }: Announcement, version: number): boolean {
+  return versions.some(each => each.version === version && each.isBlocked === true)
+}

@@ -181,6 +181,8 @@ export type LoadOutcome =
   /** `transient`: the code is not at fault, and a retry can help. */
   | {
       readonly of: 'fetchBundle' | 'rehearse'
+      /** Whether a fetch has ended because no peer sent anything for a while. */
+      readonly isStalled?: boolean
       readonly ok: false
       readonly cause: string
       readonly transient: boolean

@@ -137,15 +137,25 @@ export class Performer {
       this.#done(id, { of: 'fetchBundle', ok: true })
       return
     }
+    // A stalled fetch ends. The core then announces that it is blocked, and fetches again if it still needs the bundle.
+    const stall = new AbortController()
+    const watch = setInterval(() => {
+      const progress = exchange.progress().get(bundle)
+      if (progress?.isStalled === true) stall.abort(new Error(progress.reason))
+    }, 1000)
     try {
       await exchange.fetch(bundle, {
         providers: () => providers(bundle),
         search: searchProviders,
-        signal
+        signal: AbortSignal.any([signal, stall.signal])
       })
       this.#done(id, { of: 'fetchBundle', ok: true })
     } catch (thrown) {
-      this.#done(id, { of: 'fetchBundle', ok: false, cause: messageOf(thrown), transient: true })
+      const isStalled = stall.signal.aborted
+      const cause = messageOf(isStalled ? stall.signal.reason : thrown)
+      this.#done(id, { of: 'fetchBundle', ok: false, cause, transient: true, isStalled })
+    } finally {
+      clearInterval(watch)
     }
   }
 

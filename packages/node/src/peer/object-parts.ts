@@ -202,6 +202,7 @@ function createCallParts(foundation: Foundation, parts: NetworkParts, { host, ou
     hello: () => ({ ...helloOf(engine, overlay, network), ...defined({ certificate: admission.own()?.text }) }),
     routes: () => engine.routes(),
     versionLog: () => engine.state.log,
+    servedBy: peer => engine.state.roster.get(peer)?.announcement.served,
     host,
     // If a call uses a version that this peer does not know, the caller must have its descriptor. Fetch it from the caller (R3).
     onHigherVersion: pullInBackground,

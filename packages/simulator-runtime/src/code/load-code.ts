@@ -102,7 +102,8 @@ export async function loadCode(plan: HostPlan, load: (ref: CodeRef) => Promise<u
   assertStands(future, past, plan)
   if (object.directory !== undefined) assertNoShadows([...past, ...future], plan)
   const steps = new Map<number, StepCode>()
-  for (const step of plan.steps) steps.set(step.to, await loadStep(step, load).catch(failedAt(step.to)))
+  for (const step of plan.steps)
+    if (step.isSkipped !== true) steps.set(step.to, await loadStep(step, load).catch(failedAt(step.to)))
   const reverse = new Map<number, ReverseCode>()
   for (const step of plan.reverse ?? []) {
     const code = await read(step, `The rollback from version ${step.from}`, reverseOf)

@@ -58,5 +58,7 @@ export function fetched(turn: Turn, bundle: BundleState, outcome: LoadOutcome): 
   bundle.status = 'wanted'
   bundle.cause = outcome.cause
   bundle.attempt++
-  bundle.retryMonoMs = turn.now.monoMs + backoffMs(turn.state.config.timing, bundle.attempt)
+  // A stalled fetch has already waited, and must notice soon when the bundle appears.
+  const pauseMs = outcome.isStalled === true ? 0 : backoffMs(turn.state.config.timing, bundle.attempt)
+  bundle.retryMonoMs = turn.now.monoMs + pauseMs
 }

@@ -3,7 +3,7 @@ import { namePeers } from '../../state/gate.js'
 import { isPlacedBefore, placeOf } from '../../roster/roll-out-position.js'
 import { countPeers, admittedOfOwnClass } from '../../gates/count.js'
 import { rollOutPositionOf, type CountedPeer } from '../../roster/counted-peer.js'
-import { phaseAt, serves } from '../../roster/entry.js'
+import { isBlockedAt, phaseAt, serves } from '../../roster/entry.js'
 import { joined, type Sequence } from '../../roster/sorted-list.js'
 import { byId } from '../../roster/tally.js'
 import { entryOf } from '../../version-log/version-log.js'
@@ -20,7 +20,7 @@ import { wakeAtMono, type Turn } from '../../state/turn.js'
 // - A peer that fails leaves the queue. Enough failures close the health gate, which stops the remaining peers.
 // - A peer that has already begun counts as a canary, whatever its position.
 // - A peer that has skipped the probation proves nothing, and keeps its place.
-// - A peer that is silent for `unreachableAfterMs` leaves the queue.
+// - A peer that is silent for `unreachableAfterMs` leaves the queue. So does a peer that announces that it cannot begin.
 // - Peers that never begin cannot block the queue, because the canary group doubles after each period (`introduceOverMs` plus the
 //   probation). So a thousand such peers delay the others by ten periods.
 
@@ -181,7 +181,8 @@ function standing({ announcement, committed, isOwnClass, isReachable }: CountedP
   if (phase === undefined) return 'inLine'
   if (isFailurePhase(phase) || isStopped(phase) || isGivenUp(phase)) return 'gone'
   if (comparePhases(phase, 'introduced') >= 0) return serves(announcement, version) ? 'passed' : 'skipped'
-  return comparePhases(phase, 'introducing') >= 0 ? 'trying' : 'inLine'
+  if (comparePhases(phase, 'introducing') >= 0) return 'trying'
+  return isBlockedAt(announcement, version) ? 'gone' : 'inLine'
 }
 
 function isGivenUp(phase: Phase): boolean {

@@ -1,6 +1,6 @@
 import { bundlesOfUpgrade } from '../../descriptor/descriptor.js'
-import { durationWords } from '../../words.js'
-import { admittedPeers, byPeer, isAdmitted, type RosterEntry } from '../../roster/entry.js'
+import { durationWords, shortPeer } from '../../words.js'
+import { admittedPeers, byPeer, type RosterEntry } from '../../roster/entry.js'
 import { classAt } from '../../version-log/version-log.js'
 import { bundlesOf } from '../../hosting/goal.js'
 import { rollbackTargetOf } from '../../state/history.js'
@@ -20,7 +20,7 @@ export interface NeededBundles {
  * version is the lowest of:
  *
  * - the versions that this peer runs, serves, can roll back to or can restore
- * - the lowest version that each admitted peer can still run (`floor`). Silent peers are included, because they may return.
+ * - the lowest version that each member can still run (`floor`). Silent and lapsed members are included, because they may return.
  *
  * Bundles of superseded versions in this range are kept too. Another peer may still run such a version, and the root key holders can
  * reverse their decision on a fork.
@@ -31,7 +31,7 @@ export function neededBundles(state: Readonly<PeerState>, now: Now): NeededBundl
   if (unsure !== undefined) return { bundles: 'all', because: unsure }
   if (lineage === undefined || state.config.archive)
     return { bundles: 'all', because: 'this peer is an archive: it keeps every bundle' }
-  const [first, ...others] = [...ownFloors(state), ...stateFloors(state, now), ...admittedFloors(state, now)]
+  const [first, ...others] = [...ownFloors(state), ...stateFloors(state, now), ...memberFloors(state)]
   const lowest = others.reduce((low, each) => (each.version < low.version ? each : low), first)
   const from = classAt(log, lineage, Math.max(lowest.version, lineage.since)).codeVersion
   const needed = new Set<string>()
@@ -41,6 +41,13 @@ export function neededBundles(state: Readonly<PeerState>, now: Now): NeededBundl
   for (const plan of [host.plan, host.switching?.plan])
     if (plan !== undefined) for (const bundle of bundlesOf(plan)) needed.add(bundle)
   return { bundles: needed, because: `everything from version ${from} on stays: ${lowest.because}` }
+}
+
+/** Says for which member this peer keeps older code than it needs itself. Undefined if there is no such member. */
+export function keptForMember(state: Readonly<PeerState>): string | undefined {
+  const [lowest] = memberFloors(state)
+  if (lowest === undefined || lowest.version >= state.running - 1) return undefined
+  return `the code since version ${lowest.version}, because ${lowest.because}`
 }
 
 /** Explains which missing information makes it unsafe to remove bundles. Returns undefined if removal is safe. */
@@ -103,17 +110,17 @@ function stateFloors(state: Readonly<PeerState>, now: Now): Floor[] {
   }))
 }
 
-/** Returns the oldest version that any admitted peer can still run. If several peers tie, the reason mentions the lowest peer id. */
-function admittedFloors(state: Readonly<PeerState>, now: Now): Floor[] {
+/** Returns the oldest version that any member can still run. If several peers tie, the reason mentions the lowest peer id. */
+function memberFloors(state: Readonly<PeerState>): Floor[] {
   let lowest: RosterEntry | undefined
   for (const entry of state.roster.values()) {
     const order =
       lowest === undefined ? -1 : entry.announcement.floor - lowest.announcement.floor || byPeer(entry, lowest)
-    if (order < 0 && isAdmitted(state, entry, now)) lowest = entry
+    if (order < 0 && entry.admission.by !== 'nothing') lowest = entry
   }
   if (lowest === undefined) return []
   const { peer, floor } = lowest.announcement
   return [
-    { version: floor, because: `peer ${peer} may still run version ${floor}, according to its last announcement` }
+    { version: floor, because: `${shortPeer(peer)} may still run version ${floor}, according to its last announcement` }
   ]
 }

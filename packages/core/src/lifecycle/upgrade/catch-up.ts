@@ -1,4 +1,4 @@
-import type { ClassUpgrade } from '../../descriptor/descriptor.js'
+import { isSkippable, type ClassUpgrade } from '../../descriptor/descriptor.js'
 import { durationWords } from '../../words.js'
 import { open, type GateState } from '../../state/gate.js'
 import { healthGate } from '../../gates/health-gate.js'
@@ -7,7 +7,7 @@ import { contactGate, mayBypassStrategy, policyGate, strategyGate } from '../../
 import { trustGate } from '../../gates/trust-gate.js'
 import { peersWhere, admittedOfOwnClass } from '../../gates/count.js'
 import { chainIdPrefix, upgradeAt } from '../../version-log/version-log.js'
-import { bundlesToRun } from '../../hosting/programs.js'
+import { unavailableBundle } from '../../hosting/programs.js'
 import { ensureClass } from '../introduce/bundles.js'
 import { goalAt, planOf, needsRoundTrip } from '../../hosting/goal.js'
 import type { Now } from '../../now.js'
@@ -22,7 +22,7 @@ import { maybeEvaluateSchedule } from './upgrade.js'
 // A peer that has fallen behind upgrades through several versions in one host switch, which the code calls a *walk* (§14). A walk has one
 // rehearsal, and only its last version gets a trial. This is safe because other peers have already committed all of these versions.
 //
-// A walk is only an optimization. It ends before the first blocked version. After a failed walk, the peer upgrades one version at a time.
+// A walk needs no code of the patches that it skips. It ends before the first blocked version. After a failed walk, the peer upgrades one version at a time.
 
 /** The highest number of versions in one upgrade. It is limited because the host plan lists the code of every step. */
 const stepsMax = 64
@@ -62,8 +62,9 @@ function prepareWalk(turn: Turn, walk: Walk): string | undefined {
   const steps = stepsTo(state, walk.to)
   for (const { progress } of steps) progress.reason = `it is part of one switch to version ${walk.to}`
   // This requests all bundles at the same time.
-  const missing = steps.filter(each => ensureClass(turn, each.upgrade) !== undefined)
-  if (missing.length > 0) return `${missing.length} of the ${steps.length} bundles needed for it are being fetched`
+  const run = steps.filter(each => each === steps.at(-1) || !isSkippable(each.upgrade))
+  const missing = run.filter(each => ensureClass(turn, each.upgrade) !== undefined)
+  if (missing.length > 0) return `${missing.length} of the ${run.length} bundles needed for it are being fetched`
   const checked = steps.map(each => preflight(turn, each.progress, 'upgrade'))
   const lacking = checked.find(each => typeof each === 'object')
   if (lacking !== undefined) return lacking.lacks
@@ -128,8 +129,13 @@ function walkDestination(turn: Turn): number | undefined {
   const isTried = walk !== undefined && (walk.isRehearsed || walk.effect !== undefined)
   if (isTried && walk.from === state.running && walk.to <= end) return walk.to
   const steps = stepsTo(state, end).slice(0, stepsMax)
-  while (steps.length > 1 && !keepsPromise(steps.map(each => each.upgrade))) steps.pop()
+  while (steps.length > 1 && !canEndWalk(state, steps)) steps.pop()
   return steps.length > 1 ? steps.at(-1)?.progress.version : undefined
+}
+
+function canEndWalk(state: PeerState, steps: readonly Step[]): boolean {
+  const upgrades = steps.map(each => each.upgrade)
+  return keepsPromise(upgrades) && upgrades.slice(-1).every(last => unavailableBundle(state, last) === undefined)
 }
 
 /**
@@ -172,8 +178,7 @@ function canBeWalked(turn: Turn, progress: VersionProgress): boolean {
   ]
   if (gates.some(each => !each.open) || !isCommittedElsewhere(state, version, now)) return false
   if (upgrade === undefined) return true
-  const bundles = bundlesToRun(state.config, upgrade).flatMap(id => state.bundles.get(id) ?? [])
-  if (bundles.some(each => each.status !== 'ready' && each.attempt > 0)) return false
+  if (!isSkippable(upgrade) && unavailableBundle(state, upgrade) !== undefined) return false
   maybeEvaluateSchedule(turn, progress)
   // Include a version that waits only for a `rolling` schedule, because that wait ends by itself. Exclude a version that waits for an
   // approval or a date.

@@ -27,6 +27,8 @@ export interface OutgoingInit {
   readonly router: Router
   readonly routes: () => Routes
   readonly versionLog: () => VersionLog
+  /** Returns the versions that a peer serves, according to its last announcement. */
+  readonly servedBy?: (peer: string) => readonly [number, number] | undefined
   /** Runs if the called peer has a different descriptor for the same version number (§6). */
   readonly onOtherHistory?: (peer: string) => void
 }
@@ -65,9 +67,13 @@ export class Outgoing {
     const onward = call.hops === 0 ? call : { ...call, trail: `${call.trail} at ${shortPeer(this.#init.self)}` }
     const isQueued = request !== undefined || call.method === openSessionMethod || call.method === committedMethod
     if (isQueued) return this.#sendQueued(peer, onward, request)
+    // A patch does not wait for other peers, so its code calls a peer that is behind at an older version with the same contract (§1).
+    const served = call.hops === 0 ? undefined : this.#init.servedBy?.(peer)
+    const isBehind = served !== undefined && served[1] < call.version
+    const addressed = isBehind ? { ...onward, ...findSameContract(this.#init.versionLog(), call, served) } : onward
     return this.#notingFork(
       peer,
-      this.#caller.call(() => [peer], onward)
+      this.#caller.call(() => [peer], addressed)
     )
   }
 

@@ -30,6 +30,8 @@ export interface RpcInit
   readonly access: Pick<Access, 'guard'>
   readonly routes: () => Routes
   readonly versionLog: () => VersionLog
+  /** Returns the versions that a peer serves, according to its last announcement. */
+  readonly servedBy?: (peer: string) => readonly [number, number] | undefined
   readonly host: Pick<HostPort, 'call'>
   /** Runs when another peer or client sends its hello: once after connecting, and again after each change. */
   readonly onHello?: (peer: string, hello: Hello) => void
@@ -78,7 +80,7 @@ export class Rpc {
       router: this.router,
       routes: init.routes,
       versionLog: init.versionLog,
-      ...defined({ onOtherHistory: init.onOtherHistory })
+      ...defined({ onOtherHistory: init.onOtherHistory, servedBy: init.servedBy })
     })
     this.counters = this.#outgoing.counters
   }

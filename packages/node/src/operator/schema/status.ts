@@ -333,6 +333,7 @@ export const peerStatusSchema = z.object({
       'At most 40 of the other peers. First come peers that fail, that this peer waits for, that upgrade, or that are silent; then neighbours. Long reasons are cut off. `GET /v1/peers` lists all peers.'
     ),
   problems: z.array(z.string()).describe('Problems that the operator has to solve, one sentence each.'),
+  keeps: z.string().optional().describe('Which old code this peer keeps for a member that is behind.'),
   warnings: z
     .array(z.string())
     .optional()

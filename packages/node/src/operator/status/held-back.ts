@@ -1,6 +1,9 @@
 import {
   alarmingFailures,
+  bundlesOfUpgrade,
   deadlineOf,
+  stuckPeers,
+  type PeerWait,
   firstOf,
   namePeers,
   supersederOf,
@@ -15,6 +18,7 @@ import {
   type VersionProgress,
   toClause
 } from '@instar/core'
+import type { FetchProgress } from '@instar/network'
 import { revokeCommand } from './silent-peers.js'
 
 /** The status may start warning about a pending upgrade this long before the upgrade's deadline. */
@@ -32,6 +36,32 @@ export function heldBackProblems(state: Readonly<PeerState>, now: Now): string[]
         `Version ${version} has been overdue here since ${toIsoTime(sinceMs)}, and this peer is held back: ${toClause(reason)}.`
     )
   ]
+}
+
+/** Reports each bundle that no other peer sends, with the command that adds it. */
+export function bundleProblems(
+  { bundles, log }: Readonly<PeerState>,
+  fetches: ReadonlyMap<string, FetchProgress>
+): string[] {
+  return [...bundles].flatMap(([bundle, { status, cause }]) => {
+    const fetch = fetches.get(bundle)
+    const isArriving = fetch !== undefined && fetch.done > 0 && fetch.reason === undefined
+    const reason = fetch?.isStalled === true ? fetch.reason : cause
+    if (status !== 'fetching' || isArriving || reason === undefined) return []
+    const missing = `Bundle ${bundle.slice(0, 12)}… is not here yet: ${toClause(reason)}.`
+    const user = log.find(({ descriptor }) => descriptor.classes.flatMap(bundlesOfUpgrade).includes(bundle))
+    if (user === undefined) return missing
+    return `${missing} If no peer has it, run \`instar peer add-bundle <path>\` with the code of version ${user.version}.`
+  })
+}
+
+/** Reports the live peers for which this peer waits, although they make no progress. */
+export function stuckPeerProblems(state: Readonly<PeerState>, now: Now, waits: readonly PeerWait[]): string[] {
+  const stuck = stuckPeers(state, now, waits)
+  return stuck.slice(0, 1).map(({ version, peer }) => {
+    const { reason } = state.roster.get(peer)?.announcement.versions.find(each => each.reason !== undefined) ?? {}
+    return `Version ${version} waits here for ${namePeers(stuck.map(each => each.peer))}, where it makes no progress: ${toClause(reason ?? 'no cause is known')}. Run \`instar why\` there.`
+  })
 }
 
 /** Reports a version that is blocked at this peer because too many other peers have left it (§1). */

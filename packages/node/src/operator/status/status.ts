@@ -15,6 +15,7 @@ import {
   waitsForUnknownVersion,
   isAlone,
   isSwitching,
+  keptForMember,
   servedOldVersions,
   peerWaits,
   servedRange,
@@ -45,7 +46,7 @@ import type {
 import type { CallRecord } from '../../calls/rpc/call-record.js'
 import { monoMs, readNow } from '../../clock.js'
 import { groupProblems, limitsOf } from './group-status.js'
-import { heldBackProblems } from './held-back.js'
+import { bundleProblems, heldBackProblems, stuckPeerProblems } from './held-back.js'
 import { surveyPeers } from './known-peers.js'
 import { silenceProblems } from './silent-peers.js'
 import type { StateRehearsals } from '../../engine/state-rehearsals.js'
@@ -117,6 +118,7 @@ export function statusOf(state: Readonly<PeerState>, from: StatusSources): PeerS
       .sort((a, b) => a.version - b.version)
       .map(progress => versionStatus(state, progress, from, spread.get(progress.version))),
     needed,
+    ...defined({ keeps: keptForMember(state) }),
     host: { ...from.host, plan: state.host.plan?.plan ?? 0, restarts: state.host.crashes, ...crashLoopStatus(state) },
     ...defined({ programLimits: from.programLimits, setAside: from.setAside, warnings: from.warnings }),
     ...others,
@@ -125,6 +127,7 @@ export function statusOf(state: Readonly<PeerState>, from: StatusSources): PeerS
       ...fallbackProblems(state),
       ...heldBackProblems(state, now),
       ...groupProblems(state, now, from.contacts),
+      ...stuckPeerProblems(state, now, held.waits),
       ...silenceProblems(state, now, from.contacts, held),
       ...stopProblems(state, from.trust)
     ],
@@ -254,9 +257,7 @@ function problemsOf(state: Readonly<PeerState>, from: StatusSources): string[] {
     problems.push(`Version ${state.running} is ${standing}, and ${crashLoopWords(loop)}.${help}`)
   } else if (host.status === 'down' && host.lastError !== undefined)
     problems.push(`The host process is not running: ${host.lastError}`)
-  for (const [bundle, fetch] of from.fetches) {
-    if (fetch.isStalled) problems.push(`Bundle ${bundle.slice(0, 12)}… is not here yet: ${fetch.reason}`)
-  }
+  problems.push(...bundleProblems(state, from.fetches))
   for (const { version, phase, cause, lack, trial, attempt, reason, leftOut } of state.versions.values()) {
     if (version > state.running && leftOut === 'untilUpgrade')
       problems.push(

@@ -1,0 +1,64 @@
+import { existsSync } from 'node:fs'
+import { mkdtemp, readdir, rm } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join, resolve } from 'node:path'
+import { bundlesOfUpgrade, InstarError } from '@instar/core'
+import { buildClass } from '../authoring/build-class.js'
+import { uploadBundles } from '../authoring/upload-bundles.js'
+import type { Command } from '../command.js'
+import { withPeer } from '../control/connect.js'
+import { isFolder } from '../files.js'
+import type { Io } from '../io.js'
+import { addDryRunOption, type PeerOptions, type WriteOptions } from '../options/global.js'
+import { readTrust } from '../trust/read-trust.js'
+
+export function addPeerAddBundle(peer: Command): void {
+  const command = peer
+    .command('add-bundle')
+    .argument('<path>', "a module, a program's folder, or the folder that instar upgrade build wrote")
+    .summary('give a peer the code of a published version')
+    .description(
+      'Use this if a peer needs the code of an old version that no other peer has any more. The peer accepts only code that a signed version names, so you need no keys. Other peers can then fetch the code from this one. A module must have the same source and dependencies as at its release.'
+    )
+    .examples('instar peer add-bundle ./gitea-1.25.4', 'instar peer add-bundle ./v2.ts')
+    .run(addBundle)
+  addDryRunOption(command)
+}
+
+async function addBundle(io: Io, path: string, options: PeerOptions & WriteOptions): Promise<void> {
+  const { log } = await withPeer(options, io, client => readTrust(client, io.now()))
+  const dryRun = options.dryRun === true
+  const scratch = await mkdtemp(join(tmpdir(), 'instar-bundle-'))
+  try {
+    const folder = await bundlesIn(resolve(io.cwd, path), scratch)
+    const bundles = (await readdir(folder)).flatMap(bundle => {
+      const user = log.find(({ descriptor }) => descriptor.classes.flatMap(bundlesOfUpgrade).includes(bundle))
+      return user === undefined ? [] : [{ bundle, version: user.version }]
+    })
+    if (bundles.length === 0)
+      throw new InstarError(
+        'BadInput',
+        `${path} is not the code of any published version: give exactly the files that were released, or the folder of their proposal.`
+      )
+    const ids = bundles.map(each => each.bundle)
+    if (!dryRun) await withPeer(options, io, client => uploadBundles(client, ids, folder, () => undefined), 'endless')
+    io.result({ dryRun, bundles }, () =>
+      bundles.map(
+        each => `${dryRun ? 'Would add' : 'Added'} the bundle ${each.bundle.slice(0, 12)}… of version ${each.version}.`
+      )
+    )
+  } finally {
+    await rm(scratch, { recursive: true, force: true })
+  }
+}
+
+/** Returns a folder with all bundles of a path, each under its id. Bundles that must be built go to `scratch`. */
+async function bundlesIn(path: string, scratch: string): Promise<string> {
+  if (existsSync(join(path, 'descriptor.json')) && isFolder(join(path, 'bundles'))) return join(path, 'bundles')
+  const { readProgramFiles, writeBundle, writeProgramFiles } = await import('@instar/bundler')
+  const module = isFolder(path) ? undefined : await buildClass(path)
+  if (module !== undefined) await writeBundle(join(scratch, module.built.bundle), module.built)
+  const programs = module === undefined ? [await readProgramFiles(path)] : (module.builtProgram?.bundles ?? [])
+  for (const files of programs) await writeProgramFiles(join(scratch, files.bundle), files)
+  return scratch
+}
