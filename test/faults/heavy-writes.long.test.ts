@@ -39,17 +39,18 @@ describe('a peer under heavy writes', needs('root', 'e2fsprogs', 'loop devices')
           await peer.start()
           await peer.until(`serves after cut ${cut}`, isServing)
           const client = await connect({ ticket: await network.clientTicket() })
-          const object = client.object(heavyWriter, peer.id, { version: 1, deadlineMs: 60_000 })
+          const object = client.object(heavyWriter, peer.id, { version: 1, deadlineMs: 20_000 })
           const { last, stored } = await object.count()
           expect(stored, `cut ${cut}, seed ${seed}`).toBe(last)
           expect(last, `cut ${cut}, seed ${seed}`).toBeGreaterThanOrEqual(promised)
           let acknowledged = await object.write()
           const hosts = await hostsOf(peer.pid!)
           const gaps = (await readdir(state)).filter(name => name.endsWith('.after-gap')).length
-          if (cut === cuts) console.log(`${durability}: ${cuts} starts, ${last} writes, ${gaps} gaps, seed ${seed}`)
+          if (cut % 20 === 0) console.log(`${durability}: ${cut} starts, ${last} writes, ${gaps} gaps, seed ${seed}`)
           const ended = new AbortController()
           const write = async () => void (acknowledged = await object.write())
-          const load = Promise.all(
+          // The last calls end only at their deadline, so the test does not wait for them.
+          void Promise.all(
             [write, write, write, () => syncNewestLog(state)].map(async work => {
               // The power cut makes all work fail.
               while (!ended.signal.aborted) await work().catch(() => wait(10))
@@ -61,7 +62,7 @@ describe('a peer under heavy writes', needs('root', 'e2fsprogs', 'loop devices')
           await disk.cut()
           ended.abort()
           killNow(hosts)
-          await Promise.all([peer.kill(), client.close(), load])
+          await Promise.all([peer.kill(), client.close()])
           await disk.mountAgain()
         }
       } finally {

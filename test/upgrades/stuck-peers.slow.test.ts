@@ -50,7 +50,7 @@ test('the plan lists a new configuration value, and a peer that lacks it still a
   const [ready, lacking] = await twoPeers('relay')
   await runInstar(['service', 'config', '--set', 'REGION', '--data', ready.dataDirectory], {}, 'north')
   const folder = await network.buildUpgrade(ready, { modules: [fixtureModule('relay-with-config')] })
-  const { out } = await instar(ready, 'proposal', 'plan', join(folder, 'proposal.json'))
+  const { out } = await instar(ready, 'proposal', 'show', join(folder, 'proposal.json'))
   expect(out.match(/New requirement: [\w ]+/g)).toEqual(['New requirement: the value REGION '])
   await network.publish(ready, folder)
   await settledAt(ready, 2)

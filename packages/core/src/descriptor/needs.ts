@@ -22,7 +22,7 @@ export const needsSchema = z.strictObject({
     .min(1)
     .max(32)
     .optional(),
-  /** The configuration values without which the class does not start. The build finds them, and `instar proposal plan` shows them. */
+  /** The configuration values without which the class does not start. The build finds them, and the plan of a release shows them. */
   config: z.array(z.string().min(1).max(200)).min(1).max(256).optional(),
   /** The releases of Node that can run the upgrade, for example `>=22.12`. */
   node: z.string().regex(nodePattern).optional()
