@@ -65,7 +65,7 @@ function prepareWalk(turn: Turn, walk: Walk): string | undefined {
   const run = steps.filter(each => each === steps.at(-1) || !isSkippable(each.upgrade))
   const missing = run.filter(each => ensureClass(turn, each.upgrade) !== undefined)
   if (missing.length > 0) return `${missing.length} of the ${run.length} bundles needed for it are being fetched`
-  const checked = steps.map(each => preflight(turn, each.progress, 'upgrade'))
+  const checked = run.map(each => preflight(turn, each.progress, 'upgrade'))
   const lacking = checked.find(each => typeof each === 'object')
   if (lacking !== undefined) return lacking.lacks
   if (checked.includes('asked')) return 'its machine is being checked'
