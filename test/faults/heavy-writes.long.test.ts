@@ -46,7 +46,7 @@ describe('a peer under heavy writes', needs('root', 'e2fsprogs', 'loop devices')
           let acknowledged = await object.write()
           const hosts = await hostsOf(peer.pid!)
           const gaps = (await readdir(state)).filter(name => name.endsWith('.after-gap')).length
-          if (cut % 20 === 0) console.log(`${durability}: ${cut} starts, ${last} writes, ${gaps} gaps, seed ${seed}`)
+          if (cut % 10 === 0) console.log(`${durability}: ${cut} starts, ${last} writes, ${gaps} gaps, seed ${seed}`)
           const ended = new AbortController()
           const write = async () => void (acknowledged = await object.write())
           // The last calls end only at their deadline, so the test does not wait for them.
@@ -56,7 +56,9 @@ describe('a peer under heavy writes', needs('root', 'e2fsprogs', 'loop devices')
               while (!ended.signal.aborted) await work().catch(() => wait(10))
             })
           )
-          await wait(random() * 400)
+          // A log is full after 16 writes.
+          const goal = last + 12 + random() * 26
+          await expect.poll(() => acknowledged, { interval: 2, timeout: 60_000 }).toBeGreaterThan(goal)
           // Later answers do not count, because the kernel can report success after the simulated cut.
           promised = durability === 'disk' ? acknowledged : last
           await disk.cut()
