@@ -28,7 +28,10 @@ export function dataPaths(root: string) {
     commands: join(root, 'commands'),
     /** The temporary folders of rehearsals. They are deleted at each start. */
     scratch: join(root, 'scratch'),
-    /** Data that `instar peer reset` has moved aside. Only the operator deletes it. */
+    /** Exists while a backup replaces the files of the peer. The peer does not start meanwhile. */
+    restoring: join(root, 'restoring'),
+    genesis: join(root, 'genesis'),
+    /** Data that a reset or a restore has moved aside. Only the operator deletes it. */
     aside: join(root, 'aside')
   }
 }

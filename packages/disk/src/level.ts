@@ -1,4 +1,5 @@
 // Opens LevelDB only after a check of its files, because LevelDB itself skips damaged data without an error.
+export { copyDatabase } from './level/copy-database.js'
 export { readManifest } from './level/manifest.js'
 export { syncOlderLogs, type Database, openVerified, type Snapshot, type Patience } from './level/open-verified.js'
 export { TableVerifier } from './level/table.js'

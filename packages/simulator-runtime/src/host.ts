@@ -33,3 +33,13 @@ export {
 } from './directory/data-folder.js'
 export { dataFolderOf, syncTree } from './directory/directories.js'
 export { listSetAside } from './state/set-aside.js'
+export { extendedAttributesOf, setExtendedAttributes } from './directory/attributes.js'
+export { DirectoryCopy } from './directory/copy-directory.js'
+export {
+  assertReplaceable,
+  beginStateBackup,
+  emptyAdoptedFolder,
+  fillDataFolder,
+  unsentCalls,
+  type BackedUpFolder
+} from './open/state-backup.js'

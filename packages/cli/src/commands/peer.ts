@@ -1,6 +1,7 @@
 import { durationWords, InstarError, defined, toIsoTime, sizeWords, plural } from '@instar/core'
 import type { RestoreOffer } from '@instar/node'
 import type { Garbage, GarbageReport } from '@instar/node/control'
+import { Option } from 'commander'
 import type { Command } from '../command.js'
 import { withPeer } from '../control/connect.js'
 import { Refused } from '../exit-code.js'
@@ -14,9 +15,10 @@ import {
 } from '../options/global.js'
 import type { Lines } from '../output/lines.js'
 import { addPeerAddBundle } from './peer-add-bundle.js'
+import { addPeerBackup, restoreFile, type RestoreOptions } from './peer-backup.js'
 
 export function addPeerCommands(peer: Command): void {
-  for (const add of [addPeerStop, addGc, addPeerAddBundle, addPeerRestore, addPeerReset]) add(peer)
+  for (const add of [addPeerStop, addGc, addPeerAddBundle, addPeerBackup, addPeerRestore, addPeerReset]) add(peer)
 }
 
 const progressEveryMs = 5000
@@ -26,9 +28,9 @@ function addPeerStop(peer: Command): void {
     .command('stop')
     .summary('stop a running peer')
     .description(
-      'Stops a running peer and waits until its process has ended. Calls in progress finish first. Afterwards you can copy its data directory, for example for a backup. At its next start, the peer continues with the same state.'
+      'Stops a running peer and waits until its process has ended. Calls in progress finish first. At its next start, the peer continues with the same state.'
     )
-    .examples('instar peer stop --data ./one && cp -a ./one ./backup')
+    .examples('instar peer stop --data ./one')
     .run(async (io, options: PeerOptions) => {
       const startMs = io.now()
       const progress = setInterval(() => {
@@ -103,22 +105,27 @@ function nameOf({ kind, name }: Garbage): string {
   return kind === 'state' && name.startsWith('version') ? `state of ${name}` : name
 }
 
-interface RestoreOptions extends JsonOptions, WriteOptions {
-  readonly data?: string
-  readonly yes?: true
-}
-
 function addPeerRestore(peer: Command): void {
   const command = peer
     .command('restore')
-    .summary('restore the state that a peer had before an upgrade')
+    .summary('restore a backup, or the state from before an upgrade')
     .description(
-      'Use this as a last resort if an upgrade has damaged the state of a stopped peer. The peer keeps its old state for a while after an upgrade (see the policy rule "old-states"). This command restores that old state. All changes made since the upgrade are LOST. The command shows the time of the old state and asks for confirmation. The command also keeps the current state, so that you can undo the restore. The peer then runs the old version and does not upgrade until you run instar resume --local.'
+      'With a file of instar peer backup, the command restores that peer into an empty data directory, or over the same stopped peer. It checks the whole file first, and moves the old files aside. If it is interrupted, run it again.\n\nGive a version as a last resort if an upgrade has damaged the state of a stopped peer. The peer keeps its old state for a while after an upgrade (see the policy rule "old-states"). This command restores that old state. All changes made since the upgrade are LOST. The command shows the time of the old state and asks for confirmation. The command also keeps the current state, so that you can undo the restore. The peer then runs the old version and does not upgrade until you run instar resume --local.'
     )
-    .argument('[version]', 'the version to restore (if omitted, the command only lists the available states)')
+    .argument('[file-or-version]', 'what to restore (if omitted, the command only lists the available states)')
+    .addOption(
+      new Option('--queued-calls <action>', 'for calls that the peer may have sent after the backup').choices([
+        'send',
+        'drop'
+      ])
+    )
     .option('--yes', 'do not ask for confirmation')
-    .addHelpText('after', '\nExample:\n  $ instar peer stop --data ./one\n  $ instar peer restore 1 --data ./one')
+    .addHelpText(
+      'after',
+      '\nExample:\n  $ instar peer stop --data ./one\n  $ instar peer restore 1 --data ./one\n  $ instar peer restore /backup/peer.tar.gz'
+    )
     .run(async (io, text: string | undefined, options: RestoreOptions) => {
+      if (text !== undefined && !/^\d+$/.test(text)) return restoreFile(io, text, options)
       const dataDirectory = dataDirectoryOf(options, io)
       const version = text === undefined ? undefined : Number(text)
       if (version !== undefined && (!Number.isSafeInteger(version) || version < 1))

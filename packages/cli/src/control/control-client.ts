@@ -32,6 +32,7 @@ import {
   type DescribedContract,
   type DocumentVerdict,
   type GarbageReport,
+  type PeerCopy,
   type HoldTarget,
   type NeighbourHeads,
   type NeighbourStatus,
@@ -111,6 +112,7 @@ export function createControlClient(access: ControlAccess, signal?: AbortSignal)
       (await ask<{ calls: ShownQueuedCall[] }>('GET', `/v1/outbox?${toQuery({ limit, peer })}`)).calls,
     clearQueuedCalls: async (target: QueuedCallTarget): Promise<readonly ShownQueuedCall[]> =>
       (await ask<{ calls: ShownQueuedCall[] }>('POST', '/v1/clear-outbox', target)).calls,
+    copyForBackup: (): Promise<PeerCopy> => ask('POST', '/v1/backups'),
     collectGarbage: (options: { readonly dryRun: boolean }): Promise<GarbageReport> => ask('POST', '/v1/gc', options),
     /** Tries an upgrade on a copy of the state, which can take long. If the client disconnects, the peer cancels the rehearsal. */
     rehearse: (version?: number): Promise<RehearsalReport> =>

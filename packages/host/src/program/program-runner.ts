@@ -142,8 +142,13 @@ export class ProgramRunner {
 
   /** Stops the program, and waits until all its processes have exited. End the host processes before you call this. */
   async close(): Promise<void> {
-    await this.#inTurn(() => this.#stop())
+    await this.stop()
     this.gate.open()
+  }
+
+  /** Stops the program. Its callers wait until the next host has started it again. */
+  stop(): Promise<void> {
+    return this.#inTurn(() => this.#stop())
   }
 
   /** Waits until the requests of hosts that have ended no longer touch any file. */

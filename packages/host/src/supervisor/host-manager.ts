@@ -1,3 +1,4 @@
+import { setImmediate as nextTurn } from 'node:timers/promises'
 import {
   defined,
   InstarError,
@@ -144,6 +145,8 @@ export class HostManager implements HostPort {
   #runningSwitch: { readonly cancel: AbortController; readonly done: Promise<SwitchResult> } | undefined
   readonly #exiting = new Set<Promise<void>>()
   #lastServed: HostProcess | undefined
+  /** Settles when the work of `whileClosed` has ended. Never rejects. */
+  #closedWork: Promise<unknown> | undefined
   #stopped = false
   #lastPauseMs: number | undefined
   #dieAfterCommand: number | undefined
@@ -192,6 +195,53 @@ export class HostManager implements HostPort {
    * `signal` can cancel the switch before calls are paused, or during a transform. It has no effect once the state has the new version.
    */
   async switchHost(plan: HostPlan, options: SwitchOptions = {}): Promise<SwitchResult> {
+    while (this.#closedWork !== undefined) {
+      await this.#closedWork
+      if (!this.#stopped) continue
+      const error = new InstarError('Stopped', 'The peer has stopped before the switch.')
+      return { ok: false, error, restored: false, timings: { stagesMs: {}, pauseMs: 0, held: 0, cut: 0 } }
+    }
+    return this.#switch(plan, options)
+  }
+
+  /**
+   * Runs `work` while no host or program has the state open. Calls wait as in a switch, and a new host with the same plan answers them.
+   * Switches wait too.
+   *
+   * @throws InstarError Stopped if no host is running, and the errors of `work` and of the switch
+   */
+  async whileClosed<T>(work: () => Promise<T>): Promise<{ readonly result: T; readonly pauseMs: number }> {
+    while (this.#runningSwitch !== undefined || this.#closedWork !== undefined) {
+      await Promise.allSettled([this.#runningSwitch?.done, this.#closedWork])
+      await nextTurn()
+    }
+    const host = this.#runningHost()
+    let working: Promise<T> | undefined
+    const switching = this.#switch(host.plan, {}, async () => {
+      await this.#init.programs?.stop()
+      working = work()
+      // The service must start again even if the work fails.
+      await Promise.allSettled([working])
+    })
+    this.#closedWork = Promise.allSettled([switching]).then(() => (this.#closedWork = undefined))
+    const switched = await switching
+    if (!switched.ok && !switched.restored) {
+      // The engine has not ordered this switch, so it learns only here that it must start a host.
+      const ending = {
+        cause: switched.error.message,
+        kind: undefined,
+        blame: undefined,
+        by: undefined,
+        culprit: undefined
+      }
+      this.#init.onExit({ code: null, signal: null, lastStderr: '', uptimeMs: 0, plan: host.plan, ending })
+    }
+    if (!switched.ok) throw switched.error
+    invariant(working !== undefined, 'a successful switch has closed the state')
+    return { result: await working, pauseMs: switched.timings.pauseMs }
+  }
+
+  async #switch(plan: HostPlan, options: SwitchOptions, whileClosed?: () => Promise<void>): Promise<SwitchResult> {
     const { now, log } = this.#init
     invariant(this.#runningSwitch === undefined, 'at most one switchHost is under way')
     invariant(!this.#stopped, 'a stopped host manager starts no host')
@@ -200,6 +250,7 @@ export class HostManager implements HostPort {
     const inAnotherProcess = (): Promise<SwitchResult> =>
       runSwitch({
         plan,
+        whileClosed,
         stateDirectory: this.#init.stateDirectory,
         programs: this.#init.programs,
         // The switch takes over the old host by clearing `serving`. From then on, that host's exit is not reported as unexpected.
@@ -236,7 +287,9 @@ export class HostManager implements HostPort {
       })
     // If no host is serving yet, `runSwitch` holds calls for the entire switch.
     const done =
-      this.#serving === undefined ? inAnotherProcess() : this.#takeOver(plan).then(taken => taken ?? inAnotherProcess())
+      this.#serving === undefined || whileClosed !== undefined
+        ? inAnotherProcess()
+        : this.#takeOver(plan).then(taken => taken ?? inAnotherProcess())
     this.#runningSwitch = { cancel, done }
     try {
       const result = await done

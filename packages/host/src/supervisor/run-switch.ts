@@ -47,6 +47,8 @@ export interface SwitchInit {
   readonly signal: AbortSignal
   /** Runs before the new host gets the waiting calls. */
   readonly onServing: (serving: Serving) => void
+  /** Runs after the old host has closed the state, and before the new host opens it. */
+  readonly whileClosed?: (() => Promise<void>) | undefined
   readonly onEnding: (host: HostProcess) => void
   readonly onStage: (stage: SwitchStage, detail: StageDetail) => void
 }
@@ -146,6 +148,7 @@ export async function runSwitch(init: SwitchInit): Promise<SwitchResult> {
     reached('holding')
     if (old !== undefined) await quiet(old.host, log, reached)
     if (mustEnd) await old?.host.end()
+    await init.whileClosed?.()
 
     const serving = await open(next, { signal, onStage: reached })
     init.onServing(serving)
@@ -266,13 +269,13 @@ async function copyFilesInAdvance({ plan, stateDirectory, serving, signal, now, 
 }
 
 /**
- * Whether the serving process must end before another version gets the data folder. A class may keep its files open. If the process served
+ * Whether the serving process must end before another version or a backup gets the data folder. A class may keep its files open. If the process served
  * again after a failed switch, it would write to files that the snapshot has replaced.
  */
-async function holdsFiles({ plan, stateDirectory, serving }: SwitchInit): Promise<boolean> {
+async function holdsFiles({ plan, stateDirectory, serving, whileClosed }: SwitchInit): Promise<boolean> {
   const old = serving()
-  if (old === undefined || old.host.plan.object.program !== undefined || old.meta.current === plan.object.version)
-    return false
+  if (old === undefined || old.host.plan.object.program !== undefined) return false
+  if (old.meta.current === plan.object.version && whileClosed === undefined) return false
   return isOccupant(stateDirectory, old.meta.spaces.object)
 }
 

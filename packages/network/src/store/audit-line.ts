@@ -35,6 +35,8 @@ export const auditEvents = [
   'admissionChanged',
   /** An operator reset this peer, because the peer had committed a forked version and the network chose the other side of the fork. */
   'reset',
+  /** An operator replaced the files of this peer by a backup. */
+  'backupRestored',
   /**
    * `policyChanged`: an operator changed the policy while the peer was running. `hostKeptDown`: the host process crashed too often and is
    * not restarted. `hostReleased`: an operator allowed the host process to start again.

@@ -1,7 +1,16 @@
 import { chmod, mkdir, readFile, rm, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { defined, InstarError } from '@instar/core'
-import { dataPaths, type DataPaths, isLocked, onDisk, toDiskError, syncPath, assertNotRootIn } from '@instar/disk'
+import {
+  dataPaths,
+  type DataPaths,
+  isLocked,
+  isThere,
+  onDisk,
+  toDiskError,
+  syncPath,
+  assertNotRootIn
+} from '@instar/disk'
 import type { PrivateKey } from '@libp2p/interface'
 import { AuditLog } from './audit-log.js'
 import { readOrMakeIdentity } from './identity.js'
@@ -43,6 +52,7 @@ export async function openDataDirectory(
   await onDisk(root, () => makeDirectory(root))
   assertNotRootIn(root, paths.identityKey)
   await assertKnownFormat(root)
+  await assertNotRestoring(root)
   const store = await lockedStore(paths)
   try {
     await onDisk(pidPath(paths), () => writeFile(pidPath(paths), `${process.pid}\n`, { mode: 0o600 }))
@@ -59,6 +69,15 @@ export async function openDataDirectory(
     await store.close()
     throw thrown
   }
+}
+
+/** @throws InstarError DataDirectoryDamaged if a restore has replaced only some of the files */
+export async function assertNotRestoring(root: string): Promise<void> {
+  if (!(await isThere(dataPaths(root).restoring))) return
+  throw new InstarError(
+    'DataDirectoryDamaged',
+    `The restore of a backup into ${root} has not finished: run \`instar peer restore <file>\` again.`
+  )
 }
 
 async function makeDirectory(root: string): Promise<void> {

@@ -1,4 +1,5 @@
 import { instarVersion } from '@instar/core'
+import { copyPeer } from '../backup/copy-peer.js'
 import { ControlServer } from '../operator/control/control-server.js'
 import { PeerController } from '../operator/control/peer-control.js'
 import { MetricsServer } from '../operator/metrics/metrics-server.js'
@@ -29,7 +30,12 @@ export function createOperatorParts(foundation: Foundation, network: NetworkPart
   events.on('pause', (version, pauseMs) => reporter.pause(version, pauseMs))
   events.on('rehearsing', (version, progress) => reporter.rehearsing(version, progress))
 
-  const control = new PeerController({ ...parts, reporter, logPath: paths.log })
+  const control = new PeerController({
+    ...parts,
+    reporter,
+    logPath: paths.log,
+    copyPeer: signal => copyPeer(parts, AbortSignal.any([signal, foundation.signal]))
+  })
   const server = new ControlServer({ dataDirectory: paths.root, control, instar: instarVersion, log, now: wallMs })
   const metricsServer =
     config.metrics && new MetricsServer({ address: config.metrics, metrics: () => control.metrics(), log })

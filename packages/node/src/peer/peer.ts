@@ -2,7 +2,7 @@ import { mkdir } from 'node:fs/promises'
 import { InstarError, instarVersion } from '@instar/core'
 import { isHostCommand, endOrphans, readStateVersion } from '@instar/host'
 import { openOnlineSigner } from '@instar/network'
-import { openDataDirectory, toStartError } from '@instar/network/store'
+import { assertNotRestoring, openDataDirectory, toStartError } from '@instar/network/store'
 import { removeDirectory } from '@instar/disk'
 import { toEntries } from '../engine/engine.js'
 import { parseFaults } from '../engine/faults.js'
@@ -32,6 +32,7 @@ export async function createPeer(options: PeerOptions): Promise<Peer> {
 
 async function assemblePeer(options: PeerOptions): Promise<Peer> {
   const faults = parseFaults(options.faults ?? process.env['INSTAR_FAULTS'])
+  await assertNotRestoring(options.dataDirectory)
   const seed = await readGenesisSeed(options.dataDirectory)
   const config = await settleConfig(options, seed?.network)
   const signer = options.onlineKeys === undefined ? undefined : await openOnlineSigner(options.onlineKeys)

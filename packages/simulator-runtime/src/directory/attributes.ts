@@ -52,6 +52,11 @@ export function extendedAttributesOf(path: Buffer): Map<string, string> {
   }
 }
 
+/** Sets attributes that {@link extendedAttributesOf} has returned. */
+export function setExtendedAttributes(path: Buffer, attributes: Iterable<readonly [string, string]>): void {
+  for (const [name, value] of attributes) xattr().setAttributeSync(path.toString(), name, Buffer.from(value, 'hex'))
+}
+
 /** Says why a rollback could not put back an entry of the folder `root`, and what to do. Returns `undefined` if it could. */
 export function whyNotRestorable(path: string | Buffer, stats: Stats, root: Stats): string | undefined {
   const isFolder = stats.isDirectory()
@@ -75,7 +80,7 @@ async function copyExtendedAttributes(source: Buffer, target: Buffer): Promise<b
   await chmod(target, 0o700)
   try {
     for (const name of present.keys()) xattr().removeAttributeSync(target.toString(), name)
-    for (const [name, value] of wanted) xattr().setAttributeSync(target.toString(), name, Buffer.from(value, 'hex'))
+    setExtendedAttributes(target, wanted)
   } catch (cause) {
     const what = `The extended attributes of ${source.toString()} cannot be copied (${messageOf(cause)})`
     throw new InstarError('AccessDenied', `${what}: keep the peer on a disk that can store them.`, { cause })

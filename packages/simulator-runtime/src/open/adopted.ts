@@ -72,7 +72,7 @@ export async function findAdopted(
 }
 
 /** Writes the peer's path into the folder, so that no second peer adopts it. */
-async function claim(root: string, stateDirectory: string): Promise<void> {
+export async function claim(root: string, stateDirectory: string): Promise<void> {
   const other = await readFile(join(root, claimName), 'utf8').catch(unlessMissing)
   if (other !== undefined && other !== stateDirectory && dataFolderOf(other) === root)
     throw new Error(`the peer with the state ${other} uses it, so name another folder or add --copy`)
@@ -80,7 +80,7 @@ async function claim(root: string, stateDirectory: string): Promise<void> {
 }
 
 /** Refuses a folder in which a process has a file open. Processes that have ended, or that this user cannot see, are skipped. */
-async function assertUnused(root: string): Promise<void> {
+export async function assertUnused(root: string): Promise<void> {
   const list = (path: string): Promise<string[]> => readdir(path).catch(() => [])
   for (const pid of (await list('/proc')).filter(name => /^\d+$/.test(name))) {
     const open = (await list(`/proc/${pid}/fd`)).map(fd => readlink(`/proc/${pid}/fd/${fd}`).catch(() => ''))

@@ -137,7 +137,10 @@ async function keptFiles({ paths, scratch }: GarbageCollectionInit): Promise<Gar
   const add = async (path: string, because: string): Promise<void> =>
     void kept.push({ kind: 'file', name: relative(paths.root, path), bytes: await bytesAt(path), because })
   for (const path of await pathsIn(paths.aside, () => true))
-    await add(path, '`instar peer reset` has moved it aside; delete it by hand if you do not need it any more')
+    await add(
+      path,
+      '`instar peer reset` or a restore has moved it aside; delete it by hand if you do not need it any more'
+    )
   for (const { path, version } of listSetAside(paths.state))
     await add(
       path,

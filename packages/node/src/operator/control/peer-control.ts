@@ -13,6 +13,7 @@ import {
 import type { BundleStore } from '@instar/network/store'
 import { certificateStatus } from '../status/admission-status.js'
 import type { GarbageCollection } from './collect-garbage.js'
+import type { PeerCopy } from '../../backup/copy-peer.js'
 import { readNow, wallMs } from '../../clock.js'
 import type { PeerMetrics } from '../metrics/peer-metrics.js'
 import { tailOf } from './log.js'
@@ -74,6 +75,7 @@ export interface PeerControllerInit extends ConfigControlInit {
   readonly bundles: BundleStore
   readonly exchange: BundleExchange
   readonly stateRehearsals: StateRehearsals
+  readonly copyPeer: (signal: AbortSignal) => Promise<PeerCopy>
   readonly garbage: GarbageCollection
   readonly faultRecord: FaultRecord
   readonly metrics: PeerMetrics
@@ -244,6 +246,11 @@ export class PeerController {
    */
   collectGarbage(options: { readonly dryRun: boolean }, signal: AbortSignal): Promise<GarbageReport> {
     return this.#init.garbage.collect(options, signal)
+  }
+
+  /** Makes a consistent copy of the peer in its data directory. @throws InstarError `BadInput` for a replicated program, `DiskFull` */
+  copyForBackup(signal: AbortSignal): Promise<PeerCopy> {
+    return this.#init.copyPeer(signal)
   }
 
   /**

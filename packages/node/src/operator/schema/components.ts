@@ -35,6 +35,7 @@ export const components = {
   Rehearsal: requests.rehearsalSchema,
   GarbageRequest: requests.garbageRequestSchema,
   Garbage: requests.garbageSchema,
+  PeerCopy: requests.peerCopySchema,
   Submission: requests.submissionSchema,
   Announcements: requests.announcementsSchema,
   Verdicts: requests.verdictsSchema,

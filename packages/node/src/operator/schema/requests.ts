@@ -219,3 +219,9 @@ export const errorSchema = z.object({
     detail: z.record(z.string(), jsonSchema)
   })
 })
+
+export const peerCopySchema = z.object({
+  folder: z.string().describe('The name of the copy in the data directory. The caller deletes it.'),
+  version: z.int().describe('The version that the peer ran.'),
+  pauseMs: z.number().describe('How long calls have waited.')
+})

@@ -194,6 +194,10 @@ export function createFakePeerControl(): FakePeerControl {
       note(`rehearse ${version ?? 'next'}`)
       return someRehearsal
     },
+    async copyForBackup() {
+      note('backup')
+      return { folder: 'backup.new', version: 1, pauseMs: 5 }
+    },
     async collectGarbage({ dryRun }) {
       note(`gc ${dryRun}`)
       return { dryRun, removed: [], later: [], kept: [], failed: [] }

@@ -126,6 +126,14 @@ export const operateRoutes: readonly Route[] = [
   }),
   defineRoute({
     method: 'POST',
+    path: '/v1/backups',
+    name: 'copyForBackup',
+    summary: 'Make a consistent copy of the peer in its data directory. The service restarts, while its calls wait.',
+    answer: 'PeerCopy',
+    handle: (control, { signal }) => control.copyForBackup(signal)
+  }),
+  defineRoute({
+    method: 'POST',
     path: '/v1/gc',
     name: 'collectGarbage',
     summary:

@@ -1,0 +1,81 @@
+import { existsSync } from 'node:fs'
+import { access, constants, stat } from 'node:fs/promises'
+import { dirname, join, resolve } from 'node:path'
+import { durationWords, InstarError, sizeWords } from '@instar/core'
+import type { Command } from '../command.js'
+import { withPeer } from '../control/connect.js'
+import { Refused } from '../exit-code.js'
+import { isFolder } from '../files.js'
+import type { Io } from '../io.js'
+import { dataDirectoryOf, type JsonOptions, type PeerOptions, type WriteOptions } from '../options/global.js'
+
+export function addPeerBackup(peer: Command): void {
+  peer
+    .command('backup')
+    .argument('<file>', 'the file to write; an existing file is replaced only by a complete backup')
+    .summary('write a running peer and its data to one file')
+    .description(
+      "Writes the state, code, identity and configuration of a running peer to one file, for instar peer restore. The service restarts once, and its calls wait as in an upgrade. The data directory needs room for a copy of the service's files. The file is not encrypted and contains secrets. Signing keys are not included."
+    )
+    .examples('instar peer backup /backup/peer.tar.gz')
+    .run(backUp)
+}
+
+async function backUp(io: Io, name: string, options: PeerOptions): Promise<void> {
+  const file = resolve(io.cwd, name)
+  if (isFolder(file)) throw new InstarError('BadInput', `${name} is a folder: name a file in it.`)
+  await access(dirname(file), constants.W_OK)
+  const { writeBackup } = await import('@instar/node/backup')
+  io.line('Copying the data of the peer.')
+  const { folder, version, pauseMs } = await withPeer(options, io, client => client.copyForBackup(), 'endless')
+  io.line(`Calls have waited for ${durationWords(pauseMs)}. Writing ${name}.`)
+  const interrupted = new AbortController()
+  const forget = io.onInterrupt(() => interrupted.abort())
+  try {
+    await writeBackup(join(dataDirectoryOf(options, io), folder), file, interrupted.signal)
+  } catch (thrown) {
+    throw interrupted.signal.aborted ? new InstarError('Stopped', 'The backup was interrupted.') : thrown
+  } finally {
+    forget()
+  }
+  const { size: bytes } = await stat(file)
+  io.result(
+    { file, bytes, version, pauseMs },
+    () =>
+      `Wrote ${name}: version ${version}, ${sizeWords(bytes)}. It contains the key and the secrets of the peer, so keep it private.`
+  )
+}
+
+export interface RestoreOptions extends JsonOptions, WriteOptions {
+  readonly data?: string
+  readonly yes?: true
+  readonly queuedCalls?: 'send' | 'drop'
+}
+
+/** Carries out `instar peer restore` for a backup. */
+export async function restoreFile(io: Io, name: string, options: RestoreOptions): Promise<void> {
+  const [file, dataDirectory] = [resolve(io.cwd, name), dataDirectoryOf(options, io)]
+  if (!existsSync(file) || isFolder(file)) throw new Refused(`${name} is not a version or a file.`)
+  const { restoreBackup } = await import('@instar/node/backup')
+  const isDry = options.dryRun === true
+  io.line(`Unpacking and checking ${name}.`)
+  const result = await restoreBackup({
+    ...{ file, dataDirectory, now: io.now },
+    queuedCalls: options.queuedCalls,
+    async confirm({ made, peer, dataFolder }) {
+      if (dataFolder?.isAdopted === false && !dataFolder.path.startsWith(join(dataDirectory, '/')))
+        io.line(
+          `Warning: the files were in ${dataFolder.path}. A service that has stored this path needs the old --data.`
+        )
+      const question = `${peer} will lack all writes since ${made}, and must not run anywhere else. Restore it in ${dataDirectory}? [y/N] `
+      return !isDry && (options.yes === true || /^y(es)?$/i.test((await io.ask(question)).trim()))
+    }
+  })
+  const { restored, aside, peer, version, made } = result
+  if (!restored && !isDry) throw new Refused('Nothing was changed.')
+  io.result(result, () => [
+    `${restored ? 'Restored' : 'The backup is intact. Would restore'} ${peer} at version ${version}, as it was at ${made}.`,
+    ...(aside === undefined ? [] : [`The replaced files are in ${aside}.`]),
+    ...(restored ? ['Run instar peer start. The peer then catches up with its network.'] : [])
+  ])
+}

@@ -1,0 +1,38 @@
+import { copyFile, link, mkdir, readdir, readFile, rm } from 'node:fs/promises'
+import { join } from 'node:path'
+import { InstarError, unlessMissing } from '@instar/core'
+
+const attemptsMax = 20
+
+/**
+ * Copies a database into a folder, even while a process writes to it. The copy is the same as after a kill of that process. Tables never
+ * change, so they become hard links, and a large database takes no longer than a small one. Does nothing if there is no database.
+ *
+ * @throws InstarError DataDirectoryInUse if the list of tables changes during each attempt
+ */
+export async function copyDatabase(from: string, to: string): Promise<void> {
+  for (let attempt = 0; attempt < attemptsMax; attempt++) {
+    const before = await manifestOf(from)
+    if (before === undefined) return
+    await mkdir(to, { recursive: true, mode: 0o700 })
+    for (const name of await filesIn(to)) await rm(join(to, name))
+    for (const name of await filesIn(from)) {
+      const [source, target] = [join(from, name), join(to, name)]
+      const copy = () => copyFile(source, target)
+      // LevelDB deletes a file only after the manifest has stopped naming it. Some file systems have no hard links.
+      await (name.endsWith('.ldb') ? link(source, target).catch(copy) : copy()).catch(unlessMissing)
+    }
+    if ((await manifestOf(from)) === before) return
+  }
+  throw new InstarError('DataDirectoryInUse', `The database ${from} changes too fast to be copied: try again.`)
+}
+
+/** The list leaves out `LOCK`, because a process loses its lock when it closes that file. */
+async function filesIn(directory: string): Promise<string[]> {
+  return (await readdir(directory)).filter(name => /^(CURRENT|MANIFEST-\d+|\d+\.(log|ldb))$/.test(name))
+}
+
+async function manifestOf(directory: string): Promise<string | undefined> {
+  const name = await readFile(join(directory, 'CURRENT'), 'latin1').catch(unlessMissing)
+  return name === undefined ? undefined : name + (await readFile(join(directory, name.trim()), 'latin1'))
+}

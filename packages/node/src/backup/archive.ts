@@ -1,0 +1,187 @@
+// A backup is a tar file with gzip, so common tools can read it. Its last entry is a SHA-256 digest of all other entries, so a missing or
+// changed entry is noticed even if the file was packed again. A PAX record adds what tar-stream would lose: names that are not valid UTF-8,
+// exact times and extended attributes. Paths are strings with one character per byte here.
+
+import { createHash, type Hash } from 'node:crypto'
+import { createReadStream, type Stats } from 'node:fs'
+import {
+  chmod,
+  lchown,
+  link,
+  lstat,
+  mkdir,
+  open,
+  readdir,
+  readlink,
+  symlink,
+  utimes,
+  writeFile
+} from 'node:fs/promises'
+import { basename, dirname } from 'node:path'
+import { text } from 'node:stream/consumers'
+import { pipeline } from 'node:stream/promises'
+import { createGunzip, createGzip } from 'node:zlib'
+import { closing, InstarError, messageOf } from '@instar/core'
+import { replaceFile, toDiskError } from '@instar/disk'
+import { extendedAttributesOf, setExtendedAttributes } from '@instar/simulator-runtime/host'
+import { extract, pack, type Header, type Pack } from 'tar-stream'
+import * as z from 'zod'
+
+const digestName = 'SHA256'
+/** All tar programs ignore a PAX record with this name. */
+const recordName = 'comment'
+
+const entrySchema = z.strictObject({
+  path: z.string(),
+  type: z.enum(['directory', 'file', 'link', 'symlink']),
+  target: z.string(),
+  size: z.int(),
+  mode: z.int(),
+  uid: z.int(),
+  gid: z.int(),
+  mtimeMs: z.number(),
+  attributes: z.array(z.tuple([z.string(), z.string()]))
+})
+type Entry = z.infer<typeof entrySchema>
+
+/** Writes a folder to a private file. The file gets its name only when it is complete and on disk. */
+export function packFolder(folder: string, file: string, signal: AbortSignal): Promise<void> {
+  return replaceFile(
+    file,
+    async handle => {
+      const archive = pack()
+      addAll(archive, folder).catch((thrown: unknown) => archive.destroy(thrown as Error))
+      await pipeline(archive, createGzip({ level: 1 }), chunks => writeFile(handle, chunks), { signal })
+    },
+    0o600
+  )
+}
+
+async function addAll(archive: Pack, folder: string): Promise<void> {
+  const hash = createHash('sha256')
+  const firstNames = new Map<number, string>()
+  const paths = await readdir(folder, 'latin1')
+  for (const path of paths) {
+    const source = inFolder(folder, path)
+    const stats = await lstat(source)
+    const entry = await entryOf(path, source, stats, firstNames.get(stats.ino))
+    if (entry.type === 'file' && stats.nlink > 1 && Number.isSafeInteger(stats.ino)) firstNames.set(stats.ino, path)
+    if (entry.type === 'directory') for (const name of await readdir(source, 'latin1')) paths.push(`${path}/${name}`)
+    const record = JSON.stringify(entry)
+    hash.update(record)
+    const [name, linkname] = [toBytes(path).toString(), toBytes(entry.target).toString()]
+    const header = { ...entry, name, linkname, mtime: stats.mtime, pax: { [recordName]: record } }
+    if (entry.type === 'file') await pipeline(hashed(createReadStream(source), hash), archive.entry(header))
+    else await new Promise(resolve => archive.entry(header, resolve).on('error', resolve))
+  }
+  // The pipeline of the whole archive reports errors.
+  archive.entry({ name: digestName }, hash.digest('hex')).on('error', () => undefined)
+  archive.finalize()
+}
+
+async function entryOf(path: string, source: Buffer, stats: Stats, firstName: string | undefined): Promise<Entry> {
+  const { uid, gid, mtimeMs } = stats
+  const plain = { path, target: '', size: 0, mode: stats.mode & 0o7777, uid, gid, mtimeMs, attributes: [] }
+  if (stats.isSymbolicLink()) return { ...plain, type: 'symlink', target: await readlink(source, 'latin1') }
+  if (firstName !== undefined) return { ...plain, type: 'link', target: firstName }
+  const attributes = [...extendedAttributesOf(source)]
+  return stats.isDirectory()
+    ? { ...plain, type: 'directory', attributes }
+    : { ...plain, type: 'file', size: stats.size, attributes }
+}
+
+/**
+ * Unpacks a file of {@link packFolder} into an empty folder, and writes nothing outside it. Use the folder only if this function succeeds.
+ *
+ * @throws InstarError BadInput if the file is truncated, changed or no backup; DiskFull, AccessDenied
+ */
+export async function unpackFolder(file: string, folder: string): Promise<void> {
+  const archive = extract()
+  const hash = createHash('sha256')
+  const made = new Map<string, Entry>()
+  const reading = pipeline(createReadStream(file), createGunzip(), archive)
+  // The loop below gets the same error.
+  reading.catch(() => undefined)
+  try {
+    let digest: string | undefined
+    for await (const content of archive) {
+      const { name, size, pax } = content.header as Header & { pax?: Record<string, string> | null }
+      const record = pax?.[recordName]
+      if (record !== undefined) {
+        hash.update(record)
+        await create(folder, entrySchema.parse(JSON.parse(record)), hashed(content, hash), made)
+        content.resume()
+      } else if (name === digestName && size === 64) digest = await text(content)
+      else throw new Error('Instar has not written it')
+    }
+    await reading
+    if (digest !== hash.digest('hex')) throw new Error('its checksum does not match')
+  } catch (cause) {
+    if ((cause as { syscall?: string }).syscall !== undefined) throw toDiskError(folder, cause)
+    const flaw = cause instanceof z.ZodError ? 'an entry is invalid' : messageOf(cause)
+    const message = `${file} is not a complete and unchanged backup (${flaw}): use another copy. Nothing was restored.`
+    throw new InstarError('BadInput', message, { cause })
+  }
+  // Contents come before their folder, which may be write-protected.
+  for (const entry of [...made.values()].reverse()) await setAttributes(folder, entry)
+}
+
+async function create(
+  folder: string,
+  entry: Entry,
+  content: AsyncIterable<Buffer>,
+  made: Map<string, Entry>
+): Promise<void> {
+  const { path, type, target } = entry
+  // A forged archive could reach other files through `..` or a link. So each entry must lie in a folder that the archive has created.
+  const hasParent = !path.includes('/') || made.get(dirname(path))?.type === 'directory'
+  if (!hasParent || /^\.{0,2}$/.test(basename(path)) || (type === 'link' && made.get(target)?.type !== 'file'))
+    throw new Error('an entry leads out of its folder')
+  const at = inFolder(folder, path)
+  if (type === 'directory') await mkdir(at, 0o700)
+  else if (type === 'symlink') await symlink(toBytes(target), at)
+  else if (type === 'link') await link(inFolder(folder, target), at)
+  else await writeSparse(at, content)
+  made.set(path, entry)
+}
+
+/** Skips chunks of zeros, so that a sparse file does not fill the disk. */
+async function writeSparse(path: Buffer, content: AsyncIterable<Buffer>): Promise<void> {
+  await closing(await open(path, 'wx', 0o600), async file => {
+    let size = 0
+    for await (const chunk of content) {
+      let done = chunk.equals(Buffer.alloc(chunk.length)) ? chunk.length : 0
+      while (done < chunk.length) done += (await file.write(chunk, done, chunk.length - done, size + done)).bytesWritten
+      size += done
+    }
+    await file.truncate(size)
+  })
+}
+
+async function setAttributes(
+  folder: string,
+  { path, type, mode, uid, gid, mtimeMs, attributes }: Entry
+): Promise<void> {
+  const at = inFolder(folder, path)
+  if (type === 'link') return
+  if (process.geteuid?.() === 0) await lchown(at, uid, gid)
+  if (type === 'symlink') return
+  setExtendedAttributes(at, attributes)
+  await utimes(at, mtimeMs / 1000, mtimeMs / 1000)
+  await chmod(at, mode)
+}
+
+async function* hashed(chunks: AsyncIterable<unknown>, hash: Hash): AsyncGenerator<Buffer> {
+  for await (const chunk of chunks as AsyncIterable<Buffer>) {
+    hash.update(chunk)
+    yield chunk
+  }
+}
+
+function inFolder(folder: string, path: string): Buffer {
+  return Buffer.concat([Buffer.from(`${folder}/`), toBytes(path)])
+}
+
+function toBytes(path: string): Buffer {
+  return Buffer.from(path, 'latin1')
+}

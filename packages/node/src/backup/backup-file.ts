@@ -1,0 +1,168 @@
+// Writes a backup, and restores one. A restore first unpacks and checks everything, and changes nothing if that fails. It then writes the
+// marker `restoring`, sets all old files aside, and moves the new ones in. No peer starts while the marker exists, and a restore that was
+// killed can be repeated.
+
+import { existsSync } from 'node:fs'
+import { mkdir, readdir, readFile, rename, rm } from 'node:fs/promises'
+import { basename, join } from 'node:path'
+import { closing, InstarError, maybeParseJson, plural, unlessMissing } from '@instar/core'
+import { assertNotRootIn, dataPaths, removeDirectory, syncPath, writeFileSynced, type DataPaths } from '@instar/disk'
+import { openDataDirectory, readOrMakeIdentity, type DataDirectory } from '@instar/network/store'
+import {
+  assertReplaceable,
+  emptyAdoptedFolder,
+  fillDataFolder,
+  readStateMeta,
+  syncTree,
+  unsentCalls
+} from '@instar/simulator-runtime/host'
+import { peerIdFromPrivateKey } from '@libp2p/peer-id'
+import { packFolder, unpackFolder } from './archive.js'
+import { indexName, type BackupIndex } from './copy-peer.js'
+
+/** Checks a folder of `copyPeer`, writes it to a file, and deletes it. @throws InstarError StateDamaged, and errors of the file system */
+export async function writeBackup(folder: string, file: string, signal: AbortSignal): Promise<void> {
+  try {
+    // A damaged state must not replace the last good backup.
+    await readStateMeta(dataPaths(folder).state)
+    await packFolder(folder, file, signal)
+  } finally {
+    await removeDirectory(folder)
+  }
+}
+
+export interface RestoreBackupInit {
+  readonly dataDirectory: string
+  readonly file: string
+  /** What happens to queued calls that the peer may have sent after the backup. Needed only if there are such calls. */
+  readonly queuedCalls?: 'send' | 'drop' | undefined
+  /** Runs after all checks. If it returns false, nothing is restored. */
+  readonly confirm: (index: BackupIndex) => Promise<boolean>
+  readonly now: () => number
+}
+
+export interface RestoredBackup extends BackupIndex {
+  readonly restored: boolean
+  /** The folder with the replaced files, if there were any. */
+  readonly aside?: string | undefined
+}
+
+const { signal: never } = new AbortController()
+
+/**
+ * Restores a backup into an empty data directory, or over the same stopped peer. Nothing is deleted.
+ *
+ * @throws InstarError BadInput if the backup is damaged or foreign; DataDirectoryInUse, DiskFull, AccessDenied
+ */
+export async function restoreBackup(init: RestoreBackupInit): Promise<RestoredBackup> {
+  const paths = dataPaths(init.dataDirectory)
+  const unpacked = dataPaths(join(paths.root, 'restore.new'))
+  await mkdir(paths.root, { recursive: true, mode: 0o700 })
+  assertNotRootIn(paths.root, paths.identityKey)
+  const old = await maybeLock(paths)
+  try {
+    await removeDirectory(unpacked.root)
+    await mkdir(unpacked.root, 0o700)
+    await unpackFolder(init.file, unpacked.root)
+    const index = await indexOf(unpacked, init.file)
+    await assertSamePeer(paths, index, init.file)
+    await assertReplaceable(paths.state, index.dataFolder)
+    await settleQueuedCalls(unpacked, index, init)
+    if (!(await init.confirm(index))) return { ...index, restored: false }
+    await closing(await openDataDirectory(unpacked.root, init), async restored => {
+      if (old !== undefined) await keepNewer(old, restored)
+      await restored.audit.append({ event: 'backupRestored', made: index.made, version: index.version })
+    })
+    await syncTree(unpacked.root, never)
+    await writeFileSynced(paths.restoring, '', 'w')
+    const aside = await replaceFiles(paths, unpacked, index, init.now())
+    await rm(paths.restoring)
+    await syncPath(paths.root)
+    return { ...index, restored: true, aside }
+  } finally {
+    await old?.close()
+    await removeDirectory(unpacked.root)
+  }
+}
+
+/** Opens the peer that the restore replaces. Undefined if there is none, or if it is damaged, which is a usual reason for a restore. */
+async function maybeLock({ root, identityKey }: DataPaths): Promise<DataDirectory | undefined> {
+  if (!existsSync(identityKey)) return undefined
+  return openDataDirectory(root).catch((thrown: unknown) => {
+    if (thrown instanceof InstarError && thrown.code === 'DataDirectoryDamaged') return undefined
+    throw thrown
+  })
+}
+
+async function indexOf({ root }: DataPaths, file: string): Promise<BackupIndex> {
+  const index = await jsonIn(join(root, indexName))
+  if (index?.['format'] === 1) return index as unknown as BackupIndex
+  throw new InstarError('BadInput', `${file} has a format that this release cannot read: update Instar.`)
+}
+
+async function assertSamePeer(
+  { root, identityKey, config }: DataPaths,
+  index: BackupIndex,
+  file: string
+): Promise<void> {
+  // A damaged key names no peer, so only the network is compared then.
+  const key = existsSync(identityKey) ? await readOrMakeIdentity(identityKey).catch(() => undefined) : undefined
+  const isSameNetwork = ((await jsonIn(config))?.['network'] ?? index.network) === index.network
+  if (isSameNetwork && (key === undefined || peerIdFromPrivateKey(key).toString() === index.peer)) return
+  throw new InstarError(
+    'BadInput',
+    `${file} is the backup of another ${isSameNetwork ? 'peer' : 'network'} than the one in ${root}: choose the right file, or an empty folder with --data.`
+  )
+}
+
+async function jsonIn(path: string): Promise<Record<string, unknown> | undefined> {
+  return maybeParseJson((await readFile(path, 'utf8').catch(unlessMissing)) ?? '') as
+    | Record<string, unknown>
+    | undefined
+}
+
+async function settleQueuedCalls({ state }: DataPaths, { peer }: BackupIndex, init: RestoreBackupInit): Promise<void> {
+  const count = await unsentCalls(state, peer, init.queuedCalls === 'drop' ? 'drop' : 'count')
+  if (count === 0 || init.queuedCalls !== undefined) return
+  throw new InstarError(
+    'BadInput',
+    `${init.file} has ${plural(count, 'queued call')} that the peer may have sent after the backup: add --queued-calls send, which can run a call twice, or --queued-calls drop, which can lose it.`
+  )
+}
+
+/** A restore must not undo a halt or a revoked key (R19), or reuse the numbers of announcements. After a lost disk, neighbours supply both. */
+async function keepNewer(old: DataDirectory, restored: DataDirectory): Promise<void> {
+  await restored.keepEpoch(Math.max(old.bootEpoch, restored.bootEpoch))
+  // Damaged documents are replaced like all other files.
+  const present = await old.store.readTrust().catch(() => undefined)
+  const backedUp = await restored.store.readTrust()
+  const isCovered = ({ role, version }: { role: string; version: number }) =>
+    present?.documents.some(each => each.role === role && each.version >= version)
+  if (present !== undefined && backedUp?.documents.every(isCovered) === true) await restored.store.writeTrust(present)
+}
+
+const replaced = [
+  ...(['state', 'httpKeys', 'journal', 'bundles', 'genesis'] as const),
+  ...(['serviceConfig', 'config', 'audit', 'store', 'identityKey'] as const)
+]
+
+/** Returns the folder with the old files, if there were any. */
+async function replaceFiles(
+  paths: DataPaths,
+  unpacked: DataPaths,
+  { dataFolder }: BackupIndex,
+  nowMs: number
+): Promise<string | undefined> {
+  const aside = join(paths.aside, new Date(nowMs).toISOString().replaceAll(':', '-'))
+  await mkdir(aside, { recursive: true, mode: 0o700 })
+  if (dataFolder !== undefined) await emptyAdoptedFolder(paths.state, dataFolder, never)
+  for (const name of replaced) {
+    await rename(paths[name], join(aside, basename(paths[name]))).catch(unlessMissing)
+    await rename(unpacked[name], paths[name]).catch(unlessMissing)
+  }
+  if (dataFolder !== undefined) await fillDataFolder(paths.state, dataFolder, never)
+  for (const path of [aside, paths.aside, paths.root]) await syncPath(path)
+  if ((await readdir(aside)).length > 0) return aside
+  await removeDirectory(aside)
+  return undefined
+}

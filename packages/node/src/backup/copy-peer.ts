@@ -1,0 +1,94 @@
+// A backup has two steps. The running peer copies its files into a folder of its data directory. The command then packs that folder, because
+// the peer may have no right to write where the operator wants the file. The copy is the same as after a kill of the peer, except that
+// the service has stopped cleanly.
+
+import { existsSync } from 'node:fs'
+import { copyFile, mkdir, rename, writeFile } from 'node:fs/promises'
+import { basename, join } from 'node:path'
+import { classAt, defined, InstarError, toIsoTime, unlessMissing, type PeerState } from '@instar/core'
+import { dataPaths, onDisk, removeDirectory, type DataPaths, type ScratchFolder } from '@instar/disk'
+import { copyDatabase } from '@instar/disk/level'
+import type { HostManager } from '@instar/host'
+import type { DataDirectory } from '@instar/network/store'
+import { beginStateBackup, DirectoryCopy, type BackedUpFolder } from '@instar/simulator-runtime/host'
+import { wallMs } from '../clock.js'
+
+/** The name of the file in a backup that holds its {@link BackupIndex}. */
+export const indexName = 'backup.json'
+
+/** Says whose backup this is. */
+export interface BackupIndex {
+  readonly format: 1
+  readonly network: string
+  readonly peer: string
+  readonly version: number
+  readonly made: string
+  readonly dataFolder?: BackedUpFolder
+}
+
+/** A consistent copy of a peer. The caller deletes the folder. If it does not, the peer's cleanup does so after a day. */
+export interface PeerCopy {
+  /** The name of the folder in the data directory. */
+  readonly folder: string
+  readonly version: number
+  readonly pauseMs: number
+}
+
+export interface CopyPeerInit {
+  readonly config: { readonly network: string }
+  readonly directory: DataDirectory
+  readonly engine: { readonly state: Readonly<PeerState> }
+  readonly host: Pick<HostManager, 'whileClosed'>
+  readonly scratch: ScratchFolder
+}
+
+/** Copies all that a restore needs. Calls wait only for the last changes. @throws InstarError BadInput, DiskFull, Stopped */
+export async function copyPeer(init: CopyPeerInit, signal: AbortSignal): Promise<PeerCopy> {
+  const { config, directory, engine, host, scratch } = init
+  assertNotReplicated(engine.state)
+  const from = directory.paths
+  const to = dataPaths(await scratch.make('backup-'))
+  const copy = async (): Promise<PeerCopy> => {
+    const finishState = await beginStateBackup(from.state, to.state, signal)
+    const { result: index, pauseMs } = await host.whileClosed(async (): Promise<BackupIndex> => {
+      const dataFolder = await finishState()
+      await copyDatabase(from.httpKeys, to.httpKeys)
+      for (const name of ['journal', 'identityKey', 'config', 'serviceConfig'] as const)
+        await copyFile(from[name], to[name]).catch(unlessMissing)
+      const about = { network: config.network, peer: engine.state.config.peer, version: engine.state.running }
+      return { format: 1, ...about, made: toIsoTime(wallMs()), ...defined({ dataFolder }) }
+    })
+    // Documents and code may be newer than the journal, but never older.
+    await copyStore(directory, to, signal)
+    for (const name of ['genesis', 'bundles'] as const) await copyFolder(from[name], to[name], signal)
+    await writeFile(join(to.root, indexName), JSON.stringify(index))
+    const folder = `${basename(to.root)}.new`
+    await rename(to.root, join(from.root, folder))
+    return { folder, version: index.version, pauseMs }
+  }
+  return onDisk(to.root, copy).finally(() => scratch.remove(to.root))
+}
+
+function assertNotReplicated({ log, lineage, running }: Readonly<PeerState>): void {
+  if (lineage === undefined || classAt(log, lineage, running).upgrade.program?.replicated !== true) return
+  throw new InstarError(
+    'BadInput',
+    "This peer runs a replicated program, and a restored member would forget its votes: use the program's own procedure, such as `etcdctl snapshot save`."
+  )
+}
+
+/** The store and the audit log each notice if the other is older. So the copy repeats until no line was logged meanwhile. */
+async function copyStore({ paths, audit }: DataDirectory, to: DataPaths, signal: AbortSignal): Promise<void> {
+  for (let copied = -1; copied !== audit.head().seq;) {
+    copied = audit.head().seq
+    await copyFolder(paths.audit, to.audit, signal)
+    await copyDatabase(paths.store, to.store)
+  }
+}
+
+async function copyFolder(from: string, to: string, signal: AbortSignal): Promise<void> {
+  if (!existsSync(from)) return
+  await removeDirectory(to)
+  await mkdir(to, 0o700)
+  await new DirectoryCopy({ from, to, signal }).catchUp()
+}

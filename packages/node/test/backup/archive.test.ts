@@ -1,0 +1,60 @@
+import { randomBytes } from 'node:crypto'
+import { link, mkdir, mkdtemp, readdir, readFile, readlink, stat, symlink, writeFile } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { gunzipSync, gzipSync } from 'node:zlib'
+import { removeDirectory } from '@instar/disk'
+import { afterEach, beforeEach, expect, it } from 'vitest'
+import { packFolder, unpackFolder } from '../../src/backup/archive.js'
+
+let root: string
+const at = (path: string) => join(root, path)
+const oddName = (folder: string) => Buffer.concat([Buffer.from(at(`${folder}/`)), Buffer.of(0xff, 0xfe)])
+const large = Buffer.concat([randomBytes(100_000), Buffer.alloc(200_000)])
+
+beforeEach(async () => {
+  root = await mkdtemp(join(tmpdir(), 'instar-archive-'))
+  for (const name of ['from/in', 'from/empty', 'to']) await mkdir(at(name), { recursive: true })
+  await writeFile(at('from/in/text'), 'some words', { mode: 0o500 })
+  await writeFile(at('from/large'), large)
+  await writeFile(oddName('from'), '')
+  await link(at('from/large'), at('from/twin'))
+  await symlink(root, at('from/up'))
+  await packFolder(at('from'), at('file'), new AbortController().signal)
+})
+afterEach(() => removeDirectory(root))
+
+it('keeps contents, modes, links and odd names in a private file', async () => {
+  expect((await stat(at('file'))).mode & 0o777).toBe(0o600)
+  await unpackFolder(at('file'), at('to'))
+  expect(await readdir(at('to'), 'latin1')).toEqual(await readdir(at('from'), 'latin1'))
+  expect(large.equals(await readFile(at('to/large')))).toBe(true)
+  expect((await stat(at('to/twin'))).nlink).toBe(2)
+  expect((await stat(at('to/in/text'))).mode & 0o777).toBe(0o500)
+  expect(await readlink(at('to/up'))).toBe(root)
+})
+
+const repacked = (change: (tar: string) => string) => (bytes: Buffer) =>
+  gzipSync(Buffer.from(change(gunzipSync(bytes).toString('latin1')), 'latin1'))
+
+it.each<[string, (bytes: Buffer) => Buffer]>([
+  ['is empty', () => Buffer.alloc(0)],
+  ['lacks its second half', bytes => bytes.subarray(0, bytes.length / 2)],
+  ['lacks its last byte', bytes => bytes.subarray(0, -1)],
+  ['has changed bytes', bytes => bytes.fill(7, 50_000, 50_010)],
+  ['was packed again with other content', repacked(tar => tar.replace('some words', 'more words'))],
+  ['was packed again without its end', repacked(tar => tar.slice(0, tar.lastIndexOf('SHA256')))],
+  ['writes into the parent folder', repacked(tar => tar.replace('"in/text"', '"../text"'))],
+  ['writes through a link', repacked(tar => tar.replace('"in/text"', '"up/text"'))]
+])('refuses a file that %s', async (_, change) => {
+  await writeFile(at('file'), change(await readFile(at('file'))))
+  await expect(unpackFolder(at('file'), at('to'))).rejects.toMatchObject({ code: 'BadInput' })
+  expect(await readdir(root)).toEqual(['file', 'from', 'to'])
+})
+
+it('keeps the last backup if the next one is interrupted or fails', async () => {
+  const before = await readFile(at('file'))
+  await expect(packFolder(at('from'), at('file'), AbortSignal.abort())).rejects.toThrow('abort')
+  await expect(packFolder(at('missing'), at('file'), new AbortController().signal)).rejects.toThrow('ENOENT')
+  expect(before.equals(await readFile(at('file')))).toBe(true)
+})

@@ -1,0 +1,112 @@
+// The part of a backup that concerns the state directory. In a backup, no state occupies the data folder: the files of the current state lie
+// in `files/`, like those of old states. A restore then moves them in as a rollback does, which also works for an adopted folder.
+
+import { existsSync } from 'node:fs'
+import { mkdir, readFile, realpath, rename, symlink } from 'node:fs/promises'
+import { join, resolve } from 'node:path'
+import { closing, InstarError, messageOf, unlessMissing } from '@instar/core'
+import { removeDirectory } from '@instar/disk'
+import { copyDatabase } from '@instar/disk/level'
+import { DirectoryCopy } from '../directory/copy-directory.js'
+import { occupy } from '../directory/data-folder.js'
+import { claimName, dataFolderOf, directoryOf, entriesOf, findOccupant } from '../directory/directories.js'
+import { decodeSend, outboxSpace } from '../outbox/send.js'
+import { openDatabase } from '../state/database.js'
+import { toBytes } from '../state/layer.js'
+import { markDirectory } from '../state/meta.js'
+import { assertUnused, claim } from './adopted.js'
+
+/** The data folder at the time of a backup, and the state that was in it. */
+export interface BackedUpFolder {
+  readonly path: string
+  readonly isAdopted: boolean
+  readonly space: string
+}
+
+/**
+ * Copies most of a state directory while the service runs. The returned function copies the rest, and needs a stopped service.
+ *
+ * @throws InstarError BadInput if the files are being moved
+ */
+export async function beginStateBackup(
+  from: string,
+  to: string,
+  signal: AbortSignal
+): Promise<() => Promise<BackedUpFolder | undefined>> {
+  const path = dataFolderOf(from)
+  const copies = Object.entries({ data: path, files: join(from, 'files') }).map(([name, source]) => {
+    const init = { from: source, to: join(to, name), signal, isLive: true }
+    return { ...init, copy: new DirectoryCopy(init) }
+  })
+  for (const each of copies) {
+    await mkdir(each.to, { recursive: true, mode: 0o700 })
+    if (existsSync(each.from)) await each.copy.catchUp()
+  }
+  await markDirectory(to)
+  return async () => {
+    await copyDatabase(from, to)
+    for (const each of copies) if (existsSync(each.from)) await each.copy.finish()
+    const occupant = await findOccupant(from)
+    if (occupant === undefined) return undefined
+    const { phase, space } = occupant
+    if (phase !== 'at' || !existsSync(path))
+      throw new InstarError('BadInput', `The files in ${path} are incomplete now: see \`instar status\`.`)
+    await removeDirectory(directoryOf(to, space))
+    await rename(join(to, 'data'), directoryOf(to, space))
+    return { path, space, isAdopted: path !== resolve(from, 'data') }
+  }
+}
+
+/**
+ * Counts the queued calls to other peers that had no number at the time of a backup. The peer may have sent them later, and their receivers
+ * would not recognize them again. With `drop`, the calls are also deleted.
+ */
+export async function unsentCalls(directory: string, self: string, action: 'count' | 'drop'): Promise<number> {
+  return closing(await openDatabase(directory), async db => {
+    const stored = await db.iterator({ gte: toBytes(outboxSpace.lower), lt: toBytes(outboxSpace.upper) }).all()
+    const removals = stored.flatMap(([key, value]) => {
+      const send = decodeSend(value)
+      return send?.session === '' && send.peer !== self ? [{ type: 'del' as const, key }] : []
+    })
+    if (action === 'drop') await db.batch(removals)
+    return removals.length
+  })
+}
+
+/** Checks that no process uses a state, and that a restore would not mix files in an adopted folder. @throws InstarError BadInput */
+export async function assertReplaceable(directory: string, folder: BackedUpFolder | undefined): Promise<void> {
+  try {
+    await assertUnused(resolve(directory))
+    if (folder?.isAdopted !== true) return
+    await assertUnused(folder.path)
+    const isEmpty = ((await entriesOf(folder.path).catch(unlessMissing)) ?? []).length === 0
+    if (!isEmpty && !(await owns(directory, folder.path)))
+      throw new Error(`its files belong in ${folder.path}, which is not empty, so move that folder away first`)
+  } catch (cause) {
+    throw new InstarError('BadInput', `The backup cannot be restored: ${messageOf(cause)}.`, { cause })
+  }
+}
+
+/** Moves the files of an adopted folder into the state directory that a restore will set aside. */
+export async function emptyAdoptedFolder(
+  directory: string,
+  folder: BackedUpFolder,
+  signal: AbortSignal
+): Promise<void> {
+  if (folder.isAdopted && (await owns(directory, folder.path))) await occupy(directory, { space: 'none' }, signal)
+}
+
+/** Moves the current files of a restored state directory into its data folder. */
+export async function fillDataFolder(directory: string, folder: BackedUpFolder, signal: AbortSignal): Promise<void> {
+  if (folder.isAdopted) {
+    await mkdir(folder.path, { recursive: true, mode: 0o700 })
+    await claim(folder.path, await realpath(directory))
+    await symlink(folder.path, join(directory, 'data'))
+  }
+  await occupy(directory, { space: folder.space }, signal)
+}
+
+async function owns(directory: string, adopted: string): Promise<boolean> {
+  const claimant = await readFile(join(adopted, claimName), 'utf8').catch(unlessMissing)
+  return dataFolderOf(directory) === adopted && claimant === (await realpath(directory))
+}

@@ -1,0 +1,33 @@
+import { rm } from 'node:fs/promises'
+import { expect, test } from 'vitest'
+import { pauseBetweenCalls } from '../fixtures/pace.js'
+import { add, backUp, read, restore, start, startDiary } from './backup.js'
+
+test.each(['managed', 'files', 'program'])('a backup fails no call, and replaces a lost disk (%s)', async kind => {
+  const peer = await startDiary(kind)
+  const { id } = peer
+  let written = 'first '
+  await add(peer, written)
+  const ended = new AbortController()
+  const write = async () => {
+    for (let i = 0; !ended.signal.aborted; i++) {
+      await add(peer, `${i} `)
+      written += `${i} `
+      await pauseBetweenCalls()
+    }
+  }
+  await Promise.all([write(), backUp(peer).finally(() => ended.abort())])
+  await add(peer, 'later')
+  expect(await read(peer)).toBe(`${written}later`)
+  expect(await peer.status()).toMatchObject({ problems: [], host: { restarts: 0 } })
+  await expect(restore(peer)).rejects.toThrow('is in use')
+
+  await peer.stop()
+  await rm(peer.dataDirectory, { recursive: true })
+  await restore(peer)
+  await start(peer)
+  const restored = await read(peer)
+  expect(restored).toMatch(/^first 0 /)
+  expect(written.slice(0, restored.length)).toBe(restored)
+  expect(await peer.status()).toMatchObject({ peer: id, problems: [] })
+})
