@@ -1,6 +1,6 @@
 // Cuts the power of one peer again and again, while its database begins a new log several times a second.
 
-import { cp, open, readdir, rename } from 'node:fs/promises'
+import { cp, open, readdir, rename, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setTimeout as wait } from 'node:timers/promises'
 import { connect } from '@instar/client'
@@ -30,12 +30,13 @@ describe('a peer under heavy writes', needs('root', 'e2fsprogs', 'loop devices')
       const peer = network.addPeer('peer')
       const [created, state] = [join(network.directory, 'created'), join(peer.dataDirectory, 'state')]
       await rename(peer.dataDirectory, created)
-      const disk = await mountLoopDisk(join(network.directory, 'image'), peer.dataDirectory, 96)
+      const disk = await mountLoopDisk(join(network.directory, 'image'), peer.dataDirectory, 56)
       try {
         await cp(created, peer.dataDirectory, { recursive: true })
         await disk.sync()
-        let promised = 0
+        let [promised, gaps] = [0, 0]
         for (let cut = 0; cut <= cuts; cut++) {
+          const cutPower = disk.prepareCut()
           await peer.start()
           await peer.until(`serves after cut ${cut}`, isServing)
           const client = await connect({ ticket: await network.clientTicket() })
@@ -45,23 +46,26 @@ describe('a peer under heavy writes', needs('root', 'e2fsprogs', 'loop devices')
           expect(last, `cut ${cut}, seed ${seed}`).toBeGreaterThanOrEqual(promised)
           let acknowledged = await object.write()
           const hosts = await hostsOf(peer.pid!)
-          const gaps = (await readdir(state)).filter(name => name.endsWith('.after-gap')).length
+          const dropped = (await readdir(state)).filter(name => name.endsWith('.after-gap'))
+          for (const name of dropped) await rm(join(state, name))
+          gaps += dropped.length
           if (cut % 10 === 0) console.log(`${durability}: ${cut} starts, ${last} writes, ${gaps} gaps, seed ${seed}`)
           const ended = new AbortController()
           const write = async () => void (acknowledged = await object.write())
           // The last calls end only at their deadline, so the test does not wait for them.
           void Promise.all(
-            [write, write, write, () => syncNewestLog(state)].map(async work => {
+            [write, write].map(async work => {
               // The power cut makes all work fail.
               while (!ended.signal.aborted) await work().catch(() => wait(10))
             })
           )
           // A log is full after 16 writes.
-          const goal = last + 12 + random() * 26
-          await expect.poll(() => acknowledged, { interval: 2, timeout: 60_000 }).toBeGreaterThan(goal)
+          const [goal, isAimed] = [last + 12 + random() * 12, random() < 0.5]
+          const isDue = async () => acknowledged > goal || (isAimed && (await syncNewerLog(state)))
+          await expect.poll(isDue, { interval: 3, timeout: 60_000 }).toBe(true)
           // Later answers do not count, because the kernel can report success after the simulated cut.
           promised = durability === 'disk' ? acknowledged : last
-          await disk.cut()
+          await cutPower()
           ended.abort()
           killNow(hosts)
           await Promise.all([peer.kill(), client.close()])
@@ -76,8 +80,8 @@ describe('a peer under heavy writes', needs('root', 'e2fsprogs', 'loop devices')
 })
 
 /** The kernel may write files in any order. This function provokes the worst one: the new log before the old log. */
-async function syncNewestLog(state: string): Promise<void> {
+async function syncNewerLog(state: string): Promise<boolean> {
   const [, newer] = (await readdir(state)).filter(name => name.endsWith('.log')).sort()
   if (newer !== undefined) await closing(await open(join(state, newer)), file => file.datasync())
-  await wait(3)
+  return newer !== undefined
 }

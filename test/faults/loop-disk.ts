@@ -12,6 +12,8 @@ export interface LoopDisk {
    * the log.
    */
   cut(): Promise<void>
+  /** Returns a function like `cut` that takes effect at once, because its process has already started. */
+  prepareCut(): () => Promise<void>
   sync(): Promise<void>
   /** Waits until no process has a file open on the disk. Then mounts the disk again, with the data that survived the power cut. */
   mountAgain(): Promise<void>
@@ -21,7 +23,7 @@ export interface LoopDisk {
 // These mount options stop ext4 from flushing data on its own, either periodically or after a rename.
 const options = 'loop,commit=600,noauto_da_alloc'
 const shutDown =
-  'open(F, "<", $ARGV[0]) or die $!; my $flag = pack("L", 2); defined ioctl(F, 0x8004587d, $flag) or die $!;'
+  'open(F, "<", $ARGV[0]) or die $!; my $flag = pack("L", 2); <STDIN> or exit; defined ioctl(F, 0x8004587d, $flag) or die $!;'
 
 const umountTriesMax = 200
 const umountPauseMs = 50
@@ -36,10 +38,16 @@ export async function mountLoopDisk(image: string, folder: string, mebibytes: nu
   await mount()
   await rmdir(join(folder, 'lost+found'))
   await chmod(folder, 0o700)
+  const prepareCut = () => {
+    const cutting = run('perl', ['-e', shutDown, folder])
+    return async () => {
+      cutting.child.stdin?.end('now\n')
+      await cutting
+    }
+  }
   return {
-    async cut() {
-      await run('perl', ['-e', shutDown, folder])
-    },
+    prepareCut,
+    cut: () => prepareCut()(),
     async sync() {
       await run('sync', ['--file-system', folder])
     },

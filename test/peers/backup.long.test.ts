@@ -14,7 +14,9 @@ import { add, backUp, backupFile, read, restore, start, startDiary } from './bac
 
 /** Runs a command, and kills it when an entry with this name appears in a folder. */
 async function killAt(folder: string, name: RegExp, peer: LocalPeer, ...words: string[]): Promise<void> {
-  const child = spawn(process.execPath, [instarPath, 'peer', ...words, '--data', peer.dataDirectory])
+  const child = spawn(process.execPath, [instarPath, 'peer', ...words, '--data', peer.dataDirectory], {
+    stdio: ['ignore', 'ignore', 'inherit']
+  })
   const watcher = watch(folder, (_, changed) => name.test(changed ?? '') && child.kill('SIGKILL'))
   expect(await once(child, 'exit').finally(() => watcher.close())).toEqual([null, 'SIGKILL'])
 }

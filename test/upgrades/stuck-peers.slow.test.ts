@@ -30,7 +30,8 @@ test('a late peer needs only the code of the last patch, and its status names th
     await settledAt(ahead, i + 2)
   }
   expect((await instar(ahead, 'status')).out).toMatch(/keeps +the code since version 1, because .* may still run/)
-  const announced = async () => Buffer.concat((await ahead.control.announcements()).map(each => each.envelope)).toString()
+  const announced = async () =>
+    Buffer.concat((await ahead.control.announcements()).map(each => each.envelope)).toString()
   await expect.poll(announced, { timeout: deadlineMs }).toContain('"floor":3')
   const file = join(network.directory, 'versions')
   await instar(ahead, 'network', 'export', file, '--no-bundles')

@@ -76,6 +76,7 @@ export async function startFakePeer(
       const sizes = { entries: 7, files: 0, bytesBefore: 700, entriesAfter: 7, bytesAfter: 900, diskBytes: 900 }
       return { version, stateVersion: 1, ...sizes, ...measured, unread: [] }
     },
+    copyForBackup: async () => ({ folder: 'backup.new', version: 1, pauseMs: 5 }),
     async collectGarbage({ dryRun }) {
       const garbage = (name: string, bytes: number, because: string) => ({
         kind: 'bundle' as const,
