@@ -59,7 +59,7 @@ export async function restoreBackup(init: RestoreBackupInit): Promise<RestoredBa
   const unpacked = dataPaths(join(paths.root, 'restore.new'))
   await mkdir(paths.root, { recursive: true, mode: 0o700 })
   assertNotRootIn(paths.root, paths.identityKey)
-  const old = await maybeLock(paths)
+  let old = await maybeLock(paths)
   try {
     await removeDirectory(unpacked.root)
     await mkdir(unpacked.root, 0o700)
@@ -75,6 +75,9 @@ export async function restoreBackup(init: RestoreBackupInit): Promise<RestoredBa
     })
     await syncTree(unpacked.root, never)
     await writeFileSynced(paths.restoring, '', 'w')
+    // The marker now replaces the lock. An open database would write into the folder that takes its name.
+    await old?.close()
+    old = undefined
     const aside = await replaceFiles(paths, unpacked, index, init.now())
     await rm(paths.restoring)
     await syncPath(paths.root)
