@@ -145,7 +145,7 @@ async function keepNewer(old: DataDirectory, restored: DataDirectory): Promise<v
 }
 
 const replaced = [
-  ...(['state', 'httpKeys', 'journal', 'bundles', 'genesis'] as const),
+  ...(['state', 'httpKeys', 'journal', 'bundles', 'genesis', 'release', 'history'] as const),
   ...(['serviceConfig', 'config', 'audit', 'store', 'identityKey'] as const)
 ]
 
