@@ -7,7 +7,8 @@ import { pino } from 'pino'
 import { afterEach, beforeEach, expect } from 'vitest'
 import { faultyCounter } from './faulty-counter.js'
 import type { Fault } from '../src/supervisor/fault-record.js'
-import { HostManager, type HostExit } from '../src/supervisor/host-manager.js'
+import type { HostExit } from '../src/supervisor/host-ending.js'
+import { HostManager } from '../src/supervisor/host-manager.js'
 
 let folder: string
 /** The manager that `start` has created. */

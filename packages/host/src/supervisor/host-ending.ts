@@ -29,6 +29,18 @@ export interface HostEnding {
   readonly culprit: ServedCall | undefined
 }
 
+/** The end of the host that served a plan. */
+export interface HostExit extends ProcessExit {
+  readonly plan: HostPlan
+  readonly ending: HostEnding
+}
+
+/** Describes a host that the peer has ended itself, and could not replace. */
+export function blamelessExit(plan: HostPlan, cause: string): HostExit {
+  const ending = { cause, kind: undefined, blame: undefined, by: undefined, culprit: undefined }
+  return { code: null, signal: null, lastStderr: '', uptimeMs: 0, plan, ending }
+}
+
 interface Blame {
   readonly className: string
   readonly revision: number

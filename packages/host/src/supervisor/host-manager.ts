@@ -28,7 +28,7 @@ import { CallGate } from './call-gate.js'
 import { defaultHoldLimits, type HoldLimits } from './call-queue.js'
 import { confinedTo } from './confinement.js'
 import { FaultReporter, type Fault } from './fault-record.js'
-import { isUnrelatedToBuild, type HostEnding } from './host-ending.js'
+import { blamelessExit, isUnrelatedToBuild, type HostExit } from './host-ending.js'
 import { HostExits } from './host-exits.js'
 import { HostProcess, type CopyOptions } from './host-process.js'
 import type { HostMemory } from '../protocol/host-protocol.js'
@@ -38,7 +38,7 @@ import type { HostCallHeader, HostPort } from '../protocol/host-port.js'
 import type { HealthWatch } from '../health/health-watch.js'
 import type { ProgramRunner } from '../program/program-runner.js'
 import type { HostRecord } from './host-record.js'
-import type { ProcessExit, WatchLimits } from '../protocol/watch-report.js'
+import type { WatchLimits } from '../protocol/watch-report.js'
 
 export interface HostManagerInit {
   /** The directory of the state database. Only host processes open the database. */
@@ -98,11 +98,6 @@ export interface HostManagerInit {
   readonly record?: HostRecord
   /** For tests: kills one host after this many commands; see `parseFaults`. */
   readonly dieAfterCommand?: number | undefined
-}
-
-export interface HostExit extends ProcessExit {
-  readonly plan: HostPlan
-  readonly ending: HostEnding
 }
 
 export interface SwitchOptions {
@@ -225,17 +220,8 @@ export class HostManager implements HostPort {
     })
     this.#closedWork = Promise.allSettled([switching]).then(() => (this.#closedWork = undefined))
     const switched = await switching
-    if (!switched.ok && !switched.restored) {
-      // The engine has not ordered this switch, so it learns only here that it must start a host.
-      const ending = {
-        cause: switched.error.message,
-        kind: undefined,
-        blame: undefined,
-        by: undefined,
-        culprit: undefined
-      }
-      this.#init.onExit({ code: null, signal: null, lastStderr: '', uptimeMs: 0, plan: host.plan, ending })
-    }
+    // The engine has not ordered this switch, so it learns only here that it must start a host.
+    if (!switched.ok && !switched.restored) this.#init.onExit(blamelessExit(host.plan, switched.error.message))
     if (!switched.ok) throw switched.error
     invariant(working !== undefined, 'a successful switch has closed the state')
     return { result: await working, pauseMs: switched.timings.pauseMs }
@@ -285,11 +271,9 @@ export class HostManager implements HostPort {
           }
         }
       })
+    const needsProcess = this.#serving === undefined || whileClosed !== undefined
     // If no host is serving yet, `runSwitch` holds calls for the entire switch.
-    const done =
-      this.#serving === undefined || whileClosed !== undefined
-        ? inAnotherProcess()
-        : this.#takeOver(plan).then(taken => taken ?? inAnotherProcess())
+    const done = needsProcess ? inAnotherProcess() : this.#takeOver(plan).then(taken => taken ?? inAnotherProcess())
     this.#runningSwitch = { cancel, done }
     try {
       const result = await done
