@@ -82,7 +82,7 @@ test('a download under a rate limit shows its progress, is no problem, and conti
   const released = release('--data', author.dataDirectory, '--no-wait', '--timeout', '1m')
   const status = await slow.until(
     'has two pieces',
-    ({ versions }) => (versions.at(-1)?.progress?.done ?? 0) > 1_000_000,
+    ({ versions }) => (versions.at(-1)?.progress?.done ?? 0) > 800_000,
     90_000
   )
   expect(status.problems).toEqual([])

@@ -57,6 +57,7 @@ interface Claim {
 /** The rate and the remaining time are averages over this period. */
 const averageMs = 60_000
 const idleMs = 50
+const piecesAtOnceMax = 3
 
 /** The download of one bundle. */
 export class Download {
@@ -170,10 +171,20 @@ export class Download {
     this.#reachedMs = performance.now()
     const partial = await this.#fetchManifest(provider)
     if (partial === undefined) return
-    // One piece travels while the other one is packed or written.
-    await Promise.all(
-      [0, 1].map(() => this.#fetchPieces(provider, partial).catch((thrown: unknown) => this.stop(thrown)))
-    )
+    const lanes = new Set<Promise<void>>()
+    const addLane = (): void => {
+      const lane = this.#fetchPieces(provider, partial, goesOn).catch((thrown: unknown) => this.stop(thrown))
+      lanes.add(lane)
+      void lane.then(() => lanes.delete(lane))
+    }
+    // A fast peer packs the next pieces while one travels. At a busy peer, queued pieces would wait although others could send them.
+    const goesOn = (): boolean => {
+      const lanesMax = provider.pieceMs < this.#init.limits.slowMs / 2 ? piecesAtOnceMax : 1
+      if (lanes.size < lanesMax) addLane()
+      return lanes.size <= lanesMax
+    }
+    addLane()
+    for (const lane of lanes) await lane
   }
 
   async #fetchManifest(provider: Provider): Promise<PartialBundle | undefined> {
@@ -213,7 +224,7 @@ export class Download {
     this.#init.onProgress()
   }
 
-  async #fetchPieces(provider: Provider, partial: PartialBundle): Promise<void> {
+  async #fetchPieces(provider: Provider, partial: PartialBundle, goesOn: () => boolean): Promise<void> {
     const { bundle, store, isAdmitted } = this.#init
     while (provider.isOpen) {
       const wanted = this.#wantedFrom(provider, partial)
@@ -232,6 +243,7 @@ export class Download {
       // A stranger could hold up all other peers with deltas that it sends very slowly.
       else if (isAdmitted(provider.peer)) this.#awaited.set(provider, Infinity)
       if (offer.base === undefined || this.#takesDeltas(provider)) await this.#accept(offer, provider, partial)
+      if (!goesOn()) return
     }
   }
 
@@ -271,6 +283,7 @@ export class Download {
       claim.askedMs = performance.now()
       const isDelta = offer.base !== undefined
       const bytes = await (isDelta ? provider.delta(bundle, offer) : provider.piece(bundle, claim.chunks))
+      provider.pieceMs = performance.now() - claim.askedMs
       claim.askedMs = Infinity
       rate?.reserve((bytes?.byteLength ?? 0) - offer.bytes)
       if (bytes !== undefined && (await inTurn(() => this.#write(bytes, claim, partial)))) {

@@ -1,3 +1,4 @@
+import { chunkBytes } from '@instar/core'
 import { bundleLimits } from '../overlay/limits.js'
 import type { Offer } from './bundle-messages.js'
 import type { HeldBundle } from './deltas.js'
@@ -44,7 +45,8 @@ export class Offers {
 
   #ordinary(wanted: readonly number[]): Offer | undefined {
     const ranked = wanted.filter(chunk => this.#held.holds(chunk)).sort((a, b) => this.#countOf(a) - this.#countOf(b))
-    const bytesMax = Math.min(pieceBytes * this.#ratio, bundleLimits.unpackedBytesMax)
+    // Content that hardly shrinks gains nothing from a large piece.
+    const bytesMax = this.#ratio < 1.5 ? chunkBytes : Math.min(pieceBytes * this.#ratio, bundleLimits.unpackedBytesMax)
     let bytes = 0
     const chunks = ranked.slice(0, runsMax).filter(chunk => (bytes += this.#bytesOf([chunk])) <= bytesMax)
     if (chunks.length === 0) return undefined

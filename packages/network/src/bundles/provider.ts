@@ -34,6 +34,8 @@ export class Provider {
   hasDelivered = false
   /** When the last bytes arrived, by `performance.now`. */
   heardMs = 0
+  /** How long the last piece took. */
+  pieceMs = Infinity
   readonly #init: ProviderInit
   readonly #closed = new AbortController()
   readonly #connecting: Promise<{ stream: Stream; channel: Channel } | undefined>
