@@ -14,8 +14,8 @@ export function ownPackages(): string[] {
 }
 
 /**
- * An esbuild plugin that restricts imports to the project and its installed packages. Bundles are public, so a malicious module must not be
- * able to import the user's private files.
+ * An esbuild plugin that restricts imports to the project and its installed packages. All members read bundles, so a malicious module must
+ * not be able to import the user's private files.
  * The project is the enclosing Git repository, or else the nearest folder with a `package.json`, or else the module's folder.
  *
  * @param source absolute path of the module

@@ -171,7 +171,8 @@ export function handOver(
       if (holder !== undefined) holders.add(holder)
       else if (copies.length === 0 && isStaying && (await client.status()).admission.admitted) {
         const note = `Note: no other member has the code of version ${version} yet, because none is connected. Keep this peer running.`
-        return io.result({ version, holders: [] }, () => io.style('yellow', note))
+        io.result({ version, holders: [] }, () => io.style('yellow', note))
+        return
       } else {
         const causes = copies.flatMap(({ peer, reason }) =>
           reason === undefined ? [] : [` (${shortPeer(peer)}: ${toClause(reason)})`]

@@ -71,13 +71,14 @@ export async function maybeVisit<Options extends KeystoreOptions & TicketOptions
 }
 
 async function awaitMember(options: PeerOptions, io: Io): Promise<TrustState> {
-  for (const endMs = performance.now() + options.timeout; performance.now() < endMs; await pause(100)) {
+  for (const endMs = performance.now() + options.timeout; performance.now() < endMs;) {
     const trusted = await withPeer(options, io, async client => {
       if (!(await client.wholeStatus()).peers.some(each => each.admitted && each.connected)) return undefined
       await client.catchUp()
       return readTrustState(client)
     })
     if (trusted !== undefined) return trusted
+    await pause(100)
   }
   throw new InstarError(
     'Unreachable',

@@ -97,7 +97,7 @@ export class Download {
       this.#fillPlaces(known)
       // The loop's condition handles the abort.
       await wait(backoffMs, undefined, { signal }).catch(() => undefined)
-      const isAdvancing = signal.aborted || this.#claims.size > 0 || this.#advancedMs > beganMs
+      const isAdvancing = this.#ended.signal.aborted || this.#claims.size > 0 || this.#advancedMs > beganMs
       this.#reason = isAdvancing ? undefined : this.#whyIdle(known.length)
       this.#sample()
       onProgress()
@@ -276,7 +276,7 @@ export class Download {
     // Another peer may have offered the same chunks in the meantime.
     const wanted = new Set(this.#wantedFrom(provider, partial))
     const claim = { provider, chunks: offer.chunks.filter(chunk => wanted.has(chunk)), askedMs: Infinity }
-    if (claim.chunks.length === 0 || !provider.isOpen) return
+    if (claim.chunks.length === 0) return
     this.#claims.add(claim)
     try {
       if (rate !== undefined) await wait(rate.reserve(offer.bytes), undefined, { signal: this.#ended.signal })
