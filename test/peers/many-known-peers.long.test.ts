@@ -8,8 +8,10 @@ import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
 import { sealAnnouncement } from '../../packages/network/src/overlay/announcement-envelope.js'
 import { longRepeatMs } from '../../packages/network/src/overlay/announcement-pace.js'
 import { contentAt, startPeer, stopPeers, until } from '../../packages/network/test/peers.js'
+import { expectAccessible, openDashboard } from '../dashboard/browser.js'
 import { invite } from '../fixtures/invited.js'
 import { intSetModule } from '../fixtures/modules.js'
+import { needs } from '../fixtures/needs.js'
 import { cpuMsOf } from '../fixtures/processes.js'
 
 const count = 5000
@@ -99,6 +101,24 @@ test('its status is short, and its list of peers is complete', async () => {
         .map(line => (JSON.parse(line) as { peer: string }).peer)
     ).size
   ).toBe(count)
+})
+
+test('its dashboard counts all peers with few elements, and finds each peer', needs('chromium'), async () => {
+  const { page, errors } = await openDashboard(peer)
+  await page
+    .locator('.waves')
+    .getByRole('img', { name: `${count + 1} committed` })
+    .waitFor()
+  expect(await page.locator('*').count()).toBeLessThan(500)
+  await expectAccessible(page)
+  await page.getByRole('link', { name: 'Peers' }).click()
+  await page.getByRole('button', { name: 'Next' }).click()
+  await page.getByText(`51–100 of ${count + 1}`).waitFor()
+  const wanted = others.at(-1)!.statement.peer
+  await page.getByRole('searchbox').fill(wanted)
+  await page.locator('tr:only-child a').click()
+  await page.locator('.facts').getByText(wanted).waitFor()
+  expect(errors).toEqual([])
 })
 
 test(`it also uses less than ${cpuPercentMax} % while all ${count} peers repeat their announcements through six neighbours`, async () => {

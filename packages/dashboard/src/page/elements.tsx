@@ -82,8 +82,10 @@ export function ago(ageMs: number): string {
 const dateFormat = new Intl.DateTimeFormat(undefined, { dateStyle: 'medium', timeStyle: 'short', hourCycle: 'h23' })
 const clockFormat = new Intl.DateTimeFormat(undefined, { timeStyle: 'medium', hourCycle: 'h23' })
 
+/** Formats a time in the reader's zone. Another peer can name a time that does not exist, which stays as it is. */
 export function dateTime(at: string | number): string {
-  return dateFormat.format(new Date(at))
+  const date = new Date(at)
+  return Number.isNaN(date.getTime()) ? String(at) : dateFormat.format(date)
 }
 
 /** Formats a time in the reader's zone, with its date unless that is today. */

@@ -1,17 +1,18 @@
 import { plural } from '@instar/core/words'
 import type { RollOut, RollOutPeer } from '@instar/node/control'
 import { useNetwork } from './api.js'
-import { Advice, Card, compareNames, Heading, Icon, Relative, Words } from './elements.js'
+import { Advice, Card, compareNames, dateTime, Heading, Icon, Relative, Words } from './elements.js'
 import { NextSteps } from './next-steps.js'
 
 const tones = { good: 'committed', busy: 'upgrading', bad: 'failed' }
 const stateOrder = ['committed', 'trial', 'upgrading', 'failed', 'stopped', 'waiting'] as const
-/** A larger network gets a small square for each peer, instead of its name. */
+/** A larger network gets a bar for each wave, instead of a tile for each peer. */
 const namedPeersMax = 60
 /** More waves than this share rows. */
 const rowsMax = 16
-/** A row explains this many of its failures. */
+/** The overview explains this many failures. The timeline has all of them. */
 const failuresMax = 3
+const isoTime = /\d{4}-\d\d-\d\dT[\d:.]+Z/g
 
 /** The first screen: the state of the network, its problems, and the newest roll-out. */
 export function OverviewView() {
@@ -58,7 +59,9 @@ function Notices({ title, tone, texts }: { title: string; tone: string; texts: r
   return (
     <ul class={`banner ${tone}`} aria-label={title}>
       {texts.map(text => {
-        const [what = '', ...wayOut] = withNames(text).split(/(?<=\.) (?=[A-Z`])/)
+        const [what = '', ...wayOut] = withNames(text)
+          .replace(isoTime, dateTime)
+          .split(/(?<=\.) (?=[A-Z`])/)
         return (
           <li>
             <b>
@@ -73,15 +76,11 @@ function Notices({ title, tone, texts }: { title: string; tone: string; texts: r
 }
 
 /** Shows the share of the peers in each state, and the expected end. */
-export function Progress({ rollOut: { states, expectedEnd, createdAt } }: { rollOut: RollOut }) {
+export function Progress({ rollOut: { peers, states, expectedEnd, createdAt } }: { rollOut: RollOut }) {
   const present = stateOrder.filter(state => states[state] > 0)
   return (
     <div>
-      <div class="bar">
-        {present.map(state => (
-          <i key={state} class={state} style={{ flexGrow: states[state] }} />
-        ))}
-      </div>
+      <StateBar peers={peers} />
       <div class="spread">
         <ul class="legend" aria-label="Peers by state">
           {present.map(state => (
@@ -108,6 +107,9 @@ export function Progress({ rollOut: { states, expectedEnd, createdAt } }: { roll
 }
 
 function Waves({ peers }: { peers: readonly RollOutPeer[] }) {
+  const { nameOf } = useNetwork()
+  const isLarge = peers.length > namedPeersMax
+  const explained = peers.filter(each => each.state === 'failed').slice(0, failuresMax)
   const waveCount = peers.reduce((count, { wave }) => Math.max(count, wave + 1), 1)
   const wavesPerRow = Math.ceil(waveCount / rowsMax)
   const rows = [...Map.groupBy(peers, ({ wave }) => wave - (wave % wavesPerRow))].sort(([a], [b]) => a - b)
@@ -116,7 +118,7 @@ function Waves({ peers }: { peers: readonly RollOutPeer[] }) {
     return last === first + 1 ? `Wave ${last}` : `Waves ${first + 1}–${last}`
   }
   return (
-    <ol class="waves">
+    <ol class={isLarge ? 'waves large' : 'waves'}>
       {rows.map(([first, members]) => (
         <li key={first}>
           <div>
@@ -125,30 +127,22 @@ function Waves({ peers }: { peers: readonly RollOutPeer[] }) {
               {members.filter(each => each.state === 'committed').length} of {members.length} done
             </span>
           </div>
-          <Wave peers={members} isNamed={peers.length <= namedPeersMax} />
+          <div class="wave">
+            {isLarge && <StateBar peers={members} />}
+            {members
+              .filter(each => explained.includes(each))
+              .map(each => (
+                <Tile key={each.peer} row={each} isExplained />
+              ))}
+            {!isLarge &&
+              members
+                .filter(each => !explained.includes(each))
+                .sort((a, b) => compareNames(nameOf(a.peer), nameOf(b.peer)))
+                .map(each => <Tile key={each.peer} row={each} />)}
+          </div>
         </li>
       ))}
     </ol>
-  )
-}
-
-function Wave({ peers, isNamed }: { peers: readonly RollOutPeer[]; isNamed: boolean }) {
-  const { nameOf } = useNetwork()
-  const explained = peers.filter(each => each.state === 'failed').slice(0, failuresMax)
-  const others = peers.filter(each => !explained.includes(each))
-  return (
-    <div class="wave">
-      {explained.map(each => (
-        <Tile key={each.peer} row={each} isExplained />
-      ))}
-      {isNamed ? (
-        others
-          .sort((a, b) => compareNames(nameOf(a.peer), nameOf(b.peer)))
-          .map(each => <Tile key={each.peer} row={each} />)
-      ) : (
-        <Squares peers={others} />
-      )}
-    </div>
   )
 }
 
@@ -183,23 +177,15 @@ function Tile({
   )
 }
 
-/** Thousands of links would trap a keyboard, so only a pointer opens a square. The list of peers has the same links. */
-function Squares({ peers }: { peers: readonly RollOutPeer[] }) {
-  const { nameOf } = useNetwork()
+function StateBar({ peers }: { peers: readonly RollOutPeer[] }) {
   const byState = Map.groupBy(peers, each => each.state)
-  const label = [...byState].map(([state, { length }]) => `${length} ${state}`).join(', ')
-  const open = ({ target }: MouseEvent): void => {
-    const { peer } = (target as HTMLElement).dataset
-    if (peer !== undefined) location.hash = `/peers/${peer}`
-  }
-  if (peers.length === 0) return null
+  const present = stateOrder.filter(state => byState.has(state))
+  const label = present.map(state => `${byState.get(state)?.length} ${state}`).join(', ')
   return (
-    <div class="squares" role="img" aria-label={label} onClick={open}>
-      {stateOrder
-        .flatMap(state => byState.get(state) ?? [])
-        .map(({ peer, state }) => (
-          <i class={state} data-peer={peer} title={`${nameOf(peer)}: ${state}`} />
-        ))}
+    <div class="bar" role="img" aria-label={label} title={label}>
+      {present.map(state => (
+        <i key={state} class={state} style={{ flexGrow: byState.get(state)?.length }} />
+      ))}
     </div>
   )
 }

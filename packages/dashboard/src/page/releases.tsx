@@ -52,8 +52,9 @@ export function ReleasesView() {
 }
 
 export function ReleaseView({ version }: { version: number }) {
-  const { withNames } = useNetwork()
-  const { value: rollOut, error = 'Loading…' } = useLive<RollOut>(`/v1/roll-out?version=${version}`)
+  const { withNames, newest } = useNetwork()
+  const known = newest?.version === version ? newest : undefined
+  const { value: rollOut = known, error = 'Loading…' } = useLive<RollOut>(`/v1/roll-out?version=${version}`)
   if (rollOut === undefined) return <Heading title={`Version ${version}`}>{error}</Heading>
   return (
     <>

@@ -3,7 +3,6 @@ import {
   defined,
   entryOf,
   haltOrForkOf,
-  namePeers,
   plural,
   shortPeer,
   startOf,
@@ -164,16 +163,16 @@ function outcomeOf(
   }
   const committed = rows.filter(each => each.state === 'committed')
   const failed = rows.filter(each => each.state === 'failed').map(each => each.peer)
+  const failedAt = failed.length > 2 ? plural(failed.length, 'peer') : failed.map(shortPeer).join(' and ')
   const isOver = rows.every(each => !each.reachable || each.state === 'committed' || each.state === 'failed')
   const waitsForFailures = ({ announced, reachable }: Member): boolean =>
     reachable && announced.versions.some(each => each.version === version && each.wait?.kind === 'failures')
   if (failed.length > 0 && rows.some(waitsForFailures))
-    return { outcome: 'paused', summary: `${name} has failed at ${namePeers(failed)}, so its roll-out is paused.` }
-  const failures = failed.length === 0 ? '' : `, and has failed at ${namePeers(failed)}`
+    return { outcome: 'paused', summary: `${name} has failed at ${failedAt}, so its roll-out is paused.` }
+  const failures = failed.length === 0 ? '' : `, and has failed at ${failedAt}`
   if (!isOver)
     return { outcome: 'underWay', summary: `${name} is rolling out: it is committed at ${of(committed)}${failures}.` }
-  if (failed.length > committed.length)
-    return { outcome: 'paused', summary: `${name} has failed at ${namePeers(failed)}.` }
+  if (failed.length > committed.length) return { outcome: 'paused', summary: `${name} has failed at ${failedAt}.` }
   const where = committed.length === rows.length && rows.length > 1 ? `all ${rows.length} peers` : of(committed)
   return { outcome: 'complete', summary: `${name} is committed at ${where}${failures}.` }
 }
