@@ -42,7 +42,7 @@ try {
 }
 
 async function goodRelease() {
-  await release('threads', 'Threads', 'Rooms get threads. Old clients see the thread "general".', '20s')
+  await release('threads', 'Threads', 'Rooms get threads. Old clients see the thread "general".', '15s')
   // A peer of the last wave still shows its buttons.
   const last = (await until(({ states }) => states.trial > 0)).peers.findLast(each => each.state === 'waiting')
   home = peers.find(each => each.id === last.peer)

@@ -60,7 +60,11 @@ test(
     await peer.until('is alone', ({ peerCounts }) => peerCounts.connected === 0)
     await expectAlerts(['PeerCutOff', 'NeedsOperator'])
 
-    const crash = async () => (await peer.status()).host.crashLoop ?? void (await http(peer, '/crash', []))
+    const crash = async () => {
+      const { crashLoop } = (await peer.status()).host
+      if (crashLoop === undefined) await http(peer, '/crash', [])
+      return crashLoop
+    }
     await expect.poll(crash, patiently).toBeDefined()
     await expectAlerts(['PeerCutOff', 'ServiceDown', 'NeedsOperator'])
   }

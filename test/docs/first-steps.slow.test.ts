@@ -40,6 +40,7 @@ test('the packed command installs alone, and the steps that `upgrade new` prints
   const { terminal, requests } = await openTerminal()
   await terminal.run('npm --prefix "$CLONE" run pack cli')
   await terminal.run('npm install --global --prefix "$PWD/tools" ./instar-cli-*.tgz')
+  await terminal.run('test -s tools/lib/node_modules/@instar/cli/node_modules/@instar/dashboard/dist/bundled/main.js')
   await expect(terminal.run(`${await oldNode(terminal)} tools/bin/instar`)).rejects.toThrow('needs Node.js 22.22.2')
   await terminal.run(`export PATH="$PWD/tools/bin:${dirname(process.execPath)}:$PATH"`)
 

@@ -83,20 +83,22 @@ async function answer(
   const { host = '', origin = `http://${host}`, authorization = '' } = asked.headers
   const [path = ''] = (asked.url ?? '').split('?')
   response.setHeaders(safetyHeaders)
+  const file = asked.method === 'GET' ? files.get(path) : undefined
+  // The secret is no cookie, because a browser sends a cookie to all ports, and so to the programs of other users.
+  const hasSecret = timingSafeEqual(
+    hash('sha256', authorization, 'buffer'),
+    hash('sha256', `Bearer ${secret}`, 'buffer')
+  )
   // Another site can send requests to loopback, and can make its own name resolve to 127.0.0.1.
   if (!loopbackHost.test(host) || origin !== `http://${host}`)
-    return refuse(response, 403, 'Only the page itself may send requests, and only to 127.0.0.1.')
-  const file = asked.method === 'GET' ? files.get(path) : undefined
-  if (file !== undefined) {
+    refuse(response, 403, 'Only the page itself may send requests, and only to 127.0.0.1.')
+  else if (file !== undefined) {
     const content = await readFile(new URL(`../dist/bundled/${file.name}`, import.meta.url))
     response.writeHead(200, { 'content-type': `${file.type}; charset=utf-8` }).end(content)
-    return
-  }
-  // The secret is no cookie, because a browser sends a cookie to all ports, and so to the programs of other users.
-  if (!timingSafeEqual(hash('sha256', authorization, 'buffer'), hash('sha256', `Bearer ${secret}`, 'buffer')))
-    return refuse(response, 401, 'The secret is missing or outdated. Use the whole address that `instar open` prints.')
-  if (!routes.has(`${asked.method} ${path}`)) return refuse(response, 404, 'The page has no such route.')
-  await forward(asked, response, directory)
+  } else if (!hasSecret)
+    refuse(response, 401, 'The secret is missing or outdated. Use the whole address that `instar open` prints.')
+  else if (routes.has(`${asked.method} ${path}`)) await forward(asked, response, directory)
+  else refuse(response, 404, 'The page has no such route.')
 }
 
 async function forward(asked: IncomingMessage, response: ServerResponse, directory: string): Promise<void> {

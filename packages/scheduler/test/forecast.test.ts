@@ -46,3 +46,12 @@ test.each<[Strategy, ScheduleFunction]>([
   }
   expect(done).toHaveLength(peers.length)
 })
+
+test('the limits of groups split a wave', () => {
+  const ids = (...numbers: number[]) => numbers.map(each => `peer ${each}`)
+  const limits = [
+    { members: ids(10, 11, 12), limit: 2 },
+    { members: ids(12, 13), limit: 1 }
+  ]
+  expect(forecastWaves({ type: 'eager' }, peers.slice(0, 5), limits)).toEqual([ids(10, 11, 14), ids(12), ids(13)])
+})

@@ -5,7 +5,7 @@ import { Advice, Badge, Card, Command, PeerLink, Words } from './elements.js'
 
 /** Shows what people can do about a version: buttons for this peer, and commands for the whole network. */
 export function NextSteps({ rollOut }: { rollOut: RollOut }) {
-  const { status, withNames } = useNetwork()
+  const { status, nameOf, withNames } = useNetwork()
   const { peers, commands, outcome, version } = rollOut
   const own = peers.find(each => each.peer === status.peer)
   const isStuck = outcome === 'paused' || outcome === 'stopped'
@@ -19,6 +19,12 @@ export function NextSteps({ rollOut }: { rollOut: RollOut }) {
           {own.state === 'waiting' ? <Advice text={withNames(own.detail)} /> : <Words text={own.detail} />}
         </p>
       )}
+      {status.limits?.map(({ group, limit, membersCount, down }) => (
+        <p class="muted">
+          In {group === undefined ? 'its cluster' : `group ${group}`}, {limit} of {membersCount} may be down. Down now:{' '}
+          {down.map(nameOf).join(', ') || 'none'}.
+        </p>
+      ))}
       <Actions key={version} rollOut={rollOut} />
     </Card>
   )

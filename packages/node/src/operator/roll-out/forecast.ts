@@ -1,11 +1,14 @@
 import {
+  caughtUpMsOf,
   entryOf,
   findLineage,
   introduceOverMsDefault,
+  limitedGroups,
   placeOf,
   upgradeAt,
   type AnnouncementContent,
   type ClassUpgrade,
+  type PeerState,
   type VersionLog,
   type VersionState
 } from '@instar/core'
@@ -35,7 +38,7 @@ const openEndedShare = 0.1
 
 /** Foresees the order and the end of a roll-out, from its schedule and the announcements so far. */
 export function forecastOf(
-  log: VersionLog,
+  { log, slots }: Readonly<PeerState>,
   version: number,
   participants: readonly Participant[],
   nowMs: number
@@ -55,13 +58,17 @@ export function forecastOf(
         place: placeOf(peer, chainId) + Number(isPassed)
       }
     })
-    for (const [index, wave] of forecastWaves(upgrade.schedule.strategy, placed).entries())
+    const { future, introduceOverMs = introduceOverMsDefault, program, schedule } = upgrade
+    const stableMs = Math.max(upgrade.stableMs, program === undefined ? 0 : caughtUpMsOf(program))
+    const limits = limitedGroups(slots.signed, program?.replicated === true ? members.map(each => each.peer) : [])
+    for (const [index, wave] of forecastWaves(schedule.strategy, placed, limits).entries())
       for (const peer of wave) waves.set(peer, index)
-    const { future, introduceOverMs = introduceOverMsDefault, stableMs } = upgrade
     const hasBegun = members.some(each => each.state !== 'waiting')
     const readyMs = hasBegun || future === undefined ? nowMs : Date.parse(descriptor.createdAt) + introduceOverMs
     const inWaves = Object.values(Object.groupBy(members, each => waves.get(each.peer) ?? 0)) as Participant[][]
-    endMs = Math.max(endMs, endOf(inWaves, version, stableMs, Math.max(nowMs, readyMs)))
+    const { beforeLast = 0 } = limits.length > 0 && members.some(each => each.state === 'waiting') ? schedule : {}
+    const extraMs = beforeLast === 'approval' ? Infinity : beforeLast
+    endMs = Math.max(endMs, endOf(inWaves, version, stableMs, Math.max(nowMs, readyMs)) + extraMs)
   }
   return { waves, endMs }
 }

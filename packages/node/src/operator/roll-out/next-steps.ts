@@ -5,6 +5,7 @@ import {
   haltOrForkOf,
   isFailurePhase,
   isPaused,
+  isRollbackRefused,
   lacksApproval,
   stateOf,
   supersederOf,
@@ -28,6 +29,8 @@ export function actionsFor(state: Readonly<PeerState>, version: number, now: Now
 
   if (version === state.running && state.host.keptDown !== undefined)
     offer('Start again', 'resume', 'This peer starts the service again.')
+  else if (version === state.running && isRollbackRefused(state))
+    offer('Try again', 'resume', 'This peer tries the rollback once more.')
   if (version === state.running && progress.phase === 'trial') {
     if (progress.trial?.failure !== undefined)
       offer('Keep', 'approve', 'This peer keeps the version, and turns off the health checks of its trial.', risky)
@@ -49,10 +52,13 @@ export function actionsFor(state: Readonly<PeerState>, version: number, now: Now
       offer('Upgrade anyway', 'approve', 'This peer upgrades, although the version has failed at other peers.', risky)
     else if (!downtimeGate(state, progress).open)
       offer('Approve', 'approve', 'This peer upgrades, although that takes longer than callers can wait.', risky)
-    else if (upgrade !== undefined && lacksApproval(state, progress, upgrade.schedule))
+    else if (
+      progress.wait?.kind === 'approval' ||
+      (upgrade !== undefined && lacksApproval(state, progress, upgrade.schedule))
+    )
       offer('Approve', 'approve', 'This peer upgrades when its other checks pass.')
     else if (!progress.goNow)
-      offer('Upgrade now', 'approve', 'This peer waits neither for its turn nor for a maintenance window.', skip)
+      offer('Upgrade now', 'approve', 'This peer waits neither for the schedule nor for a maintenance window.', skip)
     offer('Hold', 'hold', 'This peer does not upgrade until you resume it, even after the deadline.')
   }
   return actions

@@ -47,7 +47,7 @@ export function rollOutOf(knowledge: Knowledge, version: number): RollOut {
   const members = membersOf(knowledge)
   const rows = rowsOf(knowledge, members, version)
   const { outcome, summary } = outcomeOf(state, rows, version)
-  const { waves, endMs } = forecastOf(state.log, version, rows, now.wallMs)
+  const { waves, endMs } = forecastOf(state, version, rows, now.wallMs)
   const counts = versionStates.map(each => [each, rows.filter(row => row.state === each).length])
   return {
     version,
