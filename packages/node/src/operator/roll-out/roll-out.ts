@@ -165,8 +165,11 @@ function outcomeOf(
   const failed = rows.filter(each => each.state === 'failed').map(each => each.peer)
   const failedAt = failed.length > 2 ? plural(failed.length, 'peer') : failed.map(shortPeer).join(' and ')
   const isOver = rows.every(each => !each.reachable || each.state === 'committed' || each.state === 'failed')
-  const waitsForFailures = ({ announced, reachable }: Member): boolean =>
-    reachable && announced.versions.some(each => each.version === version && each.wait?.kind === 'failures')
+  // The failure and the pause must come from different peers, so that one liar cannot raise the alarm.
+  const waitsForFailures = ({ announced, reachable, state }: Row): boolean =>
+    reachable &&
+    state !== 'failed' &&
+    announced.versions.some(each => each.version === version && each.wait?.kind === 'failures')
   if (failed.length > 0 && rows.some(waitsForFailures))
     return { outcome: 'paused', summary: `${name} has failed at ${failedAt}, so its roll-out is paused.` }
   const failures = failed.length === 0 ? '' : `, and has failed at ${failedAt}`
