@@ -261,7 +261,9 @@ function withAnnouncedSteps(
 
 /** Counts the peers at each version after each step. Of steps that lie close together, only the last gets a count. */
 function sharesOf(peers: ReadonlyArray<readonly Step[]>): RollOutHistory['shares'] {
+  // A peer that joins with the version, perhaps months later, is no part of the roll-out.
   const changes = peers
+    .filter(steps => steps.length > 1 || steps[0]?.[1] !== 'committed')
     .flatMap(steps => steps.map(([atMs, , to], i) => ({ atMs, from: steps[i - 1]?.[2], to })))
     .sort((a, b) => a.atMs - b.atMs)
   const firstMs = changes[0]?.atMs ?? 0
