@@ -16,7 +16,7 @@ const limitSections = {
   Callers: ['defaultCallerLimits'],
   'One channel of a caller': ['defaultChannelLimits'],
   HTTP: ['defaultHttpLimits'],
-  Documents: ['documentBytesMax', 'descriptorBytesMax', 'announcementBytesMax', 'certificateLifeMaxMs'],
+  Documents: ['documentBytesMax', 'descriptorBytesMax', 'announcementBytesMax', 'invitationLifeMaxMs'],
   Bundles: ['bundleBytesMax', 'bundleFilesMax', 'manifestBytesMax', 'bundleLimits'],
   'Known peers': ['admittedMax', 'strangersMax'],
   Connections: ['connectionLimits', 'pingLimits'],

@@ -1,4 +1,4 @@
-// The clock of one machine is 400 days ahead, so this machine signs documents that are valid for too long. The other peers must refuse
+// The clock of one machine is 300 days ahead, so this machine signs documents that are valid for too long. The other peers must refuse
 // them.
 
 import { join } from 'node:path'
@@ -27,14 +27,14 @@ test(
     await right.start()
     const clock = await createFakedClock(join(network.directory, 'clock'))
     // Check this while the peer is alone. Two peers cannot know which of their clocks is wrong.
-    await clock.setDays(400)
-    expect((await refresh(right, clock)).err).toContain('is 400 d ahead of that of the peer')
+    await clock.setDays(300)
+    expect((await refresh(right, clock)).err).toContain('is 300 d ahead of that of the peer')
     await clock.setDays(0)
     await wrong.start({ env: clock.env })
     await wrong.until('has met its neighbour', ({ joined, peers }) => joined && peers.length === 1)
-    await clock.setDays(400)
+    await clock.setDays(300)
     await wrong.until('says that its clock is wrong', ({ problems }) =>
-      problems.some(each => each.includes('is 400 d ahead of its only neighbour'))
+      problems.some(each => each.includes('is 300 d ahead of its only neighbour'))
     )
 
     expect(await refresh(wrong, clock)).toMatchObject({
@@ -42,7 +42,7 @@ test(
       err: expect.stringContaining('--trust-clock') as unknown
     })
     expect(await refresh(wrong, clock, '--trust-clock')).toMatchObject({ code: 0, err: '' })
-    expect(await freshForDays(wrong)).toBeGreaterThan(400)
+    expect(await freshForDays(wrong)).toBeGreaterThan(300)
     const { documents } = await wrong.control.trustDocuments()
     const verdicts = await right.control.submit({ documents })
     expect(verdicts.filter(({ code }) => code !== 'Known').map(({ code }) => code)).toEqual([

@@ -27,7 +27,7 @@ const window = (from: string, to: string) => ({
 })
 
 /** Starts peers and publishes version 2 with a six-hour deadline. On return, all peers know version 2, but none is ready to upgrade. */
-function network(peers: number, strategy: Strategy, over: Partial<ClassUpgrade> = {}): Simulation {
+function network(peers: number, strategy: Strategy, over: Partial<ClassUpgrade> = {}, lateMs = 0): Simulation {
   const simulation = new Simulation({
     ...{ peers, seed: 1 },
     // Use a long timeout, because simulated peers send no periodic announcements and would otherwise look unreachable.
@@ -41,6 +41,7 @@ function network(peers: number, strategy: Strategy, over: Partial<ClassUpgrade> 
   for (const peer of simulation.peers) peer.boot()
   simulation.publish(first!.descriptor)
   simulation.run(() => simulation.peers.every(peer => peer.isSettledAt(1) && peer.state.roster.size === peers - 1))
+  if (lateMs > 0) wait(simulation, lateMs)
   for (const peer of simulation.peers) peer.learn(second!.descriptor, 0)
   simulation.run(() => simulation.peers.every(peer => peer.state.log.length === 2))
   return simulation
@@ -70,6 +71,17 @@ function mostAtOnce(
 function delay(peer: SimulatedPeer): void {
   hear(peer, { ...claim(peer, 'late', 2, 'fetching'), served: [1, 1] }, certificate)
 }
+
+it('a release that is published after its deadline keeps its schedule, and its time until the retirement', () => {
+  const retirement = { quietMs: 24 * hour, notAfter: '2026-01-01T03:00:00.000Z' }
+  const simulation = network(3, rolling, { retirement }, 7 * hour)
+  expect(mostAtOnce(simulation, 'trial')).toBe(1)
+  const lowest = () => simulation.peers.map(peer => peer.state.lowest)
+  wait(simulation, 2 * hour)
+  expect(lowest()).toEqual([1, 1, 1])
+  wait(simulation, 2 * hour)
+  expect(lowest()).toEqual([2, 2, 2])
+})
 
 it('rolling waits for a peer that holds a failed trial, even if the failure is local', () => {
   const simulation = network(3, rolling)

@@ -30,15 +30,12 @@ test('a network admits its first peer and those with an invitation; other peers 
   expect(await set.contains(1)).toBe(true)
 
   // One command renews all certificates that came from an invitation or expire soon.
-  const renewed = await instar(first, 'member', 'admit', '--all', '--yes')
+  const renewed = await instar(first, 'member', 'admit', '--all', '--expires', 'never', '--yes')
   expect(renewed.map(each => each['peer']).sort()).toEqual([guest.id, stranger.id].sort())
-  const inDays = (days: number) => Date.now() + days * 86_400_000
   await first.until('both are admitted by name for longer', ({ peers }) =>
     peers.every(
       ({ certificate }) =>
-        certificate !== undefined &&
-        certificate.invitation === undefined &&
-        Date.parse(certificate.expires) > inDays(80)
+        certificate !== undefined && certificate.invitation === undefined && certificate.expires === undefined
     )
   )
   expect(await instar(first, 'member', 'admit', '--all', '--yes')).toEqual([{ admitted: 0 }])

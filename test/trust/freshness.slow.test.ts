@@ -25,9 +25,8 @@ const increment = async (peer: LocalPeer) =>
 
 test('expired trust is reported and delays upgrades, but stops no running service, until a peer with online keys renews it', async () => {
   await expireTrust(plain, onlineKeys)
-  for (const peer of [plain, signer])
-    await peer.until('says that its metadata are stale', ({ trust, problems }) => !trust.fresh && problems.length > 0)
-  expect((await plain.status()).problems.join()).toMatch(/trust metadata are stale/)
+  for (const peer of [plain, signer]) await peer.until('says that its metadata are stale', ({ trust }) => !trust.fresh)
+  expect((await plain.status()).problems).toEqual([])
 
   // Publish an upgrade without the keys for snapshots and timestamps, as most authors do.
   const folder = await network.buildUpgrade(plain, {
@@ -52,6 +51,7 @@ test('expired trust is reported and delays upgrades, but stops no running servic
   )
   const why = await plain.control.why()
   expect(why.versions.find(({ version }) => version === 2)?.summary).toMatch(/trust metadata are stale/)
+  expect((await plain.status()).problems.join()).toContain('instar network renew')
   expect(await increment(plain)).toBeGreaterThan(before)
   expect((await plain.status()).running.version).toBe(1)
 

@@ -64,12 +64,12 @@ function showPeers(others: readonly Partial<NeighbourStatus>[], excluded: { peer
   const { admission } = peer.status()
   Object.assign(peer.changes, {
     class: 'counter',
-    admission: { ...admission, excluded, certificate: certificate(80) },
+    admission: { ...admission, excluded, certificate: certificate(800) },
     peers: others.map(each => ({ ...example, class: 'counter', ...each }))
   })
 }
 
-const certificate = (days: number, more: { invitation?: string; groups?: string[] } = {}) => ({
+const certificate = (days: number, more: { invitation?: string; groups?: string[]; memberMs?: number } = {}) => ({
   serial: '0'.repeat(32),
   class: 'counter',
   groups: [],
@@ -166,7 +166,7 @@ describe('instar member admit', () => {
   it.each([
     ['a class that the network does not have', ['member', 'admit', someone, '--class', 'count'], 'has no class count'],
     ['an unknown peer', ['member', 'admit', 'nobody'], 'matches no known peer'],
-    ['more than 90 days', ['member', 'admit', someone, '--expires', '91d'], 'from one second to 90 days'],
+    ['a life of no time', ['member', 'admit', someone, '--expires', '0s'], 'from one second to 100 years'],
     ['an empty list of peers', ['member', 'admit'], 'Name the peers to admit, or give --all']
   ])('refuses %s', async (_what, words, sentence) => {
     const { code, printed } = await run(...words)
@@ -175,24 +175,24 @@ describe('instar member admit', () => {
 })
 
 describe('instar member admit --all', () => {
-  it('renews certificates that expire soon or came from an invitation, except those of revoked and silent peers', async () => {
+  it('renews certificates that expire soon or came from an invitation, even of silent and lapsed peers, for as long as before', async () => {
     const peers = ['soon', 'invited', 'after', 'quiet', 'revoked'].map(name => `12D3KooW${name.padEnd(44, 'x')}`)
     const [soon, invited, later, silent, revoked] = peers as [string, string, string, string, string]
     showPeers([
-      { peer: soon, certificate: certificate(20, { groups: ['north'] }) },
-      { peer: invited, certificate: certificate(80, { invitation: '1'.repeat(32) }) },
-      { peer: later, certificate: certificate(40) },
-      { peer: silent, certificate: certificate(20), lastHeardMs: 31 * day },
-      { peer: revoked, certificate: certificate(20), admitted: false, notAdmitted: 'it was revoked' }
+      { peer: soon, certificate: certificate(20, { groups: ['north'], memberMs: 90 * day }) },
+      { peer: invited, certificate: certificate(800, { invitation: '1'.repeat(32) }) },
+      { peer: later, certificate: certificate(401) },
+      { peer: silent, certificate: certificate(-5), admitted: false, lastHeardMs: 31 * day },
+      { peer: revoked, certificate: undefined, admitted: false, notAdmitted: 'it was revoked' }
     ])
     const shown = await instarHere(folder, ['member', 'admit', '--all', '--data', 'one', '--keys', 'keys'], 'n')
     expect([shown.code, shown.questions, peer.certificates]).toEqual([4, ['Sign this? [y/N] '], []])
     expect(shown.out).toMatch(new RegExp(`${soon} +counter +north`))
-    expect(shown.out).toContain('silent for 30 days: …xxxxxxxx')
     expect(await run('member', 'admit', '--all', '--yes')).toMatchObject({ code: 0 })
     expect(submitted()).toMatchObject([
-      { peer: invited, groups: [] },
-      { peer: soon, groups: ['north'] }
+      { peer: invited, groups: [], expiresMs: Infinity },
+      { peer: silent },
+      { peer: soon, groups: ['north'], memberMs: 90 * day }
     ])
     for (const { invitation, expiresMs } of submitted()) {
       expect(invitation).toBeUndefined()
@@ -201,7 +201,7 @@ describe('instar member admit --all', () => {
   })
 
   it('signs nothing if no certificate needs renewal', async () => {
-    showPeers([{ peer: someone, certificate: certificate(80) }])
+    showPeers([{ peer: someone, certificate: certificate(800) }])
     expect(await run('member', 'admit', '--all')).toMatchObject({ code: 0, last: { admitted: 0 } })
   })
 })

@@ -6,7 +6,7 @@ import { emptyTrust, parseCertificate, trust, trustedUpgrades } from '@instar/si
 import { pino } from 'pino'
 import { someOverview, someRollOut } from '../../node/test/operator/control/fake-peer-control.js'
 
-const self = '12D3KooWGzAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAself'
+const self = '12D3KooWGzAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAhere'
 const other = '12D3KooWGzBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBother'
 
 export interface FakePeer extends PeerControl {
@@ -101,7 +101,7 @@ export async function startFakePeer(
           class: name,
           groups: [...groups],
           notBefore: time(notBeforeMs),
-          expires: time(expiresMs)
+          expires: expiresMs === Infinity ? undefined : time(expiresMs)
         },
         outcome: 'waits'
       }
@@ -343,6 +343,7 @@ function someStatus(network: string): PeerStatus {
       stateBytes: 12_345,
       outbox: { waiting: 2, delivered: 7, refused: 0, givenUp: 1 }
     },
+    expiries: [],
     peerCounts: { known: 1, admitted: 1, silent: 0, failing: 0, connected: 1 },
     peers: [
       {

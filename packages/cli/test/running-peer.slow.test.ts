@@ -231,7 +231,7 @@ describe('a wrong command line is explained in one sentence:', () => {
       ['upgrade', 'build', 'x.ts', '--title', 't', '--schedule', 'rolling'],
       /The form is rolling:<peers at the same time>/
     ],
-    [['upgrade', 'build', 'x.ts', '--title', 't', '--deadline', 'soon'], /A time has the form 2026/],
+    [['upgrade', 'build', 'x.ts', '--title', 't', '--deadline', 'soon'], /A duration has the form/],
     [['keys', 'list', '--keys', './none'], /none/],
     [['join', 'nonsense', '--class', 'int-set'], /ticket/i]
   ])('instar %j', async (args, sentence) => {

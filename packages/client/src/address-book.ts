@@ -5,6 +5,9 @@ const addressesPerPeerMax = 8
 export class AddressBook {
   readonly #book = new Map<string, string[]>()
   readonly #members = new Set<string>()
+  /** The peers that each member has last named as revoked. */
+  readonly #reports = new Map<string, readonly string[]>()
+  #revoked = new Set<string>()
 
   /** Adds a multiaddr and returns its peer id, or undefined if the multiaddr does not end in `/p2p/<peer id>`. */
   learn(address: string): string | undefined {
@@ -26,8 +29,25 @@ export class AddressBook {
     if (this.#book.has(peer)) this.#members.add(peer)
   }
 
+  /**
+   * Records which peers a member names as revoked. A client cannot verify that, and a revoked peer may accuse the others in return. So a
+   * peer counts as revoked only if most of the other connected members name it.
+   */
+  report(from: string, revoked: readonly string[], isConnected: (peer: string) => boolean): void {
+    if (!this.#members.has(from)) return
+    this.#reports.set(from, revoked)
+    const reports = [...this.#reports].filter(([peer]) => peer === from || isConnected(peer))
+    const accused = new Set([...this.#revoked, ...reports.flatMap(([, named]) => named)])
+    const isRevoked = (peer: string): boolean => {
+      const others = reports.filter(([reporter]) => reporter !== peer)
+      if (others.length === 0) return this.#revoked.has(peer)
+      return others.filter(([, named]) => named.includes(peer)).length > others.length / 2
+    }
+    this.#revoked = new Set([...accused].filter(isRevoked))
+  }
+
   isMember(peer: string): boolean {
-    return this.#members.has(peer)
+    return this.#members.has(peer) && !this.#revoked.has(peer)
   }
 
   of(peer: string): readonly string[] {

@@ -61,7 +61,7 @@ export interface KnownPeer {
   readonly peer: string
   readonly addresses: readonly string[]
   readonly connected: boolean
-  /** Whether the ticket or a member has named the peer as a member. */
+  /** Whether the ticket or a member has named the peer as a member, and the other members do not report it as revoked. */
   readonly isMember: boolean
   /** The peer's latest handshake message, if the client is connected to the peer. */
   readonly hello?: Hello
@@ -232,7 +232,8 @@ export class Client {
   }
 
   /** Anyone can connect to a peer and claim to serve a class. So the client believes only members about other peers. */
-  #learn(from: string, { addresses = [], strangers = [] }: Hello): void {
+  #learn(from: string, { addresses = [], strangers = [], revoked = [] }: Hello): void {
+    this.#book.report(from, revoked, peer => this.#pool.peek(peer) !== undefined)
     if (!this.#book.isMember(from)) return
     for (const address of addresses) {
       const peer = this.#book.learn(address)

@@ -44,7 +44,7 @@ export interface Timing {
    * display.
    */
   readonly lostAfterMs: number
-  /** A peer that is silent for longer than this is forgotten, once it has no valid certificate. */
+  /** A peer that is silent for longer than this is forgotten, if it is a stranger, revoked or declared gone. */
   readonly departedAfterMs: number
   /** An upgrade waits until the other peers serve the new version, but ignores peers that have been silent for longer than this (§1). */
   readonly introduceGraceMs: number

@@ -8,3 +8,8 @@ export function defined<T extends object>(fields: T): { [Name in keyof T]?: Excl
   for (const name in fields) if (fields[name] !== undefined) kept[name] = fields[name]
   return kept as ReturnType<typeof defined<T>>
 }
+
+/** Returns undefined in place of `Infinity`, which JSON cannot hold. */
+export function finite(value: number): number | undefined {
+  return value === Infinity ? undefined : value
+}

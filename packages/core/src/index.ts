@@ -1,5 +1,5 @@
 export { closing } from './closing.js'
-export { defined } from './defined.js'
+export { defined, finite } from './defined.js'
 export { InFlightMap } from './in-flight-map.js'
 export { setNewest } from './set-newest.js'
 export { unlessAborted } from './unless-aborted.js'
@@ -53,12 +53,20 @@ export {
   type CallErrorCode,
   type CallErrorDetail
 } from './call/call-error.js'
-export { scopeWords, tokenNamePattern, tokenPrefix, tokenSchema, tokenSecretPattern, type Token } from './call/token.js'
+export {
+  scopeWords,
+  tokenLifeMs,
+  tokenNamePattern,
+  tokenPrefix,
+  tokenSchema,
+  tokenSecretPattern,
+  type Token
+} from './call/token.js'
 export { extendTrail } from './call/call-trail.js'
 export { isTimerCaller, originalCaller, toTimerCaller } from './call/timer-caller.js'
 export { crc32c } from './codec/crc32c.js'
 export { fromHex, sha256Hex, toHex } from './codec/hash.js'
-export { toIsoTime } from './codec/iso-time.js'
+export { toIsoEnd, toIsoTime } from './codec/iso-time.js'
 export {
   isSameJson,
   maybeParseJson,

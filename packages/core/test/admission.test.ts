@@ -118,15 +118,6 @@ describe('a peer that is not admitted (R21)', () => {
     expect(peer.state.roster.size).toBeLessThanOrEqual(strangersMax + 1)
     expect(counted(peer)).toBe(1)
   })
-
-  it('cannot fill the roster with certificates from an expired invitation', () => {
-    const [simulation, peer] = heldPeer()
-    const expired = certificate(peer, { untilMs: simulation.wallMs() })
-    for (let i = 0; i < 10_100; i++) hear(peer, troubled(peer, `flood${i}z`, { versions: [] }), expired)
-    hear(peer, troubled(peer, 'admitted'), certificate(peer))
-    expect(peer.state.roster.size).toBe(10_001)
-    expect(counted(peer)).toBe(1)
-  })
 })
 
 describe('an admission (R21)', () => {

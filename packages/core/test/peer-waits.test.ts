@@ -121,7 +121,7 @@ describe('the announced effect of a deadline', () => {
 
   it('is none if the schedule is manual, until the operator approves the version', () => {
     const peer = waiting()
-    expect(at(peer)).toMatchObject({ atMs: Date.parse(deadline), needsApproval: true })
+    expect(at(peer)).toMatchObject({ atMs: peer.state.versions.get(2)!.readyMs! + 86_400_000, needsApproval: true })
     expect(at(peer)?.then).toMatch(/nothing changes.*`instar peer approve 2`/)
     peer.input({ fact: 'policy', set: { approve: true, windows: [] }, unset: [] })
     expect(at(peer)).toMatchObject({ needsApproval: false, then: expect.stringMatching(/upgrades without/) as string })

@@ -79,7 +79,13 @@ describe('a restriction by the operator', () => {
       expect(overdueVersions(peer.state, peer.now)).toEqual(
         deadline === undefined
           ? []
-          : [{ version: 2, sinceMs: Date.parse(passed), reason: expect.stringMatching(reason) as string }]
+          : [
+              {
+                version: 2,
+                sinceMs: expect.closeTo(Date.parse(passed), -4) as number,
+                reason: expect.stringMatching(reason) as string
+              }
+            ]
       )
     }
   })

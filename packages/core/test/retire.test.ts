@@ -127,6 +127,10 @@ describe('a version that is called regularly', () => {
     expect(peer.served()).toEqual([1, 2])
     expect(servedOldVersions(peer.state, peer.now)[0]?.notAfterMs).toBeUndefined()
     publish(simulation, log.slice(2))
+    for (let hours = 0; hours < 2 * 24; hours++) {
+      peer.input({ fact: 'used', version: 1 })
+      pass(simulation, hour)
+    }
     simulation.run(() => peer.isSettledAt(3))
   })
 })

@@ -137,6 +137,7 @@ export async function startPeer(init: TestPeerInit): Promise<TestPeer> {
   })
   const admissions = new Map<string, Admission>()
   const admission = new AdmissionService({
+    identity: directory.identity,
     peer: overlay.peerId,
     network,
     trust,

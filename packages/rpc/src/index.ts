@@ -10,7 +10,15 @@ export { Connector, DialFailure, dialTimeoutMs, failureWords, type AddressFailur
 export { relayedPerConnectionMax, relayProtocols } from './connection/limits.js'
 export { closeIfSilent, roundTrip } from './connection/ping.js'
 export { forgetGossip, gateGossipOffers, gossipScoreOf, limitWindow } from './connection/private-fields.js'
-export { greet, type Greeted, encodeHello, helloAddressesMax, helloVersionsMax, type Hello } from './hello/hello.js'
+export {
+  greet,
+  type Greeted,
+  encodeHello,
+  helloAddressesMax,
+  helloRevokedMax,
+  helloVersionsMax,
+  type Hello
+} from './hello/hello.js'
 export { ChannelPool } from './caller/channel-pool.js'
 export type { RequestId } from './caller/session.js'
 export type { FrameTransport, TransportEvents } from './transport/frame-transport.js'

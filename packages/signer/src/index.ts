@@ -1,16 +1,25 @@
 export { openAdmissionLedger, type AdmissionLedger } from './admission/admission-ledger.js'
 export { createAuthorPass, isAuthorPass } from './admission/author-pass.js'
-export { isRevoked, judgeCertificate, verifyCertificate, type Certificate } from './admission/certificate.js'
+export {
+  compareCertificates,
+  isPeerRevoked,
+  isRevoked,
+  judgeCertificate,
+  verifyCertificate,
+  withoutRevokedWitness,
+  type Certificate
+} from './admission/certificate.js'
 export { createInvitation, parseInvitation, type BearerInvitation, type Invitation } from './admission/invitation.js'
 export {
   acceptInvitation,
   addSignature,
+  confirmCertificate,
   issueCertificate,
   parseCertificate,
   signatureCount,
   type CertificateInit
 } from './admission/issue.js'
-export { certificateLifeMaxMs } from './admission/terms.js'
+export { invitationLifeMaxMs } from './admission/terms.js'
 export { describeProposal } from './authoring/describe.js'
 export { strategyWords } from './authoring/descriptions/strategy.js'
 export { finishProposals, type FinishedProposals } from './authoring/finish.js'

@@ -89,7 +89,6 @@ describe('a certificate', () => {
     ['of another network', { network: 'a'.repeat(64) }, 'reject WrongNetwork'],
     ['of another type', { _type: 'invitation' }, 'reject NotACertificate'],
     ['of another format', { format: 2 }, 'reject NotACertificate'],
-    ['for longer than 90 days', { expires: '2031-01-01T00:00:00Z' }, 'reject NotACertificate'],
     ['that ends before it begins', { expires: '2029-01-01T00:00:00Z' }, 'reject NotACertificate'],
     ['with a malformed time', { expires: '2030-01-20' }, 'reject NotACertificate'],
     ['with an invalid serial', { serial: 'x' }, 'reject NotACertificate'],
@@ -114,7 +113,7 @@ describe('a certificate', () => {
 
   it.each([
     ['a life of 0 ms', { lifeMs: 0 }],
-    ['a life of 91 days', { lifeMs: 91 * dayMs }],
+    ['a life of 200 years', { lifeMs: 200 * 365 * dayMs }],
     ['an invalid class name', { class: '../x' }],
     ['an invalid peer id', { peer: 'nobody' }]
   ])('is not signed for %s', async (_what, over) => {

@@ -224,7 +224,7 @@ it('shows signers what they approve, and text from authors cannot forge lines in
     '  state: kept unchanged; an acknowledged call survives a killed process',
     '  rollback: NONE: a peer that has upgraded stays on the new version',
     '  trial: committed after 1 s without a crash; if its error rate rises by 5 points (over at least 20 calls and 5 errors), or it crashes twice, it keeps running and needs a person',
-    '  schedule: as soon as the safety checks pass; at the latest 2030-02-01T00:00:00Z, spread over 10 min',
+    '  schedule: as soon as the safety checks pass; at the latest 31 d after a peer is ready, spread over 10 min',
     '  the previous version is retired after 1 d without calls',
     'notes: why not',
     'targets revision 1 → 2, expires 2032-01-01T00:00:00Z, the current one 2032-01-01T00:00:00Z',

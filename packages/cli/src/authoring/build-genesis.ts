@@ -59,8 +59,7 @@ export function buildGenesis(init: GenesisInit): Genesis {
     hasPrograms: classes.some(each => each.builtProgram !== undefined),
     hints,
     async write(dataDirectory, keysDirectory, protection) {
-      const { certificateLifeMaxMs, createKeystore, createNetwork, openAdmissionLedger } =
-        await import('@instar/signer')
+      const { createKeystore, createNetwork, openAdmissionLedger } = await import('@instar/signer')
       const descriptor = (network: string): Descriptor => ({
         format: 1,
         network,
@@ -89,7 +88,7 @@ export function buildGenesis(init: GenesisInit): Genesis {
       }
       const certificates = new Map<string, Uint8Array>()
       for (const { className } of classes) {
-        const terms = { network, peer, class: className, nowMs, lifeMs: certificateLifeMaxMs }
+        const terms = { network, peer, class: className, nowMs, lifeMs: Infinity }
         certificates.set(className, (await signCertificate(terms, keys)).bytes)
       }
       await writeGenesisSeed(dataDirectory, {

@@ -1,6 +1,7 @@
 import type { BuiltBundle, ProgramFiles } from '@instar/bundler'
 import {
   defined,
+  toIsoEnd,
   appendVersion,
   classesAt,
   InstarError,
@@ -210,7 +211,7 @@ function classUpgradeOf(
     ...rollbackModeOf(change, init.back),
     schedule: {
       strategy: init.schedule.strategy,
-      deadline: init.deadline,
+      deadline: new Date(init.nowMs + init.deadline).toISOString(),
       deadlineSpreadMs: init.deadlineSpread,
       ...defined({ beforeLast: init.beforeLast })
     },
@@ -220,6 +221,9 @@ function classUpgradeOf(
     // The next roll-out stage starts when this stage's trials end. So each trial must last at least the schedule's soak time.
     stableMs: Math.max(init.stable, soakMsOf(init.schedule.strategy)),
     ...defined({ health: change.health }),
-    retirement: { quietMs: init.retireAfter, ...defined({ notAfter: init.retireBy }) }
+    retirement: {
+      quietMs: init.retireAfter,
+      ...defined({ notAfter: toIsoEnd(init.nowMs + (init.retireBy ?? Infinity)) })
+    }
   }
 }

@@ -163,7 +163,7 @@ function comesFirst(version: number, { versions }: Known): string {
 
 function blockersOfAll({ trust, problems }: PeerStatus): readonly string[] {
   const forks = trust.forks.map(each => `version ${each} is forked, so no peer upgrades to it or to a later version`)
-  return [...forks, ...(trust.fresh ? [] : ['the trust documents are stale, so no upgrade starts']), ...problems]
+  return [...forks, ...problems]
 }
 
 function diskWords(upgrade: ClassUpgrade): string {

@@ -1,14 +1,14 @@
-import { durationWords, InstarError, shortPeer } from '@instar/core'
+import { defined, InstarError } from '@instar/core'
 import { Option } from 'commander'
 import type { Command } from '../command.js'
 import { withPeer } from '../control/connect.js'
 import type { Io } from '../io.js'
 import { addDryRunOption, type WriteOptions } from '../options/global.js'
 import { addKeystoreOptions, type KeystoreOptions } from '../options/keystore.js'
-import { collect } from '../options/values.js'
+import { collect, parseDuration } from '../options/values.js'
 import { resolveForSigning } from '../control/resolve-peer.js'
-import { dueAdmittees, namedAdmittees, type Admittee } from '../signing/admittees.js'
-import { admittanceWords, issueToFiles, issueToPeers } from '../signing/certificates.js'
+import { isRenewed, membersWith, namedAdmittees } from '../signing/admittees.js'
+import { admittanceWords, admitteesTable, issueToFiles, issueToPeers } from '../signing/certificates.js'
 import { askToSign } from '../signing/sign-proposal.js'
 import { admissionKeysOf, assertClassIsKnown } from '../trust/keystore.js'
 import { readTrustAfter, readTrust } from '../trust/read-trust.js'
@@ -17,7 +17,7 @@ interface Options extends WriteOptions, KeystoreOptions {
   readonly all?: true
   readonly class?: string
   readonly group?: readonly string[]
-  readonly expires: number
+  readonly expires?: number
   readonly keys: string
   readonly out?: string
   /** Files with signed key rotations that will be published before the new certificates. */
@@ -25,25 +25,25 @@ interface Options extends WriteOptions, KeystoreOptions {
   readonly yes?: true
 }
 
-const renewWithinMs = 30 * 86_400_000
-
 export function addAdmit(member: Command): void {
   const command = member
     .command('admit')
     .argument('[peers...]', 'peers as instar status shows them, or their ids')
     .summary('admit peers, or renew their certificates')
     .description(
-      'Admits peers, so that they take part in upgrade decisions. The command signs a certificate for each peer, using an admission key. The local peer delivers each certificate as soon as the recipient is connected. Use this command to admit peers that joined without an invitation, and to renew certificates before they expire. A certificate is valid for at most 90 days. With --all, the command renews all certificates that expire within 30 days or came from an invitation, but skips peers that have been silent for 30 days. If several keys must sign, the command writes the certificates to files for the next signer (see instar proposal sign). A rotation of the admission keys invalidates all certificates. Before you publish a rotation, sign new certificates with --all --after <rotation>.'
+      'Admits peers, so that they take part in upgrade decisions. The command signs a certificate for each peer, using an admission key. The local peer delivers each certificate as soon as the recipient is connected. Use this command to admit peers that joined without an invitation, or to change their groups. A peer is a member until it is revoked, unless you give --expires. With --all, the command replaces all certificates that came from an invitation, have expired, or expire within 400 days. If several keys must sign, the command writes the certificates to files for the next signer (see instar proposal sign). A rotation of the admission keys invalidates all certificates. Before you publish a rotation, sign new certificates with --all --after <rotation>.'
     )
     .addOption(
-      new Option('--all', 'renew all certificates that expire within 30 days or came from an invitation').conflicts([
+      new Option('--all', 'replace all certificates that came from an invitation or expire within 400 days').conflicts([
         'class',
         'group'
       ])
     )
     .option('--class <name>', 'the class that the peers may run (default: the class that each peer announces)')
     .option('--group <name>', 'a replica group that the peers may join; may be repeated (default: as before)', collect)
-    .duration('--expires <duration>', 'how long the certificates are valid, at most 90d', '90d')
+    .option('--expires <duration>', 'how long the peers are members, or never (default: as before, or never)', text =>
+      text === 'never' ? Infinity : parseDuration(text)
+    )
     .requiredOption('--keys <dir>', 'the keystore with an admission key')
     .option(
       '-o, --out <path>',
@@ -80,10 +80,22 @@ async function admit(names: readonly string[], options: Options, io: Io): Promis
     trust: await readTrust(client, io.now()),
     trusted: await readTrustAfter(client, after, io)
   }))
-  const admittees = all
-    ? showDue(options, status, io)
+  const chosen = all
+    ? membersWith(
+        status,
+        each => after.length > 0 || each.invitation !== undefined || isRenewed(each.expires, io.now())
+      )
     : namedAdmittees(await resolveForSigning(names, status, io), options, status)
-  if (admittees.length === 0) return
+  if (chosen.length === 0) return io.result({ admitted: 0 }, () => 'No certificate needs renewal: nothing was signed.')
+  if (all) io.line(admitteesTable(chosen, io))
+  const admittees = chosen.map(each => ({ ...each, ...defined({ lifeMs: expires }) }))
+  for (const { peer, certificate } of [{ peer: status.peer, ...status.admission }, ...status.peers]) {
+    const isLonger = expires !== undefined && Date.parse(certificate?.expires ?? '9999') > io.now() + expires
+    if (certificate !== undefined && isLonger && chosen.some(each => each.peer === peer))
+      io.err(
+        `Warning: ${peer} keeps using its certificate, which lasts longer, until you run instar member revoke ${certificate.serial}.`
+      )
+  }
   for (const name of new Set(admittees.map(each => each.class))) assertClassIsKnown(name, trust.upgrades)
   const keys = await admissionKeysOf(options, trusted, io)
   if (keys.signers.length < keys.threshold && out === undefined)
@@ -93,29 +105,11 @@ async function admit(names: readonly string[], options: Options, io: Io): Promis
     )
   if (options.dryRun === true) {
     for (const each of admittees)
-      io.result({ dryRun: true, ...each }, () => `Dry run: would admit ${admittanceWords(each, expires)}.`)
+      io.result({ dryRun: true, ...each }, () => `Dry run: would admit ${admittanceWords(each)}.`)
     return
   }
   if (all) await askToSign(options, io)
-  const issue = { admittees, keys, network: trust.network, lifeMs: expires }
+  const issue = { admittees, keys, network: trust.network }
   if (out === undefined) await issueToPeers(issue, options, io)
   else await issueToFiles(issue, { path: out, isFolder: all || admittees.length > 1 }, io)
-}
-
-function showDue({ after }: Options, status: Parameters<typeof dueAdmittees>[0], io: Io): readonly Admittee[] {
-  const { due, silent } = dueAdmittees(status, after === undefined ? renewWithinMs : Infinity, io.now())
-  if (due.length > 0) {
-    const rows = due.map(each => [io.names.withId(each.peer), each.class, each.groups.join(', '), each.until ?? 'none'])
-    io.line(io.table(['PEER', 'CLASS', 'GROUPS', 'CERTIFICATE ENDS'], rows))
-  }
-  if (silent.length > 0)
-    io.line(
-      `Not renewed, because they have been silent for 30 days: ${silent.map(shortPeer).join(', ')}. To renew them nevertheless, name them.`
-    )
-  if (due.length === 0)
-    io.result(
-      { admitted: 0 },
-      () => `No certificate expires within ${durationWords(renewWithinMs)}: nothing was signed.`
-    )
-  return due
 }

@@ -8,7 +8,9 @@ import type { Io, Output } from '../io.js'
 import { parseVersion, collect, parseCount } from '../options/values.js'
 import { resolveForSigning } from '../control/resolve-peer.js'
 import { type SignAndPublishOptions, addAdmissionOptions, changeAdmission } from '../signing/sign-and-publish.js'
-import { admissionLedgerFile } from '../trust/keystore.js'
+import { membersWith } from '../signing/admittees.js'
+import { renewMembers } from '../signing/renew.js'
+import { admissionLedgerFile, openKeystore } from '../trust/keystore.js'
 
 export function addMemberCommands(member: Command): void {
   for (const add of [addRevoke, addGone, addGroup]) add(member)
@@ -26,7 +28,7 @@ function addRevoke(member: Command): void {
     .argument('[peers...]', 'names or ids of peers, or serial numbers of certificates or invitations')
     .summary('revoke peers, certificates or invitations')
     .description(
-      'Use this if a peer misbehaves or its key was stolen. The revoked peer then has no influence on upgrades, even if it has a valid certificate. It can still connect and make calls. You can also revoke a certificate or an invitation by its serial number. Revoking an invitation revokes all certificates that came from it. Revoking a peer also revokes the invitation that it joined with, unless other peers used the same invitation. If they did, the invitation stays valid, and the command lists those peers. The command signs and publishes the next admission document.'
+      'Use this if a peer misbehaves or its key was stolen. The revoked peer then has no influence on upgrades, even if it has a valid certificate. It can still connect, but other peers refuse its calls. You can also revoke a certificate or an invitation by its serial number. Revoking an invitation revokes all certificates that came from it. Revoking a peer also revokes the invitation that it joined with, unless other peers used the same invitation. If they did, the invitation stays valid, and the command lists those peers. The command signs and publishes the next admission document.'
     )
     .option(
       '--failed <version>',
@@ -69,9 +71,35 @@ function addRevoke(member: Command): void {
       const change = revoked(named, status, io)
       const expired = await expiredSerials(options, status.network, io)
       const forget = (trusted: TrustState) => [...admissionOf(trusted).revoked].filter(each => expired.has(each))
-      await changeAdmission(trusted => ({ ...change, forget: forget(trusted) }), options, io)
+      const signing = await admitWitnessed(named, status, options, io)
+      await changeAdmission(trusted => ({ ...change, forget: forget(trusted) }), signing, io)
     })
   addAdmissionOptions(command, 'revocation.json')
+}
+
+/**
+ * Admits by name the members that a revoked peer has confirmed, because they would lapse with their invitation. Returns the options for
+ * the revocation, which reuse the open keystore.
+ */
+async function admitWitnessed(
+  { peers, serials }: Named,
+  status: PeerStatus,
+  options: RevokeOptions,
+  io: Io
+): Promise<RevokeOptions> {
+  const members = membersWith(
+    status,
+    ({ witness = '', invitation = '', serial }) =>
+      peers.includes(witness) && !serials.includes(invitation) && !serials.includes(serial)
+  ).filter(({ peer }) => !peers.includes(peer))
+  if (members.length === 0) return options
+  io.line(
+    'These members joined through a peer that you revoke, so they need new certificates. Revoke any that you do not know.'
+  )
+  const { keys } = options
+  const signing = keys === undefined ? options : { ...options, keystore: await openKeystore({ ...options, keys }, io) }
+  await renewMembers(members, signing, io)
+  return signing
 }
 
 /** Returns the other admitted peers that report a failure of a version. @throws InstarError BadInput if there are no such peers */
@@ -156,12 +184,12 @@ function undone({ serials, peers }: Named, { revoked: held, excluded }: Admissio
 
 const dayMs = 86_400_000
 
-/** Returns the serial numbers of this keystore's expired certificates and invitations, which the revocation list no longer needs. */
+/** Returns the serial numbers of this keystore's documents whose memberships have all ended. The revocation list no longer needs them. */
 async function expiredSerials({ keys }: RevokeOptions, network: string, io: Io): Promise<ReadonlySet<string>> {
   if (keys === undefined) return new Set()
   const { openAdmissionLedger } = await import('@instar/signer')
   const issued = await openAdmissionLedger(join(resolve(io.cwd, keys), admissionLedgerFile)).issued(network)
-  return new Set(issued.filter(({ expiresMs }) => expiresMs < io.now() - dayMs).map(({ serial }) => serial))
+  return new Set(issued.filter(({ expiresMs = Infinity }) => expiresMs < io.now() - dayMs).map(({ serial }) => serial))
 }
 
 function addGone(member: Command): void {

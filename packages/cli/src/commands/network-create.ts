@@ -32,8 +32,8 @@ import {
   programSettingsOf,
   type ProgramOptions
 } from '../options/program.js'
-import { collect, parseDuration } from '../options/values.js'
-import { createToken, tokenLife } from '../trust/new-token.js'
+import { collect } from '../options/values.js'
+import { createToken } from '../trust/new-token.js'
 
 interface Options extends AdoptOptions, JsonOptions, WriteOptions, NewPassphraseOptions, ProgramOptions {
   readonly class?: readonly string[]
@@ -103,10 +103,7 @@ async function create(run: readonly string[], options: Options, io: Io): Promise
   const directory = dataDirectoryOf(options, io)
   if ((await isThere(directory)) && (await readdir(directory)).length > 0)
     throw new InstarError('BadInput', `${directory} is not empty: name a new folder for the first peer.`)
-  const first =
-    options.token === undefined
-      ? undefined
-      : createToken({ name: options.token, scope: 'write' }, io.now() + parseDuration(tokenLife))
+  const first = options.token === undefined ? undefined : createToken({ name: options.token, scope: 'write' }, io.now())
   // Ask for the passphrase before the slow build, so that the user learns at once if it is missing.
   const protection = options.dryRun === true ? 'unencrypted' : await newProtectionOf(options, io)
   const genesis = buildGenesis({

@@ -1,17 +1,15 @@
 import { defined, sha256Hex, InstarError } from '@instar/core'
-import type { Proposal, ProposeInit, TrustState } from '@instar/signer'
+import type { TrustState } from '@instar/signer'
 import { InvalidArgumentError, Option } from 'commander'
 import type { Command } from '../command.js'
 import { withPeer } from '../control/connect.js'
-import type { Io } from '../io.js'
 import type { PeerOptions } from '../options/global.js'
-import { addKeystoreOptions, keysDefaultHelp, keysDirectoryOf, type KeystoreOptions } from '../options/keystore.js'
-import { addOfferOptions, type OfferOptions } from '../options/proposal.js'
+import { keysDefaultHelp } from '../options/keystore.js'
+import { addOfferOptions, addWaitOption, addYesOption, type OfferOptions } from '../options/proposal.js'
 import { parseVersion } from '../options/values.js'
-import { submitDocuments } from '../signing/publish-proposals.js'
-import { offerProposal, type MakeProposal } from '../signing/sign-and-publish.js'
-import { onlineKeysOf, openKeystore } from '../trust/keystore.js'
-import { readAnyTrust, readTrust } from '../trust/read-trust.js'
+import { proposeRenewal, renewedRoles as roles, renewEverything, type RenewedRole } from '../signing/renew.js'
+import { offerProposal, type MakeProposal, type SignAndPublishOptions } from '../signing/sign-and-publish.js'
+import { readAnyTrust } from '../trust/read-trust.js'
 
 export function addNetworkCommands(network: Command): void {
   for (const add of [addNetworkShow, addNetworkRenew, addNetworkResolve]) add(network)
@@ -22,7 +20,7 @@ function addNetworkShow(network: Command): void {
     .command('show')
     .summary('show the versions and trust documents of the network')
     .description(
-      'Shows the network as a running peer knows it: its id, its versions, the keys of each role, when the trust documents expire, and which peers are admitted.'
+      'Shows the network as a running peer knows it: its id, its versions, the keys of each role, everything that expires, and which peers are admitted.'
     )
     .examples('instar network show --data ./one')
     .run(async (io, options: PeerOptions) => {
@@ -32,6 +30,7 @@ function addNetworkShow(network: Command): void {
       }))
       const { network, trusted, upgrades, lines } = read
       const { excluded, groups } = status.admission
+      const { expiries } = status
       const peers = status.peers.map(({ peer, admitted, notAdmitted, certificate }) => ({
         peer,
         admitted,
@@ -45,7 +44,7 @@ function addNetworkShow(network: Command): void {
         descriptor: sha256Hex(bytes),
         forked
       }))
-      io.result({ network, versions, freshUntilMs: trusted.freshUntilMs, excluded, groups, peers }, () => {
+      io.result({ network, versions, freshUntilMs: trusted.freshUntilMs, expiries, excluded, groups, peers }, () => {
         const rows = versions.map(each => [
           `v${each.version}${each.forked ? io.style('red', ' (forked)') : ''}`,
           each.title,
@@ -60,11 +59,18 @@ function addNetworkShow(network: Command): void {
           each.expires ?? '',
           each.notAdmitted ?? ''
         ])
+        const ends = expiries.map(({ what, expires, isDue, renew }) => [
+          what,
+          isDue ? io.style('yellow', expires) : expires,
+          renew
+        ])
         const more = status.peerCounts.known - peers.length
         return [
           ...lines,
           '',
           table,
+          '',
+          io.table(['WHAT EXPIRES', 'WHEN', 'RENEW WITH'], ends),
           '',
           io.table(['PEER', 'ADMITTED', 'UNTIL', 'REASON'], admissions),
           ...(more > 0 ? [`and ${more} more: instar status --peers`] : [])
@@ -73,11 +79,7 @@ function addNetworkShow(network: Command): void {
     })
 }
 
-const roles = ['root', 'targets', 'halt', 'admission'] as const
-type RenewedRole = (typeof roles)[number]
-
-interface RenewOptions extends OfferOptions, KeystoreOptions {
-  readonly keys?: string
+interface RenewOptions extends SignAndPublishOptions {
   readonly role?: RenewedRole
   readonly to?: number
 }
@@ -85,16 +87,11 @@ interface RenewOptions extends OfferOptions, KeystoreOptions {
 function addNetworkRenew(network: Command): void {
   const command = network
     .command('renew')
-    .summary('renew the timestamp, or propose to renew another trust document')
+    .summary('renew everything that expires')
     .description(
-      'Signs and publishes a new timestamp, which confirms that the trust documents are current. Run the command at least once a week, unless a peer holds online keys (instar peer start --online-keys). If the timestamp expires, the peers continue to run, but start no upgrade.\n\nWith --role, the command writes a proposal that renews another trust document: the content stays the same, and the expiry date is later. Use this command before a document expires, or when a key rotation invalidates a document. To keep the document valid throughout a rotation, prepare the renewal before you publish the rotation. Pass the rotation proposal to --after, then publish the two proposals together.'
+      'Renews the timestamp, and all trust documents, tokens and memberships that expire within 400 days. Run it when instar status asks for it. The command signs what the keystore can sign, and writes a proposal if more signatures are needed. Tokens that have expired, or have a shorter life than the default, need instar service token renew.\n\nWith --role, the command only writes a proposal that renews one trust document. Use this when a key rotation invalidates a document. To keep the document valid throughout a rotation, prepare the renewal before you publish the rotation. Pass the rotation proposal to --after, then publish the two proposals together.'
     )
-    .addOption(
-      new Option(
-        '--keys <dir>',
-        `the keystore with the snapshot key and the timestamp key ${keysDefaultHelp}`
-      ).conflicts('role')
-    )
+    .addOption(new Option('--keys <dir>', `the keystore to sign with ${keysDefaultHelp}`).conflicts('role'))
     .option('--role <role>', `the document to renew: ${roles.join(', ')}`, parseRenewedRole)
     .option(
       '--to <version>',
@@ -108,51 +105,17 @@ function addNetworkRenew(network: Command): void {
     )
     .run(async (io, options: RenewOptions) => {
       const { role, to, after, number } = options
-      if (role !== undefined) return offerProposal(init => renewal(init, role, to), options, io)
-      if ((to ?? after ?? number) === undefined) return renewTimestamp(options, io)
+      if (role !== undefined) return offerProposal(init => proposeRenewal(init, role, to), options, io)
+      if ((to ?? after ?? number) === undefined) return renewEverything(options, io)
       throw new InstarError('BadInput', '--to, --after and --number work only together with --role: add it.')
     })
-  addOfferOptions(addKeystoreOptions(command), 'renewal.json')
-}
-
-async function renewal(init: ProposeInit, role: RenewedRole, upTo: number | undefined): Promise<Proposal> {
-  const { propose } = await import('@instar/signer')
-  if (upTo !== undefined && role !== 'targets')
-    throw new InstarError('BadInput', '--to leaves out versions, so it works only with --role targets.')
-  switch (role) {
-    case 'root':
-      return propose('root', { roles: {}, decisions: [] }, init)
-    case 'targets':
-      return propose('targets', { roles: {}, ...defined({ upTo }) }, init)
-    case 'halt':
-      return propose('halt', { orders: [] }, init)
-    case 'admission':
-      return propose('admission', {}, init)
-  }
+  addOfferOptions(addWaitOption(addYesOption(command), 'until other peers have received the change'), 'renewal.json')
 }
 
 function parseRenewedRole(text: string): RenewedRole {
   const role = roles.find(each => each === text)
   if (role === undefined) throw new InvalidArgumentError(`The role must be one of ${roles.join(', ')}.`)
   return role
-}
-
-async function renewTimestamp(options: RenewOptions, io: Io): Promise<void> {
-  const { freshUntilMs, refreshTimestamp } = await import('@instar/signer')
-  const keystore = await openKeystore({ ...options, keys: keysDirectoryOf(options, io) }, io)
-  await withPeer(options, io, async client => {
-    const { trusted } = await readTrust(client, io.now())
-    const onlineKeys = await onlineKeysOf(keystore, trusted.state)
-    const { documents } = await refreshTimestamp(trusted.state, onlineKeys, io.now())
-    if (options.dryRun === true) {
-      io.result({ dryRun: true }, () => `Would sign ${documents.length} documents.`)
-      return
-    }
-    await submitDocuments(client, { documents }, io)
-    const after = await readTrust(client, io.now())
-    const freshUntil = new Date(freshUntilMs(after.trusted.state)).toISOString()
-    io.result({ freshUntil }, () => `The trust documents are fresh until ${freshUntil}.`)
-  })
 }
 
 function addNetworkResolve(network: Command): void {

@@ -64,7 +64,7 @@ export function addJoin(program: Command): void {
       'a ticket from any peer of the network (see instar ticket), or - to read it from standard input'
     )
     .description(
-      'Starts a new peer that joins the network of the ticket. The peer verifies the trust documents, fetches the code and runs until Ctrl-C. For later starts, use instar peer start. If all other peers have changed their addresses, run instar join with a new ticket on the existing data directory: the peer keeps its state and uses the new addresses. If the ticket contains an invitation, the peer is also admitted, until the invitation expires. A ticket with an invitation is a secret, so you must pass it on standard input.'
+      'Starts a new peer that joins the network of the ticket. The peer verifies the trust documents, fetches the code and runs until Ctrl-C. For later starts, use instar peer start. If all other peers have changed their addresses, run instar join with a new ticket on the existing data directory: the peer keeps its state and uses the new addresses. If the ticket contains an invitation, the peer also becomes a member. A ticket with an invitation is a secret, so you must pass it on standard input.'
     )
     .option('--adopt <dir>', adoptHelp)
     .option('--copy', copyHelp)

@@ -125,6 +125,7 @@ function addProposalPublish(proposal: Command): void {
       }
       await (given.ticket === undefined ? publish(given) : maybeVisit(given, io, publish))
     })
+    .option('--late', 'publish an upgrade even if the time of its schedule at: or bigFlip: has passed')
     .timeout('1m')
   addDryRunOption(
     addKeystoreOptions(

@@ -118,7 +118,7 @@ function neededText(needed: NeededVersion): Lines {
   const lines = [`v${version} is still served here: ${reason}.`]
   for (const { peer, class: name, floor, countsUntil } of peers)
     lines.push(
-      `  peer ${shortPeer(peer)} ${name ?? ''} needs v${floor} and later; if it stays silent, it is ignored from ${countsUntil}`
+      `  peer ${shortPeer(peer)} ${name ?? ''} needs v${floor} and later${countsUntil === undefined ? '' : `; if it stays silent, it is ignored from ${countsUntil}`}`
     )
   if (peersCount > peers.length) lines.push(`  and ${peersCount - peers.length} more peers`)
   for (const { peer, class: name, calls, last } of callers)

@@ -1,10 +1,10 @@
-import { encodeTicket, InstarError, parseTicket, type TicketInvitation } from '@instar/core'
+import { encodeTicket, finite, InstarError, parseTicket, type TicketInvitation } from '@instar/core'
 import type { Command } from '../command.js'
 import { withPeer } from '../control/connect.js'
 import type { ControlClient } from '../control/control-client.js'
 import type { Io } from '../io.js'
 import { addKeystoreOptions, type KeystoreOptions } from '../options/keystore.js'
-import { collect } from '../options/values.js'
+import { collect, parseDuration } from '../options/values.js'
 import { localClass } from '../signing/admittees.js'
 import { admissionKeysOf, assertClassIsKnown } from '../trust/keystore.js'
 import { readTrust } from '../trust/read-trust.js'
@@ -14,33 +14,39 @@ interface Options extends KeystoreOptions {
   readonly class?: string
   readonly group?: readonly string[]
   readonly expires: number
+  readonly memberFor?: number
 }
 
 export function addTicket(program: Command): void {
   const command = program
     .command('ticket')
     .description(
-      'Prints a ticket for instar join. The ticket contains the network id and the addresses of this peer and of up to three others. With --keys, the ticket also contains an invitation that admits new peers. Keep such a ticket secret: its holder can start any number of admitted peers. When the invitation expires or is revoked with instar member revoke <serial>, these peers are no longer admitted. To keep them admitted, run instar member admit --all beforehand. Without --keys, the ticket is not secret. A ticket without an invitation is enough for peers that you admit later with instar member admit. For a client, use instar service token create --ticket.'
+      'Prints a ticket for instar join. The ticket contains the network id and the addresses of this peer and of up to three others. With --keys, the ticket also contains an invitation that admits new peers. Keep such a ticket secret: its holder can start any number of admitted peers. These peers stay members after the ticket has expired. Revoking the invitation with instar member revoke <serial> excludes them all, unless you run instar member admit --all beforehand. Without --keys, the ticket is not secret. A ticket without an invitation is enough for peers that you admit later with instar member admit. For a client, use instar service token create --ticket.'
     )
     .option('--keys <dir>', 'add an invitation, signed with the admission key in this keystore')
     .option('--class <name>', 'the class that invited peers run (default: the class of the local peer)')
     .option('--group <name>', 'a replica group that invited peers may join; may be repeated', collect)
-    .duration('--expires <duration>', 'how long the invitation and its certificates are valid; at most 90d', '30d')
+    .duration('--expires <duration>', 'how long the ticket admits new peers; at most 90d', '30d')
+    .option(
+      '--member-for <duration>',
+      'how long invited peers are members (default: until they are revoked)',
+      parseDuration
+    )
     .examples(
       'instar ticket --data ./one --keys ./keys | instar join - --data ./two',
       'instar ticket --data ./one --keys ./keys --expires 1d'
     )
     .run(async (io, options: Options) => {
       const { keys, group, class: className } = options
-      if (keys === undefined && (group !== undefined || className !== undefined))
-        throw new InstarError('BadInput', '--class and --group need an invitation: add --keys <dir>.')
+      if (keys === undefined && (group ?? className ?? options.memberFor) !== undefined)
+        throw new InstarError('BadInput', '--member-for, --class and --group need an invitation: add --keys <dir>.')
       await withPeer(options, io, async client => {
         const ticket = await client.ticket()
         if (keys === undefined) {
           io.result({ ticket }, () => ticket)
           return
         }
-        const { invitation, serial, expiresMs } = await invite(client, { ...options, keys }, io)
+        const { invitation, serial, expiresMs } = await invite(client, ticket, { ...options, keys }, io)
         const whole = encodeTicket({ ...parseTicket(ticket), invitation })
         const expires = new Date(expiresMs).toISOString()
         io.err(
@@ -58,11 +64,20 @@ interface Invited {
   readonly expiresMs: number
 }
 
-/** Signs an invitation for a ticket. @throws InstarError BadInput, KeyNotAuthorized */
-async function invite(client: ControlClient, options: Options & { readonly keys: string }, io: Io): Promise<Invited> {
+/** Signs an invitation for a ticket. The members that the ticket names are its witnesses. @throws InstarError BadInput, KeyNotAuthorized */
+async function invite(
+  client: ControlClient,
+  ticket: string,
+  options: Options & { readonly keys: string },
+  io: Io
+): Promise<Invited> {
   const { createInvitation } = await import('@instar/signer')
-  const { group = [] } = options
-  const className = options.class ?? localClass(await client.status())
+  const { group = [], memberFor: memberMs = Infinity } = options
+  const status = await client.wholeStatus()
+  const className = options.class ?? localClass(status)
+  const { addresses } = parseTicket(ticket)
+  const named = status.peers.filter(({ peer, admitted }) => admitted && addresses.some(each => each.endsWith(peer)))
+  const witnesses = [status, ...named].map(({ peer }) => peer)
   const { network, trusted, upgrades } = await readTrust(client, io.now())
   assertClassIsKnown(className, upgrades)
   const { signers, threshold, ledger } = await admissionKeysOf(options, trusted.state, io)
@@ -72,7 +87,7 @@ async function invite(client: ControlClient, options: Options & { readonly keys:
       `An invitation needs signatures of ${threshold} admission keys, and this keystore has ${signers.length}: admit peers by name instead (instar member admit --out, instar proposal sign).`
     )
   const terms = { network, class: className, groups: group, nowMs: io.now(), lifeMs: options.expires }
-  const { invitation, bearer } = await createInvitation(terms, signers)
+  const { invitation, bearer } = await createInvitation({ ...terms, witnesses, memberMs }, signers)
   const { serial, expiresMs } = invitation
   await ledger.record({
     network,
@@ -80,7 +95,7 @@ async function invite(client: ControlClient, options: Options & { readonly keys:
     serial,
     class: className,
     groups: [...group],
-    expiresMs,
+    expiresMs: finite(expiresMs + memberMs),
     atMs: io.now()
   })
   const document = Buffer.from(bearer.document).toString('base64')

@@ -1,4 +1,4 @@
-import { defined, encodeTicket, InstarError, parseTicket, scopeWords, toIsoTime, type Token } from '@instar/core'
+import { defined, encodeTicket, InstarError, parseTicket, scopeWords, type Token } from '@instar/core'
 import type { TrustState } from '@instar/signer'
 import { Option } from 'commander'
 import type { Command } from '../command.js'
@@ -6,15 +6,15 @@ import { withPeer } from '../control/connect.js'
 import type { ControlClient } from '../control/control-client.js'
 import type { Io } from '../io.js'
 import type { PeerOptions } from '../options/global.js'
-import { collect } from '../options/values.js'
+import { collect, parseDuration } from '../options/values.js'
 import { createOutput } from '../output/output.js'
 import { addAdmissionOptions, changeAdmission, type SignAndPublishOptions } from '../signing/sign-and-publish.js'
 import { assertClassIsKnown } from '../trust/keystore.js'
-import { assertTokenName, createToken, tokenLife } from '../trust/new-token.js'
+import { assertTokenName, createToken, withLife } from '../trust/new-token.js'
 import { readTrust, readTrustState } from '../trust/read-trust.js'
 
 interface RenewOptions extends SignAndPublishOptions {
-  readonly expires: number
+  readonly expires?: number
 }
 
 interface CreateOptions extends RenewOptions {
@@ -45,7 +45,7 @@ function addTokenCreate(token: Command): void {
     )
     .option('--method <name>', 'allow this method; may be repeated', collect)
     .option('--class <name>', 'allow calls to this class only (default: any class)')
-    .duration('--expires <duration>', 'how long the token is valid', tokenLife)
+    .option('--expires <duration>', 'how long the token is valid (default: two years)', parseDuration)
     .option('--ticket', 'print a ticket that contains the secret, for @instar/client and instar call')
     .examples(
       'instar service token create reader --scope read --keys ./keys',
@@ -61,7 +61,8 @@ async function create(io: Io, name: string, options: CreateOptions): Promise<voi
     throw new InstarError('BadInput', '--scope write allows all methods: leave it out to allow only those of --method.')
   const { token, secret } = createToken(
     { name, ...defined({ scope, methods, class: options.class }) },
-    io.now() + options.expires
+    io.now(),
+    options.expires
   )
   const ticket = await withPeer(options, io, async client => {
     if (options.class !== undefined) assertClassIsKnown(options.class, (await readTrust(client, io.now())).upgrades)
@@ -139,12 +140,15 @@ function addTokenRenew(token: Command): void {
     .description(
       'Gives a token a new expiry, even if it has expired. Its secret stays the same, so its clients need no change.'
     )
-    .duration('--expires <duration>', 'how long the token is valid from now', tokenLife)
+    .option(
+      '--expires <duration>',
+      'how long the token is valid from now (default: as before, at most two years)',
+      parseDuration
+    )
     .examples('instar service token renew reader --keys ./keys')
     .run(async (io, name: string, options: RenewOptions) => {
-      const expires = toIsoTime(io.now() + options.expires)
       await changeAdmission(
-        async trusted => ({ tokens: [{ ...(await findToken(name, trusted)), expires }] }),
+        async trusted => ({ tokens: [withLife(await findToken(name, trusted), io.now(), options.expires)] }),
         options,
         io
       )

@@ -5,7 +5,7 @@ import { addDryRunOption, type PeerOptions, type WriteOptions } from './global.j
 import { keysDefaultHelp } from './keystore.js'
 import { addYesOption, type SigningOptions } from './proposal.js'
 import { parseStrategy, type WrittenStrategy } from './schedule.js'
-import { parseMoment, parseVersion, parseCount, parseDuration } from './values.js'
+import { parseVersion, parseCount, parseDuration } from './values.js'
 
 export interface UpgradeOptions extends PeerOptions, WriteOptions, UpgradeTerms {
   readonly schedule: WrittenStrategy
@@ -24,13 +24,10 @@ export function addUpgradeOptions(command: Command): Command {
         .argParser((text: string) => parseStrategy(text, io.now()))
         .default({ type: 'waves' }, 'waves')
     )
-    .addOption(
-      new Option(
-        '--deadline <time>',
-        'a duration or an ISO time after which peers upgrade regardless of the schedule; it replaces no manual approval, and ends no pause after a failure'
-      )
-        .argParser((text: string) => parseMoment(text, io.now()))
-        .default(parseMoment('7d', io.now()), '7d')
+    .duration(
+      '--deadline <duration>',
+      'a peer that has been ready for this long upgrades regardless of the schedule; this replaces no manual approval, and ends no pause after a failure',
+      '7d'
     )
     .duration(
       '--deadline-spread <duration>',
@@ -64,8 +61,10 @@ export function addUpgradeOptions(command: Command): Command {
       parseNeeds
     )
     .duration('--retire-after <duration>', 'stop serving the old version once it has been unused for this long', '1d')
-    .option('--retire-by <time>', 'stop serving the old version at this time, even if it is in use', (text: string) =>
-      parseMoment(text, io.now())
+    .option(
+      '--retire-by <duration>',
+      'stop serving the old version this long after a peer was ready for the new one, even if it is in use',
+      parseDuration
     )
     .addOption(
       new Option(
@@ -236,11 +235,11 @@ export interface IrreversibleOptions {
 
 export interface UpgradeTerms {
   readonly notes: string
-  readonly deadline: string
+  readonly deadline: number
   readonly deadlineSpread: number
   readonly beforeLast?: number | 'approval'
   readonly retireAfter: number
-  readonly retireBy?: string | undefined
+  readonly retireBy?: number | undefined
   readonly stable: number
   readonly introduceOver: number
   readonly health?: Health | undefined

@@ -55,7 +55,7 @@ function peerLines(status: PeerStatus, output: Output): Lines {
   const { trust, host } = status
   const freshness = trust.fresh
     ? `fresh until ${trust.freshUntil ?? 'further notice'}`
-    : output.style('yellow', 'stale: no upgrade starts')
+    : output.style('yellow', 'stale until the next release or renewal')
   const groups = status.groups.length > 0 ? ` (groups ${status.groups.join(', ')})` : ''
   const labels = Object.entries(status.labels).map(([name, value]) => ` ${name}=${value}`)
   const calls = Object.entries(status.callsPerVersion).map(
@@ -134,7 +134,7 @@ function renewalLine({ renewal }: PeerStatus['trust']): readonly string[] {
 /** Says whether this peer is admitted, and which peers are not (R21). */
 function admissionLines({ admission }: PeerStatus, output: Output): readonly string[] {
   const { admitted, reason, certificate, revoked, excluded, groups } = admission
-  const until = certificate === undefined ? '' : `, its certificate expires at ${certificate.expires}`
+  const until = certificate?.expires === undefined ? '' : `, its certificate expires at ${certificate.expires}`
   const self = admitted
     ? `this peer is admitted${until}`
     : output.style('red', `this peer is NOT admitted: ${reason ?? ''}`)

@@ -1,4 +1,4 @@
-import { defined, defaultTiming, InstarError, shortPeer } from '@instar/core'
+import { defined, InstarError, shortPeer } from '@instar/core'
 import type { CertificateStatus, NeighbourStatus, PeerStatus } from '@instar/node/control'
 
 /** A peer that will get a certificate. The certificate names its class and groups. */
@@ -6,7 +6,9 @@ export interface Admittee {
   readonly peer: string
   readonly class: string
   readonly groups: readonly string[]
-  /** When the peer's current certificate expires (ISO 8601). Absent if the local peer does not know the certificate. */
+  /** How long the new certificate is valid. Absent if it is valid until it is revoked. */
+  readonly lifeMs?: number
+  /** When the peer's current certificate expires (ISO 8601). Absent if it does not expire, or is unknown. */
   readonly until?: string
 }
 
@@ -15,7 +17,7 @@ interface Terms {
   readonly group?: readonly string[]
 }
 
-type Counted = Pick<NeighbourStatus, 'peer' | 'class' | 'groups' | 'lastHeardMs'> & {
+type Counted = Pick<NeighbourStatus, 'peer' | 'class' | 'admitted'> & {
   readonly certificate?: CertificateStatus | undefined
 }
 
@@ -42,41 +44,30 @@ export function namedAdmittees(peers: readonly string[], terms: Terms, status: P
       peer,
       class: terms.class ?? known?.class ?? localClass(status),
       groups: terms.group ?? certificate?.groups ?? [],
-      ...defined({ until: certificate?.expires })
+      ...defined({ until: certificate?.expires, lifeMs: certificate?.memberMs })
     }
   })
 }
 
-/** The peers that need a new certificate, for `instar member admit --all`. */
-export interface Renewals {
-  readonly due: readonly Admittee[]
-  /** Ids of peers that get no new certificate, because they have been silent for 30 days. */
-  readonly silent: readonly string[]
+/** Returns the members, even silent and lapsed ones, whose certificate matches. Each keeps the terms of that certificate. */
+export function membersWith(
+  status: PeerStatus,
+  matches: (certificate: CertificateStatus) => boolean
+): readonly Admittee[] {
+  // A peer shows its own certificate even if that is revoked. The list of expiries contains only certificates that are not.
+  const isMember = status.admission.admitted || status.expiries.some(({ name }) => name === status.peer)
+  const known: readonly Counted[] = [...(isMember ? [selfOf(status)] : []), ...status.peers]
+  return known.flatMap(({ peer, class: name, admitted, certificate }) => {
+    if (certificate === undefined || !matches(certificate)) return []
+    const { groups, expires: until, memberMs: lifeMs } = certificate
+    // The class that a peer announces has been checked only if the peer is admitted.
+    return { peer, class: admitted ? name : certificate.class, groups, ...defined({ until, lifeMs }) }
+  })
 }
 
-/**
- * Returns the admitted peers that need a new certificate. A certificate is replaced if it expires within `withinMs` or came from an
- * invitation.
- */
-export function dueAdmittees(status: PeerStatus, withinMs: number, nowMs: number): Renewals {
-  const counted: readonly Counted[] = [
-    ...(status.admission.admitted ? [selfOf(status)] : []),
-    ...status.peers.filter(({ admitted }) => admitted)
-  ]
-  const due = counted.filter(
-    ({ certificate }) =>
-      certificate?.invitation !== undefined || Date.parse(certificate?.expires ?? '1970') - nowMs <= withinMs
-  )
-  const isSilent = ({ lastHeardMs }: Counted): boolean => lastHeardMs > defaultTiming.departedAfterMs
-  return {
-    due: due
-      .filter(each => !isSilent(each))
-      .map(({ peer, class: name, groups, certificate }) => ({
-        ...{ peer, class: name, groups: certificate?.groups ?? groups },
-        ...defined({ until: certificate?.expires })
-      })),
-    silent: due.filter(isSilent).map(({ peer }) => peer)
-  }
+/** Whether a renewal includes something with this expiry. It looks so far ahead that the next warning is at least a year away. */
+export function isRenewed(expires: string | undefined, nowMs: number): boolean {
+  return expires !== undefined && Date.parse(expires) - nowMs <= 400 * 86_400_000
 }
 
 /**
@@ -92,6 +83,6 @@ export function localClass({ joined, class: name }: PeerStatus): string {
   )
 }
 
-function selfOf({ peer, class: name, groups, admission }: PeerStatus): Counted {
-  return { peer, class: name, groups, lastHeardMs: 0, certificate: admission.certificate }
+function selfOf({ peer, class: name, admission }: PeerStatus): Counted {
+  return { peer, class: name, admitted: admission.admitted, certificate: admission.certificate }
 }

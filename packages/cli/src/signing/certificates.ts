@@ -1,6 +1,6 @@
 import { mkdir, readdir, readFile } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
-import { durationWords, certificateBytesMax, InstarError, messageOf } from '@instar/core'
+import { durationWords, certificateBytesMax, InstarError, messageOf, toIsoEnd } from '@instar/core'
 import type { CertificateAnswer } from '@instar/node/control'
 import type { Certificate, TrustState } from '@instar/signer'
 import { withPeer } from '../control/connect.js'
@@ -16,11 +16,21 @@ export interface Issue {
   readonly admittees: readonly Admittee[]
   readonly keys: AdmissionKeys
   readonly network: string
-  readonly lifeMs: number
 }
 
-export function admittanceWords({ peer, class: name, groups }: Admittee, lifeMs: number): string {
-  return `${peer} as ${name}${groups.length > 0 ? ` in ${groups.join(', ')}` : ''} for ${durationWords(lifeMs)}`
+export function admittanceWords({ peer, class: name, groups, lifeMs = Infinity }: Admittee): string {
+  return `${peer} as ${name}${groups.length > 0 ? ` in ${groups.join(', ')}` : ''} ${lifeMs === Infinity ? 'until it is revoked' : `for ${durationWords(lifeMs)}`}`
+}
+
+/** Formats the peers that are about to get a certificate. */
+export function admitteesTable(admittees: readonly Admittee[], io: Io) {
+  const rows = admittees.map(each => [
+    io.names.withId(each.peer),
+    each.class,
+    each.groups.join(', '),
+    each.until ?? 'never'
+  ])
+  return io.table(['PEER', 'CLASS', 'GROUPS', 'CERTIFICATE ENDS'], rows)
 }
 
 /** Number of certificates delivered concurrently. Sequential delivery would be slow: each unreachable peer costs several seconds. */
@@ -35,8 +45,7 @@ export async function issueToPeers(issue: Issue, options: PeerOptions, io: Io): 
       const { admittee, record } = signed[i] as Signed
       io.result(
         { ...record, outcome },
-        () =>
-          `Admitted ${admittanceWords(admittee, issue.lifeMs)}, certificate ${record.serial}. ${deliveryWords(outcome)}`
+        () => `Admitted ${admittanceWords(admittee)}, certificate ${record.serial}. ${deliveryWords(outcome)}`
       )
     }
   }
@@ -56,7 +65,7 @@ export async function issueToFiles(
     await writeAtomically(resolve(io.cwd, out), bytes)
     io.result({ ...record, out, complete }, () =>
       complete
-        ? `Admitted ${admittanceWords(admittee, issue.lifeMs)}. Deliver the certificate: instar proposal publish ${out}`
+        ? `Admitted ${admittanceWords(admittee)}. Deliver the certificate: instar proposal publish ${out}`
         : `Signed ${out} with ${signers.length} of ${threshold} keys. The next signer runs: instar proposal sign ${out} --keys <dir>`
     )
   }
@@ -65,20 +74,20 @@ export async function issueToFiles(
 interface Signed {
   readonly admittee: Admittee
   readonly bytes: Uint8Array
-  readonly record: Omit<Admittee, 'until'> & { readonly serial: string; readonly expires: string }
+  readonly record: Omit<Admittee, 'until'> & { readonly serial: string; readonly expires: string | undefined }
 }
 
-async function signAll({ admittees, keys, network, lifeMs }: Issue, io: Io): Promise<readonly Signed[]> {
+async function signAll({ admittees, keys, network }: Issue, io: Io): Promise<readonly Signed[]> {
   const signed: Signed[] = []
   for (const admittee of admittees) {
-    const { peer, class: name, groups } = admittee
+    const { peer, class: name, groups, lifeMs = Infinity } = admittee
     const init = { network, peer, class: name, groups, nowMs: io.now(), lifeMs }
     const { bytes, certificate } = await signCertificate(init, keys)
     const { serial, expiresMs } = certificate
     signed.push({
       admittee,
       bytes,
-      record: { peer, serial, class: name, groups, expires: new Date(expiresMs).toISOString() }
+      record: { peer, serial, class: name, groups, expires: toIsoEnd(expiresMs) }
     })
   }
   return signed
@@ -105,7 +114,10 @@ export async function deliverCertificates(path: string, options: PeerOptions & W
     }
     const answer = await withPeer(options, io, async client => client.submitCertificate(bytes))
     const { peer, certificate, outcome } = answer
-    io.result(answer, () => `${file} admits ${peer} until ${certificate.expires}. ${deliveryWords(outcome)}`)
+    io.result(
+      answer,
+      () => `${file} admits ${peer} until ${certificate.expires ?? 'it is revoked'}. ${deliveryWords(outcome)}`
+    )
   }
 }
 
@@ -125,7 +137,7 @@ export async function readCertificates(path: string, network: string, io: Io): P
     const bytes = await readCertificateFile(file, io)
     const certificate = parseCertificate(bytes, network)
     const { peer, class: name, groups, expiresMs } = certificate
-    const words = `${file} admits ${peer} as ${name}${groups.length > 0 ? ` in ${groups.join(', ')}` : ''} until ${new Date(expiresMs).toISOString()}.`
+    const words = `${file} admits ${peer} as ${name}${groups.length > 0 ? ` in ${groups.join(', ')}` : ''} until ${toIsoEnd(expiresMs) ?? 'it is revoked'}.`
     read.push({ file, bytes, certificate, words })
   }
   return read

@@ -2,6 +2,7 @@ import { dirname, join } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
 import {
   bundlesOfUpgrade,
+  partsOf,
   shortPeer,
   sizeWords,
   toClause,
@@ -30,6 +31,8 @@ export interface PublishOptions
   extends WriteOptions, KeystoreOptions, SpreadingOptions, IrreversibleOptions, TicketOptions {
   /** The keystore to sign with. If it lacks the snapshot and timestamp keys, a peer that holds those keys signs the new timestamp. */
   readonly keys?: string
+  /** Publishes an upgrade even if the start of its schedule has passed. */
+  readonly late?: true
 }
 
 /** A proposal that has enough signatures to be published, and its file. */
@@ -54,6 +57,11 @@ export async function publishProposals(
 ): Promise<void> {
   const { numberOf } = await import('@instar/signer')
   const isDry = options.dryRun === true
+  const [missed] = ready.flatMap(({ proposal }) => missedStarts(proposal, io.now()))
+  if (missed !== undefined && options.late !== true)
+    throw new Refused(
+      `Nothing was published: ${missed}. Build the release again with a later time, or run instar proposal publish with --late.`
+    )
   for (const { proposal } of isDry ? [] : ready)
     if (proposal.kind === 'upgrade') await askIfIrreversible(proposal.change.descriptor, options, io, 'publish')
   if (!isDry) await uploadAll(ready, options, io)
@@ -71,6 +79,20 @@ export async function publishProposals(
   }
   if (isDry || options.wait === 0) return
   await follow(ready, finished, options, io)
+}
+
+/** A publication this soon after the start of a schedule still counts as on time. */
+const graceMs = 10 * 60_000
+
+/** Describes the fixed times in a proposal's schedules that have passed since it was built. Unlike a deadline, they cannot move. */
+export function missedStarts(proposal: Proposal, nowMs: number): readonly string[] {
+  if (proposal.kind !== 'upgrade') return []
+  const { classes, createdAt } = proposal.change.descriptor
+  return classes
+    .flatMap(({ schedule }) => partsOf(schedule.strategy))
+    .flatMap(part => ('time' in part ? part.time : []))
+    .filter(time => Date.parse(createdAt) < Date.parse(time) && Date.parse(time) + graceMs < nowMs)
+    .map(time => `the schedule was to begin at ${time}, so peers would begin as soon as it is published`)
 }
 
 /** Lets the local peer fetch the newest documents from its neighbours, and prints a note if some neighbours did not answer. */

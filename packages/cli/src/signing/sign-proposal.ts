@@ -15,7 +15,7 @@ import type { IrreversibleOptions } from '../options/upgrade.js'
 import { openKeystore } from '../trust/keystore.js'
 import { readProposal, writeProposal, readAnyTrust } from '../trust/read-trust.js'
 import { assertNotBlocked } from '../trust/roll-out.js'
-import { readNewestTrust } from './publish-proposals.js'
+import { missedStarts, readNewestTrust } from './publish-proposals.js'
 
 export interface SignProposalOptions extends WriteOptions, SigningOptions, IrreversibleOptions {
   readonly keys: string
@@ -52,6 +52,7 @@ export async function signProposalFile(file: string, options: SignProposalOption
   io.line(words)
   io.line()
   const checks = proposal.kind === 'upgrade' ? await checksOf(proposal.change.descriptor, dirname(path)) : []
+  for (const missed of missedStarts(proposal, io.now())) io.line(io.style('yellow', `Warning: ${missed}.`))
   for (const { text, isWarning } of checks) io.line(isWarning ? io.style('yellow', `Warning: ${text}`) : text)
   if (proposal.kind === 'upgrade')
     io.line([`To compare its code with the source that you reviewed: instar proposal show ${file} <modules...>`, ''])

@@ -1,5 +1,5 @@
 import { resolve, join } from 'node:path'
-import { durationWords, InstarError } from '@instar/core'
+import { durationWords, finite, InstarError } from '@instar/core'
 import type {
   Keystore,
   OnlineKeys,
@@ -146,7 +146,16 @@ export async function recordCertificate(
   ledger: AdmissionLedger,
   atMs: number
 ): Promise<void> {
-  await ledger.record({ network, kind: 'certificate', serial, peer, class: name, groups: [...groups], expiresMs, atMs })
+  await ledger.record({
+    network,
+    kind: 'certificate',
+    serial,
+    peer,
+    class: name,
+    groups: [...groups],
+    expiresMs: finite(expiresMs),
+    atMs
+  })
 }
 
 /** Refuses a class name that the network does not have, which is usually a typing error. @throws InstarError BadInput */

@@ -1,17 +1,24 @@
-import { InstarError, toIsoTime, tokenNamePattern, type Token } from '@instar/core'
+import { InstarError, toIsoTime, tokenLifeMs, tokenNamePattern, type Token } from '@instar/core'
 import { createTokenSecret, tokenKeyOf } from '@instar/node/control'
-
-/** How long a token is valid by default. */
-export const tokenLife = '365d'
 
 /** Creates a secret, and the token that the admission document lists for it. @throws InstarError BadInput */
 export function createToken(
   terms: Omit<Token, 'key' | 'expires'>,
-  expiresMs: number
+  nowMs: number,
+  lifeMs = tokenLifeMs
 ): { token: Token; secret: string } {
   assertTokenName(terms.name)
   const secret = createTokenSecret()
-  return { token: { ...terms, key: tokenKeyOf(secret), expires: toIsoTime(expiresMs) }, secret }
+  return { token: withLife({ ...terms, key: tokenKeyOf(secret) }, nowMs, lifeMs), secret }
+}
+
+/** Makes a token valid for `lifeMs` from now. By default, the token gets the same life as before. */
+export function withLife(
+  { lifeMs: before, ...token }: Omit<Token, 'expires'>,
+  nowMs: number,
+  lifeMs = before ?? tokenLifeMs
+): Token {
+  return { ...token, expires: toIsoTime(nowMs + lifeMs), ...(lifeMs < tokenLifeMs && { lifeMs }) }
 }
 
 /** Keeps an invalid name out of its error message, because the user may have typed the secret in its place. @throws InstarError BadInput */

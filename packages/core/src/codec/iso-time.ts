@@ -2,3 +2,8 @@
 export function toIsoTime(ms: number): string {
   return new Date(ms).toISOString()
 }
+
+/** Like {@link toIsoTime}, but returns undefined for an end that never comes (`Infinity`). */
+export function toIsoEnd(wallMs: number): string | undefined {
+  return wallMs === Infinity ? undefined : toIsoTime(wallMs)
+}

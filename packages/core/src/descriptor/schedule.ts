@@ -82,7 +82,10 @@ export const scheduleSchema = z.strictObject({
   strategy: strategySchema,
   /** The last member of a group waits for an approval, or until the others have been up for this many milliseconds (§3). */
   beforeLast: z.union([z.literal('approval'), durationUpTo(30).min(1)]).optional(),
-  /** After this time, a peer upgrades even if the strategy says to wait. The trust, health and limit checks still apply (§1). */
+  /**
+   * After this time, a peer upgrades even if the strategy says to wait. The trust, health and limit checks still apply (§1). Each peer
+   * adds the time that passed from the descriptor's `createdAt` until the peer was ready.
+   */
   deadline: isoTime,
   /** Peers that have not upgraded by the deadline spread their upgrades over this period (R16). */
   deadlineSpreadMs: durationUpTo(30)

@@ -134,13 +134,18 @@ export function downtimeGate(state: PeerState, { version, rehearsal, approved, g
 
 /**
  * Blocks the upgrade of a peer that is connected to no other member, even after the deadline. Such a peer would miss a halt, and would take
- * all others for silent. The only member of a network does not wait, and the operator can approve the upgrade.
+ * all others for silent. A lapsed member waits too, because the schedules of the others no longer leave it a turn.
+ * The only member of a network does not wait, and the operator can approve the upgrade.
  */
 export function contactGate(state: PeerState, { version, approved, goNow }: VersionProgress, now: Now): GateState {
-  const { neighbours, roster } = state
+  const { neighbours, roster, lapsesAtMs = Infinity } = state
+  const policy = effectivePolicy(state)
+  if (now.wallMs >= lapsesAtMs && roster.size > 0 && !goNow && !policy.goNow) {
+    const reason = `its membership has lapsed, so it has no turn in the schedule; it waits for a new certificate, or for \`instar peer approve ${version} --now\``
+    return closed('schedule', 'R21', reason, [], { kind: 'approval' })
+  }
   const isMember = (entry: RosterEntry | undefined) => entry !== undefined && isAdmitted(state, entry, now)
   if (neighbours === undefined || neighbours.some(peer => isMember(roster.get(peer)))) return open
-  const policy = effectivePolicy(state)
   if (approved || goNow || policy.approve || policy.goNow || ![...roster.values()].some(isMember)) return open
   const reason = `this peer reaches no other member, so it could miss a halt; it waits for a connection, or for \`instar peer approve ${version}\``
   return closed('schedule', '§1', reason, [], { kind: 'approval' })
@@ -165,8 +170,19 @@ export function overdueFromMs(state: PeerState, schedule: Schedule, version: num
   const place = placeOf(state.config.peer, entryOf(state.log, version).chainId)
   // After a pause that has outlasted the deadline, the delays count from the signed resume.
   const resumed = state.resumedHere.get(version)
-  const fromMs = Math.max(Date.parse(schedule.deadline), resumed?.isByOperator === false ? resumed.wallMs : 0)
+  const deadlineMs = postponedMs(state, version, schedule.deadline)
+  const fromMs = Math.max(deadlineMs, resumed?.isByOperator === false ? resumed.wallMs : 0)
   return fromMs + Math.floor(place * schedule.deadlineSpreadMs)
+}
+
+/**
+ * Converts a time limit of a descriptor to this peer's wall clock time. The peer gets as much time as the authors had left when they
+ * built the release, counted from when it is ready to upgrade. So slow signers and a late publication use up none of it.
+ */
+export function postponedMs({ log, versions }: PeerState, version: number, time: string): number {
+  const progress = versions.get(version)
+  const fromMs = progress?.readyMs ?? (progress?.phase === 'committed' ? 0 : (progress?.sinceWallMs ?? 0))
+  return Date.parse(time) + Math.max(0, fromMs - Date.parse(entryOf(log, version).descriptor.createdAt))
 }
 
 /**

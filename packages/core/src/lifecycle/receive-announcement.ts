@@ -4,19 +4,11 @@ import { isSameJson } from '../codec/json.js'
 import type { Fact } from '../state/input.js'
 import { wakeAtWall, type Turn } from '../state/turn.js'
 
-/**
- * When this many peers are known, further peers with an expired certificate are ignored. The holder of an expired invitation can create any
- * number of such certificates, and could otherwise leave no room for admitted peers.
- */
-const knownWithExpiredMax = 10_000
-
 /** Stores the announcement of another peer, if it is newer than the known one. */
 export function receiveAnnouncement({ state, now }: Turn, fact: Extract<Fact, { fact: 'announcement' }>): void {
   const { announcement, admission } = fact
   if (announcement.peer === state.config.peer) return
   const before = state.roster.get(announcement.peer)
-  const isExpired = admission.by === 'certificate' && now.wallMs >= admission.untilMs
-  if (before === undefined && isExpired && state.roster.size >= knownWithExpiredMax) return
   const isNamed = state.config.namedPeers.has(announcement.peer)
   const heardMonoMs = now.monoMs - fact.ageMs
   // A resume cancels the failures that this peer knew before it. So date a failure by its arrival, and not by its reported age.

@@ -174,6 +174,9 @@ function applyFact(turn: Turn, fact: Fact): void {
     case 'groups':
       state.slots.signed = fact.groups
       return
+    case 'membership':
+      state.lapsesAtMs = fact.lapsesAtMs
+      return
     case 'neighbours':
       state.neighbours = fact.peers
       return

@@ -7,6 +7,7 @@ export type Admission =
   | {
       readonly by: 'certificate'
       readonly fromMs: number
+      /** Infinity for a peer that is a member until it is revoked. */
       readonly untilMs: number
       /** The name of the class for which the certificate is valid. It can be a former name, because upgrades can rename a class. */
       readonly class: string
@@ -14,6 +15,10 @@ export type Admission =
       readonly serial: string
       /** The serial number of the invitation with which the peer obtained its certificate. */
       readonly invitation?: string
+      /** The peer that has confirmed the use of the invitation. Without it, the certificate expires with the invitation. */
+      readonly witness?: string
+      /** The length of a limited membership. */
+      readonly memberMs?: number
     }
   /** The peer is not admitted. It can connect and sync, but cannot call, and its announcements have no effect on decisions. */
   | { readonly by: 'nothing'; readonly code: string; readonly reason: string }

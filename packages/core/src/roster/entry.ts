@@ -29,7 +29,7 @@ export function isNewer(a: Announcement, b: Announcement): boolean {
 
 /**
  * Explains why decisions ignore a peer's announcements, or returns undefined if the peer is admitted (R21). A silent peer stays admitted
- * until its certificate expires (§14).
+ * until it is revoked or declared gone, or its certificate expires (§14).
  */
 export function exclusionReason({ log }: Knowledge, entry: RosterEntry, now: Now): string | undefined {
   const { admission, announcement } = entry

@@ -53,6 +53,11 @@ export class Roster {
     return this.#entries.values()
   }
 
+  /** Returns the entries of the peers without a certificate that counts. The most recently heard peer comes first. */
+  strangers(): RosterEntry[] {
+    return this.#strangers.toArray().reverse()
+  }
+
   /** Returns all entries. The peer that has been silent for longest comes last. */
   newestFirst(): RosterEntry[] {
     return this.#bySilence
@@ -102,14 +107,14 @@ export class Roster {
     return changed
   }
 
-  /** Deletes the peers that have been silent for `departedAfterMs`, unless they hold an unexpired certificate. Returns the deleted ids. */
-  forgetDeparted(departedAfterMs: number, { wallMs, monoMs }: Now): string[] {
+  /** Deletes the peers that have been silent for `departedAfterMs`, except members, even lapsed ones. Returns the deleted ids. */
+  forgetDeparted(departedAfterMs: number, { monoMs }: Now): string[] {
     const departed = this.#bySilence
       .range(
         () => false,
         entry => !isReachable(entry, monoMs, departedAfterMs)
       )
-      .filter(({ admission }) => admission.by !== 'certificate' || wallMs >= admission.untilMs)
+      .filter(({ admission }) => admission.by === 'nothing')
       .map(({ announcement }) => announcement.peer)
     for (const peer of departed) this.set(peer, undefined)
     return departed

@@ -78,6 +78,8 @@ export type Fact =
   | { readonly fact: 'synced'; readonly peer: string; readonly isNewcomer?: boolean }
   /** All signed groups of the network. Sent before the start, and whenever they change. */
   | { readonly fact: 'groups'; readonly groups: readonly Group[] }
+  /** This peer's certificate expires at this time. The time is 0 if a rotation of keys has made the certificate invalid. */
+  | { readonly fact: 'membership'; readonly lapsesAtMs: number }
   /** The peers that are connected now. */
   | { readonly fact: 'neighbours'; readonly peers: readonly string[] }
   | { readonly fact: 'operator'; readonly word: OperatorCommand; readonly version?: number }

@@ -55,6 +55,8 @@ export interface PeerState {
   synced: boolean
   /** The peers that are connected now. Absent until the first report. */
   neighbours?: readonly string[]
+  /** The wall clock time from which this peer's own membership has lapsed. Absent until the first report. */
+  lapsesAtMs?: number
   /** The neighbours with which this peer has completed a sync since its start; see `hasSyncedWithMember`. */
   readonly asked: Set<string>
 

@@ -97,7 +97,7 @@ export function PeerView({ id }: { id: string }) {
     State: why.self && stateBytes !== undefined && sizeWords(stateBytes),
     Groups: peer.groups.join(', '),
     Labels: labelsOf(peer),
-    'End of certificate': certificate && <Relative at={certificate.expires} />,
+    'End of certificate': certificate?.expires && <Relative at={certificate.expires} />,
     Instar: <Words text={peer.instar} />,
     Id: <code>{id}</code>
   }

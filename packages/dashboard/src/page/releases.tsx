@@ -5,7 +5,6 @@ import {
   Badge,
   Card,
   clockTime,
-  dateTime,
   Facts,
   Heading,
   PeerLink,
@@ -85,7 +84,7 @@ function Terms({ rollOut: { notes, signedBy, upgrades } }: { rollOut: RollOut })
           of={{
             Class: upgrades.length > 1 && name,
             Schedule: <Words text={schedule} />,
-            Deadline: dateTime(deadline),
+            Deadline: deadline,
             Trial: trial,
             Rollback: back
           }}

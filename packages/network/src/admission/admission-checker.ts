@@ -1,11 +1,20 @@
 import { hash } from 'node:crypto'
-import { admittedMax, defined, strangersMax, type Admission, type Announcement, type Verdict } from '@instar/core'
+import {
+  admittedMax,
+  defined,
+  finite,
+  strangersMax,
+  type Admission,
+  type Announcement,
+  type Verdict
+} from '@instar/core'
 import {
   admissionOf,
   authorizedKeys,
   isRevoked,
   thresholdOf,
   verifyCertificate,
+  withoutRevokedWitness,
   type Certificate,
   type Exclusion,
   type TrustState
@@ -37,7 +46,7 @@ export class AdmissionChecker {
     const verdict = this.#verify(state, text)
     if (verdict.verdict !== 'accept')
       return notAdmitted(verdict.code, `its certificate is not valid: ${verdict.detail}`)
-    const certificate = verdict.value
+    const certificate = withoutRevokedWitness(state, verdict.value)
     if (certificate.peer !== peer) return notAdmitted('NotAdmitted', 'its certificate is for another peer')
     if (isRevoked(state, certificate)) return notAdmitted('CertificateRevoked', 'its certificate was revoked')
     return toAdmission(certificate)
@@ -75,7 +84,7 @@ function notAdmitted(code: string, reason: string): Admission {
 
 /** Converts a verified certificate to the form that the core uses. */
 export function toAdmission(certificate: Certificate): Extract<Admission, { by: 'certificate' }> {
-  const { notBeforeMs, expiresMs, class: className, groups, serial, invitation } = certificate
+  const { notBeforeMs, expiresMs, class: className, groups, serial, invitation, memberMs, confirmed } = certificate
   return {
     by: 'certificate',
     fromMs: notBeforeMs,
@@ -83,11 +92,23 @@ export function toAdmission(certificate: Certificate): Extract<Admission, { by: 
     class: className,
     groups,
     serial,
-    ...defined({ invitation })
+    ...defined({ invitation, witness: confirmed?.by, memberMs: finite(memberMs) })
   }
 }
 
 /** Whether an admission is valid at the given time. Does not check the peer's class, which would require the list of versions. */
 export function countsAt(admission: Admission, wallMs: number): boolean {
   return admission.by === 'certificate' && admission.fromMs <= wallMs && wallMs < admission.untilMs
+}
+
+/**
+ * Treats a peer as a stranger if it first appears with a provisional certificate that has expired. The holder of an expired ticket can
+ * backdate any number of those. They must not pass for lapsed members, which operators are asked to renew.
+ *
+ * @param before what this peer has decided about that peer so far
+ */
+export function unlessBackdated(admission: Admission, before: Admission | undefined, wallMs: number): Admission {
+  if (admission.by === 'nothing' || before?.by === 'certificate' || wallMs < admission.untilMs) return admission
+  const isProvisional = admission.invitation !== undefined && admission.witness === undefined
+  return isProvisional ? notAdmitted('CertificateExpired', 'its invitation has expired') : admission
 }

@@ -1,15 +1,27 @@
-import { InstarError, invariant, toIsoTime, type Admission, type Announcement, type Verdict } from '@instar/core'
+import {
+  InstarError,
+  invariant,
+  toIsoEnd,
+  toIsoTime,
+  type Admission,
+  type Announcement,
+  type Verdict
+} from '@instar/core'
 import {
   acceptInvitation,
   admissionOf,
+  confirmCertificate,
+  isPeerRevoked,
   parseCertificate,
   parseInvitation,
   sameAdmission,
   verifyCertificate,
+  withoutRevokedWitness,
   type BearerInvitation,
   type Certificate,
   type TrustState
 } from '@instar/signer'
+import type { PrivateKey } from '@libp2p/interface'
 import type { TrustService } from '../trust/trust-service.js'
 import { Mailbox } from './mailbox.js'
 import { OwnCertificates, type OwnCertificate, type OwnCertificatesInit } from './own-certificates.js'
@@ -17,6 +29,8 @@ import { AdmissionChecker, type Announcer } from './admission-checker.js'
 
 export interface AdmissionServiceInit extends Omit<OwnCertificatesInit, 'trusted'> {
   readonly trust: Pick<TrustService, 'state' | 'onChange'>
+  /** The key of this peer, with which it confirms the certificates of invited peers. */
+  readonly identity: PrivateKey
 }
 
 /** Callbacks into the announcement and sync services. Those services depend on this one, so they are created later. */
@@ -27,6 +41,8 @@ interface AdmissionCallbacks {
   readonly onChange: () => Promise<void>
   /** Runs when the certificate that this peer includes in its announcements changes. */
   readonly onOwnChange: () => void
+  /** Gets the time from which this peer's membership has lapsed, whenever that time changes. It is Infinity at first. */
+  readonly onLapseChange?: (lapsesAtMs: number) => void
   /** Syncs trust documents with a peer, connecting first if necessary. The sync also delivers any certificate queued for that peer. */
   readonly reach: (peer: string) => Promise<void>
 }
@@ -43,7 +59,7 @@ interface SubmittedCertificate {
   readonly outcome: 'kept' | 'handedOver' | 'waits'
 }
 
-/** How often the service rechecks this peer's certificates and tries to deliver a certificate that is queued for another peer. */
+/** How often the service rechecks this peer's certificates and dials one peer that should get or confirm a certificate. */
 const checkEveryMs = 60_000
 
 /**
@@ -61,6 +77,7 @@ export class AdmissionService {
   #unsubscribe: (() => void) | undefined
   #timer: NodeJS.Timeout | undefined
   #dialled = 0
+  #lapsesAtMs = Infinity
 
   constructor(init: AdmissionServiceInit) {
     this.#init = init
@@ -82,6 +99,7 @@ export class AdmissionService {
     await this.#mailbox.start()
     this.#trusted = this.#init.trust.state()
     this.#shown = this.own()?.text
+    this.#checkOwn()
     this.#unsubscribe = this.#init.trust.onChange(() => this.#trustChanged())
     this.#timer = setInterval(() => this.#check(), checkEveryMs).unref()
   }
@@ -111,8 +129,8 @@ export class AdmissionService {
   }
 
   /**
-   * Creates a certificate for this peer from the invitation in its ticket. Does nothing if the peer already has a certificate that expires
-   * later.
+   * Creates a certificate for this peer from the invitation in its ticket. Does nothing if the peer has a certificate, and the invitation
+   * was used here before or has expired.
    *
    * @throws InstarError BadTicket
    */
@@ -120,16 +138,24 @@ export class AdmissionService {
     const { network, peer, now, log } = this.#init
     const has = this.own()
     const terms = parseInvitation(invitation.document, network)
-    if (has !== undefined && (terms.verdict !== 'accept' || has.certificate.expiresMs >= terms.value.expiresMs)) return
+    const isNew =
+      terms.verdict === 'accept' && now() < terms.value.expiresMs && !this.#certificates.hasUsed(terms.value.serial)
+    if (has !== undefined && !isNew) return
     await this.#certificates.adopt(await acceptInvitation(invitation, { network, peer, nowMs: now() }))
     log.info({ invitation: terms.verdict === 'accept' ? terms.value.serial : undefined }, 'admitted by an invitation')
     this.#checkOwn()
   }
 
-  /** Returns the stored certificates that should be sent to the given peer. */
+  /** Returns the certificates to send to a peer: one that is stored for it, and one of this peer that it can confirm. */
   waitingFor(peer: string): readonly Uint8Array[] {
-    const bytes = this.#mailbox.of(peer)
-    return bytes === undefined ? [] : [bytes]
+    const own = this.#witnesses().includes(peer) ? this.#certificates.unconfirmed()?.bytes : undefined
+    return [this.#mailbox.of(peer), own].filter(each => each !== undefined)
+  }
+
+  /** Confirms a neighbour's provisional certificate, if this peer is its witness and the invitation is still valid. */
+  async confirm(bytes: Uint8Array): Promise<Uint8Array | undefined> {
+    const { trust, peer, identity, now } = this.#init
+    return confirmCertificate(trust.state(), bytes, { peer, sign: body => identity.sign(body) }, now())
   }
 
   /** Verifies a certificate that a neighbour sent. Accepts it only if it is for this peer. */
@@ -176,14 +202,14 @@ export class AdmissionService {
   }
 
   /**
-   * Handles another peer's announcement. If the peer announces a certificate that lasts at least as long as the one queued for it, the
+   * Handles another peer's announcement. If the peer announces a certificate that is at least as good as the one queued for it, the
    * queued certificate is dropped.
    */
   heard({ peer, certificate }: Announcement): void {
     if (certificate === undefined || this.#mailbox.of(peer) === undefined) return
     const verified = verifyCertificate(this.#init.trust.state(), new Uint8Array(Buffer.from(certificate, 'base64')))
     if (verified.verdict === 'accept' && verified.value.peer === peer)
-      this.#mailbox.seen(peer, verified.value.expiresMs)
+      this.#mailbox.seen(withoutRevokedWitness(this.#init.trust.state(), verified.value))
   }
 
   get #connected(): AdmissionCallbacks {
@@ -191,8 +217,15 @@ export class AdmissionService {
     return this.#callbacks
   }
 
+  /** Returns the peers that this peer still asks for a confirmation. */
+  #witnesses(): readonly string[] {
+    const { peer: self, trust } = this.#init
+    const named = this.#certificates.unconfirmed()?.certificate.awaits ?? []
+    return named.filter(peer => peer !== self && !isPeerRevoked(trust.state(), peer))
+  }
+
   #receivedOwn({ serial, expiresMs }: Certificate): void {
-    this.#init.log.info({ serial, expires: toIsoTime(expiresMs) }, 'this peer received a certificate')
+    this.#init.log.info({ serial, expires: toIsoEnd(expiresMs) }, 'this peer received a certificate')
     this.#checkOwn()
   }
 
@@ -218,18 +251,23 @@ export class AdmissionService {
 
   #check(): void {
     this.#checkOwn()
-    const waiting = this.#mailbox.peers()
+    const waiting = [...this.#mailbox.peers(), ...this.#witnesses()]
     const peer = waiting[this.#dialled++ % Math.max(1, waiting.length)]
     if (peer === undefined) return
     this.#connected
       .reach(peer)
       .catch((thrown: unknown) =>
-        this.#init.log.debug({ err: thrown, peer }, 'a peer with a stored certificate still cannot be reached')
+        this.#init.log.debug({ err: thrown, peer }, 'a peer that should get a certificate still cannot be reached')
       )
   }
 
   #checkOwn(): void {
     const text = this.own()?.text
+    const judged = this.#peers.judge({ peer: this.#init.peer, epoch: Infinity, certificate: text })
+    // Strangers and revoked peers expect no certificate, so they do not wait for one.
+    const lapsesAtMs = judged.by === 'certificate' ? judged.untilMs : judged.code === 'NeedsNewerTrust' ? 0 : Infinity
+    if (lapsesAtMs !== this.#lapsesAtMs) this.#connected.onLapseChange?.(lapsesAtMs)
+    this.#lapsesAtMs = lapsesAtMs
     if (text === this.#shown) return
     this.#shown = text
     this.#connected.onOwnChange()

@@ -1,5 +1,5 @@
 import { messageOf, setNewest } from '@instar/core'
-import { isRevoked, verifyCertificate, type Certificate, type TrustState } from '@instar/signer'
+import { compareCertificates, isRevoked, verifyCertificate, type Certificate, type TrustState } from '@instar/signer'
 import type { Logger } from 'pino'
 import type { Store } from '../store/store.js'
 
@@ -13,7 +13,7 @@ export interface MailboxInit {
 const storeKey = 'certificates-to-hand-on'
 const waitingMax = 256
 
-/** Queues certificates on disk until they can be sent to their peers. Keeps only the latest-expiring certificate for each peer. */
+/** Queues certificates on disk until they can be sent to their peers. Keeps only the best certificate for each peer. */
 export class Mailbox {
   readonly #init: MailboxInit
   #waiting = new Map<string, { readonly certificate: Certificate; readonly bytes: Uint8Array }>()
@@ -37,7 +37,7 @@ export class Mailbox {
   /** Stores a verified certificate. Resolves when it is on disk. */
   async put(certificate: Certificate, bytes: Uint8Array): Promise<void> {
     const known = this.#waiting.get(certificate.peer)
-    if (known !== undefined && known.certificate.expiresMs >= certificate.expiresMs && this.#counts(known)) return
+    if (known !== undefined && compareCertificates(known.certificate, certificate) < 0 && this.#counts(known)) return
     this.#waiting = new Map(
       [...this.#waiting].filter(([peer, each]) => peer !== certificate.peer && this.#counts(each))
     )
@@ -51,10 +51,11 @@ export class Mailbox {
     return found !== undefined && this.#counts(found) ? found.bytes : undefined
   }
 
-  /** Records that a peer has announced a certificate. Deletes the certificate queued for that peer if it expires by `expiresMs`. */
-  seen(peer: string, expiresMs: number): void {
-    const found = this.#waiting.get(peer)
-    if (found !== undefined && found.certificate.expiresMs <= expiresMs) this.#forget(peer)
+  /** Records that a peer has announced a certificate. Deletes the certificate queued for that peer if it is the same one, or a worse one. */
+  seen(announced: Certificate): void {
+    const queued = this.#waiting.get(announced.peer)?.certificate
+    if (queued === undefined || !this.#counts({ certificate: announced })) return
+    if (queued.serial === announced.serial || compareCertificates(announced, queued) < 0) this.#forget(announced.peer)
   }
 
   peers(): readonly string[] {

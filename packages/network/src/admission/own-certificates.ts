@@ -1,5 +1,13 @@
 import { InstarError, ignore, messageOf, reject, type Verdict } from '@instar/core'
-import { isRevoked, parseCertificate, verifyCertificate, type Certificate, type TrustState } from '@instar/signer'
+import {
+  compareCertificates,
+  isRevoked,
+  parseCertificate,
+  verifyCertificate,
+  withoutRevokedWitness,
+  type Certificate,
+  type TrustState
+} from '@instar/signer'
 import { readCertificates, type MailboxInit } from './mailbox.js'
 
 /** A certificate for this peer. */
@@ -87,13 +95,31 @@ export class OwnCertificates {
     return verdicts.some(each => each.verdict === 'accept')
   }
 
-  /** Returns the certificate to announce. Prefers a valid certificate, and breaks ties by the latest expiry. */
+  /** Returns the certificate to announce. Without a valid one, it returns an expired one, so that others see a lapsed member. */
   current(): OwnCertificate | undefined {
     return this.#ranked(this.#kept)[0]
   }
 
+  /** Whether this peer has used the invitation with this serial number. */
+  hasUsed(invitation: string): boolean {
+    return this.#ranked(this.#kept).some(({ certificate }) => certificate.invitation === invitation)
+  }
+
+  /** Returns a provisional certificate that a witness can still confirm. */
+  unconfirmed(): OwnCertificate | undefined {
+    const all = this.#ranked(this.#kept)
+    const confirmed = all.flatMap(({ certificate }) => (certificate.confirmed === undefined ? [] : certificate.serial))
+    return all.find(
+      ({ certificate, bytes }) =>
+        this.#parsed.get(bytes)?.awaits !== undefined &&
+        !confirmed.includes(certificate.serial) &&
+        !isRevoked(this.#init.trusted(), certificate) &&
+        this.#init.now() < certificate.expiresMs
+    )
+  }
+
   async #keep(bytes: Uint8Array): Promise<void> {
-    const best = this.#ranked([...this.#kept, bytes]).slice(0, keptMax)
+    const best = this.#ranked([bytes, ...this.#kept]).slice(0, keptMax)
     const texts = best.map(each => each.text)
     await this.#init.store.writeValue(storeKey, Buffer.from(JSON.stringify(texts)))
     this.#kept = best.map(each => each.bytes)
@@ -108,8 +134,7 @@ export class OwnCertificates {
     const nowMs = this.#init.now()
     return list
       .flatMap(bytes => this.#read(bytes, nowMs))
-      .filter(({ certificate }) => nowMs < certificate.expiresMs)
-      .sort((a, b) => Number(b.counts) - Number(a.counts) || b.certificate.expiresMs - a.certificate.expiresMs)
+      .sort((a, b) => Number(b.counts) - Number(a.counts) || compareCertificates(a.certificate, b.certificate))
   }
 
   /** Whether a certificate can be verified. The result is cached until the trust documents change, because each status request needs it. */
@@ -124,8 +149,9 @@ export class OwnCertificates {
   #read(bytes: Uint8Array, nowMs: number): OwnCertificate[] {
     const { trusted, network } = this.#init
     try {
-      const certificate = this.#parsed.get(bytes) ?? parseCertificate(bytes, network)
-      this.#parsed.set(bytes, certificate)
+      const parsed = this.#parsed.get(bytes) ?? parseCertificate(bytes, network)
+      this.#parsed.set(bytes, parsed)
+      const certificate = withoutRevokedWitness(trusted(), parsed)
       const text = Buffer.from(bytes).toString('base64')
       const counts =
         this.#verifies(text, bytes) &&

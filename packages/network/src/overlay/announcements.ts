@@ -16,7 +16,7 @@ import {
   type PeerState,
   shortPeer
 } from '@instar/core'
-import { countsAt, type Announcer } from '../admission/admission-checker.js'
+import { countsAt, unlessBackdated, type Announcer } from '../admission/admission-checker.js'
 import type { StoredAnnouncement } from '../store/store.js'
 import { envelopeBytesMax, openAnnouncement, readStoredAnnouncement, toReceivedAtMs } from './announcement-envelope.js'
 import { AnnouncementPace, defaultRates, type AnnouncementRates } from './announcement-pace.js'
@@ -261,7 +261,7 @@ export class Announcements {
     const pace = (paces[source] ??= new AnnouncementPace(acceptedRates, nowMs))
     if (pace.waitMs(true, nowMs) > 0) return ignore('TooOften', 'its peer announces too often')
     pace.sent(true, nowMs)
-    const admission = this.#init.judge(statement)
+    const admission = unlessBackdated(this.#init.judge(statement), before?.admission, nowMs)
     // The relaying neighbour can lie about the age. So ignore the age while the peer's announcements keep arriving, and never date a new
     // announcement earlier than the previous one.
     const sinceArrivalMs = nowMs - (signed?.arrivedAtMs ?? -Infinity)
@@ -343,8 +343,9 @@ export class Announcements {
   }
 
   #judge(peer: string): Admission {
-    const epoch = this.#roster.get(peer)?.announcement.epoch ?? 1
-    return this.#init.judge({ peer, epoch, certificate: this.#signedOf(peer)?.certificate })
+    const entry = this.#roster.get(peer)
+    const announcer = { peer, epoch: entry?.announcement.epoch ?? 1, certificate: this.#signedOf(peer)?.certificate }
+    return unlessBackdated(this.#init.judge(announcer), entry?.admission, this.#now())
   }
 
   #signedOf(peer: string): Signed | undefined {

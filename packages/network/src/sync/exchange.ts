@@ -27,6 +27,7 @@ export interface ExchangeInit {
   readonly certificates?: {
     waitingFor(peer: string): readonly Uint8Array[]
     offer(bytes: Uint8Array): Promise<Verdict<unknown>>
+    confirm(bytes: Uint8Array): Promise<Uint8Array | undefined>
   }
   onClock?(peer: string, theirMs: number): void
   /** Runs if the other peer seems to have documents that are missing here. */
@@ -106,7 +107,12 @@ export async function serve(init: ExchangeInit, frames: Frames, peer: string): P
     const answer = helloOf(init, peer, { known: [], passedOn: unknownTo(init, message, peer) })
     greet(init, message, peer)
     await hear(init, message, peer)
-    await frames.send(answer)
+    // A peer sends its own provisional certificate last.
+    const last = message.certificates.at(-1)
+    const confirmed = last && (await init.certificates?.confirm(last))
+    await frames.send(
+      confirmed === undefined ? answer : { ...answer, certificates: [...answer.certificates, confirmed] }
+    )
     if (init.trust.isBehind(message.heads)) init.onAhead(peer)
   }
 }

@@ -278,7 +278,7 @@ test('a peer uses the valid certificate that expires last, and never one that is
   nowMs += 2 * day
   expect(peer.admission.own()?.bytes).toEqual(later)
   nowMs += 40 * day
-  expect(peer.admission.own()).toBeUndefined()
+  expect(peer.admission.own()).toMatchObject({ bytes: later, counts: false })
 })
 
 test('certificates that no peer would accept are refused when they are submitted', async () => {

@@ -1,6 +1,7 @@
 import { defined, chainIdPrefix, classAt, floorOf, isAdmittedPeer, instarVersion } from '@instar/core'
 import type { Overlay } from '@instar/network'
-import { helloAddressesMax, helloVersionsMax, widestFirst, type Hello } from '@instar/rpc'
+import { helloAddressesMax, helloRevokedMax, helloVersionsMax, widestFirst, type Hello } from '@instar/rpc'
+import { admissionOf, isPeerRevoked, type TrustState } from '@instar/signer'
 import { readNow } from '../clock.js'
 import type { Engine } from '../engine/engine.js'
 
@@ -39,4 +40,16 @@ export function helloOf(
     strangers: strangers.map(({ peer }) => peer),
     instar: instarVersion
   }
+}
+
+/** Returns the revoked peers that a hello names. If there are too many, it prefers those that were heard recently. */
+export function revokedPeers({ state }: Engine, trusted: TrustState): string[] {
+  const heard = state.roster
+    .strangers()
+    .filter(
+      ({ admission }) => admission.by === 'nothing' && ['PeerRevoked', 'CertificateRevoked'].includes(admission.code)
+    )
+    .map(({ announcement }) => announcement.peer)
+  const listed = [...admissionOf(trusted).excluded.keys()].filter(peer => isPeerRevoked(trusted, peer))
+  return [...new Set([...heard, ...listed])].slice(0, helloRevokedMax).sort()
 }

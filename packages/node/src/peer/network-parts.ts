@@ -70,6 +70,7 @@ export async function createNetworkParts(foundation: Foundation) {
   })
 
   const admission = new AdmissionService({
+    identity,
     peer: overlay.peerId,
     network,
     trust,
@@ -116,6 +117,7 @@ export async function createNetworkParts(foundation: Foundation) {
   admission.connect({
     epoch: () => announcements.ownEpoch(),
     onChange: () => announcements.rejudge(),
+    onLapseChange: lapsesAtMs => input({ fact: 'membership', lapsesAtMs }),
     onOwnChange: () => {
       announcements.certificateChanged()
       events.emit('certificateChanged')

@@ -36,7 +36,7 @@ import { Rpc } from '../calls/rpc/rpc.js'
 import { TimerRunner } from '../calls/timer-runner.js'
 import { monoMs, readNow, wallMs } from '../clock.js'
 import type { Foundation } from './foundation.js'
-import { helloOf } from './hello.js'
+import { helloOf, revokedPeers } from './hello.js'
 import { measureMachine } from './machine.js'
 import type { NetworkParts } from './network-parts.js'
 import { Performer } from '../engine/perform.js'
@@ -199,7 +199,11 @@ function createCallParts(foundation: Foundation, parts: NetworkParts, { host, ou
     access,
     facadeOf: revision => host.lastServed()?.facades.find(each => each.revision === revision),
     overlay,
-    hello: () => ({ ...helloOf(engine, overlay, network), ...defined({ certificate: admission.own()?.text }) }),
+    hello: () => ({
+      ...helloOf(engine, overlay, network),
+      revoked: revokedPeers(engine, trust.state()),
+      ...defined({ certificate: admission.own()?.text })
+    }),
     routes: () => engine.routes(),
     versionLog: () => engine.state.log,
     servedBy: peer => engine.state.roster.get(peer)?.announcement.served,

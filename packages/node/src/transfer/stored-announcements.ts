@@ -53,8 +53,9 @@ export class StoredAnnouncements {
     const nowMs = now()
     const admission = judge(statement)
     if (admission.by === 'nothing') return ignore(admission.code, admission.reason)
+    if (!countsAt(admission, nowMs)) return ignore('NotAdmitted', 'its certificate is not valid now')
     await store.writeAnnouncement({ peer, envelope, ...running, receivedAtMs: toReceivedAtMs(ageMs, nowMs) })
-    return countsAt(admission, nowMs) ? opened : ignore('NotAdmitted', 'its certificate is not valid now')
+    return opened
   }
 }
 

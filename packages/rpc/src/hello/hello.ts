@@ -13,10 +13,12 @@ import * as z from 'zod'
 import type { CallHandler } from '../channel/calls.js'
 import { Channel, type ChannelEnd, type ChannelInit } from '../channel/channel.js'
 
-/** Enough for the largest certificate with full lists of versions, addresses and strangers. */
-const helloBytesMax = 20 * 1024
+/** Enough for the largest certificate with full lists of versions, addresses, strangers and revoked peers. */
+const helloBytesMax = 28 * 1024
 export const helloVersionsMax = 64
 export const helloAddressesMax = 32
+/** The most revoked peers that one hello names. */
+export const helloRevokedMax = 64
 
 const version = z.int().min(1).max(1_000_000)
 
@@ -47,6 +49,8 @@ const helloSchema = z.object({
   addresses: z.array(z.string().max(256)).max(helloAddressesMax).optional(),
   /** The peers in `addresses` that the sender does not know as members. A client calls them only by their id. */
   strangers: z.array(z.string().max(128)).max(helloAddressesMax).optional(),
+  /** Peers that the sender knows to be revoked. */
+  revoked: z.array(z.string().max(128)).max(helloRevokedMax).optional(),
   instar: z.string().max(40)
 })
 

@@ -10,7 +10,8 @@ const issuedSchema = z.strictObject({
   peer: z.string().optional(),
   class: z.string(),
   groups: z.array(z.string()),
-  expiresMs: z.int(),
+  /** When the last membership from this document ends. Absent if it never ends. */
+  expiresMs: z.int().optional(),
   atMs: z.int()
 })
 

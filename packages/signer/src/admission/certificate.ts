@@ -1,6 +1,6 @@
 import { accept, ignore, peerIdText, reject, type Verdict } from '@instar/core'
 import * as z from 'zod'
-import { verifies } from '../metadata/public-key.js'
+import { createPublicKeyOf, verifies } from '../metadata/public-key.js'
 import { field, type JsonObject } from '../metadata/canonical.js'
 import { admissionOf } from '../trust/admission.js'
 import type { TrustState } from '../trust/state.js'
@@ -8,14 +8,24 @@ import { readEnvelope, type AdmissionEnvelope } from './envelope.js'
 import { readInvitation, type Invitation } from './invitation.js'
 import { parseBoundedCertificate } from './shape.js'
 import { badSignature, verifyByRole } from './signatures.js'
-import { flawOf, termsFields, termsOf, type AdmissionTerms } from './terms.js'
+import { clockToleranceMs, flawOf, termsFields, termsOf, type AdmissionTerms } from './terms.js'
 
-/** A document that admits one peer to the network for a limited time, with one class and some groups (§5). */
+// A peer signs its own certificate with the key of an invitation, so it could backdate the certificate after the invitation has expired.
+// Such a certificate is therefore provisional, and expires with the invitation. The invitation names a few peers as witnesses. A witness
+// that sees the certificate in time adds its signature, the confirmation. Only a confirmed certificate outlasts its invitation.
+
+/** A document that admits one peer to the network, with one class and some groups (§5). */
 export interface Certificate extends AdmissionTerms {
   readonly network: string
   readonly peer: string
   /** The serial number of the invitation that this certificate was created from. Revoking the invitation revokes the certificate too. */
   readonly invitation?: string
+  /** The length of the membership that the admission keys have granted, or Infinity. A renewal grants the same length again. */
+  readonly memberMs: number
+  /** The peers that can confirm the certificate. Present only while the certificate is provisional. */
+  readonly awaits?: readonly string[]
+  /** The peer that has confirmed the certificate, and the certificate as it was before. */
+  readonly confirmed?: { readonly by: string; readonly provisional: Certificate }
 }
 
 /** A certificate and its invitation, before any signature is checked. */
@@ -23,7 +33,11 @@ export interface CertificateParts {
   readonly certificate: AdmissionEnvelope
   /** The invitation whose key signed the certificate. Absent if the admission keys signed the certificate directly. */
   readonly invitation: AdmissionEnvelope | undefined
+  readonly confirmation?: z.infer<typeof confirmationSchema>
 }
+
+/** `witness` is an index into the witnesses of the invitation. */
+const confirmationSchema = z.strictObject({ witness: z.int().min(0), sig: z.string() }).optional()
 
 const certificateSchema = z.strictObject({
   _type: z.literal('certificate'),
@@ -36,7 +50,7 @@ export function splitCertificate(bytes: Uint8Array, network: string): Verdict<Ce
   const shape = parseBoundedCertificate(bytes)
   if (shape.verdict !== 'accept') return shape
   const members = Object.keys(shape.value)
-  if (members.some(each => !['signed', 'signatures', 'invitation'].includes(each)))
+  if (members.some(each => !['signed', 'signatures', 'invitation', 'confirmation'].includes(each)))
     return reject('NotACertificate', 'it has unknown fields')
   const certificate = readEnvelope(shape.value, 'certificate', network)
   if (certificate.verdict !== 'accept') return certificate
@@ -44,19 +58,27 @@ export function splitCertificate(bytes: Uint8Array, network: string): Verdict<Ce
   if (through === undefined) return accept({ certificate: certificate.value, invitation: undefined })
   const invitation = readEnvelope(through, 'invitation', network)
   if (invitation.verdict !== 'accept') return invitation
-  return accept({ certificate: certificate.value, invitation: invitation.value })
+  const confirmation = confirmationSchema.safeParse(field(shape.value, 'confirmation'))
+  if (!confirmation.success) return reject('NotACertificate', `its confirmation: ${flawOf(confirmation.error)}`)
+  return accept({ certificate: certificate.value, invitation: invitation.value, confirmation: confirmation.data })
 }
 
 /** Reads and checks the fields of a certificate. Does not check signatures. */
-export function readCertificate({ certificate, invitation }: CertificateParts): Verdict<Certificate> {
+export function readCertificate({ certificate, invitation, confirmation }: CertificateParts): Verdict<Certificate> {
   const own = readTerms(certificate.signed)
   if (own.verdict !== 'accept' || invitation === undefined) return own
   const through = readInvitation(invitation)
   if (through.verdict !== 'accept') return through
   const flaw = excessOverInvitation(own.value, through.value)
-  return flaw === undefined
-    ? accept({ ...own.value, invitation: through.value.serial })
-    : reject('NotACertificate', flaw)
+  if (flaw !== undefined) return reject('NotACertificate', flaw)
+  const { serial, witnesses, memberMs } = through.value
+  const expiresMs = own.value.notBeforeMs + clockToleranceMs + memberMs
+  const granted = { ...own.value, invitation: serial, memberMs, expiresMs }
+  const provisional = { ...granted, expiresMs: Math.min(own.value.expiresMs, expiresMs), awaits: witnesses }
+  if (confirmation === undefined) return accept(provisional)
+  const by = witnesses[confirmation.witness]
+  if (by === undefined) return reject('NotACertificate', 'its invitation does not name its witness')
+  return accept({ ...granted, confirmed: { by, provisional } })
 }
 
 function readTerms(signed: JsonObject): Verdict<Certificate> {
@@ -64,7 +86,8 @@ function readTerms(signed: JsonObject): Verdict<Certificate> {
   if (!parsed.success) return reject('NotACertificate', flawOf(parsed.error))
   const terms = termsOf(parsed.data)
   if (terms.verdict !== 'accept') return terms
-  return accept({ ...terms.value, network: parsed.data.network, peer: parsed.data.peer })
+  const memberMs = Math.max(1000, terms.value.expiresMs - terms.value.notBeforeMs - clockToleranceMs)
+  return accept({ ...terms.value, memberMs, network: parsed.data.network, peer: parsed.data.peer })
 }
 
 /** Describes any way in which a certificate exceeds the terms of its invitation. The admission keys approved only those terms. */
@@ -93,7 +116,50 @@ export function verifyCertificate(trusted: TrustState, bytes: Uint8Array): Verdi
     const byBearer = verifyByBearer(certificate, invitation)
     if (byBearer.verdict !== 'accept') return byBearer
   }
-  return readCertificate(parts.value)
+  const read = readCertificate(parts.value)
+  if (read.verdict !== 'accept' || read.value.confirmed === undefined) return read
+  return isConfirmedBy(read.value.confirmed.by, parts.value)
+    ? read
+    : reject('BadSignature', 'the signature of its witness does not match')
+}
+
+/** Returns the bytes that a witness signs. They include the invitation, so that the confirmation fits no other invitation. */
+export function confirmedBytes({ certificate, invitation }: CertificateParts): Uint8Array {
+  return Buffer.concat([Buffer.from('/instar/confirmation/1\n'), certificate.body, invitation?.body ?? Buffer.of()])
+}
+
+const base58 = '123456789ABCDEFGHJKLMNPQRSTUVWXYZabcdefghijkmnopqrstuvwxyz'
+
+function isConfirmedBy(peer: string, parts: CertificateParts): boolean {
+  // A peer id is the peer's Ed25519 public key after a fixed prefix, in base 58.
+  const id = Array.from(peer).reduce((sum, digit) => sum * 58n + BigInt(base58.indexOf(digit)), 0n)
+  const key = /^2408011220(.{64})$/.exec(id.toString(16))?.[1] ?? ''
+  try {
+    return verifies(createPublicKeyOf('ed25519', key), confirmedBytes(parts), parts.confirmation?.sig ?? '')
+  } catch {
+    // The id contains no valid key, so no signature matches it.
+    return false
+  }
+}
+
+/** Drops the confirmation of a revoked witness. A thief of that peer's key could otherwise use expired tickets for ever. */
+export function withoutRevokedWitness(trusted: TrustState, certificate: Certificate): Certificate {
+  const { confirmed } = certificate
+  return confirmed !== undefined && isPeerRevoked(trusted, confirmed.by) ? confirmed.provisional : certificate
+}
+
+/** Whether a peer is revoked by its id. A peer that is only declared gone is not revoked. */
+export function isPeerRevoked(trusted: TrustState, peer: string): boolean {
+  const exclusion = admissionOf(trusted).excluded.get(peer)
+  return exclusion !== undefined && exclusion.upToEpoch === undefined
+}
+
+/** Sorts the certificates of one peer, best first: by expiry, then direct before confirmed before provisional, then newest first. */
+export function compareCertificates(a: Certificate, b: Certificate): number {
+  if (a.expiresMs !== b.expiresMs) return b.expiresMs - a.expiresMs
+  const rankOf = ({ invitation, awaits }: Certificate) =>
+    Number(invitation !== undefined) + Number(awaits !== undefined)
+  return rankOf(a) - rankOf(b) || b.notBeforeMs - a.notBeforeMs
 }
 
 function verifyByBearer(certificate: AdmissionEnvelope, envelope: AdmissionEnvelope): Verdict<undefined> {
@@ -119,7 +185,7 @@ export function isRevoked(trusted: TrustState, { serial, invitation }: Certifica
 export function judgeCertificate(trusted: TrustState, bytes: Uint8Array, nowMs: number): Verdict<Certificate> {
   const verified = verifyCertificate(trusted, bytes)
   if (verified.verdict !== 'accept') return verified
-  const { notBeforeMs, expiresMs, serial } = verified.value
+  const { notBeforeMs, expiresMs, serial } = withoutRevokedWitness(trusted, verified.value)
   if (isRevoked(trusted, verified.value)) return ignore('CertificateRevoked', `certificate ${serial} was revoked`)
   if (nowMs >= expiresMs)
     return ignore('CertificateExpired', `certificate ${serial} expired at ${new Date(expiresMs).toISOString()}`)

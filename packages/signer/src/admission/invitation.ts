@@ -1,4 +1,4 @@
-import { accept, reject, type Verdict } from '@instar/core'
+import { accept, InstarError, peerIdText, reject, type Verdict } from '@instar/core'
 import * as z from 'zod'
 import { signBody } from '../authoring/bodies.js'
 import { createPublicKeyOf, type PublicKey } from '../metadata/public-key.js'
@@ -6,15 +6,30 @@ import { createKeyPair, importKeyPair, type KeyPair, type Signer } from '../keys
 import { canonicalBytes } from '../metadata/canonical.js'
 import { encodeBounded, envelopeJson, readEnvelope, type AdmissionEnvelope } from './envelope.js'
 import { parseBoundedCertificate } from './shape.js'
-import { flawOf, termsBody, termsFields, termsOf, type AdmissionTerms, type TermsInit } from './terms.js'
+import {
+  assertLife,
+  clockToleranceMs,
+  flawOf,
+  invitationLifeMaxMs,
+  lifeMsField,
+  termsBody,
+  termsFields,
+  termsOf,
+  type AdmissionTerms,
+  type TermsInit
+} from './terms.js'
 
 /**
- * An invitation for new peers. The holder of its private key can issue any number of certificates within the invitation's terms. When the
- * invitation expires or is revoked, those certificates become invalid too.
+ * An invitation for new peers. The holder of its private key can issue any number of certificates within the invitation's terms. They expire
+ * with the invitation, unless a witness confirms them before. Revoking the invitation revokes all of them.
  */
 export interface Invitation extends AdmissionTerms {
   readonly network: string
   readonly key: PublicKey
+  /** The ids of the peers that can confirm its certificates. */
+  readonly witnesses: readonly string[]
+  /** How long a confirmed certificate is valid. Infinity means until it is revoked. */
+  readonly memberMs: number
 }
 
 /** The part of a ticket that admits peers: the signed invitation and its private key. Keep it secret. */
@@ -27,7 +42,9 @@ export interface BearerInvitation {
 const invitationSchema = z.strictObject({
   _type: z.literal('invitation'),
   ...termsFields,
-  key: z.string().regex(/^[0-9a-f]{64}$/)
+  key: z.string().regex(/^[0-9a-f]{64}$/),
+  witnesses: z.array(peerIdText).max(16).default([]),
+  memberMs: lifeMsField.optional()
 })
 
 /** Reads and checks the fields of an invitation. Does not check signatures. */
@@ -36,8 +53,11 @@ export function readInvitation({ signed }: AdmissionEnvelope): Verdict<Invitatio
   if (!parsed.success) return reject('NotACertificate', `its invitation: ${flawOf(parsed.error)}`)
   const terms = termsOf(parsed.data)
   if (terms.verdict !== 'accept') return terms
+  if (terms.value.expiresMs - terms.value.notBeforeMs > invitationLifeMaxMs + clockToleranceMs)
+    return reject('NotACertificate', 'its invitation is valid for more than 90 days')
+  const { network, witnesses, key, memberMs = Infinity } = parsed.data
   try {
-    return accept({ ...terms.value, network: parsed.data.network, key: createPublicKeyOf('ed25519', parsed.data.key) })
+    return accept({ ...terms.value, network, witnesses, memberMs, key: createPublicKeyOf('ed25519', key) })
   } catch {
     return reject('NotACertificate', 'the key of its invitation is not valid')
   }
@@ -53,11 +73,20 @@ export function parseInvitation(document: Uint8Array, network: string): Verdict<
 
 /** Creates an invitation with a new key, signed by `signers`. @throws InstarError BadInput */
 export async function createInvitation(
-  init: TermsInit,
+  init: TermsInit & Partial<Pick<Invitation, 'witnesses' | 'memberMs'>>,
   signers: readonly Signer[]
 ): Promise<{ readonly invitation: Invitation; readonly bearer: BearerInvitation }> {
+  const { witnesses = [], memberMs = Infinity } = init
+  if (init.lifeMs > invitationLifeMaxMs)
+    throw new InstarError('BadInput', 'An invitation can admit new peers for 90 days at most: choose a shorter time.')
+  assertLife(memberMs)
   const pair = createKeyPair()
-  const signed = { ...termsBody('invitation', init), key: pair.key.public }
+  const signed = {
+    ...termsBody('invitation', init),
+    key: pair.key.public,
+    witnesses,
+    ...(memberMs !== Infinity && { memberMs })
+  }
   const body = canonicalBytes(signed)
   const signatures = await Promise.all(signers.map(signer => signBody(body, signer)))
   const document = encodeBounded('invitation', envelopeJson(signed, signatures))

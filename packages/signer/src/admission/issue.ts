@@ -4,7 +4,14 @@ import type { Signer } from '../keys/signer.js'
 import { canonicalBytes } from '../metadata/canonical.js'
 import { authorizedKeys, thresholdOf } from '../trust/holders.js'
 import type { TrustState } from '../trust/state.js'
-import { readCertificate, splitCertificate, type Certificate, type CertificateParts } from './certificate.js'
+import {
+  confirmedBytes,
+  judgeCertificate,
+  readCertificate,
+  splitCertificate,
+  type Certificate,
+  type CertificateParts
+} from './certificate.js'
 import { encodeBounded, envelopeJson } from './envelope.js'
 import { bearerKey, parseInvitation, type BearerInvitation } from './invitation.js'
 import { parseBoundedCertificate } from './shape.js'
@@ -82,7 +89,7 @@ export function signatureCount(
 }
 
 /**
- * Creates a peer's certificate from an invitation. It has the invitation's terms and expires with it.
+ * Creates a peer's provisional certificate from an invitation. It has the invitation's terms and expires with it.
  *
  * @throws InstarError BadTicket if the invitation cannot be used
  */
@@ -106,6 +113,27 @@ export async function acceptInvitation(
   const bytes = encodeBounded('certificate', { ...envelopeJson(signed, signatures), invitation: through.value })
   parseCertificate(bytes, network)
   return bytes
+}
+
+/** A peer that signs with the key of its id. */
+interface Witness {
+  readonly peer: string
+  sign(bytes: Uint8Array): Uint8Array | Promise<Uint8Array>
+}
+
+/** Adds a confirmation to a provisional certificate. Returns undefined unless the certificate is valid now and awaits this witness. */
+export async function confirmCertificate(
+  trusted: TrustState,
+  bytes: Uint8Array,
+  witness: Witness,
+  nowMs: number
+): Promise<Uint8Array | undefined> {
+  const judged = judgeCertificate(trusted, bytes, nowMs)
+  const index = judged.verdict === 'accept' ? (judged.value.awaits?.indexOf(witness.peer) ?? -1) : -1
+  const whole = parseBoundedCertificate(bytes)
+  if (index < 0 || whole.verdict !== 'accept') return undefined
+  const sig = Buffer.from(await witness.sign(confirmedBytes(partsOf(bytes, trusted.network)))).toString('hex')
+  return encodeBounded('certificate', { ...whole.value, confirmation: { witness: index, sig } })
 }
 
 function bearerOf({ secret }: BearerInvitation): Signer {

@@ -5,17 +5,19 @@ import { toExpires } from '../authoring/bodies.js'
 import type { JsonObject } from '../metadata/canonical.js'
 import type { AdmissionType } from './envelope.js'
 
-const dayMs = 86_400_000
-/** The maximum lifetime of a certificate or invitation (§5). A peer's admission expires unless it is renewed. */
-export const certificateLifeMaxMs = 90 * dayMs
+/** How long an invitation can admit new peers at most (§5). */
+export const invitationLifeMaxMs = 90 * 86_400_000
+/** The longest limited membership. It keeps all dates within years of four digits. */
+const lifeMaxMs = 36_500 * 86_400_000
 /** The tolerated clock skew between a signer and a verifying peer. New certificates are backdated by this amount. */
-const clockToleranceMs = 10 * 60_000
+export const clockToleranceMs = 10 * 60_000
 
 /** What a certificate or invitation grants: a class, groups, and a period of validity. */
 export interface AdmissionTerms {
   readonly class: string
   readonly groups: readonly string[]
   readonly notBeforeMs: number
+  /** Infinity for a certificate that is valid until it is revoked. */
   readonly expiresMs: number
   /** A random number of 32 hexadecimal digits. It identifies the certificate or invitation when it is revoked. */
   readonly serial: string
@@ -27,7 +29,7 @@ export interface TermsInit {
   readonly class: string
   readonly groups?: readonly string[]
   readonly nowMs: number
-  /** How long the certificate or invitation is valid. At most {@link certificateLifeMaxMs}. */
+  /** How long the certificate or invitation is valid. A certificate can be valid for `Infinity`. */
   readonly lifeMs: number
   readonly serial?: string
 }
@@ -39,48 +41,53 @@ const time = z
 const name = /^[A-Za-z][A-Za-z0-9._-]{0,63}$/
 const group = /^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/
 
+/** The length of a limited membership. */
+export const lifeMsField = z.int().min(1000).max(lifeMaxMs)
+
 export const termsFields = {
   format: z.literal(1),
   network: z.string(),
   class: z.string().regex(name),
   groups: z.array(z.string().regex(group)).max(16),
   notBefore: time,
-  expires: time,
+  expires: time.optional(),
   serial: z.string().regex(/^[0-9a-f]{32}$/)
 }
 
 /** Checks the period of validity in parsed fields and returns the terms. */
 export function termsOf(read: z.infer<z.ZodObject<typeof termsFields>>): Verdict<AdmissionTerms> {
   const notBeforeMs = Date.parse(read.notBefore)
-  const expiresMs = Date.parse(read.expires)
+  const expiresMs = read.expires === undefined ? Infinity : Date.parse(read.expires)
   if (expiresMs <= notBeforeMs) return reject('NotACertificate', 'it ends before it begins')
-  if (expiresMs - notBeforeMs > certificateLifeMaxMs)
-    return reject('NotACertificate', 'it is valid for more than 90 days')
   return accept({ class: read.class, groups: read.groups, notBeforeMs, expiresMs, serial: read.serial })
 }
 
 /** Builds the fields that certificates and invitations have in common. @throws InstarError BadInput */
 export function termsBody(type: AdmissionType, init: TermsInit): JsonObject & { readonly notBefore: string } {
   const { network, lifeMs, nowMs } = init
-  if (!Number.isSafeInteger(lifeMs) || lifeMs < 1000 || lifeMs > certificateLifeMaxMs)
-    throw new InstarError(
-      'BadInput',
-      'An admission can last from one second to 90 days: choose a time in that range, and renew it before it expires.'
-    )
-  const expiresMs = nowMs + lifeMs
+  assertLife(lifeMs)
   const body = {
     _type: type,
     format: 1,
     network,
     class: init.class,
     groups: [...new Set(init.groups ?? [])].sort(),
-    notBefore: toExpires(Math.max(nowMs - clockToleranceMs, expiresMs - certificateLifeMaxMs)),
-    expires: toExpires(expiresMs),
+    notBefore: toExpires(nowMs - clockToleranceMs),
+    ...(lifeMs !== Infinity && { expires: toExpires(nowMs + lifeMs) }),
     serial: init.serial ?? randomBytes(16).toString('hex')
   }
   const parsed = z.looseObject(termsFields).safeParse(body)
   if (parsed.success) return body
   throw new InstarError('BadInput', `The terms of this admission are not valid: ${flawOf(parsed.error)}.`)
+}
+
+/** @throws InstarError BadInput if no admission can last this long */
+export function assertLife(lifeMs: number): void {
+  if (lifeMs !== Infinity && !lifeMsField.safeParse(lifeMs).success)
+    throw new InstarError(
+      'BadInput',
+      'A limited admission can last from one second to 100 years: choose a time in that range.'
+    )
 }
 
 export function flawOf(error: z.ZodError): string {

@@ -1,5 +1,6 @@
 import { invariant } from '../../errors.js'
 import type { ClassUpgrade } from '../../descriptor/descriptor.js'
+import { postponedMs } from '../../gates/schedule-gate.js'
 import { trustGate } from '../../gates/trust-gate.js'
 import { namePeers } from '../../state/gate.js'
 import { type RosterEntry } from '../../roster/entry.js'
@@ -86,7 +87,7 @@ interface PeerBehind {
   readonly peer: string
   /** The lowest version that the peer can still run, according to its last announcement. */
   readonly floor: number
-  /** The wall clock time at which a silent peer stops delaying retirement, because its certificate expires or it counts as departed. */
+  /** The wall clock time at which a silent peer stops delaying retirement, because its certificate expires. Usually Infinity. */
   readonly countsUntilMs: number
 }
 
@@ -161,18 +162,18 @@ function toPeerBehind({ announcement: { peer, floor }, admission }: RosterEntry)
 function dateOf(state: PeerState, version: number): number | undefined {
   const dates: number[] = []
   for (let above = version; above < floorOf(state); above++) {
-    const notAfter = successor(state, above)?.retirement.notAfter
-    if (notAfter !== undefined) dates.push(Date.parse(notAfter))
+    const next = successor(state, above)
+    if (next?.retirement.notAfter !== undefined) dates.push(postponedMs(state, next.version, next.retirement.notAfter))
   }
   return dates.length === 0 ? undefined : Math.min(...dates)
 }
 
 /** Returns the class upgrade that replaced the version, or undefined if no upgrade has replaced it. */
-function successor(state: PeerState, version: number): ClassUpgrade | undefined {
+function successor(state: PeerState, version: number): (ClassUpgrade & { readonly version: number }) | undefined {
   if (state.lineage === undefined) return undefined
   for (const v of upgradePathTo(state.log, state.lineage, state.running)) {
     const upgrade = v <= version ? undefined : upgradeAt(state.log, state.lineage, v)
-    if (upgrade !== undefined) return upgrade
+    if (upgrade !== undefined) return { ...upgrade, version: v }
   }
   return undefined
 }

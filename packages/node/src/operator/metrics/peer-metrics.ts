@@ -6,7 +6,7 @@ import { committedMethod, contractMethod, openSessionMethod } from '@instar/simu
 import type { FacadeDescription } from '@instar/simulator-runtime/host'
 import type * as Prometheus from 'prom-client'
 import type { CallRecord } from '../../calls/rpc/call-record.js'
-import type { PeerCounts } from '../schema/status.js'
+import type { ExpiryStatus, PeerCounts } from '../schema/status.js'
 
 export interface MetricsInit {
   readonly state: () => Readonly<PeerState>
@@ -19,6 +19,7 @@ export interface MetricsInit {
 
 /** The peer's own verdicts, as its status shows them. Alert rules read these, and so need not repeat the peer's rules. */
 export interface Condition {
+  readonly expiries: readonly ExpiryStatus[]
   readonly problems: readonly string[]
   readonly peerCounts: PeerCounts
   readonly host: { readonly crashLoop?: string | undefined }
@@ -117,6 +118,12 @@ function createReader(
     'instar_trust_fresh_until_seconds',
     'Until when the trust documents count as fresh, as a unix time. 0 if no valid timestamp covers them.'
   )
+  const expiry = gauge(
+    'instar_expiry_seconds',
+    'When each document, token and limited membership expires, as a unix time.',
+    ['kind', 'name']
+  )
+  const due = gauge('instar_expiries_due', 'How many documents, tokens and memberships a person must renew now.')
   const stopped = gauge(
     'instar_stopped_version',
     'Always 1. Labels: each halted or forked version, and which of the two applies.',
@@ -174,6 +181,12 @@ function createReader(
     set(restarts, state.host.crashes)
   }
 
+  function readExpiries(expiries: readonly ExpiryStatus[]): void {
+    expiry.reset()
+    for (const { kind, name, expires } of expiries) expiry.set({ kind, name }, Date.parse(expires) / 1000)
+    due.set(expiries.filter(each => each.isDue).length)
+  }
+
   function readHost(stats: HostStats): void {
     set(resent, stats.calls.resent)
     set(held, stats.held.total)
@@ -197,6 +210,7 @@ function createReader(
     readState(init.state())
     readHost(stats)
     if (condition !== undefined) readCondition(condition, stats)
+    readExpiries(condition?.expiries ?? [])
     faults.reset()
     for (const { labels, count } of faultCounts.values()) faults.inc(labels, count)
     refusals.reset()

@@ -6,6 +6,7 @@ import {
   plural,
   shortPeer,
   startOf,
+  durationWords,
   upgradeWords,
   versionStates,
   type Descriptor,
@@ -180,7 +181,7 @@ function outcomeOf(
   return { outcome: 'complete', summary: `${name} is committed at ${where}${failures}.` }
 }
 
-function termsOf({ classes, version }: Descriptor): RollOut['upgrades'] {
+function termsOf({ classes, version, createdAt }: Descriptor): RollOut['upgrades'] {
   return classes
     .filter(each => each.oldClass !== undefined)
     .map(upgrade => {
@@ -189,7 +190,7 @@ function termsOf({ classes, version }: Descriptor): RollOut['upgrades'] {
       return {
         class: upgrade.newClass,
         schedule: strategyWords(strategy),
-        deadline,
+        deadline: `${durationWords(Math.max(0, Date.parse(deadline) - Date.parse(createdAt)))} after a peer is ready`,
         trial: words.health,
         back: words.back
       }

@@ -56,7 +56,7 @@ export const rollOutSchema = z.object({
     .describe('The keys that signed the list in which this peer first saw the version as the newest. Can be empty.'),
   upgrades: z
     .array(
-      z.object({ class: z.string(), schedule: z.string(), deadline: isoTime, trial: z.string(), back: z.string() })
+      z.object({ class: z.string(), schedule: z.string(), deadline: z.string(), trial: z.string(), back: z.string() })
     )
     .describe('The terms of the upgrade of each class, as sentence fragments.'),
   outcome: z.enum(['underWay', 'paused', 'stopped', 'complete']),

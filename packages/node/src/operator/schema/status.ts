@@ -100,7 +100,9 @@ const neededVersionSchema = z.object({
   reason: z.string().describe('Why the version is still served, and when it will be retired.'),
   peersCount: count,
   peers: z
-    .array(z.object({ peer: z.string(), class: z.string().optional(), floor: version, countsUntil: isoTime }))
+    .array(
+      z.object({ peer: z.string(), class: z.string().optional(), floor: version, countsUntil: isoTime.optional() })
+    )
     .describe(
       'Some of the admitted peers that may still run the version. A silent peer is included until its certificate expires or until it is declared gone.'
     ),
@@ -150,12 +152,26 @@ const hostStatusSchema = z.object({
   lastError: z.string().optional()
 })
 
+const expirySchema = z.object({
+  kind: z.enum(['document', 'timestamp', 'token', 'member']),
+  name: z.string().describe('The role of the document, the name of the token, or the id of the member.'),
+  what: z.string().describe('The same in words.'),
+  expires: isoTime,
+  isDue: z.boolean().describe('Whether a person must renew it now. `problems` then says so too.'),
+  renew: z.string().describe('The command that renews it.')
+})
+
+/** One thing that expires, and the command that renews it. */
+export type ExpiryStatus = z.infer<typeof expirySchema>
+
 export const certificateStatusSchema = z.object({
   serial: z.string(),
   class: z.string(),
   groups: z.array(z.string()),
   notBefore: isoTime,
-  expires: isoTime,
+  expires: isoTime.optional().describe('Absent if the peer is a member until it is revoked.'),
+  memberMs: count.optional().describe('The length of a limited membership. A renewal grants it again.'),
+  witness: z.string().optional().describe('The peer that has confirmed that the invitation was used in time.'),
   invitation: z.string().optional().describe('The serial of the invitation that the peer joined with.')
 })
 
@@ -332,6 +348,7 @@ export const peerStatusSchema = z.object({
     .describe(
       'At most 40 of the other peers. First come peers that fail, that this peer waits for, that upgrade, or that are silent; then neighbours. Long reasons are cut off. `GET /v1/peers` lists all peers.'
     ),
+  expiries: z.array(expirySchema).describe('Everything that expires, soonest first. At most 20 members are listed.'),
   problems: z.array(z.string()).describe('Problems that the operator has to solve, one sentence each.'),
   keeps: z.string().optional().describe('Which old code this peer keeps for a member that is behind.'),
   warnings: z

@@ -2,21 +2,16 @@ import {
   classAt,
   defined,
   flawOfCertificate,
-  isAdmitted,
   isAlone,
+  toIsoEnd,
   toIsoTime,
   type Admission,
   type Now,
-  type PeerState,
-  shortPeer
+  type PeerState
 } from '@instar/core'
 import { toAdmission, type AdmissionService } from '@instar/network'
 import { admissionOf, type Exclusion, type TrustState } from '@instar/signer'
 import type { AdmissionStatus, CertificateStatus } from '../schema/status.js'
-
-const dayMs = 86_400_000
-/** The status warns operators when less than this share of a certificate's lifetime is left. */
-const renewalShare = 0.25
 
 const membersShownMax = 20
 
@@ -73,10 +68,7 @@ function reasonOf(admission: Admission, state: Readonly<PeerState>, wallMs: numb
   return flawOfCertificate(log, runs, admission, wallMs)
 }
 
-/**
- * Lists admission problems: why this peer or other peers are not admitted, or will soon lose their admission. Each problem is one sentence
- * that says what the operator can do (R18).
- */
+/** Says why this peer is not admitted, or not in one of its groups, and what the operator can do (R18). */
 export function admissionProblems(status: AdmissionStatus, state: Readonly<PeerState>, now: Now): readonly string[] {
   if (isNewcomer(state)) return []
   const { admitted, certificate, reason = 'NotAdmitted' } = status
@@ -89,13 +81,11 @@ export function admissionProblems(status: AdmissionStatus, state: Readonly<PeerS
       `This peer is not admitted (${reason}): other peers send it no code, refuse its calls and ignore its announcements until ${remedyOf(status, state)}.`
     ]
   const missing = state.config.groups.filter(group => certificate?.groups.includes(group) === false)
-  const groups =
-    missing.length === 0
-      ? []
-      : [
-          `This peer is configured for the groups ${missing.join(', ')}, but its certificate does not name them. It is not a member of them until ${admitCommand(status, state)}.`
-        ]
-  return [...renewal(status, state, now), ...groups]
+  return missing.length === 0
+    ? []
+    : [
+        `This peer is configured for the groups ${missing.join(', ')}, but its certificate does not name them. It is not a member of them until ${admitCommand(status, state)}.`
+      ]
 }
 
 function remedyOf(status: AdmissionStatus, state: Readonly<PeerState>): string {
@@ -113,59 +103,18 @@ function admitCommand({ certificate }: AdmissionStatus, state: Readonly<PeerStat
   return `a holder of an admission key runs \`instar member admit ${peer} --class ${className(state) ?? '<name>'}${all.join('')} --keys <dir>\``
 }
 
-/** Warns about certificates that expire soon. Other peers' certificates are included, so that any peer's status shows all due renewals. */
-function renewal({ certificate }: AdmissionStatus, state: Readonly<PeerState>, now: Now): readonly string[] {
-  const own = certificate === undefined ? [] : [{ peer: state.config.peer, ...timesOf(certificate) }]
-  const others = [...state.roster.values()].flatMap(entry => {
-    const { admission, announcement, heardMonoMs } = entry
-    // Leave out peers that have been silent for a long time. It does not matter if their certificates expire.
-    const isSilent = now.monoMs - heardMonoMs > state.config.timing.departedAfterMs
-    return admission.by === 'certificate' && !isSilent && isAdmitted(state, entry, now)
-      ? [{ peer: announcement.peer, fromMs: admission.fromMs, untilMs: admission.untilMs }]
-      : []
-  })
-  const ending = [...own, ...others]
-    .filter(({ fromMs, untilMs }) => untilMs - now.wallMs <= renewalShare * (untilMs - fromMs))
-    .sort((a, b) => a.untilMs - b.untilMs)
-  const [first] = ending
-  if (first === undefined) return []
-  const { certificates, their } = named(ending, state.config.peer)
-  return [
-    `${certificates} at ${toIsoTime(first.untilMs)}, in ${leftWords(first.untilMs - now.wallMs)}: after that, other peers refuse ${their} calls and ignore ${their} announcements. A holder of an admission key renews every certificate that ends soon: \`instar member admit --all --keys <dir>\`.`
-  ]
-}
-
-function named(
-  ending: ReadonlyArray<{ readonly peer: string }>,
-  self: string
-): { readonly certificates: string; readonly their: string } {
-  const names = ending.slice(0, 3).map(({ peer }) => (peer === self ? 'this peer' : shortPeer(peer)))
-  if (ending.length === 1) return { certificates: `The certificate of ${names.join()} ends`, their: 'its' }
-  const more = ending.length > names.length ? ` and ${ending.length - names.length} more` : ''
-  return { certificates: `The certificates of ${names.join(', ')}${more} end soon, the first`, their: 'their' }
-}
-
-function leftWords(leftMs: number): string {
-  return leftMs >= dayMs ? `${Math.floor(leftMs / dayMs)} d` : `${Math.max(1, Math.floor(leftMs / 3_600_000))} h`
-}
-
-function timesOf({ notBefore, expires }: CertificateStatus): { readonly fromMs: number; readonly untilMs: number } {
-  return { fromMs: Date.parse(notBefore), untilMs: Date.parse(expires) }
-}
-
 function className({ config, lineage, log, running }: Readonly<PeerState>): string | undefined {
   return lineage === undefined ? config.className : classAt(log, lineage, running).className
 }
 
 /** Converts a certificate to the form in which the status shows it. */
 export function certificateStatus(certificate: ByCertificate): CertificateStatus {
-  const { serial, class: name, groups, fromMs, untilMs, invitation } = certificate
+  const { serial, class: name, groups, fromMs, untilMs, invitation, witness, memberMs } = certificate
   return {
     serial,
     class: name,
     groups: [...groups],
     notBefore: toIsoTime(fromMs),
-    expires: toIsoTime(untilMs),
-    ...defined({ invitation })
+    ...defined({ expires: toIsoEnd(untilMs), memberMs, invitation, witness })
   }
 }

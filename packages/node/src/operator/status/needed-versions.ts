@@ -1,4 +1,4 @@
-import { defined, type Need, type Now, type PeerState } from '@instar/core'
+import { defined, toIsoEnd, type Need, type Now, type PeerState } from '@instar/core'
 import type { NeededVersion } from '../schema/status.js'
 import type { CallRecord } from '../../calls/rpc/call-record.js'
 
@@ -29,7 +29,7 @@ function neededVersion(state: Readonly<PeerState>, now: Now, record: CallRecord,
       peer,
       ...classOf(peer),
       floor,
-      countsUntil: time(countsUntilMs)
+      ...defined({ countsUntil: toIsoEnd(countsUntilMs) })
     })),
     callersCount: callers.length,
     callers: callers

@@ -117,7 +117,9 @@ function needProblem(needs: readonly Need[], silent: Silent): Awaited[] {
     held.length === 1
       ? `Version ${first.version} is still served here for`
       : `Versions ${first.version} to ${last.version} are still served here for`
-  const words = `${versions} ${silentWords(peers, silent)} That ends at ${until(untilMs)} at the latest. ${admissionCommand('gone', peers)} ends it now.`
+  const end =
+    untilMs === Infinity ? 'That lasts until every member has upgraded' : `That ends at ${until(untilMs)} at the latest`
+  const words = `${versions} ${silentWords(peers, silent)} ${end}. ${admissionCommand('gone', peers)} ends it now.`
   return [{ peers, words }]
 }
 

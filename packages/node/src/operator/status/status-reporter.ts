@@ -33,6 +33,7 @@ import type { Rpc } from '../../calls/rpc/rpc.js'
 import { configProblems } from '../settings/config-control.js'
 import { timerProblems } from './timer-status.js'
 import { EventFeed } from './event-feed.js'
+import { expiriesOf, expiryProblems, unsignedProblems } from './expiries.js'
 import { HostStatsCache } from './host-stats-cache.js'
 import { outboxProblems } from './outbox-status.js'
 import { statusOf } from './status.js'
@@ -85,6 +86,7 @@ export class StatusReporter {
     const hostStats = this.#hostStats.stats
     const problem = engine.problem()
     const admission = admissionStatus(init.admission, trust.state(), engine.state, wallMs())
+    const expiries = expiriesOf(trust.state(), engine.state, init.admission.ownAdmission(), wallMs())
     const stateBytes = init.stateSize.bytes()
     const clock = init.clocks.difference()
     const warnings = upgradeWarnings(engine.state, host.traces, () => this.#whyNotIsolated())
@@ -96,6 +98,7 @@ export class StatusReporter {
       clock: { now: timeNow(), ...defined({ aheadMs: clock?.aheadMs, disagreeing: clock && [...clock.peers] }) },
       trust: trustStatus(trust, init.renewal),
       admission,
+      expiries,
       audit: init.audit.head(),
       host: {
         // Omit the cached statistics if they came from an earlier host process.
@@ -123,6 +126,8 @@ export class StatusReporter {
         installationProblem() ?? init.unreadable.problem(),
         init.watchdog.problem,
         ...outboxProblems(hostStats?.outbox),
+        ...expiryProblems(expiries, wallMs()),
+        ...unsignedProblems(trust.state(), engine.state),
         ...timerProblems(engine),
         ...configProblems(engine.state),
         ...admissionProblems(admission, engine.state, readNow())

@@ -63,6 +63,7 @@ export interface StatusSources {
   readonly trust: TrustStatus
   readonly clock: PeerStatus['clock']
   readonly admission: AdmissionStatus
+  readonly expiries: PeerStatus['expiries']
   readonly audit: AuditHead
   readonly host: Omit<HostStatus, 'plan' | 'restarts'>
   readonly programLimits?: PeerStatus['programLimits']
@@ -112,6 +113,7 @@ export function statusOf(state: Readonly<PeerState>, from: StatusSources): PeerS
     clock: from.clock,
     trust: from.trust,
     admission: from.admission,
+    expiries: from.expiries,
     audit: { ...from.audit },
     versions: [...state.versions.values()]
       .filter(({ phase }) => phase !== 'retired')
@@ -242,9 +244,6 @@ function problemsOf(state: Readonly<PeerState>, from: StatusSources): string[] {
   const problems = [...from.problems]
   if (state.damage !== undefined) problems.push(state.damage)
   if (state.lineage === undefined) problems.push(whyNotJoined(state))
-  if (!from.trust.fresh && state.log.length > 0) {
-    problems.push(`The trust metadata are stale: no upgrade starts until ${whoRenews(from.trust)}.`)
-  }
   const { host } = state
   const refused = refusedProgram(state)
   if (refused !== undefined) problems.push(refused.words)
@@ -285,16 +284,6 @@ function problemsOf(state: Readonly<PeerState>, from: StatusSources): string[] {
     }
   }
   return problems
-}
-
-/**
- * Says who must renew the expired documents. Peers with signing keys renew the snapshot and timestamp automatically. All other documents
- * must be signed by hand.
- */
-function whoRenews({ expired }: TrustStatus): string {
-  const byPeople = expired.filter(role => role !== 'snapshot' && role !== 'timestamp')
-  if (byPeople.length === 0) return 'a holder of the timestamp key signs a new timestamp'
-  return `the holders of the keys for ${byPeople.join(' and ')} sign the next document (instar network renew)`
 }
 
 function whyNotJoined(state: Readonly<PeerState>): string {

@@ -4,7 +4,6 @@ import {
   defaultPolicy,
   defaultTiming,
   type Admission,
-  type Announcement,
   type Descriptor,
   type PeerState
 } from '@instar/core'
@@ -29,7 +28,7 @@ const certificate = (daysLeft: number, over: Partial<ByCertificate> = {}): ByCer
   ...over
 })
 
-function stateWith(others: Readonly<Record<string, { daysLeft: number; silentDays?: number }>>, groups: string[] = []) {
+function stateWith(groups: string[] = []) {
   const config = { peer: self, className: 'Counter', groups, labels: {}, instar: '0.0.0', alone: true, archive: false }
   const state: PeerState = createPeerState({
     ...config,
@@ -40,13 +39,6 @@ function stateWith(others: Readonly<Record<string, { daysLeft: number; silentDay
   const network = '0'.repeat(64)
   const descriptor = { network, version: 1, previous: network, supersedes: [], classes: [{ newClass: 'Counter' }] }
   state.log = appendVersion([], descriptor as unknown as Descriptor)
-  for (const [peer, { daysLeft, silentDays = 0 }] of Object.entries(others))
-    state.roster.set(peer, {
-      announcement: { peer, class: 'Counter', running: { version: 1, chainId: '' } } as unknown as Announcement,
-      heardMonoMs: now.monoMs - silentDays * day,
-      admission: certificate(daysLeft),
-      troubleMonoMs: new Map()
-    })
   return state
 }
 
@@ -59,37 +51,21 @@ const status = (own: ByCertificate, over: Partial<AdmissionStatus> = {}): Admiss
   ...over
 })
 
-test('the status warns of all certificates that expire soon, with the command that renews them', () => {
-  const state = stateWith({ 'one-that-ends-first': { daysLeft: 3 }, 'one-with-months': { daysLeft: 80 } })
-  expect(admissionProblems(status(certificate(80)), state, now)).toEqual([
-    `The certificate of …ds-first ends at ${new Date(now.wallMs + 3 * day).toISOString()}, in 3 d: after that, other peers refuse its calls and ignore its announcements. A holder of an admission key renews every certificate that ends soon: \`instar member admit --all --keys <dir>\`.`
-  ])
-  expect(admissionProblems(status(certificate(20)), state, now).join()).toContain(
-    'The certificates of …ds-first, this peer end soon, the first at'
-  )
-})
-
-test('there is no warning for a peer that has been silent for 30 days', () => {
-  expect(admissionProblems(status(certificate(80)), stateWith({ away: { daysLeft: 3, silentDays: 31 } }), now)).toEqual(
-    []
-  )
-})
-
 test('a peer that is not admitted shows the command that admits it', () => {
   const remedy = (over: Partial<AdmissionStatus>, groups: string[] = []) =>
-    admissionProblems(status(certificate(80), { admitted: false, ...over }), stateWith({}, groups), now).join()
+    admissionProblems(status(certificate(80), { admitted: false, ...over }), stateWith(groups), now).join()
   expect(remedy({}, ['north'])).toContain(`instar member admit ${self} --class Counter --group north --keys <dir>`)
   expect(remedy({ excluded: [{ peer: self }] })).toContain(`instar member revoke --undo ${self} --keys <dir>`)
   expect(remedy({ excluded: [{ peer: self, upToEpoch: 3 }] })).toContain('until it starts again')
 })
 
 test('warns when the certificate lacks a group that the configuration lists', () => {
-  const problems = admissionProblems(status(certificate(80, { groups: ['south'] })), stateWith({}, ['north']), now)
+  const problems = admissionProblems(status(certificate(80, { groups: ['south'] })), stateWith(['north']), now)
   expect(problems.join()).toMatch(/groups north, but its certificate does not.* --group south --group north/)
 })
 
 test('a new peer gets no admission warning before its first complete sync', () => {
-  const known = stateWith({})
+  const known = stateWith()
   const newcomer = { ...known, config: { ...known.config, alone: false } }
   const unknown = status(certificate(80), { admitted: false, reason: 'it has presented no certificate' })
   expect(admissionProblems(unknown, newcomer, now)).toEqual([])
@@ -98,5 +74,5 @@ test('a new peer gets no admission warning before its first complete sync', () =
 
 test('the warning for a certificate that is not valid yet tells the operator to check the clock', () => {
   const early = status(certificate(91), { admitted: false })
-  expect(admissionProblems(early, stateWith({}), now)).toEqual([expect.stringContaining('check the clocks')])
+  expect(admissionProblems(early, stateWith(), now)).toEqual([expect.stringContaining('check the clocks')])
 })

@@ -40,6 +40,8 @@ export function describeUpgrade(trusted: TrustState, change: UpgradeChange, body
 
 function describeClass(upgrade: ClassUpgrade, { manifests, descriptor }: UpgradeChange): readonly string[] {
   const { oldClass, newClass, bundle, entry } = upgrade
+  const latest = (time: string): string =>
+    `at the latest ${durationWords(Math.max(0, Date.parse(time) - Date.parse(descriptor.createdAt)), 'exact')} after a peer is ready`
   const manifest = manifests.find(each => bundleId(each) === bundle)
   const size =
     manifest === undefined
@@ -50,10 +52,10 @@ function describeClass(upgrade: ClassUpgrade, { manifests, descriptor }: Upgrade
     `  code: ${entry} in bundle ${bundle}, ${size}`,
     ...(upgrade.program === undefined ? [] : describeProgram(upgrade.program)),
     ...(oldClass === undefined ? [`  state: ${stateWords(upgrade)}`] : costs(upgrade, descriptor)),
-    `  schedule: ${strategyWords(upgrade.schedule.strategy)}; at the latest ${upgrade.schedule.deadline}, spread over ${durationWords(upgrade.schedule.deadlineSpreadMs, 'exact')}`,
+    `  schedule: ${strategyWords(upgrade.schedule.strategy)}; ${latest(upgrade.schedule.deadline)}, spread over ${durationWords(upgrade.schedule.deadlineSpreadMs, 'exact')}`,
     ...describeLastMember(upgrade),
     ...(oldClass === undefined ? [] : introduction(upgrade)),
-    `  the previous version is retired after ${durationWords(upgrade.retirement.quietMs, 'exact')} without calls${upgrade.retirement.notAfter === undefined ? '' : `, at the latest ${upgrade.retirement.notAfter}`}`
+    `  the previous version is retired after ${durationWords(upgrade.retirement.quietMs, 'exact')} without calls${upgrade.retirement.notAfter === undefined ? '' : `, ${latest(upgrade.retirement.notAfter)}`}`
   ]
 }
 

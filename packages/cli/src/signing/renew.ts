@@ -1,0 +1,118 @@
+import { defined, InstarError, toIsoTime } from '@instar/core'
+import type { Keystore, Proposal, ProposeInit, TrustState } from '@instar/signer'
+import { withPeer } from '../control/connect.js'
+import type { Io } from '../io.js'
+import { keysDirectoryOf } from '../options/keystore.js'
+import { admissionKeysOf, maybeOnlineKeysOf, onlineKeysOf, openKeystore } from '../trust/keystore.js'
+import { withLife } from '../trust/new-token.js'
+import { readTrustState } from '../trust/read-trust.js'
+import { isRenewed, membersWith, type Admittee } from './admittees.js'
+import { admitteesTable, issueToPeers } from './certificates.js'
+import { readNewestTrust, submitDocuments } from './publish-proposals.js'
+import { signAndPublish, type SignAndPublishOptions } from './sign-and-publish.js'
+import { askToSign } from './sign-proposal.js'
+
+/** The documents that people sign, in the order in which they are renewed. */
+export const renewedRoles = ['root', 'targets', 'halt', 'admission'] as const
+export type RenewedRole = (typeof renewedRoles)[number]
+
+/**
+ * Renews the timestamp, and all documents, tokens and memberships that would otherwise be due within a year. It signs what the keystore
+ * can sign, and names the rest.
+ *
+ * @throws InstarError KeyNotAuthorized if the keystore can renew nothing
+ */
+export async function renewEverything(given: SignAndPublishOptions, io: Io): Promise<void> {
+  const keys = keysDirectoryOf(given, io)
+  const keystore = await openKeystore({ ...given, keys }, io)
+  const options = { ...given, keys, keystore }
+  const trusted = await readNewestTrust(options, io)
+  const status = await withPeer(options, io, client => client.wholeStatus())
+  const members = membersWith(status, each => isRenewed(each.expires, io.now()))
+  const roles = renewedRoles.filter(role => needsRenewal(role, trusted, io.now()))
+  // The timestamp comes first, because it needs no confirmation. A script without --yes still renews it.
+  if (roles.length + members.length === 0 || (await maybeOnlineKeysOf(keystore, trusted)) !== undefined)
+    await renewTimestamp(trusted, options, io)
+  if (members.length > 0) await renewMembers(members, options, io)
+  for (const role of roles) {
+    if ((await countKeys(role, trusted, keystore)) === 0) {
+      io.line(`The ${role} document needs renewal too: a holder of its keys must run this command.`)
+      continue
+    }
+    const out = options.out.replace(/(\.json)?$/, `-${role}.json`)
+    const wait = role === roles.at(-1) ? options.wait : 0
+    await signAndPublish(init => proposeRenewal(init, role), { ...options, out, wait }, io)
+  }
+}
+
+function needsRenewal(role: RenewedRole, trusted: TrustState, nowMs: number): boolean {
+  const held = role === 'root' ? trusted.roots.at(-1) : trusted[role]
+  // A document that a key rotation has invalidated may contain a thief's changes. Only `--role` renews it.
+  if (held === undefined) return false
+  return (
+    isRenewed(toIsoTime(held.expiresMs), nowMs) || (role === 'admission' && renewedTokens(trusted, nowMs).length > 0)
+  )
+}
+
+/** Leaves out tokens that are short-lived or have expired, because they may be meant to end. */
+function renewedTokens({ admission }: TrustState, nowMs: number) {
+  return [...(admission?.model.tokens.values() ?? [])]
+    .filter(({ expires, lifeMs }) => lifeMs === undefined && nowMs < Date.parse(expires) && isRenewed(expires, nowMs))
+    .map(token => withLife(token, nowMs))
+}
+
+/** Proposes the same document with a later expiry. @param upTo the last version that the targets document keeps */
+export async function proposeRenewal(init: ProposeInit, role: RenewedRole, upTo?: number): Promise<Proposal> {
+  const { propose } = await import('@instar/signer')
+  if (upTo !== undefined && role !== 'targets')
+    throw new InstarError('BadInput', '--to leaves out versions, so it works only with --role targets.')
+  switch (role) {
+    case 'root':
+      return propose('root', { roles: {}, decisions: [] }, init)
+    case 'targets':
+      return propose('targets', { roles: {}, ...defined({ upTo }) }, init)
+    case 'halt':
+      return propose('halt', { orders: [] }, init)
+    case 'admission':
+      return propose('admission', { tokens: renewedTokens(init.trusted, init.nowMs) }, init)
+  }
+}
+
+/** Lists members, asks for confirmation, and sends them new certificates. If the open keystore lacks the keys, it says what to do instead. */
+export async function renewMembers(
+  admittees: readonly Admittee[],
+  options: SignAndPublishOptions,
+  io: Io
+): Promise<void> {
+  const { thresholdOf } = await import('@instar/signer')
+  const { keystore } = options
+  const trusted = await withPeer(options, io, readTrustState)
+  io.line(admitteesTable(admittees, io))
+  if (keystore === undefined || (await countKeys('admission', trusted, keystore)) < thresholdOf(trusted, 'admission'))
+    return io.line('The holders of the admission keys must renew these: instar member admit --all --keys <dir>')
+  if (options.dryRun === true) return
+  await askToSign(options, io)
+  const keys = await admissionKeysOf({ ...options, keys: keystore.directory }, trusted, io)
+  await issueToPeers({ admittees, keys, network: trusted.network }, options, io)
+}
+
+async function countKeys(role: RenewedRole, trusted: TrustState, { keys }: Keystore): Promise<number> {
+  const holders = (await import('@instar/signer')).authorizedKeys(trusted, role)
+  return keys.filter(({ key, signer }) => signer !== undefined && holders.includes(key.keyId)).length
+}
+
+async function renewTimestamp(
+  trusted: TrustState,
+  options: SignAndPublishOptions & { readonly keystore: Keystore },
+  io: Io
+): Promise<void> {
+  const { freshUntilMs, refreshTimestamp } = await import('@instar/signer')
+  const { documents } = await refreshTimestamp(trusted, await onlineKeysOf(options.keystore, trusted), io.now())
+  if (options.dryRun === true) return io.result({ dryRun: true }, () => `Would sign ${documents.length} documents.`)
+  await withPeer(options, io, async client => {
+    await submitDocuments(client, { documents }, io)
+    const untilMs = freshUntilMs(await readTrustState(client))
+    const freshUntil = toIsoTime(untilMs)
+    if (untilMs > io.now()) io.result({ freshUntil }, () => `The trust documents are fresh until ${freshUntil}.`)
+  })
+}

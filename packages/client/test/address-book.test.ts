@@ -1,0 +1,18 @@
+import { expect, it } from 'vitest'
+import { AddressBook } from '../src/address-book.js'
+
+it('believes most of the other members about a revocation, and not the revoked peer', () => {
+  const book = new AddressBook()
+  const [a, b, liar] = ['a'.repeat(40), 'b'.repeat(40), 'c'.repeat(40)]
+  for (const peer of [a, b, liar]) book.admit(book.learn(`/ip4/127.0.0.1/tcp/1/p2p/${peer}`)!)
+  const membersAfter = (from: string, revoked: string[], connected = [a, b, liar]) => {
+    book.report(from, revoked, peer => connected.includes(peer))
+    return book.peers.filter(peer => book.isMember(peer))
+  }
+  membersAfter(a, [])
+  membersAfter(b, [liar])
+  expect(membersAfter(liar, [a, b])).toEqual([a, b, liar])
+  expect(membersAfter(a, [liar])).toEqual([a, b])
+  expect(membersAfter(liar, [], [liar])).toEqual([a, b])
+  expect(membersAfter(a, [])).toEqual([a, b, liar])
+})

@@ -1,0 +1,108 @@
+import {
+  isFailurePhase,
+  isStopped,
+  shortPeer,
+  toIsoTime,
+  tokenLifeMs,
+  type Admission,
+  type PeerState
+} from '@instar/core'
+import { admissionOf, freshUntilMs, rolesToSign, type TrustState } from '@instar/signer'
+import type { ExpiryStatus } from '../schema/status.js'
+
+// The one list of everything that expires. An entry is due a month before it expires, and stays due until a person renews or removes it.
+// The timestamp is different, because each release renews it. It is due only while a version needs it.
+
+const dayMs = 86_400_000
+const leadMs = 31 * dayMs
+/** Peers with online keys renew the timestamp earlier than this. */
+const timestampLeadMs = 2 * dayMs
+const membersListedMax = 20
+const renewAll = 'instar network renew --keys <dir>'
+
+/** Lists everything that expires, soonest first. @param own the admission of this peer */
+export function expiriesOf(
+  trusted: TrustState,
+  state: Readonly<PeerState>,
+  own: Admission,
+  wallMs: number
+): ExpiryStatus[] {
+  const timed = (atMs: number, aheadMs: number) => ({
+    expires: toIsoTime(atMs),
+    isDue: atMs - wallMs <= aheadMs,
+    renew: renewAll
+  })
+  const { roots, targets, halt, admission, timestamp } = trusted
+  const all: ExpiryStatus[] = []
+  for (const [name, held] of Object.entries({ root: roots.at(-1), targets, halt, admission }))
+    if (held !== undefined)
+      all.push({ kind: 'document', name, what: `the ${name} document`, ...timed(held.expiresMs, leadMs) })
+  if (timestamp !== undefined) {
+    const times = timed(timestamp.expiresMs, isRollingOut(state) ? timestampLeadMs : -Infinity)
+    all.push({ kind: 'timestamp', name: 'timestamp', what: 'the timestamp', ...times })
+  }
+  for (const { name, expires, lifeMs = tokenLifeMs } of admissionOf(trusted).tokens.values()) {
+    const times = timed(Date.parse(expires), leadMsOf(lifeMs))
+    // A token that is short-lived or has expired may be meant to end, so only its name renews it.
+    if (lifeMs < tokenLifeMs || Date.parse(expires) <= wallMs)
+      times.renew = `instar service token renew ${name} --keys <dir>`
+    all.push({ kind: 'token', name, what: `the token ${name}`, ...times })
+  }
+  for (const { peer, untilMs, aheadMs } of limitedMembers(state, own))
+    all.push({ kind: 'member', name: peer, what: `the membership of ${shortPeer(peer)}`, ...timed(untilMs, aheadMs) })
+  return all.sort((a, b) => Date.parse(a.expires) - Date.parse(b.expires))
+}
+
+/** Something with a short life is due after half of it. */
+function leadMsOf(lifeMs: number): number {
+  return Math.min(leadMs, lifeMs / 2)
+}
+
+function isRollingOut({ versions, running }: Readonly<PeerState>): boolean {
+  return [...versions.values()].some(({ version, phase }) =>
+    version > running ? !isFailurePhase(phase) && !isStopped(phase) : phase === 'trial'
+  )
+}
+
+/** Returns the members whose certificates are due first. */
+function limitedMembers({ roster, config }: Readonly<PeerState>, own: Admission) {
+  const limited = []
+  for (const { announcement, admission } of [{ announcement: config, admission: own }, ...roster.values()]) {
+    if (admission.by === 'nothing' || admission.untilMs === Infinity) continue
+    const { fromMs, untilMs } = admission
+    limited.push({ peer: announcement.peer, untilMs, aheadMs: leadMsOf(untilMs - fromMs) })
+  }
+  return limited.sort((a, b) => a.untilMs - a.aheadMs - (b.untilMs - b.aheadMs)).slice(0, membersListedMax)
+}
+
+const consequences: Readonly<Record<ExpiryStatus['kind'], string>> = {
+  document: 'no upgrade starts',
+  timestamp: 'this peer does not finish its upgrade',
+  token: 'peers refuse the calls of clients with that token (`instar service token revoke` removes an unused one)',
+  member: 'such a peer does not upgrade, and the others refuse its calls (`instar member gone` removes a lost peer)'
+}
+
+/** Describes the entries that are due. Entries with the same consequence and remedy share one problem. */
+export function expiryProblems(expiries: readonly ExpiryStatus[], wallMs: number): string[] {
+  const due = expiries.filter(each => each.isDue)
+  const isPast = ({ expires }: ExpiryStatus): boolean => Date.parse(expires) <= wallMs
+  const groups = Map.groupBy(due, each => `${each.kind} ${isPast(each)} ${each.renew}`)
+  return [...groups.values()].flatMap(([first, ...others]) => {
+    if (first === undefined) return []
+    const named = others.slice(0, 3).map(each => each.what)
+    const also = named.length === 0 ? '' : `, and then ${named.join(', ')}${others.length > 3 ? ' and more' : ''}`
+    const event = `At ${first.expires}, ${first.what} ${isPast(first) ? 'expired' : 'expires'}${also}`
+    return `${event}. From then on, ${consequences[first.kind]}. Run \`${first.renew}\`.`
+  })
+}
+
+/** Reports trust documents that are missing, or invalid after a key rotation. These have no date, so they are not in the list. */
+export function unsignedProblems(trusted: TrustState, { log }: Readonly<PeerState>): string[] {
+  if (log.length === 0 || freshUntilMs(trusted) > 0) return []
+  const roles = rolesToSign(trusted, 0)
+  const remedy =
+    roles.length === 0
+      ? `a holder of the timestamp key signs a new timestamp (\`${renewAll}\`)`
+      : `the holders of the keys for ${roles.join(' and ')} sign the next document (\`instar network renew --role <role>\`)`
+  return [`The trust metadata are stale: no upgrade starts until ${remedy}.`]
+}
