@@ -41,12 +41,12 @@ groups:
           description: Run `instar why` there to see its errors.
 
       - alert: InstarExpiryNear
-        expr: instar_trust_fresh_until_seconds - time() < 2 * 86400
+        expr: instar_expiries_due > 0
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: The trust documents of {{ $labels.instance }} expire soon.
-          description: Run `instar status` there to see the command that renews them.
+          summary: A document, a token or a membership expires soon, as {{ $labels.instance }} reports.
+          description: Run `instar status` there to see the command that renews it.
 
       - alert: InstarNeedsOperator
         expr: instar_problems > 0

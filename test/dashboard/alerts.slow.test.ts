@@ -22,14 +22,9 @@ test(
     const [peer, other] = (await author.start('--class first.ts', 2)) as [LocalPeer, LocalPeer]
 
     /** Lets Prometheus see the peer's current metrics for two hours, and compares the alerts that fire then. */
-    async function expectAlerts(names: readonly string[], { daysLater = 0, up = 1 } = {}): Promise<void> {
+    async function expectAlerts(names: readonly string[], { up = 1 } = {}): Promise<void> {
       const samples = [...`up{job="instar"} ${up}\n${await metricsOf(peer)}`.matchAll(/^(\w.*) (\S+)$/gm)]
-      // The clock of promtool starts at 0, so all unix times move back.
-      const nowSeconds = Math.round(Date.now() / 1000) + daysLater * 86_400
-      const input_series = samples.map(([, series, value]) => ({
-        series,
-        values: `${Number(value) - (/_seconds\b/.test(series!) ? nowSeconds : 0)}+0x120`
-      }))
+      const input_series = samples.map(([, series, value]) => ({ series, values: `${value}+0x120` }))
       const expr = 'group by (alertname) (ALERTS{alertstate="firing"})'
       const exp_samples = names.map(name => ({ labels: `{alertname="Instar${name}"}`, value: 1 }))
       const tests = [{ interval: '1m', input_series, promql_expr_test: [{ expr, eval_time: '2h', exp_samples }] }]
@@ -45,8 +40,6 @@ test(
     await peer.until('serves', ({ served }) => served !== undefined)
     await expectAlerts([])
     await expectAlerts(['PeerDown'], { up: 0 })
-    const freshDays = (Date.parse((await peer.status()).trust.freshUntil!) - Date.now()) / 86_400_000
-    await expectAlerts(['ExpiryNear'], { daysLater: freshDays - 1 })
 
     await author.fail(
       1,
@@ -67,5 +60,9 @@ test(
     }
     await expect.poll(crash, patiently).toBeDefined()
     await expectAlerts(['PeerCutOff', 'ServiceDown', 'NeedsOperator'])
+
+    await author.network.createToken('brief', '--expires', '10s', '--wait', '0s')
+    await expect.poll(async () => (await peer.status()).expiries[0]?.isDue, patiently).toBe(true)
+    await expectAlerts(['PeerCutOff', 'ServiceDown', 'ExpiryNear', 'NeedsOperator'])
   }
 )

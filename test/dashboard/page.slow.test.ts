@@ -110,6 +110,7 @@ async function rollBackByHand(page: Page, author: Author, home: LocalPeer) {
 
   await author.succeed(`revert ${quickly}`)
   await go(page, 'Trust')
+  await sees(page, 'tr', /the root document.*in \d+ d.*instar network renew/)
   await sees(page, 'section', /^Halts.*Version 3reverted by its authors/)
   await expectAccessible(page)
 }

@@ -1,19 +1,23 @@
 import { useNetwork } from './api.js'
-import { Card, Heading, Relative, Table, Words } from './elements.js'
+import { Badge, Card, Command, dateTime, Heading, Relative, Table, Words } from './elements.js'
 
 const short = (hex: string): string => hex.slice(0, 8)
 
 export function TrustView() {
-  const { trust, network, admission } = useNetwork().status
+  const { trust, network, expiries } = useNetwork().status
   const release = (version: number) => (
     <a class="unbroken" href={`#/releases/${version}`}>
       Version {version}
     </a>
   )
-  const expiries = Object.entries({
-    'The trust documents': trust.freshUntil,
-    'The certificate of this peer': admission.certificate?.expires
-  }).flatMap(([what, at]) => (at === undefined ? [] : [[what, <Relative at={at} />]]))
+  const renewals = expiries.map(({ what, expires, isDue, renew }) => [
+    <p class="sentence">
+      <Words text={what} /> {isDue && <Badge state="failed" text="renew now" />}
+    </p>,
+    <Relative at={expires} />,
+    <span class="muted">{dateTime(expires)}</span>,
+    <Command command={renew} />
+  ])
   const halts = trust.halts.map(({ version, reason, at, signedBy }) => [
     release(version),
     <Words text={reason} />,
@@ -28,10 +32,10 @@ export function TrustView() {
   return (
     <>
       <Heading title="Trust">
-        The trust documents of network {short(network)} are {trust.fresh ? 'fresh' : 'stale, so no upgrade starts'}.
+        What the keys of network {short(network)} have signed, and for how long it is valid.
       </Heading>
       <Card title="What expires when">
-        <Table head={['What', 'Expires']} rows={expiries} empty="Nothing expires." />
+        <Table head={['What', 'Expires', 'Date', 'Renew with']} rows={renewals} empty="Nothing expires." />
       </Card>
       <Card title="Halts">
         <Table head={['Release', 'Reason', 'Halted', 'Signed by']} rows={halts} empty="No version is halted." />
