@@ -86,7 +86,10 @@ async function admit(names: readonly string[], options: Options, io: Io): Promis
         each => after.length > 0 || each.invitation !== undefined || isRenewed(each.expires, io.now())
       )
     : namedAdmittees(await resolveForSigning(names, status, io), options, status)
-  if (chosen.length === 0) return io.result({ admitted: 0 }, () => 'No certificate needs renewal: nothing was signed.')
+  if (chosen.length === 0) {
+    io.result({ admitted: 0 }, () => 'No certificate needs renewal: nothing was signed.')
+    return
+  }
   if (all) io.line(admitteesTable(chosen, io))
   const admittees = chosen.map(each => ({ ...each, ...defined({ lifeMs: expires }) }))
   for (const { peer, certificate } of [{ peer: status.peer, ...status.admission }, ...status.peers]) {

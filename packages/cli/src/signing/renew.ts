@@ -88,8 +88,10 @@ export async function renewMembers(
   const { keystore } = options
   const trusted = await withPeer(options, io, readTrustState)
   io.line(admitteesTable(admittees, io))
-  if (keystore === undefined || (await countKeys('admission', trusted, keystore)) < thresholdOf(trusted, 'admission'))
-    return io.line('The holders of the admission keys must renew these: instar member admit --all --keys <dir>')
+  if (keystore === undefined || (await countKeys('admission', trusted, keystore)) < thresholdOf(trusted, 'admission')) {
+    io.line('The holders of the admission keys must renew these: instar member admit --all --keys <dir>')
+    return
+  }
   if (options.dryRun === true) return
   await askToSign(options, io)
   const keys = await admissionKeysOf({ ...options, keys: keystore.directory }, trusted, io)
@@ -108,7 +110,10 @@ async function renewTimestamp(
 ): Promise<void> {
   const { freshUntilMs, refreshTimestamp } = await import('@instar/signer')
   const { documents } = await refreshTimestamp(trusted, await onlineKeysOf(options.keystore, trusted), io.now())
-  if (options.dryRun === true) return io.result({ dryRun: true }, () => `Would sign ${documents.length} documents.`)
+  if (options.dryRun === true) {
+    io.result({ dryRun: true }, () => `Would sign ${documents.length} documents.`)
+    return
+  }
   await withPeer(options, io, async client => {
     await submitDocuments(client, { documents }, io)
     const untilMs = freshUntilMs(await readTrustState(client))
