@@ -119,6 +119,7 @@ export { flawOfHealth, readyCheckMs, readyProbeMethod, healthPolicyOf, type Heal
 export {
   functionsOf,
   partsOf,
+  readsWholeClass,
   soakMsOf,
   type FunctionStrategy,
   type Schedule,
@@ -197,7 +198,7 @@ export { slotViewOf } from './hosting/standing.js'
 export { limitedGroups, type Group } from './roster/slots.js'
 export { healthGate } from './gates/health-gate.js'
 export { gates, namePeers, type GateName, type GateState } from './state/gate.js'
-export { weekdays, type MaintenanceWindow } from './descriptor/maintenance-window.js'
+export { nextOpeningMs, weekdays, type MaintenanceWindow } from './descriptor/maintenance-window.js'
 export { timeIn, type LocalTime } from './descriptor/local-time.js'
 export { deadlineOf, overdueVersions } from './gates/overdue.js'
 export { peerWaits, stuckPeers, type PeerWait } from './gates/peer-waits.js'
@@ -271,6 +272,7 @@ export {
   classAt,
   classesAt,
   entryOf,
+  classNameAt,
   findLineage,
   supersederOf,
   upgradeAt,
@@ -286,3 +288,4 @@ export { refusedProgram } from './hosting/programs.js'
 export { isRevertible, lacksUpgrade, layoutOf } from './version-log/layout.js'
 export { createThrottle } from './throttle.js'
 export { TokenBuckets, TokenBucket } from './token-bucket.js'
+export { stepOf } from './lifecycle/upgrade/peer-rows.js'

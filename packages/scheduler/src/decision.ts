@@ -18,7 +18,7 @@ export function go(reason = 'its schedule lets it upgrade'): ScheduleDecision {
 }
 
 /** Tells the peer to wait. `reason` is a short phrase that operators see in `instar why`. */
-export function wait(reason: string, options: WaitOptions = {}): ScheduleDecision {
+export function wait(reason: string, options: WaitOptions = {}): Extract<ScheduleDecision, { decision: 'wait' }> {
   return { decision: 'wait', kind: 'condition', reason, ...options }
 }
 

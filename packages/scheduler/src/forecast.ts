@@ -7,6 +7,10 @@ import { waveStarts } from './strategies/waves.js'
 export type ForecastPeer = Pick<PeerFacts, 'peer' | 'place' | 'labels' | 'groups'>
 
 const byId = (a: ForecastPeer, b: ForecastPeer): number => (a.peer < b.peer ? -1 : 1)
+
+/** What a wave takes besides its trial: the switch, and the announcements before and after it. */
+export const waveOverheadMs = 3000
+
 const byPlace: readonly Stage[] = [{ percent: 1 }]
 
 /**

@@ -21,7 +21,8 @@ export interface BuiltSchedule {
   readonly hints: readonly string[]
 }
 
-const sandbox = new ScheduleSandbox()
+/** Runs the scheduling functions of this command. */
+export const sandbox = new ScheduleSandbox()
 
 /**
  * Builds the scheduling functions of a strategy, and makes one test call to each. A failed call causes only a warning, because the function

@@ -3,19 +3,24 @@ import {
   bundleBytes,
   bundleId,
   canRun,
+  classNameAt,
   defined,
   durationWords,
+  entryOf,
   findLineage,
   futureChain,
   InstarError,
   keepsSnapshot,
   lacksUpgrade,
+  limitedGroups,
   lowestServable,
   pastChain,
+  placeOf,
   startOf,
   upgradeAt,
   upgradeWords,
   type ClassUpgrade,
+  type CodeRef,
   type Descriptor,
   type UpgradeWords,
   type VersionLog,
@@ -24,10 +29,13 @@ import {
   stateOf
 } from '@instar/core'
 import type { PeerStatus } from '@instar/node/control'
-import type { UpgradeChange } from '@instar/signer'
+import type { TrustState, UpgradeChange } from '@instar/signer'
 import type { Output } from '../io.js'
 import type { Lines } from '../output/lines.js'
 import { peerRowsMax } from '../output/status-text.js'
+import { sandbox } from './build-schedule.js'
+import { functionsIn } from './schedule-code.js'
+import { rollOutText, simulateRollOut, type RollOutPlan } from './simulate-roll-out.js'
 import { newRequirements } from './requirements.js'
 
 /** What an upgrade will probably do at each peer, according to what the local peer knows now. */
@@ -36,6 +44,7 @@ export interface UpgradePlan {
   readonly title: string
   readonly classes: readonly ClassPlan[]
   readonly peers: readonly PeerPlan[]
+  readonly rollOut: RollOutPlan
   /** What peers need for this version, but did not need before. */
   readonly requirements: readonly string[]
   /** Size of the local peer's state, if known. An upgrade that builds a second state needs about this much extra disk space. */
@@ -67,22 +76,30 @@ interface PeerPlan {
   readonly blockers: readonly string[]
 }
 
+/** What a plan is based on. */
+export interface PlanInit {
+  /** The descriptors of all published versions, in order. They may include the upgrade itself. */
+  readonly known: readonly Descriptor[]
+  readonly trusted: TrustState
+  readonly status: PeerStatus
+  readonly nowMs: number
+  /** Returns the module of a scheduling function, or undefined if this machine does not have it. */
+  readonly codeOf: (code: CodeRef) => Uint8Array | undefined
+}
+
 /**
  * Predicts the effects of an upgrade.
  *
- * @param known the descriptors of all published versions, in order. They may include the upgrade itself
  * @throws InstarError ProposalOutdated if the upgrade does not follow the known versions
  */
-export function planUpgrade(
-  { descriptor, manifests }: UpgradeChange,
-  known: readonly Descriptor[],
-  status: PeerStatus
-): UpgradePlan {
+export async function planUpgrade({ descriptor, manifests }: UpgradeChange, init: PlanInit): Promise<UpgradePlan> {
+  const { known, status } = init
   const log = appendVersion(logBefore(descriptor, known), descriptor)
   const sizes = new Map(manifests.map(each => [bundleId(each), bundleBytes(each)]))
   const self: Known = { ...status, running: status.running.version, reachable: true, lastHeardMs: 0 }
   // Ignore announcements from peers that are not admitted (R21).
   const others = status.peers.filter(each => each.admitted)
+  const peers = status.joined ? [self, ...others] : others
   return {
     version: descriptor.version,
     title: descriptor.title,
@@ -98,7 +115,8 @@ export function planUpgrade(
         new: `version ${descriptor.version}`
       })
     })),
-    peers: (status.joined ? [self, ...others] : others).map(each => planPeer(each, log, descriptor)),
+    peers: peers.map(each => planPeer(each, log, descriptor)),
+    rollOut: await planRollOut(peers, log, init),
     ...defined({ stateBytes: status.host.stateBytes, warnings: status.warnings }),
     requirements: newRequirements(log, descriptor),
     blockers: blockersOfAll(status)
@@ -116,11 +134,41 @@ function logBefore({ version, network, previous }: Descriptor, known: readonly D
 
 type Known = Pick<
   PeerStatus['peers'][number],
-  'peer' | 'class' | 'running' | 'served' | 'reachable' | 'lastHeardMs' | 'instar'
+  'peer' | 'class' | 'groups' | 'labels' | 'running' | 'served' | 'reachable' | 'lastHeardMs' | 'instar'
 > & {
   readonly versions: ReadonlyArray<
     Pick<PeerStatus['versions'][number], 'version' | 'phase' | 'reason'> & { held?: boolean }
   >
+}
+
+async function planRollOut(members: readonly Known[], log: VersionLog, init: PlanInit): Promise<RollOutPlan> {
+  const { admissionOf } = await import('@instar/signer')
+  const version = log.length
+  const { chainId, descriptor } = entryOf(log, version)
+  const missing = functionsIn(descriptor).find(code => init.codeOf(code) === undefined)
+  if (missing !== undefined)
+    return { waves: [], approvals: [], warnings: [`The waves cannot be shown without the code of ${missing.entry}.`] }
+  const peers = members.map(({ peer, class: name, groups, labels, running, reachable }) => {
+    const found = findLineage(log, name, running)
+    const lineage = found && { ...found, ran: [running] }
+    const facts = { peer, groups, labels, running, reachable, place: placeOf(peer, chainId), load: 0, overstays: false }
+    return {
+      facts: { ...facts, class: (lineage && classNameAt(log, lineage, version)) ?? name },
+      upgrade: lineage && running < version ? upgradeAt(log, lineage, version) : undefined
+    }
+  })
+  const replicas = peers.filter(each => each.upgrade?.program?.replicated === true).map(each => each.facts)
+  const groups = [...Map.groupBy(replicas, each => each.class).values()]
+    .map(cluster => cluster.map(each => each.peer))
+    .reduce(limitedGroups, [...admissionOf(init.trusted).groups.values()])
+  return simulateRollOut({
+    version,
+    nowMs: init.nowMs,
+    createdMs: Date.parse(descriptor.createdAt),
+    peers,
+    groups,
+    decide: (code, inputs) => sandbox.decide(new TextDecoder().decode(init.codeOf(code)), inputs)
+  })
 }
 
 function planPeer(peer: Known, log: VersionLog, { version, runtime, supersedes, reverts }: Descriptor): PeerPlan {
@@ -195,7 +243,7 @@ export function planText(plan: UpgradePlan, output: Output): Lines {
 
 /** Returns the part of a plan that says what each peer will do, and what delays it. */
 export function peerPlanText(
-  { peers, stateBytes, blockers, requirements, warnings = [] }: UpgradePlan,
+  { peers, rollOut, stateBytes, blockers, requirements, warnings = [] }: UpgradePlan,
   output: Output
 ): Lines {
   const shown = [...peers].sort((a, b) => b.blockers.length - a.blockers.length).slice(0, peerRowsMax)
@@ -205,6 +253,7 @@ export function peerPlanText(
       shown.map(each => peerRow(each))
     ),
     ...(peers.length > shown.length ? [`and ${peers.length - shown.length} more: list all with --json`] : []),
+    rollOutText(rollOut, output),
     ...(stateBytes === undefined ? [] : ['', `The state of this peer now has ${sizeWords(stateBytes)}.`]),
     ...requirements.map(each => `New requirement: ${each}. A peer that lacks it does not upgrade.`),
     ...warnings.map(each => `Warning: ${each}`),

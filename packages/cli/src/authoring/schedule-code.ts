@@ -64,10 +64,28 @@ export async function verifyFunction(
   return { ...verified, difference: { line: at + 1, inBundle: theirs[at] ?? '', fromSource: ours[at] ?? '' } }
 }
 
-async function linesOf({ bundle, entry }: CodeRef, folder: string): Promise<readonly string[] | undefined> {
-  if (!existsSync(folder)) return undefined
-  const { files } = await readNamedBundle(bundle, folder)
-  return splitLines(Buffer.from(files.get(entry) ?? []).toString())
+/**
+ * Reads the scheduling functions that lie beside the proposal file `path`, and returns a lookup for their modules.
+ *
+ * @throws InstarError BundleInvalid if a bundle does not match its hash in the descriptor
+ */
+export async function readFunctions(
+  descriptor: Descriptor,
+  path: string
+): Promise<(code: CodeRef) => Uint8Array | undefined> {
+  const found = new Map<string, Uint8Array | undefined>()
+  for (const code of functionsIn(descriptor))
+    found.set(`${code.bundle}/${code.entry}`, await moduleOf(code, join(dirname(path), 'bundles', code.bundle)))
+  return ({ bundle, entry }) => found.get(`${bundle}/${entry}`)
+}
+
+async function moduleOf({ bundle, entry }: CodeRef, folder: string): Promise<Uint8Array | undefined> {
+  return existsSync(folder) ? (await readNamedBundle(bundle, folder)).files.get(entry) : undefined
+}
+
+async function linesOf(code: CodeRef, folder: string): Promise<readonly string[] | undefined> {
+  const bytes = await moduleOf(code, folder)
+  return bytes && splitLines(Buffer.from(bytes).toString())
 }
 
 /** Splits code at every JavaScript line terminator, so that a malicious bundle cannot make code look like part of a comment. */

@@ -2,7 +2,13 @@ import { resolve } from 'node:path'
 import { InstarError } from '@instar/core'
 import type { UpgradeChange } from '@instar/signer'
 import { planUpgrade, planText, type UpgradePlan } from '../authoring/plan-upgrade.js'
-import { scheduleCodeOf, functionsIn, verifyFunction, type VerifiedFunction } from '../authoring/schedule-code.js'
+import {
+  scheduleCodeOf,
+  functionsIn,
+  readFunctions,
+  verifyFunction,
+  type VerifiedFunction
+} from '../authoring/schedule-code.js'
 import {
   findVersion,
   verifyBundles,
@@ -147,23 +153,26 @@ async function show(file: string, options: ShowOptions, io: Io): Promise<void> {
     return
   }
   const words = [...describeProposal(read, trusted), ...(await scheduleCodeOf(read, path))]
-  const plan = read.kind === 'upgrade' ? await maybePlan(read.change, options, io) : undefined
+  const plan = read.kind === 'upgrade' ? await maybePlan(read.change, path, options, io) : undefined
   io.result({ kind: read.kind, words, complete: isComplete(read, trusted), plan }, () =>
     plan === undefined ? words : [words, '', planText(plan, io)]
   )
 }
 
 /** An outdated proposal has no plan, but its signers must still be able to read it. */
-async function maybePlan(change: UpgradeChange, options: PeerOptions, io: Io): Promise<UpgradePlan | undefined> {
-  const [{ upgrades }, status] = await withPeer(options, io, client =>
+async function maybePlan(
+  change: UpgradeChange,
+  path: string,
+  options: PeerOptions,
+  io: Io
+): Promise<UpgradePlan | undefined> {
+  const [{ upgrades, trusted }, status] = await withPeer(options, io, client =>
     Promise.all([readAnyTrust(client, io.now()), client.wholeStatus()])
   )
+  const known = upgrades.map(each => each.descriptor)
+  const codeOf = await readFunctions(change.descriptor, path)
   try {
-    return planUpgrade(
-      change,
-      upgrades.map(each => each.descriptor),
-      status
-    )
+    return await planUpgrade(change, { known, trusted: trusted.state, status, nowMs: io.now(), codeOf })
   } catch (thrown) {
     if (!(thrown instanceof InstarError) || thrown.code !== 'ProposalOutdated') throw thrown
     io.err(`Warning: ${thrown.message}`)

@@ -1,6 +1,6 @@
 import { rm } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
-import { bundlesOfUpgrade, isOnSameState } from '@instar/core'
+import { bundlesOfUpgrade, isOnSameState, type CodeRef } from '@instar/core'
 import type { BuiltUpgrade, NetworkView } from '../authoring/build-upgrade.js'
 import { checksOf } from '../authoring/check-record.js'
 import { peerPlanText, planUpgrade } from '../authoring/plan-upgrade.js'
@@ -83,7 +83,9 @@ async function showPlan(built: BuiltUpgrade, { trust, status }: NetworkView, out
   const { describeProposal } = await import('@instar/signer')
   const { descriptor, bundles, proposal } = built
   const known = trust.upgrades.map(each => each.descriptor)
-  const plan = planUpgrade({ descriptor, manifests: bundles.map(each => each.manifest) }, known, status)
+  const codeOf = ({ bundle, entry }: CodeRef) => bundles.find(each => each.bundle === bundle)?.files.get(entry)
+  const basis = { known, trusted: trust.trusted.state, status, nowMs: io.now(), codeOf }
+  const plan = await planUpgrade({ descriptor, manifests: bundles.map(each => each.manifest) }, basis)
   // `instar upgrade check` has nothing to test in a patch, and cannot test a program.
   const classes = descriptor.classes.filter(each => each.program === undefined && !isOnSameState(each))
   const checks = await checksOf({ ...descriptor, classes }, out)

@@ -2,12 +2,19 @@ import {
   messageOf,
   timeIn,
   type CodeRef,
-  type Outcome,
   type ScheduleDecision,
   type ScheduleInputs,
   type Strategy
 } from '@instar/core'
 import { evaluate, wait } from '@instar/scheduler'
+
+export { ScheduleSandbox } from './sandbox.js'
+
+/** The decision of a schedule, or why it has none. */
+export type Evaluated = { readonly of: 'evaluateSchedule' } & (
+  | { readonly ok: true; readonly decision: ScheduleDecision }
+  | { readonly ok: false; readonly cause: string }
+)
 
 const unanswered = wait('the scheduling function has not answered')
 
@@ -21,7 +28,7 @@ export async function evaluateSchedule(
   strategy: Strategy,
   inputs: ScheduleInputs,
   decide: (code: CodeRef, inputs: ScheduleInputs) => Promise<ScheduleDecision>
-): Promise<Outcome> {
+): Promise<Evaluated> {
   const of = 'evaluateSchedule'
   try {
     // `evaluate` is synchronous and cannot await the sandbox. Run it once to collect the custom functions it needs, and again with their

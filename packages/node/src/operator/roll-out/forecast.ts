@@ -12,7 +12,7 @@ import {
   type VersionLog,
   type VersionState
 } from '@instar/core'
-import { forecastWaves } from '@instar/scheduler/forecast'
+import { forecastWaves, waveOverheadMs } from '@instar/scheduler/forecast'
 
 /** A member, and where a version stands there. */
 export interface Participant {
@@ -31,8 +31,6 @@ export interface Forecast {
   readonly endMs: number
 }
 
-/** What a wave takes besides its trial: the switch, and the announcements before and after it. */
-const overheadMs = 3000
 /** The end cannot be foreseen if more than this share of a class waits for something other than a time or other peers. */
 const openEndedShare = 0.1
 
@@ -95,13 +93,13 @@ function endOf(waves: readonly Participant[][], version: number, stableMs: numbe
     for (const member of wave.filter(each => each.reachable)) {
       const { state, sinceMs = fromMs } = member
       if (state === 'trial' || state === 'upgrading')
-        endMs = Math.max(endMs, Math.max(fromMs, sinceMs + stableMs) + overheadMs)
+        endMs = Math.max(endMs, Math.max(fromMs, sinceMs + stableMs) + waveOverheadMs)
       if (state !== 'waiting') continue
       const { wait, isBlocked = false, phase = 'known' } = progressOf(member, version) ?? {}
       const waitsForOthers =
         !isBlocked && phase !== 'known' && phase !== 'fetching' && (wait?.kind ?? 'peers') === 'peers'
       if (wait?.untilMs === undefined && !waitsForOthers) openEnded++
-      else endMs = Math.max(endMs, Math.max(startMs, wait?.untilMs ?? 0) + stableMs + overheadMs)
+      else endMs = Math.max(endMs, Math.max(startMs, wait?.untilMs ?? 0) + stableMs + waveOverheadMs)
     }
   }
   return openEnded > openEndedShare * waves.flat().length ? Infinity : endMs
