@@ -10,6 +10,7 @@ import {
   instarAt,
   needsClusters,
   release,
+  signing,
   startCluster,
   untilAllUp,
   watchMembers,
@@ -146,7 +147,7 @@ describe('three members of etcd, with a client that reads and writes', needsClus
         .join()
     await expect.poll(floors, patiently).toBe('1,2,2')
     await untilAllUp(peers[0])
-    await instarAt(peers[0], 'revert', '--keys', network.keysDirectory, '--stable', '2s', '--yes', '--no-wait')
+    await instarAt(peers[0], 'revert', '--stable', '2s', ...signing())
     await expect.poll(floors, patiently).toBe('3,3,3')
     for (const peer of peers) await untilRuns(peer, '3.4', '3.4')
     await client.verify()

@@ -1,3 +1,4 @@
+import { join } from 'node:path'
 import { shortPeer } from '@instar/core'
 import { runInstar, type LocalPeer } from '@instar/local-network'
 import { expect, it } from 'vitest'
@@ -16,7 +17,7 @@ it('a group waits for a member that has not caught up, and goes on without it af
   }
   const catchUp = (peer: LocalPeer, name: string) =>
     fetch(`${peer.httpUrl}/texts/${name}`, { method: 'PUT', body: '"yes"' })
-  const signing = ['--keys', network.keysDirectory, '--yes']
+  const signing = (out: string) => ['--keys', network.keysDirectory, '--out', join(network.directory, out), '--yes']
   const peers = await network.startPeers(['a', 'b', 'c'], {
     words: ['--allow-programs', '--http', '0'],
     timing: { lostAfterMs: 1000 }
@@ -28,9 +29,16 @@ it('a group waits for a member that has not caught up, and goes on without it af
     )
     await catchUp(peer, 'first')
   }
-  await instarAt(peers[0]!, 'member', 'group', 'g', ...peers.flatMap(({ id }) => ['--add', id]), ...signing)
+  await instarAt(
+    peers[0]!,
+    'member',
+    'group',
+    'g',
+    ...peers.flatMap(({ id }) => ['--add', id]),
+    ...signing('group.json')
+  )
   const terms = ['--schedule', 'eager', '--stable', '200ms', '--before-last', 'approval', '--no-wait']
-  await instarAt(peers[0]!, 'release', fixtureModule('shelf/member-v2'), ...terms, ...signing)
+  await instarAt(peers[0]!, 'release', fixtureModule('shelf/member-v2'), ...terms, ...signing('release'))
 
   const firstToCommit = async (among: readonly LocalPeer[]) => {
     const floors = () => Promise.all(among.map(async peer => (await peer.control.status()).floor))
@@ -49,7 +57,7 @@ it('a group waits for a member that has not caught up, and goes on without it af
   expect(status.out).toContain('1 of 3 in group g may be down; down now: peer-')
   const [, command = ''] = /`instar (member group .*?) --keys/.exec(status.out) ?? []
   for (const peer of others) await catchUp(peer, 'second')
-  await instarAt(at, ...command.split(' '), ...signing)
+  await instarAt(at, ...command.split(' '), ...signing('group.json'))
   const second = await firstToCommit(others)
   const last = others.find(peer => peer !== second)!
   await untilWaits(last, 'the last member of group g')

@@ -1,3 +1,4 @@
+import { EventEmitter, once } from 'node:events'
 import { connect } from 'node:net'
 import { createInterface } from 'node:readline'
 import { randomUUID } from 'node:crypto'
@@ -11,22 +12,31 @@ interface Reply {
   readonly message?: { readonly data: string }
 }
 
-/** Sends one request in the text protocol of NATS. Returns undefined if the member gives no answer, or an error. */
-async function request(port: number, subject: string, body: unknown): Promise<Reply | undefined> {
-  const socket = connect({ port, host: '127.0.0.1', signal: AbortSignal.timeout(2000) })
-  const [inbox, text] = [`inbox.${randomUUID()}`, JSON.stringify(body)]
-  socket.write(`CONNECT {"verbose":false}\r\nSUB ${inbox} 1\r\nPUB ${subject} ${inbox} ${text.length}\r\n${text}\r\n`)
-  try {
-    for await (const line of createInterface(socket)) {
-      const reply = line.startsWith('{') ? (JSON.parse(line) as Reply) : undefined
-      if (reply !== undefined) return reply.error === undefined ? reply : undefined
-    }
-  } catch {
-    // The member is restarting, and the caller tries another.
-  } finally {
-    socket.destroy()
+/** Returns a function that sends requests in the text protocol of NATS. It gives undefined for an error, or if no answer comes. */
+function clientAt(port: number): (subject: string, body: unknown) => Promise<Reply | undefined> {
+  const replies = new EventEmitter()
+  const open = () => {
+    const opened = connect({ port, host: '127.0.0.1', noDelay: true })
+    opened.write(`CONNECT {"verbose":false}\r\nSUB inbox.${port}.* 1\r\n`)
+    let inbox = ''
+    createInterface(opened)
+      .on('error', () => opened.destroy())
+      .on('line', line => {
+        if (line === 'PING') opened.write('PONG\r\n')
+        else if (line.startsWith('MSG ')) inbox = line.split(' ')[1]!
+        else if (line.startsWith('{')) replies.emit(inbox, JSON.parse(line))
+      })
+    return opened.on('error', () => opened.destroy())
   }
-  return undefined
+  let socket = open()
+  onTestFinished(() => void socket.destroy())
+  return async (subject, body) => {
+    if (!socket.writable) socket = open()
+    const [inbox, text] = [`inbox.${port}.${randomUUID()}`, JSON.stringify(body)]
+    socket.write(`PUB ${subject} ${inbox} ${text.length}\r\n${text}\r\n`)
+    const [reply] = (await once(replies, inbox, { signal: AbortSignal.timeout(1000) }).catch(() => [])) as [Reply?]
+    return reply?.error === undefined ? reply : undefined
+  }
 }
 
 it('three members of NATS upgrade one at a time with `caughtUp`, and lose no message', needsClusters, async () => {
@@ -37,17 +47,17 @@ it('three members of NATS upgrade one at a time with `caughtUp`, and lose no mes
       NATS_ROUTES: all.map(each => `nats://${each}:6222`).join()
     })
   })
-  const ports = await Promise.all(members.map(({ machine }) => machine.forward(4222)))
+  const clients = await Promise.all(members.map(async ({ machine }) => clientAt(await machine.forward(4222))))
   const patiently = { timeout: 120_000 }
   await expect
-    .poll(() => request(ports[0]!, '$JS.API.STREAM.CREATE.log', { name: 'log', num_replicas: 3 }), patiently)
+    .poll(() => clients[0]!('$JS.API.STREAM.CREATE.log', { name: 'log', num_replicas: 3 }), patiently)
     .toBeDefined()
   const acknowledged: Array<{ seq: number; value: number }> = []
   const stop = new AbortController()
   onTestFinished(() => stop.abort())
   const writing = (async () => {
     for (let value = 0; !stop.signal.aborted; value++) {
-      const [reply] = await Promise.all([request(ports[value % 3]!, 'log', value), delay(20)])
+      const [reply] = await Promise.all([clients[value % 3]!('log', value), delay(20)])
       if (reply?.seq !== undefined) acknowledged.push({ seq: reply.seq, value })
     }
   })()
@@ -64,7 +74,7 @@ it('three members of NATS upgrade one at a time with `caughtUp`, and lose no mes
   expect(watch.upMin).toBe(2)
   for (const { seq, value } of acknowledged)
     await expect
-      .poll(() => request(ports[seq % 3]!, '$JS.API.STREAM.MSG.GET.log', { seq }), patiently)
+      .poll(() => clients[seq % 3]!('$JS.API.STREAM.MSG.GET.log', { seq }), patiently)
       .toMatchObject({ message: { data: btoa(String(value)) } })
   for (const { httpUrl } of members) {
     const read = async (path: string) =>
