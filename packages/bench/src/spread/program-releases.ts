@@ -120,15 +120,16 @@ async function releaseAll(
   folders: readonly string[],
   signal: AbortSignal
 ): Promise<Sample[]> {
-  const { createLocalNetwork, runInstar } = await importFrom<typeof localNetwork>(clone, 'local-network/dist/index.js')
-  const network = await createLocalNetwork({ classes: [join(clone, 'packages/bench/dist/fixtures/bench-program.js')] })
+  const { createLocalNetwork } = await importFrom<typeof localNetwork>(clone, 'local-network/dist/index.js')
+  const first = join(clone, 'packages/bench/dist/fixtures/bench-program.js')
+  const network = await createLocalNetwork({ classes: [first] })
   const lines = new Lines()
   const addMember = async (): Promise<Member> => {
     const [machine, peer] = [
       await lines.addMachine(series.uplinkMbits),
       network.addPeer(`peer ${network.peers.length}`)
     ]
-    await peer.start({ enter: machine.enter, words: ['--allow-programs'] })
+    await peer.start({ env: machine.env, words: ['--allow-programs'] })
     return { ...machine, peer }
   }
   try {
@@ -142,20 +143,11 @@ async function releaseAll(
       for (const peer of network.peers)
         await peer.until('serves', ({ floor, served }) => floor === i + 1 && served !== undefined, 180_000)
       sh('sync')
-      const words =
-        '--yes --no-wait --irreversible --schedule eager --introduce-over 0s --probation 0s --stable 0s'.split(' ')
-      const places = [
-        '--data',
-        publisher.peer.dataDirectory,
-        '--keys',
-        network.keysDirectory,
-        '--out',
-        join(network.directory, 'out')
-      ]
+      writeFileSync(`${folder}.js`, readFileSync(first, 'utf8').replace('../http/program', `./${i}`))
+      // Older builds need `command`, and have no `instar release`.
+      const upgrade = { modules: [`${folder}.js`], command: 'patch', probation: '0s', stable: '0s' }
       const failed = new AbortController()
-      const released = runInstar(['release', folder, ...words, ...places]).then(({ code, err }) => {
-        if (code !== 0) failed.abort(new Error(err))
-      })
+      const released = network.upgrade(publisher.peer, upgrade).catch((thrown: unknown) => failed.abort(thrown))
       samples.push(await watchRelease(publisher, receivers, AbortSignal.any([signal, failed.signal])))
       await released
     }
