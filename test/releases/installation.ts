@@ -71,11 +71,13 @@ export class Installation {
 
   /** Waits until the status of a peer meets a condition. */
   async until(peer: string, what: string, holds: (status: PeerStatus) => boolean): Promise<PeerStatus> {
-    for (const endMs = performance.now() + patienceMs; ; await delay(300)) {
+    const endMs = performance.now() + patienceMs
+    for (;;) {
       const text = await this.run(peer, 'status', '--json')
       const status = JSON.parse(text) as PeerStatus
       if (holds(status)) return status
       if (performance.now() > endMs) throw new Error(`${peer} never ${what}: ${text}`)
+      await delay(300)
     }
   }
 

@@ -25,7 +25,7 @@ export function addPeerUnit(peer: Command): void {
         throw toPathError(directory, thrown) ?? thrown
       })
       const lines = unitLines(installed, words)
-      io.result({ unit: `${lines.join('\n')}\n` }, () => lines)
+      io.result({ lines }, () => lines)
     })
 }
 
