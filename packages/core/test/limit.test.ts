@@ -72,6 +72,32 @@ describe('the members of a replicated program', () => {
     expect(cluster.downMax).toBe(1)
   })
 
+  it.for(['behind', 'unready'] as const)('let a repair reach a member that is %s at every other check', result => {
+    let checks = 0
+    const member = (peer: SimulatedPeer) => (peer.state.running === 2 && checks++ % 2 ? result : undefined)
+    const cluster = new Cluster({ faults: { member } })
+    cluster.release()
+    cluster.pass(120_000)
+    expect(cluster.running().sort()).toEqual([1, 1, 2])
+    cluster.publish(repair(cluster.log, 1, () => replicated(3)))
+    cluster.pass(longMs)
+    expect([cluster.running(), cluster.downMax]).toEqual([[3, 3, 3], 1])
+  })
+
+  it('count a member whose certificate has lost its admission key, until it is declared gone', () => {
+    const cluster = new Cluster({ peers: 2 })
+    const [a, b] = cluster.peers as Three
+    b.kill()
+    cluster.pass(30_000)
+    a.input({ fact: 'configChanged' })
+    const downAfter = (code: string) => {
+      a.input({ fact: 'admissions', admissions: new Map([[b.id, { by: 'nothing', code, reason: code }]]) })
+      cluster.pass(30_000)
+      return cluster.downMax
+    }
+    expect(['NeedsNewerTrust', 'PeerGone'].map(downAfter)).toEqual([0, 1])
+  })
+
   it('take turns to restart for a changed configuration', () => {
     const cluster = new Cluster()
     for (const peer of cluster.peers) peer.input({ fact: 'configChanged' })

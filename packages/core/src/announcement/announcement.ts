@@ -75,7 +75,7 @@ const slotSchema = z.object({
    * All values but `up` count against the limit.
    * - `down`: the member is upgrading, on trial or out of service.
    * - `recovering`: its service is starting, or has not passed its checks for long enough.
-   * - `behind`: its program is ready, but has failed the `caughtUp` check for a long time.
+   * - `behind`: for a long time, its program has failed the `caughtUp` check, or has passed and failed its checks by turns.
    */
   standing: z.enum(['up', 'down', 'recovering', 'behind']),
   /** For each group of the member, a hash of the members and the limit. */

@@ -5,6 +5,7 @@ import { caughtUpMsOf } from '../descriptor/program.js'
 import type { Now } from '../now.js'
 import { occupiesLimit } from '../phase.js'
 import { isOfClass } from '../roster/admission.js'
+import type { RosterEntry } from '../roster/entry.js'
 import { limitedGroups, type Member, type SlotView } from '../roster/slots.js'
 import type { PeerState } from '../state/state.js'
 import { classAt, upgradeAt } from '../version-log/version-log.js'
@@ -32,12 +33,20 @@ function replicasOf(state: Readonly<PeerState>): readonly string[] {
   if (lineage === undefined || (config.programs === undefined && !host.began)) return []
   if (![...currentAndPendingUpgrades(state)].some(({ upgrade }) => upgrade.program?.replicated === true)) return []
   const { className } = classAt(log, lineage, running)
-  // The dates of certificates are ignored, because a wrong clock must not make the group smaller.
   const others = [...roster.values()]
-    .filter(({ admission, announcement }) => admission.by === 'certificate' && isOfClass(log, announcement, className))
+    .filter(entry => staysInCluster(state, entry) && isOfClass(log, entry.announcement, className))
     .filter(({ announcement }) => announcement.slot !== undefined || announcement.served !== undefined)
   return [config.peer, ...others.map(each => each.announcement.peer)]
 }
+
+/** Neither a wrong clock nor a new admission key may make a cluster smaller, although both make certificates invalid. */
+function staysInCluster({ slots }: Readonly<PeerState>, { admission, announcement }: RosterEntry): boolean {
+  if (admission.by === 'certificate') return true
+  return ['NeedsNewerTrust', 'NotAdmitted'].includes(admission.code) && slots.onceAdmitted.has(announcement.peer)
+}
+
+/** An ordinary recovery has fewer relapses: the program is unready, then behind, and may fail once more after its first pass. */
+const flappingFrom = 6
 
 function standingOf(state: Readonly<PeerState>, now: Now): AnnouncedSlot['standing'] {
   const { host, slots } = state
@@ -45,7 +54,11 @@ function standingOf(state: Readonly<PeerState>, now: Now): AnnouncedSlot['standi
   if (isRestarting(state) || host.isSpent) return 'recovering'
   const program = host.plan?.object.program
   if (program === undefined || hasLasted(slots, 'passed', caughtUpMsOf(program))) return 'up'
-  return hasLasted(slots, 'behind', state.config.timing.programSilenceMs) ? 'behind' : 'recovering'
+  const { programSilenceMs } = state.config.timing
+  // Checks that never settle must not keep a repair away for ever.
+  const { count = 0, firstMonoMs = 0, lastMonoMs = 0 } = slots.check.relapses ?? {}
+  const isFlapping = count >= flappingFrom && lastMonoMs - firstMonoMs >= programSilenceMs
+  return isFlapping || hasLasted(slots, 'behind', programSilenceMs) ? 'behind' : 'recovering'
 }
 
 /** Whether this peer counts as down, and a member that therefore gets no slot has ceded its turn. Otherwise each would wait for the other. */

@@ -34,9 +34,11 @@ export function driveSlots(turn: Turn): void {
   if (wantsSlot) wakeAtMono(turn, slots.unwantedMonoMs + lingerMs)
   else slots.purpose = undefined
   const hasProgram = state.host.plan?.object.program !== undefined
+  const { last } = slots.check
+  const checked = last?.result === 'passed' || last?.result === 'behind' ? last.requests : []
   const next = nextSlot(withoutOldRequest(turn, view), {
     wantsSlot,
-    isChecked: request => !hasProgram || slots.check.last?.requests.includes(request) === true,
+    isChecked: request => !hasProgram || checked.includes(request),
     newRequest() {
       slots.askedMonoMs = now.monoMs
       // The time tells apart two starts from one backup.
@@ -92,7 +94,10 @@ export function memberChecked({ state: { slots }, now: { monoMs } }: Turn, id: n
   if (running?.effect !== id) return
   const { result, cause } = outcome.ok ? ({ result: 'passed', cause: undefined } as const) : outcome
   const sinceMonoMs = last?.result === result ? last.sinceMonoMs : monoMs
-  slots.check = { last: { result, cause, sinceMonoMs, monoMs, requests: running.requests } }
+  let relapses = slots.own?.standing === 'up' ? undefined : slots.check.relapses
+  if (!outcome.ok && last?.result !== result)
+    relapses = { count: (relapses?.count ?? 0) + 1, firstMonoMs: relapses?.firstMonoMs ?? monoMs, lastMonoMs: monoMs }
+  slots.check = { relapses, last: { result, cause, sinceMonoMs, monoMs, requests: running.requests } }
 }
 
 /** Measures for how long this peer has been the last member of a group on the old version, with all others up. */

@@ -14,6 +14,9 @@ export function receiveAnnouncement({ state, now }: Turn, fact: Extract<Fact, { 
   // A resume cancels the failures that this peer knew before it. So date a failure by its arrival, and not by its reported age.
   // The exception is an announcement that is restored at startup, because it arrived in an earlier run.
   const isRestored = !state.started && before === undefined
+  // Only the announcements of admitted peers are stored.
+  if (announcement.slot !== undefined && (isRestored || admission.by === 'certificate'))
+    state.slots.onceAdmitted.add(announcement.peer)
   const after = state.roster.observe(
     { announcement, heardMonoMs, admission },
     isNamed,

@@ -6,6 +6,8 @@ import type { MemberOutcome } from './input.js'
 export interface SlotState {
   /** All signed groups of the network. */
   signed: readonly Group[]
+  /** The peers that have announced a part in some group while they were admitted. */
+  readonly onceAdmitted: Set<string>
   /** What this peer announces. Undefined if it is in no group. */
   own: AnnouncedSlot | undefined
   /** When this peer made its current request. */
@@ -25,6 +27,8 @@ export interface SlotState {
 interface MemberCheck {
   /** The check that runs now, with the requests of other members that this peer knew before it began. */
   running?: { readonly effect: number; readonly requests: readonly string[] }
+  /** How often a new kind of failure has begun since the member was last up, and when the first and the latest began. */
+  relapses?: { readonly count: number; readonly firstMonoMs: number; readonly lastMonoMs: number } | undefined
   last?: {
     readonly result: 'passed' | Extract<MemberOutcome, { ok: false }>['result']
     readonly cause: string | undefined
@@ -38,6 +42,7 @@ interface MemberCheck {
 export function createSlotState(): SlotState {
   return {
     signed: [],
+    onceAdmitted: new Set(),
     own: undefined,
     askedMonoMs: 0,
     isWanted: false,

@@ -37,7 +37,7 @@ export function groupProblems(state: Readonly<PeerState>, now: Now, contacts: Pi
     return `${stopped} If that is for good, ${leaveCommand(group, lost)} lets the others go on.`
   })
   if (view.self.slot.standing !== 'behind') return problems
-  const cause = toClause(state.slots.check.last?.cause ?? 'no cause is known')
+  const cause = toClause(state.slots.check.last?.cause ?? 'its checks pass and fail by turns')
   return [...problems, `The program does not catch up with its cluster, so this member counts as down: ${cause}.`]
 }
 
