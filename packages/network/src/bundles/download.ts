@@ -243,7 +243,10 @@ export class Download {
       // A stranger could hold up all other peers with deltas that it sends very slowly.
       else if (isAdmitted(provider.peer)) this.#awaited.set(provider, Infinity)
       if (offer.base === undefined || this.#takesDeltas(provider)) await this.#accept(offer, provider, partial)
-      if (!goesOn()) return
+      if (goesOn()) continue
+      // This lane asks for no further delta. The provider's other lanes may be waiting for one, and could never end the wait.
+      this.#awaited.delete(provider)
+      return
     }
   }
 
@@ -257,7 +260,7 @@ export class Download {
     while (provider.isOpen && isAwaited()) await wait(idleMs)
   }
 
-  /** Returns the missing chunks without a claim. If there are none, returns those that only slow other peers have claimed. */
+  /** Returns the missing chunks without a claim. If there are none, returns those that only slow peers or strangers have claimed. */
   #wantedFrom(provider: Provider, partial: PartialBundle): readonly number[] {
     const missing = [...partial.chunks.keys()].filter(chunk => !partial.holds(chunk))
     const without = (claims: readonly Claim[]): number[] => {
@@ -266,9 +269,11 @@ export class Download {
     }
     const free = without([...this.#claims])
     if (free.length > 0) return free
-    return without(
-      [...this.#claims].filter(each => each.provider === provider || !isSlow(each, this.#init.limits.slowMs))
-    )
+    // Strangers could take turns to claim all chunks, so a member never waits for a stranger.
+    const { isAdmitted, limits } = this.#init
+    const isRespected = (claim: Claim): boolean =>
+      !isSlow(claim, limits.slowMs) && (isAdmitted(claim.provider.peer) || !isAdmitted(provider.peer))
+    return without([...this.#claims].filter(each => each.provider === provider || isRespected(each)))
   }
 
   async #accept(offer: Offer, provider: Provider, partial: PartialBundle): Promise<void> {

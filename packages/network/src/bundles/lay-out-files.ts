@@ -72,16 +72,24 @@ export async function layOutFiles(folder: string, manifest: Manifest, copies: Lo
 /** Gives a bundle its own copy of each file that it shares with another bundle. A program may run only in such a bundle. */
 export async function unshareFiles(folder: string, { files }: Manifest): Promise<void> {
   const temporary = join(folder, 'unshared')
-  let hasChanged = false
+  await rm(temporary, { recursive: true, force: true })
+  const shared: string[] = []
   for (const file of files) {
     const path = pathInside(folder, file.path)
     const found = await statOf(path)
     if (found?.isFile() !== true || found.nlink === 1) continue
-    await cloneFile(path, temporary, file)
-    renameSync(temporary, path)
-    hasChanged = true
+    if (shared.length === 0) mkdirSync(temporary, { mode: 0o700 })
+    await cloneFile(path, join(temporary, String(shared.length)), file)
+    shared.push(path)
   }
-  if (hasChanged) await syncTree(folder)
+  if (shared.length === 0) return
+  // A copy must be on disk before it replaces its file. Otherwise a power cut could damage a bundle that no other peer has.
+  await syncTree(temporary)
+  for (const [index, path] of shared.entries()) {
+    await maybeYield()
+    renameSync(join(temporary, String(index)), path)
+  }
+  await syncTree(folder)
 }
 
 /** Returns whether the file exists now, with its mode and at most its size. Otherwise its first chunk will create it. */

@@ -1,4 +1,4 @@
-import { chmod, mkdtemp, readFile, rm, stat, writeFile } from 'node:fs/promises'
+import { chmod, mkdir, mkdtemp, readFile, rm, stat, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { encodeManifest, sha256Hex } from '@instar/core'
@@ -46,6 +46,8 @@ describe('the files of a program', () => {
     const idle = await store.put(...second)
     const third = await store.put(...programOf({ serve: 'two', z: 'new' }))
     expect((await stat(join(store.folderOf(third), 'files/serve'))).nlink).toBe(2)
+    // A killed peer has left this folder behind.
+    await mkdir(join(store.folderOf(third), 'unshared'))
     await writeFile(join(await store.programFolder(third), 'serve'), 'TWO')
     expect(await readFile(join(await store.programFolder(idle), 'serve'), 'utf8')).toBe('two')
   })
