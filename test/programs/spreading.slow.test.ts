@@ -69,6 +69,7 @@ test('a release fails if no other member can store its code, and can be publishe
   expect((await publish('--data', author.dataDirectory, '--wait', '1s')).out).toContain('no other member has the code')
   await other.start()
   await author.stop()
+  expect((await publish('--ticket', await network.ticket(), '--wait', '0s')).err).toContain('leave out --wait 0s')
   expect(await publish('--ticket', await network.ticket())).toMatchObject({ code: 0, err: '' })
   expect(await textsAt(other)).toContain('// 2')
 })

@@ -117,6 +117,11 @@ function addProposalPublish(proposal: Command): void {
       'instar proposal publish rotation.json targets.json --wait 1m'
     )
     .run(async (io, files: readonly string[], given: PublishOptions) => {
+      if (given.ticket !== undefined && given.wait === 0)
+        throw new InstarError(
+          'BadInput',
+          'With --ticket, the command must wait until a member has the change: leave out --wait 0s.'
+        )
       const ready: ReadyProposal[] = []
       const certificates: string[] = []
       for (const file of files) {

@@ -72,6 +72,7 @@ export async function publishProposals(
     await submitDocuments(client, finished, io)
     return finished
   })
+  if (!isDry && options.ticket !== undefined) await awaitDelivery(finished.state, options, io)
   for (const { record, text } of ready.map(({ proposal }) => publishedWords(proposal, numberOf))) {
     io.result(isDry ? { ...record, dryRun: true } : record, () =>
       isDry ? `Would publish ${text}.` : `${upperFirst(text)} is published.`
@@ -93,6 +94,21 @@ export function missedStarts(proposal: Proposal, nowMs: number): readonly string
     .flatMap(part => ('time' in part ? part.time : []))
     .filter(time => Date.parse(createdAt) < Date.parse(time) && Date.parse(time) + graceMs < nowMs)
     .map(time => `the schedule was to begin at ${time}, so peers would begin as soon as it is published`)
+}
+
+/** Waits until a member has the new documents, because a visitor's own copies end with the command. @throws InstarError Unreachable */
+async function awaitDelivery(state: TrustState, options: PeerOptions, io: Io): Promise<void> {
+  await withPeer(options, io, async client => {
+    for (;;) {
+      const holders = (await client.catchUp()).filter(each => isNeighbourUpToDate(each, state)).map(each => each.peer)
+      if ((await client.wholeStatus()).peers.some(each => each.admitted && holders.includes(each.peer))) return
+      await pause(lookEveryMs)
+    }
+  }).catch((thrown: unknown) => {
+    if ((thrown as { code?: unknown }).code !== 'Timeout') throw thrown
+    const message = `No member has confirmed the signed documents within ${durationWords(options.timeout)}: try again with instar proposal publish.`
+    throw new InstarError('Unreachable', message, { cause: thrown })
+  })
 }
 
 /** Lets the local peer fetch the newest documents from its neighbours, and prints a note if some neighbours did not answer. */
