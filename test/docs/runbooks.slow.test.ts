@@ -156,10 +156,11 @@ const cases: Record<string, Case> = {
         propose('admission', { revoke: ['0a'.repeat(16)] }, { trusted, nowMs: Date.now() })
       )
       // One of the known peers is admitted by a certificate that the stolen key has signed.
+      const certificate = { serial: 'ab'.repeat(16), class: 'Set1', groups: [], notBefore: '2026-01-01T00:00:00Z' }
       const { admission, peers } = at.peer.status()
       Object.assign(at.peer.changes, {
         admission: { ...admission, admitted: false },
-        peers: peers.map(each => ({ ...each, class: 'Set1' }))
+        peers: peers.map(each => ({ ...each, certificate, class: 'Set1' }))
       })
       return { STOLEN: await driveUp(at, 'admission', ['door']) }
     },

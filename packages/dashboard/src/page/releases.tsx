@@ -1,18 +1,7 @@
 import { durationWords, plural } from '@instar/core/words'
 import type { RollOut, RollOutHistory, RollOutPeer, StepKind } from '@instar/node/control'
 import { useLive, useNetwork } from './api.js'
-import {
-  Badge,
-  Card,
-  clockTime,
-  Facts,
-  Heading,
-  PeerLink,
-  Relative,
-  Table,
-  useFinder,
-  Words
-} from './elements.js'
+import { Badge, Card, clockTime, Facts, Heading, PeerLink, Relative, Table, useFinder, Words } from './elements.js'
 import { NextSteps } from './next-steps.js'
 import { Progress } from './overview.js'
 import { ShareChart, type Span } from './share-chart.js'
