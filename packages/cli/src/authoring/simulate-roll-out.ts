@@ -96,13 +96,13 @@ export function rollOutText({ waves, durationMs, approvals, warnings }: RollOutP
       namePeers(peers),
       waits.slice(0, 2).join('; ')
     ])
-  const approving = approvals.length === 0 ? '' : ` It also waits for an approval at ${namePeers(approvals)}.`
   return [
     rows.length === 0 ? [] : ['', output.table(['WAVE', 'STARTS', 'PEERS', 'WAITS'], rows)],
     waves.length > rows.length ? `and ${waves.length - rows.length} more: list all with --json` : [],
     durationMs === undefined || rows.length === 0
       ? []
-      : `The roll-out takes about ${durationWords(durationMs)}, plus downloads and transforms.${approving}`,
+      : `The roll-out takes about ${durationWords(durationMs)}, plus downloads and transforms.`,
+    approvals.length === 0 ? [] : `The roll-out waits for an approval at ${namePeers(approvals)}.`,
     warnings.map(each => output.style('yellow', `Warning: ${each}`))
   ]
 }
@@ -148,7 +148,7 @@ class Simulation {
       })),
       ...(begun.length === this.#turns.size && { durationMs: Math.max(0, ...begun.map(each => each.endMs - nowMs)) }),
       approvals: begun.filter(each => each.approved).map(each => each.peer),
-      warnings: [...this.#lateWords(begun), ...this.#stuckWords()]
+      warnings: [...this.#lateWords(begun), ...this.#stuckWords(), ...leftOutWords(this.#init)]
     }
   }
 
@@ -279,6 +279,18 @@ class Simulation {
       return `The schedule never lets ${namesOf(turns)} upgrade${reason}. Only the deadline ends that wait, after ${durationWords(this.#allowedMs(first))}.`
     })
   }
+}
+
+/** Warns of replicas that are in no signed group, although others of their class are. They probably belong to the same cluster. */
+function leftOutWords({ peers, groups }: RollOutInit): string[] {
+  const signed = new Set(groups.flatMap(({ group, members }) => (group === undefined ? [] : members)))
+  const classes = new Set(peers.filter(each => signed.has(each.facts.peer)).map(each => each.facts.class))
+  const unsigned = new Set(groups.flatMap(({ group, members }) => (group === undefined ? members : [])))
+  const left = peers.flatMap(({ facts }) => (unsigned.has(facts.peer) && classes.has(facts.class) ? facts.peer : []))
+  if (left.length === 0) return []
+  return [
+    `No signed group contains ${namePeers(left)}, so two replicas can be down at once. Add each replica to the group of its cluster with \`instar member group\`.`
+  ]
 }
 
 function namesOf(turns: readonly Turn[]): string {

@@ -80,6 +80,15 @@ test('the members of a group take turns, and a silent member stops them', async 
   })
 })
 
+test('a replica outside the signed group of its class causes a warning', async () => {
+  const groups = [
+    { group: 'etcd', members: ['a', 'b'], limit: 1 },
+    { members: ['c'], limit: 1 }
+  ]
+  const { warnings } = await simulate({ type: 'eager' }, { groups })
+  expect(warnings).toEqual([expect.stringContaining('No signed group contains …c,')])
+})
+
 test('the simulation of a very long roll-out stops, and says so', async () => {
   const { warnings } = await simulate(own, { ids: Array.from({ length: 100 }, (_, i) => String(i)) })
   expect(warnings).toEqual([expect.stringMatching(/too large to simulate.*no such label/)])
