@@ -1,5 +1,4 @@
 import { InstarError, messageOf } from '@instar/core'
-import { syncOlderLogs } from '@instar/disk/level'
 import type { Deadlines } from '../deadlines.js'
 import type { Lane } from '../state/lane.js'
 import type { HostRuntimeLimits, BuildState } from '../host-types.js'
@@ -62,12 +61,7 @@ export class BackgroundBuild {
     const assertOpen = (): void => {
       if (this.#over !== undefined) throw this.#over
     }
-    this.#built = new BuildAccess(store.db, assertOpen, layer =>
-      store.aside(async () => {
-        await writeLayerSynced(store.db, layer)
-        await syncOlderLogs(store.db)
-      })
-    )
+    this.#built = new BuildAccess(store.db, assertOpen, layer => store.aside(() => writeLayerSynced(store.db, layer)))
     this.#run = new MappingRun({ stateMapping, read: key => this.#read(key), built: this.#built })
     for (const [key, value] of stateMapping.initial.entries) this.#built.gather(key, value)
     this.#unsubscribe = store.onCommit(layer => this.#changed(layer))

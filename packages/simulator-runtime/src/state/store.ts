@@ -38,6 +38,9 @@ export class Store {
   readonly #listeners = new Set<(layer: Layer) => void>()
   /** True if the next batch must be synced, even if the class does not require it. */
   #syncNext = false
+  #asidesCount = 0
+  /** True if a background write has run since the last batch began. Such a write may be unsynced, whatever the durability. */
+  #hasWrittenAside = false
   commits = 0
 
   constructor(db: Database, options: StoreOptions) {
@@ -122,11 +125,15 @@ export class Store {
    */
   async aside<T>(write: () => Promise<T>): Promise<T> {
     if (this.#broken !== undefined) throw this.#broken.error
+    this.#asidesCount++
+    this.#hasWrittenAside = true
     try {
       return await write()
     } catch (error) {
       this.#break(error)
       throw error
+    } finally {
+      this.#asidesCount--
     }
   }
 
@@ -195,9 +202,11 @@ export class Store {
     if (layer.entries.size === 0) return
     const sync = this.#options.sync || this.#syncNext
     this.#syncNext = false
+    const followsUnsynced = !this.#options.sync || this.#hasWrittenAside
+    this.#hasWrittenAside = this.#asidesCount > 0
     // Pass no options if possible, because `level` copies them into every operation, which is slow.
     await this.db.batch(toOperations(layer), sync ? { sync } : {})
-    if (sync && !this.#options.sync) await syncOlderLogs(this.db)
+    if (sync && (followsUnsynced || this.#hasWrittenAside)) await syncOlderLogs(this.db)
   }
 
   #notifyIdle(): void {
@@ -229,6 +238,7 @@ function closeSnapshot(epoch: Epoch): void {
 }
 
 /** Writes a layer in one synced batch, without the queue of a {@link Store}. */
-export function writeLayerSynced(db: Database, layer: Layer): Promise<void> {
-  return db.batch(toOperations(layer), { sync: true })
+export async function writeLayerSynced(db: Database, layer: Layer): Promise<void> {
+  await db.batch(toOperations(layer), { sync: true })
+  await syncOlderLogs(db)
 }

@@ -4,21 +4,25 @@ import { join } from 'node:path'
 import { Level } from 'level'
 import { expect, it, onTestFinished, vi } from 'vitest'
 import { Layer } from '../../src/state/layer.js'
-import { Store } from '../../src/state/store.js'
+import { Store, writeLayerSynced } from '../../src/state/store.js'
 
-it('a durable commit also syncs a log that LevelDB has left behind unsynced', async () => {
+async function openStore(options: { sync: boolean }) {
   const directory = await mkdtemp(join(tmpdir(), 'instar-logs-'))
   const db = new Level<Buffer, Buffer>(directory, { keyEncoding: 'buffer', valueEncoding: 'buffer' })
   onTestFinished(() => db.close().then(() => rm(directory, { recursive: true })))
   await db.open()
-  const store = new Store(db, { sync: false, onBroken: () => undefined })
+  const store = new Store(db, { ...options, onBroken: () => undefined })
   const layer = new Layer()
   layer.entries.set('key', Buffer.from('value'))
   const handle = await open(directory)
   const sync = vi.spyOn(Object.getPrototypeOf(handle) as FileHandle, 'sync')
   onTestFinished(() => sync.mockRestore())
   await handle.close()
+  return { directory, store, layer, sync }
+}
 
+it('a durable commit also syncs a log that LevelDB has left behind unsynced', async () => {
+  const { directory, store, layer, sync } = await openStore({ sync: false })
   await store.commitDurably(layer)
   expect(sync).not.toHaveBeenCalled()
   // A real old log exists only for the moment in which LevelDB writes its table.
@@ -27,4 +31,17 @@ it('a durable commit also syncs a log that LevelDB has left behind unsynced', as
   expect(sync).not.toHaveBeenCalled()
   await store.commitDurably(layer)
   expect(sync).toHaveBeenCalledTimes(2)
+})
+
+it('with durability disk, a write during or after the deletion of an old state syncs the older log', async () => {
+  const { directory, store, layer, sync } = await openStore({ sync: true })
+  await writeFile(join(directory, '000001.log'), '')
+  await store.aside(() => store.db.clear().then(() => store.tryCommit(layer)))
+  expect(sync).toHaveBeenCalledTimes(2)
+  await store.tryCommit(layer)
+  expect(sync).toHaveBeenCalledTimes(4)
+  await store.tryCommit(layer)
+  expect(sync, 'later commits cost nothing extra').toHaveBeenCalledTimes(4)
+  await writeLayerSynced(store.db, layer)
+  expect(sync).toHaveBeenCalledTimes(6)
 })
