@@ -7,6 +7,7 @@ import { readGenesisSeed, type NeighbourStatus } from '@instar/node/control'
 import {
   admissionOf,
   judgeCertificate,
+  openAdmissionLedger,
   parseCertificate,
   parseInvitation,
   restoreTrust,
@@ -334,6 +335,15 @@ describe('a ticket', () => {
     const { out } = await instarHere(folder, ['ticket', '--data', 'one'])
     expect(parseTicket(out).invitation).toBeUndefined()
     expect(await instarHere(folder, ['ticket', '--data', 'one', '--group', 'north'])).toMatchObject({ code: 2 })
+  })
+
+  it('stays revoked after its memberships have ended, so that no renewal admits its peers again', async () => {
+    const serial = 'e1'.repeat(16)
+    const ended = { kind: 'invitation' as const, serial, class: 'counter', groups: [], expiresMs: day, atMs: 0 }
+    await openAdmissionLedger(join(folder, 'keys/admissions')).record({ ...ended, network: peer.status().network })
+    for (const each of [serial, 'e2'.repeat(16)])
+      expect(await run('member', 'revoke', each, '--yes', '--wait', '0s')).toMatchObject({ code: 0 })
+    expect(admissionOf(await trusted()).revoked).toContain(serial)
   })
 
   it('can be revoked by the serial of its invitation', async () => {

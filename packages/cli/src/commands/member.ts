@@ -1,4 +1,3 @@
-import { join, resolve } from 'node:path'
 import { InstarError, reportsFailure, durationWords, shortPeer } from '@instar/core'
 import type { PeerStatus, Why } from '@instar/node/control'
 import type { AdmissionChange, AdmissionMetadata, TrustState, Exclusion, GroupConfiguration } from '@instar/signer'
@@ -10,7 +9,7 @@ import { resolveForSigning } from '../control/resolve-peer.js'
 import { type SignAndPublishOptions, addAdmissionOptions, changeAdmission } from '../signing/sign-and-publish.js'
 import { membersWith } from '../signing/admittees.js'
 import { renewMembers } from '../signing/renew.js'
-import { admissionLedgerFile, openKeystore } from '../trust/keystore.js'
+import { openKeystore } from '../trust/keystore.js'
 
 export function addMemberCommands(member: Command): void {
   for (const add of [addRevoke, addGone, addGroup]) add(member)
@@ -69,10 +68,9 @@ function addRevoke(member: Command): void {
         return
       }
       const change = revoked(named, status, io)
-      const expired = await expiredSerials(options, status.network, io)
-      const forget = (trusted: TrustState) => [...admissionOf(trusted).revoked].filter(each => expired.has(each))
       const signing = await admitWitnessed(named, status, options, io)
-      await changeAdmission(trusted => ({ ...change, forget: forget(trusted) }), signing, io)
+      // Expired serials stay revoked. Their holders would otherwise pass for lapsed members, which a renewal admits again.
+      await changeAdmission(() => change, signing, io)
     })
   addAdmissionOptions(command, 'revocation.json')
 }
@@ -180,16 +178,6 @@ function undone({ serials, peers }: Named, { revoked: held, excluded }: Admissio
     'BadInput',
     `Nothing was changed, because these are neither revoked nor declared gone: ${counts.join(', ')}.`
   )
-}
-
-const dayMs = 86_400_000
-
-/** Returns the serial numbers of this keystore's documents whose memberships have all ended. The revocation list no longer needs them. */
-async function expiredSerials({ keys }: RevokeOptions, network: string, io: Io): Promise<ReadonlySet<string>> {
-  if (keys === undefined) return new Set()
-  const { openAdmissionLedger } = await import('@instar/signer')
-  const issued = await openAdmissionLedger(join(resolve(io.cwd, keys), admissionLedgerFile)).issued(network)
-  return new Set(issued.filter(({ expiresMs = Infinity }) => expiresMs < io.now() - dayMs).map(({ serial }) => serial))
 }
 
 function addGone(member: Command): void {

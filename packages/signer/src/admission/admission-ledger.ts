@@ -25,8 +25,6 @@ type Issued = Readonly<Omit<z.infer<typeof issuedSchema>, 'format'>>
 export interface AdmissionLedger {
   /** Writes the entry to disk before it returns. Call it before you hand out the signed document. */
   record(issued: Issued): Promise<void>
-  /** Returns the entries for one network, oldest first. @throws InstarError BadInput if the file is damaged */
-  issued(network: string): Promise<readonly Issued[]>
 }
 
 /** Opens an append-only file with one JSON object per line. Creates it (mode 0600) if it does not exist. */
@@ -38,9 +36,6 @@ export function openAdmissionLedger(file: string): AdmissionLedger {
       const text = await readLineFile(file)
       read(text)
       await appendLines(file, text, [issued])
-    },
-    async issued(network) {
-      return read(await readLineFile(file)).filter(each => each.network === network)
     }
   }
 }

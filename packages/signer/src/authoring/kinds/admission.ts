@@ -23,7 +23,7 @@ import { cannotPropose, type BodyRules, type Frame } from '../register.js'
 export interface AdmissionChange {
   /** Serial numbers of certificates and invitations to revoke. */
   readonly revoke?: readonly string[]
-  /** Revoked serial numbers to remove from the list, because their certificates have expired anyway. */
+  /** Revoked serial numbers to remove from the list. */
   readonly forget?: readonly string[]
   /** Peers to exclude, either permanently or until they restart. A new exclusion replaces any earlier exclusion of the same peer. */
   readonly exclude?: readonly Exclusion[]
