@@ -1,11 +1,14 @@
-import { rm } from 'node:fs/promises'
+import { rm, symlink } from 'node:fs/promises'
 import { expect, test } from 'vitest'
 import { pauseBetweenCalls } from '../fixtures/pace.js'
-import { add, backUp, read, restore, start, startDiary } from './backup.js'
+import { add, backUp, backupFile, read, restore, start, startDiary } from './backup.js'
 
 test.each(['managed', 'files', 'program'])('a backup fails no call, and replaces a lost disk (%s)', async kind => {
   const peer = await startDiary(kind)
   const { id } = peer
+  await symlink('elsewhere', backupFile())
+  await expect(backUp(peer)).rejects.toThrow('is a link')
+  await rm(backupFile())
   let written = 'first '
   await add(peer, written)
   const ended = new AbortController()

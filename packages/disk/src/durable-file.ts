@@ -54,8 +54,12 @@ export async function writeFileSynced(path: string, content: Content, flag: 'w' 
 }
 
 /** Replaces a file in one atomic step. After a crash, the file has the old or the new content. A failed write keeps the old content. */
-export async function replaceFile(path: string, content: Content, mode: number): Promise<void> {
-  const temporary = `${path}.new`
+export async function replaceFile(
+  path: string,
+  content: Content,
+  mode: number,
+  temporary = `${path}.new`
+): Promise<void> {
   const file = await open(temporary, 'w', mode)
   try {
     await closing(file, () => writeSynced(file, content))

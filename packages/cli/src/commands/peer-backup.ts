@@ -1,7 +1,7 @@
 import { existsSync } from 'node:fs'
-import { access, constants, stat } from 'node:fs/promises'
+import { access, constants, lstat, stat } from 'node:fs/promises'
 import { dirname, join, resolve } from 'node:path'
-import { durationWords, InstarError, sizeWords } from '@instar/core'
+import { durationWords, InstarError, sizeWords, unlessMissing } from '@instar/core'
 import type { Command } from '../command.js'
 import { withPeer } from '../control/connect.js'
 import { Refused } from '../exit-code.js'
@@ -24,6 +24,9 @@ export function addPeerBackup(peer: Command): void {
 async function backUp(io: Io, name: string, options: PeerOptions): Promise<void> {
   const file = resolve(io.cwd, name)
   if (isFolder(file)) throw new InstarError('BadInput', `${name} is a folder: name a file in it.`)
+  // The backup would replace the entry itself, such as /dev/stdout, or a link to another disk.
+  if ((await lstat(file).catch(unlessMissing))?.isFile() === false)
+    throw new InstarError('BadInput', `${name} is a link, a pipe or a device: name an ordinary file.`)
   await access(dirname(file), constants.W_OK)
   const { writeBackup } = await import('@instar/node/backup')
   io.line('Copying the data of the peer.')

@@ -2,7 +2,7 @@
 // changed entry is noticed even if the file was packed again. A PAX record adds what tar-stream would lose: names that are not valid UTF-8,
 // exact times and extended attributes. Paths are strings with one character per byte here.
 
-import { createHash, type Hash } from 'node:crypto'
+import { createHash, randomBytes, type Hash } from 'node:crypto'
 import { createReadStream, type Stats } from 'node:fs'
 import {
   chmod,
@@ -53,7 +53,9 @@ export function packFolder(folder: string, file: string, signal: AbortSignal): P
       addAll(archive, folder).catch((thrown: unknown) => archive.destroy(thrown as Error))
       await pipeline(archive, createGzip({ level: 1 }), chunks => writeFile(handle, chunks), { signal })
     },
-    0o600
+    0o600,
+    // With a fixed name, two backups could write into one file, and another user could prepare that file to read the secrets.
+    `${file}.${randomBytes(8).toString('hex')}.new`
   )
 }
 

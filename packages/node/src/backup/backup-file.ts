@@ -7,7 +7,7 @@ import { mkdir, readdir, readFile, rename, rm } from 'node:fs/promises'
 import { basename, join } from 'node:path'
 import { closing, InstarError, maybeParseJson, plural, unlessMissing } from '@instar/core'
 import { assertNotRootIn, dataPaths, removeDirectory, syncPath, writeFileSynced, type DataPaths } from '@instar/disk'
-import { openDataDirectory, readOrMakeIdentity, type DataDirectory } from '@instar/network/store'
+import { openDataDirectory, readOrMakeIdentity, Store, type DataDirectory } from '@instar/network/store'
 import {
   assertReplaceable,
   emptyAdoptedFolder,
@@ -20,11 +20,12 @@ import { peerIdFromPrivateKey } from '@libp2p/peer-id'
 import { packFolder, unpackFolder } from './archive.js'
 import { indexName, type BackupIndex } from './copy-peer.js'
 
-/** Checks a folder of `copyPeer`, writes it to a file, and deletes it. @throws InstarError StateDamaged, and errors of the file system */
+/** Checks a folder of `copyPeer`, writes it to a file, and deletes it. @throws InstarError StateDamaged, DataDirectoryDamaged */
 export async function writeBackup(folder: string, file: string, signal: AbortSignal): Promise<void> {
   try {
-    // A damaged state must not replace the last good backup.
+    // A damaged database must not replace the last good backup.
     await readStateMeta(dataPaths(folder).state)
+    await closing(await Store.open(dataPaths(folder).store), store => store.readTrust())
     await packFolder(folder, file, signal)
   } finally {
     await removeDirectory(folder)

@@ -4,8 +4,10 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { gunzipSync, gzipSync } from 'node:zlib'
 import { removeDirectory } from '@instar/disk'
+import { Store } from '@instar/network/store'
 import { afterEach, beforeEach, expect, it } from 'vitest'
 import { packFolder, unpackFolder } from '../../src/backup/archive.js'
+import { writeBackup } from '../../src/backup/backup-file.js'
 
 let root: string
 const at = (path: string) => join(root, path)
@@ -56,5 +58,21 @@ it('keeps the last backup if the next one is interrupted or fails', async () => 
   const before = await readFile(at('file'))
   await expect(packFolder(at('from'), at('file'), AbortSignal.abort())).rejects.toThrow('abort')
   await expect(packFolder(at('missing'), at('file'), new AbortController().signal)).rejects.toThrow('ENOENT')
+  expect(before.equals(await readFile(at('file')))).toBe(true)
+})
+
+it('leaves one whole file if two backups overlap', async () => {
+  await Promise.all(['from', 'from/in'].map(name => packFolder(at(name), at('file'), new AbortController().signal)))
+  await expect(unpackFolder(at('file'), at('to'))).resolves.toBeUndefined()
+})
+
+it('keeps the last backup if the store of the peer is damaged', async () => {
+  const before = await readFile(at('file'))
+  const store = await Store.open(at('to/store'))
+  for (const key of ['first', 'second']) await store.writeValue(key, large)
+  await store.close()
+  const log = at('to/store/000003.log')
+  await writeFile(log, (await readFile(log)).fill(7, 100, 110))
+  await expect(writeBackup(at('to'), at('file'), new AbortController().signal)).rejects.toThrow('is damaged')
   expect(before.equals(await readFile(at('file')))).toBe(true)
 })
