@@ -24,10 +24,13 @@ export function addPeerBackup(peer: Command): void {
 async function backUp(io: Io, name: string, options: PeerOptions): Promise<void> {
   const file = resolve(io.cwd, name)
   if (isFolder(file)) throw new InstarError('BadInput', `${name} is a folder: name a file in it.`)
+  await access(`${dirname(file)}/`, constants.W_OK | constants.X_OK).catch((cause: unknown) => {
+    const message = `${dirname(file)} is not a folder in which you can write: create it, or name another one.`
+    throw new InstarError('BadInput', message, { cause })
+  })
   // The backup would replace the entry itself, such as /dev/stdout, or a link to another disk.
   if ((await lstat(file).catch(unlessMissing))?.isFile() === false)
     throw new InstarError('BadInput', `${name} is a link, a pipe or a device: name an ordinary file.`)
-  await access(dirname(file), constants.W_OK)
   const { writeBackup } = await import('@instar/node/backup')
   io.line('Copying the data of the peer.')
   const { folder, version, pauseMs } = await withPeer(options, io, client => client.copyForBackup(), 'endless')
