@@ -48,6 +48,44 @@ test('the page follows and steers a good and a bad release', needs('chromium'), 
   await sees(page, '[role=alert]', 'instar open still runs')
 })
 
+test(
+  'the page restarts a service, keeps a failed trial, and drops an outdated question',
+  needs('chromium'),
+  async () => {
+    const author = await Author.with(files)
+    const [home] = await author.start('--class first.ts', 1)
+    const { page, errors } = await openDashboard(home)
+    const startAgain = async () => {
+      let killed: number | undefined
+      await home.until('keeps its host down', ({ host: { pid }, problems }) => {
+        if (pid !== undefined && pid !== killed) process.kill((killed = pid), 'SIGKILL')
+        return problems.join().includes('stays down')
+      })
+      await press(page, 'Start again')
+      await expect.poll(() => http(home, '/greet', undefined, 1), patiently).toBe('hello')
+      await page.getByRole('button', { name: 'Start again' }).waitFor({ state: 'detached' })
+    }
+    await author.succeed('peer policy restart-limit 3')
+    await startAgain()
+    const health = '--health probe:greet/100ms/30s/3,on-failure:hold --stable 1h'
+    await author.succeed(`release bad.ts --schedule manual --no-wait ${quickly} ${health}`)
+    await sees(page, '.tile', 'waiting for its operator')
+    await startAgain()
+
+    await press(page, 'Approve')
+    await sees(page, '.legend', '1 failed')
+    await press(page, 'Keep…', 'Keep')
+    await sees(page, '.legend', '1 trial')
+    expect((await home.status()).versions.at(-1)?.trial?.remarks.join()).toContain('approved')
+
+    await press(page, 'Roll back…')
+    await sees(page, 'dialog', 'Roll back')
+    await author.succeed(`revert ${quickly}`)
+    await page.locator('dialog').waitFor({ state: 'detached' })
+    expect(errors).toEqual([])
+  }
+)
+
 async function goodRelease(page: Page, author: Author, home: LocalPeer, others: readonly LocalPeer[]) {
   await author.succeed(
     `release good.ts --title Friendlier --notes <i>kind</i> --schedule manual --no-wait ${quickly} --stable 1s`

@@ -43,7 +43,12 @@ export function NextSteps({ rollOut }: { rollOut: RollOut }) {
 }
 
 function Actions({ rollOut: { actions, version } }: { rollOut: RollOut }) {
-  const [unconfirmed, setUnconfirmed] = useState<OperatorAction>()
+  const [chosen, setChosen] = useState<OperatorAction>()
+  // The question ends with the offer. A late "Upgrade anyway" would turn off the health checks of a trial that has begun meanwhile.
+  const unconfirmed = actions.find(each => each.label === chosen?.label)
+  useLayoutEffect(() => {
+    if (unconfirmed === undefined) setChosen(undefined)
+  })
   const [error, setError] = useState('')
   const perform = ({ path, body }: OperatorAction): void => {
     setError('')
@@ -57,7 +62,7 @@ function Actions({ rollOut: { actions, version } }: { rollOut: RollOut }) {
             key={action.label}
             title={action.effect}
             // The second click of a double click would hit the button that has replaced this one.
-            onClick={({ detail }) => detail < 2 && (action.isRisky ? setUnconfirmed : perform)(action)}
+            onClick={({ detail }) => detail < 2 && (action.isRisky ? setChosen : perform)(action)}
           >
             {action.label}
             {action.isRisky && '…'}
@@ -74,7 +79,7 @@ function Actions({ rollOut: { actions, version } }: { rollOut: RollOut }) {
           action={unconfirmed}
           version={version}
           onEnd={isConfirmed => {
-            setUnconfirmed(undefined)
+            setChosen(undefined)
             if (isConfirmed) perform(unconfirmed)
           }}
         />

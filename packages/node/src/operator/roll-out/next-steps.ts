@@ -18,19 +18,20 @@ import { rollbackTerms } from '../status/why.js'
 
 /** Lists the operator's commands that would change something about a version at this peer. */
 export function actionsFor(state: Readonly<PeerState>, version: number, now: Now): OperatorAction[] {
-  const progress = state.versions.get(version)
-  if (progress === undefined || state.lineage === undefined) return []
-  const upgrade = upgradeAt(state.log, state.lineage, version)
   const { hold, highestVersion = Infinity } = effectivePolicy(state)
   const actions: OperatorAction[] = []
   const offer = (label: string, route: string, effect: string, more: Partial<OperatorAction> = {}) =>
     actions.push({ label, effect, isRisky: false, path: `/v1/${route}`, body: { version }, ...more })
   const risky = { isRisky: true }
 
-  if (version === state.running && state.host.keptDown !== undefined)
-    offer('Start again', 'resume', 'This peer starts the service again.')
+  // The overview shows only the newest version, which this peer may not run.
+  if (version >= state.running && state.host.keptDown !== undefined)
+    offer('Start again', 'resume', 'This peer starts the service again.', { body: { version: state.running } })
   else if (version === state.running && isRollbackRefused(state))
     offer('Try again', 'resume', 'This peer tries the rollback once more.')
+  const progress = state.versions.get(version)
+  if (progress === undefined || state.lineage === undefined) return actions
+  const upgrade = upgradeAt(state.log, state.lineage, version)
   if (version === state.running && progress.phase === 'trial') {
     if (progress.trial?.failure !== undefined)
       offer('Keep', 'approve', 'This peer keeps the version, and turns off the health checks of its trial.', risky)

@@ -60,7 +60,7 @@ export function stuckPeerProblems(state: Readonly<PeerState>, now: Now, waits: r
   const stuck = stuckPeers(state, now, waits)
   return stuck.slice(0, 1).map(({ version, peer }) => {
     const { reason } = state.roster.get(peer)?.announcement.versions.find(each => each.reason !== undefined) ?? {}
-    return `Version ${version} waits here for ${namePeers(stuck.map(each => each.peer))}, where it makes no progress: ${toClause(reason ?? 'no cause is known')}. Run \`instar why\` there.`
+    return `Version ${version} waits here for ${namePeers(stuck.map(each => each.peer))}, where it makes no progress: ${announcedClause(reason)}. Run \`instar why\` there.`
   })
 }
 
@@ -78,11 +78,14 @@ function failedElsewhere(state: Readonly<PeerState>, version: number, now: Now):
   const [first] = firstOf(peers, 1)
   if (first === undefined) return []
   const announced = state.roster.get(first)?.announcement.versions.find(each => each.version === version)
-  // Backticks mark the commands that this peer suggests, so another peer must not write any.
-  const reason = announced?.reason?.replaceAll('`', "'")
   return [
-    `Version ${version} has failed at ${namePeers(peers)}: ${toClause(reason ?? 'no cause is known')}. Release a repair, run \`instar revert\`, or go on with \`instar resume ${version}\`. If the reports are false, ${revokeCommand(version, [...peers])} excludes all of them.`
+    `Version ${version} has failed at ${namePeers(peers)}: ${announcedClause(announced?.reason)}. Release a repair, run \`instar revert\`, or go on with \`instar resume ${version}\`. If the reports are false, ${revokeCommand(version, [...peers])} excludes all of them.`
   ]
+}
+
+/** Keeps another peer's reason from posing as this peer's advice, which has its own sentences and marks commands with backticks. */
+function announcedClause(reason = 'no cause is known'): string {
+  return toClause(reason).replaceAll('`', "'").replaceAll('. ', '; ')
 }
 
 /** Warns that a pending upgrade is near its deadline, and explains what will happen at the deadline (R16). */
