@@ -158,7 +158,7 @@ async function releaseAll(
   }
 }
 
-/** Calls the first receiver until a new bundle is durable at all receivers. */
+/** Calls the first receiver until a release is durable at all receivers. */
 async function watchRelease(
   publisher: Member,
   receivers: readonly [Member, ...Member[]],
@@ -172,7 +172,8 @@ async function watchRelease(
   writeFileSync(`/proc/${first.peer.pid}/clear_refs`, '5')
   const before = { bundles: bundlesAt(publisher), memory: memory('VmRSS'), ms: performance.now() }
   const [{ sent }, { received }] = [publisher.traffic(), first.traffic()]
-  const hasNew = (member: Member): boolean => bundlesAt(member).some(id => !before.bundles.includes(id))
+  // A release has two bundles: its module, and the program's files.
+  const hasNew = (member: Member): boolean => bundlesAt(member).filter(id => !before.bundles.includes(id)).length >= 2
   let [uploadedMs, slowestMs] = [before.ms, 0]
   while (!receivers.every(hasNew)) {
     const calledMs = performance.now()
