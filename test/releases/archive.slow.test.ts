@@ -51,7 +51,8 @@ test('the archive runs without Node or npm, and its update is blamed on no peer 
   await current.until('two', 'sees the update', ({ peers }) => peers[0]?.instar === '99.0.0')
   expect(await current.run('two', 'status')).toMatch(/INSTAR[^]*\bone .* 99\.0\.0/)
 
-  await archive.release('one', 3)
+  // The only other member cannot read the release, so it cannot keep a copy of the code.
+  await expect(archive.release('one', 3)).rejects.toThrow('Version 3 is published, but no other member has its bundle')
   await reports('two', 'cannot read the newest signed documents of the network: update Instar here')
   expect(await current.call('two', 'total', '--peer', 'one')).toBe(5)
   expect(await current.run('two', 'log')).not.toContain('banned')
