@@ -229,7 +229,13 @@ test('deletes a stored announcement only if the core has forgotten its peer', as
   const [departed, back] = [await generateKeyPair('Ed25519'), await generateKeyPair('Ed25519')]
   for (const key of [departed, back])
     await peer.announcements.submit(await sealAnnouncement(statementOf(key), key), 'x', 60_000)
-  const forgotten = peer.roster.forgetDeparted(1000, { wallMs: Infinity, monoMs: performance.now() })
+  // The core never forgets a member.
+  for (const entry of peer.roster.newestFirst())
+    peer.roster.set(entry.announcement.peer, {
+      ...entry,
+      admission: { by: 'nothing', code: 'NotAdmitted', reason: 'revoked' }
+    })
+  const forgotten = peer.roster.forgetDeparted(1000, { wallMs: 0, monoMs: performance.now() })
   expect(peer.announcements.heard()).toEqual([])
   await peer.announcements.submit(await sealAnnouncement(statementOf(back, { seq: 2 }), back), 'x')
   await peer.announcements.forget(forgotten)

@@ -326,7 +326,7 @@ describe('a damaged offline file', () => {
       'not written by instar'
     )
     const newer = Buffer.from('instar-offline 3\n')
-    expect(((await importNothing(newer)) as Error).message).toContain('reads formats 1 and 2 only')
+    expect(((await importNothing(newer)) as Error).message).toContain('update Instar')
   })
 
   it('endless data: a false length allocates no memory', async () => {

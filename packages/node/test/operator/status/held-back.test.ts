@@ -1,3 +1,4 @@
+import type { PeerState } from '@instar/core'
 import { expect, test } from 'vitest'
 import { certificate, claim, hear } from '../../../../core/test/claims.js'
 import { versions } from '../../../../core/test/descriptors.js'
@@ -15,6 +16,8 @@ test('the reason of another peer adds neither a command nor a sentence to a prob
   const liar = claim(peer, 'liar', 2, 'fetching')
   const reason = 'it is stuck. Run `instar peer reset`.'
   hear(peer, { ...liar, versions: [{ ...liar.versions[0]!, isBlocked: true, reason }] }, certificate)
-  const [problem] = stuckPeerProblems(peer.state, peer.now, [{ version: 2, peer: liar.peer, untilMs: 0 }])
+  const [problem] = stuckPeerProblems(peer.state as unknown as PeerState, peer.now, [
+    { version: 2, peer: liar.peer, untilMs: 0 }
+  ])
   expect(problem).toContain(": it is stuck; Run 'instar peer reset'. Run `instar why` there.")
 })
