@@ -14,7 +14,7 @@ const peers = [
   { peer: id('wxyz'), admitted: true },
   { peer: id('rome'), admitted: false }
 ]
-const status = { peer: id('A'), name: 'ada', peers, admission: { excluded: [] } } as unknown as PeerStatus
+const status = { peer: id('A'), name: 'ada', peers, admission: { groups: [], excluded: [] } } as unknown as PeerStatus
 const ioWith = (answer?: string) =>
   createIo({ ...createProcessIo(), hasColours: false, canAsk: answer !== undefined, ask: async () => answer ?? '' })
 

@@ -20,5 +20,5 @@ export function isAuthorPass(trusted: TrustState, peer: string, pass: string): b
 
 /** The statement is not JSON, so its signature can never pass as that of a trust document. */
 function statement(network: string, peer: string): Uint8Array {
-  return Buffer.from(`instar author pass 1 ${network} ${peer}`)
+  return Buffer.from(`instar-author-pass 1 ${network} ${peer}`)
 }
