@@ -26,7 +26,7 @@ import { addKeystoreOptions } from '../options/keystore.js'
 import { addAfterOption, addNumberOption, addWaitOption, addYesOption } from '../options/proposal.js'
 import { deliverCertificates, holdsCertificates, readCertificates, signCertificates } from '../signing/certificates.js'
 import { publishProposals, type PublishOptions, type ReadyProposal } from '../signing/publish-proposals.js'
-import { addTicketOption, maybeVisit } from '../signing/visit-network.js'
+import { addTicketOption, maybeVisit, type TicketOptions } from '../signing/visit-network.js'
 import {
   discardProposal,
   type DiscardOptions,
@@ -116,7 +116,7 @@ function addProposalPublish(proposal: Command): void {
       'instar proposal publish halt.json',
       'instar proposal publish rotation.json targets.json --wait 1m'
     )
-    .run(async (io, files: readonly string[], given: PublishOptions) => {
+    .run(async (io, files: readonly string[], given: PublishOptions & TicketOptions) => {
       if (given.ticket !== undefined && given.wait === 0)
         throw new InstarError(
           'BadInput',

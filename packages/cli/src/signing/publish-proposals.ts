@@ -25,10 +25,10 @@ import type { SpreadingOptions } from '../options/proposal.js'
 import type { IrreversibleOptions } from '../options/upgrade.js'
 import { maybeOnlineKeysOf, openKeystore } from '../trust/keystore.js'
 import { readAnyTrust, readTrustState, readTrustAfter } from '../trust/read-trust.js'
-import type { TicketOptions } from './visit-network.js'
+import type { VisitOptions } from './visit-network.js'
 
 export interface PublishOptions
-  extends WriteOptions, KeystoreOptions, SpreadingOptions, IrreversibleOptions, TicketOptions {
+  extends WriteOptions, KeystoreOptions, SpreadingOptions, IrreversibleOptions, VisitOptions {
   /** The keystore to sign with. If it lacks the snapshot and timestamp keys, a peer that holds those keys signs the new timestamp. */
   readonly keys?: string
   /** Publishes an upgrade even if the start of its schedule has passed. */
@@ -72,7 +72,7 @@ export async function publishProposals(
     await submitDocuments(client, finished, io)
     return finished
   })
-  if (!isDry && options.ticket !== undefined) await awaitDelivery(finished.state, options, io)
+  if (!isDry && options.isVisitor === true) await awaitDelivery(finished.state, options, io)
   for (const { record, text } of ready.map(({ proposal }) => publishedWords(proposal, numberOf))) {
     io.result(isDry ? { ...record, dryRun: true } : record, () =>
       isDry ? `Would publish ${text}.` : `${upperFirst(text)} is published.`
@@ -195,11 +195,11 @@ async function upload(
  */
 export function handOver(
   { classes, version }: Descriptor,
-  options: PeerOptions & TicketOptions,
+  options: PeerOptions & VisitOptions,
   patienceMs: number,
   io: Io
 ): Promise<void> {
-  const isStaying = options.ticket === undefined
+  const isStaying = options.isVisitor !== true
   const operation = async (client: ControlClient): Promise<void> => {
     const holders = new Set<string>()
     for (const bundle of new Set(classes.flatMap(bundlesOfUpgrade))) {

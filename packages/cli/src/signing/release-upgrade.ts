@@ -15,10 +15,10 @@ import { writeProposal, readTrust } from '../trust/read-trust.js'
 import { followRollOut, assertNotBlocked } from '../trust/roll-out.js'
 import { handOver, publishProposals } from './publish-proposals.js'
 import { addSignatures, askToSign, availableSigners, missingSignatures } from './sign-proposal.js'
-import type { TicketOptions } from './visit-network.js'
+import type { VisitOptions } from './visit-network.js'
 
 /** The options of a release, with its opened keystore. */
-export type OpenedOptions = ReleaseOptions & TicketOptions & OpenKeys
+export type OpenedOptions = ReleaseOptions & VisitOptions & OpenKeys
 
 /**
  * Shows the plan of a built upgrade, signs and publishes it, and follows its roll-out.
@@ -54,7 +54,7 @@ export async function releaseUpgrade(
   const path = join(out, 'proposal.json')
   await writeProposal(path, proposal)
   const file = join(options.out, 'proposal.json')
-  const publish = `instar proposal publish ${file} --keys ${options.keys}${options.ticket === undefined ? '' : ' --ticket <ticket>'}`
+  const publish = `instar proposal publish ${file} --keys ${options.keys}${options.isVisitor === true ? ' --ticket <ticket>' : ''}`
   if (!isComplete(proposal, trusted)) {
     const missing = await missingSignatures(proposal, trusted)
     io.result({ version, complete: false, proposal: path, missing }, () => [

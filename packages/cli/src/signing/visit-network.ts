@@ -18,6 +18,12 @@ export interface TicketOptions {
   readonly ticket?: string
 }
 
+/** Only {@link maybeVisit} sets this option. `ticket` cannot stand for it, because other commands give `--ticket` another meaning. */
+export interface VisitOptions {
+  /** The command works with a temporary peer, whose documents and bundles end with the command. */
+  readonly isVisitor?: true
+}
+
 export function addTicketOption(command: Command): Command {
   return command.option(
     '--ticket <ticket>',
@@ -34,12 +40,12 @@ export function addTicketOption(command: Command): Command {
 export async function maybeVisit<Options extends KeystoreOptions & TicketOptions & { readonly keys?: string }>(
   given: Options,
   io: Io,
-  operation: (options: Options & OpenKeys) => Promise<void>
+  operation: (options: Options & VisitOptions & OpenKeys) => Promise<void>
 ): Promise<void> {
   if (given.ticket === undefined) return operation(await withKeystore(given, io))
   const { invitation: _, ...ticket } = parseTicket(given.ticket)
   const { createPeer } = await import('@instar/node')
-  const options = { ...given, data: await mkdtemp(join(tmpdir(), 'instar-visit-')) }
+  const options = { ...given, isVisitor: true as const, data: await mkdtemp(join(tmpdir(), 'instar-visit-')) }
   const remove = (): void => rmSync(options.data, { recursive: true, force: true, maxRetries: 3 })
   const release = io.onInterrupt(() => {
     remove()
