@@ -37,7 +37,7 @@ groups:
         for: 2m
         labels: { severity: critical }
         annotations:
-          summary: The service at {{ $labels.instance }} does not answer, or keeps crashing.
+          summary: The service at {{ $labels.instance }} does not answer, is not ready, or keeps crashing.
           description: Run `instar why` there to see its errors.
 
       - alert: InstarExpiryNear

@@ -37,6 +37,8 @@ it('a group waits for a member that has not caught up, and goes on without it af
     ...peers.flatMap(({ id }) => ['--add', id]),
     ...signing('group.json')
   )
+  const forgetful = ['release', fixtureModule('shelf/program'), '--dry-run', '--data', peers[0]!.dataDirectory]
+  expect((await runInstar([...forgetful, ...signing('release')])).err).toContain('add `replicated: true`')
   const terms = ['--schedule', 'eager', '--stable', '200ms', '--before-last', 'approval', '--no-wait']
   await instarAt(peers[0]!, 'release', fixtureModule('shelf/member-v2'), ...terms, ...signing('release'))
 

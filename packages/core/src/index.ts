@@ -193,7 +193,7 @@ export {
 export { encodeTicket, parseTicket, type Ticket, type TicketInvitation } from './ticket/ticket.js'
 export { accept, ignore, reject, type Verdict } from './verdict.js'
 export { firstClosed, gatesOf } from './gates/all-gates.js'
-export { awaitedGroup, groupWords, limitGate } from './gates/limit-gate.js'
+export { awaitedGroup, groupWords, leftOutWords, limitGate } from './gates/limit-gate.js'
 export { slotViewOf } from './hosting/standing.js'
 export { limitedGroups, type Group } from './roster/slots.js'
 export { healthGate } from './gates/health-gate.js'

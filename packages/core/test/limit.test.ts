@@ -53,6 +53,33 @@ describe('the members of a replicated program', () => {
     cluster.finish()
   })
 
+  it('report an unready member while no release is under way', () => {
+    let isBroken = false
+    const cluster = new Cluster({ faults: { member: peer => (isBroken && peer.index === 2 ? 'unready' : undefined) } })
+    const [a, , c] = cluster.peers as Three
+    const standing = () => a.state.roster.get(c.id)?.announcement.slot?.standing
+    isBroken = true
+    c.input({ fact: 'programUnready' })
+    cluster.pass(5000)
+    expect(standing()).toBe('recovering')
+    isBroken = false
+    cluster.pass(10_000)
+    expect(standing()).toBe('up')
+  })
+
+  it('keep the last member back for an approval, even if all are out of service', () => {
+    let isBroken = false
+    const cluster = new Cluster({ faults: { member: peer => (isBroken && peer.state.running === 1 ? 'unready' : undefined) } })
+    isBroken = true
+    for (const peer of cluster.peers) peer.input({ fact: 'programUnready' })
+    cluster.pass(longMs)
+    cluster.release(scheduled({ beforeLast: 'approval' }))
+    cluster.pass(longMs)
+    expect(cluster.running().sort()).toEqual([1, 2, 2])
+    cluster.peers[cluster.running().indexOf(1)]!.input({ fact: 'operator', word: 'approve', version: 2 })
+    cluster.finish()
+  })
+
   it('keep the slot after the commit, until `caughtUp` has held without a break', () => {
     let [checks, isFlapping] = [0, true]
     const member = (peer: SimulatedPeer) =>
@@ -149,6 +176,20 @@ describe('a signed group', () => {
     cluster.sign(others, 1)
     spare.input({ fact: 'operator', word: 'resume' })
     cluster.finish(others)
+    expect(cluster.downMax).toBe(1)
+  })
+
+  it('makes a replica that it leaves out wait, without holding up its own members', () => {
+    const cluster = new Cluster()
+    const [a, b, c] = cluster.peers as Three
+    cluster.sign([a, b], 1)
+    cluster.release(scheduled({ deadline: '2020-01-01T00:00:00.000Z' }))
+    cluster.pass(longMs)
+    expect(cluster.running()).toEqual([2, 2, 1])
+    expect(reasonAt(c)).toContain('no signed group contains')
+    expect(a.state.roster.get(c.id)?.announcement.versions.at(-1)?.isBlocked).toBe(true)
+    cluster.sign(cluster.peers, 1)
+    cluster.finish()
     expect(cluster.downMax).toBe(1)
   })
 

@@ -31,7 +31,7 @@ export function forecastWaves(
     for (const peer of group.members) memberships.set(peer, [...(memberships.get(peer) ?? []), group])
   const groupsOf = ({ peer }: ForecastPeer) => memberships.get(peer) ?? []
   return split(strategy, placed, [])
-    .flatMap(wave => inTurns(wave.toSorted(byId), groupsOf, group => group.limit))
+    .flatMap(wave => inTurns(wave.toSorted(byId), groupsOf, group => Math.max(1, group.limit)))
     .map(wave => wave.map(each => each.peer))
 }
 

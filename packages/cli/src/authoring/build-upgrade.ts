@@ -201,13 +201,20 @@ function classUpgradeOf(
   known: ReadonlyMap<string, ClassUpgrade>,
   init: UpgradeInit
 ): ClassUpgrade {
-  const { oldClass, newClass } = change.fields
+  const { oldClass, newClass, program } = change.fields
+  const before = known.get(oldClass ?? newClass)
+  // Without the flag, a rollback would give a member of the cluster an old copy of its files.
+  if (before?.program?.replicated === true && program !== undefined && program.replicated === undefined)
+    throw new InstarError(
+      'BadInput',
+      `The running version of ${newClass} is a replicated program, but the new one does not say so: add \`replicated: true\`, or \`replicated: false\` if it has left its cluster.`
+    )
   return {
     ...change.fields,
     bundle,
     entry,
     // Callers rely on the current durability, so keep it unless the author chooses another one.
-    durability: init.durability ?? known.get(oldClass ?? newClass)?.durability ?? 'os',
+    durability: init.durability ?? before?.durability ?? 'os',
     ...rollbackModeOf(change, init.back),
     schedule: {
       strategy: init.schedule.strategy,

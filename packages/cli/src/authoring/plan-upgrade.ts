@@ -14,6 +14,7 @@ import {
   lacksUpgrade,
   limitedGroups,
   lowestServable,
+  namePeers,
   pastChain,
   placeOf,
   startOf,
@@ -209,9 +210,12 @@ function comesFirst(version: number, { versions }: Known): string {
   return `version ${version} comes first (${at === undefined ? 'not known there yet' : stateOf(at.phase)}${held}${reason})`
 }
 
-function blockersOfAll({ trust, problems }: PeerStatus): readonly string[] {
+function blockersOfAll({ trust, problems, limits = [] }: PeerStatus): readonly string[] {
   const forks = trust.forks.map(each => `version ${each} is forked, so no peer upgrades to it or to a later version`)
-  return [...forks, ...problems]
+  const down = limits
+    .filter(each => each.limit > 0 && each.down.length >= each.limit)
+    .map(each => `The other members of the group wait for those that count as down now: ${namePeers(each.down)}.`)
+  return [...forks, ...down, ...problems]
 }
 
 function diskWords(upgrade: ClassUpgrade): string {

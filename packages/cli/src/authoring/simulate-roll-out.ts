@@ -9,6 +9,7 @@ import {
   durationWords,
   functionsOf,
   introduceOverMsDefault,
+  leftOutWords,
   namePeers,
   nextOpeningMs,
   partsOf,
@@ -148,7 +149,7 @@ class Simulation {
       })),
       ...(begun.length === this.#turns.size && { durationMs: Math.max(0, ...begun.map(each => each.endMs - nowMs)) }),
       approvals: begun.filter(each => each.approved).map(each => each.peer),
-      warnings: [...this.#lateWords(begun), ...this.#stuckWords(), ...leftOutWords(this.#init)]
+      warnings: [...this.#lateWords(begun), ...this.#stuckWords()]
     }
   }
 
@@ -216,7 +217,9 @@ class Simulation {
 
   #limitWait(turn: Turn): Wait | undefined {
     const { beforeLast } = turn.upgrade.schedule
-    for (const { members, limit } of this.#init.groups.filter(each => each.members.includes(turn.peer))) {
+    for (const group of this.#init.groups.filter(each => each.members.includes(turn.peer))) {
+      const { members, limit } = group
+      if (limit === 0) return wait(leftOutWords(group))
       const others = members.filter(peer => peer !== turn.peer)
       const down = others.filter(peer => this.#isDown(peer))
       if (down.length >= limit)
@@ -275,22 +278,10 @@ class Simulation {
       const reason = first.wait === undefined ? '' : ` (${first.wait.reason})`
       if (this.#work >= workMax)
         return `This roll-out is too large to simulate to its end. It has not reached ${namesOf(turns)}${reason}.`
-      if (first.isLimited) return `${namesOf(turns)} cannot upgrade until a silent member returns${reason}.`
+      if (first.isLimited) return `${namesOf(turns)} cannot upgrade until the limit of a group allows it${reason}.`
       return `The schedule never lets ${namesOf(turns)} upgrade${reason}. Only the deadline ends that wait, after ${durationWords(this.#allowedMs(first))}.`
     })
   }
-}
-
-/** Warns of replicas that are in no signed group, although others of their class are. They probably belong to the same cluster. */
-function leftOutWords({ peers, groups }: RollOutInit): string[] {
-  const signed = new Set(groups.flatMap(({ group, members }) => (group === undefined ? [] : members)))
-  const classes = new Set(peers.filter(each => signed.has(each.facts.peer)).map(each => each.facts.class))
-  const unsigned = new Set(groups.flatMap(({ group, members }) => (group === undefined ? members : [])))
-  const left = peers.flatMap(({ facts }) => (unsigned.has(facts.peer) && classes.has(facts.class) ? facts.peer : []))
-  if (left.length === 0) return []
-  return [
-    `No signed group contains ${namePeers(left)}, so two replicas can be down at once. Add each replica to the group of its cluster with \`instar member group\`.`
-  ]
 }
 
 function namesOf(turns: readonly Turn[]): string {

@@ -230,7 +230,7 @@ function addGroup(member: Command): void {
     .argument('<name>', 'the name of the group')
     .summary('change the members and the limit of a replica group')
     .description(
-      'Sets which peers belong to a replica group, and how many of them may be down at the same time. No upgrade, revert or change of the configuration takes a further member down. The peers of a replicated program that are in no group have a limit of 1 together. The command creates the group if it does not exist. It signs and publishes the new settings of the group.'
+      'Sets which peers belong to a replica group, and how many of them may be down at the same time. No upgrade, revert or change of the configuration takes a further member down. Without a group, the peers of a replicated program have a limit of 1 together. Once one of them is in a group, the others wait until they are in a group too. The command creates the group if it does not exist. It signs and publishes the new settings of the group.'
     )
     .option('--add <peer>', 'add this peer; may be repeated', collect)
     .option('--remove <peer>', 'remove this peer; may be repeated', collect)

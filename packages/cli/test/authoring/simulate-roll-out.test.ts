@@ -76,17 +76,17 @@ test('the members of a group take turns, and a silent member stops them', async 
   })
   expect(await simulate({ type: 'eager' }, { groups, silent: 'c' })).toMatchObject({
     order: 'defgh',
-    warnings: [expect.stringMatching(/until a silent member returns.*down now: …c/)]
+    warnings: [expect.stringMatching(/until the limit of a group allows it.*down now: …c/)]
   })
 })
 
-test('a replica outside the signed group of its class causes a warning', async () => {
+test('a replica outside the signed group of its class waits', async () => {
   const groups = [
     { group: 'etcd', members: ['a', 'b'], limit: 1 },
-    { members: ['c'], limit: 1 }
+    { members: ['c'], limit: 0 }
   ]
   const { warnings } = await simulate({ type: 'eager' }, { groups })
-  expect(warnings).toEqual([expect.stringContaining('No signed group contains …c,')])
+  expect(warnings).toEqual([expect.stringContaining('no signed group contains …c,')])
 })
 
 test('the simulation of a very long roll-out stops, and says so', async () => {

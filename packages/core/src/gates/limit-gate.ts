@@ -86,7 +86,13 @@ const obstacleWords: Readonly<Record<Obstacle, string>> = {
   silent: 'not answering'
 }
 
+/** Explains the limit of 0, which applies to replicas that the signed groups leave out. */
+export function leftOutWords({ members }: Group): string {
+  return `no signed group contains ${namePeers(members)}, unlike the other replicas: add each replica to the group of its cluster with \`instar member group\``
+}
+
 function fullGate({ group, obstacles }: FullGroup): GateState {
+  if (group.limit === 0) return closed('limit', 'R17', leftOutWords(group))
   const parts = Object.entries(obstacleWords).flatMap(([kind, words]) => {
     const peers = obstacles.filter(each => each.obstacle === kind).map(each => each.peer)
     return peers.length === 0 ? [] : `${words}: ${namePeers(peers)}`
@@ -111,7 +117,8 @@ export function beforeLastOf(state: Readonly<PeerState>, version: number): numbe
 function lastMemberGate(state: Readonly<PeerState>, view: SlotView, version: Purpose, now: Now): GateState {
   if (version === 'restart') return open
   const demand = beforeLastOf(state, version)
-  const group = view.groups.find(each => membersBefore(view, each, version).length === 0)
+  const stays = (peer: string): boolean => !isOutOfService(state, now) || staysLonger(view, peer)
+  const group = view.groups.find(each => !membersBefore(view, each, version).some(stays))
   if (demand === undefined || group === undefined) return open
   const waits = `this peer is the last member of ${groupWords(group)} to upgrade, so it waits`
   const approval = `for \`instar peer approve ${version}\``
@@ -119,6 +126,12 @@ function lastMemberGate(state: Readonly<PeerState>, view: SlotView, version: Pur
   const { soak } = state.slots
   if (soak?.version === version && now.monoMs >= soak.sinceMonoMs + demand) return open
   return closed('limit', '§3', `${waits} until the others have been up for ${durationWords(demand)}, or ${approval}`)
+}
+
+/** Members that are out of service ask for no slot, and so could all go at once. Of these, the one with the highest id counts as the last. */
+function staysLonger({ self, others }: SlotView, peer: string): boolean {
+  const standing = others.get(peer)?.slot.standing
+  return standing === 'up' || standing === 'behind' || peer > self.peer
 }
 
 /** With a limit above 1, the last two members could go together. So a member that is not the last needs a grant from one that stays. */

@@ -8,6 +8,7 @@ import type { Now } from '../now.js'
 import { isStopped, isFailurePhase } from '../phase.js'
 import { effectivePolicy } from '../state/policy.js'
 import type { PeerState, VersionProgress } from '../state/state.js'
+import { isLeftOutOfGroups } from '../hosting/standing.js'
 import { announcesCrashLoop, isAdmitted, isBlockedAt, phaseAt, serves, type RosterEntry } from '../roster/entry.js'
 import { stoppingClasses } from './count.js'
 import { joined } from '../roster/sorted-list.js'
@@ -61,7 +62,7 @@ export function isBlockedHere(state: PeerState, version: number, now: Now): bool
     if (isRetrying(state, each)) return true
     // A peer on hold still serves the version, and other peers must wait for that.
     if (each.version < version || (each.phase !== 'introduced' && each.phase !== 'waiting')) return false
-    if (!downtimeGate(state, each).open) return true
+    if (!downtimeGate(state, each).open || isLeftOutOfGroups(state, now)) return true
     const schedule = scheduleOf(state, version)
     return (
       schedule !== undefined && (!policyGate(state, each, schedule, now).open || lacksApproval(state, each, schedule))

@@ -27,6 +27,11 @@ export function slotViewOf(state: Readonly<PeerState>, now: Now): SlotView | und
   return { self: { peer: config.peer, running, slot }, groups, others }
 }
 
+/** Whether this peer is a replica that must wait until a signed group contains it (see `limitedGroups`). */
+export function isLeftOutOfGroups(state: Readonly<PeerState>, now: Now): boolean {
+  return slotViewOf(state, now)?.groups.some(({ limit }) => limit === 0) === true
+}
+
 /** Returns the peers that run the same replicated program as this one. Peers that have never allowed programs are left out. */
 function replicasOf(state: Readonly<PeerState>): readonly string[] {
   const { config, host, lineage, log, roster, running } = state

@@ -100,6 +100,11 @@ export function memberChecked({ state: { slots }, now: { monoMs } }: Turn, id: n
   slots.check = { relapses, last: { result, cause, sinceMonoMs, monoMs, requests: running.requests } }
 }
 
+/** Forgets a passed check. The member then counts as down, and checks its program again, even in an idle group. */
+export function doubtLastCheck({ state: { slots } }: Turn): void {
+  if (slots.check.last?.result === 'passed') delete slots.check.last
+}
+
 /** Measures for how long this peer has been the last member of a group on the old version, with all others up. */
 function watchSoak(turn: Turn, view: SlotView): void {
   const { state, now } = turn

@@ -1,7 +1,7 @@
 import { invariant } from '../errors.js'
 import { talliesOf } from '../gates/count.js'
 import { announce } from './announce.js'
-import { driveSlots, memberChecked } from './drive-slots.js'
+import { doubtLastCheck, driveSlots, memberChecked } from './drive-slots.js'
 import { fetched, fillArchive } from './introduce/bundles.js'
 import { cleaned, cleanUp } from './retire/clean.js'
 import type { Effect } from '../state/effect.js'
@@ -191,6 +191,8 @@ function applyFact(turn: Turn, fact: Fact): void {
       return changePolicy(turn, fact.set, fact.unset)
     case 'configChanged':
       return configChanged(turn)
+    case 'programUnready':
+      return doubtLastCheck(turn)
     case 'restartHost':
       return resetCrashCounts(turn)
     case 'timers':

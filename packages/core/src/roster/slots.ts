@@ -19,10 +19,13 @@ export interface Group {
   readonly limit: number
 }
 
-/** Returns the signed groups, and one group with a limit of 1 for the peers of a replicated program (`replicas`) that are in none of them. */
+/**
+ * Returns the signed groups, and one group for the peers of a replicated program (`replicas`) that are in none of them. That group has a
+ * limit of 1. Its limit is 0 if other replicas are in signed groups, because those may share a cluster with peers that they do not count.
+ */
 export function limitedGroups(signed: readonly Group[], replicas: readonly string[]): readonly Group[] {
   const members = replicas.filter(peer => !signed.some(each => each.members.includes(peer))).sort()
-  return members.length === 0 ? signed : [...signed, { members, limit: 1 }]
+  return members.length === 0 ? signed : [...signed, { members, limit: members.length === replicas.length ? 1 : 0 }]
 }
 
 /** Each step needs the same few hashes many times. */

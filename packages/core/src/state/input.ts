@@ -92,6 +92,8 @@ export type Fact =
   | { readonly fact: 'hostSpent'; readonly plan: number }
   /** The operator has changed the service's configuration. The core never sees the values. */
   | { readonly fact: 'configChanged' }
+  /** The program has failed its regular `ready` check. */
+  | { readonly fact: 'programUnready' }
   /** The operator restarts a host that stays down after too many crashes. */
   | { readonly fact: 'restartHost' }
   /**

@@ -18,7 +18,7 @@ export interface WatchdogInit {
   /** A program is restarted after this long without any answer. */
   readonly silenceMs: number
   /** Runs when `problem` has changed. */
-  readonly onChange: () => void
+  readonly onChange: (problem: string | undefined) => void
 }
 
 /** With the default `silenceMs`, the watchdog checks every five seconds. */
@@ -79,7 +79,7 @@ export class Watchdog {
   #report(problem: string | undefined): void {
     if (problem === this.#problem) return
     this.#problem = problem
-    this.#init.onChange()
+    this.#init.onChange(problem)
   }
 }
 

@@ -91,7 +91,10 @@ function createHostParts(foundation: Foundation, { run, trust }: NetworkParts) {
   const folderOf = (bundle: string): Promise<string> => bundles.programFolder(bundle)
   const watchdog = new Watchdog({
     silenceMs: config.timing.programSilenceMs,
-    onChange: () => events.emit('statusChanged')
+    onChange: problem => {
+      if (problem !== undefined) input({ fact: 'programUnready' })
+      events.emit('statusChanged')
+    }
   })
   const programs = new ProgramRunner(
     {

@@ -22,7 +22,7 @@ export interface Condition {
   readonly expiries: readonly ExpiryStatus[]
   readonly problems: readonly string[]
   readonly peerCounts: PeerCounts
-  readonly host: { readonly crashLoop?: string | undefined }
+  readonly host: { readonly crashLoop?: string | undefined; readonly unready?: string | undefined }
   readonly pausedVersions: readonly number[]
 }
 
@@ -135,7 +135,7 @@ function createReader(
   )
   const problems = gauge('instar_problems', 'Problems that need an operator: see `instar status`.')
   const peers = gauge('instar_peers', 'Other peers: known, admitted, connected, silent and failing.', ['is'])
-  const up = gauge('instar_service_up', '1 if the service answers calls and does not keep crashing, otherwise 0.')
+  const up = gauge('instar_service_up', '1 if the service answers calls, is ready, and does not keep crashing, otherwise 0.')
   const paused = gauge('instar_roll_out_paused', 'Always 1. Labels: each version that failures hold up.', ['version'])
 
   function counter<L extends string>(name: string, help: string, labelNames: readonly L[] = []) {
@@ -198,7 +198,7 @@ function createReader(
   function readCondition(condition: Condition, { serving }: HostStats): void {
     problems.set(condition.problems.length)
     for (const [is, count] of Object.entries(condition.peerCounts)) peers.set({ is }, count)
-    up.set(Number(serving && condition.host.crashLoop === undefined))
+    up.set(Number(serving && (condition.host.crashLoop ?? condition.host.unready) === undefined))
     paused.reset()
     for (const version of condition.pausedVersions) paused.set({ version }, 1)
   }

@@ -8,6 +8,7 @@ import {
   upgradeAt,
   type AnnouncementContent,
   type ClassUpgrade,
+  type Group,
   type PeerState,
   type VersionLog,
   type VersionState
@@ -65,10 +66,17 @@ export function forecastOf(
     const readyMs = hasBegun || future === undefined ? nowMs : Date.parse(descriptor.createdAt) + introduceOverMs
     const inWaves = Object.values(Object.groupBy(members, each => waves.get(each.peer) ?? 0)) as Participant[][]
     const { beforeLast = 0 } = limits.length > 0 && members.some(each => each.state === 'waiting') ? schedule : {}
-    const extraMs = beforeLast === 'approval' ? Infinity : beforeLast
+    const extraMs = beforeLast === 'approval' || limits.some(each => isStopped(each, members)) ? Infinity : beforeLast
     endMs = Math.max(endMs, endOf(inWaves, version, stableMs, Math.max(nowMs, readyMs)) + extraMs)
   }
   return { waves, endMs }
+}
+
+/** Whether silent members use up the limit of a group in which another member still waits. */
+function isStopped({ members, limit }: Group, participants: readonly Participant[]): boolean {
+  const live = participants.filter(each => each.reachable && members.includes(each.peer))
+  const silent = participants.filter(each => !each.reachable && members.includes(each.peer))
+  return silent.length >= limit && live.some(each => each.state === 'waiting')
 }
 
 /** Groups the peers by the upgrade of their class. Leaves out the classes that the version does not change. */

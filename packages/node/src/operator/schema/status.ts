@@ -149,6 +149,7 @@ const hostStatusSchema = z.object({
     .describe('Calls to other peers that commands of the object have queued, since the start of the host.'),
   timers: count.optional().describe('The number of timers that the object has set.'),
   crashLoop: z.string().optional().describe('Present while the running version keeps crashing: how often, and why.'),
+  unready: z.string().optional().describe('Present while the running program fails its `ready` check: why.'),
   lastError: z.string().optional()
 })
 

@@ -1,6 +1,7 @@
 import {
   defined,
   groupWords,
+  leftOutWords,
   namePeers,
   shortPeer,
   slotViewOf,
@@ -29,6 +30,7 @@ export function groupProblems(state: Readonly<PeerState>, now: Now, contacts: Pi
   const view = slotViewOf(state, now)
   if (view === undefined) return []
   const problems = view.groups.flatMap(group => {
+    if (group.limit === 0) return `This peer cannot upgrade, because ${leftOutWords(group)}.`
     const lost = lostMembers(state, group, now, contacts)
     if (lost.length < group.limit) return []
     const stopped = `Upgrades of ${groupWords(group)} are stopped, because at most ${group.limit} of its members may be down, and this peer gets no answer from ${namePeers(lost)}.`

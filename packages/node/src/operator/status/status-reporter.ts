@@ -110,7 +110,7 @@ export class StatusReporter {
             }),
         uptimeMs: hostStats?.uptimeMs ?? 0,
         heldCalls: hostStats?.held.calls ?? 0,
-        ...defined({ stateBytes, lastError: hostState.lastError })
+        ...defined({ stateBytes, unready: init.watchdog.problem, lastError: hostState.lastError })
       },
       programLimits: config.allowPrograms ? init.launcher.status() : undefined,
       warnings: warnings.length === 0 ? undefined : warnings,
