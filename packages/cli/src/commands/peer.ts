@@ -175,7 +175,7 @@ function addPeerReset(peer: Command): void {
     .command('reset')
     .summary('reset a stopped peer to its initial state')
     .description(
-      'Use this if a peer has the status "diverged": the peer has committed an upgrade that the network has rejected. Also use it if the state and the journal of a peer contradict each other. At its next start, the peer joins the network like a new one, and its service starts from the initial state. The command deletes nothing: it moves the old state and journal to another folder in the data directory. The peer keeps its identity, trust documents, bundles and audit log. It forgets holds and the rules from "instar peer policy". If a rule must apply when the peer joins again, put that rule into config.json.'
+      'Use this if a peer has the status "diverged": the peer has committed an upgrade that the network has rejected. Also use it if the state and the journal of a peer contradict each other. At its next start, the peer joins the network like a new one, and its service starts from the initial state. The command deletes nothing: it moves the old state and journal to another folder in the data directory. The peer keeps its identity, trust documents, bundles and audit log. It forgets holds, the rules from "instar peer policy", public access, and an adopted folder, whose files stay where they are. If a rule must apply when the peer joins again, put that rule into config.json.'
     )
     .option('--yes', 'do not ask for confirmation')
     .addHelpText('after', '\nExample:\n  $ instar peer stop --data ./one\n  $ instar peer reset --data ./one')
@@ -192,15 +192,22 @@ function addPeerReset(peer: Command): void {
       if (options.yes !== true && !/^y(es)?$/i.test((await io.ask(question)).trim()))
         throw new Refused('Nothing was changed.')
       const { resetPeer } = await import('@instar/node')
-      const { peer, aside, moved, joinsAsNewcomer } = await resetPeer({ dataDirectory, now: io.now })
+      const reset = await resetPeer({ dataDirectory, now: io.now })
+      const { peer, aside, moved, adopted, closed, joinsAsNewcomer } = reset
       const next = joinsAsNewcomer
         ? 'At its next start, the peer connects to another one and joins the network again'
         : 'The peer knows no other peer. Unless you start it with --bootstrap, it begins at version 1'
-      io.result({ peer, aside, moved, joinsAsNewcomer }, () =>
+      io.result(reset, () => [
         moved.length === 0
           ? `There was neither a state nor a journal. ${next}.`
-          : `Moved the ${moved.join(' and the ')} of ${peer} to ${aside}. ${next}.`
-      )
+          : `Moved the ${moved.join(' and the ')} of ${peer} to ${aside}. ${next}.`,
+        adopted === undefined
+          ? []
+          : `The files in ${adopted} stay there, and the service starts without them. To use them again, run instar join with --adopt.`,
+        closed.length === 0
+          ? []
+          : `The service has lost its logins, so the peer forgets ${closed.join(' and ')}. Set up the logins before you allow public access again.`
+      ])
     })
   addDryRunOption(command)
 }

@@ -1,10 +1,11 @@
-import { mkdir, rename } from 'node:fs/promises'
+import { mkdir, readlink, rename } from 'node:fs/promises'
 import { basename, join } from 'node:path'
 import { closing, errorCodeOf, InstarError } from '@instar/core'
 import { dataPaths, onDisk, syncPath, isThere } from '@instar/disk'
 import { openDataDirectory } from '@instar/network/store'
 import { peerIdFromPrivateKey } from '@libp2p/peer-id'
 import { toRecord } from '../engine/engine.js'
+import { closePublicAccess } from '../operator/settings/options.js'
 import { Journal } from '../storage/journal.js'
 
 export interface PeerReset {
@@ -12,6 +13,10 @@ export interface PeerReset {
   /** The folder that the old state and journal were moved to. */
   readonly aside: string
   readonly moved: readonly string[]
+  /** The folder that the peer had adopted in place. Its files stay there, and the peer no longer uses them. */
+  readonly adopted: string | undefined
+  /** The options for public access that the peer has forgotten, such as `--http-public`. */
+  readonly closed: readonly string[]
   /** Whether the peer joins through a neighbour at its next start. If it knows no other peer, it starts alone with version 1. */
   readonly joinsAsNewcomer: boolean
 }
@@ -38,6 +43,10 @@ export async function resetPeer({ dataDirectory, now = Date.now }: ResetInit): P
   }
 
   return closing(await openDataDirectory(dataDirectory, { now }), async ({ paths, store, audit, identity }) => {
+    // The service's logins are part of its state. Without them, the first visitor could take the service over.
+    const closed = await closePublicAccess(paths.config)
+    // Only an adopted folder has a link.
+    const adopted = await readlink(join(paths.state, 'data')).catch(() => undefined)
     const at = new Date(now())
     const aside = join(paths.aside, at.toISOString().replaceAll(':', '-'))
     const moved: string[] = []
@@ -54,7 +63,7 @@ export async function resetPeer({ dataDirectory, now = Date.now }: ResetInit): P
     const reset = toRecord({ type: 'reset', atMs: at.getTime() })
     if (joinsAsNewcomer) await closing(await Journal.open(paths.journal), journal => journal.append([reset]))
     await audit.append({ event: 'reset', aside, moved })
-    return { peer: peerIdFromPrivateKey(identity).toString(), aside, moved, joinsAsNewcomer }
+    return { peer: peerIdFromPrivateKey(identity).toString(), aside, moved, adopted, closed, joinsAsNewcomer }
   })
 }
 

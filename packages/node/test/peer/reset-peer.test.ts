@@ -1,4 +1,4 @@
-import { mkdir, mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises'
+import { mkdir, mkdtemp, readdir, readFile, rm, symlink, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { openDataDirectory } from '@instar/network/store'
@@ -49,6 +49,17 @@ it('moves state and journal to another folder, keeps the identity, and lets the 
   await journal.close()
   // The first reset leaves only a new journal, so the second reset has only that journal to move.
   expect((await resetPeer({ dataDirectory, now: () => now() + 1000 })).moved).toEqual(['journal'])
+})
+
+it('closes public access, because the logins were part of the state, and names an adopted folder', async () => {
+  const dataDirectory = await make(1)
+  const [config, adopted] = [join(dataDirectory, 'config.json'), join(root, 'adopted')]
+  const [http, tcp] = [{ address: '0.0.0.0:3000' }, { address: '0.0.0.0:6379', public: true }]
+  await writeFile(config, JSON.stringify({ name: 'oslo', public: true, http: { ...http, public: true }, tcp }))
+  await symlink(adopted, join(dataDirectory, 'state', 'data'))
+  const closed = ['--public', '--http-public', '--tcp-public']
+  expect(await resetPeer({ dataDirectory, now })).toMatchObject({ adopted, closed })
+  expect(JSON.parse(await readFile(config, 'utf8'))).toEqual({ name: 'oslo', http })
 })
 
 it('a peer that knows no other peer starts again with version 1', async () => {

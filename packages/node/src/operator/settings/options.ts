@@ -267,9 +267,7 @@ export async function settleConfig(options: PeerOptions, seed: string | undefine
   return {
     async save() {
       // The file may be read-only. So write it only if something has changed.
-      if (isDeepStrictEqual(next, stored)) return
-      const bytes = new TextEncoder().encode(`${JSON.stringify(next, undefined, 2)}\n`)
-      await onDisk(path, () => replaceFile(path, bytes, 0o600))
+      if (!isDeepStrictEqual(next, stored)) await writeConfig(path, next)
     },
     network,
     className: next.className,
@@ -294,6 +292,20 @@ export async function settleConfig(options: PeerOptions, seed: string | undefine
     queue: Object.freeze({ ...defaultHoldLimits, ...(next.queue as Partial<HoldLimits>) }),
     timing: Object.freeze({ ...defaultTiming, ...(next.timing as Partial<Timing>), ...options.timing })
   }
+}
+
+/** Removes the saved options that let callers in without a token, and returns their names on the command line. @throws InstarError BadConfig */
+export async function closePublicAccess(path: string): Promise<string[]> {
+  const { public: isPublic, http, tcp, ...others } = (await readConfig(path)) ?? {}
+  const options = { '--public': isPublic, '--http-public': http?.public, '--tcp-public': tcp?.public }
+  const closed = Object.entries(options).flatMap(([name, isOn]) => (isOn === true ? name : []))
+  if (closed.length > 0)
+    await writeConfig(path, {
+      ...others,
+      // A TCP listener cannot ask for a token, so a public one is removed.
+      ...defined({ http: http && { ...http, public: undefined }, tcp: tcp?.public === true ? undefined : tcp })
+    })
+  return closed
 }
 
 /** @throws InstarError BadConfig, BadTicket */
@@ -355,6 +367,11 @@ async function readConfig(path: string): Promise<StoredConfig | undefined> {
     if (thrown instanceof InstarError) throw thrown
     throw new InstarError('BadConfig', `${path} is not JSON: ${messageOf(thrown)}.`, { cause: thrown })
   }
+}
+
+function writeConfig(path: string, config: StoredConfig): Promise<void> {
+  const bytes = new TextEncoder().encode(`${JSON.stringify(config, undefined, 2)}\n`)
+  return onDisk(path, () => replaceFile(path, bytes, 0o600))
 }
 
 function flaws(error: z.ZodError): string {
