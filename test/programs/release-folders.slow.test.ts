@@ -33,6 +33,7 @@ test('a program is adopted, released, repaired and reverted without a module', {
   await peer.until('serves', ({ served }) => served !== undefined)
   expect(await http(peer, '/')).toBe('one adopted')
 
+  expect(await author.fail(2, `release data ${quickly}`)).toContain('including the adopted data')
   expect(await author.fail(1, `release broken ${quickly}`)).toContain('Version 2 failed at peer')
   // No new code runs before the switch, so the probation does not apply.
   expect(await author.succeed('release two --yes --stable 0s --probation 1h')).not.toMatch(

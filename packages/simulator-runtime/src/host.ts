@@ -31,7 +31,7 @@ export {
   takeSnapshot,
   takesSnapshot
 } from './directory/data-folder.js'
-export { dataFolderOf, syncTree } from './directory/directories.js'
+export { claimName, dataFolderOf, syncTree } from './directory/directories.js'
 export { listSetAside } from './state/set-aside.js'
 export { extendedAttributesOf, setExtendedAttributes } from './directory/attributes.js'
 export { DirectoryCopy } from './directory/copy-directory.js'

@@ -16,12 +16,11 @@ export interface BuiltProgram {
  * @throws InstarError `BundleBuildFailed`
  */
 export async function buildProgram({ folders, ...commands }: ProgramFacts, module: string): Promise<BuiltProgram> {
-  const { readProgramFiles } = await import('@instar/bundler')
   const files: Record<string, string> = {}
   const bundles = new Map<string, ProgramFiles>()
   for (const [platform, folder] of Object.entries(folders)) {
     assertPlatform(platform, module)
-    const read = await readProgramFiles(folder, module)
+    const read = await readPublicFiles(folder, module)
     for (const command of [commands.run, commands.migrate, commands.reverse, commands.rehearse])
       if (Array.isArray(command)) assertRunnable(command[0], read, module)
     files[platform] = read.bundle
@@ -32,16 +31,35 @@ export async function buildProgram({ folders, ...commands }: ProgramFacts, modul
 
 /** Replaces the files of a program that has one platform with a folder. @throws InstarError `BundleBuildFailed` */
 export async function buildProgramFolder(program: Program, folder: string): Promise<BuiltProgram> {
-  const { readProgramFiles } = await import('@instar/bundler')
-  const read = await readProgramFiles(folder)
+  const read = await readPublicFiles(folder)
   for (const command of [program.run, program.ready, program.rehearse])
     if (Array.isArray(command)) assertRunnable(command[0], read, 'The program')
   const [platform = 'any'] = Object.keys(program.files)
   return {
     program: { ...program, files: { [platform]: read.bundle } },
     bundles: [read],
-    hints: dataHints(program.run, folder)
+    hints: [...dataHints(program.run, folder), ...readyHints(program)]
   }
+}
+
+/** Reads a program's files, and refuses the data of a peer among them, because all members get the bundle. */
+async function readPublicFiles(folder: string, module?: string): Promise<ProgramFiles> {
+  const { readProgramFiles } = await import('@instar/bundler')
+  const { claimName } = await import('@instar/simulator-runtime/host')
+  const read = await readProgramFiles(folder, module)
+  const claim = read.manifest.files.find(({ path }) => posix.basename(path) === claimName)
+  if (claim === undefined) return read
+  throw new InstarError(
+    'BadInput',
+    `All files in ${read.folder} would be published, including the adopted data in ${posix.join(read.folder, claim.path, '..')}: release a folder without it.`
+  )
+}
+
+/** A path without its first slash looks like a command. */
+function readyHints({ ready }: Program): string[] {
+  const [word = '', ...rest] = Array.isArray(ready) ? ready : []
+  if (rest.length > 0 || !/^\w/.test(word)) return []
+  return [`The check --ready ${word} runs a command. If you mean an HTTP path, write /${word}.`]
 }
 
 /**
