@@ -1,9 +1,11 @@
+import { spawn } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
+import { once } from 'node:events'
 import { existsSync } from 'node:fs'
-import { mkdir, mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises'
+import { cp, mkdir, mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { runInstar, type LocalPeer } from '@instar/local-network'
+import { instarPath, runInstar, type LocalPeer } from '@instar/local-network'
 import { expect, onTestFinished, test } from 'vitest'
 import { createNetwork, network } from '../fixtures/network.js'
 
@@ -31,9 +33,10 @@ async function createProgram() {
   await createNetwork({ classes: [module] })
   const keys = ['--keys', network.keysDirectory]
   const out = join(folder, 'out')
+  const releaseWords = ['release', module, ...quickly, ...keys, '--out', out]
   return {
-    ...{ write, ballast },
-    release: (...words: string[]) => runInstar(['release', module, ...quickly, ...keys, '--out', out, ...words]),
+    ...{ write, ballast, releaseWords },
+    release: (...words: string[]) => runInstar([...releaseWords, ...words]),
     publish: (...words: string[]) =>
       runInstar(['proposal', 'publish', join(out, 'proposal.json'), '--irreversible', ...keys, ...words])
   }
@@ -52,8 +55,37 @@ test('a release with only a ticket and keys sends a delta, and leaves all platfo
   const ran = await release('--ticket', await network.ticket())
   expect(ran, ran.out).toMatchObject({ code: 0, err: '' })
   expect(ran.out).toMatch(/Made \d+ (B|bytes) of deltas[^]*also stored at[^]*committed at 1 of 1/)
+  expect(ran.out).not.toMatch(/^! /m)
   expect(await textsAt(only)).toContain('// 2')
   expect(await only.status()).toMatchObject({ floor: 2, peers: [], problems: [] })
+})
+
+test('a release with only a targets key fails if no member signs a timestamp', async () => {
+  const { write, release } = await createProgram()
+  await network.startPeers(['only'], allowed)
+  const keys = join(network.directory, 'author')
+  await cp(network.keysDirectory, keys, { recursive: true, filter: path => !/(snapshot|timestamp)-/.test(path) })
+  await write('other/main.cjs', '// 2')
+  const ran = await release('--ticket', await network.ticket(), '--keys', keys, '--no-wait', '--timeout', '15s')
+  expect(ran.err).toContain('no peer with online keys signed a new timestamp')
+})
+
+test('after a cancelled job has taken the only copy of its code, the next release asks to supersede it', async () => {
+  const { write, release, releaseWords } = await createProgram()
+  const [only] = (await network.startPeers(['only'], {
+    words: [...allowed.words, '--bundle-mbits', 'down=0.5']
+  })) as [LocalPeer]
+  const visit = ['--ticket', await network.ticket(), '--no-wait']
+  await write('here/large', randomBytes(8_000_000))
+  const job = spawn(process.execPath, [instarPath, ...releaseWords, ...visit], { stdio: 'ignore' })
+  onTestFinished(() => void job.kill('SIGKILL'))
+  await only.until('downloads', ({ versions }) => (versions.at(-1)?.progress?.done ?? 0) > 400_000, 90_000)
+  job.kill()
+  await once(job, 'exit')
+  await write('here/large', 'small')
+  expect((await release(...visit)).err).toContain('build again with --supersedes 2')
+  expect(await release(...visit, '--supersedes', '2')).toMatchObject({ code: 0, err: '' })
+  await only.until('has committed', ({ floor }) => floor === 3)
 })
 
 test('a release fails if no other member can store its code, and can be published again', async () => {

@@ -118,7 +118,7 @@ export async function planUpgrade({ descriptor, manifests }: UpgradeChange, init
     })),
     peers: peers.map(each => planPeer(each, log, descriptor)),
     rollOut: await planRollOut(peers, log, init),
-    ...defined({ stateBytes: status.host.stateBytes, warnings: status.warnings }),
+    ...(status.joined && defined({ stateBytes: status.host.stateBytes, warnings: status.warnings })),
     requirements: newRequirements(log, descriptor),
     blockers: blockersOfAll(status)
   }
@@ -210,12 +210,13 @@ function comesFirst(version: number, { versions }: Known): string {
   return `version ${version} comes first (${at === undefined ? 'not known there yet' : stateOf(at.phase)}${held}${reason})`
 }
 
-function blockersOfAll({ trust, problems, limits = [] }: PeerStatus): readonly string[] {
+function blockersOfAll({ trust, joined, problems, limits = [] }: PeerStatus): readonly string[] {
   const forks = trust.forks.map(each => `version ${each} is forked, so no peer upgrades to it or to a later version`)
   const down = limits
     .filter(each => each.limit > 0 && each.down.length >= each.limit)
     .map(each => `The other members of the group wait for those that count as down now: ${namePeers(each.down)}.`)
-  return [...forks, ...down, ...problems]
+  // A peer that has not joined, such as the temporary peer of a build server, takes no part in the roll-out.
+  return [...forks, ...down, ...(joined ? problems : [])]
 }
 
 function diskWords(upgrade: ClassUpgrade): string {

@@ -15,10 +15,10 @@ import { readTrust } from '../trust/read-trust.js'
 export function addPeerAddBundle(peer: Command): void {
   const command = peer
     .command('add-bundle')
-    .argument('<path>', "a module, a program's folder, or the folder that instar upgrade build wrote")
+    .argument('<path>', "a module, a program's folder, or the folder --out of a release")
     .summary('give a peer the code of a published version')
     .description(
-      'Use this if a peer needs the code of an old version that no other peer has any more. The peer accepts only code that a signed version names, so you need no keys. Other peers can then fetch the code from this one. A module must have the same source and dependencies as at its release.'
+      'Use this if a peer needs the code of an old version that no other peer has any more. The peer accepts only code that a signed version names, so you need no keys. Other peers can then fetch the code from this one. A module must have the same file name, source and dependencies as at its release, and needs the same release of Instar. The folder --out of instar release keeps the built modules, but not the files of programs.'
     )
     .examples('instar peer add-bundle ./gitea-1.25.4', 'instar peer add-bundle ./v2.ts')
     .run(addBundle)
@@ -38,7 +38,7 @@ async function addBundle(io: Io, path: string, options: PeerOptions & WriteOptio
     if (bundles.length === 0)
       throw new InstarError(
         'BadInput',
-        `${path} is not the code of any published version: give exactly the files that were released, or the folder of their proposal.`
+        `${path} is not the code of any published version: give a program's released folder, a module under its original name, or the folder --out of the module's release.`
       )
     const ids = bundles.map(each => each.bundle)
     if (!dryRun) await withPeer(options, io, client => uploadBundles(client, ids, folder, () => undefined), 'endless')

@@ -131,6 +131,8 @@ function addProposalPublish(proposal: Command): void {
       }
       const publish = async (options: PublishOptions): Promise<void> => {
         if (ready.length > 0) await publishProposals(ready, options, io)
+        if (options.wait === 0 && options.dryRun !== true && ready.some(each => each.proposal.kind === 'upgrade'))
+          io.line('Note: no other member may have the code yet. Keep this peer running.')
         // Certificates come last, because a proposal may introduce the key that has signed them.
         for (const path of certificates) await deliverCertificates(path, options, io)
       }

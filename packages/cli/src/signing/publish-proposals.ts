@@ -54,7 +54,7 @@ export async function publishProposals(
   ready: readonly ReadyProposal[],
   options: PublishOptions,
   io: Io
-): Promise<void> {
+): Promise<Finished> {
   const { numberOf } = await import('@instar/signer')
   const isDry = options.dryRun === true
   const [missed] = ready.flatMap(({ proposal }) => missedStarts(proposal, io.now()))
@@ -78,8 +78,8 @@ export async function publishProposals(
       isDry ? `Would publish ${text}.` : `${upperFirst(text)} is published.`
     )
   }
-  if (isDry || options.wait === 0) return
-  await follow(ready, finished, options, io)
+  if (!isDry && options.wait > 0) await follow(ready, finished, options, io)
+  return finished
 }
 
 /** A publication this soon after the start of a schedule still counts as on time. */
@@ -136,7 +136,7 @@ async function finish(
   return { ...joined, joined: joined.state.targets !== undefined }
 }
 
-interface Finished extends FinishedProposals {
+export interface Finished extends FinishedProposals {
   /** Whether this command signed the new timestamp itself. If false, the command waits for a peer to sign the timestamp. */
   readonly joined: boolean
 }
@@ -245,15 +245,29 @@ function publishedWords(
 
 async function follow(
   ready: readonly ReadyProposal[],
-  { state, joined }: Finished,
+  finished: Finished,
   options: PublishOptions,
   io: Io
 ): Promise<void> {
   const upgrade = ready.map(each => each.proposal).find(each => each.kind === 'upgrade')
-  if (upgrade === undefined) await tellWhoHeard(state, options, io)
+  if (upgrade === undefined) await tellWhoHeard(finished.state, options, io)
   else await tellWhoKnows(upgrade.change.descriptor.version, options, io)
   for (const { proposal } of ready)
     if (proposal.kind === 'upgrade') await handOver(proposal.change.descriptor, options, options.wait, io)
+  await awaitTimestamp(finished, options, options.wait, io)
+}
+
+/**
+ * Waits until a timestamp covers the published documents, because no upgrade starts before that.
+ *
+ * @throws InstarError Timeout
+ */
+export async function awaitTimestamp(
+  { state, joined }: Finished,
+  options: PeerOptions,
+  waitMs: number,
+  io: Io
+): Promise<void> {
   const { rolesToSign } = await import('@instar/signer')
   const missing = rolesToSign(state, io.now()).filter(role => role !== 'snapshot' && role !== 'timestamp')
   for (const role of missing) {
@@ -263,11 +277,10 @@ async function follow(
   }
   // Do not wait for a new timestamp while another required document is still unsigned.
   if (joined || missing.length > 0) return
-  if (!(await watchJoin(options, io, options.wait)))
+  if (!(await watchJoin(options, io, waitMs)))
     throw new InstarError(
       'Timeout',
-      `The proposal is published, but no peer with online keys signed a new timestamp within ${durationWords(options.wait)}. Until then, no upgrade starts. Start a peer with --online-keys, or ask a holder of the online keys to run instar network renew --keys <dir>.`,
-      { detail: { published: ready.length } }
+      `The proposal is published, but no peer with online keys signed a new timestamp within ${durationWords(waitMs)}. Until then, no upgrade starts. Start a peer with --online-keys, or ask a holder of the online keys to run instar network renew --keys <dir>.`
     )
 }
 

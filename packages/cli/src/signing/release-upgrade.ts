@@ -1,6 +1,6 @@
 import { rm } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
-import { bundlesOfUpgrade, isOnSameState, type CodeRef } from '@instar/core'
+import { isOnSameState, type CodeRef } from '@instar/core'
 import type { BuiltUpgrade, NetworkView } from '../authoring/build-upgrade.js'
 import { checksOf } from '../authoring/check-record.js'
 import { peerPlanText, planUpgrade } from '../authoring/plan-upgrade.js'
@@ -12,8 +12,8 @@ import type { Io } from '../io.js'
 import type { ReleaseOptions } from '../options/upgrade.js'
 import type { OpenKeys } from '../trust/keystore.js'
 import { writeProposal, readTrust } from '../trust/read-trust.js'
-import { followRollOut, assertNotBlocked } from '../trust/roll-out.js'
-import { handOver, publishProposals } from './publish-proposals.js'
+import { followRollOut, assertCodeIsHeld, assertNotBlocked } from '../trust/roll-out.js'
+import { awaitTimestamp, handOver, publishProposals } from './publish-proposals.js'
 import { addSignatures, askToSign, availableSigners, missingSignatures } from './sign-proposal.js'
 import type { VisitOptions } from './visit-network.js'
 
@@ -46,7 +46,9 @@ export async function releaseUpgrade(
   // The build and the question take time, in which a version can fail or another author can publish.
   const trusted = await withPeer(options, io, async client => {
     await client.catchUp()
-    assertNotBlocked(log, await client.wholeStatus())
+    const status = await client.wholeStatus()
+    assertNotBlocked(log, status)
+    await assertCodeIsHeld(log, status, client)
     return (await readTrust(client, io.now())).trusted.state
   })
   const signers = await availableSigners(built.proposal, trusted, options.keystore)
@@ -66,15 +68,17 @@ export async function releaseUpgrade(
     throw new CheckFailed(`Version ${version} is not published yet, because it needs ${missing}.`)
   }
 
-  await publishProposals([{ proposal, path }], { ...options, irreversible: true, wait: 0 }, io)
-    .then(() => handOver(descriptor, options, options.timeout, io))
+  const finished = await publishProposals([{ proposal, path }], { ...options, irreversible: true, wait: 0 }, io)
+    .then(published => handOver(descriptor, options, options.timeout, io).then(() => published))
     .catch((thrown: unknown) => {
       io.line(`Version ${version} is signed. To try again: ${publish}`)
       throw thrown
     })
-  // The peer has the bundles now. Their copies would fill the folder release by release.
-  for (const id of descriptor.classes.flatMap(bundlesOfUpgrade))
+  // The files of a program would fill the folder release by release. Modules stay for `instar peer add-bundle`, because only the same
+  // release of Instar can build them again.
+  for (const id of descriptor.classes.flatMap(({ program }) => Object.values(program?.files ?? {})))
     await rm(join(out, 'bundles', id), { recursive: true, force: true })
+  await awaitTimestamp(finished, options, options.timeout, io)
   if (options.wait) await followRollOut(log, options, io)
   else io.line(`To see its progress: instar status ${version}`)
 }

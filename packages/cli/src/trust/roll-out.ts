@@ -1,5 +1,6 @@
 import { setTimeout } from 'node:timers/promises'
 import {
+  bundlesOfUpgrade,
   entryOf,
   findLineage,
   InstarError,
@@ -17,6 +18,7 @@ import {
 } from '@instar/core'
 import { detailOf, type NeighbourStatus, type PeerStatus } from '@instar/node/control'
 import { withPeer } from '../control/connect.js'
+import type { ControlClient } from '../control/control-client.js'
 import { CheckFailed } from '../exit-code.js'
 import type { Io } from '../io.js'
 import type { PeerOptions } from '../options/global.js'
@@ -115,6 +117,28 @@ export function assertNotBlocked(log: VersionLog, status: PeerStatus): void {
     'BadInput',
     `Peer ${shortPeer(left.peer)} runs ${left.class} at version ${left.running}, whose state may have another layout than at version ${before}. Add --from ${left.running}=<module or folder> with code that reads or converts that state. If your code already expects that state, add --from ${before}=<module> instead.`
   )
+}
+
+/**
+ * Checks that the new version does not follow one whose code is lost, for example because its release from a build server was cancelled.
+ *
+ * @param log all versions, with the new one as the last
+ * @throws InstarError BadInput
+ */
+export async function assertCodeIsHeld(log: VersionLog, status: PeerStatus, client: ControlClient): Promise<void> {
+  const peers = livePeersOf(status)
+  for (const { version, descriptor } of log.slice(1, -1)) {
+    const hasFetched = ({ floor, versions }: PeerProgress): boolean =>
+      floor >= version || versions.some(each => each.version === version && comparePhases(each.phase, 'fetching') > 0)
+    if (peers.length === 0 || peers.some(hasFetched) || supersederOf(log, version) !== undefined) continue
+    for (const bundle of new Set(descriptor.classes.flatMap(bundlesOfUpgrade))) {
+      if ((await client.bundle(bundle)).complete || (await client.copies(bundle)).some(each => each.complete)) continue
+      throw new InstarError(
+        'BadInput',
+        `No connected member has the code of version ${version}, so version ${log.length} would wait behind it: build again with --supersedes ${version}, or first run instar peer add-bundle with that code.`
+      )
+    }
+  }
 }
 
 /** Yields the status with all peers, again and again. The pause grows with the number of peers. */
