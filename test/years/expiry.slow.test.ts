@@ -73,8 +73,17 @@ test(
     expect(await metricsOf(first)).toContain('instar_expiries_due 5')
 
     await calendar.goTo(2000)
+    const backup = join(calendar.network.directory, 'guest.tar.gz')
+    expect((await calendar.run(guest, 'peer', 'backup', backup)).code).toBe(0)
     await calendar.propose('network', 'renew')
     await guest.until('commits', ({ floor }) => floor === 2)
+    // A restore does not undo the renewal.
+    await guest.stop()
+    expect((await calendar.run(guest, 'peer', 'restore', backup, '--yes')).code).toBe(0)
+    await first.stop()
+    await calendar.start(guest)
+    expect((await guest.status()).admission.admitted).toBe(true)
+    await calendar.start(first)
     await countsAt(first, guest, true)
     expect(await dueOn(2365)).toEqual(['client', 'visitor'])
     expect(await dueOn(2370)).toContain(guest.id)

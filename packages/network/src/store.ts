@@ -5,7 +5,12 @@ export type { PartialBundle } from './bundles/partial-bundle.js'
 export type { AuditHead, AuditEntry } from './store/audit-line.js'
 export type { AuditLog } from './store/audit-log.js'
 export { auditTail, checkAudit } from './store/check-audit.js'
-export { assertNotRestoring, type DataDirectory, openDataDirectory } from './store/data-directory.js'
+export {
+  assertNotRestoring,
+  type DataDirectory,
+  openDataDirectory,
+  ownCertificatesKey
+} from './store/data-directory.js'
 export { readOrMakeIdentity } from './store/identity.js'
 export { Store, type StoredAnnouncement } from './store/store.js'
 export { toStartError } from './store/release-mark.js'

@@ -82,6 +82,11 @@ export async function restoreFile(io: Io, name: string, options: RestoreOptions)
   io.result(result, () => [
     `${restored ? 'Restored' : 'The backup is intact. Would restore'} ${peer} at version ${version}, as it was at ${made}.`,
     ...(aside === undefined ? [] : [`The replaced files are in ${aside}.`]),
-    ...(restored ? ['Run instar peer start. The peer then catches up with its network.'] : [])
+    ...(restored
+      ? [
+          'Its options, holds and policy are those of the backup.',
+          'Run instar peer start. The peer then catches up, and its status says if it lacks the code of an old version.'
+        ]
+      : [])
   ])
 }

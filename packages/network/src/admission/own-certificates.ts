@@ -8,6 +8,7 @@ import {
   type Certificate,
   type TrustState
 } from '@instar/signer'
+import { ownCertificatesKey } from '../store/data-directory.js'
 import { readCertificates, type MailboxInit } from './mailbox.js'
 
 /** A certificate for this peer. */
@@ -25,7 +26,6 @@ export interface OwnCertificatesInit extends MailboxInit {
   readonly network: string
 }
 
-const storeKey = 'own-certificates'
 /** The maximum number of certificates kept: the current one, its successor, and two that cannot be verified yet. */
 const keptMax = 4
 
@@ -51,7 +51,7 @@ export class OwnCertificates {
 
   async start(): Promise<void> {
     try {
-      this.#kept = await readCertificates(this.#init, storeKey)
+      this.#kept = await readCertificates(this.#init, ownCertificatesKey)
     } catch (thrown) {
       // Continue without the stored certificates. The peer can receive them again.
       this.#init.log.error({ cause: messageOf(thrown) }, 'the stored certificates of this peer cannot be read')
@@ -121,7 +121,7 @@ export class OwnCertificates {
   async #keep(bytes: Uint8Array): Promise<void> {
     const best = this.#ranked([bytes, ...this.#kept]).slice(0, keptMax)
     const texts = best.map(each => each.text)
-    await this.#init.store.writeValue(storeKey, Buffer.from(JSON.stringify(texts)))
+    await this.#init.store.writeValue(ownCertificatesKey, Buffer.from(JSON.stringify(texts)))
     this.#kept = best.map(each => each.bytes)
   }
 

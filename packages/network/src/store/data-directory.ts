@@ -34,6 +34,8 @@ export interface DataDirectory {
   close(): Promise<void>
 }
 
+/** The key under which the store keeps the certificates of this peer. */
+export const ownCertificatesKey = 'own-certificates'
 const bootEpochKey = 'boot-epoch'
 
 /**

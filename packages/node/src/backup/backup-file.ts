@@ -7,7 +7,13 @@ import { mkdir, readdir, readFile, rename, rm } from 'node:fs/promises'
 import { basename, join } from 'node:path'
 import { closing, InstarError, maybeParseJson, plural, unlessMissing } from '@instar/core'
 import { assertNotRootIn, dataPaths, removeDirectory, syncPath, writeFileSynced, type DataPaths } from '@instar/disk'
-import { openDataDirectory, readOrMakeIdentity, Store, type DataDirectory } from '@instar/network/store'
+import {
+  openDataDirectory,
+  ownCertificatesKey,
+  readOrMakeIdentity,
+  Store,
+  type DataDirectory
+} from '@instar/network/store'
 import {
   assertReplaceable,
   emptyAdoptedFolder,
@@ -134,10 +140,12 @@ async function settleQueuedCalls({ state }: DataPaths, { peer }: BackupIndex, in
   )
 }
 
-/** A restore must not undo a halt or a revoked key (R19), or reuse the numbers of announcements. After a lost disk, neighbours supply both. */
+/** A restore must not undo a halt, a revoked key (R19) or a renewed membership, or reuse the numbers of announcements. */
 async function keepNewer(old: DataDirectory, restored: DataDirectory): Promise<void> {
   await restored.keepEpoch(Math.max(old.bootEpoch, restored.bootEpoch))
   // Damaged documents are replaced like all other files.
+  const certificates = await old.store.readValue(ownCertificatesKey).catch(() => undefined)
+  if (certificates !== undefined) await restored.store.writeValue(ownCertificatesKey, certificates)
   const present = await old.store.readTrust().catch(() => undefined)
   const backedUp = await restored.store.readTrust()
   const isCovered = ({ role, version }: { role: string; version: number }) =>
