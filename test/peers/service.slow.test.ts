@@ -165,6 +165,8 @@ test('the unit allows an adopted folder and a low port, and quotes its paths', a
   const unit = await unitOf(data, '--', '--online-keys', '/keys')
   expect(unit).toContain(`peer start --online-keys /keys --data "${network.directory}/100%% $$mine"\n`)
   expect(unit).toContain(`ReadWritePaths="${network.directory}/100%% $mine" /usr\n`)
+  expect(await unitOf(data, '--', '--online-keys=keys')).toContain(`--online-keys ${process.cwd()}/keys `)
+  await expect(unitOf(data, '--', '--nonsense')).rejects.toThrow('has no option --nonsense')
   expect(unit).toContain('CAP_NET_BIND_SERVICE')
   expect(await unitOf(service.dataDirectory)).not.toContain('CAP_NET_BIND_SERVICE')
 })

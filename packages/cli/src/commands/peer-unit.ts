@@ -1,6 +1,6 @@
 import { readFile, realpath, stat } from 'node:fs/promises'
 import { userInfo } from 'node:os'
-import { join } from 'node:path'
+import { join, resolve } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { InstarError, unlessMissing } from '@instar/core'
 import { stateFolderOf, toPathError } from '@instar/node/control'
@@ -24,9 +24,21 @@ export function addPeerUnit(peer: Command): void {
       const installed = await findInstalled(directory).catch((thrown: unknown) => {
         throw toPathError(directory, thrown) ?? thrown
       })
-      const lines = unitLines(installed, words)
+      const lines = unitLines(installed, startWords(peer, words, io.cwd))
       io.result({ lines }, () => lines)
     })
+}
+
+const pathOptions = ['--online-keys', '--passphrase-file']
+
+/** Checks the options for `instar peer start`, and makes their paths absolute, because systemd starts the peer in another folder. */
+function startWords(peer: Command, given: readonly string[], cwd: string): string[] {
+  const words = given.flatMap(word => /^(--[\w-]+)=(.*)$/s.exec(word)?.slice(1) ?? word)
+  const { operands = [], unknown = [] } = peer.commands.find(each => each.name() === 'start')?.parseOptions(words) ?? {}
+  const [wrong] = [...operands, ...unknown]
+  if (wrong !== undefined)
+    throw new InstarError('BadInput', `instar peer start has no option ${wrong}: see instar peer start --help.`)
+  return words.map((word, i) => (pathOptions.includes(words[i - 1] ?? '') ? resolve(cwd, word) : word))
 }
 
 interface Installed {
