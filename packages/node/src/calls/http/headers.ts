@@ -2,8 +2,8 @@
 export const ownHeaders: ReadonlySet<string> = new Set([
   ...['connection', 'keep-alive', 'proxy-connection', 'proxy-authorization', 'te', 'trailer', 'transfer-encoding'],
   ...['upgrade', 'http2-settings', 'expect', 'instar-token', 'instar-version', 'instar-caller'],
-  // Also drop this spelling. CGI and WSGI treat `_` like `-`, so a caller could use it to forge `instar-caller`.
-  'instar_caller'
+  // CGI, WSGI and PHP treat other punctuation like `-`, so a caller could use these spellings to forge `instar-caller`.
+  ...Array.from("!#$%&'*+.^_`|~", mark => `instar${mark}caller`)
 ])
 
 /**

@@ -79,7 +79,7 @@ test('an allowed web page passes the preflight, and can read answers and errors'
 test("the program receives the caller's verified name, and never the secret", async () => {
   const { ask, tokens } = await startListener()
   const { secret } = await tokens.create({ name: 'shop' })
-  const forged = { 'instar-caller': 'forged', instar_caller: 'forged' }
+  const forged = { 'instar-caller': 'forged', instar_caller: 'forged', 'instar.caller': 'forged' }
   for (const { body } of [
     await ask('GET /a?b=1', { ...forged, authorization: `Bearer ${secret}` }),
     await ask('GET /a?b=1', { ...forged, 'instar-token': secret }),
