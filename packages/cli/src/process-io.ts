@@ -1,11 +1,14 @@
 import { createInterface } from 'node:readline/promises'
 import { Writable } from 'node:stream'
 import { isatty } from 'node:tty'
-import { defined, InstarError } from '@instar/core'
+import { defined, errorCodeOf, InstarError } from '@instar/core'
 import { type Page, type ProcessIo, passphraseVariable } from './io.js'
 
 /** Longest line that a command reads from standard input. Tickets are much shorter. */
 const lineCharactersMax = 64 * 1024
+
+/** Shells use this exit code for a process whose output has lost its reader. */
+const brokenPipeExitCode = 141
 
 /** Creates the interface to the real process, and removes the passphrase of the keys from the environment of this process. */
 export function createProcessIo(): ProcessIo {
@@ -13,6 +16,11 @@ export function createProcessIo(): ProcessIo {
   const env = { ...process.env }
   // Child processes and threads inherit the environment, and some of them run the code of upgrades. That code must not see the passphrase.
   Reflect.deleteProperty(process.env, passphraseVariable)
+  // End as other commands do when their reader, such as `head`, has left.
+  process.stdout.on('error', error => {
+    if (errorCodeOf(error) !== 'EPIPE') throw error
+    process.exit(brokenPipeExitCode)
+  })
   return {
     out: text => void process.stdout.write(text),
     err: text => void process.stderr.write(text),

@@ -69,7 +69,9 @@ describe('the members of a replicated program', () => {
 
   it('keep the last member back for an approval, even if all are out of service', () => {
     let isBroken = false
-    const cluster = new Cluster({ faults: { member: peer => (isBroken && peer.state.running === 1 ? 'unready' : undefined) } })
+    const cluster = new Cluster({
+      faults: { member: peer => (isBroken && peer.state.running === 1 ? 'unready' : undefined) }
+    })
     isBroken = true
     for (const peer of cluster.peers) peer.input({ fact: 'programUnready' })
     cluster.pass(longMs)

@@ -27,7 +27,10 @@ const unitMs: Readonly<Record<string, number>> = { ms: 1, s: 1000, m: 60_000, h:
 export function parseDuration(text: string): number {
   const [, digits, unit = ''] = /^(\d+(?:\.\d+)?)(ms|s|m|h|d)$/.exec(text) ?? []
   if (digits === undefined) throw new InvalidArgumentError('A duration has the form 500ms, 10s, 5m, 2h or 7d.')
-  return Math.round(Number(digits) * (unitMs[unit] ?? 1))
+  const ms = Math.round(Number(digits) * (unitMs[unit] ?? 1))
+  // Far longer durations would lead to times that a date cannot express.
+  if (ms > 365_000 * 86_400_000) throw new InvalidArgumentError('A duration can be at most 365000d.')
+  return ms
 }
 
 /** Parses an ISO time in UTC, or a duration from now such as `7d`, and returns an ISO time. @throws InvalidArgumentError */

@@ -317,7 +317,7 @@ function eventText(event: ControlEvent, output: Output): string | undefined {
       return `v${event.version} ${stateText(event.phase, output)}${detail === undefined ? '' : `: ${detail}`}`
     }
     case 'stage':
-      return event.done === undefined || event.total === undefined
+      return event.done === undefined || (event.total ?? 0) === 0
         ? undefined
         : output.style('dim', `v${event.version}   ${event.done} of ${event.total} done`)
     case 'peer': {

@@ -18,6 +18,8 @@ export function withLife(
   nowMs: number,
   lifeMs = before ?? tokenLifeMs
 ): Token {
+  if (lifeMs === 0)
+    throw new InstarError('BadInput', 'The token would expire at once: give --expires a longer duration.')
   return { ...token, expires: toIsoTime(nowMs + lifeMs), ...(lifeMs < tokenLifeMs && { lifeMs }) }
 }
 

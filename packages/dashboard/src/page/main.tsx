@@ -68,7 +68,7 @@ function App() {
 }
 
 function View({ section, id }: { section: string; id: string | undefined }) {
-  if (section === 'releases') return id ? <ReleaseView version={Number(id)} /> : <ReleasesView />
+  if (section === 'releases') return Number(id) > 0 ? <ReleaseView version={Number(id)} /> : <ReleasesView />
   if (section === 'peers') return id ? <PeerView id={encodeURIComponent(id)} /> : <PeersView />
   return section === 'trust' ? <TrustView /> : <OverviewView />
 }

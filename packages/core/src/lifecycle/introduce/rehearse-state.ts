@@ -1,6 +1,6 @@
 import { healthGate } from '../../gates/health-gate.js'
 import { trustGate } from '../../gates/trust-gate.js'
-import { durationWords, toClause } from '../../words.js'
+import { durationWords, plural, toClause } from '../../words.js'
 import type { HostPlan } from '../../host-plan/host-plan.js'
 import { chainIdPrefix, upgradeAt } from '../../version-log/version-log.js'
 import { backoffMs } from '../../config.js'
@@ -188,12 +188,16 @@ export function withPause(state: Readonly<PeerState>, progress: VersionProgress,
 export function pauseReason(state: Readonly<PeerState>, progress: VersionProgress): { readonly reason?: string } {
   const passed = rehearsalOf(state, progress)
   if (passed === undefined) return {}
+  const pause = durationWords(Math.max(1, passed.pauseMs))
   return {
-    reason: `calls will wait about ${durationWords(Math.max(1, passed.pauseMs))}, based on a rehearsal with ${contentWords(passed)}`
+    reason:
+      passed.skipped === undefined
+        ? `calls will wait about ${pause}, based on a rehearsal with ${contentWords(passed)}`
+        : `calls will wait ${pause} for the snapshot, and an unknown time for the rest, because the rehearsal was skipped`
   }
 }
 
 function contentWords({ entries, files }: RehearsedState): string {
-  const parts = [entries > 0 || files === 0 ? `${entries} entries` : '', files > 0 ? `${files} files` : '']
+  const parts = [entries > 0 || files === 0 ? `${entries} entries` : '', files > 0 ? plural(files, 'file') : '']
   return parts.filter(part => part !== '').join(' and ')
 }

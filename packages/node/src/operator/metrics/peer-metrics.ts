@@ -135,7 +135,10 @@ function createReader(
   )
   const problems = gauge('instar_problems', 'Problems that need an operator: see `instar status`.')
   const peers = gauge('instar_peers', 'Other peers: known, admitted, connected, silent and failing.', ['is'])
-  const up = gauge('instar_service_up', '1 if the service answers calls, is ready, and does not keep crashing, otherwise 0.')
+  const up = gauge(
+    'instar_service_up',
+    '1 if the service answers calls, is ready, and does not keep crashing, otherwise 0.'
+  )
   const paused = gauge('instar_roll_out_paused', 'Always 1. Labels: each version that failures hold up.', ['version'])
 
   function counter<L extends string>(name: string, help: string, labelNames: readonly L[] = []) {
