@@ -109,6 +109,9 @@ test('its dashboard counts all peers with few elements, and finds each peer', ne
     .locator('.waves')
     .getByRole('img', { name: `${count + 1} committed` })
     .waitFor()
+  console.log(
+    `The page was drawn ${Math.round(await page.evaluate<number>('performance.now()'))} ms after its request.`
+  )
   expect(await page.locator('*').count()).toBeLessThan(500)
   await expectAccessible(page)
   await page.getByRole('link', { name: 'Peers' }).click()

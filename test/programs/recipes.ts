@@ -3,6 +3,7 @@
 import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { expect, test, type TestOptions } from 'vitest'
+import { metricsOf } from '../fixtures/metrics.js'
 import { createMachines } from '../fixtures/software/machines.js'
 import { patiently, Server } from '../fixtures/software/server.js'
 import { gitea, standIn, valkey, type Software } from '../fixtures/software/software.js'
@@ -91,6 +92,7 @@ async function freeze(servers: Servers, software: Software): Promise<void> {
     await server.freeze()
     const problems = async () => (await server.status()).problems.join()
     await expect.poll(problems, patiently).toContain('The program of version 2 is not ready')
+    expect(await metricsOf({ dataDirectory: join(server.machine.folder, '.instar') })).toMatch(/^instar_service_up 0$/m)
     await expect.poll(problems, patiently).not.toContain('The program of version 2 is not ready')
   })
   await Promise.all(freezing)
@@ -98,9 +100,11 @@ async function freeze(servers: Servers, software: Software): Promise<void> {
 
 async function cleanAndRestart(servers: Servers): Promise<void> {
   const cleaning = servers.map(async server => {
-    expect(await server.machine.run('instar peer policy old-states 0s 0B && instar peer gc')).toMatch(
-      /Deleted.*\n +state of version 1/
-    )
+    const oldStates = () => server.machine.run('instar peer gc --dry-run')
+    expect(await oldStates()).toContain('state of version 1')
+    // The peer's regular cleanup may come between these two commands, so only their result counts.
+    await server.machine.run('instar peer policy old-states 0s 0B && instar peer gc')
+    expect(await oldStates()).not.toContain('state of version 1')
     await server.restart()
     await server.write()
     return (await server.status()).setAside ?? []

@@ -13,8 +13,7 @@ async function buildLastRelease(home: string): Promise<string> {
     const commit = await git('log', '-1', '--format=%H', '--', join(vectors, release))
     if (commit === '') throw new Error('no commit has its vectors')
     // In a shallow clone, the oldest commit seems to have written every file.
-    const { version } = JSON.parse(await git('show', `${commit}:package.json`)) as { version: string }
-    if (version !== release) throw new Error(`the history begins with Instar ${version}`)
+    if ((await git('rev-parse', '--is-shallow-repository')) === 'true') throw new Error('the clone is shallow')
     await git('archive', '--prefix=last/', '--output', join(home, 'last.tar'), commit)
   } catch (cause) {
     const remedy =

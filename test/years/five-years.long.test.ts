@@ -1,3 +1,5 @@
+import { readdir } from 'node:fs/promises'
+import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import { needs } from '../fixtures/needs.js'
 import { Calendar } from './calendar.js'
@@ -53,6 +55,11 @@ test(
 
     expect(renewalDays.length).toBeGreaterThan(1)
     for (const [i, day] of renewalDays.entries()) expect(day - (renewalDays[i - 1] ?? 0)).toBeGreaterThanOrEqual(365)
+    // The peers have deleted the code of most of the 22 versions.
+    for (const { dataDirectory } of network.peers)
+      expect((await readdir(join(dataDirectory, 'bundles'))).filter(name => !name.startsWith('.')).length).toBeLessThan(
+        8
+      )
     // The token of day 0 still works.
     const client = await network.client()
     expect(await client.call(away.id, { method: 'value', args: [] })).toBe(increments.get(away))
