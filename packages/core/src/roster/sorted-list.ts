@@ -25,7 +25,10 @@ function* itemsOf<T>(parts: Iterable<Iterable<T>>): Generator<T> {
   for (const part of parts) yield* part
 }
 
-/** A sorted list of distinct items. It consists of short arrays, so a change moves few items even in a long list. */
+/**
+ * A sorted list of distinct items. It consists of short arrays, so a change moves few items even in a long list. Libraries such as
+ * sorted-btree search by a key, while the roster needs the search by a condition of `range`.
+ */
 export class SortedList<T> implements Sequence<T> {
   /** No chunk is empty. */
   readonly #chunks: T[][] = []
