@@ -1,3 +1,4 @@
+import { setPriority } from 'node:os'
 import { setTimeout as wait } from 'node:timers/promises'
 import type { Phase } from '@instar/core'
 import type { createLocalNetwork, LocalNetwork, LocalPeer } from '@instar/local-network'
@@ -42,6 +43,7 @@ export interface FleetInit {
 /** Older builds have this schedule too, so `--against` can compare them. */
 const schedule = 'canary:1%,10%,50%'
 const startedAtOnce = 4
+const runningPriority = 10
 const patienceMs = 600_000
 
 /** Starts real peers, releases patches under calls and kills, and stops all peers again. */
@@ -151,8 +153,8 @@ class Fleet {
   }
 
   /** A peer that restarts listens at its old address again, as it would on a server. */
-  #start(peer: LocalPeer): Promise<void> {
-    return peer.start({
+  async #start(peer: LocalPeer): Promise<void> {
+    await peer.start({
       words: peer.addresses.flatMap(address => ['--listen', address.replace(/\/p2p\/.*/, '')]),
       onLine: line => {
         if (!line.includes('"type":"phase"')) return
@@ -161,6 +163,8 @@ class Fleet {
         if (!began.has(phase)) began.set(phase, Date.parse(at))
       }
     })
+    // On its own machine, a peer that starts would not share its processor with a busy fleet. Here it would miss its time limit.
+    if (peer.pid !== undefined) setPriority(peer.pid, runningPriority)
   }
 
   #phasesOf({ name }: LocalPeer, version: number): Map<Phase, number> {
