@@ -1,4 +1,4 @@
-import { setPriority } from 'node:os'
+import { availableParallelism, setPriority } from 'node:os'
 import { setTimeout as wait } from 'node:timers/promises'
 import type { Phase } from '@instar/core'
 import type { createLocalNetwork, LocalNetwork, LocalPeer } from '@instar/local-network'
@@ -44,6 +44,9 @@ export interface FleetInit {
 const schedule = 'canary:1%,10%,50%'
 const startedAtOnce = 4
 const runningPriority = 10
+/** All peers rehearse at once. With more peers than this on each core, their hosts need longer time limits to load. */
+const peersPerCoreMax = 25
+const crowdedTiming = { loadMs: 300_000, stallMs: 120_000 }
 const patienceMs = 600_000
 
 /** Starts real peers, releases patches under calls and kills, and stops all peers again. */
@@ -155,6 +158,7 @@ class Fleet {
   /** A peer that restarts listens at its old address again, as it would on a server. */
   async #start(peer: LocalPeer): Promise<void> {
     await peer.start({
+      ...(this.#init.count > peersPerCoreMax * availableParallelism() && { timing: crowdedTiming }),
       words: peer.addresses.flatMap(address => ['--listen', address.replace(/\/p2p\/.*/, '')]),
       onLine: line => {
         if (!line.includes('"type":"phase"')) return
