@@ -2,7 +2,7 @@ export { toAdmission, AdmissionChecker, countsAt, type Announcer } from './admis
 export { AdmissionService } from './admission/admission-service.js'
 export type { FetchProgress } from './bundles/download.js'
 export { BundleExchange } from './bundles/bundle-exchange.js'
-export { bundleSources } from './bundles/bundle-sources.js'
+export { bundleSources, isStillSpreading } from './bundles/bundle-sources.js'
 export { peerOf } from './overlay/address-book.js'
 export { assertAddresses, isBootstrapAddress } from './overlay/address-forms.js'
 export {

@@ -1,4 +1,4 @@
-import { bundlesOfUpgrade, isAdmitted, type Now, type PeerState } from '@instar/core'
+import { bundlesOfUpgrade, comparePhases, isAdmitted, phaseAt, type Now, type PeerState } from '@instar/core'
 
 /**
  * Returns the neighbours from which this peer may download a bundle. The code of a new version must wait until this peer has synced with an
@@ -17,4 +17,25 @@ export function bundleSources(
   if (reached.flatMap(bundlesOfUpgrade).includes(bundle)) return neighbours
   const entries = neighbours.filter(peer => state.asked.has(peer)).flatMap(peer => state.roster.get(peer) ?? [])
   return entries.some(entry => isAdmitted(state, entry, now)) ? neighbours : []
+}
+
+/**
+ * Whether most admitted neighbours still wait for the code of a bundle's version. The bundle is then on its way, and a search for other
+ * sources would only slow it down: each new connection costs both ends a handshake and a sync, and all waiting peers would search at once.
+ */
+export function isStillSpreading(
+  state: Readonly<PeerState>,
+  neighbours: readonly string[],
+  bundle: string,
+  now: Now
+): boolean {
+  const user = state.log.find(({ descriptor }) => descriptor.classes.flatMap(bundlesOfUpgrade).includes(bundle))
+  if (user === undefined) return false
+  const members = neighbours
+    .flatMap(peer => state.roster.get(peer) ?? [])
+    .filter(entry => isAdmitted(state, entry, now))
+  const waiting = members.filter(
+    ({ announcement }) => comparePhases(phaseAt(announcement, user.version) ?? 'known', 'fetching') <= 0
+  )
+  return 2 * waiting.length > members.length
 }

@@ -1,15 +1,19 @@
-import { createPeerState, defaultPolicy, defaultTiming, step, type Announcement } from '@instar/core'
+import { appendVersion, createPeerState, defaultPolicy, defaultTiming, step, type Announcement } from '@instar/core'
 import { expect, test } from 'vitest'
 import { contentAt } from '../peers.js'
-import { bundleSources } from '../../src/bundles/bundle-sources.js'
+import { bundleSources, isStillSpreading } from '../../src/bundles/bundle-sources.js'
+import { descriptor } from '../../../core/test/descriptors.js'
 import { certificate } from '../../../core/test/claims.js'
 
-test('new code is downloaded only after a sync with an admitted neighbour', () => {
-  const now = { wallMs: Date.now(), monoMs: 0 }
-  const state = createPeerState({
+const now = { wallMs: Date.now(), monoMs: 0 }
+const createState = () =>
+  createPeerState({
     ...{ peer: 'self', className: undefined, groups: [], labels: {}, instar: '0.0.0', alone: false },
     ...{ namedPeers: new Set(), timing: defaultTiming, policy: defaultPolicy, archive: false }
   })
+
+test('new code is downloaded only after a sync with an admitted neighbour', () => {
+  const state = createState()
   const announcement: Announcement = { ...contentAt(1), format: 1, network: '', peer: 'member', epoch: 1, seq: 1 }
   step(state, { fact: 'announcement', announcement, ageMs: 0, admission: certificate, now })
   const sourcesAfterSyncWith = (peer: string) => {
@@ -18,4 +22,17 @@ test('new code is downloaded only after a sync with an admitted neighbour', () =
   }
   expect(sourcesAfterSyncWith('stranger')).toEqual([])
   expect(sourcesAfterSyncWith('member')).toEqual(['member', 'stranger'])
+})
+
+test('a bundle counts as spreading until half of the admitted neighbours have the code of its version', () => {
+  const state = createState()
+  const first = appendVersion([], descriptor([]))
+  const second = descriptor(first)
+  const isSpreadingAfter = (peer: string, version: number) => {
+    const announcement: Announcement = { ...contentAt(version), format: 1, network: '', peer, epoch: 1, seq: version }
+    step(state, { fact: 'announcement', announcement, ageMs: 0, admission: certificate, now })
+    const log = appendVersion(first, second)
+    return isStillSpreading({ ...state, log }, ['a', 'b', 'stranger'], second.classes[0]!.bundle, now)
+  }
+  expect([isSpreadingAfter('a', 1), isSpreadingAfter('b', 1), isSpreadingAfter('a', 2)]).toEqual([true, true, false])
 })

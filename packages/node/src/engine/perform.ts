@@ -29,7 +29,7 @@ export interface PerformInit {
   readonly bundles: BundleStore
   readonly exchange: BundleExchange
   readonly providers: (bundle: string) => readonly string[]
-  readonly searchProviders: () => void
+  readonly searchProviders: (bundle: string) => void
   readonly host: HostManager
   /** Measures the disk and memory of this machine. Never rejects. */
   readonly measure: () => Promise<MachineFacts>
@@ -146,7 +146,7 @@ export class Performer {
     try {
       await exchange.fetch(bundle, {
         providers: () => providers(bundle),
-        search: searchProviders,
+        search: () => searchProviders(bundle),
         signal: AbortSignal.any([signal, stall.signal])
       })
       this.#done(id, { of: 'fetchBundle', ok: true })

@@ -26,7 +26,7 @@ import {
   Watchdog,
   StateSize
 } from '@instar/host'
-import { BundleExchange, bundleSources } from '@instar/network'
+import { BundleExchange, bundleSources, isStillSpreading } from '@instar/network'
 import { BundleStore } from '@instar/network/store'
 import { isAuthorPass } from '@instar/signer'
 import { Cleaner } from '../storage/cleaner.js'
@@ -285,7 +285,9 @@ function createEffectParts(foundation: Foundation, { announcements, history }: N
     withSteps: content => history.withSteps(content),
     compactJournal: () => engine.compact(),
     providers: bundle => bundleSources(engine.state, [...overlay.neighbours()], bundle, readNow()),
-    searchProviders: () => overlay.search(),
+    searchProviders(bundle) {
+      if (!isStillSpreading(engine.state, [...overlay.neighbours()], bundle, readNow())) overlay.search()
+    },
     measure: () => measureMachine({ directory: paths.root, stateSize, log }),
     rehearse: (plans, signal) =>
       rehearse({
