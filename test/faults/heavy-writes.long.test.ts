@@ -30,7 +30,8 @@ describe('a peer under heavy writes', needs('root', 'e2fsprogs', 'loop devices')
       const peer = network.addPeer('peer')
       const [created, state] = [join(network.directory, 'created'), join(peer.dataDirectory, 'state')]
       await rename(peer.dataDirectory, created)
-      const disk = await mountLoopDisk(join(network.directory, 'image'), peer.dataDirectory, 56)
+      // Cuts interrupt compactions, so the tables can take several times the size of the state.
+      const disk = await mountLoopDisk(join(network.directory, 'image'), peer.dataDirectory, 160)
       try {
         await cp(created, peer.dataDirectory, { recursive: true })
         await disk.sync()
