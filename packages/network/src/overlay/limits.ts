@@ -142,7 +142,7 @@ export const syncLimits = limits({
    */
   doubtFirstMs: 1000,
   doubtLongestMs: 60_000,
-  /** The ban duration for a stranger that stalls during a sync. The ban is short, because the stranger may just be busy. */
+  /** The ban duration for a peer that stalls during a sync. The ban is short, because the peer may just be busy upgrading. */
   stalledMs: 5000
 })
 

@@ -11,7 +11,7 @@ import { syncProtocol } from './messages.js'
 import { Serving } from './serving.js'
 
 export interface ExchangeRunnerInit extends Omit<ExchangeInit, 'pulledBytesMax' | 'onAhead'> {
-  /** How long a peer is allowed to take for one message. A slower stranger is banned for a short time. Default 10 s. */
+  /** How long a peer is allowed to take for one message. A slower peer is banned for a short time. Default 10 s. */
   readonly messageTimeoutMs?: number
   readonly limits?: Partial<typeof syncLimits>
   readonly refusals?: Refusals
@@ -218,8 +218,7 @@ export class ExchangeRunner {
     }
     if (thrown instanceof PeerStalled) {
       refusals?.count('sync', 'Stalled', peer, thrown.message)
-      // A slow member is probably overloaded, and a new connection would add to its load.
-      if (!this.isAdmitted(peer)) overlay.ban(peer, thrown.message, this.#limits.stalledMs)
+      overlay.ban(peer, thrown.message, this.#limits.stalledMs)
     }
   }
 
