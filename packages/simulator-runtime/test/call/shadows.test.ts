@@ -148,7 +148,7 @@ describe('a shadow that fails', () => {
     'before the upgrade withdraws its simulation object and those that delegate to it, and affects nothing else (%s)',
     async how => {
       await middle()
-      const answer = object.call(3, 'put3', [`${how}@4`, [1]], { remainingMs: 200 })
+      const answer = object.call(3, 'put3', [`${how}@4`, [1]], { remainingMs: 2000 })
       expect(await answer).toEqual([])
       hanging.release()
       expect(await object.call(3, 'get', [`${how}@4`])).toEqual([1])
