@@ -225,10 +225,13 @@ const sameStanding: Partial<Record<Phase, Phase>> = {
   trial: 'preparing'
 }
 
-/** Keeps only whether each version is ready, upgrading, committed, failed, stopped or blocked. */
+/**
+ * Keeps only whether each version is ready, upgrading, committed, failed, stopped or blocked. A block before the version is ready is only a
+ * step, because a slow download blocks many peers at once, and usually ends soon.
+ */
 function withoutSteps(content: AnnouncementContent): AnnouncementContent {
   const versions = content.versions
-    .filter(({ phase, isBlocked }) => isBlocked === true || comparePhases(phase, 'introduced') >= 0)
+    .filter(({ phase }) => comparePhases(phase, 'introduced') >= 0)
     .map(each => ({ ...each, phase: sameStanding[each.phase] ?? each.phase }))
   // The members of a group also act on the start of a trial.
   const running = content.slot === undefined ? { version: content.floor, chainId: '' } : content.running

@@ -1,6 +1,6 @@
 import { messageOf } from '@instar/core'
 import { roundTrip, type Connector } from '@instar/rpc'
-import type { Connection } from '@libp2p/interface'
+import type { Connection, Stream } from '@libp2p/interface'
 import type { Logger } from 'pino'
 import type { AddressBook } from './address-book.js'
 import type { Node } from './libp2p-node.js'
@@ -18,6 +18,8 @@ export interface DetoursInit {
 const retryMs = 5 * 60_000
 const answerMs = 10_000
 const isGossip = (protocol: string): boolean => protocol.startsWith('/meshsub/')
+const sendsGossip = ({ direction, writeStatus, protocol }: Stream): boolean =>
+  direction === 'outbound' && writeStatus === 'writable' && isGossip(protocol)
 
 /** Replaces relayed connections with direct ones where possible, and moves gossip to the connection that remains. */
 export class Detours {
@@ -34,8 +36,10 @@ export class Detours {
   /** Call it every few seconds. Both ends try, because often only one of them can be dialled. */
   maintain(): void {
     const { node, book, connector, neighbours, log } = this.#init
-    for (const peer of neighbours) this.#maybeRepairGossip(peer)
-    for (const relayed of node.getConnections().filter(({ direct }) => !direct)) {
+    const connections = node.getConnections()
+    const byPeer = Map.groupBy(connections, ({ remotePeer }) => remotePeer.toString())
+    for (const peer of neighbours) this.#maybeRepairGossip(peer, byPeer.get(peer) ?? [])
+    for (const relayed of connections.filter(({ direct }) => !direct)) {
       const peer = relayed.remotePeer.toString()
       if (!neighbours.has(peer)) continue
       const ways = [connector.best(peer)?.id, ...book.addressesOf(peer)].join()
@@ -49,15 +53,15 @@ export class Detours {
   }
 
   /** gossipsub does not replace a stream that has failed, or whose connection has closed. An identification makes it open a new one. */
-  #maybeRepairGossip(peer: string): void {
+  #maybeRepairGossip(peer: string, connections: readonly Connection[]): void {
     const { node, connector, onRepair, log } = this.#init
+    if (connections.some(({ streams }) => streams.some(sendsGossip))) {
+      for (const each of connections) this.#silentRounds.delete(each)
+      return
+    }
     const best = connector.best(peer)
     if (best === undefined) return
-    const hasStream = node
-      .getConnections(best.remotePeer)
-      .flatMap(({ streams }) => streams)
-      .some(each => each.direction === 'outbound' && each.writeStatus === 'writable' && isGossip(each.protocol))
-    const rounds = hasStream ? 0 : (this.#silentRounds.get(best) ?? 0) + 1
+    const rounds = (this.#silentRounds.get(best) ?? 0) + 1
     this.#silentRounds.set(best, rounds)
     // Try in the rounds 2, 4, 8 and so on. In the first round, the stream may just be opening.
     if (rounds < 2 || !Number.isInteger(Math.log2(rounds))) return

@@ -62,7 +62,7 @@ test('a peer announces a longer interval between its repeats if many peers are l
   expect(readStoredAnnouncement(announcements.own()!)?.seq).toBe(3)
 })
 
-test('among forty peers, an upgrade takes three announcements, and a phase that lasts is announced later', async () => {
+test('among forty peers, an upgrade takes three announcements, and a phase or a slow download that lasts is announced later', async () => {
   let nowMs = Date.now()
   const identity = await generateKeyPair('Ed25519')
   const sent: unknown[] = []
@@ -72,13 +72,14 @@ test('among forty peers, an upgrade takes three announcements, and a phase that 
     run: { describe: () => undefined } as unknown as RunRecord,
     publish: envelope => Promise.resolve(sent.push(readStoredAnnouncement(envelope)?.versions[0]?.phase))
   })
-  const enter = (version: number, phase: Phase) =>
-    publisher.announce(contentAt(version - 1, { versions: [{ version, chainId: '0'.repeat(16), phase }] }))
+  const enter = (version: number, phase: Phase, marks: { isBlocked?: true } = {}) =>
+    publisher.announce(contentAt(version - 1, { versions: [{ version, chainId: '0'.repeat(16), phase, ...marks }] }))
   publisher.start()
   publisher.announce(contentAt(1))
   for (const phase of phases.slice(0, phases.indexOf('committed'))) enter(2, phase)
   publisher.announce(contentAt(2))
   enter(3, 'known')
+  enter(3, 'fetching', { isBlocked: true })
   nowMs += 60_000
   enter(3, 'fetching')
   await publisher.stop()
