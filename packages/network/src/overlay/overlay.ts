@@ -50,6 +50,8 @@ const maintainEveryMs = 2000
 const inTicket = { peers: 4, addresses: 4 }
 const failuresShownMax = 16
 const saveEveryMs = 30_000
+/** The addresses of the first peers are stored at once. After an early crash, this peer would otherwise know no address to dial. */
+const savedAtOnceMax = 4
 
 /** The connections of this peer to others, with streams and gossip. Peer ids are strings. */
 export class Overlay {
@@ -368,7 +370,9 @@ export class Overlay {
   }
 
   #meet(peer: string, addresses: readonly string[]): void {
-    if (this.#book.meet(peer, addresses)) this.#emit('moved', peer)
+    if (!this.#book.meet(peer, addresses)) return
+    if (this.#book.all().length <= savedAtOnceMax) void this.#save()
+    this.#emit('moved', peer)
   }
 
   #listen(): void {

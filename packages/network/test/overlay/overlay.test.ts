@@ -50,6 +50,13 @@ test('finds known peers after a restart without a bootstrap address', async () =
   await until(() => again.overlay.neighbours().has(first.id), 'they meet again')
 })
 
+test('stores the address of its first neighbour at once, so that it is known after a crash', async () => {
+  const first = await startPeer({ network })
+  const second = await startPeer({ network, bootstrap: [first.address] })
+  const stored = async () => (await first.directory.store.readKnownPeers()).flatMap(({ addresses }) => addresses)
+  await expect.poll(stored, { timeout: 20_000 }).toEqual([second.address])
+})
+
 test('disconnects peers of another network', async () => {
   const first = await startPeer({ network })
   const stranger = await startPeer({ network: 'cd'.repeat(32), bootstrap: [first.address] })
