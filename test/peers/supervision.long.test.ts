@@ -4,6 +4,7 @@ import type { Json } from '@instar/core'
 import { createLocalNetwork, runInstar, type LocalNetwork, type LocalPeer } from '@instar/local-network'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { fixtureModule } from '../fixtures/modules.js'
+import { stateOf } from '../fixtures/processes.js'
 
 describe('the host of a peer', () => {
   let network: LocalNetwork
@@ -19,15 +20,8 @@ describe('the host of a peer', () => {
   const call = async (method: string, ...args: Json[]): Promise<Json> =>
     (await peer.control.call({ method, args, timeoutMs: 30_000 })).result
 
-  // An ended process stays a zombie until the system's init process has collected it.
-  const stateOf = (pid: Json | undefined): Promise<string> =>
-    readFile(`/proc/${Number(pid)}/stat`, 'utf8').then(
-      stat => (stat.includes(') Z ') ? 'ended' : 'running'),
-      () => 'ended'
-    )
-
   test.each(['host', 'peer'])('takes its helper processes along if the %s is killed', async victim => {
-    const helper = await call('startHelper')
+    const helper = Number(await call('startHelper'))
     expect(await stateOf(helper)).toBe('running')
     const { host } = await peer.until('has a host', status => status.host.pid !== undefined)
     if (victim === 'host') process.kill(host.pid!, 'SIGKILL')
@@ -39,14 +33,14 @@ describe('the host of a peer', () => {
   test('that was suspended when its peer was killed is ended at the next start, and its state is kept', async () => {
     expect(await call('add')).toBe(1)
     const { host } = await peer.until('has a host', status => status.host.pid !== undefined)
-    const helper = await call('startHelper')
+    const helper = Number(await call('startHelper'))
     process.kill(host.pid!, 'SIGSTOP')
     await peer.kill()
     expect(await readFile(`/proc/${host.pid}/stat`, 'utf8')).toMatch(/\) T /)
 
     await peer.start()
     expect(await call('add')).toBe(2)
-    expect([await stateOf(host.pid), await stateOf(helper)]).toEqual(['ended', 'ended'])
+    expect([await stateOf(host.pid!), await stateOf(helper)]).toEqual(['ended', 'ended'])
     expect(await readFile(join(peer.dataDirectory, 'log'), 'utf8')).toContain(
       'a host process that is left over from an earlier start'
     )

@@ -37,6 +37,6 @@ test('a joining peer with confined hosts adopts data, restarts its program, and 
     if (versions.at(-1)?.phase === 'trial') killNow(running)
     return problems.join()
   }
-  await expect.poll(afterKill, { timeout: 60_000 }).toMatch(/rolledBack.*program of version 2 ended/)
+  await expect.poll(afterKill, { timeout: 60_000 }).toMatch(/rolled back.*program of version 2 ended/)
   await isServing()
 })

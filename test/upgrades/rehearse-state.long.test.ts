@@ -1,7 +1,7 @@
 import { runInstar, type LocalPeer } from '@instar/local-network'
 import { describe, expect, it } from 'vitest'
 import { modules } from '../fixtures/faulty/modules.js'
-import { hostsOf, killNow } from '../fixtures/processes.js'
+import { hostsOf, stateOf } from '../fixtures/processes.js'
 import { contains, insert, patienceMs, publish, scratchOf, startPeers, untilPhase } from './rehearse-state.js'
 
 describe('a rehearsal on a copy of the state', () => {
@@ -78,7 +78,6 @@ describe('a rehearsal on a copy of the state', () => {
     )
     expect(await scratchOf(peer!)).toEqual([])
     // Check that the rehearsal's processes ended together with the peer.
-    for (const pid of hosts) expect(() => process.kill(pid, 0)).toThrow()
-    killNow(hosts)
+    for (const pid of hosts) expect(await stateOf(pid)).toBe('ended')
   })
 })
