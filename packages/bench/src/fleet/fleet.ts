@@ -1,15 +1,16 @@
-import { availableParallelism, setPriority } from 'node:os'
+import { setPriority } from 'node:os'
 import { setTimeout as wait } from 'node:timers/promises'
 import type { Phase } from '@instar/core'
-import type { createLocalNetwork, LocalNetwork, LocalPeer } from '@instar/local-network'
-import type { fixture } from '../fixture.js'
-import type { store } from '../fixtures/store.js'
+import { createLocalNetwork, type LocalNetwork, type LocalPeer } from '@instar/local-network'
+import { fixture } from '../fixture.js'
+import { store } from '../fixtures/store.js'
+import { importFrom } from '../other-build.js'
 import { loopbackBytes, memoryMB, totalCpuTimeMs } from '../processes/usage.js'
 import { reached } from '../spread/spread-times.js'
 import { CheckedCalls } from './checked-calls.js'
 
 /** The modules that must come from the measured build of Instar. */
-export interface Build {
+interface Build {
   readonly createLocalNetwork: typeof createLocalNetwork
   readonly fixture: typeof fixture
   readonly store: typeof store
@@ -33,7 +34,8 @@ export const fleetUnits = {
 export type FleetSample = Record<keyof typeof fleetUnits, number>
 
 export interface FleetInit {
-  readonly build: Build
+  /** The folder of another clone, whose build is measured. Undefined for this build. */
+  readonly clone: string | undefined
   readonly count: number
   readonly releasesBadPatch: boolean
   readonly signal: AbortSignal
@@ -43,32 +45,38 @@ export interface FleetInit {
 /** Older builds have this schedule too, so `--against` can compare them. */
 const schedule = 'canary:1%,10%,50%'
 const startedAtOnce = 4
-const runningPriority = 10
-/** All peers rehearse at once. With more peers than this on each core, their hosts need longer time limits to load. */
-const peersPerCoreMax = 25
-const crowdedTiming = { loadMs: 300_000, stallMs: 120_000 }
+const lowPriority = 10
 const patienceMs = 600_000
 
 /** Starts real peers, releases patches under calls and kills, and stops all peers again. */
 export async function measureFleet(init: FleetInit): Promise<FleetSample> {
-  const network = await init.build.createLocalNetwork({ classes: [init.build.fixture('store')] })
+  const build = init.clone === undefined ? { createLocalNetwork, fixture, store } : await importBuild(init.clone)
+  const network = await build.createLocalNetwork({ classes: [build.fixture('store')] })
   try {
-    return await new Fleet(init, network).measure()
+    return await new Fleet({ ...init, build }, network).measure()
   } finally {
     await network.stop()
   }
 }
 
+async function importBuild(clone: string): Promise<Build> {
+  return {
+    ...(await importFrom<Pick<Build, 'createLocalNetwork'>>(clone, 'local-network/dist/index.js')),
+    ...(await importFrom<Pick<Build, 'fixture'>>(clone, 'bench/dist/fixture.js')),
+    ...(await importFrom<Pick<Build, 'store'>>(clone, 'bench/dist/fixtures/store.js'))
+  }
+}
+
 /** Follows the peers by the lines that they print. Asking all of them for their status would add to their processor time. */
 class Fleet {
-  readonly #init: FleetInit
+  readonly #init: FleetInit & { readonly build: Build }
   readonly #network: LocalNetwork
   readonly #first: LocalPeer
   /** When each phase began, by the name of the peer and the version. */
   readonly #began = new Map<string, Map<Phase, number>>()
   #cpuOfKilledMs = 0
 
-  constructor(init: FleetInit, network: LocalNetwork) {
+  constructor(init: FleetInit & { readonly build: Build }, network: LocalNetwork) {
     this.#init = init
     this.#network = network
     this.#first = network.addPeer('peer 1')
@@ -118,7 +126,11 @@ class Fleet {
     for (let i = 1; i < count; i += startedAtOnce) {
       signal.throwIfAborted()
       progress(`${i} peers have started`)
-      await Promise.all(peers.slice(i, i + startedAtOnce).map(peer => this.#start(peer)))
+      // Newcomers that did not wait for each other would crowd the first peer, which has only its share of the machine.
+      const newcomers = peers.slice(i, i + startedAtOnce)
+      await Promise.all(newcomers.map(peer => this.#start(peer)))
+      for (const peer of newcomers)
+        await this.#until(`${peer.name} serves`, async () => (await peer.status()).served !== undefined)
     }
     await this.#untilAll('serve, and know all others', async peer => {
       const { served, peerCounts } = await peer.status()
@@ -130,6 +142,7 @@ class Fleet {
   async #releasePatch(): Promise<void> {
     const { peers } = this.#network
     const modules = [this.#init.build.fixture('store-patch')]
+    peers.slice(1).forEach(lowerPriority)
     // Only older builds read `command`.
     const release = { modules, schedule, stable: '2s', command: 'patch' }
     await this.#network.upgrade(this.#first, release)
@@ -140,6 +153,7 @@ class Fleet {
       this.#cpuOfKilledMs += totalCpuTimeMs(peer.pid ?? 0)
       await peer.kill()
       await this.#start(peer)
+      lowerPriority(peer)
     }
     await this.#untilAll('have committed the patch', hasCommitted)
   }
@@ -148,9 +162,10 @@ class Fleet {
   async #releaseBadPatch(): Promise<number> {
     const modules = [this.#init.build.fixture('store-bad-patch')]
     await this.#network.upgrade(this.#first, { modules, schedule: 'waves', stable: '1m' })
-    await this.#untilAll('have paused or rolled back', async peer => {
+    await this.#untilAll('have paused or failed', async peer => {
       const progress = (await peer.status()).versions.find(({ version }) => version === 3)
-      return progress?.phase === 'rolledBack' || /paused/.test(progress?.reason ?? '')
+      // On a busy machine, the patch crashes before its trial begins.
+      return progress?.phase === 'rolledBack' || progress?.phase === 'failed' || /paused/.test(progress?.reason ?? '')
     })
     return this.#network.peers.filter(peer => this.#phasesOf(peer, 3).has('preparing')).length
   }
@@ -158,7 +173,6 @@ class Fleet {
   /** A peer that restarts listens at its old address again, as it would on a server. */
   async #start(peer: LocalPeer): Promise<void> {
     await peer.start({
-      ...(this.#init.count > peersPerCoreMax * availableParallelism() && { timing: crowdedTiming }),
       words: peer.addresses.flatMap(address => ['--listen', address.replace(/\/p2p\/.*/, '')]),
       onLine: line => {
         if (!line.includes('"type":"phase"')) return
@@ -167,8 +181,6 @@ class Fleet {
         if (!began.has(phase)) began.set(phase, Date.parse(at))
       }
     })
-    // On its own machine, a peer that starts would not share its processor with a busy fleet. Here it would miss its time limit.
-    if (peer.pid !== undefined) setPriority(peer.pid, runningPriority)
   }
 
   #phasesOf({ name }: LocalPeer, version: number): Map<Phase, number> {
@@ -204,10 +216,18 @@ class Fleet {
     const endMs = performance.now() + patienceMs
     while (!(await holds())) {
       progress(`waiting until ${what}`)
-      const ended = this.#network.peers.find(peer => !peer.running)
+      const ended = this.#network.peers.find(peer => !peer.running && peer.lastEnd !== undefined)
       if (ended !== undefined) throw new Error(`${ended.name} has ended: ${ended.output.slice(-5).join(' | ')}`)
       if (performance.now() > endMs) throw new Error(`gave up waiting until ${what}`)
       await wait(500, undefined, { signal })
     }
   }
+}
+
+/**
+ * On its own machine, a peer would not share its processor with a busy fleet. Two kinds of peer need more than an equal share: one that
+ * restarts, and the first, to which all others are connected. So the other peers get a lower priority.
+ */
+function lowerPriority({ pid }: LocalPeer): void {
+  if (pid !== undefined) setPriority(pid, lowPriority)
 }

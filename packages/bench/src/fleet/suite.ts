@@ -1,12 +1,10 @@
 import { freemem } from 'node:os'
-import { createLocalNetwork } from '@instar/local-network'
-import { fixture } from '../fixture.js'
-import { store } from '../fixtures/store.js'
 import { measureCases } from '../measurement/cases.js'
 import { compare } from '../measurement/measurement.js'
-import { importFrom, ofOtherBuild } from '../other-build.js'
+import { ofOtherBuild } from '../other-build.js'
 import type { Suite } from '../suite.js'
-import { fleetUnits, measureFleet, type Build } from './fleet.js'
+import { fleetUnits, measureFleet } from './fleet.js'
+import { measureSlowedFleet, slowdownFor } from './slow-clocks.js'
 
 /** The memory that a peer needs with its host, when half of the peers switch at once. */
 const gigabytesPerPeer = 0.18
@@ -22,25 +20,17 @@ export const fleetSuite: Suite = {
       throw new Error(
         `${Math.max(...peers)} peers need ${Math.ceil(neededGB)} GB of free memory: choose fewer --peers.`
       )
-    const own: Build = { createLocalNetwork, fixture, store }
-    const other = against === undefined ? [] : [await importBuild(against)]
+    const clones = against === undefined ? [undefined] : [undefined, against]
     for (const count of peers) {
-      const name = `${count} peers`
+      const slowdown = slowdownFor(count)
+      const name = slowdown === 1 ? `${count} peers` : `${count} peers, clocks ${slowdown} times slower`
+      const measure = slowdown === 1 ? measureFleet : measureSlowedFleet
       const samples = await measureCases(context, {
-        subjects: [{ name, build: own }, ...other.map(build => ({ name: ofOtherBuild(name), build }))],
+        subjects: clones.map(clone => ({ name: clone === undefined ? name : ofOtherBuild(name), clone })),
         rounds: runs,
-        measure: ({ build }) =>
-          measureFleet({ build, count, releasesBadPatch: against === undefined, signal, progress })
+        measure: ({ clone }) => measure({ clone, count, releasesBadPatch: against === undefined, signal, progress })
       })
       compare({ suite: 'fleet', samples, units: fleetUnits, baselines: [ofOtherBuild(name)] }).forEach(report)
     }
-  }
-}
-
-async function importBuild(clone: string): Promise<Build> {
-  return {
-    ...(await importFrom<Pick<Build, 'createLocalNetwork'>>(clone, 'local-network/dist/index.js')),
-    ...(await importFrom<Pick<Build, 'fixture'>>(clone, 'bench/dist/fixture.js')),
-    ...(await importFrom<Pick<Build, 'store'>>(clone, 'bench/dist/fixtures/store.js'))
   }
 }

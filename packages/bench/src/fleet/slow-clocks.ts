@@ -1,0 +1,51 @@
+// A peer needs about 1 % of a core to stay connected, and its time limits assume that it gets much more when it has work. A fleet that
+// shares a few cores would measure only their overload. So a large fleet runs with all clocks slowed down, as if the machine had more
+// cores. The method is time dilation (Gupta et al., "To Infinity and Beyond: Time-Warped Network Emulation", NSDI 2006).
+
+import { fork } from 'node:child_process'
+import { once } from 'node:events'
+import { availableParallelism } from 'node:os'
+import type { FleetInit, FleetSample } from './fleet.js'
+
+/** A message from the process that runs the fleet. */
+export type FleetNews = { readonly progress: string } | { readonly sample: FleetSample } | { readonly failure: string }
+
+/** How many peers can share a core in real time, and how many share a core's worth of slowed time. */
+const peersPerCore = { realMax: 20, slowed: 10 }
+
+/** Returns by what factor the clocks of a fleet must be slowed down. 1 stands for real time. */
+export function slowdownFor(count: number, cores = availableParallelism()): number {
+  return count <= peersPerCore.realMax * cores ? 1 : Math.ceil(count / (peersPerCore.slowed * cores))
+}
+
+/**
+ * Like `measureFleet`, in a process under `faketime`. The peers inherit its clock, but their hosts keep the real one. The sample's
+ * durations are in slowed time, and its processor times are real.
+ *
+ * @throws Error if `faketime` is missing, or if the fleet fails
+ */
+export async function measureSlowedFleet({ signal, progress, ...fleet }: FleetInit): Promise<FleetSample> {
+  const child = fork(new URL('./slowed/main.js', import.meta.url), [JSON.stringify(fleet)], {
+    execPath: 'faketime',
+    execArgv: ['-m', '-f', `+0 x${1 / slowdownFor(fleet.count)}`, process.execPath],
+    env: { ...process.env, NO_FAKE_STAT: '1' },
+    serialization: 'advanced'
+  })
+  let last: FleetNews | undefined
+  child.on('message', (news: FleetNews) => {
+    last = news
+    if ('progress' in news) progress(news.progress)
+  })
+  // `faketime` passes no signal on, so a message stops the fleet.
+  const stop = (): void => void child.send('stop', () => undefined)
+  signal.addEventListener('abort', stop)
+  try {
+    await once(child, 'close')
+  } catch (cause) {
+    throw new Error(`${fleet.count} peers need slowed clocks on this machine: install faketime.`, { cause })
+  } finally {
+    signal.removeEventListener('abort', stop)
+  }
+  if (last !== undefined && 'sample' in last) return last.sample
+  throw new Error(last !== undefined && 'failure' in last ? last.failure : 'the process of the fleet has ended')
+}
