@@ -73,7 +73,7 @@ export class BackgroundBuild {
    */
   catchUp(): Promise<void> {
     return this.#explained(async () => {
-      while (this.#cursor.source !== undefined) await this.#slice(until => this.#nextEntries(until))
+      while (this.#cursor.source !== undefined) await this.#slice(() => this.#nextEntries())
       for (let round = 0; this.#dirty.size > this.#init.limits.buildLastRoundMax && round < roundsMax; round++) {
         const keys = this.#take()
         for (let at = 0; at < keys.length;)
@@ -132,14 +132,19 @@ export class BackgroundBuild {
     return keys
   }
 
-  /** Continues the initial pass over the entries until the current time slice ends. */
-  async #nextEntries(until: number): Promise<void> {
+  /**
+   * Continues the initial pass over the entries for one time slice. The slice begins after the first read. On a slow or busy machine, that
+   * read would otherwise leave time for a single entry, and the build would never catch up with commands that add entries.
+   */
+  async #nextEntries(): Promise<void> {
     const { last, source: prefix = '' } = this.#cursor
     const range = { ...prefixRange(prefix), lower: last ?? prefix, lowerInside: last === undefined }
     const entries = new CommandAccess(this.#init.store).entries(range, false, -1)
+    let until: number | undefined
     try {
       for (;;) {
         const part = await entries.next(entriesAtOnce)
+        until ??= performance.now() + this.#init.limits.buildSliceMs
         if (part.length === 0) {
           // This source state is fully converted, so move on to the next. Entries added to it later are converted with the changed entries.
           this.#cursor.next()

@@ -1,3 +1,4 @@
+import { pbkdf2 } from 'node:crypto'
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -197,6 +198,17 @@ describe('a transform by entries', () => {
     const rows = await at2().all()
     expect(rows).toHaveLength(100 + 1)
     expect(rows[0]).toEqual(['item-0000', 1050, 'none'])
+  })
+
+  it('converts several entries in a slice even if reading them takes longer than the slice', async () => {
+    await fill(100)
+    // Reads of the database wait for a thread, and these jobs keep all threads busy.
+    let isBusy = true
+    const occupy = (): void => pbkdf2('', '', 5000, 32, 'sha256', () => isBusy && occupy())
+    for (let job = 0; job < 12; job++) occupy()
+    await object.prepare(2).finally(() => (isBusy = false))
+    expect(asked).toHaveLength(100)
+    expect(built.length).toBeLessThan(80)
   })
 
   it('runs during the pause after a kill, with the same result', async () => {
