@@ -126,7 +126,7 @@ class Fleet {
     for (let i = 1; i < count; i += startedAtOnce) {
       signal.throwIfAborted()
       progress(`${i} peers have started`)
-      // Newcomers that did not wait for each other would crowd the first peer, which has only its share of the machine.
+      // Start the next peers only when these serve. All join through the first peer, and too many at once would overload it.
       const newcomers = peers.slice(i, i + startedAtOnce)
       await Promise.all(newcomers.map(peer => this.#start(peer)))
       for (const peer of newcomers)
