@@ -70,6 +70,11 @@ export function describeFullDisk(module: string, moments: readonly string[], bac
         await callers.check(peer, where)
         await peer.until('reports no problem', ({ problems }) => problems.length === 0)
         expect(peer.pid, `${where}: the same process`).toBe(pid)
+        // A write that the full disk has cut short may cause harm only when its file is read again.
+        await peer.stop()
+        await peer.start()
+        await peer.until('serves after a restart', status => hasUpgraded(status) && status.problems.length === 0)
+        await callers.check(peer, `${where}, after a restart`)
         const phase = phaseOf(full) ?? 'not heard of'
         results.push(`${moment}: version 2 was ${phase}, ${callers.acknowledged} acknowledged; ${took.join('; ')}`)
       } finally {

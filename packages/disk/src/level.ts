@@ -2,4 +2,5 @@
 export { copyDatabase } from './level/copy-database.js'
 export { readManifest } from './level/manifest.js'
 export { syncOlderLogs, type Database, openVerified, type Snapshot, type Patience } from './level/open-verified.js'
+export { type Change, ReopeningDatabase } from './level/reopening-database.js'
 export { TableVerifier } from './level/table.js'

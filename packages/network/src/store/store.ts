@@ -1,7 +1,6 @@
 import { InstarError, sha256Hex } from '@instar/core'
 import { onDisk } from '@instar/disk'
-import { Level } from 'level'
-import { openVerified, syncOlderLogs, TableVerifier } from '@instar/disk/level'
+import { type Change, ReopeningDatabase } from '@instar/disk/level'
 import type { AuditHead } from './audit-line.js'
 import { damaged, decodeRecord, encodeRecord } from './stored-record.js'
 
@@ -65,22 +64,17 @@ function damagedFile(path: string, what: string): InstarError {
 
 type Table = 'trust' | 'announcements' | 'values' | 'peers'
 
+/** Returns the key in the database. Each table is a sublevel of `level`. */
+const keyIn = (table: Table, key: string): string => `!${table}!${key}`
+
 /** The database of a peer. Every record has a format number and a checksum. If a record is damaged, the error names it. */
 export class Store {
   readonly #path: string
-  readonly #db: Level<string, Uint8Array>
-  readonly #tables
+  readonly #db: ReopeningDatabase
 
-  private constructor(path: string, db: Level<string, Uint8Array>) {
+  private constructor(path: string, db: ReopeningDatabase) {
     this.#path = path
     this.#db = db
-    const table = (name: Table) => db.sublevel<string, Uint8Array>(name, { valueEncoding: 'view' })
-    this.#tables = {
-      trust: table('trust'),
-      announcements: table('announcements'),
-      values: table('values'),
-      peers: table('peers')
-    }
   }
 
   /**
@@ -89,11 +83,7 @@ export class Store {
    * @throws InstarError DataDirectoryDamaged, DataDirectoryInUse; errors of Level pass through, and the data directory converts them
    */
   static async open(path: string): Promise<Store> {
-    const make = () => new Level<string, Uint8Array>(path, { valueEncoding: 'view' })
-    return new Store(
-      path,
-      await openVerified({ directory: path, make, damaged: damagedFile, tables: new TableVerifier() })
-    )
+    return new Store(path, await ReopeningDatabase.open(path, damagedFile))
   }
 
   /** @throws InstarError DataDirectoryDamaged if a trust document is missing or damaged */
@@ -120,26 +110,29 @@ export class Store {
    * @returns the new value of `StoredTrust.set`
    */
   async writeTrust({ documents, version, chainId }: Omit<StoredTrust, 'set'>): Promise<number> {
+    await onDisk(this.#path, () => this.#db.recover())
     const before = await this.#get('trust', trustedSetKey)
     const fieldsBefore = before?.fields as TrustedSet | undefined
     const leaving = new Set(fieldsBefore?.documents)
-    const batch = this.#db.batch()
+    const changes: Change[] = []
     for (const { hash, bytes, ...fields } of documents) {
-      if (!leaving.delete(hash)) batch.put(hash, encodeRecord(hash, fields, bytes), { sublevel: this.#tables.trust })
+      if (!leaving.delete(hash)) changes.push([keyIn('trust', hash), encodeRecord(hash, fields, bytes)])
     }
-    for (const hash of leaving) batch.del(hash, { sublevel: this.#tables.trust })
+    for (const hash of leaving) changes.push([keyIn('trust', hash), undefined])
     const set = (fieldsBefore?.set ?? 0) + 1
     const trusted: TrustedSet = { documents: documents.map(each => each.hash), version, chainId, set }
     const record = encodeRecord(trustedSetKey, { ...trusted }, new Uint8Array())
-    batch.put(trustedSetKey, record, { sublevel: this.#tables.trust })
-    await onDisk(this.#path, () => batch.write({ sync: true }).then(() => syncOlderLogs(this.#db)))
+    changes.push([keyIn('trust', trustedSetKey), record])
+    await onDisk(this.#path, () => this.#db.write(changes, { sync: true }))
     return set
   }
 
   /** Returns the stored announcements. Skips damaged records, because peers repeat their announcements anyway. */
   async readAnnouncements(): Promise<readonly StoredAnnouncement[]> {
     const read: StoredAnnouncement[] = []
-    for await (const [peer, bytes] of this.#tables.announcements.iterator()) {
+    const prefix = keyIn('announcements', '')
+    for await (const [key, bytes] of this.#db.reader.iterator({ gt: prefix, lt: `${prefix}\u{10ffff}` })) {
+      const peer = key.slice(prefix.length)
       const record = decodeRecord(peer, bytes)
       if (typeof record === 'string') continue
       const { version, chainId, receivedAtMs } = record.fields as Omit<StoredAnnouncement, 'peer' | 'envelope'>
@@ -153,7 +146,7 @@ export class Store {
   }
 
   async dropAnnouncement(peer: string): Promise<void> {
-    await onDisk(this.#path, () => this.#tables.announcements.del(peer))
+    await this.#put('announcements', peer, undefined, false)
   }
 
   async readKnownPeers(): Promise<readonly KnownPeer[]> {
@@ -194,17 +187,14 @@ export class Store {
   }
 
   async #get(table: Table, key: string) {
-    const bytes = await onDisk(this.#path, () => this.#tables[table].get(key))
+    const bytes = await onDisk(this.#path, () => this.#db.reader.get(keyIn(table, key)))
     if (bytes === undefined) return undefined
     const record = decodeRecord(key, bytes)
     if (typeof record === 'string') throw damaged(this.#path, `${key} in ${table}`, record)
     return record
   }
 
-  #put(table: Table, key: string, record: Uint8Array, sync: boolean): Promise<void> {
-    return onDisk(this.#path, async () => {
-      await this.#db.batch().put(key, record, { sublevel: this.#tables[table] }).write({ sync })
-      if (sync) await syncOlderLogs(this.#db)
-    })
+  #put(table: Table, key: string, record: Uint8Array | undefined, sync: boolean): Promise<void> {
+    return onDisk(this.#path, () => this.#db.write([[keyIn(table, key), record]], { sync }))
   }
 }

@@ -1,7 +1,6 @@
 import { decodeValue, encodeValue } from '@instar/simulator-runtime/codec'
 import { InstarError } from '@instar/core'
-import { Level } from 'level'
-import { openVerified, syncOlderLogs, TableVerifier } from '@instar/disk/level'
+import { ReopeningDatabase } from '@instar/disk/level'
 import type { Answer } from './problem.js'
 
 /** What the peer knows about the request with one Idempotency-Key. */
@@ -23,29 +22,21 @@ interface History {
 }
 
 type Change = readonly [key: string, value: unknown]
-type Database = Level<string, Uint8Array>
 
 /**
  * Stores the newest Idempotency-Keys of each caller in a ring buffer, where a new key replaces the oldest one. The database has the entries
  * `history`, `<caller>!next`, `<caller>!slot!<n>` and `<caller>!key!<key>`.
  */
 export class KeyStore {
-  readonly #path: string
   readonly #keysMax: number
   readonly #running: () => number
   readonly #nextSlots = new Map<string, number>()
-  #db: Database
+  readonly #db: ReopeningDatabase
   #history: History
   #savedHistory: History
-  /** The changes queued behind the write in progress. They are written next, in order and as one batch. */
-  #waiting: { readonly changes: Change[]; isSynced: boolean } | undefined
-  #written: Promise<void> = Promise.resolve()
-  #hasFailed = false
-  #reopening: Promise<void> | undefined
 
-  private constructor(path: string, db: Database, keysMax: number, running: () => number) {
+  private constructor(db: ReopeningDatabase, keysMax: number, running: () => number) {
     this.#running = running
-    this.#path = path
     this.#db = db
     this.#keysMax = keysMax
     this.#history = (this.#read('history') as History | undefined) ?? { running: 0, backs: [] }
@@ -57,12 +48,16 @@ export class KeyStore {
    * @throws InstarError DataDirectoryDamaged
    */
   static async open(path: string, keysMax: number, running: () => number): Promise<KeyStore> {
-    return new KeyStore(path, await openDatabase(path, new TableVerifier()), keysMax, running)
+    const damaged = (file: string, what: string) =>
+      new InstarError(
+        'DataDirectoryDamaged',
+        `${file} is damaged (${what}): restore the data directory from a backup, or delete ${path} to forget all Idempotency-Keys.`
+      )
+    return new KeyStore(await ReopeningDatabase.open(path, damaged), keysMax, running)
   }
 
   async get(caller: string, key: string): Promise<KeyRecord | undefined> {
-    // After a failed write, LevelDB must be reopened before it is safe to use.
-    if (this.#hasFailed) await (this.#reopening ??= this.#reopen().finally(() => (this.#reopening = undefined)))
+    await this.#db.recover()
     return this.#read(`${caller}!key!${key}`) as KeyRecord | undefined
   }
 
@@ -91,7 +86,7 @@ export class KeyStore {
 
   /** Records the running version if it has changed. Call it whenever the version may have changed. */
   async saveHistory(): Promise<void> {
-    if (this.#historyNow() !== this.#savedHistory && !this.#hasFailed) await this.#write([], true)
+    if (this.#historyNow() !== this.#savedHistory && !this.#db.hasFailed) await this.#write([], true)
   }
 
   /** Whether the version that gave this response was later rolled back. If so, the request's effects may be lost. */
@@ -102,11 +97,15 @@ export class KeyStore {
   }
 
   async forget(caller: string): Promise<void> {
-    await this.#db.clear({ gt: `${caller}!`, lt: `${caller}"` })
+    await this.#db.recover()
+    const keys = await this.#db.reader.keys({ gt: `${caller}!`, lt: `${caller}"` }).all()
+    await this.#write(
+      keys.map(key => [key, undefined]),
+      false
+    )
   }
 
   async close(): Promise<void> {
-    await Promise.allSettled([this.#written, this.#reopening])
     await this.#db.close()
   }
 
@@ -118,56 +117,18 @@ export class KeyStore {
     return this.#history
   }
 
-  async #reopen(): Promise<void> {
-    await this.#db.close()
-    this.#db = await openDatabase(this.#path, undefined)
-    this.#hasFailed = false
-  }
-
   #read(key: string): unknown {
-    const bytes = this.#db.getSync(key)
+    const bytes = this.#db.reader.getSync(key)
     return bytes && decodeValue(bytes)
   }
 
-  #write(changes: readonly Change[], isSynced: boolean): Promise<void> {
-    if (this.#waiting === undefined) {
-      const waiting = (this.#waiting = { changes: [] as Change[], isSynced })
-      const flush = (): Promise<void> => this.#flush(waiting.changes, waiting.isSynced)
-      this.#written = this.#written.then(flush, flush)
-    }
-    this.#waiting.changes.push(...changes)
-    this.#waiting.isSynced ||= isSynced
-    return this.#written
+  async #write(changes: readonly Change[], sync: boolean): Promise<void> {
+    const history = this.#history
+    const all: readonly Change[] = history === this.#savedHistory ? changes : [['history', history], ...changes]
+    await this.#db.write(
+      all.map(([key, value]) => [key, value === undefined ? undefined : encodeValue(value)]),
+      { sync }
+    )
+    this.#savedHistory = history
   }
-
-  async #flush(changes: readonly Change[], sync: boolean): Promise<void> {
-    this.#waiting = undefined
-    if (this.#hasFailed) throw new Error('an earlier write has failed')
-    try {
-      this.#savedHistory = this.#history
-      const batch = this.#db.batch().put('history', encodeValue(this.#history))
-      for (const [key, value] of changes) {
-        if (value === undefined) batch.del(key)
-        else batch.put(key, encodeValue(value))
-      }
-      await batch.write({ sync })
-      if (sync) await syncOlderLogs(this.#db)
-    } catch (thrown) {
-      this.#hasFailed = true
-      throw thrown
-    }
-  }
-}
-
-function openDatabase(directory: string, tables: TableVerifier | undefined): Promise<Database> {
-  return openVerified({
-    directory,
-    tables,
-    make: () => new Level<string, Uint8Array>(directory, { valueEncoding: 'view' }),
-    damaged: (path, what) =>
-      new InstarError(
-        'DataDirectoryDamaged',
-        `${path} is damaged (${what}): restore the data directory from a backup, or delete ${directory} to forget all Idempotency-Keys.`
-      )
-  })
 }

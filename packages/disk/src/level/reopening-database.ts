@@ -1,0 +1,130 @@
+import { readdir, rm, stat } from 'node:fs/promises'
+import { join } from 'node:path'
+import { unlessMissing } from '@instar/core'
+import { Level } from 'level'
+import { writeFileSynced } from '../durable-file.js'
+import type { Damaged } from './manifest.js'
+import { openVerified, syncOlderLogs } from './open-verified.js'
+import { TableVerifier } from './table.js'
+
+/** The new value of a key. `undefined` deletes the key. */
+export type Change = readonly [key: string, value: Uint8Array | undefined]
+
+type Database = Level<string, Uint8Array>
+
+/**
+ * A LevelDB database that continues after a disk error, such as a full disk.
+ *
+ * After a failed write, LevelDB either refuses all later writes, or accepts them and loses them at the next start (see
+ * findings/leveldb-loses-writes-after-a-full-disk.sh). So this class writes one batch at a time, and reopens the database after a failure.
+ */
+export class ReopeningDatabase {
+  readonly #damaged: Damaged
+  #db: Database
+  /** The changes queued behind the write in progress. They are written next, in order and as one batch. */
+  #waiting: { readonly changes: (readonly Change[])[]; sync: boolean } | undefined
+  #written: Promise<void> = Promise.resolve()
+  #hasFailed = false
+  #isClosed = false
+
+  private constructor(db: Database, damaged: Damaged) {
+    this.#db = db
+    this.#damaged = damaged
+  }
+
+  /**
+   * Checks all files of the database, and then opens or creates it.
+   *
+   * @throws the error that `damaged` creates, InstarError DataDirectoryInUse, and errors of `level`
+   */
+  static async open(directory: string, damaged: Damaged): Promise<ReopeningDatabase> {
+    return new ReopeningDatabase(await openDatabase(directory, damaged, new TableVerifier()), damaged)
+  }
+
+  /** Reads the database. Do not keep this object, because reopening replaces it. */
+  get reader(): Pick<Database, 'get' | 'getSync' | 'keys' | 'iterator'> {
+    return this.#db
+  }
+
+  /** Whether the last write has failed. Its changes may still appear when the database is reopened. */
+  get hasFailed(): boolean {
+    return this.#hasFailed
+  }
+
+  /**
+   * Applies the changes atomically, after all earlier ones.
+   *
+   * @param options.sync whether to wait until the changes are on disk
+   * @throws errors of `level` and of the file system, and the error that `damaged` creates
+   */
+  write(changes: readonly Change[], { sync }: { readonly sync: boolean }): Promise<void> {
+    if (this.#isClosed) return Promise.reject(new Error('the database is closed'))
+    if (this.#waiting === undefined) {
+      const waiting = (this.#waiting = { changes: [] as (readonly Change[])[], sync })
+      const flush = (): Promise<void> => this.#flush(waiting.changes.flat(), waiting.sync)
+      this.#written = this.#written.then(flush, flush)
+    }
+    this.#waiting.changes.push(changes)
+    this.#waiting.sync ||= sync
+    return this.#written
+  }
+
+  /** Reopens the database if the last write has failed. Call it before a read that decides what to write. Throws like {@link write}. */
+  async recover(): Promise<void> {
+    if (this.#hasFailed) await this.write([], { sync: false })
+  }
+
+  /** Waits for all earlier writes, and closes the database. Later writes are refused. */
+  async close(): Promise<void> {
+    this.#isClosed = true
+    await this.#written.catch(() => undefined)
+    await this.#db.close()
+  }
+
+  async #flush(changes: readonly Change[], sync: boolean): Promise<void> {
+    this.#waiting = undefined
+    try {
+      if (this.#hasFailed) await this.#reopen()
+      const batch = this.#db.batch()
+      for (const [key, value] of changes) {
+        if (value === undefined) batch.del(key)
+        else batch.put(key, value)
+      }
+      await batch.write({ sync })
+      if (sync) await syncOlderLogs(this.#db)
+    } catch (thrown) {
+      this.#hasFailed = true
+      throw thrown
+    }
+  }
+
+  async #reopen(): Promise<void> {
+    // Closing releases the lock and ends all reads. So stay open as long as the disk would not let the database open again.
+    await assertRoomToOpen(this.#db.location)
+    await this.#db.close()
+    this.#db = await openDatabase(this.#db.location, this.#damaged)
+    this.#hasFailed = false
+  }
+}
+
+function openDatabase(directory: string, damaged: Damaged, tables?: TableVerifier): Promise<Database> {
+  const make = () => new Level<string, Uint8Array>(directory, { valueEncoding: 'view' })
+  return openVerified({ directory, damaged, tables, make })
+}
+
+/** The space for the manifest and the other small files that LevelDB creates when it opens. */
+const smallFilesBytes = 64 * 1024
+
+/** LevelDB copies its logs into a table when it opens. A test file of that size also detects quotas, which the free space does not show. */
+async function assertRoomToOpen(directory: string): Promise<void> {
+  let bytes = smallFilesBytes
+  for (const name of await readdir(directory)) {
+    if (name.endsWith('.log')) bytes += (await stat(join(directory, name)).catch(unlessMissing))?.size ?? 0
+  }
+  const path = join(directory, 'room-test')
+  try {
+    await writeFileSynced(path, Buffer.alloc(bytes), 'w')
+  } finally {
+    await rm(path, { force: true })
+  }
+}
