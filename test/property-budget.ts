@@ -9,6 +9,9 @@ export function propertyRuns(normal: number): number {
   return budget(normal, 20 * normal)
 }
 
+/** Returns the time limit of a test that uses {@link propertyRuns}. It grows with the number of cases. */
+export const propertyTimeout = (normalMs: number): number => propertyRuns(normalMs)
+
 /** Returns how far a search goes, such as its number of moments or peers. The large budget must not change what the test asserts. */
 export function budget<T>(normal: T, large: T): T {
   return isLarge ? large : normal

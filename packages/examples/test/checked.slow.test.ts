@@ -1,7 +1,7 @@
 import type { SimulationDefinition, UpgradeDefinition } from '@instar/simulator-runtime'
 import { checkUpgrade, describeReport, type CheckUpgradeInit } from '@instar/check'
 import { describe, expect, it } from 'vitest'
-import { propertyRuns, budget } from '../../../test/property-budget.js'
+import { propertyRuns, propertyTimeout, budget } from '../../../test/property-budget.js'
 import fileAccessSpecification from '../src/file-access/v2.specification.js'
 import {
   colorSetV2,
@@ -68,7 +68,7 @@ const examples: Readonly<Record<string, Checked>> = {
 const seed = budget<{ seed?: number }>({ seed: 1 }, {})
 
 describe('upgrade check finds no mistake in', () => {
-  it.each(Object.keys(examples))('%s', { timeout: 120_000 }, async name => {
+  it.each(Object.keys(examples))('%s', { timeout: propertyTimeout(120_000) }, async name => {
     const report = await checkUpgrade({
       ...(examples[name] as Checked),
       ...seed,

@@ -10,7 +10,7 @@ import {
 } from '@instar/simulator-runtime'
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import { propertyRuns } from '../../../test/property-budget.js'
+import { propertyRuns, propertyTimeout } from '../../../test/property-budget.js'
 import type { fileAccess } from '../src/index.js'
 import {
   colorSet,
@@ -52,7 +52,7 @@ const right: Readonly<Record<string, Example>> = {
 describe('every sequence of calls and events', () => {
   it.each(Object.keys(right))(
     'of %s gets the same answers as the reference, or declared refusals (R7, R8, R10)',
-    { timeout: 120_000 },
+    { timeout: propertyTimeout(120_000) },
     async name => {
       const example = right[name] as Example
       await fc.assert(
