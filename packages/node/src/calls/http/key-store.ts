@@ -96,6 +96,7 @@ export class KeyStore {
       .some(to => to < version)
   }
 
+  /** Deletes all keys of a caller. */
   async forget(caller: string): Promise<void> {
     await this.#db.recover()
     const keys = await this.#db.reader.keys({ gt: `${caller}!`, lt: `${caller}"` }).all()
