@@ -187,7 +187,8 @@ export class Store {
   }
 
   async #get(table: Table, key: string) {
-    const bytes = await onDisk(this.#path, () => this.#db.reader.get(keyIn(table, key)))
+    // The types of `level` do not say that a missing key gives `undefined`.
+    const bytes = await onDisk<Uint8Array | undefined>(this.#path, () => this.#db.reader.get(keyIn(table, key)))
     if (bytes === undefined) return undefined
     const record = decodeRecord(key, bytes)
     if (typeof record === 'string') throw damaged(this.#path, `${key} in ${table}`, record)
