@@ -10,7 +10,7 @@ import { TableVerifier } from './table.js'
 /** The new value of a key. `undefined` deletes the key. */
 export type Change = readonly [key: string, value: Uint8Array | undefined]
 
-type Database = Level<string, Uint8Array>
+type StringKeyedLevel = Level<string, Uint8Array>
 
 /**
  * A LevelDB database that continues after a disk error, such as a full disk.
@@ -20,14 +20,14 @@ type Database = Level<string, Uint8Array>
  */
 export class ReopeningDatabase {
   readonly #damaged: Damaged
-  #db: Database
+  #db: StringKeyedLevel
   /** The changes queued behind the write in progress. They are written next, in order and as one batch. */
   #waiting: { readonly changes: (readonly Change[])[]; sync: boolean } | undefined
   #written: Promise<void> = Promise.resolve()
   #hasFailed = false
   #isClosed = false
 
-  private constructor(db: Database, damaged: Damaged) {
+  private constructor(db: StringKeyedLevel, damaged: Damaged) {
     this.#db = db
     this.#damaged = damaged
   }
@@ -42,7 +42,7 @@ export class ReopeningDatabase {
   }
 
   /** Reads the database. Do not keep this object, because reopening replaces it. */
-  get reader(): Pick<Database, 'get' | 'getSync' | 'keys' | 'iterator'> {
+  get reader(): Pick<StringKeyedLevel, 'get' | 'getSync' | 'keys' | 'iterator'> {
     return this.#db
   }
 
@@ -99,7 +99,7 @@ export class ReopeningDatabase {
   }
 
   async #reopen(): Promise<void> {
-    // Closing releases the lock and ends all reads. So stay open as long as the disk would not let the database open again.
+    // A closed database has no lock and cannot be read. So close it only when the disk has room to open it again.
     await assertRoomToOpen(this.#db.location)
     await this.#db.close()
     this.#db = await openDatabase(this.#db.location, this.#damaged)
@@ -107,7 +107,7 @@ export class ReopeningDatabase {
   }
 }
 
-function openDatabase(directory: string, damaged: Damaged, tables?: TableVerifier): Promise<Database> {
+function openDatabase(directory: string, damaged: Damaged, tables?: TableVerifier): Promise<StringKeyedLevel> {
   const make = () => new Level<string, Uint8Array>(directory, { valueEncoding: 'view' })
   return openVerified({ directory, damaged, tables, make })
 }
@@ -115,7 +115,10 @@ function openDatabase(directory: string, damaged: Damaged, tables?: TableVerifie
 /** The space for the manifest and the other small files that LevelDB creates when it opens. */
 const smallFilesBytes = 64 * 1024
 
-/** LevelDB copies its logs into a table when it opens. A test file of that size also detects quotas, which the free space does not show. */
+/**
+ * Throws if the disk has no room for the table into which LevelDB copies its logs when it opens. This function writes a test file, because
+ * the free space of a disk does not show quotas.
+ */
 async function assertRoomToOpen(directory: string): Promise<void> {
   let bytes = smallFilesBytes
   for (const name of await readdir(directory)) {
