@@ -223,7 +223,7 @@ export {
 export { effectivePolicy, trialPolicy } from './state/policy.js'
 export { crashLoopOf, crashLoopWords } from './hosting/supervise.js'
 export type { Effect } from './state/effect.js'
-export type { CallFigures } from './state/error-rate.js'
+export type { CallFigures, FailedOutgoingCall } from './state/error-rate.js'
 export type {
   MemberOutcome,
   Fact,

@@ -320,6 +320,48 @@ it('failures at other peers delay the commit, but never roll a trial back', () =
   expect(phaseOf(peer, 2)).toBe('committed')
 })
 
+describe('the outgoing calls of a version', () => {
+  function reportOutgoing(peer: SimulatedPeer, figures: CallFigures, before?: CallFigures): void {
+    const outgoing = { figures, before, lastError: { receiver: 'peer-12345678', method: 'keep', code: 'InvalidInput' } }
+    peer.input({ fact: 'health', version: 2, round: 0, figures: usual, answered: 1000, before: usual, outgoing })
+  }
+
+  it('fail its trial although it answers all calls, and the reason names receiver and method', () => {
+    const [simulation, peer] = onTrial()
+    reportOutgoing(peer, bad, usual)
+    simulation.run(() => phaseOf(peer, 2) === 'rolledBack')
+    expect(peer.announced!.versions[0]?.reason).toBe(
+      '30 % of its outgoing calls failed (27 of 90; before: 0 %), last in keep at …12345678 with InvalidInput'
+    )
+  })
+
+  it.each([false, true])('keep their own baseline across a restart (compacted journal: %s)', compact => {
+    const [simulation, peer] = onTrial({ stableMs: 60_000 }, compact)
+    reportOutgoing(peer, none, bad)
+    restart(peer)
+    reportOutgoing(peer, bad)
+    simulation.run(() => phaseOf(peer, 2) === 'committed')
+  })
+
+  it('prolong its trial across a restart if a few have failed', () => {
+    const [simulation, peer] = onTrial({ stableMs: 60_000 })
+    reportOutgoing(peer, { calls: 8, errors: 8 })
+    restart(peer)
+    reportOutgoing(peer, none)
+    later(simulation, 400_000)
+    expect(peer.state.versions.get(2)?.reason).toContain('outgoing calls have failed, but too few')
+    reportOutgoing(peer, usual)
+    expect(phaseOf(peer, 2)).toBe('committed')
+  })
+
+  it('make the peer unload its simulation object', () => {
+    const [simulation, peer] = onePeer(2, undefined, true)
+    simulation.run(() => phaseOf(peer, 2) === 'waiting')
+    reportOutgoing(peer, bad, usual)
+    expect(phaseOf(peer, 2)).toBe('introduceFailed')
+  })
+})
+
 describe('the same judge unloads a simulation object', () => {
   it('whose calls fail', () => {
     const [simulation, peer] = onePeer(2, undefined, true)

@@ -1,4 +1,4 @@
-import type { FailedCall, CodeRef, ErrorCode, HostPlan, InstarError, StateMeta } from '@instar/core'
+import type { CallErrorCode, FailedCall, CodeRef, ErrorCode, HostPlan, InstarError, StateMeta } from '@instar/core'
 import type { Database } from '@instar/disk/level'
 import type { ServedMethod } from './codec/served-contract.js'
 import type { Method, MethodKind } from './contract/contract.js'
@@ -47,6 +47,8 @@ export interface HostRuntimeInit {
    * full stop.
    */
   readonly onUnreadable?: (cause: string) => void
+  /** Called once for each outgoing call that counts for the health of its version (§15). */
+  readonly onCallEnded?: ((call: EndedCall) => void) | undefined
   /** In a twin upgrade, called when the new version's state is complete and the host serves that version (§8). */
   readonly onBuilt?: (revision: number) => void
   /** In a twin upgrade, called repeatedly while the new version's state is being built. */
@@ -173,6 +175,16 @@ export interface OutgoingCall {
   /** The methods that led to the call, for error messages: `Class.method at …peer → Class.method`. */
   readonly trail: string
   readonly signal: AbortSignal
+}
+
+/** An outgoing call that has ended with a success or an error. */
+export interface EndedCall {
+  /** The version of the code that has made the call. */
+  readonly version: number
+  readonly peer: string
+  readonly method: string
+  /** `ok` includes an error that the contract declares. */
+  readonly outcome: 'ok' | CallErrorCode
 }
 
 /** Reported while a host opens its state. */

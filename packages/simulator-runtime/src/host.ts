@@ -1,6 +1,7 @@
 export type {
   BuildProgress,
   CallRequest,
+  EndedCall,
   FacadeDescription,
   HostRuntimeInit,
   OutboxStats,

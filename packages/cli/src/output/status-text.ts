@@ -281,6 +281,7 @@ export function trialLines(trial: Trial): readonly string[] {
   const usual = before === undefined ? '' : `; ${before.errorPercent} % of ${before.calls} failed before the switch`
   return [
     `trial so far: ${trialSummary(trial)}${usual}`,
+    ...(trial.outgoing === undefined ? [] : [outgoingLine(trial.outgoing)]),
     ...(crashes === 0 ? [] : [`crashes so far: ${crashes}`]),
     ...(probes === undefined
       ? []
@@ -288,6 +289,11 @@ export function trialLines(trial: Trial): readonly string[] {
     `time left: ${timesLeft(trial)}`,
     ...remarks
   ]
+}
+
+function outgoingLine({ calls, errors, lastError: last }: NonNullable<Trial['outgoing']>): string {
+  const where = last === undefined ? '' : `, last in ${last.method} at ${shortPeer(last.receiver)} with ${last.code}`
+  return `outgoing calls so far: ${errors} of ${calls} failed${where}`
 }
 
 function timesLeft({ stableLeftMs, timeoutLeftMs, idleLeftMs }: Trial): string {

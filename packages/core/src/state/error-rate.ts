@@ -1,11 +1,26 @@
 import type { HealthPolicy } from '../descriptor/health.js'
 
-/** The results of recent calls to one version. Invalid inputs and disallowed calls are not counted. */
+/** The results of one version's recent incoming or outgoing calls. Only successes and errors are counted (§15). */
 export interface CallFigures {
   /** The number of calls that ended with a result, with an error that the contract declares, or with an unexpected error. */
   readonly calls: number
   /** The number of calls that ended with an unexpected error. */
   readonly errors: number
+}
+
+/** An outgoing call that has ended with an error. */
+export interface FailedOutgoingCall {
+  readonly receiver: string
+  readonly method: string
+  readonly code: string
+}
+
+/** A report on the incoming or outgoing calls of a version. */
+export interface CallReport<Call> {
+  readonly figures: CallFigures
+  /** The results of the previous version, if they were measured. */
+  readonly before?: CallFigures | undefined
+  readonly lastError?: Call | undefined
 }
 
 /** The results if there were no calls. */

@@ -1,16 +1,29 @@
-import { durationWords, shownCaller } from '../words.js'
+import { durationWords, shortPeer, shownCaller } from '../words.js'
 import type { HealthPolicy } from '../descriptor/health.js'
 import type { FailedCall } from './input.js'
 import type { Now } from '../now.js'
-import { errorPercentOf, errorsMin, hasRisen, type CallFigures } from './error-rate.js'
+import { errorPercentOf, errorsMin, hasRisen, type CallFigures, type FailedOutgoingCall } from './error-rate.js'
 
 // Judges a version that is not committed yet (docs/concepts/health.md). The same judge watches a simulation object before the upgrade, and
-// the object on trial. It reads three signals: crashes, probes and the error rate. Each is compared with the previous version at this peer.
+// the object on trial. It reads crashes, probes, and the error rates of incoming and of outgoing calls. Each signal is compared with the
+// previous version at this peer.
 //
 // The judge never asks who has called. A bad version and a bad input look the same.
 
-/** What a peer has observed of a new version, and of the version before it. */
-export interface HealthSignals {
+/** What a peer has observed of a version's calls in one direction. */
+export interface CallSignals<Call = unknown> {
+  figures: CallFigures | undefined
+  lastError: Call | undefined
+  /** The results of the previous version. The error rate is judged only after this baseline has arrived. */
+  before: CallFigures | undefined
+  /** Whether too many calls have failed at some time of this round of a trial. Unlike `figures`, this survives a restart. */
+  wasSuspect: boolean
+}
+
+const noCallSignals = { figures: undefined, lastError: undefined, before: undefined, wasSuspect: false }
+
+/** What a peer has observed of a new version, and of the version before it. The inherited fields describe the incoming calls. */
+export interface HealthSignals extends CallSignals<FailedCall> {
   /** Stalls, full memory and failed simulation objects count as crashes. */
   crashes: number
   lastCrash: { readonly cause: string; readonly call: FailedCall | undefined } | undefined
@@ -20,10 +33,7 @@ export interface HealthSignals {
   readonly probes: { missed: number; answered: number; cause: string | undefined }
   /** Whether the previous version missed the probe too. */
   missedBefore: boolean
-  figures: CallFigures | undefined
-  lastError: FailedCall | undefined
-  /** The results of calls to the previous version. The error rate is judged only after this baseline has arrived. */
-  before: CallFigures | undefined
+  readonly outgoing: CallSignals<FailedOutgoingCall>
 }
 
 /** Everything that a peer knows about the current trial. */
@@ -34,8 +44,6 @@ export interface TrialWatch extends HealthSignals {
   readonly beganAtMs: number
   /** The monotonic time at which the trial's duration was last written to the journal. */
   writtenMonoMs: number
-  /** Whether too many calls have failed at some time of this round. Unlike `figures`, this survives a restart. */
-  wasSuspect: boolean
   /** The number of successful calls since the trial began. */
   answered: number
   /** Why the trial failed. Used if the peer keeps running the failed version instead of rolling back. */
@@ -55,9 +63,8 @@ export function createHealthSignals(crashesBefore = 0): HealthSignals {
     crashesBefore,
     probes: { missed: 0, answered: 0, cause: undefined },
     missedBefore: false,
-    figures: undefined,
-    lastError: undefined,
-    before: undefined
+    ...noCallSignals,
+    outgoing: { ...noCallSignals }
   }
 }
 
@@ -67,7 +74,6 @@ export function createTrialWatch({ wallMs, monoMs }: Now): TrialWatch {
     begunMonoMs: monoMs,
     beganAtMs: wallMs,
     writtenMonoMs: monoMs,
-    wasSuspect: false,
     answered: 0,
     failure: undefined,
     unreadable: undefined,
@@ -85,7 +91,12 @@ export const keepsCrashing = { times: 3, withinMs: 10 * 60_000 } as const
 /** Returns why the version has failed, or undefined if it has not. */
 export function judgeHealth(signals: HealthSignals, policy: HealthPolicy): string | undefined {
   if (policy.off) return undefined
-  return crashCause(signals) ?? probeCause(signals, policy) ?? errorCause(signals, policy)
+  return (
+    crashCause(signals) ??
+    probeCause(signals, policy) ??
+    errorCause(signals, policy, 'calls', callWords) ??
+    errorCause(signals.outgoing, policy, 'outgoing calls', outgoingWords)
+  )
 }
 
 /** Whether crashes say nothing about a version, because the previous version kept crashing too. */
@@ -104,20 +115,29 @@ function probeCause({ probes, missedBefore }: HealthSignals, { probe }: HealthPo
   return `it missed ${probes.missed} probes of ${probe.method} in a row: ${probes.cause ?? 'no cause is known'}`
 }
 
-function errorCause({ figures, before, lastError }: HealthSignals, policy: HealthPolicy): string | undefined {
+function errorCause<Call>(
+  { figures, before, lastError }: CallSignals<Call>,
+  policy: HealthPolicy,
+  noun: string,
+  describe: (call: Call | undefined) => string
+): string | undefined {
   if (figures === undefined || before === undefined) return undefined
   const { calls, errors } = figures
   if (calls < policy.minCalls || errors < errorsMin || !hasRisen(figures, before, policy)) return undefined
   const usual = before.calls === 0 ? 'no calls' : `${errorPercentOf(before)} %`
-  return `${errorPercentOf(figures)} % of its calls failed (${errors} of ${calls}; before: ${usual})${callWords(lastError)}`
+  return `${errorPercentOf(figures)} % of its ${noun} failed (${errors} of ${calls}; before: ${usual})${describe(lastError)}`
 }
 
 function callWords(call: FailedCall | undefined): string {
   return call === undefined ? '' : `, last in ${call.method} called by ${shownCaller(call.caller)}`
 }
 
+function outgoingWords(call: FailedOutgoingCall | undefined): string {
+  return call === undefined ? '' : `, last in ${call.method} at ${shortPeer(call.receiver)} with ${call.code}`
+}
+
 /** Whether the error rate is too high so far, even if the calls are too few for a verdict. */
-export function isSuspect({ figures, before }: HealthSignals, policy: HealthPolicy): boolean {
+export function isSuspect({ figures, before }: CallSignals, policy: HealthPolicy): boolean {
   return figures !== undefined && before !== undefined && hasRisen(figures, before, policy)
 }
 
@@ -136,12 +156,17 @@ function missingProbe({ probes, missedBefore }: TrialWatch, { probe }: HealthPol
 /** Fewer than `errorsMin` errors prolong a trial to this length at most. One failed call at a quiet peer must not stall the roll-out. */
 const doubtMsMax = 10 * 60_000
 
+function isInDoubt(signals: CallSignals, policy: HealthPolicy, elapsedMs: number): boolean {
+  const { calls = 0, errors = 0 } = signals.figures ?? {}
+  const looksBad = isSuspect(signals, policy) || (signals.wasSuspect && calls < policy.minCalls)
+  return looksBad && (errors >= errorsMin || elapsedMs < doubtMsMax)
+}
+
 function missingCalls(watch: TrialWatch, policy: HealthPolicy, elapsedMs: number): string | undefined {
-  const { calls = 0, errors = 0 } = watch.figures ?? {}
-  const isInDoubt = isSuspect(watch, policy) || (watch.wasSuspect && calls < policy.minCalls)
   // The text omits live call counts, because each change would trigger a new announcement.
-  if (isInDoubt && (errors >= errorsMin || elapsedMs < doubtMsMax))
-    return 'calls have failed, but too few for a verdict: waiting for more calls or `instar peer approve`'
+  const tooFew = 'calls have failed, but too few for a verdict: waiting for more calls or `instar peer approve`'
+  if (isInDoubt(watch, policy, elapsedMs)) return tooFew
+  if (isInDoubt(watch.outgoing, policy, elapsedMs)) return `outgoing ${tooFew}`
   if (watch.answered >= policy.minCalls || elapsedMs >= policy.idleCommitMs) return undefined
   return `fewer than ${policy.minCalls} calls have succeeded; it can be committed anyway ${durationWords(policy.idleCommitMs)} after the switch`
 }

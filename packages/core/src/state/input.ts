@@ -9,7 +9,7 @@ import type { Admission } from '../roster/admission.js'
 import type { Group } from '../roster/slots.js'
 import type { RehearsedState } from './rehearsed-state.js'
 import type { PolicyField, PolicyOverrides } from '../config.js'
-import type { CallFigures } from './error-rate.js'
+import type { CallReport, FailedOutgoingCall } from './error-rate.js'
 import type { Now } from '../now.js'
 
 /**
@@ -142,19 +142,16 @@ export type Fact =
   /**
    * Call statistics for a version that is not committed, sent about once a second while they change.
    *
-   * - `before` contains the statistics of the previous version, if they were measured.
-   * - `round` increases when an operator restarts the health checks, so that stale statistics can be ignored.
+   * `round` increases when an operator restarts the health checks, so that stale statistics can be ignored.
    */
-  | {
+  | (CallReport<FailedCall> & {
       readonly fact: 'health'
       readonly version: number
       readonly round: number
-      readonly figures: CallFigures
-      /** Successful calls since the trial began. */
+      /** Successful incoming calls since the trial began. */
       readonly answered: number
-      readonly before?: CallFigures
-      readonly lastError?: FailedCall
-    }
+      readonly outgoing?: CallReport<FailedOutgoingCall>
+    })
   /** A call or probe has failed while the disk was full, and was not counted. */
   | { readonly fact: 'machineFault' }
   | { readonly fact: 'switchStage'; readonly id: number; readonly stage: SwitchStage }

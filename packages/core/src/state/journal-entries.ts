@@ -57,6 +57,8 @@ export type JournalEntry =
       readonly before?: CallFigures
       /** Whether too many calls have failed during the trial, so that it must not be committed as idle. */
       readonly wasSuspect?: boolean
+      /** The same two fields for the outgoing calls. */
+      readonly outgoing?: { readonly before?: CallFigures; readonly wasSuspect?: boolean }
       /** Why the trial failed. Used if the peer keeps the failed version instead of rolling back. An empty string clears the failure. */
       readonly failure?: string
       /** Why the previous version cannot use the current state (§8). */

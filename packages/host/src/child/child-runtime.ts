@@ -1,9 +1,21 @@
 import { rm } from 'node:fs/promises'
 import { pathToFileURL } from 'node:url'
 import { messageOf, type CodeRef, createThrottle } from '@instar/core'
-import { HostRuntime, damagedState, type HostRuntimeInit, type StateProgress } from '@instar/simulator-runtime/host'
+import {
+  HostRuntime,
+  damagedState,
+  type EndedCall,
+  type HostRuntimeInit,
+  type StateProgress
+} from '@instar/simulator-runtime/host'
 import { readManifest } from '@instar/disk/level'
-import { moduleKey, type HostEvents, type LoadRequest, type StageReport } from '../protocol/host-protocol.js'
+import {
+  moduleKey,
+  type HostEvents,
+  type LoadRequest,
+  type OutgoingTally,
+  type StageReport
+} from '../protocol/host-protocol.js'
 import { toFailure } from '../protocol/host-requests.js'
 
 export interface RuntimeHooks {
@@ -58,6 +70,7 @@ export function createRuntime(request: LoadRequest, hooks: RuntimeHooks): HostRu
     },
     onSimulationFailed: failed => emit('simulationFailed', failed),
     onUnreadable: cause => emit('unreadable', cause),
+    onCallEnded: tallyCalls(tally => emit('callsEnded', tally)),
     onTimers: revisions => emit('timers', revisions),
     onBuilt: revision => emit('built', revision),
     onBuilding: progress => {
@@ -65,6 +78,25 @@ export function createRuntime(request: LoadRequest, hooks: RuntimeHooks): HostRu
     },
     onBroken: error => emit('broken', toFailure(error))
   })
+}
+
+const tallyMs = 50
+
+/** Adds up the outgoing calls of each version for a moment, because a message to the peer would cost more than a call. */
+function tallyCalls(report: (tally: OutgoingTally) => void): (call: EndedCall) => void {
+  const tallies = new Map<number, OutgoingTally>()
+  const flush = (): void => {
+    for (const tally of tallies.values()) report(tally)
+    tallies.clear()
+  }
+  return ({ version, peer, method, outcome }) => {
+    if (tallies.size === 0) setTimeout(flush, tallyMs).unref()
+    const { calls = 0, errors = 0, lastError } = tallies.get(version) ?? {}
+    // The author's code may have passed any value as the peer.
+    const receiver = typeof peer === 'string' ? peer : 'no peer'
+    const error = outcome === 'ok' ? undefined : { receiver, method, code: outcome }
+    tallies.set(version, { version, calls: calls + 1, errors: errors + (error ? 1 : 0), lastError: error ?? lastError })
+  }
 }
 
 /**

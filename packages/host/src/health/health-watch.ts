@@ -1,5 +1,4 @@
 import {
-  defined,
   classAt,
   isInHost,
   trialPolicy,
@@ -7,10 +6,12 @@ import {
   type CallFigures,
   type Fact,
   type FailedCall,
+  type FailedOutgoingCall,
   type PeerState
 } from '@instar/core'
 import { isBuiltInMethod } from '@instar/simulator-runtime/codec'
 import type { HostCallHeader } from '../protocol/host-port.js'
+import type { OutgoingTally } from '../protocol/host-protocol.js'
 
 export interface HealthWatchInit {
   readonly state: () => Readonly<PeerState>
@@ -33,22 +34,30 @@ interface Measured {
   readonly isTrial: boolean
 }
 
+/** The calls that a version answers, and the calls that it makes. */
+interface Windows {
+  readonly incoming: CallWindow
+  readonly outgoing: CallWindow<FailedOutgoingCall>
+}
+
+type Baseline = Readonly<Record<keyof Windows, CallFigures>>
+
 const reportEveryMs = 1000
 /** The delay before an error is reported, so that a burst of errors causes only one report. */
 const errorDelayMs = 100
 /** A call that misses its deadline counts as an error if it has run this long. A shorter deadline is the caller's own choice. */
 const hangMs = 5000
 
-/** Counts successful and failed calls to the service. Reports the numbers of each uncommitted version to the core, which judges them. */
+/** Counts the service's incoming and outgoing calls. Reports the numbers of each uncommitted version to the core, which judges them. */
 export class HealthWatch {
   readonly #init: HealthWatchInit
-  /** Counts the calls to the running version and to older ones. */
-  #window: CallWindow
-  /** Counts the calls to each newer version that a simulation object serves. */
-  readonly #simulated = new Map<number, CallWindow>()
+  /** Counts the calls of the running version and of older ones. */
+  #running: Windows
+  /** Counts the calls of each newer version that a simulation object serves. */
+  readonly #simulated = new Map<number, Windows>()
   /** The running version. Undefined before the first call of `changed`. */
   #measured: Measured | undefined
-  #before: CallFigures | undefined
+  #before: Baseline | undefined
   #revision = 0
   #countFromMs = 0
   #hasChanged = false
@@ -58,9 +67,12 @@ export class HealthWatch {
 
   constructor(init: HealthWatchInit) {
     this.#init = init
-    this.#window = new CallWindow(init.now())
+    this.#running = createWindows(init.now())
     this.#timer = setInterval(() => {
-      for (const window of [this.#window, ...this.#simulated.values()]) window.rotate(init.now())
+      for (const { incoming, outgoing } of [this.#running, ...this.#simulated.values()]) {
+        incoming.rotate(init.now())
+        outgoing.rotate(init.now())
+      }
       if (this.#hasChanged) this.#report()
     }, reportEveryMs).unref()
   }
@@ -72,20 +84,32 @@ export class HealthWatch {
     isProbe
   }: Pick<HostCallHeader, 'revision' | 'method' | 'isProbe'>): CallWindow | undefined {
     if (isProbe === true || isBuiltInMethod(method)) return undefined
-    if (revision > this.#revision) return this.#simulated.get(revision)
-    return this.#countFromMs > 0 && this.#init.now() < this.#countFromMs ? undefined : this.#window
+    return (revision > this.#revision ? this.#simulated.get(revision) : this.#runningAfterWait())?.incoming
   }
 
   /** Counts the answer to a call. An error that the contract declares is a success, and a refused call is not counted. */
   answered(window: CallWindow | undefined, call: FailedCall, failure?: CallFailure): void {
     if (window === undefined) return
     if (failure === undefined || !isFaultOfCode(failure)) {
-      if (failure === undefined || failure.code === 'Failed') window.countSuccess()
+      if (failure === undefined || failure.code === 'Failed') window.count(1)
     } else if (!this.excusesFailure()) {
-      window.countError(call)
+      const { caller, method, revision } = call
+      window.count(1, 1, { caller, method, revision })
       this.#reportSoon(errorDelayMs)
     }
     this.#hasChanged = true
+  }
+
+  /** Counts outgoing calls that the host with this plan has made. */
+  callsEnded(plan: number, { version, calls, errors, lastError }: OutgoingTally): void {
+    const { host, running } = this.#init.state()
+    // Around a switch, the calls of one host must not count for the version of the other.
+    if (host.plan?.plan !== plan) return
+    const windows = version > running ? this.#simulated.get(version) : this.#runningAfterWait()
+    if (windows === undefined || (errors > 0 && this.excusesFailure())) return
+    windows.outgoing.count(calls, errors, lastError)
+    this.#hasChanged = true
+    if (errors > 0) this.#reportSoon(errorDelayMs)
   }
 
   /** Whether a full disk explains a failure that has just happened. If so, the failure must not count, and a trial lasts longer. */
@@ -101,7 +125,7 @@ export class HealthWatch {
     if (lineage === undefined) return
     for (const { version, phase } of versions.values()) {
       if (!isInHost(phase)) this.#simulated.delete(version)
-      else if (!this.#simulated.has(version)) this.#simulated.set(version, new CallWindow(this.#init.now()))
+      else if (!this.#simulated.has(version)) this.#simulated.set(version, createWindows(this.#init.now()))
     }
     const trial = versions.get(running)?.trial
     const next = { version: running, round: trial?.round ?? 0, isTrial: trial !== undefined }
@@ -117,25 +141,30 @@ export class HealthWatch {
     clearTimeout(this.#soon)
   }
 
+  #runningAfterWait(): Windows | undefined {
+    return this.#countFromMs > 0 && this.#init.now() < this.#countFromMs ? undefined : this.#running
+  }
+
   #report(): void {
     clearTimeout(this.#soon)
     this.#soon = undefined
     if (this.#hasExcused) this.#init.input({ fact: 'machineFault' })
     this.#hasChanged = this.#hasExcused = false
-    const send = (version: number, round: number, window: CallWindow, before: CallFigures | undefined): void => {
-      const { answered, lastError } = window
+    const send = (version: number, round: number, { incoming, outgoing }: Windows, before?: Baseline): void => {
       this.#init.input({
         fact: 'health',
         version,
         round,
-        figures: window.figures(),
-        answered,
-        ...defined({ before, lastError })
+        answered: incoming.answered,
+        ...reportOn(incoming, before?.incoming),
+        outgoing: reportOn(outgoing, before?.outgoing)
       })
     }
-    for (const [version, window] of this.#simulated)
-      if (window.lastError !== undefined) send(version, 0, window, this.#window.figures())
-    if (this.#measured?.isTrial === true) send(this.#measured.version, this.#measured.round, this.#window, this.#before)
+    for (const [version, windows] of this.#simulated)
+      if ((windows.incoming.lastError ?? windows.outgoing.lastError) !== undefined)
+        send(version, 0, windows, toBaseline(this.#running))
+    if (this.#measured?.isTrial === true)
+      send(this.#measured.version, this.#measured.round, this.#running, this.#before)
   }
 
   #reportSoon(ms: number): void {
@@ -145,14 +174,26 @@ export class HealthWatch {
   /** Starts counting calls for another version or trial attempt. After an upgrade, the old version's counts are kept for comparison. */
   #measure(next: Measured): void {
     const isSuccessor = this.#measured !== undefined && next.version > this.#measured.version
-    if (next.isTrial && isSuccessor) this.#before = this.#window.figures()
+    if (next.isTrial && isSuccessor) this.#before = toBaseline(this.#running)
     else if (this.#measured?.version !== next.version) this.#before = undefined
     this.#measured = next
-    this.#window = new CallWindow(this.#init.now())
+    this.#running = createWindows(this.#init.now())
     const { waitMs } = trialPolicy(this.#init.state(), next.version)
     this.#countFromMs = next.isTrial && waitMs > 0 ? this.#init.now() + waitMs : 0
     if (next.isTrial) this.#reportSoon(0)
   }
+}
+
+function createWindows(nowMs: number): Windows {
+  return { incoming: new CallWindow(nowMs), outgoing: new CallWindow(nowMs) }
+}
+
+function toBaseline({ incoming, outgoing }: Windows): Baseline {
+  return { incoming: incoming.figures(), outgoing: outgoing.figures() }
+}
+
+function reportOn<Call>(window: CallWindow<Call>, before: CallFigures | undefined) {
+  return { figures: window.figures(), before, lastError: window.lastError }
 }
 
 function isFaultOfCode({ code, status = 0, elapsedMs = 0 }: CallFailure): boolean {
@@ -163,10 +204,10 @@ function isFaultOfCode({ code, status = 0, elapsedMs = 0 }: CallFailure): boolea
 const spanMs = 10 * 60_000
 const callsMin = 1000
 
-/** Counts recent calls to one version. The window covers the last ten minutes or the last thousand calls, whichever is longer. */
-export class CallWindow {
+/** Counts recent calls of one version. The window covers the last ten minutes or the last thousand calls, whichever is longer. */
+export class CallWindow<Call = FailedCall> {
   /** The last call that failed. */
-  lastError: FailedCall | undefined
+  lastError: Call | undefined
   /** The number of all successful calls, including those that are no longer recent. */
   answered = 0
   // The window consists of two buckets. The older bucket is dropped as a whole, so no per-call data is stored.
@@ -178,15 +219,12 @@ export class CallWindow {
     this.#sinceMs = nowMs
   }
 
-  countSuccess(): void {
-    this.#current.calls++
-    this.answered++
-  }
-
-  countError({ caller, method, revision }: FailedCall): void {
-    this.#current.calls++
-    this.#current.errors++
-    this.lastError = { caller, method, revision }
+  /** Adds calls, of which `errors` have failed. */
+  count(calls: number, errors = 0, lastError?: Call): void {
+    this.#current.calls += calls
+    this.#current.errors += errors
+    this.answered += calls - errors
+    this.lastError = lastError ?? this.lastError
   }
 
   figures(): CallFigures {

@@ -1,4 +1,12 @@
-import type { ErrorDetail, HostPlan, OldState, StateMeta, SwitchStage } from '@instar/core'
+import type {
+  CallFigures,
+  ErrorDetail,
+  FailedOutgoingCall,
+  HostPlan,
+  OldState,
+  StateMeta,
+  SwitchStage
+} from '@instar/core'
 import type { ChannelLimits } from '@instar/rpc'
 import type { ConfigValues } from '@instar/simulator-runtime'
 import type {
@@ -87,12 +95,20 @@ export interface HostEvents {
   simulationFailed: SimulationFailed
   /** The version on trial has written an entry that the old class cannot read (§8). The value identifies the entry. */
   unreadable: string
+  /** Outgoing calls have ended (§15). */
+  callsEnded: OutgoingTally
   /** The revisions (versions of the contract) that have pending timers; see `HostRuntimeInit.onTimers`. */
   timers: readonly number[]
   /** Asks the peer to start, stop or migrate the program. */
   program: ProgramAsked
   /** An uncaught error. The process ends right after this event. */
   crashed: string
+}
+
+/** The outgoing calls of one version's code that have ended since the last tally. */
+export interface OutgoingTally extends CallFigures {
+  readonly version: number
+  readonly lastError: FailedOutgoingCall | undefined
 }
 
 export interface ProgramAsked {

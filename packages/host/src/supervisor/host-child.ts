@@ -9,7 +9,7 @@ import { hideDescriptors } from '@instar/simulator-runtime/confinement'
 import type { SimulationFailed } from '@instar/simulator-runtime/host'
 import type { Logger } from 'pino'
 import { followLines, HostOutput } from '../process/host-output.js'
-import { dataDescriptor, hostChannelLimits } from '../protocol/host-protocol.js'
+import { dataDescriptor, hostChannelLimits, type OutgoingTally } from '../protocol/host-protocol.js'
 import type { FromHost, ToHost } from '../protocol/host-requests.js'
 import { killHostAndHelpers } from '../process/process-table.js'
 import {
@@ -37,6 +37,7 @@ export interface HostProcessInit {
   readonly onBroken?: (error: InstarError) => void
   readonly onSimulationFailed?: (failed: SimulationFailed) => void
   readonly onUnreadable?: (cause: string) => void
+  readonly onCallsEnded?: (tally: OutgoingTally) => void
   readonly onTimers?: (revisions: readonly number[]) => void
   readonly onBuilt?: (revision: number) => void
   readonly openMs?: number

@@ -86,7 +86,7 @@ export interface HostManagerInit {
   /** Returns an error if the peer currently refuses calls that can change the state (commands and flows). Queries are always answered. */
   readonly refuseCommands?: () => CallError | undefined
   readonly queue?: Partial<HoldLimits>
-  readonly health?: Pick<HealthWatch, 'windowOf' | 'answered'>
+  readonly health?: Pick<HealthWatch, 'windowOf' | 'answered' | 'callsEnded'>
   /** Callers are asked to retry after this time if no host is running. */
   readonly retryAfterMs?: number
   /** How long a process is allowed to take to open its state, not counting transforms. Default 30 s. */
@@ -427,6 +427,7 @@ export class HostManager implements HostPort {
         this.#init.onSimulationFailed?.(host.plan, failed)
       },
       onUnreadable: cause => this.#init.onUnreadable?.(host.plan, cause),
+      onCallsEnded: tally => this.#init.health?.callsEnded(host.plan.plan, tally),
       onTimers: revisions => this.#init.onTimers?.(revisions),
       onBuilt: revision => this.#init.onBuilt?.(host.plan, revision),
       log: log.child({ host: plan.plan }),

@@ -340,6 +340,7 @@ export class HostProcess {
         broken: failure => init.onBroken?.(toError(redact(failure))),
         simulationFailed: failed => init.onSimulationFailed?.({ ...failed, cause: redact(failed.cause) }),
         unreadable: cause => init.onUnreadable?.(redact(cause)),
+        callsEnded: tally => init.onCallsEnded?.(redact(tally)),
         timers: revisions => init.onTimers?.(revisions),
         program: asked =>
           void replyTo(asked, async request =>

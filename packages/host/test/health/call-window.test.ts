@@ -4,11 +4,11 @@ import { CallWindow } from '../../src/health/health-watch.js'
 it('drops an error only after ten more minutes and a thousand more calls', () => {
   const window = new CallWindow(0)
   const errorsAfter = (calls: number, minute: number): number => {
-    for (let i = 0; i < calls; i++) window.countSuccess()
+    for (let i = 0; i < calls; i++) window.count(1)
     window.rotate(minute * 60_000)
     return window.figures().errors
   }
-  window.countError({ caller: 'ada', method: 'add', revision: 1 })
+  window.count(1, 1)
   expect([
     errorsAfter(1, 20),
     errorsAfter(1, 40),

@@ -6,6 +6,7 @@ import {
   type ClassUpgrade,
   type Descriptor,
   type Fact,
+  type HostPlan,
   type PeerState,
   type VersionProgress
 } from '@instar/core'
@@ -157,4 +158,27 @@ it("starts counting only after the policy's waiting time", () => {
   vi.advanceTimersByTime(5000)
   answer()
   expect(lastReport()).toMatchObject({ figures: { calls: 1, errors: 0 } })
+})
+
+it('counts outgoing calls apart, for the version and the host that have made them', () => {
+  const lastError = { receiver: 'bob', method: 'keep', code: 'InvalidInput' }
+  const made = (plan: number, version: number, calls: number) =>
+    watch.callsEnded(plan, { version, calls, errors: 1, lastError })
+  const before = { calls: 100, errors: 1 }
+  state.host.plan = { plan: 7 } as HostPlan
+  state.versions.set(2, { version: 2, phase: 'waiting' } as VersionProgress)
+  watch.changed()
+  made(7, 1, 100)
+  made(7, 2, 3)
+  expect(lastReport()).toMatchObject({ version: 2, outgoing: { figures: { calls: 3, errors: 1 }, before } })
+  state.host.plan = { plan: 8 } as HostPlan
+  beginTrial(2)
+  made(7, 1, 50)
+  // The past simulation object belongs to the release on trial.
+  made(8, 1, 4)
+  made(8, 2, 5)
+  expect(lastReport()).toMatchObject({
+    figures: { calls: 0 },
+    outgoing: { figures: { calls: 9, errors: 2 }, before, lastError }
+  })
 })

@@ -1,10 +1,11 @@
 import { AsyncLocalStorage } from 'node:async_hooks'
 import type { Contract } from '../contract/contract.js'
+import type { EndedCall } from '../host-types.js'
 import type { Outbox } from '../outbox/outbox.js'
 import { StagedSends } from '../outbox/send.js'
 import type { CommandAccess } from '../state/request-access.js'
 import type { Facade, FacadeMethod } from '../code/facade.js'
-import { outOfContract, RequestOver } from '../code/failures.js'
+import { countedOutcome, isCallError, outOfContract, RequestOver } from '../code/failures.js'
 import {
   assertMayCall,
   callPeer,
@@ -97,14 +98,29 @@ export class ExternalCalls {
   }
 
   peerStub(facade: Facade, peer: string, contract: Contract): object {
-    return stubOfPeer(contract, ['query', 'command', 'flow'], (name, method, args) =>
-      this.#callPeer({ facade, peer, contract, name, method, args })
-    )
+    return stubOfPeer(contract, ['query', 'command', 'flow'], async (name, method, args) => {
+      const call = { facade, peer, contract, name, method, args }
+      try {
+        const answer = await this.#callPeer(call)
+        this.#count(call, 'ok')
+        return answer
+      } catch (thrown) {
+        if (isCallError(thrown)) this.#count(call, countedOutcome(thrown.cause ?? thrown))
+        throw thrown
+      }
+    })
   }
 
   sendStub(facade: Facade, peer: string, contract: Contract): object {
     return stubOfPeer(contract, ['command'], (name, method, args) => {
-      this.#send({ facade, peer, contract, name, method, args })
+      const call = { facade, peer, contract, name, method, args }
+      try {
+        this.#send(call)
+      } catch (thrown) {
+        // The outbox counts only the calls that it has accepted.
+        this.#count(call, countedOutcome(thrown))
+        throw thrown
+      }
     })
   }
 
@@ -157,6 +173,11 @@ export class ExternalCalls {
       throw error
     }
     this.#sends.stage(access as CommandAccess, call.facade.prefix, send)
+  }
+
+  /** Counts a call for the health of its version, before the author's code can catch its error (§15). */
+  #count({ facade, peer, name }: PeerCall, outcome: EndedCall['outcome'] | undefined): void {
+    if (outcome !== undefined) this.#init.onCallEnded?.({ version: facade.version, peer, method: name, outcome })
   }
 
   #abort(why: string): void {

@@ -53,7 +53,7 @@ export function assertMayCall(kind: ScopeKind, { facade, peer, contract, name, m
 }
 
 /** What a request needs in order to call other peers. */
-export interface PeerCallInit extends Pick<HostRuntimeInit, 'outgoing'> {
+export interface PeerCallInit extends Pick<HostRuntimeInit, 'outgoing' | 'onCallEnded'> {
   readonly request: ChainedRequest
   readonly remainingMs: () => number
 }
@@ -116,14 +116,15 @@ export function mayNotSend(kind: ScopeKind, facade: Facade): CallError {
 
 /**
  * Converts the error of a call to another peer into an error of the current call. If `Unreachable` were passed on unchanged, the caller
- * would think that this peer is unreachable.
+ * would think that this peer is unreachable. The `cause` of the result is the original error.
  */
 function peerCallFailed(error: unknown, { facade, peer, contract, name }: PeerCall): unknown {
   // Pass on `TooManyHops` unchanged. Otherwise every peer in a call loop would add its own text to the message.
   if (!(error instanceof CallError) || error.code === 'TooManyHops') return error
   const { executed, message } = error.detail
   const reason = `${contract.name}.${name} of peer ${peer} failed with ${error.code}: ${message}`
-  return new CallError('Failed', { message: `${facade.className}: ${reason}`, reason, executed })
+  const failed = new CallError('Failed', { message: `${facade.className}: ${reason}`, reason, executed })
+  return Object.assign(failed, { cause: error })
 }
 
 export type ChainedRequest = Pick<CallRequest, 'className' | 'revision' | 'method' | 'hops' | 'trail' | 'http'>

@@ -24,7 +24,10 @@ export interface Serving {
   readonly timers: Timers
 }
 
-export interface RequestsInit extends Pick<HostRuntimeInit, 'now' | 'random' | 'outgoing' | 'stateDirectory'> {
+export interface RequestsInit extends Pick<
+  HostRuntimeInit,
+  'now' | 'random' | 'outgoing' | 'onCallEnded' | 'stateDirectory'
+> {
   readonly configs: Configs
   readonly program: ProgramClient
   readonly limits: HostRuntimeLimits
@@ -49,7 +52,7 @@ export class Requests {
   }
 
   scope(request: CallRequest, remainingMs: number): RequestInit['scope'] {
-    const { now, random, outgoing, stateDirectory, configs, program } = this.#init
+    const { now, random, outgoing, onCallEnded, stateDirectory, configs, program } = this.#init
     const { deadlines } = this
     const endsAt = deadlines.monotonicMs() + remainingMs
     return {
@@ -58,6 +61,7 @@ export class Requests {
       remainingMs: () => Math.max(endsAt - deadlines.monotonicMs(), 0),
       moment: new Moment(now, random),
       outgoing,
+      onCallEnded,
       configs,
       program,
       stateDirectory,

@@ -1,4 +1,4 @@
-import { defined, CallError, messageOf, isHttpAnswer, type HttpAnswer } from '@instar/core'
+import { defined, CallError, messageOf, isHttpAnswer, type CallErrorCode, type HttpAnswer } from '@instar/core'
 import { nameOf, type FacadeCode } from './facade.js'
 import { HttpFailed } from '../definition/call-refusal.js'
 
@@ -57,6 +57,16 @@ export function isContractual(thrown: unknown): boolean {
 /** Returns whether an error counts as a failure in the version's health check. */
 export function isFault(error: CallError): boolean {
   return error.code === 'OutOfContract' || error.code === 'OutgoingCallInCommand'
+}
+
+/** Returns how a failed outgoing call counts for the health of its sender (§15), or undefined if it does not count. */
+export function countedOutcome(thrown: unknown): 'ok' | CallErrorCode | undefined {
+  if (!isCallError(thrown)) return undefined
+  const { code, detail } = thrown
+  // A program reports an unexpected exception with the status 500.
+  if (code === 'Failed') return detail.http?.status === 500 ? 'OutOfContract' : 'ok'
+  // A ban must not hide that the sender's calls crash the receiver.
+  return isFault(thrown) || ['InvalidInput', 'UnknownMethod', 'MethodBanned'].includes(code) ? code : undefined
 }
 
 function reasonOf(thrown: unknown): string {

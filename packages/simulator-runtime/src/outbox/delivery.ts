@@ -1,6 +1,7 @@
 import { CallError, defined, isRetryable, messageOf } from '@instar/core'
 import { callWithValues, committedMethod, openSession, outboxArguments } from '../codec/index.js'
-import type { HostLog, HostRuntimeLimits, OutgoingCall } from '../host-types.js'
+import { countedOutcome } from '../code/failures.js'
+import type { EndedCall, HostLog, HostRuntimeInit, HostRuntimeLimits, OutgoingCall } from '../host-types.js'
 import { Removals } from './removals.js'
 import { unnumbered, type Send } from './send.js'
 import { isHeldByReceiver, verdictOf } from './verdict-of.js'
@@ -9,7 +10,7 @@ import { hasExpired, type Waiting } from './queued-call.js'
 /** How a call leaves the outbox. */
 export type Ending = 'delivered' | 'refused' | 'givenUp' | 'cleared'
 
-export interface DeliveryInit {
+export interface DeliveryInit extends Pick<HostRuntimeInit, 'onCallEnded'> {
   readonly outgoing: (call: OutgoingCall) => Promise<Uint8Array>
   readonly limits: HostRuntimeLimits
   readonly now: () => number
@@ -175,6 +176,7 @@ export class Delivery {
       const request = { session, seq, doneBelow: seq, isRepeat: waiting.maybeRan }
       waiting.isUnderWay = true
       await this.#outgoing(waiting.send, { method, args, kind: 'command', request })
+      this.#count(waiting, 'ok')
       // If the outbox has stopped, the answer cannot be recorded. The next host repeats the call and gets the stored answer.
       return this.#stopped ? undefined : 'delivered'
     } catch (error) {
@@ -185,6 +187,7 @@ export class Delivery {
   async #failed(waiting: Waiting, error: unknown): Promise<Ending | undefined> {
     const isNumbered = waiting.send.session !== ''
     waiting.isUnderWay = false
+    if (isNumbered) this.#count(waiting, countedOutcome(error))
     if (error instanceof CallError) waiting.lastError = error.code
     // Note this before the verdict. The receiver repeats a call when its host exits, so even a first attempt may have run before its error.
     if (isNumbered && (!(error instanceof CallError) || error.detail.executed === 'unknown')) waiting.maybeRan = true
@@ -284,6 +287,14 @@ export class Delivery {
     const { outgoing, limits, signal } = this.#init
     const to = { peer, className, version, ...defined({ contractId }) }
     return outgoing({ ...to, hops, trail, ...call, remainingMs: limits.outboxAttemptMs, signal })
+  }
+
+  /** Counts a call for the health of its version. The call counts once, even if it is sent again (§15). */
+  #count(waiting: Waiting, outcome: EndedCall['outcome'] | undefined): void {
+    if (outcome === undefined || waiting.countsForHealth !== true) return
+    waiting.countsForHealth = false
+    const { version, peer, method } = waiting.send
+    this.#init.onCallEnded?.({ version, peer, method, outcome })
   }
 
   /** Removes the number of a call that has certainly not run. */

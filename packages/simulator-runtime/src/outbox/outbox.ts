@@ -2,7 +2,7 @@ import { CallError, defined } from '@instar/core'
 import type { Deadlines } from '../deadlines.js'
 import { busy } from '../code/failures.js'
 import type { Turn } from '../sessions/sessions.js'
-import type { HostLog, HostRuntimeLimits, OutboxStats, OutgoingCall } from '../host-types.js'
+import type { HostLog, HostRuntimeInit, HostRuntimeLimits, OutboxStats, OutgoingCall } from '../host-types.js'
 import { Layer, type ByteKey } from '../state/layer.js'
 import { storedEntries } from '../state/merged-entries.js'
 import { Delivery, type DeliveryInit, type Ending } from './delivery.js'
@@ -20,7 +20,7 @@ import {
 import { outboxStopped } from './removals.js'
 import { decodeSend, encodeSend, orderOf, outboxSpace, sendKey, unnumbered, type Send } from './send.js'
 
-export interface OutboxInit extends OwnCallsInit {
+export interface OutboxInit extends OwnCallsInit, Pick<HostRuntimeInit, 'onCallEnded'> {
   readonly outgoing: (call: OutgoingCall) => Promise<Uint8Array>
   readonly limits: HostRuntimeLimits
   readonly deadlines: Deadlines
@@ -148,6 +148,7 @@ export class Outbox implements OutboxControl {
       const stored = { ...send, ...unnumbered, at: this.#init.now() }
       const value = encodeSend(stored)
       const waiting = createWaiting(sendKey(this.#nextOrder++), stored, value.byteLength, false)
+      waiting.countsForHealth = true
       layer.entries.set(waiting.key, value)
       this.#ownCalls.queued(waiting, layer)
       this.#enqueue(waiting)

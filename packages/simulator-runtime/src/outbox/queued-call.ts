@@ -21,6 +21,8 @@ export interface Waiting {
   wasTried?: true
   /** True while the sender waits for the receiver's answer to this call. */
   isUnderWay?: boolean
+  /** True until the call is counted (§15). Absent if an earlier host has queued the call, because that host may have run other code. */
+  countsForHealth?: boolean
   /** The error code of the last attempt. */
   lastError?: string
 }

@@ -52,6 +52,7 @@ export interface TestObjectInit {
       | 'onBroken'
       | 'onSimulationFailed'
       | 'onUnreadable'
+      | 'onCallEnded'
       | 'onBuilding'
       | 'openState'
     >

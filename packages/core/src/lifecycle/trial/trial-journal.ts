@@ -1,7 +1,7 @@
 import { healthPolicyOf } from '../../descriptor/health.js'
 import type { JournalEntry } from '../../state/journal-entries.js'
 import { chainIdPrefix, upgradeAt } from '../../version-log/version-log.js'
-import { createTrialWatch, type TrialWatch } from '../../state/health.js'
+import { createTrialWatch, type CallSignals, type TrialWatch } from '../../state/health.js'
 import type { Now } from '../../now.js'
 import type { PeerState, VersionProgress } from '../../state/state.js'
 import { trialPolicy } from '../../state/policy.js'
@@ -57,6 +57,12 @@ function beginningOf({ beganAtMs, crashes, crashesBefore, missedBefore }: TrialW
   }
 }
 
+/** Returns what the journal keeps about a trial's calls in both directions. */
+export function callNoteOf(trial: TrialWatch): TrialNote {
+  const kept = ({ before, wasSuspect }: CallSignals) => ({ wasSuspect, ...defined({ before }) })
+  return { ...kept(trial), outgoing: kept(trial.outgoing) }
+}
+
 export function foldTrial(
   state: PeerState,
   entry: Extract<JournalEntry, { type: 'trial' }>,
@@ -81,6 +87,7 @@ export function foldTrial(
   if (lastedMs !== undefined) trial.begunMonoMs = monoMs - lastedMs
   if (before !== undefined) trial.before = before
   if (entry.wasSuspect !== undefined) trial.wasSuspect = entry.wasSuspect
+  Object.assign(trial.outgoing, entry.outgoing)
   if (entry.crashes !== undefined) trial.crashes = entry.crashes
   if (failure !== undefined) trial.failure = failure === '' ? undefined : failure
   if (entry.unreadable !== undefined) trial.unreadable = entry.unreadable
@@ -124,9 +131,8 @@ export function compactTrial(
       : {
           ...beginningOf(trial),
           lastedMs: lasted(trial, monoMs),
+          ...callNoteOf(trial),
           ...defined({
-            before: trial.before,
-            wasSuspect: trial.wasSuspect || undefined,
             failure: trial.failure,
             unreadable: trial.unreadable,
             approved: trial.approved || undefined

@@ -1,5 +1,5 @@
 import { upgradeAt } from '../../version-log/version-log.js'
-import { errorPercentOf } from '../../state/error-rate.js'
+import { errorPercentOf, type CallFigures, type FailedOutgoingCall } from '../../state/error-rate.js'
 import { keptCrashingBefore, type TrialWatch } from '../../state/health.js'
 import type { PeerState } from '../../state/state.js'
 import { trialPolicy } from '../../state/policy.js'
@@ -15,6 +15,8 @@ export interface TrialReport {
   readonly answeredMin: number
   /** The results of calls before the upgrade. Absent until the first report on the trial's calls. */
   readonly before?: { readonly calls: number; readonly errorPercent: number }
+  /** The recent calls that the version has made. Absent if there are none. */
+  readonly outgoing?: CallFigures & { readonly lastError?: FailedOutgoingCall }
   readonly crashes: number
   readonly probes?: { readonly method: string; readonly answered: number; readonly missedInARow: number }
   /**
@@ -46,6 +48,7 @@ export function trialReport(state: Readonly<PeerState>, version: number, nowMono
     answered: trial.answered,
     answeredMin: policy.minCalls,
     ...defined({ before: before && { calls: before.calls, errorPercent: errorPercentOf(before) } }),
+    ...outgoingOf(trial),
     crashes,
     ...defined({
       probes: policy.probe && { method: policy.probe.method, answered: probes.answered, missedInARow: probes.missed }
@@ -58,6 +61,10 @@ export function trialReport(state: Readonly<PeerState>, version: number, nowMono
     remarks: policy.off ? ['its authors have turned off the health checks'] : remarksOf(trial),
     ...defined({ failure })
   }
+}
+
+function outgoingOf({ outgoing: { figures, lastError } }: TrialWatch): Pick<TrialReport, 'outgoing'> {
+  return figures === undefined || figures.calls === 0 ? {} : { outgoing: { ...figures, ...defined({ lastError }) } }
 }
 
 function remarksOf(trial: TrialWatch): readonly string[] {

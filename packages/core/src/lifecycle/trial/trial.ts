@@ -4,15 +4,22 @@ import { healthPolicyOf } from '../../descriptor/health.js'
 import { healthGate } from '../../gates/health-gate.js'
 import { trustGate } from '../../gates/trust-gate.js'
 import { chainIdPrefix, upgradeAt } from '../../version-log/version-log.js'
-import { noCalls } from '../../state/error-rate.js'
-import { isSuspect, judgeHealth, keptCrashingBefore, missingEvidence, type TrialWatch } from '../../state/health.js'
+import { noCalls, type CallReport } from '../../state/error-rate.js'
+import {
+  isSuspect,
+  judgeHealth,
+  keptCrashingBefore,
+  missingEvidence,
+  type CallSignals,
+  type TrialWatch
+} from '../../state/health.js'
 import { isRollbackRefused } from '../../hosting/goal.js'
 import { resetCrashCounts } from '../../hosting/supervise.js'
 import type { Fact, FailedCall } from '../../state/input.js'
 import { isSwitching } from '../../phase.js'
 import type { PeerState, VersionProgress } from '../../state/state.js'
 import { stopOf } from '../../state/stop.js'
-import { note, rememberTrial } from './trial-journal.js'
+import { callNoteOf, note, rememberTrial } from './trial-journal.js'
 import { trialPolicy } from '../../state/policy.js'
 import { setPhase, wakeAtMono, type Turn } from '../../state/turn.js'
 
@@ -188,24 +195,33 @@ export function recordUnreadableData(turn: Turn, plan: number, cause: string): v
 /** Stores the latest call statistics of a version. Also writes the baseline of a trial to the journal, once. */
 export function recordCallFigures(turn: Turn, fact: Extract<Fact, { fact: 'health' }>): void {
   const { state } = turn
-  const { figures, lastError, before = noCalls } = fact
-  const progress = state.versions.get(fact.version)
+  const { version, round, outgoing = { figures: noCalls } } = fact
+  const progress = state.versions.get(version)
   if (progress === undefined) return
-  if (fact.version > state.running) Object.assign(progress.probation, { figures, lastError, before })
-  const watch = progress.trial
-  if (fact.version !== state.running || watch === undefined) return
-  if (watch.before === undefined) {
-    // A peer that was killed during its switch has lost the baseline. Assume no errors, because a rollback is safer than a blind commit.
-    watch.before = before
-    note(turn, fact.version, { before: watch.before })
+  if (version > state.running) {
+    Object.assign(progress.probation, signalsOf(fact))
+    Object.assign(progress.probation.outgoing, signalsOf(outgoing))
   }
-  if (fact.round !== watch.round) return
-  watch.figures = figures
-  watch.lastError = lastError
-  watch.answered = fact.answered
-  if (watch.wasSuspect || !isSuspect(watch, trialPolicy(state, fact.version))) return
-  watch.wasSuspect = true
-  note(turn, fact.version, { wasSuspect: true })
+  const watch = progress.trial
+  if (version !== state.running || watch === undefined) return
+  /** Stores the report on one direction, and returns whether the journal must learn of it. */
+  const record = <Call>(signals: CallSignals<Call>, report: CallReport<Call>): boolean => {
+    const { before, wasSuspect } = signals
+    // A peer that was killed during its switch has lost the baseline. Assume no errors, because a rollback is safer than a blind commit.
+    signals.before ??= report.before ?? noCalls
+    if (round === watch.round) {
+      signals.figures = report.figures
+      signals.lastError = report.lastError
+      signals.wasSuspect ||= isSuspect(signals, trialPolicy(state, version))
+    }
+    return signals.before !== before || signals.wasSuspect !== wasSuspect
+  }
+  if (round === watch.round) watch.answered = fact.answered
+  if ([record(watch, fact), record(watch.outgoing, outgoing)].includes(true)) note(turn, version, callNoteOf(watch))
+}
+
+function signalsOf<Call>({ figures, lastError, before = noCalls }: CallReport<Call>): Partial<CallSignals<Call>> {
+  return { figures, lastError, before }
 }
 
 /** Counts a crash against the version on trial, and starts its `stableMs` period again. Does nothing if the trial ignores crashes. */
@@ -230,8 +246,8 @@ export function restartTrialChecks(turn: Turn, progress: VersionProgress): void 
   const { trial, version } = progress
   if (progress.phase !== 'trial' || trial === undefined) return
   trial.round++
-  trial.figures = undefined
-  trial.wasSuspect = false
+  trial.figures = trial.outgoing.figures = undefined
+  trial.wasSuspect = trial.outgoing.wasSuspect = false
   trial.answered = 0
   trial.crashes = 0
   trial.probes.missed = 0
@@ -239,7 +255,7 @@ export function restartTrialChecks(turn: Turn, progress: VersionProgress): void 
   trial.failure = undefined
   progress.cause = undefined
   progress.watchedMonoMs = turn.now.monoMs
-  note(turn, version, { failure: '', lastedMs: 0, crashes: 0, wasSuspect: false })
+  note(turn, version, { failure: '', lastedMs: 0, crashes: 0, ...callNoteOf(trial) })
 }
 
 export function approveTrial(turn: Turn, progress: VersionProgress): void {

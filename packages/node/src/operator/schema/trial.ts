@@ -16,6 +16,14 @@ export const trialReportSchema = z.object({
     .object({ calls: count, errorPercent: z.number() })
     .optional()
     .describe('The same measurements from before the upgrade. Absent if there are none.'),
+  outgoing: z
+    .object({
+      calls: count,
+      errors: count,
+      lastError: z.object({ receiver: z.string(), method: z.string(), code: z.string() }).optional()
+    })
+    .optional()
+    .describe('Calls that the object has made in the trial, within the measured window. Absent if there are none.'),
   crashes: count.describe('How often the version has crashed, stalled or run out of memory.'),
   probes: z.object({ method: z.string(), answered: count, missedInARow: count }).optional(),
   stableLeftMs: z.number().describe('How long the version must still run without problems.'),
