@@ -111,11 +111,16 @@ describe('a peer that is not admitted (R21)', () => {
     expect(peer.state.rosterRevision).toBe(before)
   })
 
-  it('does not displace admitted peers from the roster', () => {
-    const [, peer] = heldPeer()
+  it('displaces the oldest stranger from the roster, and no admitted peer', () => {
+    const [simulation, peer] = heldPeer()
     hear(peer, troubled(peer, 'admitted'), certificate(peer))
-    for (let i = 0; i < strangersMax + 100; i++) hear(peer, troubled(peer, `flood${i}z`), stranger)
-    expect(peer.state.roster.size).toBeLessThanOrEqual(strangersMax + 1)
+    const flood = Array.from({ length: strangersMax + 100 }, (_, i) => troubled(peer, `flood${i}z`))
+    for (const each of flood) {
+      simulation.nowMs++
+      hear(peer, each, stranger)
+    }
+    const ids = flood.map(each => each.peer)
+    expect(ids.filter(id => peer.state.roster.get(id) === undefined)).toEqual(ids.slice(0, 100))
     expect(counted(peer)).toBe(1)
   })
 })

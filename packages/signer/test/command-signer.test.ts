@@ -1,3 +1,4 @@
+import { existsSync } from 'node:fs'
 import { mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -11,6 +12,7 @@ beforeEach(async () => {
 })
 afterEach(async () => {
   vi.unstubAllEnvs()
+  vi.useRealTimers()
   await rm(directory, { recursive: true, force: true })
 })
 
@@ -82,16 +84,24 @@ describe('a signing command', () => {
     await expect(signer.sign(bytes)).rejects.toMatchObject(refused('did not answer within 1000 ms'))
   })
 
-  it('is ended at its timeout, even if a process that it started keeps the pipes open', async () => {
+  it('has its pipes closed at its timeout, even if a process that it started keeps them open', async () => {
+    // The helper writes until its pipe breaks, or until the test removes its folder.
+    const helper = `
+      process.stdout.on('error', () => { fs.writeFileSync('closed', ''); process.exit() })
+      fs.writeFileSync('started', '')
+      setInterval(() => fs.existsSync('started') ? process.stdout.write('x') : process.exit(), 10)`
     const { signer } = await keyOfProgram(
       `import { spawn } from 'node:child_process'
-      console.error(spawn(process.execPath, ['-e', 'setTimeout(() => {}, 8000)'], { stdio: 'inherit' }).pid)
-      setTimeout(() => {}, 60_000)`,
-      { timeoutMs: 1000 }
+      spawn(process.execPath, ['-e', ${JSON.stringify(helper)}], { stdio: 'inherit' })`
     )
-    const error = (await signer.sign(bytes).catch((thrown: unknown) => thrown)) as Error
-    expect(error).toMatchObject(refused('did not answer within 1000 ms'))
-    process.kill(Number(/ms: (\d+)/.exec(error.message)![1]), 'SIGKILL')
+    const untilWritten = (name: string) =>
+      expect.poll(() => existsSync(join(directory, name)), { timeout: 20_000 }).toBe(true)
+    vi.useFakeTimers({ toFake: ['setTimeout'] })
+    const outcome = signer.sign(bytes).catch((thrown: unknown) => thrown)
+    await untilWritten('started')
+    vi.runAllTimers()
+    expect(await outcome).toMatchObject(refused('did not answer within 60000 ms'))
+    await untilWritten('closed')
   })
 
   it('is reported if its program does not exist', async () => {

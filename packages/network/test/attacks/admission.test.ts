@@ -258,11 +258,15 @@ test('a flood of peers that are not admitted displaces the oldest of them, and n
   const friend = await generateKeyPair('Ed25519')
   const id = peerIdFromPrivateKey(friend).toString()
   await submit(victim, await statementOf(network.network, friend, await network.admit(id)))
+  const strangers: string[] = []
   for (let i = 0; i < 1010; i++) {
     const stranger = await generateKeyPair('Ed25519')
+    strangers.push(peerIdFromPrivateKey(stranger).toString())
     await submit(victim, await statementOf(network.network, stranger))
   }
   expect(victim.announcements.heard()).toHaveLength(1001)
+  // Strangers of the same millisecond have the same age, so the displaced ten need not be exactly the first ten.
+  expect(strangers.slice(0, 50).filter(each => victim.announcements.heardOf(each) === undefined)).toHaveLength(10)
   expect(victim.announcements.heardOf(id)).toBeDefined()
 })
 
