@@ -9,7 +9,14 @@ export { connectionParts } from './connection/connection-parts.js'
 export { Connector, DialFailure, dialTimeoutMs, failureWords, type AddressFailure } from './connection/connector.js'
 export { relayedPerConnectionMax, relayProtocols } from './connection/limits.js'
 export { closeIfSilent, roundTrip } from './connection/ping.js'
-export { forgetGossip, gateGossipOffers, gossipScoreOf, limitWindow } from './connection/private-fields.js'
+export {
+  forgetGossip,
+  gateGossipOffers,
+  gossipScoreOf,
+  limitWindow,
+  listeningService,
+  wrapHandlers
+} from './connection/private-fields.js'
 export {
   greet,
   type Greeted,

@@ -2,15 +2,15 @@ import { createHash } from 'node:crypto'
 import { messageOf } from '@instar/core'
 import { gossipsub, StrictNoSign, type GossipSub, type GossipSubComponents } from '@chainsafe/libp2p-gossipsub'
 import { createTopicScoreParams } from '@chainsafe/libp2p-gossipsub/score'
-import { connectionParts, dialTimeoutMs, forgetGossip, gateGossipOffers } from '@instar/rpc'
+import { connectionParts, dialTimeoutMs, forgetGossip, gateGossipOffers, listeningService } from '@instar/rpc'
 import { identify, type Identify } from '@libp2p/identify'
 import type { ConnectionGater, Libp2p, PeerId, PrivateKey } from '@libp2p/interface'
 import { ping } from '@libp2p/ping'
-import { multiaddr, type Multiaddr } from '@multiformats/multiaddr'
+import { multiaddr } from '@multiformats/multiaddr'
 import { createLibp2p } from 'libp2p'
 import type { Logger } from 'pino'
 import { connectionLimits, gossipLimits } from './limits.js'
-import { pacedRegistrar } from './paced-streams.js'
+import { withPacedStreams } from './paced-streams.js'
 
 export interface NodeInit {
   readonly identity: PrivateKey
@@ -101,9 +101,7 @@ export async function createNode(init: NodeInit): Promise<Node> {
     services: {
       // A connection whose identification times out never becomes a neighbour, so allow for a slow line.
       identify: identify({ timeout: 60_000 }),
-      listening: ({ transportManager }: { transportManager: { getAddrs(): Multiaddr[] } }) => ({
-        addresses: () => transportManager.getAddrs().map(String)
-      }),
+      listening: listeningService,
       ping: ping(),
       pubsub: pacedGossipsub(init, now)
     }
@@ -135,7 +133,7 @@ export function forgetPeerLater(node: Node, peer: PeerId, log: Logger): void {
   }, forgetAfterMs).unref()
 }
 
-/** Creates gossipsub with a limited reading speed; see {@link pacedRegistrar}. */
+/** Creates gossipsub with a limited reading speed; see {@link withPacedStreams}. */
 function pacedGossipsub(init: NodeInit, now: () => number): (components: GossipSubComponents) => GossipSub {
   const create = gossipsub({
     // Do not let gossipsub sign messages. Their content is already signed, and a second signature would give identical messages different
@@ -167,17 +165,7 @@ function pacedGossipsub(init: NodeInit, now: () => number): (components: GossipS
       IPColocationFactorWeight: 0
     }
   })
-  return ({ privateKey, peerId, peerStore, registrar, connectionManager, logger }) =>
-    withFewerOffers(
-      create({
-        privateKey,
-        peerId,
-        peerStore,
-        registrar: pacedRegistrar(registrar, now),
-        connectionManager,
-        logger
-      })
-    )
+  return components => withFewerOffers(create(withPacedStreams(components, now)))
 }
 
 /** An offer lists the messages of this many heartbeats, which are one second apart. So no message is left out. */

@@ -1,32 +1,23 @@
 import type { GossipSubComponents } from '@chainsafe/libp2p-gossipsub'
 import { TokenBuckets } from '@instar/core'
-import { limitWindow } from '@instar/rpc'
+import { limitWindow, wrapHandlers } from '@instar/rpc'
 import type { Connection, Stream, StreamHandler } from '@libp2p/interface'
 import { gossipLimits } from './limits.js'
 
 /** The size of the read buffer. It holds the sender's whole flow-control window, in case `limitWindow` fails to shrink that window. */
 const readBufferBytes = 5 * 1024 * 1024
 
-type Registrar = GossipSubComponents['registrar']
-
 /**
- * Limits how fast gossipsub reads the messages of each peer. gossipsub has no such limit itself, so this function wraps the registrar that
- * supplies gossipsub's streams.
+ * Limits how fast gossipsub reads the messages of each peer. gossipsub has no such limit itself, so this function wraps the handlers of
+ * gossipsub's streams.
  *
  * Above the limit, the stream is paused. The sender then has to wait, and nothing is lost. Dropping messages would be unsafe: gossipsub
  * would remember the id of a dropped message, and ignore later copies from correct peers.
  */
-export function pacedRegistrar(registrar: Registrar, now: () => number): Registrar {
+export function withPacedStreams(components: GossipSubComponents, now: () => number): GossipSubComponents {
   const { bytesPerSecond, bytesAtOnce } = gossipLimits
   const read = new TokenBuckets({ perSecond: bytesPerSecond, atOnce: bytesAtOnce, now })
-  const paced = Object.create(registrar) as Registrar
-  paced.handle = (protocol, handler, options) =>
-    registrar.handle(
-      protocol,
-      pacedBy(handler, (peer, bytes) => read.spend(peer, bytes)),
-      options
-    )
-  return paced
+  return wrapHandlers(components, handler => pacedBy(handler, (peer, bytes) => read.spend(peer, bytes)))
 }
 
 function pacedBy(handler: StreamHandler, waitMsAfter: (peer: string, bytes: number) => number): StreamHandler {

@@ -1,7 +1,7 @@
 import type { Connection, Stream, StreamHandler } from '@libp2p/interface'
 import { afterEach, beforeEach, expect, test, vi } from 'vitest'
 import { gossipLimits } from '../../src/overlay/limits.js'
-import { pacedRegistrar } from '../../src/overlay/paced-streams.js'
+import { withPacedStreams } from '../../src/overlay/paced-streams.js'
 
 beforeEach(() => void vi.useFakeTimers())
 afterEach(() => void vi.useRealTimers())
@@ -23,7 +23,7 @@ class FakeStream extends EventTarget {
 async function opened(count: number): Promise<FakeStream[]> {
   const handlers: StreamHandler[] = []
   const registrar = { handle: async (_protocol: string, handler: StreamHandler) => void handlers.push(handler) }
-  const paced = pacedRegistrar(registrar as never, () => Date.now())
+  const paced = withPacedStreams({ registrar } as never, () => Date.now()).registrar
   await paced.handle('/gossip/1', () => undefined)
   const connection = { remotePeer: { toString: () => 'flooder' } } as Connection
   const streams = Array.from({ length: count }, () => new FakeStream())

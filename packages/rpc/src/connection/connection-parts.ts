@@ -1,19 +1,13 @@
-import { circuitRelayTransport, type CircuitRelayTransportComponents } from '@libp2p/circuit-relay-v2'
+import type { CircuitRelayTransportComponents } from '@libp2p/circuit-relay-v2'
 import { noise, type NoiseComponents } from '@libp2p/noise'
 import { yamux } from '@libp2p/yamux'
-import {
-  serviceDependencies,
-  type ConnectionEncrypter,
-  type MessageStream,
-  type SecuredConnection,
-  type StreamMuxerFactory,
-  type Transport
-} from '@libp2p/interface'
+import type { ConnectionEncrypter, MessageStream, StreamMuxerFactory, Transport } from '@libp2p/interface'
 import { tcp } from '@libp2p/tcp'
 import { boundFirstBytes, boundStreams, guardFrames } from './frame-guard.js'
 import { connectionLimits, relayedPerConnectionMax } from './limits.js'
 import { combineWrites, readByPackets } from './packets.js'
 import { noiseCrypto } from './noise-crypto.js'
+import { createPassiveRelayTransport, wrapHandlers, wrapHandshakes, wrapMuxers, wrapSend } from './private-fields.js'
 import { holdWindowUpdates } from './window-updates.js'
 
 /**
@@ -35,44 +29,20 @@ const socketOptions = { noDelay: true, highWaterMark: 256 * 1024 }
 
 /** libp2p's transport through relays, without its search for relays. A peer chooses its relays itself, and a client needs none. */
 function relayedTransport(isOwnRelay: (relay: string) => boolean) {
-  return (components: CircuitRelayTransportComponents): Transport => {
-    const registrar = Object.create(components.registrar) as typeof components.registrar
-    registrar.handle = (protocol, accept, options) =>
-      components.registrar.handle(
-        protocol,
-        (stream, relay) =>
+  return (components: CircuitRelayTransportComponents): Transport =>
+    createPassiveRelayTransport(
+      wrapHandlers(
+        components,
+        accept => (stream, relay) =>
           isOwnRelay(relay.remotePeer.toString())
             ? accept(stream, relay)
-            : stream.abort(new Error('not a relay of this peer')),
-        options
+            : stream.abort(new Error('not a relay of this peer'))
       )
-    const replaced = {
-      registrar: { value: registrar },
-      // The transport does not know this peer's reservations, and would make its own at the first relayed connection.
-      transportManager: { value: { listen: () => Promise.resolve() } }
-    }
-    const discoveryFilter = { has: () => true, add: () => undefined, remove: () => undefined }
-    const transport = circuitRelayTransport({ discoveryFilter })(
-      Object.create(components, replaced) as typeof components
     )
-    // Only the search needs the service `identify`.
-    return Object.defineProperty(transport, serviceDependencies, { value: [] })
-  }
 }
 
 function createEncrypter(components: NoiseComponents): ConnectionEncrypter {
-  const encrypter = noise({ crypto: noiseCrypto })(components)
-  const secureInbound = encrypter.secureInbound.bind(encrypter)
-  const secureOutbound = encrypter.secureOutbound.bind(encrypter)
-  encrypter.secureInbound = async (connection, options) =>
-    tuned(await secureInbound(combineWrites(connection), options))
-  encrypter.secureOutbound = async (connection, options) =>
-    tuned(await secureOutbound(combineWrites(connection), options))
-  return encrypter
-}
-
-function tuned<T>(secured: SecuredConnection<T>): SecuredConnection<T> {
-  return { ...secured, connection: readByPackets(secured.connection) }
+  return wrapHandshakes(noise({ crypto: noiseCrypto })(components), combineWrites, readByPackets)
 }
 
 function createMuxerFactory(): () => StreamMuxerFactory {
@@ -83,13 +53,12 @@ function createMuxerFactory(): () => StreamMuxerFactory {
     keepAliveInterval: 90_000,
     streamOptions: { maxStreamWindowSize: windowBytesMax, maxReadBufferLength: unreadBytesMax }
   })
-  return () => {
-    const factory = create()
-    const createStreamMuxer = factory.createStreamMuxer.bind(factory)
-    factory.createStreamMuxer = connection =>
-      boundStreams(boundFirstBytes(createStreamMuxer(guardFrames(holdWindowUpdates(dropLateWrites(connection))))))
-    return factory
-  }
+  return () =>
+    wrapMuxers(
+      create(),
+      createMuxer => connection =>
+        boundStreams(boundFirstBytes(createMuxer(guardFrames(holdWindowUpdates(dropLateWrites(connection))))))
+    )
 }
 
 /**
@@ -97,14 +66,12 @@ function createMuxerFactory(): () => StreamMuxerFactory {
  * process. A relayed connection can end while received bytes still wait for Yamux.
  */
 function dropLateWrites(connection: MessageStream): MessageStream {
-  const send = connection.send.bind(connection)
-  connection.send = data => {
+  return wrapSend(connection, send => data => {
     try {
       return send(data)
     } catch {
       // libp2p has closed the connection by now, and the close event reports that to all streams.
       return false
     }
-  }
-  return connection
+  })
 }

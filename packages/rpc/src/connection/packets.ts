@@ -1,5 +1,5 @@
 import type { MessageStream } from '@libp2p/interface'
-import { replacePacketDecoder, socketOf } from './private-fields.js'
+import { replacePacketDecoder, socketOf, wrapSend } from './private-fields.js'
 
 type Pieces = Uint8Array | Iterable<Uint8Array>
 
@@ -62,9 +62,8 @@ export function readByPackets(secured: MessageStream): MessageStream {
  * with one vectored write.
  */
 export function combineWrites(connection: MessageStream): MessageStream {
-  const send = connection.send.bind(connection)
   const socket = socketOf(connection)
-  connection.send = data => {
+  return wrapSend(connection, send => data => {
     if (data instanceof Uint8Array) return send(data)
     if (socket === undefined || data.byteLength < gatheredBytesMin) return send(data.subarray())
     socket.cork()
@@ -73,8 +72,7 @@ export function combineWrites(connection: MessageStream): MessageStream {
     } finally {
       socket.uncork()
     }
-  }
-  return connection
+  })
 }
 
 /** Below this message size, copying into one buffer is cheaper than a vectored write. */

@@ -1,8 +1,80 @@
-// All code that touches private fields of libp2p and its modules. Each function does nothing if its field is missing, so a peer keeps
-// running with an unexpected version. private-fields.test.ts fails in that case.
+// All code that relies on the internals of libp2p and its modules: it reads private fields, overwrites methods, or uses inner components.
+// A function does nothing if its private field is missing, so a peer keeps running with an unexpected version. private-fields.test.ts
+// fails in that case.
 
 import { Socket } from 'node:net'
-import type { Connection, MessageStream, Stream, StreamMuxer } from '@libp2p/interface'
+import { circuitRelayTransport, type CircuitRelayTransportComponents } from '@libp2p/circuit-relay-v2'
+import {
+  serviceDependencies,
+  type Connection,
+  type ConnectionEncrypter,
+  type MessageStream,
+  type Stream,
+  type StreamHandler,
+  type StreamMuxer,
+  type StreamMuxerFactory,
+  type Transport
+} from '@libp2p/interface'
+
+type Wrap<T> = (original: T) => T
+type Components = CircuitRelayTransportComponents
+
+/** Replaces the `send` of a connection. The layer above, Noise or Yamux, writes all its bytes through that method. */
+export function wrapSend(connection: MessageStream, wrap: Wrap<MessageStream['send']>): MessageStream {
+  connection.send = wrap(connection.send.bind(connection))
+  return connection
+}
+
+/** Passes each connection through `before` ahead of its handshake, and the encrypted connection through `after`. */
+export function wrapHandshakes(
+  encrypter: ConnectionEncrypter,
+  before: Wrap<MessageStream>,
+  after: Wrap<MessageStream>
+): ConnectionEncrypter {
+  for (const direction of ['secureInbound', 'secureOutbound'] as const) {
+    const secure = encrypter[direction].bind(encrypter)
+    encrypter[direction] = async (connection, options) => {
+      const secured = await secure(before(connection), options)
+      return { ...secured, connection: after(secured.connection) }
+    }
+  }
+  return encrypter
+}
+
+/** Replaces the function with which a factory creates the muxer of each connection. */
+export function wrapMuxers(
+  factory: StreamMuxerFactory,
+  wrap: Wrap<StreamMuxerFactory['createStreamMuxer']>
+): StreamMuxerFactory {
+  factory.createStreamMuxer = wrap(factory.createStreamMuxer.bind(factory))
+  return factory
+}
+
+/** Returns components for a libp2p module, which wrap each stream handler that the module registers. */
+export function wrapHandlers<T extends Pick<Components, 'registrar'>>(components: T, wrap: Wrap<StreamHandler>): T {
+  const registrar = Object.create(components.registrar) as Components['registrar']
+  registrar.handle = (protocol, handler, options) => components.registrar.handle(protocol, wrap(handler), options)
+  return Object.create(components, { registrar: { value: registrar } }) as T
+}
+
+/** Creates libp2p's transport through relays, without its search for relays and its reservations. */
+export function createPassiveRelayTransport(components: Components): Transport {
+  // The transport does not know this peer's reservations, and would make its own at the first relayed connection.
+  const transportManager = { value: { listen: () => Promise.resolve() } }
+  const discoveryFilter = { has: () => true, add: () => undefined, remove: () => undefined }
+  const transport = circuitRelayTransport({ discoveryFilter })(
+    Object.create(components, { transportManager }) as Components
+  )
+  // Only the search needs the service `identify`.
+  return Object.defineProperty(transport, serviceDependencies, { value: [] })
+}
+
+/** A libp2p service that lists the addresses on which the node listens, including those that libp2p has not confirmed. */
+export function listeningService({ transportManager }: Pick<Components, 'transportManager'>): {
+  addresses(): string[]
+} {
+  return { addresses: () => transportManager.getAddrs().map(String) }
+}
 
 /** Returns the socket of a TCP connection. A relayed connection has none. */
 export function socketOf(connection: MessageStream): Socket | undefined {

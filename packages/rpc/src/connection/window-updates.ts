@@ -1,6 +1,7 @@
 import type { MessageStream } from '@libp2p/interface'
 import { Uint8ArrayList } from 'uint8arraylist'
 import { readUint32, writeUint32 } from '../frame/frame.js'
+import { wrapSend } from './private-fields.js'
 
 /**
  * Delays Yamux window updates until the next outgoing frame. By default, Yamux sends an update after every read, which costs two extra
@@ -9,7 +10,6 @@ import { readUint32, writeUint32 } from '../frame/frame.js'
  * The delay never blocks the other end: an update is sent as soon as it reaches {@link heldBytesMax}, half of the smallest window.
  */
 export function holdWindowUpdates(connection: MessageStream): MessageStream {
-  const send = connection.send.bind(connection)
   /** The size in bytes of each stream's delayed window update, by stream id. */
   const held = new Map<number, number>()
 
@@ -26,7 +26,7 @@ export function holdWindowUpdates(connection: MessageStream): MessageStream {
     return list
   }
 
-  connection.send = data => {
+  return wrapSend(connection, send => data => {
     if (data instanceof Uint8Array && isPlainWindowUpdate(data)) {
       return hold(data) ? !connection.writableNeedsDrain : send(release(new Uint8ArrayList()))
     }
@@ -34,8 +34,7 @@ export function holdWindowUpdates(connection: MessageStream): MessageStream {
     const list = release(new Uint8ArrayList())
     list.append(data)
     return send(list)
-  }
-  return connection
+  })
 }
 
 /** A delayed window update is flushed at this size. It is half of Yamux's smallest window, so the other end can keep sending. */

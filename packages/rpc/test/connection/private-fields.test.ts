@@ -76,6 +76,19 @@ test('Noise uses a replaced packet decoder', async () => {
   expect(decode).toHaveBeenCalled()
 })
 
+test.each(['tcp', 'noise'] as const)('the layer above %s writes through a replaced `send`', async layer => {
+  const { layers, open } = await connect()
+  const [here, there] = await open()
+  let bytes = 0
+  fields.wrapSend(layers[layer], send => data => {
+    bytes += data.byteLength
+    return send(data)
+  })
+  there.send(new Uint8Array(5000))
+  await expect.poll(() => here.readBufferLength, patience).toBe(5000)
+  expect(bytes).toBeGreaterThan(5000)
+})
+
 test('Yamux buffers only the data that the filter accepts', async () => {
   const { layers, open } = await connect()
   await expect.poll(() => layers.yamux, patience).toBeDefined()
