@@ -63,6 +63,7 @@ export {
   type Token
 } from './call/token.js'
 export { extendTrail } from './call/call-trail.js'
+export { isAnonymousCaller, isHttpCaller, shownCaller, toCallerName, type CallerIdentity } from './caller-name.js'
 export { isTimerCaller, originalCaller, toTimerCaller } from './call/timer-caller.js'
 export { crc32c } from './codec/crc32c.js'
 export { fromHex, sha256Hex, toHex } from './codec/hash.js'
@@ -88,16 +89,7 @@ export {
   type ClassUpgrade,
   type Descriptor
 } from './descriptor/descriptor.js'
-export {
-  createNamer,
-  downloadWords,
-  durationWords,
-  plural,
-  shortPeer,
-  shownCaller,
-  sizeWords,
-  toClause
-} from './words.js'
+export { createNamer, downloadWords, durationWords, plural, shortPeer, sizeWords, toClause } from './words.js'
 export {
   caughtUpMsOf,
   flawOfProgram,

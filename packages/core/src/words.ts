@@ -1,5 +1,7 @@
 // How all messages write durations, sizes, counts and peers. Scheduling functions load this module too, so it imports no package.
 
+import { isNamedCaller, shownCaller } from './caller-name.js'
+
 const timeUnits = [
   ['d', 86_400_000],
   ['h', 3_600_000],
@@ -35,8 +37,7 @@ export function toClause(text: string): string {
 
 /** Shortens a peer id to its end, because all ids share a prefix. The command line shows the peer's name in place of this form. */
 export function shortPeer(peer: string): string {
-  // A caller with a token, or over HTTP, has a name in place of an id.
-  return /^(http|token):/.test(peer) ? shownCaller(peer) : `…${peer.slice(-8)}`
+  return isNamedCaller(peer) ? shownCaller(peer) : `…${peer.slice(-8)}`
 }
 
 /** Matches a suggested command, or a short id that follows no name. */
@@ -55,11 +56,6 @@ export function createNamer(names: ReadonlyMap<string, string>): (text: string) 
     byShortId.set(short, byShortId.has(short) ? short : name)
   }
   return text => text.replace(commandOrShortId, found => byShortId.get(found) ?? found)
-}
-
-/** Returns the name under which the service sees a caller. All clients of one token are `token:<name>`, over HTTP and over libp2p. */
-export function shownCaller(caller: string): string {
-  return /^(?:http:)?(token:[^:]+)/.exec(caller)?.[1] ?? caller
 }
 
 /** Describes a download. The sizes are those of the files, and the rate is that of the compressed bytes on the line. */

@@ -56,7 +56,7 @@ export async function startCaller(init: Partial<RpcInit> & { network?: string } 
     return body
   }
   const rpc = new Rpc({
-    access: { guard: caller => () => ({ caller }) },
+    access: { guard: caller => () => ({ caller, kind: 'member' }) },
     versionLog: () => [],
     overlay: {
       peerId: id,

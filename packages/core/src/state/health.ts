@@ -1,4 +1,5 @@
-import { durationWords, shortPeer, shownCaller } from '../words.js'
+import { shownCaller } from '../caller-name.js'
+import { durationWords, shortPeer } from '../words.js'
 import type { HealthPolicy } from '../descriptor/health.js'
 import type { FailedCall } from './input.js'
 import type { Now } from '../now.js'

@@ -1,5 +1,14 @@
 import { Socket } from 'node:net'
-import { CallError, defined, InstarError, invariant, messageOf, type OldState, type StateMeta } from '@instar/core'
+import {
+  CallError,
+  defined,
+  InstarError,
+  invariant,
+  messageOf,
+  type OldState,
+  type StateMeta,
+  isHttpCaller
+} from '@instar/core'
 import { Channel, SocketTransport, type CallHandler } from '@instar/rpc/channel'
 import { refuseNetwork } from '@instar/simulator-runtime/confinement'
 import {
@@ -12,7 +21,7 @@ import {
   TransformRehearsal
 } from '@instar/simulator-runtime/host'
 import { ProgramLink } from '../protocol/program-link.js'
-import { answerInEnvelope, isHttpCaller } from '../protocol/envelope.js'
+import { answerInEnvelope } from '../protocol/envelope.js'
 import { createRedaction, type Redact } from '../protocol/redaction.js'
 import { codeAndState, createRuntime, progressThrottle, warmUp, type RuntimeHooks } from './child-runtime.js'
 import { dataDescriptor, hostChannelLimits, type LoadRequest, type StageReport } from '../protocol/host-protocol.js'

@@ -5,22 +5,6 @@ import type { HttpExchange } from '@instar/simulator-runtime/host'
 // sent as `[verb, headers, arguments]`, and the result as `[status, headers, result]`. The host recognizes such a call by the caller's
 // name, which only the peer can set.
 
-const prefix = 'http:'
-
-/** Returns the caller name of an HTTP request. `who` is `token:<name>`, or `(local)` or `(public)` for a request without a token. */
-export function httpCaller(who = '(local)'): string {
-  return `${prefix}${who}`
-}
-
-/** Whether this name stands for all HTTP callers without a token. */
-export function isAnonymousCaller(caller: string): boolean {
-  return caller.startsWith(`${prefix}(`)
-}
-
-export function isHttpCaller(caller: string): boolean {
-  return caller.startsWith(prefix)
-}
-
 type Request = readonly [verb: string, headers: readonly string[], args: Uint8Array]
 type Result = readonly [status: number | undefined, headers: readonly string[], result: Uint8Array]
 

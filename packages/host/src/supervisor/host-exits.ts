@@ -1,11 +1,10 @@
-import { type HostPlan, CallError, originalCaller, setNewest, type FailedCall } from '@instar/core'
+import { type HostPlan, CallError, originalCaller, setNewest, type FailedCall, isAnonymousCaller } from '@instar/core'
 import type { CallGate } from './call-gate.js'
 import type { FaultReporter } from './fault-record.js'
 import { didCrashHost, judge, type HostEnding } from './host-ending.js'
 import type { HostProcess } from './host-process.js'
 import { moduleKey } from '../protocol/host-protocol.js'
 import type { ProcessExit } from '../protocol/watch-report.js'
-import { isAnonymousCaller } from '../protocol/envelope.js'
 import type { HostCallHeader } from '../protocol/host-port.js'
 
 /** Handles the exits of host processes: which code or call was at fault, and what follows for calls and callers. */

@@ -9,7 +9,8 @@ import {
   type OldState,
   type StateMeta,
   type SwitchStage,
-  type CodeRef
+  type CodeRef,
+  isHttpCaller
 } from '@instar/core'
 import type { CallHeader, Cancellation } from '@instar/rpc'
 import type { ConfigValues } from '@instar/simulator-runtime'
@@ -23,7 +24,7 @@ import type {
   SimulationFailed
 } from '@instar/simulator-runtime/host'
 import type { Logger } from 'pino'
-import { isHttpCaller, toEnvelope } from '../protocol/envelope.js'
+import { toEnvelope } from '../protocol/envelope.js'
 import { CallGate } from './call-gate.js'
 import { defaultHoldLimits, type HoldLimits } from './call-queue.js'
 import { confinedTo } from './confinement.js'

@@ -1,6 +1,5 @@
-import { toTimerCaller } from '@instar/core'
+import { toCallerName, toTimerCaller } from '@instar/core'
 import { expect, it } from 'vitest'
-import { httpCaller } from '../../src/protocol/envelope.js'
 import { MethodBans } from '../../src/supervisor/host-exits.js'
 
 const call = {
@@ -40,9 +39,9 @@ it('doubles each ban, up to four minutes', () => {
 })
 
 it.each([
-  [httpCaller(), false],
-  [toTimerCaller(httpCaller()), false],
-  [httpCaller('shop'), true]
+  [toCallerName({ kind: 'http', listener: 'local' }), false],
+  [toTimerCaller(toCallerName({ kind: 'http', listener: 'local' })), false],
+  [toCallerName({ kind: 'http', token: 'shop' }), true]
 ])('bans %s: %s', (caller, isBanned) => {
   const { bans } = createBans()
   bans.add({ ...call, caller }, 'it exited')

@@ -1,5 +1,13 @@
 import { hash } from 'node:crypto'
-import { CallError, toIsoTime, tokenSecretPattern, type Admission, type Token } from '@instar/core'
+import {
+  CallError,
+  toIsoTime,
+  tokenSecretPattern,
+  type Admission,
+  type Token,
+  toCallerName,
+  type CallerIdentity
+} from '@instar/core'
 import type { Announcer } from '@instar/network'
 import type { Hello } from '@instar/rpc'
 import { isTokenProven, tokenKeyOf } from '@instar/rpc/token'
@@ -21,6 +29,7 @@ export interface AccessInit {
 export interface Identified {
   /** The name under which the host keeps the caller's sessions. Clients that share a token have different names. */
   readonly caller: string
+  readonly kind: CallerIdentity['kind']
   readonly token?: Token
 }
 
@@ -87,14 +96,17 @@ export class Access {
         return lasting(
           this.#refusal('The proof of the token is not signed for this caller: connect with the secret of the token.')
         )
-      return { outcome: { caller: `token:${token.name}:${peer}`, token }, untilMs: Date.parse(token.expires) }
+      return {
+        outcome: { ...identified({ kind: 'client', peer, token: token.name }), token },
+        untilMs: Date.parse(token.expires)
+      }
     }
     // A peer that was declared gone is not revoked, so it may call in any epoch.
     const admission = this.#init.judge({ peer, epoch: Infinity, certificate })
     // Certificates are valid from their signing. Checking that time would only lock members out of a peer whose clock is behind.
     if (admission.by === 'certificate' && nowMs < admission.untilMs)
-      return { outcome: { caller: peer }, untilMs: admission.untilMs }
-    if (this.#init.isPublic) return lasting({ caller: `public:${peer}` })
+      return { outcome: identified({ kind: 'member', peer }), untilMs: admission.untilMs }
+    if (this.#init.isPublic) return lasting(identified({ kind: 'client', peer }))
     if (role === 'client')
       return lasting(
         this.#refusal(
@@ -139,6 +151,10 @@ export class Access {
     }
     return this.#listed
   }
+}
+
+function identified(identity: CallerIdentity): Identified {
+  return { caller: toCallerName(identity), kind: identity.kind }
 }
 
 interface Listed {

@@ -1,6 +1,5 @@
 import type { IncomingHttpHeaders, IncomingMessage, ServerResponse } from 'node:http'
-import { CallError, shownCaller, type Token } from '@instar/core'
-import { httpCaller } from '@instar/host'
+import { CallError, shownCaller, type Token, toCallerName } from '@instar/core'
 import type { Cancellation } from '@instar/rpc'
 import { isLoopback } from './listen-address.js'
 import { Refusal, type Answer } from './problem.js'
@@ -49,7 +48,8 @@ export class Exchange implements Cancellation {
     this.head = init.head
     this.token = init.token
     this.isPublic = init.token === undefined && init.settings.public === true
-    this.caller = httpCaller(this.isPublic ? '(public)' : init.token && `token:${init.token.name}`)
+    const listener = this.isPublic ? 'public' : 'local'
+    this.caller = toCallerName(init.token ? { kind: 'http', token: init.token.name } : { kind: 'http', listener })
     this.account = this.isPublic ? (this.request.socket.remoteAddress ?? this.caller) : this.caller
     this.isWebSocket = init.isWebSocket
     if (this.announcedBytes === 0 || init.isWebSocket) this.body = noBytes

@@ -35,7 +35,11 @@ export async function callHost(
 ): Promise<HostResult> {
   const verb = exchange.head.verb === 'HEAD' ? 'GET' : exchange.head.verb
   const sent = exchange.headersWithout(verb === 'GET' ? droppedFromQueries : bodyHeaders)
-  const call = { signal: header.session === undefined ? exchange : never, remainingMs: header.remainingMs }
+  const call = {
+    from: 'http' as const,
+    signal: header.session === undefined ? exchange : never,
+    remainingMs: header.remainingMs
+  }
   let head: Omit<HostResult, 'value'> = { status: undefined, headers: [] }
   const value = await callWithValues(header.method, args, async bytes => {
     const answer = await router(exchange.caller, header, toEnvelope(verb, sent, bytes), call)

@@ -1,7 +1,6 @@
 import { createServer, ServerResponse, type IncomingMessage, type Server } from 'node:http'
 import type { Socket } from 'node:net'
-import { CallError, InFlightMap, messageOf, type Token } from '@instar/core'
-import { httpCaller } from '@instar/host'
+import { CallError, InFlightMap, messageOf, type Token, toCallerName } from '@instar/core'
 import { boundConnections } from './bound-connections.js'
 import { listenAt, parseListenAddress } from './listen-address.js'
 import { allowedOrigin, authenticate } from './access.js'
@@ -193,7 +192,7 @@ export class Listener {
     for (const name of before.keys())
       if (!this.#unrevoked.has(name))
         keys
-          .forget(httpCaller(`token:${name}`))
+          .forget(toCallerName({ kind: 'http', token: name }))
           .catch((thrown: unknown) =>
             log.warn(`the stored answers of token ${name} were not deleted: ${messageOf(thrown)}`)
           )

@@ -45,7 +45,7 @@ export class Outgoing {
     const { self, pool, router, routes } = init
     const toSelf: Pick<Channel, 'request'> = {
       request: (header, args, { signal = never } = {}) =>
-        router(self, header, args, { signal, remainingMs: header.remainingMs })
+        router(self, header, args, { from: 'member', signal, remainingMs: header.remainingMs })
     }
     this.#caller = new Caller({
       reach: async (peer, options) => (peer === self ? { channel: toSelf } : pool.get(peer, options)),

@@ -7,7 +7,8 @@ import {
   defined,
   type CallErrorDetail,
   type Route,
-  type Token
+  type Token,
+  type CallerIdentity
 } from '@instar/core'
 import type { HostPort } from '@instar/host'
 import type { CallHeader, Cancellation } from '@instar/rpc'
@@ -35,6 +36,7 @@ export interface RouterInit {
 }
 
 interface RoutedCall {
+  readonly from: CallerIdentity['kind']
   /** The token whose scope limits the call. */
   readonly token?: Token | undefined
   readonly signal: Cancellation
@@ -66,8 +68,8 @@ export function createRouter(init: RouterInit): Router {
     if ((header.hops ?? 0) > hopsMax) throw failed(caller, header, tooManyHops(header))
     const routing = routeCall(header, init.routes(), notYetRetryAfterMs)
     if ('refusal' in routing) {
-      // Only members have documents to fetch. The names of all other callers contain a colon.
-      if (routing.news && !caller.includes(':') && isNewsDue(caller)) init.onHigherVersion?.(caller, version)
+      // Only members have documents to fetch.
+      if (routing.news && call.from === 'member' && isNewsDue(caller)) init.onHigherVersion?.(caller, version)
       throw failed(caller, header, routing.refusal)
     }
     if (call.token !== undefined) assertCallInScope(call.token, header, body, init.facadeOf?.(routing.revision))

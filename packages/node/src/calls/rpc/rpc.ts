@@ -139,7 +139,12 @@ export class Rpc {
       onCall: (header, body, { cancellation, remainingMs }, theirs) => {
         const who = identify(theirs)
         if (!(who instanceof CallError))
-          return this.router(who.caller, header, body, { signal: cancellation, remainingMs, token: who.token })
+          return this.router(who.caller, header, body, {
+            from: who.kind,
+            signal: cancellation,
+            remainingMs,
+            token: who.token
+          })
         this.#init.refusals?.count('call', who.code, peer, who.message)
         return Promise.reject(who)
       },

@@ -22,8 +22,8 @@ async function setUp(isPublic = false) {
 
 test('a peer that has seen the hello of a client or a member cannot call with it', async () => {
   const { access, client, member } = await setUp()
-  expect(access.guard(ann)(client)).toMatchObject({ caller: `token:shop:${ann}` })
-  expect(access.guard(ann)(member)).toEqual({ caller: ann })
+  expect(access.guard(ann)(client)).toMatchObject({ kind: 'client', caller: `token:shop:${ann}` })
+  expect(access.guard(ann)(member)).toEqual({ kind: 'member', caller: ann })
   expect(access.guard(thief)(client)).toMatchObject(refused('not signed for this caller'))
   expect(access.guard(thief)({ ...member, peer: ann })).toMatchObject(refused('for another peer'))
   const keyAsSecret = `instar_${Buffer.from(client.token.key, 'hex').toString('base64url')}`
@@ -68,7 +68,7 @@ test('a revocation reaches open channels, and a new token with the same name doe
 
 test('a public peer lets a stranger call, but never under the name of a member or a token', async () => {
   const { access, member, client } = await setUp(true)
-  expect(access.guard(thief)(member)).toEqual({ caller: `public:${thief}` })
+  expect(access.guard(thief)(member)).toEqual({ kind: 'client', caller: `public:${thief}` })
   expect(access.guard(thief)(client)).toMatchObject(refused('not signed'))
 })
 

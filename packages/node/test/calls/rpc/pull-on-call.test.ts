@@ -31,7 +31,7 @@ async function startRpc(peer: TestPeer, network: string): Promise<Rpc> {
     }
   }
   const rpc = new Rpc({
-    access: { guard: caller => () => ({ caller }) },
+    access: { guard: caller => () => ({ caller, kind: 'member' }) },
     versionLog: () => [],
     overlay: peer.overlay,
     hello: () => ({ format: { min: 1, max: 1 }, network, role: 'peer', versions: [], instar: '0.0.0' }),

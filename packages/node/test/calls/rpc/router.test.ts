@@ -11,7 +11,7 @@ const routes: Routes = {
 }
 const header = { version: 1, className: 'set', method: 'size', seq: 0, doneBelow: 0, remainingMs: 100 }
 const noBytes = new Uint8Array(0)
-const call = { signal: new AbortController().signal, remainingMs: 70 }
+const call = { from: 'member' as const, signal: new AbortController().signal, remainingMs: 70 }
 
 function setUp(answer: (header: HostCallHeader) => Promise<Uint8Array> = async () => noBytes) {
   const uses: number[] = []
@@ -110,6 +110,12 @@ describe('the router', () => {
       ['alice', 5],
       ['bob', 5]
     ])
+  })
+
+  it.each(['client', 'http'] as const)('fetches no documents from a caller of the kind %s', async from => {
+    const { router, pulls } = setUp()
+    await expect(router('alice', { ...header, version: 5 }, noBytes, { ...call, from })).rejects.toThrow('not known')
+    expect(pulls).toEqual([])
   })
 
   it('counts only executed calls as use of a version', async () => {
