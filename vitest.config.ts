@@ -12,8 +12,12 @@ const alone = ['test/docs/demo.test.ts', 'test/peers/many-*.test.ts']
 // A file's name says which job runs it. `--mode` names the job; without it, vitest runs the files of all jobs.
 const jobs = { quick: '**/!(*.slow|*.long).test.ts', slow: '**/*.slow.test.ts', long: '**/*.long.test.ts' }
 
+// The mode `fast` runs the quick tests of these packages, which start neither peers nor hosts.
+const fast = 'packages/{core,disk,rpc,scheduler,signer}/test/**/*.test.ts'
+
 /** Returns the files that a mode leaves out. The mode `properties` repeats the searches of the main job with the large budget. */
 function leftOutIn(mode: string): string[] {
+  if (mode === 'fast') return leftOutIn('quick')
   if (mode in jobs) return Object.entries(jobs).flatMap(([job, files]) => (job === mode ? [] : files))
   if (mode !== 'properties') return []
   const cwd = import.meta.dirname
@@ -26,6 +30,24 @@ function codeOf(file: string): string {
   const own = readFileSync(file, 'utf8')
   const modules = [...own.matchAll(/from '\.\/(.+)\.js'$/gm)].map(([, name]) => join(dirname(file), `${name}.ts`))
   return [own, ...modules.filter(existsSync).map(path => readFileSync(path, 'utf8'))].join('')
+}
+
+/** Returns aliases that load all packages from their sources. The watch mode then sees an edit in any package, without a build. */
+function sourceAliases() {
+  return globSync(join(import.meta.dirname, 'packages/*/package.json')).flatMap(file => {
+    const { name, exports = {} } = JSON.parse(readFileSync(file, 'utf8')) as {
+      name: string
+      exports?: Record<string, { default?: string }>
+    }
+    return Object.entries(exports).flatMap(([path, { default: built }]) =>
+      built === undefined
+        ? []
+        : {
+            find: new RegExp(`^${name}${path.slice(1)}$`),
+            replacement: join(dirname(file), built.replace(/dist(.*)js$/, 'src$1ts'))
+          }
+    )
+  })
 }
 
 /** Starts the files with the most code first. Vitest counts only the file itself, so it would start a short list of long cases last. */
@@ -77,6 +99,7 @@ export default defineConfig(({ mode }) => {
     },
     { ...timeouts(300_000), name: 'alone', include: alone, fileParallelism: false }
   ]
+  if (mode === 'fast') return { test: { ...shared, ...projects[0], include: [fast], alias: sourceAliases() } }
   return {
     test: {
       globalSetup: 'test/bundle-programs.ts',
