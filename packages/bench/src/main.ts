@@ -7,28 +7,22 @@ import { createProgress } from './output/progress.js'
 import { toTable } from './output/table.js'
 import { catchUpSuite } from './catch-up/suite.js'
 import { fleetSuite } from './fleet/suite.js'
-import { hostSuite } from './host/suite.js'
 import { httpSuite } from './http/suite.js'
 import { peerSuite } from './peer/suite.js'
 import { rosterSuite } from './roster/suite.js'
 import { rpcSuite } from './rpc/suite.js'
-import { scheduleSuite } from './schedule/suite.js'
 import { spreadSuite } from './spread/suite.js'
 import { switchSuite } from './switch/suite.js'
-import { trustSuite } from './trust/suite.js'
 import type { Suite } from './suite.js'
 
 const suites: readonly Suite[] = [
   rpcSuite,
   httpSuite,
   peerSuite,
-  hostSuite,
   spreadSuite,
   fleetSuite,
   switchSuite,
-  scheduleSuite,
   catchUpSuite,
-  trustSuite,
   rosterSuite
 ]
 

@@ -49,17 +49,12 @@ export function bundleOf(entry: string, bytes: Uint8Array): BuiltBundle {
 
 type Compiled = BuildResult<{ write: false; metafile: true }>
 
-/**
- * Compiles a module. The options never change the resulting code.
- *
- * @param source an absolute path
- * @throws InstarError BundleBuildFailed
- */
-export async function compileModule(source: string, options: Pick<BuildOptions, 'sourcemap'> = {}): Promise<Compiled> {
-  let built = await compile(source, { ...options, banner: {} })
+/** Compiles the module at the absolute path `source`. @throws InstarError BundleBuildFailed */
+async function compileModule(source: string): Promise<Compiled> {
+  let built = await compile(source, {})
   // CommonJS packages load built-in modules with `require`, which ES modules lack. So define `require` in the bundle.
   if (importsOf(built).some(each => each.kind === 'require-call'))
-    built = await compile(source, { ...options, banner: { js: requireBanner } })
+    built = await compile(source, { banner: { js: requireBanner } })
   refuseNative(source, built)
   refuseExternal(source, built)
   return built

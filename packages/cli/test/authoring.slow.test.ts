@@ -116,7 +116,7 @@ describe('publishing an upgrade', () => {
       })
     })
 
-    it('names the changed module and shows the difference', async () => {
+    it('refuses a changed module, and names common causes', async () => {
       await cp(skeleton, join(folder, 'changed'), { recursive: true })
       const changed = join(folder, 'changed/counter-with-history.ts')
       const source = await readFile(changed, 'utf8')
@@ -127,10 +127,7 @@ describe('publishing an upgrade', () => {
         err: 'instar: The code of version 2 does not match this source. (CheckFailed)\n'
       })
       expect(out).toMatch(/does NOT match changed\/counter-with-history\.ts/)
-      expect(out).toMatch(/changed modules +counter-with-history\.ts\n/)
-      expect(out).toMatch(/first difference +counter-with-history\.ts:\d+\n/)
-      expect(out).toMatch(/in the bundle .*this\.add\(\w+,""\)/)
-      expect(out).toMatch(/from the source .*this\.add\(\w+\+1,""\)/)
+      expect(out).toContain('Common causes')
     })
 
     it('reports if only the name of the module differs', async () => {

@@ -69,5 +69,5 @@ it('proposal show succeeds only with the unchanged source of the function', asyn
   expect(await verify('mine.ts')).toMatch(/^0 .*matches mine\.ts/s)
   expect(await verify()).toMatch(/^1 .*mine\.mjs.*NOT compared/s)
   await writeFile(join(folder, 'mine.ts'), source.replace('region', 'ring'))
-  expect(await verify('mine.ts')).toMatch(/^1 .*does NOT match mine\.ts.*mine\.mjs:2.*labels\.region.*labels\.ring/s)
+  expect(await verify('mine.ts')).toMatch(/^1 .*does NOT match mine\.ts/s)
 })

@@ -9,8 +9,6 @@ export interface VerifiedFunction extends CodeRef {
   readonly same: boolean
   /** The source module. Absent if none of the given modules has the file name of the function. */
   readonly module?: string
-  /** The first line that differs. Absent if no line differs, or if this machine does not have the bundle. */
-  readonly difference?: { readonly line: number; readonly inBundle: string; readonly fromSource: string }
 }
 
 /** Returns the scheduling functions of a version, without duplicates. */
@@ -44,24 +42,16 @@ export async function scheduleCodeOf(proposal: Proposal, path: string): Promise<
  * Rebuilds a scheduling function and compares the result with its bundle. It never runs the code.
  *
  * @param modules absolute paths of candidate sources. The last path with a matching file name is used
- * @param folder the folder of the bundle
  */
 export async function verifyFunction(
   code: CodeRef,
-  modules: readonly string[],
-  folder: string
+  modules: readonly string[]
 ): Promise<VerifiedFunction> {
   const { buildScheduleBundle, scheduleEntryOf } = await import('@instar/bundler')
   const module = modules.findLast(each => scheduleEntryOf(each) === code.entry)
   if (module === undefined) return { ...code, same: false }
   const built = await buildScheduleBundle(module)
-  const verified = { ...code, module, same: built.bundle === code.bundle }
-  const theirs = verified.same ? undefined : await linesOf(code, folder)
-  if (theirs === undefined) return verified
-  const ours = splitLines(built.code)
-  const at = (ours.length > theirs.length ? ours : theirs).findIndex((_, i) => ours[i] !== theirs[i])
-  if (at === -1) return verified
-  return { ...verified, difference: { line: at + 1, inBundle: theirs[at] ?? '', fromSource: ours[at] ?? '' } }
+  return { ...code, module, same: built.bundle === code.bundle }
 }
 
 /**

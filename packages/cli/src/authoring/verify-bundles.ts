@@ -1,6 +1,6 @@
 import { existsSync } from 'node:fs'
 import { dirname, join, resolve, relative } from 'node:path'
-import type { BuiltBundle, SourceDifference, ProgramFiles } from '@instar/bundler'
+import type { BuiltBundle, ProgramFiles } from '@instar/bundler'
 import { codeOfUpgrade, InstarError, type ClassUpgrade, type Descriptor, defined, type Manifest } from '@instar/core'
 import { bundleFolderOf } from '@instar/node/control'
 import { withPeer } from '../control/connect.js'
@@ -9,7 +9,7 @@ import { type PeerOptions, dataDirectoryOf } from '../options/global.js'
 import { readProposal, readTrust } from '../trust/read-trust.js'
 import { routelessBundle } from './program-folder.js'
 import type { VerifiedFunction } from './schedule-code.js'
-import { readNamedBundle, verifyNamedBundle } from './upload-bundles.js'
+import { verifyNamedBundle } from './upload-bundles.js'
 
 /** A proposed or published version, and a function that returns the folder of each of its bundles. */
 export interface NamedVersion {
@@ -17,15 +17,13 @@ export interface NamedVersion {
   readonly folderOf: (bundle: string) => string
 }
 
-/** Whether the bundle of a class matches the source code, and what differs. */
+/** Whether the bundle of a class matches the source code. */
 export interface VerifiedClass extends Pick<ClassUpgrade, 'newClass' | 'bundle'> {
   readonly same: boolean
   /** The source module of the class. Absent if none of the given modules belongs to it. */
   readonly module?: string
   /** The module's file name in the bundle. Present only if the bundle differs from the source in nothing but this name. */
   readonly renamed?: string
-  /** The first difference between bundle and source. Absent if they are equal, or if this machine does not have the published bundle. */
-  readonly difference?: SourceDifference
 }
 
 /**
@@ -57,7 +55,7 @@ export async function findVersion(named: string, options: PeerOptions, io: Io): 
  * @throws InstarError `BundleBuildFailed`, or `BadInput` if a module belongs to none of the classes
  */
 export async function verifyBundles(
-  { descriptor, folderOf }: NamedVersion,
+  { descriptor }: NamedVersion,
   modules: readonly string[]
 ): Promise<readonly VerifiedClass[]> {
   const { buildBundle } = await import('@instar/bundler')
@@ -71,7 +69,7 @@ export async function verifyBundles(
     const { newClass, bundle } = upgrade
     const source = sourceOf(upgrade, sources, descriptor.classes)
     if (source !== undefined) compared.add(source)
-    const found = source === undefined ? { same: false } : await compare(upgrade, source, folderOf(bundle))
+    const found = source === undefined ? { same: false } : await compare(upgrade, source)
     verified.push({ newClass, bundle, ...found })
   }
   const unused = sources.find(each => !compared.has(each))
@@ -110,22 +108,12 @@ function sourceOf(
 
 async function compare(
   { bundle, entry }: ClassUpgrade,
-  { module, built }: Source,
-  folder: string
+  { module, built }: Source
 ): Promise<Omit<VerifiedClass, 'newClass' | 'bundle'>> {
   if (built.bundle === bundle) return { same: true, module }
-  const code = await codeIn(folder, bundle, entry)
-  if (code === undefined) return { same: false, module }
-  if (Buffer.from(built.files.get(built.entry) ?? []).equals(code)) return { same: false, module, renamed: entry }
-  const { compareWithSource } = await import('@instar/bundler')
-  return { same: false, module, difference: await compareWithSource(code.toString(), module) }
-}
-
-/** Returns the code in a bundle after checking the bundle's hash, or undefined if this machine does not have the bundle. */
-async function codeIn(folder: string, bundle: string, entry: string): Promise<Buffer | undefined> {
-  if (!existsSync(folder)) return undefined
-  const held = await readNamedBundle(bundle, folder)
-  return Buffer.from(held.files.get(entry) ?? [])
+  const { bundleOf } = await import('@instar/bundler')
+  const isRenamed = bundleOf(entry, built.files.get(built.entry) ?? new Uint8Array()).bundle === bundle
+  return { same: false, module, ...(isRenamed && { renamed: entry }) }
 }
 
 /** Whether a program's bundle for one platform matches a folder, and what differs. */
@@ -203,7 +191,7 @@ export function verifiedText(
     ...classes.flatMap(each => classLines(each, cwd, output)),
     ...functions.flatMap(each => functionLines(each, cwd, output))
   ]
-  return [...classes, ...functions].some(each => each.difference !== undefined) ? [...lines, '', causes] : lines
+  return [...classes, ...functions].some(each => !each.same && each.module !== undefined && !('renamed' in each)) ? [...lines, '', causes] : lines
 }
 
 const changedShownMax = 10
@@ -232,10 +220,10 @@ export function verifiedProgramsText(
 }
 
 const causes =
-  'Common causes: you have another revision of the source, or another release of Instar or of a dependency than the author. To install the releases of the lockfile, run npm ci --ignore-scripts.'
+  'Common causes: you have another commit of the source, or another release of Instar or of a dependency than the author. To install the releases of the lockfile, run npm ci --ignore-scripts.'
 
 function classLines(each: VerifiedClass, cwd: string, output: Output): readonly string[] {
-  const { newClass, bundle, same, renamed, difference } = each
+  const { newClass, bundle, same, renamed } = each
   const say = (text: string): string => `${newClass}, bundle ${bundle.slice(0, 16)}: ${text}`
   const warn = (text: string): string => output.style('yellow', say(text))
   if (each.module === undefined) return [warn('NOT compared, because none of the given modules belongs to this class.')]
@@ -243,35 +231,14 @@ function classLines(each: VerifiedClass, cwd: string, output: Output): readonly 
   if (same) return [say(`matches ${module}.`)]
   if (renamed !== undefined)
     return [warn(`the code matches ${module}, but the file name differs: rename the module to ${renamed}.`)]
-  if (difference === undefined)
-    return [
-      warn(`does NOT match ${module}. The published code is not on this machine, so the difference cannot be shown.`)
-    ]
-  return [warn(`does NOT match ${module}.`), ...differenceLines(difference)]
+  return [warn(`does NOT match ${module}.`)]
 }
 
 function functionLines(each: VerifiedFunction, cwd: string, output: Output): readonly string[] {
-  const { entry, bundle, same, module, difference } = each
+  const { entry, bundle, same, module } = each
   const name = `Scheduling function ${entry}, bundle ${bundle.slice(0, 16)}`
   if (module === undefined)
     return [output.style('yellow', `${name}: NOT compared. Add its source file to the modules.`)]
   if (same) return [`${name}: matches ${relative(cwd, module)}.`]
-  const warning = output.style('yellow', `${name}: does NOT match ${relative(cwd, module)}.`)
-  if (difference === undefined) return [warning]
-  const first = { ...difference, at: `${entry}:${difference.line}` }
-  return [warning, ...differenceLines({ modules: [], packages: [], first })]
-}
-
-function differenceLines({ modules, packages, first }: SourceDifference): readonly string[] {
-  return [
-    ...(modules.length === 0 ? [] : [`  changed modules    ${modules.join(', ')}`]),
-    ...(packages.length === 0 ? [] : [`  changed packages   ${packages.join(', ')} (another release, or other parts)`]),
-    ...(first === undefined
-      ? ['  Only variable names differ. This can still change the behaviour.']
-      : [
-          `  first difference   ${first.at}`,
-          `    in the bundle    ${first.inBundle}`,
-          `    from the source  ${first.fromSource}`
-        ])
-  ]
+  return [output.style('yellow', `${name}: does NOT match ${relative(cwd, module)}.`)]
 }

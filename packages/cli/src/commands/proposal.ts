@@ -49,7 +49,7 @@ function addProposalShow(proposal: Command): void {
     )
     .summary('show what a proposal changes, or compare its code with the source')
     .description(
-      'Shows what a proposal changes, who has signed it, and which signatures are missing. The command compares the proposal with the documents that your own peer trusts, so a forged file cannot hide a change. For an upgrade, it also shows the plan: what each peer would do, what would delay it, and what a rollback loses.\n\nWith sources, the command instead builds them again and compares the result with the proposed code. If they differ, it shows the first difference and exits with 1. It never runs the code, and needs no peer for a proposal file.'
+      'Shows what a proposal changes, who has signed it, and which signatures are missing. The command compares the proposal with the documents that your own peer trusts, so a forged file cannot hide a change. For an upgrade, it also shows the plan: what each peer would do, what would delay it, and what a rollback loses.\n\nWith sources, the command instead builds them again and compares the result with the proposed code. If they differ, it exits with 1. It never runs the code, and needs no peer for a proposal file.'
     )
     .examples(
       'instar proposal show upgrade/proposal.json',
@@ -195,7 +195,7 @@ async function compareSources(named: string, sources: readonly string[], options
   const functions: VerifiedFunction[] = []
   // Search from the end: scheduling functions come last in the module list, and an earlier module may have the same file name.
   for (const code of functionsIn(found.descriptor).toReversed()) {
-    const verified = await verifyFunction(code, entries, found.folderOf(code.bundle))
+    const verified = await verifyFunction(code, entries)
     functions.unshift(verified)
     entries = entries.filter(each => each !== verified.module)
   }
