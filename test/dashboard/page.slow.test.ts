@@ -49,28 +49,15 @@ test('the page follows and steers a good and a bad release', needs('chromium'), 
 })
 
 test(
-  'the page restarts a service, keeps a failed trial, and drops an outdated question',
+  'the page keeps a failed trial, and drops an outdated question',
   needs('chromium'),
   async () => {
     const author = await Author.with(files)
     const [home] = await author.start('--class first.ts', 1)
     const { page, errors } = await openDashboard(home)
-    const startAgain = async () => {
-      let killed: number | undefined
-      await home.until('keeps its host down', ({ host: { pid }, problems }) => {
-        if (pid !== undefined && pid !== killed) process.kill((killed = pid), 'SIGKILL')
-        return problems.join().includes('stays down')
-      })
-      await press(page, 'Start again')
-      await expect.poll(() => http(home, '/greet', undefined, 1), patiently).toBe('hello')
-      await page.getByRole('button', { name: 'Start again' }).waitFor({ state: 'detached' })
-    }
-    await author.succeed('peer policy restart-limit 3')
-    await startAgain()
     const health = '--health probe:greet/100ms/30s/3,on-failure:hold --stable 1h'
     await author.succeed(`release bad.ts --schedule manual --no-wait ${quickly} ${health}`)
     await sees(page, '.tile', 'waiting for its operator')
-    await startAgain()
 
     await press(page, 'Approve')
     await sees(page, '.legend', '1 failed')

@@ -63,7 +63,7 @@ describe('a host', () => {
       expect(error).toMatchObject({
         name: 'CallError',
         code: expect.stringMatching(
-          /^(Unreachable|Upgrading|HostDown|Busy|Unavailable|OutcomeUnknown|Crashed|NotYet)$/
+          /^(Unreachable|Upgrading|Busy|Unavailable|OutcomeUnknown|Crashed|NotYet)$/
         ) as string
       })
     expect((await peer.control.log(2000)).join('\n')).toMatch(/the host process ended unexpectedly/)

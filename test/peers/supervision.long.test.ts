@@ -61,38 +61,28 @@ describe('the host of a peer', () => {
     expect(await call('look', key)).not.toContain('refused')
   })
 
-  test('that reaches its restart limit stays down until the operator resumes it', async () => {
-    const instar = async (...words: string[]) => runInstar([...words, '--data', peer.dataDirectory])
-    expect(await instar('peer', 'policy', 'restart-limit', '3')).toMatchObject({ code: 0 })
+  test('is restarted after each crash, and the peer reports a crash loop', async () => {
     // The peer refuses a call that has already crashed a host, so these three calls cause only one crash.
     const { host: before } = await peer.status()
     for (let times = 0; times < 3; times++)
       await peer.control.call({ method: 'leave', args: [], timeoutMs: 2000 }).catch(() => undefined)
     const { host: after } = await peer.until('serves again', ({ host }) => host.pid !== undefined)
     expect(after.restarts - before.restarts).toBe(1)
-    for (let { pid } = after, crashes = 0; crashes < 3; crashes++) {
-      process.kill(pid!, 'SIGKILL')
-      const isOver = ({ host, problems }: Awaited<ReturnType<LocalPeer['status']>>): boolean =>
-        (host.pid !== undefined && host.pid !== pid) || problems.some(each => each.includes('stays down'))
-      pid = (await peer.until('has another host, or none', isOver)).host.pid
-    }
-    await peer.until('keeps its host down', status =>
-      status.problems.some(each => each.includes('its host stays down after 3 crashes'))
-    )
+    let killed: number | undefined
+    await peer.until('reports the crashes', ({ host: { pid }, problems }) => {
+      if (problems.join().includes('keeps crashing')) return true
+      if (pid !== undefined && pid !== killed) process.kill((killed = pid), 'SIGKILL')
+      return false
+    })
+    expect(await runInstar(['status', '--check', '--data', peer.dataDirectory])).toMatchObject({ code: 1 })
+    expect(await call('add')).toBeGreaterThan(3)
+  })
 
-    const refused = await instar('call', 'add', '--timeout', '1s')
-    expect(refused.err).toMatch(/host of Meddler stays down here until an operator starts it again: .*\(HostDown\)/)
-    expect(refused.code).not.toBe(0)
-    await peer.kill()
-    await peer.start()
-    expect((await peer.status()).host.pid).toBeUndefined()
-
-    expect(await instar('status', '--check')).toMatchObject({ code: 1 })
+  test('has a policy whose changes appear in the audit log', async () => {
+    expect(await runInstar(['peer', 'policy', 'hold', 'on', '--data', peer.dataDirectory])).toMatchObject({ code: 0 })
+    await peer.stop()
     const folder = join(peer.dataDirectory, 'audit')
     const audit = await Promise.all((await readdir(folder)).map(async name => readFile(join(folder, name), 'utf8')))
-    for (const event of ['policyChanged', 'hostKeptDown']) expect(audit.join('')).toContain(`"event":"${event}"`)
-
-    expect(await instar('resume', '--local')).toMatchObject({ code: 0 })
-    expect(await call('add')).toBeGreaterThan(3)
+    expect(audit.join('')).toContain('"event":"policyChanged"')
   })
 })

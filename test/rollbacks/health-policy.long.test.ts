@@ -71,15 +71,12 @@ describe('a version that fails its probe, and is held on trial', () => {
     const { out } = await runInstar(['status', '--data', third.dataDirectory])
     expect(out.match(/v2 failed on trial/g)).toHaveLength(2)
 
-    expect(await runInstar(['peer', 'policy', 'restart-limit', '3', '--data', first.dataDirectory])).toMatchObject({
-      code: 0
-    })
     let killed: number | undefined
-    const { problems } = await first.until('keeps its host down', ({ host: { pid }, problems }) => {
+    const { problems } = await first.until('reports the crashes', ({ host: { pid }, problems }) => {
       if (pid !== undefined && pid !== killed) process.kill((killed = pid), 'SIGKILL')
-      return problems.join().includes('stays down')
+      return problems.join().includes('keeps crashing')
     })
-    expect(problems).toContainEqual(expect.stringContaining('Version 2 is on trial, and its host stays down'))
+    expect(problems).toContainEqual(expect.stringContaining('Version 2 is on trial, and its host process keeps crashing'))
   })
 })
 

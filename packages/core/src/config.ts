@@ -132,11 +132,6 @@ export interface LocalPolicy {
   readonly windows?: readonly MaintenanceWindow[]
   /** How long to keep the states of earlier versions, and their total size limit. */
   readonly oldStates: { readonly keepMs: number; readonly bytesMax: number }
-  /**
-   * After a committed version crashes this many times in a row, the host stays down until the operator resumes it. If omitted, the host is
-   * always restarted.
-   */
-  readonly restartLimit?: number
 }
 
 /** The name of a setting of {@link LocalPolicy}. */

@@ -205,7 +205,7 @@ describe('a schedule', () => {
 
 describe('a policy that is set at run time', () => {
   it.each([false, true])('overrides the configuration until it is unset, across restarts (compacted: %s)', compact => {
-    const [simulation, peer] = onePeer({ policy: { highestVersion: 1, approve: true, restartLimit: 9 }, compact })
+    const [simulation, peer] = onePeer({ policy: { highestVersion: 1, approve: true }, compact })
     say(peer, { highestVersion: null, windows: later })
     restart(peer)
     expect(effectivePolicy(peer.state)).toEqual({

@@ -55,7 +55,9 @@ describe('the time since a version was last called (§14)', () => {
   })
 
   it('does not grow while no host serves, because no call can arrive', () => {
-    const simulation = new Simulation({ peers: 1, seed: 1, policy: { restartLimit: 3 } })
+    let isBroken = false
+    const failure = { cause: 'exit code 1', stage: 'opened', restored: false } as const
+    const simulation = new Simulation({ peers: 1, seed: 1, faults: { switch: () => (isBroken ? failure : undefined) } })
     const [peer] = simulation.peers as [SimulatedPeer]
     peer.boot()
     publish(
@@ -64,12 +66,10 @@ describe('the time since a version was last called (§14)', () => {
     )
     simulation.run(() => peer.isCommittedAt(2))
     pass(simulation, 20 * hour)
-    while (peer.state.host.keptDown === undefined) {
-      simulation.run(() => peer.state.host.status === 'up')
-      peer.input({ fact: 'hostExited', plan: peer.state.host.plan!.plan, cause: 'exit code 1' })
-    }
-    pass(simulation, 10 * day)
-    peer.input({ fact: 'restartHost' })
+    isBroken = true
+    peer.input({ fact: 'hostExited', plan: peer.state.host.plan!.plan, cause: failure.cause })
+    pass(simulation, day)
+    isBroken = false
     pass(simulation, 3 * hour)
     expect(peer.state.lowest).toBe(1)
     simulation.run(() => peer.isSettledAt(2), 2 * hour)

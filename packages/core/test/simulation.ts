@@ -749,10 +749,6 @@ function describeEntry(entry: JournalEntry): string {
       return `policy ${JSON.stringify(entry.set)}`
     case 'trial':
       return describeTrial(entry)
-    case 'hostKeptDown':
-      return `host stays down after ${entry.crashes} crashes`
-    case 'hostReleased':
-      return 'hostReleased'
     case 'reset':
       return 'reset'
     case 'quiet':

@@ -1,14 +1,13 @@
 import { describe, expect, it } from 'vitest'
-import { crashLoopOf, effectivePolicy, routesOf, type HostPlan } from '../src/index.js'
+import { crashLoopOf, type HostPlan } from '../src/index.js'
 import { classUpgrade, repair, versions } from './descriptors.js'
 import { crashHost, phaseOf } from './one-peer.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
 
 const cause = 'it was ended by SIGSEGV'
 
-function onePeer(restartLimit?: number, compact = false): [Simulation, SimulatedPeer] {
-  const policy = { hold: true, ...(restartLimit !== undefined && { restartLimit }) }
-  const simulation = new Simulation({ peers: 1, seed: 1, compact, policy })
+function onePeer(): [Simulation, SimulatedPeer] {
+  const simulation = new Simulation({ peers: 1, seed: 1, policy: { hold: true } })
   const peer = simulation.peers[0]!
   peer.boot()
   for (const { descriptor } of versions(2, version => ({
@@ -35,7 +34,7 @@ describe('a host that cannot write to its disk any more', () => {
   const serves = (peer: SimulatedPeer) => peer.state.host.status === 'up' && peer.state.host.switching === undefined
 
   it('is replaced by a host with the same plan, and does not count as a crash', () => {
-    const [simulation, peer] = onePeer(1)
+    const [simulation, peer] = onePeer()
     simulation.run(() => serves(peer))
     const { plan } = peer.state.host
     peer.input({ fact: 'hostSpent', plan: plan!.plan })
@@ -51,7 +50,7 @@ describe('a host that cannot write to its disk any more', () => {
   })
 
   it('is replaced before an upgrade that has failed on it is tried again', () => {
-    const [simulation, peer] = onePeer(1)
+    const [simulation, peer] = onePeer()
     simulation.run(() => serves(peer))
     peer.input({ fact: 'operator', word: 'resume' })
     simulation.run(() => peer.state.host.switching?.purpose === 'upgrade')
@@ -75,7 +74,7 @@ describe('a host that crashes in a committed version', () => {
       return simulation.nowMs - sinceMs
     })
     expect(downMs[4]).toBeGreaterThan(downMs[1]!)
-    expect(loopOf(peer)).toEqual({ crashes: 5, cause, staysDown: false })
+    expect(loopOf(peer)).toEqual({ crashes: 5, cause })
     expect(peer.announced?.versions[0]).toMatchObject({
       version: 1,
       phase: 'committed',
@@ -86,34 +85,8 @@ describe('a host that crashes in a committed version', () => {
     expect(peer.announced?.versions.map(each => each.version)).toEqual([2])
   })
 
-  it.each([false, true])(
-    'stays down at the restart limit, even if the peer restarts, until the operator resumes it (compacted: %s)',
-    compact => {
-      const [simulation, peer] = onePeer(3, compact)
-      for (let times = 0; times < 3; times++) crashHost(peer, 1)
-      for (const happens of [() => undefined, () => restart(peer)]) {
-        happens()
-        waitFor(simulation, 60_000)
-        expect(peer.state.host.status).toBe('down')
-        expect(loopOf(peer)).toEqual({ crashes: 3, cause, staysDown: true })
-        expect(peer.served()).toBeUndefined()
-        expect(routesOf(peer.state).entries[0]).toMatchObject({ version: 1, state: 'down', cause })
-        expect(peer.announced?.versions[0]?.reason).toBe(`its host stays down after 3 crashes in a row: ${cause}`)
-      }
-      peer.input({ fact: 'restartHost' })
-      simulation.run(() => peer.state.host.status === 'up')
-      expect(peer.served()?.[0]).toBe(1)
-      // The operator's restart has reset the crash count.
-      crashHost(peer, 1)
-      simulation.run(() => peer.state.host.status === 'up')
-      peer.kill()
-      peer.boot()
-      simulation.run(() => peer.state.host.status === 'up')
-    }
-  )
-
   it('does not count crashes that a simulation object may have caused (P2)', () => {
-    const [simulation, peer] = onePeer(3)
+    const [simulation, peer] = onePeer()
     for (let times = 0; times < 2; times++) crashHost(peer, 2)
     expect(phaseOf(peer, 2)).toBe('introduceFailed')
     peer.input({ fact: 'operator', word: 'resume', version: 2 })
@@ -121,21 +94,7 @@ describe('a host that crashes in a committed version', () => {
     waitFor(simulation, 60_000)
     for (let times = 0; times < 4; times++) crashHost(peer)
     // The peer blames the first two crashes on version 2, because this is the newest code.
-    expect(peer.state.host.keptDown).toBeUndefined()
-    crashHost(peer)
-    expect(peer.state.host.keptDown).toBeDefined()
-  })
-
-  it('does not stay down while a version is on trial', () => {
-    const [simulation, peer] = onePeer(3)
-    expect(effectivePolicy(peer.state).restartLimit).toBe(3)
-    peer.input({ fact: 'operator', word: 'resume' })
-    simulation.run(() => phaseOf(peer, 2) === 'trial')
-    for (let times = 0; times < 6; times++) {
-      simulation.run(() => peer.state.host.status === 'up')
-      peer.input({ fact: 'hostExited', plan: peer.state.host.plan!.plan, cause: 'it was killed' })
-    }
-    expect(peer.state.host.keptDown).toBeUndefined()
+    expect(peer.state.host.loopCrashes).toBe(2)
   })
 })
 
@@ -162,9 +121,9 @@ it('a failed trial without a rollback is a crash loop if it keeps crashing, so t
 })
 
 it.each([false, true])(
-  'a held trial obeys the restart limit, and can still be rolled back (signed resume: %s)',
+  'a held trial that keeps crashing can still be rolled back (signed resume: %s)',
   isResumed => {
-    const simulation = new Simulation({ peers: 1, seed: 1, policy: { restartLimit: 6 } })
+    const simulation = new Simulation({ peers: 1, seed: 1 })
     const peer = simulation.peers[0]!
     peer.boot()
     const held = { back: 'copy', stableMs: 600_000, health: { onFailure: 'hold' } } as const
@@ -173,7 +132,7 @@ it.each([false, true])(
     simulation.run(() => phaseOf(peer, 2) === 'trial')
     for (let times = 0; times < 8; times++) crashHost(peer, 2)
     if (isResumed) peer.trust({ fact: 'resume', version: 2, order: '2026-02-01T00:00:00.000Z' })
-    expect(loopOf(peer)?.staysDown).toBe(true)
+    expect(loopOf(peer)).toBeDefined()
     peer.input({ fact: 'operator', word: 'rollBack', version: 2 })
     simulation.run(() => phaseOf(peer, 2) === 'rolledBack' && peer.state.host.status === 'up')
   }
@@ -181,12 +140,11 @@ it.each([false, true])(
 
 describe('the repair of a version whose host keeps crashing', () => {
   /** Creates two peers that have committed version 2. From then on, their hosts crash at every start. */
-  function brokenAt2(restartLimit: number | undefined, isRepairBad: (plan: HostPlan) => boolean = () => false) {
+  function brokenAt2(isRepairBad: (plan: HostPlan) => boolean = () => false) {
     let isBroken = false
     const simulation = new Simulation({
       peers: 2,
       seed: 3,
-      ...(restartLimit !== undefined && { policy: { restartLimit } }),
       faults: {
         switch: plan =>
           (isBroken && plan.object.version === 2) || isRepairBad(plan)
@@ -203,12 +161,11 @@ describe('the repair of a version whose host keeps crashing', () => {
     for (const peer of peers)
       peer.input({ fact: 'hostExited', plan: peer.state.host.plan!.plan, cause, suspect: 2, crash: true })
     simulation.run(() => peers.every(peer => loopOf(peer) !== undefined))
-    for (const peer of peers) expect(loopOf(peer)?.staysDown).toBe(restartLimit !== undefined)
     return { simulation, peers, log }
   }
 
-  it.each([undefined, 3])('is installed although no peer is serving (restart limit: %s)', restartLimit => {
-    const { simulation, peers, log } = brokenAt2(restartLimit)
+  it('is installed although no peer is serving', () => {
+    const { simulation, peers, log } = brokenAt2()
     simulation.publish(repair(log, 1))
     simulation.run(() => peers.every(peer => peer.isCommittedAt(3)))
     for (const peer of peers) {
@@ -218,23 +175,20 @@ describe('the repair of a version whose host keeps crashing', () => {
     simulation.run(() => peers.every(peer => peer.isCommittedAt(3)))
   })
 
-  it.each([undefined, 3])(
-    'is tried again if its process was killed, and no other version is blamed (restart limit: %s)',
-    restartLimit => {
+  it(
+    'is tried again if its process was killed, and no other version is blamed',
+    () => {
       let tries = 0
       const isBad = (plan: HostPlan): boolean => plan.object.version === 3 && ++tries <= 2
-      const { simulation, peers, log } = brokenAt2(restartLimit, isBad)
+      const { simulation, peers, log } = brokenAt2(isBad)
       const [first, second] = peers as [SimulatedPeer, SimulatedPeer]
-      const journaled = (): string[] => first.disk.journal.map(each => each.type)
       second.kill()
       simulation.publish(repair(log, 1))
       simulation.run(() => tries === 1 && first.state.host.switching === undefined)
       expect(phaseOf(first, 3)).toBe('waiting')
-      expect(journaled()).not.toContain('hostReleased')
       restart(first)
       simulation.run(() => first.isCommittedAt(3))
       expect(tries).toBe(3)
-      expect(journaled().includes('hostReleased')).toBe(restartLimit !== undefined)
     }
   )
 })

@@ -152,43 +152,16 @@ describe('a version that fails on trial', () => {
 })
 
 describe('the number and duration of trials', () => {
-  it('a failed trial is tried again as often as its policy says, across restarts', () => {
-    const [simulation, peer] = onTrial({ health: { retry: 1, retryAfterMs: 20_000 } })
+  it('a failed trial is tried again only after a resume, even across restarts', () => {
+    const [simulation, peer] = onTrial({})
     reportCalls(peer, bad)
     simulation.run(() => phaseOf(peer, 2) === 'rolledBack')
-    const rolledBackMs = simulation.nowMs
-    peer.disk.journal = [...compactEntries(peer.state, { wallMs: simulation.wallMs(), monoMs: simulation.nowMs })]
+    peer.disk.journal = [...compactEntries(peer.state, peer.now)]
     restart(peer)
-    simulation.run(() => phaseOf(peer, 2) === 'trial')
-    expect(simulation.nowMs - rolledBackMs).toBeGreaterThanOrEqual(20_000)
-    reportCalls(peer, bad)
-    simulation.run(() => phaseOf(peer, 2) === 'rolledBack')
-    restart(peer)
-    later(simulation, 200_000)
+    later(simulation, 1_000_000)
     expect(phaseOf(peer, 2)).toBe('rolledBack')
-  })
-
-  it('a compacted journal keeps the count of the trials that have failed since a resume', () => {
-    const [simulation, peer] = onTrial({ health: { retry: 1, retryAfterMs: 20_000 } })
-    peer.input({ fact: 'operator', word: 'rollBack', version: 2 })
-    simulation.run(() => phaseOf(peer, 2) === 'rolledBack')
     peer.input({ fact: 'operator', word: 'resume', version: 2 })
-    for (let trial = 1; trial <= 2; trial++) {
-      simulation.run(() => phaseOf(peer, 2) === 'trial')
-      reportCalls(peer, bad)
-      simulation.run(() => phaseOf(peer, 2) === 'rolledBack')
-      peer.disk.journal = [...compactEntries(peer.state, peer.now)]
-      restart(peer)
-    }
-    later(simulation, 200_000)
-    expect(phaseOf(peer, 2)).toBe('rolledBack')
-  })
-
-  it('a trial that an operator ended is not tried again', () => {
-    const [simulation, peer] = onTrial({ health: { retry: 9, retryAfterMs: 1000 } })
-    peer.input({ fact: 'operator', word: 'rollBack', version: 2 })
-    later(simulation, 100_000)
-    expect(phaseOf(peer, 2)).toBe('rolledBack')
+    simulation.run(() => phaseOf(peer, 2) === 'trial')
   })
 
   it('a trial without calls is committed after its idle time', () => {
@@ -235,17 +208,6 @@ describe('the number and duration of trials', () => {
       expect(phaseOf(peer, 2)).toBe('trial')
       later(simulation, 1_000_000)
       expect(phaseOf(peer, 2)).toBe('rolledBack')
-    })
-
-    it('do not delay the next trial', () => {
-      const retryAfterMs = 600_000
-      const [simulation, peer] = onTrial({ health: { retry: 1, retryAfterMs } })
-      reportCalls(peer, bad)
-      simulation.run(() => phaseOf(peer, 2) === 'rolledBack')
-      const backMs = simulation.nowMs
-      jump(simulation, peer)
-      simulation.run(() => phaseOf(peer, 2) === 'trial', 2 * retryAfterMs)
-      expect(simulation.nowMs - backMs).toBeLessThan(retryAfterMs + 60_000)
     })
   })
 

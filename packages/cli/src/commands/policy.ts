@@ -44,7 +44,6 @@ What each rule does:
   keep-out            does not even load versions that are blocked by "hold" or "highest-version"
   windows             lets upgrades begin only inside the given maintenance windows
   old-states          limits how long the states of old versions are kept, and their total size
-  restart-limit       stops restarting the service after the given number of crashes in a row
 
 Examples:
   $ instar peer policy
@@ -130,12 +129,6 @@ const policyRules: Readonly<Record<string, RuleWords>> = {
     form: 'a duration and a size, like 7d 10GiB',
     parse: words => ({ oldStates: parseOldStates(words) }),
     show: value => oldStatesWords(value as unknown as LocalPolicy['oldStates'])
-  },
-  'restart-limit': {
-    rule: 'restartLimit',
-    form: 'crashes in a row, or none',
-    parse: words => ({ restartLimit: count(words) }),
-    show: value => `${JSON.stringify(value)} in a row`
   }
 }
 

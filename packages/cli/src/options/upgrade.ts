@@ -138,8 +138,6 @@ type Words = { -readonly [W in keyof Health]: Health[W] }
 /** The parser for each field of a health policy (§15), by the field's name on the command line. */
 const words: Readonly<Record<string, (text: string) => Words>> = {
   wait: text => ({ waitMs: parseDuration(text) }),
-  retry: text => ({ retry: parseCount(text) }),
-  'retry-after': text => ({ retryAfterMs: parseDuration(text) }),
   timeout: text => ({ timeoutMs: parseDuration(text) }),
   'on-failure': text => ({ onFailure: parseOnFailure(text) }),
   'min-calls': text => ({ minCalls: parseCount(text) }),

@@ -113,15 +113,13 @@ describe('a health policy', () => {
       timeoutMs: 21_600_000,
       onFailure: 'back'
     })
-    expect(parseHealth('probe:size/5s/1s/4, retry:1,retry-after:5m,abort:30%')).toEqual({
+    expect(parseHealth('probe:size/5s/1s/4, abort:30%')).toEqual({
       probe: { method: 'size', everyMs: 5000, timeoutMs: 1000, missesMax: 4 },
-      retry: 1,
-      retryAfterMs: 300_000,
       abortPercent: 30
     })
   })
 
-  it.each(['', 'wait', 'wait:soon', 'errors:0%', 'errors:5', 'on-failure:go', 'probe:', 'min-calls:0', 'patience:1s'])(
+  it.each(['', 'wait', 'wait:soon', 'errors:0%', 'errors:5', 'on-failure:go', 'probe:', 'min-calls:0', 'retry:1'])(
     'refuses %j',
     text => {
       expect(() => parseHealth(text)).toThrow(InvalidArgumentError)

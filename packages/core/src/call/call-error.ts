@@ -51,8 +51,6 @@ export const callErrorCodes = [
    * @fix Call another peer. The operator runs `instar peer reset`.
    */
   'Diverged',
-  /** The host has crashed too often, and stays down. @fix Call another peer. The operator runs `instar resume --local`. */
-  'HostDown',
   /** Two copies of this peer run, and this copy refuses commands. @fix Call another peer. The operator stops one copy. */
   'Copied',
   /** This caller's last call to the method crashed the host. @fix Wait for `retryAfterMs`. `instar why` at the peer has the cause. */
@@ -118,7 +116,7 @@ export class CallError extends Error {
 
 /** Whether a retry of the same request can succeed. The retry must use the same session and the same sequence number. */
 export function isRetryable(code: CallErrorCode): boolean {
-  return ['NotYet', 'Upgrading', 'Busy', 'Unreachable', 'HostDown', 'Copied'].includes(code)
+  return ['NotYet', 'Upgrading', 'Busy', 'Unreachable', 'Copied'].includes(code)
 }
 
 /** Whether other code at the same peer might answer the call. `Failed` does not count, because it is an answer that the contract declares. */

@@ -33,10 +33,6 @@ export const healthSchema = z.strictObject({
   off: z.boolean().optional(),
   /** The warm-up period of a trial. Errors are ignored while caches fill and callers reconnect. Default: 0. */
   waitMs: milliseconds.optional(),
-  /** How many times a peer retries the upgrade automatically after a rollback. Default: 0, so the peer waits for `resume` (§4). */
-  retry: z.int().min(0).max(100).optional(),
-  /** The pause before an automatic retry. Default: 10 min. */
-  retryAfterMs: milliseconds.optional(),
   /**
    * The trial fails if the version is not committed within this time. There is no timeout while the commit waits only because of expired
    * trust metadata or failures at other peers. If omitted or 0, there is no limit.
@@ -80,8 +76,6 @@ export type HealthPolicy = Complete<Omit<WrittenHealth, 'probe'>> & {
 const defaults: HealthPolicy = Object.freeze({
   off: false,
   waitMs: 0,
-  retry: 0,
-  retryAfterMs: 10 * 60_000,
   timeoutMs: 0,
   onFailure: 'back',
   minCalls: 20,
@@ -130,7 +124,7 @@ export function healthWords(
   }
 ): string {
   const policy = healthPolicyOf(upgrade)
-  const { onFailure, minCalls, errorPercent, idleCommitMs, retry, retryAfterMs, timeoutMs, waitMs, probe } = policy
+  const { onFailure, minCalls, errorPercent, idleCommitMs, timeoutMs, waitMs, probe } = policy
   if (policy.off)
     return `committed after ${durationWords(upgrade.stableMs)}; the health checks are OFF, so crashes and errors neither roll it back nor pause the roll-out`
   const end =
@@ -153,6 +147,5 @@ export function healthWords(
     `committed after ${durationWords(upgrade.stableMs)} without a crash${calls}`,
     `if ${failed.join(', or ')}, ${end}`,
     ...(waitMs === 0 ? [] : [`errors in the first ${durationWords(waitMs)} do not count`]),
-    ...(retry === 0 ? [] : [`retried automatically up to ${retry} times, ${durationWords(retryAfterMs)} later`])
   ].join('; ')
 }

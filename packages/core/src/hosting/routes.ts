@@ -11,7 +11,7 @@ export interface Route {
   readonly version: number
   readonly chainId: string
   readonly className: string
-  readonly state: 'served' | 'notYet' | 'retired' | 'superseded' | 'forked' | 'halted' | 'down'
+  readonly state: 'served' | 'notYet' | 'retired' | 'superseded' | 'forked' | 'halted'
   /** The contract revision with which this peer answers the calls. Set only if the version is `served`. */
   readonly revision?: number
   /**
@@ -38,8 +38,8 @@ export interface Routes {
 
 /** The lowest and highest version whose calls this peer answers. */
 export function servedRange(state: PeerState): readonly [number, number] | undefined {
-  const { goal, keptDown } = state.host
-  if (goal === undefined || keptDown !== undefined) return undefined
+  const { goal } = state.host
+  if (goal === undefined) return undefined
   let high = state.running
   for (let version = high + 1; version <= goal.high; version++) {
     const progress = state.versions.get(version)
@@ -83,8 +83,6 @@ export function routesOf(state: PeerState): Routes {
         const reason = isKeptOut(state, version) ? keptOutReason : state.halted.get(version)?.reason
         return { ...base, state: 'halted', ...defined({ cause: reason }) }
       }
-      if (state.host.keptDown !== undefined && version >= state.lowest && version <= state.running)
-        return { ...base, state: 'down', cause: state.host.keptDown.cause }
       if (served === undefined || version > served[1])
         return { ...base, state: version < state.lowest ? 'retired' : 'notYet' }
       if (version < served[0]) {

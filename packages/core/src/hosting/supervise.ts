@@ -1,7 +1,6 @@
 import { desiredGoal } from './goal.js'
 import type { Goal } from '../state/host-state.js'
 import { isSwitching, type Phase } from '../phase.js'
-import { effectivePolicy } from '../state/policy.js'
 import type { PeerState } from '../state/state.js'
 import { keepsCrashing } from '../state/health.js'
 import { setPhase, wakeAtMono, type Turn } from '../state/turn.js'
@@ -13,8 +12,6 @@ const loopFrom = 5
 export interface CrashLoop {
   readonly crashes: number
   readonly cause: string
-  /** If true, the peer restarts the host only at an operator's request. */
-  readonly staysDown: boolean
 }
 
 /** Resets the crash count after the host has run long enough without a crash. */
@@ -30,7 +27,7 @@ export function watchCrashLoop(turn: Turn): void {
 export function crashLoopOf(state: Readonly<PeerState>, monoMs: number): CrashLoop | undefined {
   const recent = recentCrashes(state, monoMs)
   const last = recent[keepsCrashing.times - 1]
-  return restartLoopOf(state, monoMs) ?? (last && { crashes: recent.length, cause: last.cause, staysDown: false })
+  return restartLoopOf(state, monoMs) ?? (last && { crashes: recent.length, cause: last.cause })
 }
 
 export function recordObjectCrash({ state: { host }, now }: Turn, cause: string): void {
@@ -43,10 +40,9 @@ export function recentCrashes({ host }: Readonly<PeerState>, monoMs: number): Pe
 }
 
 function restartLoopOf({ host, config }: Readonly<PeerState>, monoMs: number): CrashLoop | undefined {
-  const { keptDown, loopCrashes: crashes, lastError } = host
-  if (keptDown !== undefined) return { crashes: keptDown.crashes, cause: keptDown.cause, staysDown: true }
+  const { loopCrashes: crashes, lastError } = host
   if (crashes < loopFrom || lastCrashIsOver(host, config.timing.retryMaxMs, monoMs)) return undefined
-  return { crashes, cause: host.loopCause ?? lastError ?? 'unknown', staysDown: false }
+  return { crashes, cause: host.loopCause ?? lastError ?? 'unknown' }
 }
 
 /**
@@ -65,22 +61,17 @@ export function goalNow(turn: Turn): Goal | undefined {
 }
 
 /** Describes a crash loop in words, for people. */
-export function crashLoopWords({ crashes, cause, staysDown }: CrashLoop): string {
-  return staysDown
-    ? `its host stays down after ${crashes} crashes in a row: ${cause}`
-    : `its host process keeps crashing: ${cause}`
+export function crashLoopWords({ cause }: CrashLoop): string {
+  return `its host process keeps crashing: ${cause}`
 }
 
 function lastCrashIsOver(host: PeerState['host'], runsWellAfterMs: number, monoMs: number): boolean {
   return host.status === 'up' && monoMs - host.upMonoMs > runsWellAfterMs
 }
 
-/**
- * Counts a crash or a failed start of the host towards the `restartLimit` of the local policy. At that limit, the host is no longer
- * restarted. Nothing is counted during a trial, because the peer can roll back.
- */
+/** Counts a crash or a failed start of the host towards a crash loop. Nothing is counted during a trial, because the peer can roll back. */
 export function countHostCrash(turn: Turn, cause: string): void {
-  const { state, now } = turn
+  const { state } = turn
   const { host } = state
   if (!isObjectCommitted(state) && !isHeldOnTrial(state)) {
     host.loopCrashes = 0
@@ -89,10 +80,6 @@ export function countHostCrash(turn: Turn, cause: string): void {
   host.loopCrashes++
   host.loopCause = cause
   if (host.loopCrashes >= loopFrom) releaseSuspects(turn)
-  const { restartLimit } = effectivePolicy(state)
-  if (restartLimit === undefined || host.loopCrashes < restartLimit) return
-  host.keptDown = { crashes: host.loopCrashes, cause, sinceWallMs: now.wallMs }
-  turn.entries.push({ type: 'hostKeptDown', crashes: host.loopCrashes, cause, atMs: now.wallMs })
 }
 
 /** Retries the versions that were unloaded because they seemed to crash the host. The host still crashes, so they were not the cause. */
@@ -111,11 +98,9 @@ function isHeldOnTrial({ versions, running }: PeerState): boolean {
   return versions.get(running)?.trial?.failure !== undefined
 }
 
-/** Resets the crash counts, so that the host restarts immediately. Called at an operator's request or when the running version changes. */
+/** Resets the crash counts, so that the host restarts immediately. Called when the configuration or the running version changes. */
 export function resetCrashCounts(turn: Turn): void {
   const { host } = turn.state
-  if (host.keptDown !== undefined) turn.entries.push({ type: 'hostReleased' })
-  host.keptDown = undefined
   host.objectCrashes = []
   host.loopCrashes = 0
   host.failures = 0

@@ -10,7 +10,7 @@ import { catchUp } from './upgrade/catch-up.js'
 import { decide, followTrusted, learnVersions, trustVersion, updateRanVersions } from '../state/history.js'
 import { simulationBuilt } from './introduce/building.js'
 import { driveHost, switched, switchStage } from './upgrade/switch-host.js'
-import { configChanged, resetCrashCounts, watchCrashLoop } from '../hosting/supervise.js'
+import { configChanged, watchCrashLoop } from '../hosting/supervise.js'
 import { hostExited } from './crashes/host-exited.js'
 import { introduceVersions, rehearsed } from './introduce/introduce.js'
 import type { Fact, Input, Outcome } from '../state/input.js'
@@ -193,8 +193,6 @@ function applyFact(turn: Turn, fact: Fact): void {
       return configChanged(turn)
     case 'programUnready':
       return doubtLastCheck(turn)
-    case 'restartHost':
-      return resetCrashCounts(turn)
     case 'timers':
       state.host.timerRevisions = fact.revisions
       return

@@ -246,6 +246,5 @@ export function startAgain(turn: Turn, progress: VersionProgress): void {
   progress.retryMonoMs = 0
   progress.cause = undefined
   progress.rehearsal = { ...newRehearsal(), effect: progress.rehearsal.effect }
-  progress.retryTrialMonoMs = undefined
   setPhase(turn, progress.version, 'known')
 }

@@ -62,8 +62,6 @@ export interface HostState {
   loopCrashes: number
   /** The cause of the last of these crashes. */
   loopCause: string | undefined
-  /** Set while the host stays down after too many crashes. Cleared when the operator resumes the host or the running version changes. */
-  keptDown: { readonly crashes: number; readonly cause: string; readonly sinceWallMs: number } | undefined
   retryMonoMs: number
   lastError: string | undefined
 }
@@ -88,7 +86,6 @@ export function createHostState(): HostState {
     objectCrashes: [],
     loopCrashes: 0,
     loopCause: undefined,
-    keptDown: undefined,
     retryMonoMs: 0,
     lastError: undefined
   }

@@ -94,8 +94,6 @@ export type Fact =
   | { readonly fact: 'configChanged' }
   /** The program has failed its regular `ready` check. */
   | { readonly fact: 'programUnready' }
-  /** The operator restarts a host that stays down after too many crashes. */
-  | { readonly fact: 'restartHost' }
   /**
    * The contract revisions that the object's pending timers will call. A new host process reports them while it starts, and again after
    * each change.

@@ -65,9 +65,6 @@ export type JournalEntry =
       readonly unreadable?: string
       /** An operator has approved the version. */
       readonly approved?: true
-      /** How many trials ended in a rollback. `retryAtMs` is the time of the next automatic retry. */
-      readonly returns?: number
-      readonly retryAtMs?: number
     }
   /** The object now runs this version, after an upgrade or after a rollback. */
   | { readonly type: 'running'; readonly version: number; readonly chainId: string }
@@ -80,9 +77,6 @@ export type JournalEntry =
   | { readonly type: 'operator'; readonly word: OperatorCommand; readonly version: number; readonly chainId?: string }
   /** All policy settings that the operator has made at run time. The entry replaces the previous one of this type. */
   | { readonly type: 'policy'; readonly set: PolicyOverrides }
-  /** The host process has crashed too often. It is not restarted until a `hostReleased` entry follows. */
-  | { readonly type: 'hostKeptDown'; readonly crashes: number; readonly cause: string; readonly atMs: number }
-  | { readonly type: 'hostReleased' }
   /**
    * How long a version has received no calls, excluding this peer's downtime (§14). `usedAtMs` is the wall clock time of the last known
    * call. The peer writes at most two such entries per hour for each old version that it serves.
@@ -144,8 +138,6 @@ const types: ReadonlySet<string> = new Set<JournalEntry['type']>([
   'walk',
   'operator',
   'policy',
-  'hostKeptDown',
-  'hostReleased',
   'resumed',
   'reset',
   'rehearsed',

@@ -208,10 +208,6 @@ export interface VersionProgress {
   rehearsal: StateRehearsal
   /** The evidence on which the trial is judged (§15). Set only during the trial. */
   trial: TrialWatch | undefined
-  /** How many trials of this version have failed. */
-  returns: number
-  /** The monotonic time of the next automatic retry after a failed trial (§15). */
-  retryTrialMonoMs: number | undefined
   /** The state of the health probe, a query that the peer calls regularly to check the version. */
   probe: ProbeState
 }

@@ -83,8 +83,6 @@ export function newProgress(version: number, phase: Phase, wallMs: number): Vers
     watchedMonoMs: 0,
     rehearsal: newRehearsal(),
     trial: undefined,
-    returns: 0,
-    retryTrialMonoMs: undefined,
     probe: { effect: undefined, nextMonoMs: 0, before: undefined }
   }
 }

@@ -107,7 +107,7 @@ export class ProgramRunner {
 
   /**
    * Starts sending requests to the program. Call it once the program's state has become the current state. If the program exits
-   * unexpectedly, the runner also ends `host`. The rules for crashed hosts then apply: restarts with backoff, the restart limit, and
+   * unexpectedly, the runner also ends `host`. The rules for crashed hosts then apply: restarts with backoff, and
    * rollback during a trial.
    */
   serve(host: ServingHost): void {

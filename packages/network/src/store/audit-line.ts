@@ -37,13 +37,8 @@ export const auditEvents = [
   'reset',
   /** An operator replaced the files of this peer by a backup. */
   'backupRestored',
-  /**
-   * `policyChanged`: an operator changed the policy while the peer was running. `hostKeptDown`: the host process crashed too often and is
-   * not restarted. `hostReleased`: an operator allowed the host process to start again.
-   */
+  /** An operator changed the policy while the peer was running. */
   'policyChanged',
-  'hostKeptDown',
-  'hostReleased',
   /** An operator restored the state of an earlier version (§8). */
   'restored'
 ] as const

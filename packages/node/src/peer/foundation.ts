@@ -83,12 +83,9 @@ export async function createFoundation(init: PartsInit): Promise<Foundation> {
   return { ...init, serviceConfig, events, refusals, overlay, engine, input: fact => engine.input(fact) }
 }
 
-/** Selects the journal entries that also go to the audit log: operators' decisions, and events that need an operator's decision. */
+/** Selects the journal entries that also go to the audit log: changes of the operator's policy. */
 function auditOfJournal(entries: readonly JournalEntry[]): readonly AuditEntry[] {
-  return entries.flatMap((entry): AuditEntry[] => {
-    if (entry.type === 'policy') return [{ event: 'policyChanged', set: entry.set as unknown as Json }]
-    if (entry.type === 'hostKeptDown')
-      return [{ event: 'hostKeptDown', crashes: entry.crashes, cause: entry.cause.slice(0, 500) }]
-    return entry.type === 'hostReleased' ? [{ event: 'hostReleased' }] : []
-  })
+  return entries.flatMap((entry): AuditEntry[] =>
+    entry.type === 'policy' ? [{ event: 'policyChanged', set: entry.set as unknown as Json }] : []
+  )
 }

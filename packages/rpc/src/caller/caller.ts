@@ -136,7 +136,6 @@ const errorsOfOnePeer: ReadonlySet<CallErrorCode> = new Set([
   'NotYet',
   'Upgrading',
   'Busy',
-  'HostDown',
   'Copied',
   'Unreachable',
   'Retired',
@@ -150,7 +149,7 @@ const errorsOfOnePeer: ReadonlySet<CallErrorCode> = new Set([
 
 /**
  * Retries a call until it succeeds, fails permanently, or reaches its deadline. Each round tries the peers in order. After a temporary
- * error (`NotYet`, `Upgrading`, `Busy`, `HostDown`, `Copied`, `Unreachable`), the call waits and then starts another round.
+ * error (`NotYet`, `Upgrading`, `Busy`, `Copied`, `Unreachable`), the call waits and then starts another round.
  *
  * A command must not run twice. Once it may have run, all retries go to the same peer with the same sequence number. A command that has
  * definitely not run releases its sequence number between attempts, so that it does not delay other commands. Queries can always go to any

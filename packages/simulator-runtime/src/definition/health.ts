@@ -13,12 +13,6 @@ type QueryNames<C extends Contract> = {
 export interface HealthInit<To extends Contract> {
   /** The warm-up period at the start of the trial, during which calls do not count towards the result. Default: 0. */
   readonly waitMs?: number
-  /**
-   * How many times a peer retries the upgrade after a rollback (default: 0). `retryAfterMs` is the delay before each retry (default: 10
-   * minutes).
-   */
-  readonly retry?: number
-  readonly retryAfterMs?: number
   /** The trial fails if it is not successful within this time. Default: 0, which means no limit. */
   readonly timeoutMs?: number
   /**

@@ -55,7 +55,7 @@ function maybeRevert(turn: Turn, repair: number): void {
   setPhase(turn, target, 'committed')
   state.lowest = Math.min(state.lowest, target)
   turn.entries.push({ type: 'served', low: state.lowest })
-  // A crash loop may keep the host down, and the rollback needs a host.
+  // A crash loop delays the next start, and the rollback needs a host.
   resetCrashCounts(turn)
   setPhase(turn, running, 'rollingBack', { cause, reason: cause })
 }

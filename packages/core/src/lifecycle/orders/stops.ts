@@ -130,8 +130,6 @@ export function foldResumed(state: PeerState, entry: Extract<JournalEntry, { typ
     wallMs: atMs,
     monoMs: now.monoMs - Math.max(0, now.wallMs - atMs)
   })
-  const progress = state.versions.get(version)
-  if (progress !== undefined) progress.returns = 0
 }
 
 function hasFailedHere({ state, now }: Turn, version: number): boolean {

@@ -30,7 +30,6 @@ export function compactEntries(state: Readonly<PeerState>, now: Now): readonly J
     const { from, to } = state.walk
     entries.push({ type: 'walk', from, version: to, chainId: chainId(to) })
   }
-  // A resume resets the count of failed trials, so it must come before the entries that restore this count.
   for (const [version, { order, isByOperator, isExcused, monoMs }] of state.resumedHere) {
     const atMs = now.wallMs - Math.max(0, now.monoMs - monoMs)
     const resumed = { type: 'resumed', version, chainId: chainId(version), atMs } as const
@@ -49,17 +48,11 @@ export function compactEntries(state: Readonly<PeerState>, now: Now): readonly J
     })
     const of = { version, chainId: chainId(version) }
     if (rehearsal.passed !== undefined) entries.push({ type: 'rehearsed', ...of, ...rehearsal.passed })
-    const trial = compactTrial(progress, now)
-    if (trial !== undefined) entries.push({ type: 'trial', ...of, ...trial })
+    if (progress.trial !== undefined) entries.push({ type: 'trial', ...of, ...compactTrial(progress.trial, now) })
     if (approved) entries.push({ type: 'operator', word: 'approve', ...of })
     if (goNow) entries.push({ type: 'operator', word: 'goNow', ...of })
     if (progress.passesPause) entries.push({ type: 'operator', word: 'passPause', ...of })
     if (held) entries.push({ type: 'operator', word: 'hold', ...of })
-  }
-  const { keptDown } = state.host
-  if (keptDown !== undefined) {
-    const { crashes, cause, sinceWallMs } = keptDown
-    entries.push({ type: 'hostKeptDown', crashes, cause, atMs: sinceWallMs })
   }
   for (const [version, quiet] of state.quiet) {
     // Copy only the idle time that the old journal already records. Later idle time is added by the next regular write.

@@ -148,12 +148,6 @@ function fold(state: PeerState, entry: JournalEntry, { wallMs, monoMs }: Now): v
     case 'resumed':
       foldResumed(state, entry, { wallMs, monoMs })
       break
-    case 'hostKeptDown':
-      state.host.keptDown = { crashes: entry.crashes, cause: entry.cause, sinceWallMs: entry.atMs }
-      break
-    case 'hostReleased':
-      state.host.keptDown = undefined
-      break
     case 'policy':
       state.policy = entry.set
       break

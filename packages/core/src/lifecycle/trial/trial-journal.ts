@@ -66,21 +66,14 @@ export function callNoteOf(trial: TrialWatch): TrialNote {
 export function foldTrial(
   state: PeerState,
   entry: Extract<JournalEntry, { type: 'trial' }>,
-  { wallMs, monoMs }: Now
+  { monoMs }: Now
 ): void {
   const progress = state.versions.get(entry.version)
   if (progress === undefined) return
-  const { beganAtMs, lastedMs, before, failure, returns, retryAtMs } = entry
+  const { beganAtMs, lastedMs, before, failure } = entry
   if (beganAtMs !== undefined) {
     const { crashesBefore = 0, missedBefore = false } = entry
     progress.trial = { ...createTrialWatch({ wallMs: beganAtMs, monoMs }), crashesBefore, missedBefore }
-    progress.retryTrialMonoMs = undefined
-  }
-  if (returns !== undefined) progress.returns = returns
-  if (retryAtMs !== undefined) {
-    // Cap the retry delay, in case the clock was set back.
-    const { retryAfterMs } = trialPolicy(state, entry.version)
-    progress.retryTrialMonoMs = monoMs + Math.min(Math.max(0, retryAtMs - wallMs), retryAfterMs)
   }
   const { trial } = progress
   if (trial === undefined) return
@@ -116,27 +109,11 @@ function lasted({ begunMonoMs }: TrialWatch, monoMs: number): number {
 }
 
 /** Returns everything about a trial as a single journal entry, so that the journal can be shortened. */
-export function compactTrial(
-  { trial, returns, retryTrialMonoMs }: VersionProgress,
-  { wallMs, monoMs }: Now
-): Omit<Extract<JournalEntry, { type: 'trial' }>, 'type' | 'version' | 'chainId'> | undefined {
-  if (trial === undefined && returns === 0) return undefined
+export function compactTrial(trial: TrialWatch, { monoMs }: Now): TrialNote {
   return {
-    ...defined({
-      returns: returns === 0 ? undefined : returns,
-      retryAtMs: retryTrialMonoMs === undefined ? undefined : wallMs + Math.max(0, retryTrialMonoMs - monoMs)
-    }),
-    ...(trial === undefined
-      ? {}
-      : {
-          ...beginningOf(trial),
-          lastedMs: lasted(trial, monoMs),
-          ...callNoteOf(trial),
-          ...defined({
-            failure: trial.failure,
-            unreadable: trial.unreadable,
-            approved: trial.approved || undefined
-          })
-        })
+    ...beginningOf(trial),
+    lastedMs: lasted(trial, monoMs),
+    ...callNoteOf(trial),
+    ...defined({ failure: trial.failure, unreadable: trial.unreadable, approved: trial.approved || undefined })
   }
 }

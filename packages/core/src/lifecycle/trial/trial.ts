@@ -1,4 +1,3 @@
-import { defined } from '../../defined.js'
 import { durationWords, toClause } from '../../words.js'
 import { healthPolicyOf } from '../../descriptor/health.js'
 import { healthGate } from '../../gates/health-gate.js'
@@ -18,7 +17,6 @@ import { resetCrashCounts } from '../../hosting/supervise.js'
 import type { Fact, FailedCall } from '../../state/input.js'
 import { isSwitching } from '../../phase.js'
 import type { PeerState, VersionProgress } from '../../state/state.js'
-import { stopOf } from '../../state/stop.js'
 import { callNoteOf, note, rememberTrial } from './trial-journal.js'
 import { trialPolicy } from '../../state/policy.js'
 import { setPhase, wakeAtMono, type Turn } from '../../state/turn.js'
@@ -31,7 +29,6 @@ import { setPhase, wakeAtMono, type Turn } from '../../state/turn.js'
  *   also waits for enough successful calls, but at most for `idleCommitMs`.
  */
 export function endTrials(turn: Turn): void {
-  retryTrials(turn)
   const { state, now } = turn
   const progress = state.versions.get(state.running)
   if (progress?.phase !== 'trial' || progress.trial === undefined || state.lineage === undefined) return
@@ -100,18 +97,7 @@ export function failTrial(turn: Turn, progress: VersionProgress, cause: string):
   const { state } = turn
   const { version, trial: watch } = progress
   if (watch === undefined) return
-  const policy = trialPolicy(state, version)
-  if (rollsBackByItself(state, version, watch)) {
-    progress.returns++
-    const mayRetry = progress.returns <= policy.retry
-    progress.retryTrialMonoMs = mayRetry ? turn.now.monoMs + policy.retryAfterMs : undefined
-    note(turn, version, {
-      returns: progress.returns,
-      ...defined({ retryAtMs: mayRetry ? turn.now.wallMs + policy.retryAfterMs : undefined })
-    })
-    rollBack(turn, version, cause)
-    return
-  }
+  if (rollsBackByItself(state, version, watch)) return rollBack(turn, version, cause)
   if (watch.failure !== undefined) return
   watch.failure = progress.cause = cause
   note(turn, version, { failure: cause })
@@ -265,22 +251,4 @@ export function approveTrial(turn: Turn, progress: VersionProgress): void {
   trial.failure = undefined
   progress.cause = undefined
   note(turn, version, { approved: true, failure: '' })
-}
-
-/** Retries a version after a failed trial. The `retry` setting of its health policy limits the number of retries (§15). */
-function retryTrials(turn: Turn): void {
-  const { state, now } = turn
-  for (const progress of [...state.versions.values()]) {
-    const { version, phase, retryTrialMonoMs } = progress
-    if (retryTrialMonoMs === undefined || phase !== 'rolledBack' || version <= state.running) continue
-    if (stopOf(state, version) !== undefined) continue
-    if (now.monoMs < retryTrialMonoMs) {
-      wakeAtMono(turn, retryTrialMonoMs)
-      continue
-    }
-    progress.retryTrialMonoMs = undefined
-    progress.attempt = 0
-    progress.retryMonoMs = 0
-    setPhase(turn, version, 'known', { reason: `it is retried after ${progress.returns} failed trials` })
-  }
 }

@@ -30,7 +30,7 @@ import { abortWalk, isWalkStopped, walkFailed, walkTo } from './multi-version-up
 export function driveHost(turn: Turn): void {
   const { state, now } = turn
   const { host } = state
-  if (state.damage !== undefined || (host.keptDown !== undefined && !isUpgrading(state))) return
+  if (state.damage !== undefined) return
   if (host.switching !== undefined) {
     cancelIfUnwanted(turn)
     return
@@ -61,11 +61,6 @@ function restartsForConfig(state: PeerState, goal: Goal): boolean {
     return false
   // Every new host gets the new values, and restarts its program with them. A class must still be able to unload bad code at once.
   return plan?.object.program !== undefined || purposeOf(state, goal).purpose !== 'withdraw'
-}
-
-/** Whether an upgrade is in progress. During an upgrade, the host may start even if the old version has reached the restart limit. */
-function isUpgrading({ versions, running }: PeerState): boolean {
-  return [...versions.values()].some(({ version, phase }) => version > running && isSwitching(phase))
 }
 
 /**

@@ -48,7 +48,6 @@ const callStatus: Record<CallErrorCode, number> = {
   NotYet: 503,
   Upgrading: 503,
   Busy: 503,
-  HostDown: 503,
   Copied: 503,
   DeadlineExceeded: 504,
   TooManyHops: 508

@@ -141,8 +141,6 @@ export function routeCall(header: CallHeader, routes: Routes, retryAfterMs: numb
   return byState(route, routes, retryAfterMs)
 }
 
-const hostDownRetryAfterMs = 10_000
-
 function byState(route: Route, routes: Routes, retryAfterMs: number): Routing {
   const { version, className } = route
   switch (route.state) {
@@ -162,14 +160,6 @@ function byState(route: Route, routes: Routes, retryAfterMs: number): Routing {
     case 'halted': {
       const message = `version ${version} of ${className} is halted${route.cause === undefined ? '' : `: ${route.cause}`}`
       return { refusal: notYet(message, routes, retryAfterMs), news: false }
-    }
-    case 'down': {
-      const message = `the host of ${className} stays down here until an operator starts it again: ${route.cause ?? 'it crashed'}`
-      // Ask for a long retry delay, because the host process will not run again until an operator restarts it.
-      return {
-        refusal: new CallError('HostDown', { ...describe(routes, message), retryAfterMs: hostDownRetryAfterMs }),
-        news: false
-      }
     }
     case 'retired': {
       const { cause } = route

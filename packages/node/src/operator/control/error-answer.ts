@@ -46,7 +46,6 @@ const callStatus: Record<CallErrorCode, number> = {
   OutOfContract: 502,
   Unreachable: 502,
   Busy: 503,
-  HostDown: 503,
   Copied: 503,
   NotYet: 503,
   Upgrading: 503,

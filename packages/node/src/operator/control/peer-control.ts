@@ -167,8 +167,6 @@ export class PeerController {
   async resume(target: HoldTarget): Promise<void> {
     const { engine, announcements } = this.#init
     if (target === 'all') await announcements.chooseThisCopy()
-    const { host, running } = engine.state
-    if (host.keptDown !== undefined && (target === 'all' || target === running)) engine.input({ fact: 'restartHost' })
     await operate(engine, 'resume', target === 'all' ? undefined : target)
   }
 

@@ -24,10 +24,7 @@ export function actionsFor(state: Readonly<PeerState>, version: number, now: Now
     actions.push({ label, effect, isRisky: false, path: `/v1/${route}`, body: { version }, ...more })
   const risky = { isRisky: true }
 
-  // The overview shows only the newest version, which this peer may not run.
-  if (version >= state.running && state.host.keptDown !== undefined)
-    offer('Start again', 'resume', 'This peer starts the service again.', { body: { version: state.running } })
-  else if (version === state.running && isRollbackRefused(state))
+  if (version === state.running && isRollbackRefused(state))
     offer('Try again', 'resume', 'This peer tries the rollback once more.')
   const progress = state.versions.get(version)
   if (progress === undefined || state.lineage === undefined) return actions

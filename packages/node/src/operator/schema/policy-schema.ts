@@ -34,12 +34,7 @@ const fields = {
     .describe('Upgrades begin only during one of these windows.'),
   oldStates: z
     .strictObject({ keepMs: z.int().min(0), bytesMax: z.int().min(0) })
-    .describe('How long the peer keeps old states after an upgrade, and up to how many bytes in total.'),
-  restartLimit: z
-    .int()
-    .min(3, 'the restart limit is at least 3')
-    .max(1000)
-    .describe('After this many crashes in a row of a committed version, the host stays down.')
+    .describe('How long the peer keeps old states after an upgrade, and up to how many bytes in total.')
 }
 
 /** The field `policy` of `config.json`. */
@@ -55,7 +50,6 @@ export const policyOverridesSchema = z
     keepOut: fields.keepOut.nullable(),
     windows: fields.windows.nullable(),
     oldStates: fields.oldStates.nullable(),
-    restartLimit: fields.restartLimit.nullable()
   })
   .partial()
 
