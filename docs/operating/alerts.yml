@@ -1,4 +1,4 @@
-# Alert rules for Prometheus. Scrape each peer's --metrics address in a job named `instar`, and list this file under `rule_files`.
+# Alert rules for Prometheus. Scrape each peer's metrics address in a job named `instar`, and list this file under `rule_files`.
 groups:
   - name: instar
     rules:

@@ -15,7 +15,7 @@ let guest: LocalPeer | undefined
 beforeAll(async () => {
   network = await createLocalNetwork({ classes: [fixtureModule('meddler')] })
   peer = network.addPeer('first')
-  await peer.start({ words: ['--confine-hosts', '--metrics', '127.0.0.1:0'] })
+  await peer.start({ words: ['--set', 'confineHosts=true', '--set', 'metrics=127.0.0.1:0'] })
   await peer.until('serves', ({ served }) => served !== undefined)
 })
 afterAll(async () => {

@@ -70,7 +70,7 @@ test('a stranger reaches the routes of a program neither over HTTP nor over libp
   expect(await fromOutside(peer, 'POST /posts')).toMatchObject({ status: 200 })
   expect(await (await clientWith())(peer, 'show', { id: '1' })).toMatchObject({ posts: 1 })
   await peer.stop()
-  await peer.start({ words: ['--no-public'] })
+  await peer.start({ words: ['--set', 'public=false'] })
   expect(await fromOutside(peer, 'POST /posts')).toMatchObject({ status: 401 })
   expect(await (await clientWith())(peer, 'show', { id: '1' })).toMatchObject(refused('Only members'))
 })

@@ -17,7 +17,7 @@ test('a retired version answers 410, also to callers for which it is the default
   expect(await ask('POST /posts', at(1))).toMatchObject({ status: 410, body: { code: 'Retired', served: [2, 2] } })
   expect(await ask('POST /posts')).toMatchObject({ status: 200, headers: at(2) })
   await peer.stop()
-  await peer.start({ words: ['--http', '0', '--http-version', '1'] })
+  await peer.start({ words: ['--http', '0', '--set', 'http.version=1'] })
   await serves(2)
   expect(await ask('POST /posts')).toMatchObject({ status: 410 })
 })

@@ -50,14 +50,14 @@ test('join and status give each address with its last error', needsLab(), async 
 })
 
 test.for(routerKinds)(
-  '--upnp makes a peer behind a %s router a relay for others',
+  'UPnP makes a peer behind a %s router a relay for others',
   needsLab('miniupnpd'),
   async kind => {
     const lab = await createLab()
     const home = await lab.addHome(kind)
     await home.startUpnp()
     await createNetwork({ classes: [fixtureModule('branch')] })
-    const first = await startOn(await home.addMachine(), '--upnp', ...onPort4001)
+    const first = await startOn(await home.addMachine(), '--set', 'upnp=true', ...onPort4001)
     const untilMapped = () =>
       first.until(
         'has the outer address',
@@ -73,14 +73,14 @@ test.for(routerKinds)(
 )
 
 test(
-  '--mdns finds peers at new ports in a network without a default route, where --upnp explains its failure',
+  'mDNS finds peers at new ports in a network without a default route, where UPnP explains its failure',
   needsLab(),
   async () => {
     const home = await (await createLab()).addHome()
     const [one, two] = [await home.addMachine(), await home.addMachine()]
     for (const each of [one, two]) each.sh('ip route delete default')
     await createNetwork({ classes: [fixtureModule('branch')] })
-    const [anna, ben] = [await startOn(one, '--mdns', '--upnp'), await startOn(two, '--mdns')]
+    const [anna, ben] = [await startOn(one, '--set', 'mdns=true', '--set', 'upnp=true'), await startOn(two, '--set', 'mdns=true')]
     await Promise.all([anna.stop(), ben.stop()])
     await Promise.all([anna.start(one.peerOptions()), ben.start(two.peerOptions())])
     await anna.until('finds the other', ({ peerCounts }) => peerCounts.connected === 1)

@@ -87,7 +87,7 @@ test('a restored peer repeats no payment, catches up, and is heard by its neighb
 
   await expect(restore(payer)).rejects.toThrow('1 queued call')
   await restore(payer, '--queued-calls', 'drop')
-  await payer.start({ words: ['--bootstrap', payee.addresses[0]!] })
+  await payer.start({ words: ['--set', `bootstrap=${payee.addresses[0]!}`] })
   await settledAt(payer, 2)
   await payee.until('hears the payer', ({ peers }) => peers[0]?.floor === 2)
   await (await at(payer)).pay(payee.id, 1)

@@ -49,7 +49,7 @@ describe('the host of a peer', () => {
   test('can read all files of its user, but only its own code and state if it is confined', async () => {
     const key = join(peer.dataDirectory, 'identity.key')
     expect(await call('look', '/etc/passwd')).toContain('root')
-    for (const words of [['--confine-hosts'], []]) {
+    for (const words of [['--set', 'confineHosts=true'], []]) {
       await peer.stop()
       await peer.start({ words })
       for (const path of ['/etc/passwd', key, '/proc/self/environ'])
@@ -57,7 +57,7 @@ describe('the host of a peer', () => {
       expect(await call('add')).toBeGreaterThan(2)
     }
     await peer.stop()
-    await peer.start({ words: ['--no-confine-hosts'] })
+    await peer.start({ words: ['--set', 'confineHosts=false'] })
     expect(await call('look', key)).not.toContain('refused')
   })
 

@@ -12,7 +12,7 @@ test('a joining peer with confined hosts adopts data, restarts its program, and 
   await peer.start({ words: ['--allow-programs', '--adopt', original] })
   await peer.until('serves version 1', status => status.served?.[0] === 1)
   await peer.kill()
-  await peer.start({ words: ['--confine-hosts'] })
+  await peer.start({ words: ['--set', 'confineHosts=true'] })
   const list = async () => (await runInstar(['call', 'list', '--at-version', '1', '--data', peer.dataDirectory])).out
   const isServing = () => expect.poll(list, { timeout: 60_000 }).toContain('adopted')
   await isServing()

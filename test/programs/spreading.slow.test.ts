@@ -73,7 +73,7 @@ test('a release with only a targets key fails if no member signs a timestamp', a
 test('after a cancelled job has taken the only copy of its code, the next release asks to supersede it', async () => {
   const { write, release, releaseWords } = await createProgram()
   const [only] = (await network.startPeers(['only'], {
-    words: [...allowed.words, '--bundle-mbits', 'down=0.5']
+    words: [...allowed.words, '--set', 'bundleMbits.down=0.5']
   })) as [LocalPeer]
   const visit = ['--ticket', await network.ticket(), '--no-wait']
   await write('here/large', randomBytes(8_000_000))
@@ -109,7 +109,7 @@ test('a release fails if no other member can store its code, and can be publishe
 test('a download under a rate limit shows its progress, is no problem, and continues after a kill', async () => {
   const { write, release } = await createProgram()
   const [author, slow] = (await network.startPeers(['author', 'slow'], {
-    words: [...allowed.words, '--bundle-mbits', 'down=0.5']
+    words: [...allowed.words, '--set', 'bundleMbits.down=0.5']
   })) as [LocalPeer, LocalPeer]
   await write('here/large', randomBytes(8_000_000))
   const released = release('--data', author.dataDirectory, '--no-wait', '--timeout', '1m')
@@ -126,6 +126,6 @@ test('a download under a rate limit shows its progress, is no problem, and conti
   // The author's peer loses the first piece, so the download can only finish if it has kept that piece.
   const [id = ''] = await readdir(join(bundlesOf(slow), '.partial'))
   await writeFile(join(bundlesOf(author), id, 'files/large'), 'lost', { flag: 'r+' })
-  await slow.start({ words: ['--bundle-mbits', 'none'] })
+  await slow.start({ words: ['--set', 'bundleMbits='] })
   expect(await released).toMatchObject({ code: 0, out: expect.stringMatching(words) as string })
 })

@@ -99,9 +99,9 @@ describe('a program', () => {
   )
 
   test('shows its output in the log and its stored limits in the status', async () => {
-    await start('program', ['--allow-programs', '--program-memory', '1.5G', '--program-cpus', '2'])
+    await start('program', ['--allow-programs', '--set', 'programLimits.memoryMiB=1536', '--set', 'programLimits.cpus=2'])
     await peer.stop()
-    await peer.start({ words: ['--program-cpus', 'none'] })
+    await peer.start({ words: ['--set', 'programLimits.cpus='] })
     const { pid } = await (await connect()).list({})
     expect(await instar('log')).toMatch(new RegExp(`"version":1,"source":"program".*release first has pid ${pid}`))
     expect(await instar('status')).toMatch(

@@ -31,7 +31,7 @@ test('a peer whose only neighbour is a stranger downloads no new version', async
 
   // The peer has also lost the code of its running version. It may fetch that from the stranger.
   await rm(join(cutOff.dataDirectory, 'bundles'), { recursive: true })
-  await cutOff.start({ words: ['--bootstrap', stranger.addresses[0]!] })
+  await cutOff.start({ words: ['--set', `bootstrap=${stranger.addresses[0]!}`] })
   await cutOff.until('serves version 1', ({ served }) => served !== undefined)
   await expect
     .poll(async () => (await cutOff.control.why()).summary, { timeout: 30_000 })

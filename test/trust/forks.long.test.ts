@@ -72,7 +72,7 @@ describe('two conflicting descriptors for version 2', () => {
 
     // After a restart, the peer still reports `diverged`, because it runs the rejected variant. Only a reset by its operator clears this.
     await first.kill()
-    await first.start({ words: ['--bootstrap', second.addresses[0]!] })
+    await first.start({ words: ['--set', `bootstrap=${second.addresses[0]!}`] })
     await first.until('is diverged still', status => status.diverged === 2)
     await first.stop()
     const reset = JSON.parse(await instar(['peer', 'reset', '--yes', '--json', '--data', first.dataDirectory])) as {
@@ -82,7 +82,7 @@ describe('two conflicting descriptors for version 2', () => {
     expect(reset.joinsAsNewcomer).toBe(true)
     expect(await readdir(reset.aside)).toEqual(['journal', 'state'])
     const { id } = first
-    await first.start({ words: ['--bootstrap', second.addresses[0]!] })
+    await first.start({ words: ['--set', `bootstrap=${second.addresses[0]!}`] })
     const joined = await first.until('has joined again', status => status.served?.[1] === 2)
     expect(joined).toMatchObject({ peer: id, running: (await second.status()).running })
     // The existing client refuses the peer, because it remembers that the peer used to run a different variant of version 2.

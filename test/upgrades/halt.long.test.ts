@@ -49,7 +49,7 @@ describe('a halt', () => {
     await one.until('says that its metadata are stale', ({ trust }) => !trust.fresh)
     await order('halt', one, ['--unload'], await haltKeys())
     await one.until('serves version 1 only', status => status.served?.[1] === 1)
-    await two.start({ words: ['--bootstrap', one.addresses[0]!] })
+    await two.start({ words: ['--set', `bootstrap=${one.addresses[0]!}`] })
     await two.until('holds it', status => phaseAt(2, 'halted')(status) && status.served?.[1] === 1)
     await order('resume', one)
     for (const peer of [one, two]) await peer.until('serves version 2', status => status.served?.[1] === 2)

@@ -1,6 +1,6 @@
 export { ControlServer } from './operator/control/control-server.js'
 export { readStoredAnnouncement, sealAnnouncement } from '@instar/network'
-export { createPeer, type Peer } from './peer/peer.js'
+export { assertPeerOptions, createPeer, type Peer } from './peer/peer.js'
 export { resetPeer } from './peer/reset-peer.js'
 export { restorePeer, type RestoreOffer } from './peer/restore-peer.js'
 export type { PeerOptions } from './operator/settings/options.js'

@@ -76,7 +76,7 @@ export class InstarPeers {
 async function startBehindRelay(network: LocalNetwork): Promise<StartedPeer> {
   // An announced name makes a peer a relay. The client uses the relay's real port, which is known only after the start.
   const [relay, peer] = [network.addPeer('relay'), network.addPeer('relayed')]
-  await relay.start({ words: ['--announce', '/dns4/localhost/tcp/1', '--relay', 'mbits=100000'] })
+  await relay.start({ words: ['--announce', '/dns4/localhost/tcp/1', '--set', 'relay.mbits=100000'] })
   await peer.start()
   await peer.until('has a relay', ({ reach, served }) => reach?.relays.length === 1 && served !== undefined)
   const addresses = [`${relay.addresses.at(-1)}/p2p-circuit/p2p/${peer.id}`]

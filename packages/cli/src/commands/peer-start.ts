@@ -9,26 +9,20 @@ import { type JsonOptions, dataDirectoryOf, addNameOption } from '../options/glo
 import { addPassphraseOption, passphraseOf, type PassphraseOptions } from '../options/keystore.js'
 import { addListenerOptions, listenersOf, type ListenerOptions } from '../options/listeners.js'
 import { adoptHelp, copyHelp, maybeAdopt, type AdoptOptions } from '../options/program.js'
-import { collect, orNone, parseCount } from '../options/values.js'
+import { collect, parseCount } from '../options/values.js'
 import { runPeer } from './run-peer.js'
 
-interface Options extends JsonOptions, ListenerOptions, PassphraseOptions, ProgramLimitOptions {
+interface Options extends JsonOptions, ListenerOptions, PassphraseOptions {
   readonly data?: string
   readonly name?: string
   readonly listen?: readonly string[]
   readonly announce?: readonly string[]
-  readonly relay?: NodeOptions['relay']
-  readonly bundleMbits?: NodeOptions['bundleMbits']
-  readonly upnp?: boolean
-  readonly mdns?: boolean
-  readonly bootstrap?: readonly string[]
   readonly class?: string
   readonly group?: readonly string[]
   readonly label?: Labels
-  readonly confineHosts?: boolean
   readonly public?: boolean
   readonly allowPrograms?: boolean
-  readonly metrics?: string | false
+  readonly set?: readonly string[]
   readonly onlineKeys?: string
   readonly signer?: { readonly index: number; readonly signers: number }
 }
@@ -38,14 +32,15 @@ export function addPeerStart(peer: Command): void {
     .command('start')
     .summary('start a peer')
     .description(
-      'Runs a peer in the foreground and prints its events. Ctrl-C stops the peer once the calls in progress have ended. A second Ctrl-C stops it immediately. In both cases, the peer keeps its state. The peer remembers its name and the options for addresses, HTTP, confinement and metrics, so you need to give them only once.'
+      'Runs a peer in the foreground and prints its events. Ctrl-C stops the peer once the calls in progress have ended. A second Ctrl-C stops it immediately. In both cases, the peer keeps its state. The peer remembers all options except those for online keys, so you need to give them only once.'
     )
+  addSettings(command)
     .examples(
       'instar peer start --data ./one',
       'instar peer start --data ./one --listen /ip4/0.0.0.0/tcp/4001 --group north',
       'instar peer start --data ./one --listen /ip4/0.0.0.0/tcp/4001 --announce /ip4/192.0.2.7/tcp/4001',
       'instar peer start --data ./one --label region=eu --label rack=7',
-      'instar peer start --data ./one --metrics 127.0.0.1:9464',
+      'instar peer start --data ./one --set metrics=9464 --set upnp=true',
       'instar peer start --data ./one --online-keys ./online --passphrase-file ./secret --signer 1/2'
     )
     .run(async (io, options: Options) => {
@@ -53,7 +48,6 @@ export function addPeerStart(peer: Command): void {
       await assertBegun(dataDirectory)
       await runPeer(io, { dataDirectory, ...settingsOf(options, io) })
     })
-  addSettings(command)
 }
 
 export function addJoin(program: Command): void {
@@ -69,15 +63,16 @@ export function addJoin(program: Command): void {
     .option('--adopt <dir>', adoptHelp)
     .option('--copy', copyHelp)
     .option('--at-version <number>', 'with --adopt: the version that wrote the imported data (default: 1)', parseCount)
+  addSettings(command)
     .examples('instar ticket --data ./one --keys ./keys | instar join - --data ./two')
     .run(async (io, argument: string, options: Options & AdoptOptions) => {
       const ticket = await ticketOf(argument, io)
       const dataDirectory = dataDirectoryOf(options, io)
       const settings = settingsOf(options, io)
+      if (options.adopt !== undefined) await assertStartOptions({ dataDirectory, ticket }, options, io)
       await maybeAdopt(options, dataDirectory, io)
       await runPeer(io, { dataDirectory, ticket, ...settings })
     })
-  addSettings(command)
 }
 
 /** Reads the ticket. @throws InstarError BadTicket, or BadInput for an invitation on the command line */
@@ -108,24 +103,9 @@ function addAddressOptions(command: Command): Command {
       'address at which other peers reach this peer, for example behind a router, or "none"; may be repeated (default: as before, or the addresses that it listens on)',
       collect
     )
-    .option('--bootstrap <multiaddr>', 'a peer to connect to first; may be repeated', collect)
-    .option(
-      '--relay <limits>',
-      'how much a publicly reachable peer relays for members behind routers, or "none" (default: as before, or members=128,connections=1024,mbits=100)',
-      parseRelay
-    )
-    .option(
-      '--bundle-mbits <limits>',
-      'how fast the peer sends and fetches code, in Mbit/s, such as up=8,down=50, or "none" (default: as before, or none)',
-      parseBundleMbits
-    )
-    .option('--upnp', 'ask the router to forward a port to this peer (default: as before, or off)')
-    .option('--no-upnp', 'do not ask the router for a port')
-    .option('--mdns', 'find other peers with --mdns in the local network (default: as before, or off)')
-    .option('--no-mdns', 'do not look for peers in the local network')
 }
 
-function addSettings(command: Command): void {
+function addSettings(command: Command): Command {
   addAddressOptions(addNameOption(command))
     .option(
       '--class <name>',
@@ -138,22 +118,10 @@ function addSettings(command: Command): void {
       collectLabels
     )
     .option(
-      '--confine-hosts',
-      'sandbox the service: it can access only its own files and state, and cannot start processes or threads (default: as before, or off)'
-    )
-    .option('--no-confine-hosts', 'run the service code without restrictions')
-    .option(
       '--allow-programs',
       'allow versions that run as external programs; a program has all rights of the user that runs the peer (default: as before, or off)'
     )
-    .option('--no-allow-programs', 'refuse versions that run as external programs')
     .option('--public', 'let anyone call this peer without a token, over libp2p and HTTP (default: as before, or off)')
-    .option('--no-public', 'undo --public')
-    .option(
-      '--metrics <[host:]port>',
-      'serve Prometheus metrics over HTTP at /metrics, or "none"; the default host is 127.0.0.1 (default: as before, or none)',
-      orNone
-    )
     .option(
       '--online-keys <dir>',
       'keystore with a snapshot key and a timestamp key; the peer then signs new snapshots and timestamps automatically, so authors do not have to sign them'
@@ -163,7 +131,38 @@ function addSettings(command: Command): void {
       'if several peers use --online-keys: the number of this peer, such as 1/2 for the first of two',
       parseSigner
     )
-  addPassphraseOption(addListenerOptions(addProgramLimitOptions(command)))
+  return addListenerOptions(addPassphraseOption(command))
+    .option('--set <name=value>', 'store one of the settings below in config.json; may be repeated', collect)
+    .addHelpText('after', settingsHelp)
+    .showHelpAfterError('(--help lists the options, and the settings that --set <name=value> changes)')
+}
+
+const settingsHelp = `
+Settings, with examples (an empty value, as in --set metrics=, restores the default):
+  metrics=127.0.0.1:9464          serve Prometheus metrics at /metrics
+  upnp=true                       ask the router to forward a port to this peer
+  mdns=true                       find peers with this setting in the local network
+  bootstrap=<multiaddr>,…         connect to these peers first
+  relay=false                     do not relay for members behind routers
+  relay.mbits=10                  limit relaying; also relay.members and relay.connections
+  bundleMbits.up=8                limit the sending of code, in Mbit/s; also bundleMbits.down
+  confineHosts=true               let a class access only its own files, and start no processes
+  programLimits.memoryMiB=2048    limit each program; also programLimits.cpus; needs a cgroup
+  http.version=2                  answer requests without an Instar-Version header at this version
+  http.origins=https://a.example  let web pages of these origins call the service
+  http.requireToken=true          require a token even from callers on this machine
+  public=false                    undo --public; also allowPrograms, http.public and tcp.public
+  archive=true                    keep the code of all versions
+  timing.heapMiB=1024             see docs/reference/configuration.md for timing, queue and policy`
+
+/** Checks the options of a start before a command writes anything. @throws InstarError BadInput, BadConfig */
+export async function assertStartOptions(
+  peer: Pick<NodeOptions, 'dataDirectory' | 'ticket'>,
+  options: Options,
+  io: Io
+): Promise<void> {
+  const { assertPeerOptions } = await import('@instar/node')
+  await assertPeerOptions({ ...peer, ...settingsOf(options, io) })
 }
 
 function settingsOf(options: Options, io: Io): Omit<NodeOptions, 'dataDirectory'> {
@@ -172,21 +171,14 @@ function settingsOf(options: Options, io: Io): Omit<NodeOptions, 'dataDirectory'
       name: options.name,
       listen: options.listen,
       announce: options.announce?.filter(each => each !== 'none'),
-      bootstrap: options.bootstrap,
-      relay: options.relay,
-      bundleMbits: options.bundleMbits,
-      upnp: options.upnp,
-      mdns: options.mdns,
       className: options.class,
       ...listenersOf(options),
       groups: options.group,
       labels: options.label,
-      confineHosts: options.confineHosts,
       allowPrograms: options.allowPrograms,
       public: options.public,
-      metrics: options.metrics
+      settings: options.set
     }),
-    programLimits: defined({ memoryMiB: options.programMemory, cpus: options.programCpus }),
     ...onlineKeysOf(options, io)
   }
 }
@@ -214,27 +206,6 @@ function parseSigner(text: string): { index: number; signers: number } {
   return { index: Number(i) % Number(s), signers: Number(s) }
 }
 
-/** Parses `none`, or limits such as `members=20,mbits=10`. @throws InvalidArgumentError */
-function parseRelay(text: string): NonNullable<NodeOptions['relay']> {
-  if (text === 'none') return false
-  const limits = text.split(',').map(each => {
-    const [, name = '', value] = /^(members|connections|mbits)=([\d.]{1,9})$/.exec(each) ?? []
-    if (Number(value) > 0) return [name, Number(value)] as const
-    throw new InvalidArgumentError('Give none, or limits above 0 such as members=20,connections=200,mbits=10.')
-  })
-  return Object.fromEntries(limits)
-}
-
-/** Parses `none`, or limits such as `up=8,down=50`. @throws InvalidArgumentError */
-function parseBundleMbits(text: string): NonNullable<NodeOptions['bundleMbits']> {
-  const limits = (text === 'none' ? [] : text.split(',')).map(each => {
-    const [, direction = '', mbits] = /^(up|down)=([\d.]{1,9})$/.exec(each) ?? []
-    if (Number(mbits) >= 0.1) return [direction, Number(mbits)] as const
-    throw new InvalidArgumentError('Give none, or limits of at least 0.1, such as up=8,down=50.')
-  })
-  return Object.fromEntries(limits)
-}
-
 /** Checks that the folder is an existing peer's data directory. Otherwise a typo in `--data` would create a new data directory. */
 async function assertBegun(dataDirectory: string): Promise<void> {
   const signs = ['config.json', join('genesis', 'genesis.json')]
@@ -255,38 +226,4 @@ function collectLabels(text: string, before: Labels = {}): Labels {
   const flaw = flawOfLabels(labels)
   if (flaw !== undefined) throw new InvalidArgumentError(flaw)
   return labels
-}
-
-/** The resource limits for external programs. A limit is `false` if the operator removes it. */
-export interface ProgramLimitOptions {
-  readonly programMemory?: number | false
-  readonly programCpus?: number | false
-}
-
-function addProgramLimitOptions(command: Command): Command {
-  return command
-    .option(
-      '--program-memory <size>',
-      'memory limit for each external program and migration, such as 512M, 4G or none; the peer needs its own delegated cgroup (default: as before, or none)',
-      toMiB
-    )
-    .option(
-      '--program-cpus <number>',
-      'how many processors each external program and migration may use, such as 0.5, 2 or none (no limit); the peer needs its own delegated cgroup (default: as before, or none)',
-      toCpus
-    )
-}
-
-function toMiB(text: string): number | false {
-  if (text === 'none') return false
-  const [, number, unit] = /^(\d{1,6}(?:\.\d+)?)([MG])(?:I?B)?$/.exec(text.toUpperCase()) ?? []
-  const mebibytes = Math.round(Number(number) * (unit === 'G' ? 1024 : 1))
-  if (mebibytes >= 1) return mebibytes
-  throw new InvalidArgumentError('It must be a size such as 512M or 4G, or none.')
-}
-
-function toCpus(text: string): number | false {
-  if (text === 'none') return false
-  if (/^\d{1,4}(\.\d+)?$/.test(text) && Number(text) >= 0.01) return Number(text)
-  throw new InvalidArgumentError('It must be a number of processors such as 0.5 or 2, at least 0.01, or none.')
 }

@@ -5,7 +5,9 @@ import { fileURLToPath } from 'node:url'
 import { InstarError, unlessMissing } from '@instar/core'
 import { stateFolderOf, toPathError } from '@instar/node/control'
 import type { Command } from '../command.js'
+import type { Io } from '../io.js'
 import { dataDirectoryOf, type PeerOptions } from '../options/global.js'
+import { assertStartOptions } from './peer-start.js'
 
 export function addPeerUnit(peer: Command): void {
   peer
@@ -24,7 +26,7 @@ export function addPeerUnit(peer: Command): void {
       const installed = await findInstalled(directory).catch((thrown: unknown) => {
         throw toPathError(directory, thrown) ?? thrown
       })
-      const lines = unitLines(installed, startWords(peer, words, io.cwd))
+      const lines = unitLines(installed, await startWords(peer, words, directory, io))
       io.result({ lines }, () => lines)
     })
 }
@@ -32,13 +34,15 @@ export function addPeerUnit(peer: Command): void {
 const pathOptions = ['--online-keys', '--passphrase-file']
 
 /** Checks the options for `instar peer start`, and makes their paths absolute, because systemd starts the peer in another folder. */
-function startWords(peer: Command, given: readonly string[], cwd: string): string[] {
+async function startWords(peer: Command, given: readonly string[], dataDirectory: string, io: Io): Promise<string[]> {
   const words = given.flatMap(word => /^(--[\w-]+)=(.*)$/s.exec(word)?.slice(1) ?? word)
-  const { operands = [], unknown = [] } = peer.commands.find(each => each.name() === 'start')?.parseOptions(words) ?? {}
+  const start = peer.commands.find(each => each.name() === 'start')
+  const { operands = [], unknown = [] } = start?.parseOptions(words) ?? {}
   const [wrong] = [...operands, ...unknown]
   if (wrong !== undefined)
     throw new InstarError('BadInput', `instar peer start has no option ${wrong}: see instar peer start --help.`)
-  return words.map((word, i) => (pathOptions.includes(words[i - 1] ?? '') ? resolve(cwd, word) : word))
+  if (words.includes('--set')) await assertStartOptions({ dataDirectory }, start?.opts() ?? {}, io)
+  return words.map((word, i) => (pathOptions.includes(words[i - 1] ?? '') ? resolve(io.cwd, word) : word))
 }
 
 interface Installed {

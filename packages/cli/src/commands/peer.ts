@@ -196,7 +196,7 @@ function addPeerReset(peer: Command): void {
       const { peer, aside, moved, adopted, closed, joinsAsNewcomer } = reset
       const next = joinsAsNewcomer
         ? 'At its next start, the peer connects to another one and joins the network again'
-        : 'The peer knows no other peer. Unless you start it with --bootstrap, it begins at version 1'
+        : 'The peer knows no other peer. Unless you start it with --set bootstrap=<multiaddr>, it begins at version 1'
       io.result(reset, () => [
         moved.length === 0
           ? `There was neither a state nor a journal. ${next}.`

@@ -1,14 +1,10 @@
 import { defined, InstarError } from '@instar/core'
 import type { PeerOptions } from '@instar/node'
-import { InvalidArgumentError } from 'commander'
 import type { Command } from '../command.js'
-import { orNone, parseVersion } from './values.js'
+import { orNone } from './values.js'
 
 export interface ListenerOptions {
   readonly http?: string | false
-  readonly httpVersion?: number
-  readonly httpOrigin?: string[]
-  readonly httpRequireToken?: true
   readonly httpPublic?: true
   readonly tcp?: string | false
   readonly tcpPublic?: true
@@ -19,16 +15,9 @@ export function addListenerOptions(command: Command): Command {
   return command
     .option(
       '--http <[host:]port>',
-      'accept HTTP calls to the service at this address, or "none"; the default host is 127.0.0.1; also resets the --http-* options of earlier starts (default: as before, or none)',
+      'accept HTTP calls to the service at this address, or "none"; the default host is 127.0.0.1; ends an earlier --http-public (default: as before, or none)',
       orNone
     )
-    .option(
-      '--http-version <version>',
-      'the version that answers requests without an Instar-Version header (default: the oldest served version)',
-      parseVersion
-    )
-    .option('--http-origin <origin>', 'let web pages of this origin call the service; may be repeated', collectOrigin)
-    .option('--http-require-token', 'require an access token even from callers on this machine')
     .option('--http-public', "let all HTTP callers in without a token, so that the service's own logins decide")
     .option(
       '--tcp <[host:]port>',
@@ -43,36 +32,14 @@ export function addListenerOptions(command: Command): Command {
 
 /** Returns the settings of both listeners. An undefined one keeps its stored settings. @throws InstarError BadInput */
 export function listenersOf(options: ListenerOptions): { http: PeerOptions['http']; tcp: PeerOptions['tcp'] } {
-  return { http: httpOf(options), tcp: tcpOf(options) }
+  return { http: listenerOf('http', options.http, options.httpPublic), tcp: listenerOf('tcp', options.tcp, options.tcpPublic) }
 }
 
-function tcpOf({ tcp, tcpPublic }: ListenerOptions): PeerOptions['tcp'] {
-  if (typeof tcp === 'string') return { address: tcp, ...defined({ public: tcpPublic }) }
-  if (tcpPublic === undefined) return tcp
+function listenerOf(kind: 'http' | 'tcp', address?: string | false, isPublic?: true): PeerOptions['tcp'] {
+  if (typeof address === 'string') return { address, ...defined({ public: isPublic }) }
+  if (isPublic === undefined) return address
   throw new InstarError(
     'BadInput',
-    '--tcp-public works only together with --tcp: add it, for example --tcp 0.0.0.0:6379.'
+    `--${kind}-public works only together with --${kind}: add it, for example --${kind} 0.0.0.0:8080.`
   )
-}
-
-function httpOf({ http, httpVersion, httpOrigin, httpRequireToken, httpPublic }: ListenerOptions): PeerOptions['http'] {
-  const details = defined({
-    version: httpVersion,
-    origins: httpOrigin,
-    requireToken: httpRequireToken,
-    public: httpPublic
-  })
-  if (typeof http === 'string') return { address: http, ...details }
-  if (Object.keys(details).length === 0) return http
-  throw new InstarError(
-    'BadInput',
-    '--http-version, --http-origin, --http-public and --http-require-token work only together with --http: add it.'
-  )
-}
-
-function collectOrigin(text: string, before: readonly string[] = []): string[] {
-  const url = URL.parse(text)
-  if (url === null || url.href !== `${url.origin}/` || text.includes('*'))
-    throw new InvalidArgumentError('An origin has a scheme, one host and no path, for example https://app.example.org.')
-  return [...before, url.origin]
 }

@@ -58,7 +58,7 @@ export async function maybeVisit<Options extends KeystoreOptions & TicketOptions
       ticket: encodeTicket(ticket),
       name: 'visitor',
       listen: ['/ip4/127.0.0.1/tcp/0'],
-      relay: false,
+      settings: ['relay=false'],
       visitor: { pass: () => pass }
     })
     try {

@@ -25,7 +25,7 @@ export function assertAddresses(use: AddressUse, addresses: readonly string[]): 
     const { verb, example } = forms[use]
     throw new InstarError(
       'BadConfig',
-      `The peer cannot ${verb} ${address}, because ${flaw}: give --${use} an address such as ${example}, or correct ${use} in config.json.`,
+      `The peer cannot ${verb} ${address}, because ${flaw}: give ${use === 'bootstrap' ? '--set ' : '--'}${use} an address such as ${example}, or correct ${use} in config.json.`,
       { detail: { address } }
     )
   }

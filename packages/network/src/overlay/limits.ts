@@ -54,7 +54,7 @@ export const pingLimits = limits({
   relayedSilenceMs: 40_000
 })
 
-/** What a publicly reachable peer relays for others. Its operator can change these limits with `--relay`. */
+/** What a publicly reachable peer relays for others. Its operator can change these limits with the setting `relay`. */
 export const relayLimits = limits({
   /** How many members can be reached through this peer. */
   members: 128,

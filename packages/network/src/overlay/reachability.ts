@@ -19,7 +19,7 @@ export interface Reach {
   readonly relays: string[]
   /** What this peer relays for others. Absent if it is no relay. */
   readonly relaying?: RelayLoad
-  /** Why `--upnp` has mapped no port. */
+  /** Why UPnP has mapped no port. */
   readonly upnpError?: string
 }
 

@@ -23,14 +23,9 @@ export const tcpSettingsSchema = z.strictObject({
 /** The operator's settings for the TCP listener. */
 export type TcpSettings = z.infer<typeof tcpSettingsSchema>
 
-/** Returns the TCP settings given at startup, or else the stored settings. `false` disables the listener. @throws InstarError BadConfig */
-export function settleTcp(
-  given: TcpSettings | false | undefined,
-  stored: TcpSettings | undefined
-): TcpSettings | undefined {
-  const settings = given === false ? undefined : (given ?? stored)
-  if (settings === undefined) return undefined
-  if (isLoopbackHost(parseListenAddress(settings.address, 'tcp').host) || settings.public === true) return settings
+/** Checks that the peer may start a listener with these settings. @throws InstarError BadConfig */
+export function assertTcp(settings: TcpSettings): void {
+  if (isLoopbackHost(parseListenAddress(settings.address, 'tcp').host) || settings.public === true) return
   throw new InstarError(
     'BadConfig',
     `--tcp ${settings.address} would let other machines reach the service without a token: set a password in the service, then add --tcp-public.`

@@ -30,6 +30,11 @@ export async function createPeer(options: PeerOptions): Promise<Peer> {
   }
 }
 
+/** Checks options as `createPeer` does, but writes nothing. @throws InstarError BadConfig, BadTicket, WrongNetwork, BadInput */
+export async function assertPeerOptions(options: PeerOptions): Promise<void> {
+  await settleConfig(options, (await readGenesisSeed(options.dataDirectory))?.network)
+}
+
 async function assemblePeer(options: PeerOptions): Promise<Peer> {
   const faults = parseFaults(options.faults ?? process.env['INSTAR_FAULTS'])
   await assertNotRestoring(options.dataDirectory)

@@ -37,7 +37,7 @@ export function authenticate(
   if (foreign === undefined) return undefined
   throw new Refusal(
     'Forbidden',
-    `The service refuses this request, because ${foreign}. Send a token, or allow a web page with --http-origin.${otherWay}`
+    `The service refuses this request, because ${foreign}. Send a token, or allow a web page with --set http.origins=<origin>.${otherWay}`
   )
 }
 

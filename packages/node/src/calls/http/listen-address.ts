@@ -8,11 +8,11 @@ export interface ListenAddress {
   readonly port: number
 }
 
-/** Each server's name in messages and its example port, keyed by the server's command line option. */
+/** Each server's name in messages, its example port, and the option that moves it. */
 const servers = {
-  metrics: { subject: 'Metrics', object: 'its metrics', port: 9464 },
-  http: { subject: 'HTTP', object: 'HTTP', port: 8080 },
-  tcp: { subject: 'TCP', object: 'TCP', port: 6379 }
+  metrics: { subject: 'Metrics', object: 'its metrics', port: 9464, flag: '--set metrics=<address>' },
+  http: { subject: 'HTTP', object: 'HTTP', port: 8080, flag: '--http' },
+  tcp: { subject: 'TCP', object: 'TCP', port: 6379, flag: '--tcp' }
 }
 
 const form = /^(?:(?:\[([\da-f:.]+)\]|([\w.-]+)):)?(\d{1,5})$/i
@@ -40,8 +40,8 @@ export async function listenAt(server: Server, at: ListenAddress, option: keyof 
     const failure = `The peer cannot serve ${servers[option].object} at ${address}`
     const isInUse = errorCodeOf(cause) === 'EADDRINUSE'
     const message = isInUse
-      ? `${failure}, because another program uses this port: stop that program, or give another port with --${option}.`
-      : `${failure}: ${messageOf(cause)}. Give another address with --${option}, or none with --no-${option}.`
+      ? `${failure}, because another program uses this port: stop that program, or give another port with ${servers[option].flag}.`
+      : `${failure}: ${messageOf(cause)}. Give another address with ${servers[option].flag}.`
     throw new InstarError(isInUse ? 'PortInUse' : 'BadConfig', message, { detail: { address }, cause })
   }
   const { address: host, port } = server.address() as AddressInfo

@@ -9,7 +9,7 @@ export const httpSettingsSchema = z.strictObject({
   /** The version to use if a request does not name one. Default: the oldest served version. */
   version: z.int().min(1).optional(),
   /** The origins of the web pages that may call the service, such as `https://app.example.org`. */
-  origins: z.array(z.string()).optional(),
+  origins: z.array(z.string().refine(isOrigin, 'an origin has a scheme, one host and no path or final slash, as in https://app.example.org')).optional(),
   /** Whether callers on this machine need a token too. */
   requireToken: z.boolean().optional(),
   /** Whether all callers reach the service without a token. Instar's own paths stay protected. */
@@ -19,14 +19,16 @@ export const httpSettingsSchema = z.strictObject({
 /** The operator's settings for the HTTP listener. */
 export type HttpSettings = z.infer<typeof httpSettingsSchema>
 
-/** Returns the HTTP settings given at startup, or else the stored settings. `false` disables the listener. @throws InstarError BadConfig */
-export function settleHttp(
-  given: HttpSettings | false | undefined,
-  stored: HttpSettings | undefined
-): HttpSettings | undefined {
-  const settings = given === false ? undefined : (given ?? stored)
-  if (settings !== undefined) parseListenAddress(settings.address, 'http')
-  if (settings?.public === true && settings.requireToken === true)
-    throw new InstarError('BadConfig', '--http-public and --http-require-token contradict each other: give only one.')
-  return settings
+/** Checks that the peer can start a listener with these settings. @throws InstarError BadConfig */
+export function assertHttp(settings: HttpSettings): void {
+  parseListenAddress(settings.address, 'http')
+  if (settings.public === true && settings.requireToken === true)
+    throw new InstarError(
+      'BadConfig',
+      '--http-public and the setting http.requireToken contradict each other: add --set http.public=false or --set http.requireToken=false.'
+    )
+}
+
+function isOrigin(text: string): boolean {
+  return URL.parse(text)?.origin === text && !text.includes('*')
 }

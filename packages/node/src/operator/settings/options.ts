@@ -1,14 +1,11 @@
-import { readFile } from 'node:fs/promises'
 import { hostname } from 'node:os'
 import { basename } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
 import {
   defaultTiming,
   defined,
-  errorCodeOf,
   flawOfLabels,
   InstarError,
-  messageOf,
   parseTicket,
   type Labels,
   type Ticket,
@@ -17,23 +14,20 @@ import {
   flawOfPeerName,
   toPeerName
 } from '@instar/core'
-import { dataPaths, onDisk, replaceFile, toPathError } from '@instar/disk'
+import { dataPaths } from '@instar/disk'
 import {
   defaultHoldLimits,
   type HoldLimits,
   canLockHosts,
-  limitsSchema,
-  mergeLimits,
   type ProgramLimits
 } from '@instar/host'
 import { assertAddresses, isBootstrapAddress, type OnlineKeysOptions } from '@instar/network'
 import { parseInvitation, type BearerInvitation, type Invitation } from '@instar/signer'
 import type { Logger } from 'pino'
-import * as z from 'zod'
-import { httpSettingsSchema, settleHttp, type HttpSettings } from '../../calls/http/settings.js'
-import { settleTcp, tcpSettingsSchema, type TcpSettings } from '../../calls/tcp-listener.js'
+import { assertHttp, type HttpSettings } from '../../calls/http/settings.js'
+import { assertTcp, type TcpSettings } from '../../calls/tcp-listener.js'
 import { parseListenAddress, type ListenAddress } from '../../calls/http/listen-address.js'
-import { policyFileSchema } from '../schema/policy-schema.js'
+import { readConfig, withSettings, writeConfig, type StoredConfig } from './stored-config.js'
 
 /**
  * The options for starting a peer. Most are saved in `config.json`. An omitted option keeps its saved value, if any, or uses its default.
@@ -45,21 +39,10 @@ export interface PeerOptions {
   readonly listen?: readonly string[]
   /** Further multiaddrs at which others can reach this peer, for example the address of a forwarded port. Default: none. */
   readonly announce?: readonly string[]
-  /** Limits for relaying, which only a publicly reachable peer does. They replace the saved limits. `false` turns relaying off. */
-  readonly relay?: RelaySettings
-  /** Limits for sending and fetching bundles, in megabits per second. They replace the saved limits. Default: none. */
-  readonly bundleMbits?: BundleMbits
+  /** Changes to fields of `config.json`, such as `upnp=true` or `relay.mbits=10`. They apply after the other options. */
+  readonly settings?: readonly string[]
   /** Makes this an author's temporary peer, which runs no service. `pass` returns the author's pass as soon as it is signed. */
   readonly visitor?: { readonly pass: () => string | undefined }
-  /** Whether to ask the router for a forwarded port with UPnP. Default: false. */
-  readonly upnp?: boolean
-  /** Whether to find peers in the local network with multicast DNS. Default: false. */
-  readonly mdns?: boolean
-  /**
-   * Multiaddrs of other peers, in addition to those in the ticket. If this peer knows no address at all, it starts the network alone, at
-   * version 1.
-   */
-  readonly bootstrap?: readonly string[]
   /**
    * The join ticket, which identifies the network and lists addresses of its peers. Needed at the first start, unless this peer created the
    * network.
@@ -74,8 +57,6 @@ export interface PeerOptions {
   readonly labels?: Labels
   /** Online keys with which this peer renews trust documents (§5). Pass them at each start, because they are never stored. */
   readonly onlineKeys?: OnlineKeysOptions
-  /** Whether the service's code can access only its own files and its state. Default: false. */
-  readonly confineHosts?: boolean
   /**
    * Whether this peer may run programs (existing HTTP services). A program has all the permissions of the peer's user. The setting is
    * saved.
@@ -83,13 +64,6 @@ export interface PeerOptions {
   readonly allowPrograms?: boolean
   /** Whether anyone may call this peer without a credential, over libp2p and HTTP. The setting is saved. */
   readonly public?: boolean
-  /**
-   * The memory and processor limits for each program and migration. They need a delegated cgroup. `false` removes a saved limit. Default:
-   * none.
-   */
-  readonly programLimits?: { readonly memoryMiB?: number | false; readonly cpus?: number | false }
-  /** The address for metrics: `host:port`, or only `port` for loopback. `false` switches them off. Default: false. */
-  readonly metrics?: string | false
   /** The HTTP listener for callers of the service. `false` switches it off. Default: false. */
   readonly http?: HttpSettings | false
   /** The TCP listener for callers of a program. `false` switches it off. Default: false. */
@@ -104,65 +78,6 @@ export interface PeerOptions {
   readonly faults?: string
 }
 
-const relaySchema = z.union([
-  z.literal(false),
-  z.partialRecord(z.enum(['members', 'connections', 'mbits']), z.number().positive())
-])
-
-type RelaySettings = z.infer<typeof relaySchema>
-
-const bundleMbitsSchema = z.partialRecord(z.enum(['up', 'down']), z.number().min(0.1))
-
-type BundleMbits = z.infer<typeof bundleMbitsSchema>
-
-const milliseconds = z.int().min(0)
-
-/** The content of `config.json`, where the peer saves its options at each start. All fields are optional. */
-const configSchema = z.strictObject({
-  format: z.literal(1).optional(),
-  network: z
-    .string()
-    .regex(/^[0-9a-f]{64}$/)
-    .optional(),
-  name: z.string().optional(),
-  className: z.string().optional(),
-  groups: z.array(z.string()).optional(),
-  /** Key-value labels, such as a region, that upgrade schedules can read. */
-  labels: z.record(z.string(), z.string()).optional(),
-  listen: z.array(z.string()).min(1).optional(),
-  announce: z.array(z.string()).optional(),
-  relay: relaySchema.optional(),
-  upnp: z.boolean().optional(),
-  mdns: z.boolean().optional(),
-  bootstrap: z.array(z.string()).optional(),
-  /** Overrides for the default timeouts and intervals; see `Timing`. */
-  timing: z.partialRecord(z.enum(Object.keys(defaultTiming) as Array<keyof Timing>), milliseconds).optional(),
-  /** Overrides for the default limits on queued calls; see `HoldLimits`. */
-  queue: z
-    .strictObject({
-      callsMax: z.int().min(0).max(1_000_000).optional(),
-      bytesMax: z
-        .int()
-        .min(0)
-        .max(2 ** 32)
-        .optional(),
-      ageMaxMs: milliseconds.optional()
-    })
-    .optional(),
-  /** The operator's policy; see `LocalPolicy`. Rules that the operator sets while the peer runs take precedence over this file. */
-  policy: policyFileSchema.optional(),
-  /** Whether to keep all bundles for ever, so that peers with very old versions can still fetch them (§14). */
-  archive: z.boolean().optional(),
-  bundleMbits: bundleMbitsSchema.optional(),
-  confineHosts: z.boolean().optional(),
-  public: z.boolean().optional(),
-  allowPrograms: z.boolean().optional(),
-  programLimits: limitsSchema.optional(),
-  http: httpSettingsSchema.optional(),
-  tcp: tcpSettingsSchema.optional(),
-  metrics: z.string().optional()
-})
-
 /** The complete configuration of a peer. It combines the options, `config.json` and the defaults. */
 export interface PeerConfiguration {
   readonly network: string
@@ -172,15 +87,15 @@ export interface PeerConfiguration {
   readonly labels: Labels
   readonly listen: readonly string[]
   readonly announce: readonly string[]
-  readonly relay: RelaySettings
+  readonly relay: NonNullable<StoredConfig['relay']>
   readonly upnp: boolean
   readonly mdns: boolean
   readonly bootstrap: readonly string[]
   readonly timing: Timing
   readonly queue: HoldLimits
-  readonly policy: z.output<typeof policyFileSchema>
+  readonly policy: NonNullable<StoredConfig['policy']>
   readonly archive: boolean
-  readonly bundleMbits: BundleMbits
+  readonly bundleMbits: NonNullable<StoredConfig['bundleMbits']>
   readonly isVisitor: boolean
   readonly confineHosts: boolean
   readonly allowPrograms: boolean
@@ -205,7 +120,7 @@ export interface SettledConfiguration extends PeerConfiguration {
  *
  * @param seed - the network that was created in this data directory, if there is one
  * @throws InstarError BadConfig for an invalid `config.json`, BadTicket, WrongNetwork if the directory belongs to another network, BadInput
- * if the network is unknown
+ * for an invalid setting or if the network is unknown
  */
 export async function settleConfig(options: PeerOptions, seed: string | undefined): Promise<SettledConfiguration> {
   const path = dataPaths(options.dataDirectory).config
@@ -234,34 +149,25 @@ export async function settleConfig(options: PeerOptions, seed: string | undefine
       `The ticket is for class ${invitedTo}, not for ${options.className}: ask for another ticket (instar ticket --class ${options.className} --keys <dir>).`
     )
   const className = options.className ?? stored?.className ?? invitedTo
-  const { listen, announce, bootstrap } = settleAddresses(options, stored, ticket)
   const { name, labels } = settleNames(options, stored)
-  const { metrics: storedMetrics, http, tcp, announce: _, labels: _labels, ...others } = stored ?? {}
-  const metrics = options.metrics ?? storedMetrics ?? false
-  const next: StoredConfig = {
-    ...others,
-    format: 1,
-    network,
-    ...defined({
-      name: options.name,
-      className,
-      http: settleHttp(options.http, http),
-      tcp: settleTcp(options.tcp, tcp)
-    }),
+  const invitedBy = addressesOf(ticket)
+  const given = defined({
+    ...withOptions(stored ?? {}, options),
+    ...({ format: 1, network, className } as const),
     groups: [...(options.groups ?? stored?.groups ?? invited?.terms.groups ?? [])],
-    ...defined({ labels: Object.keys(labels).length === 0 ? undefined : labels }),
-    listen: [...listen],
-    ...defined({ announce: announce.length === 0 ? undefined : [...announce] }),
-    bootstrap: [...bootstrap],
-    ...defined({ programLimits: mergeLimits(stored?.programLimits, options.programLimits) }),
-    ...defined({ allowPrograms: options.allowPrograms, public: options.public }),
-    ...defined({ relay: options.relay, upnp: options.upnp, mdns: options.mdns, bundleMbits: options.bundleMbits }),
-    ...defined({ confineHosts: options.confineHosts, metrics: metrics === false ? undefined : metrics })
-  }
+    labels: Object.keys(labels).length === 0 ? undefined : labels,
+    bootstrap: invitedBy.length > 0 ? [] : stored?.bootstrap
+  })
+  const set = withSettings(given, options.settings ?? [])
+  const next = { ...set, bootstrap: [...(set.bootstrap ?? []), ...invitedBy] }
+  const { listen = listenDefault, announce = [], bootstrap } = next
+  for (const use of ['listen', 'announce', 'bootstrap'] as const) assertAddresses(use, next[use] ?? [])
+  if (next.http !== undefined) assertHttp(next.http)
+  if (next.tcp !== undefined) assertTcp(next.tcp)
   if (next.confineHosts === true && !canLockHosts(process.versions.node)) {
     throw new InstarError(
       'BadConfig',
-      `Confining host processes needs Node.js 24.20 or newer, but this is ${process.versions.node}: install a newer one, or start with --no-confine-hosts.`
+      `Confining host processes needs Node.js 24.20 or newer, but this is ${process.versions.node}: install a newer one, or start with --set confineHosts=false.`
     )
   }
   return {
@@ -282,7 +188,7 @@ export async function settleConfig(options: PeerOptions, seed: string | undefine
     confineHosts: next.confineHosts ?? false,
     programLimits: next.programLimits ?? {},
     allowPrograms: next.allowPrograms ?? false,
-    metrics: metrics === false ? undefined : parseListenAddress(metrics),
+    metrics: next.metrics === undefined ? undefined : parseListenAddress(next.metrics),
     public: next.public ?? false,
     http:
       next.public === true && next.http !== undefined && next.http.requireToken !== true
@@ -308,26 +214,30 @@ export async function closePublicAccess(path: string): Promise<string[]> {
   return closed
 }
 
-/** @throws InstarError BadConfig, BadTicket */
-function settleAddresses(
-  options: PeerOptions,
-  stored: StoredConfig | undefined,
-  ticket: Ticket | undefined
-): Pick<PeerConfiguration, 'listen' | 'announce' | 'bootstrap'> {
-  const listen = options.listen ?? stored?.listen ?? listenDefault
-  const announce = options.announce ?? stored?.announce ?? []
+/** Returns the stored configuration with the options that simply replace a field. A field that is switched off is undefined. */
+function withOptions(stored: StoredConfig, options: PeerOptions): StoredConfig {
+  const { listen = stored.listen ?? listenDefault, announce = stored.announce ?? [] } = options
+  const { http = stored.http ?? false, tcp = stored.tcp ?? false } = options
+  return {
+    ...stored,
+    ...defined({ name: options.name, allowPrograms: options.allowPrograms, public: options.public }),
+    listen: [...listen],
+    announce: announce.length === 0 ? undefined : [...announce],
+    // A new address keeps the listener's settings, but is public only if the operator says so again.
+    http: http === false ? undefined : { ...defined({ ...stored.http, public: undefined }), ...http },
+    tcp: tcp === false ? undefined : tcp
+  }
+}
+
+/** Returns the addresses of a ticket that this release can connect to. @throws InstarError BadTicket */
+function addressesOf(ticket: Ticket | undefined): readonly string[] {
   const invitedBy = ticket?.addresses.filter(isBootstrapAddress) ?? []
   if (ticket !== undefined && ticket.addresses.length > 0 && invitedBy.length === 0)
     throw new InstarError(
       'BadTicket',
       'The ticket names no address that this release can connect to: make a new one at another peer, or install the release of the peer that made it.'
     )
-  const given = [...(options.bootstrap ?? []), ...invitedBy]
-  const bootstrap = given.length > 0 ? given : (stored?.bootstrap ?? [])
-  assertAddresses('listen', listen)
-  assertAddresses('announce', announce)
-  assertAddresses('bootstrap', bootstrap)
-  return { listen, announce, bootstrap }
+  return invitedBy
 }
 
 interface Invited {
@@ -344,38 +254,6 @@ function readInvitation({ document, secret }: TicketInvitation, network: string)
     'BadTicket',
     `The invitation in the ticket is not valid: ${terms.detail}. Ask for a new ticket.`
   )
-}
-
-type StoredConfig = z.infer<typeof configSchema>
-
-async function readConfig(path: string): Promise<StoredConfig | undefined> {
-  let text: string
-  try {
-    text = await readFile(path, 'utf8')
-  } catch (thrown) {
-    if (errorCodeOf(thrown) === 'ENOENT') return undefined
-    throw (
-      toPathError(path, thrown) ??
-      new InstarError('BadConfig', `${path} cannot be read: ${messageOf(thrown)}.`, { cause: thrown })
-    )
-  }
-  try {
-    const parsed = configSchema.safeParse(JSON.parse(text))
-    if (parsed.success) return parsed.data
-    throw new InstarError('BadConfig', `${path} is not a peer's configuration: ${flaws(parsed.error)}.`)
-  } catch (thrown) {
-    if (thrown instanceof InstarError) throw thrown
-    throw new InstarError('BadConfig', `${path} is not JSON: ${messageOf(thrown)}.`, { cause: thrown })
-  }
-}
-
-function writeConfig(path: string, config: StoredConfig): Promise<void> {
-  const bytes = new TextEncoder().encode(`${JSON.stringify(config, undefined, 2)}\n`)
-  return onDisk(path, () => replaceFile(path, bytes, 0o600))
-}
-
-function flaws(error: z.ZodError): string {
-  return error.issues.map(({ path, message }) => `${path.join('.') || 'the file'}: ${message}`).join('; ')
 }
 
 function settleNames(

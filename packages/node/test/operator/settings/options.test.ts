@@ -1,9 +1,9 @@
-import { defined } from '@instar/core'
 import { mkdir, mkdtemp, readdir, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { encodeTicket } from '@instar/core'
 import { afterEach, beforeEach, expect, test } from 'vitest'
-import { settleConfig } from '../../../src/operator/settings/options.js'
+import { settleConfig, type PeerOptions } from '../../../src/operator/settings/options.js'
 
 const network = 'a'.repeat(64)
 let directory: string
@@ -16,6 +16,14 @@ const settled = async (config: object) => {
   await writeFile(join(directory, 'config.json'), JSON.stringify({ network, ...config }))
   return settleConfig({ dataDirectory: directory }, undefined)
 }
+
+async function startWith(options: Partial<PeerOptions>) {
+  const config = await settleConfig({ dataDirectory: directory, ...options }, network)
+  await config.save()
+  return config
+}
+
+const set = (...settings: string[]) => startWith({ settings })
 
 test('each limit for waiting calls can be set in config.json', async () => {
   const { queue } = await settled({ queue: { callsMax: 5 } })
@@ -48,7 +56,9 @@ test.each([
 ])('an address that a peer cannot use is refused: %j', async (given, why) => {
   const refused = { code: 'BadConfig', message: expect.stringContaining(why) as string }
   await expect(settled(given)).rejects.toMatchObject(refused)
-  await expect(settleConfig({ dataDirectory: directory, ...given }, network)).rejects.toMatchObject(refused)
+  await rm(join(directory, 'config.json'))
+  const options = 'bootstrap' in given ? { settings: [`bootstrap=${String(given.bootstrap)}`] } : given
+  await expect(startWith(options)).rejects.toMatchObject(refused)
 })
 
 test('announced addresses are stored until they are removed', async () => {
@@ -72,14 +82,51 @@ test('names a config.json that cannot be replaced, and leaves no temporary file'
   expect(await readdir(directory)).toEqual(['config.json'])
 })
 
-test('the address for metrics is stored until it is removed', async () => {
-  const start = async (metrics?: string | false) => {
-    const config = await settleConfig({ dataDirectory: directory, ...defined({ metrics }) }, network)
-    await config.save()
-    return config.metrics
-  }
-  expect(await start('9464')).toEqual({ host: '127.0.0.1', port: 9464 })
-  expect(await start()).toEqual({ host: '127.0.0.1', port: 9464 })
-  expect(await start(false)).toBeUndefined()
-  expect(await start()).toBeUndefined()
+test('a setting is stored until an empty value removes it', async () => {
+  const window = { days: ['sat'], from: '01:00', to: '05:00', zone: 'UTC' }
+  await set('metrics=9464', 'upnp=true', 'relay=false', 'bundleMbits.up=0.5', 'bundleMbits.down=8')
+  await set('timing.heapMiB=64', `policy.windows=${JSON.stringify([window])}`, 'relay.mbits=')
+  expect(await set()).toMatchObject({
+    ...{ metrics: { host: '127.0.0.1', port: 9464 }, upnp: true, relay: false, bundleMbits: { up: 0.5, down: 8 } },
+    ...{ timing: { heapMiB: 64 }, policy: { windows: [window] } }
+  })
+  await set('metrics=', 'upnp=', 'relay.mbits=10', 'bundleMbits.up=', 'http.version=')
+  const { metrics, upnp, relay, bundleMbits } = await set()
+  expect([metrics, upnp, relay, bundleMbits]).toEqual([undefined, false, { mbits: 10 }, { down: 8 }])
+})
+
+test('a new HTTP address keeps the settings of the listener, but is not public', async () => {
+  const origins = ['https://a.example', 'https://b.example']
+  await startWith({ http: { address: '80', public: true }, settings: [`http.origins=${origins.join()}`] })
+  expect((await set()).http).toEqual({ address: '80', public: true, origins })
+  await expect(set('http.requireToken=true')).rejects.toThrow('contradict each other')
+  expect((await startWith({ http: { address: '81' } })).http).toEqual({ address: '81', origins })
+  expect((await startWith({ http: false })).http).toBeUndefined()
+})
+
+test("a ticket's addresses replace the stored ones, and add to those of --set", async () => {
+  const at = (port: number) => `/ip4/192.0.2.7/tcp/${port}/p2p/${someone}`
+  const ticket = encodeTicket({ network, addresses: [at(1)] })
+  expect((await startWith({ ticket, settings: [`bootstrap=${at(2)}`] })).bootstrap).toEqual([at(2), at(1)])
+  expect((await startWith({ ticket })).bootstrap).toEqual([at(1)])
+})
+
+test.each([
+  ['upnp', 'needs a name and a value'],
+  ['upnpp=true', 'no setting upnpp: use one of bootstrap, relay, upnp'],
+  [`network=${'b'.repeat(64)}`, 'no setting network'],
+  ['__proto__.x=1', 'no setting __proto__.x'],
+  ['relay.speed=1', 'use one of relay.members, relay.connections, relay.mbits.'],
+  ['upnp.on=true', 'use upnp.'],
+  ['upnp=yes', '--set upnp cannot be "yes": expected true or false.'],
+  ['relay=none', 'expected false, or limits'],
+  ['bundleMbits=8', 'set one of bundleMbits.up, bundleMbits.down.'],
+  ['bundleMbits.up=0', 'expected number to be >=0.1.'],
+  ['programLimits.memoryMiB=2G', 'expected number.'],
+  ['http.origins=https://*.example', 'an origin has a scheme'],
+  ['http.version=1', 'also need http.address'],
+  ['tcp.address=0.0.0.0:6379', 'then add --tcp-public'],
+  ['metrics=on', 'give a port']
+])('the setting %s is refused with its reason', async (setting, reason) => {
+  await expect(set('mdns=true', setting)).rejects.toThrow(reason)
 })

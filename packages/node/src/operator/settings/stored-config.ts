@@ -1,0 +1,170 @@
+import { readFile } from 'node:fs/promises'
+import { defaultTiming, defined, errorCodeOf, InstarError, maybeParseJson, messageOf, type Timing } from '@instar/core'
+import { onDisk, replaceFile, toPathError } from '@instar/disk'
+import { limitsSchema } from '@instar/host'
+import * as z from 'zod'
+import { httpSettingsSchema } from '../../calls/http/settings.js'
+import { tcpSettingsSchema } from '../../calls/tcp-listener.js'
+import { policyFileSchema } from '../schema/policy-schema.js'
+
+const milliseconds = z.int().min(0)
+
+/** The fields of `config.json` that `--set` can change. */
+const settingsSchema = z.strictObject({
+  bootstrap: z.array(z.string()).optional(),
+  relay: z
+    .union(
+      [z.literal(false), z.partialRecord(z.enum(['members', 'connections', 'mbits']), z.number().positive())],
+      'expected false, or limits above 0 in relay.members, relay.connections and relay.mbits'
+    )
+    .optional(),
+  upnp: z.boolean().optional(),
+  mdns: z.boolean().optional(),
+  /** Overrides for the default timeouts and intervals; see `Timing`. */
+  timing: z.partialRecord(z.enum(Object.keys(defaultTiming) as Array<keyof Timing>), milliseconds).optional(),
+  /** Overrides for the default limits on queued calls; see `HoldLimits`. */
+  queue: z
+    .strictObject({
+      callsMax: z.int().min(0).max(1_000_000).optional(),
+      bytesMax: z
+        .int()
+        .min(0)
+        .max(2 ** 32)
+        .optional(),
+      ageMaxMs: milliseconds.optional()
+    })
+    .optional(),
+  /** The operator's policy; see `LocalPolicy`. Rules that the operator sets while the peer runs take precedence over this file. */
+  policy: policyFileSchema.optional(),
+  /** Whether to keep all bundles for ever, so that peers with very old versions can still fetch them (§14). */
+  archive: z.boolean().optional(),
+  bundleMbits: z.partialRecord(z.enum(['up', 'down']), z.number().min(0.1)).optional(),
+  confineHosts: z.boolean().optional(),
+  public: z.boolean().optional(),
+  allowPrograms: z.boolean().optional(),
+  programLimits: limitsSchema.optional(),
+  http: httpSettingsSchema.optional(),
+  tcp: tcpSettingsSchema.optional(),
+  metrics: z.string().optional()
+})
+
+const configSchema = z.strictObject({
+  format: z.literal(1).optional(),
+  network: z
+    .string()
+    .regex(/^[0-9a-f]{64}$/)
+    .optional(),
+  name: z.string().optional(),
+  className: z.string().optional(),
+  groups: z.array(z.string()).optional(),
+  /** Key-value labels, such as a region, that upgrade schedules can read. */
+  labels: z.record(z.string(), z.string()).optional(),
+  listen: z.array(z.string()).min(1).optional(),
+  announce: z.array(z.string()).optional(),
+  ...settingsSchema.shape
+})
+
+/** The content of `config.json`, where the peer saves its options at each start. All fields are optional. */
+export type StoredConfig = z.infer<typeof configSchema>
+
+/** Reads `config.json`, or returns undefined if it does not exist. @throws InstarError BadConfig */
+export async function readConfig(path: string): Promise<StoredConfig | undefined> {
+  let text: string
+  try {
+    text = await readFile(path, 'utf8')
+  } catch (thrown) {
+    if (errorCodeOf(thrown) === 'ENOENT') return undefined
+    throw (
+      toPathError(path, thrown) ??
+      new InstarError('BadConfig', `${path} cannot be read: ${messageOf(thrown)}.`, { cause: thrown })
+    )
+  }
+  try {
+    const parsed = configSchema.safeParse(JSON.parse(text))
+    if (parsed.success) return parsed.data
+    throw new InstarError('BadConfig', `${path} is not a peer's configuration: ${flaws(parsed.error)}. Correct the file.`)
+  } catch (thrown) {
+    if (thrown instanceof InstarError) throw thrown
+    throw new InstarError('BadConfig', `${path} is not JSON: ${messageOf(thrown)}.`, { cause: thrown })
+  }
+}
+
+/** Replaces `config.json` in one step. */
+export function writeConfig(path: string, config: StoredConfig): Promise<void> {
+  const bytes = new TextEncoder().encode(`${JSON.stringify(config, undefined, 2)}\n`)
+  return onDisk(path, () => replaceFile(path, bytes, 0o600))
+}
+
+function flaws(error: z.ZodError): string {
+  return error.issues.map(({ path, message }) => `${path.join('.') || 'the file'}: ${message}`).join('; ')
+}
+
+/**
+ * Returns a copy of a configuration with settings such as `relay.mbits=10`, applied in order. An empty value removes its field.
+ *
+ * @throws InstarError BadInput
+ */
+export function withSettings(config: StoredConfig, settings: readonly string[]): StoredConfig {
+  if (settings.length === 0) return config
+  let changed: unknown = config
+  for (const setting of settings) changed = withField(changed, ...parseSetting(setting))
+  const parsed = configSchema.safeParse(changed)
+  if (parsed.success) return parsed.data
+  // Each value is valid by itself, so only a field that belongs to it can be missing.
+  const missing = parsed.error.issues[0]?.path.join('.')
+  throw new InstarError('BadInput', `These settings also need ${missing}: add --set ${missing}=<value>.`)
+}
+
+function parseSetting(setting: string): [path: string[], value: unknown] {
+  const [, name, text] = /^([^=]+)=(.*)$/s.exec(setting) ?? []
+  if (name === undefined || text === undefined)
+    throw new InstarError('BadInput', `--set ${setting} needs a name and a value, as in --set upnp=true.`)
+  const path = name.split('.')
+  const schema = schemaAt(path)
+  if (text === '') return [path, undefined]
+  // The field decides whether its value is JSON, a plain text, or a list with commas.
+  const readings = [maybeParseJson(text) ?? text, text, text.split(',')].map(value => schema.safeParse(value))
+  const valid = readings.find(each => each.success)
+  if (valid !== undefined) return [path, valid.data]
+  const issues = readings.flatMap(each => each.error?.issues ?? [])
+  const { message = '' } = issues.find(each => each.code !== 'invalid_type') ?? issues[0] ?? {}
+  const fields = [...fieldsOf(schema).keys()].map(field => `${name}.${field}`)
+  const flaw = message
+    .replace(/^[A-Z][\w ]+: |, received \w+$/g, '')
+    .replace('boolean', 'true or false')
+    .replace(/expected (object|record)$/, `set one of ${fields.join(', ')}`)
+  throw new InstarError('BadInput', `--set ${name} cannot be "${text}": ${flaw}.`)
+}
+
+function schemaAt(path: readonly string[]): z.ZodType {
+  let schema: z.ZodType = settingsSchema
+  for (const [depth, name] of path.entries()) {
+    const fields = fieldsOf(schema)
+    const field = fields.get(name)
+    if (field === undefined) {
+      const parent = path.slice(0, depth)
+      const known = [...fields.keys()].map(each => [...parent, each].join('.')).join(', ')
+      const choice = known === '' ? parent.join('.') : `one of ${known}`
+      throw new InstarError('BadInput', `--set has no setting ${path.join('.')}: use ${choice}.`)
+    }
+    schema = field
+  }
+  return schema
+}
+
+function fieldsOf(schema: unknown): ReadonlyMap<string, z.ZodType> {
+  if (schema instanceof z.ZodOptional) return fieldsOf(schema.unwrap())
+  if (schema instanceof z.ZodUnion) return new Map(schema.options.flatMap(each => [...fieldsOf(each)]))
+  if (schema instanceof z.ZodRecord && schema.keyType instanceof z.ZodEnum)
+    return new Map(schema.keyType.options.map(name => [String(name), schema.valueType as z.ZodType]))
+  return new Map(schema instanceof z.ZodObject ? Object.entries<z.ZodType>(schema.shape) : [])
+}
+
+/** Returns a copy of `parent` with a value at this path. An object that loses its last field is removed too. */
+function withField(parent: unknown, [name, ...rest]: readonly string[], value: unknown): unknown {
+  if (name === undefined) return value
+  if (typeof parent !== 'object' && value === undefined) return parent
+  const fields: Record<string, unknown> = typeof parent === 'object' ? { ...parent } : {}
+  const changed = defined({ ...fields, [name]: withField(fields[name], rest, value) })
+  return Object.keys(changed).length === 0 ? undefined : changed
+}
