@@ -1,7 +1,7 @@
 // Writes the test vectors of this release to test/releases/vectors/<release>/: two data directories, keys, a ticket and wire messages.
 // Run it as the last step of a release. The commit that adds its files is that release. The keys protect nothing.
 //
-//   npm run vectors
+//   npm run vectors [-- <another folder>]
 
 import { execFileSync } from 'node:child_process'
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
@@ -79,7 +79,7 @@ function write(facts) {
   for (const path of [basename(home), `${clone}/`])
     if (tar.includes(path) || json.includes(path))
       throw new Error(`The vectors contain the path ${path} of this machine.`)
-  const folder = join(clone, 'test/releases/vectors', instarVersion)
+  const folder = process.argv[2] ?? join(clone, 'test/releases/vectors', instarVersion)
   mkdirSync(folder, { recursive: true })
   writeFileSync(join(folder, 'home.tar.gz'), gzipSync(tar))
   writeFileSync(join(folder, 'messages.json'), json)

@@ -44,6 +44,12 @@ export class Installation {
 
   /** Starts a peer, or lets it join with a ticket. Resolves when it serves calls. */
   async start(peer: string, ticket?: string): Promise<void> {
+    await this.launch(peer, ticket)
+    await this.until(peer, 'serves', ({ served }) => served !== undefined)
+  }
+
+  /** Like `start`, but resolves as soon as the peer answers commands. */
+  async launch(peer: string, ticket?: string): Promise<void> {
     const words = [...(ticket === undefined ? ['peer', 'start'] : ['join', '-']), '--data', peer, '--json']
     const child = spawn(join(this.#folder, 'bin/instar'), [...words, '--listen', '/ip4/127.0.0.1/tcp/0'], this.#options)
     child.stdin.on('error', () => undefined).end(ticket)
@@ -55,7 +61,6 @@ export class Installation {
         stream.on('data', data => (output += String(data)).includes('"ticket"') && resolve(undefined))
       ended.then(() => reject(new Error(`${peer} has ended: ${output}`)), reject)
     })
-    await this.until(peer, 'serves', ({ served }) => served !== undefined)
   }
 
   /** Builds a patch with the libraries of this installation, and publishes it as this version. */

@@ -1,7 +1,7 @@
 import { join } from 'node:path'
 import { instarVersion, messageOf, seriesOf } from '@instar/core'
 import { expect, test } from 'vitest'
-import { createHome, releases, run, vectors } from './home.js'
+import { createHome, refusedReleases, releases, run, vectors } from './home.js'
 import { clone, Installation } from './installation.js'
 
 const release = releases.at(-1)!
@@ -25,10 +25,35 @@ async function buildLastRelease(home: string): Promise<string> {
   return join(home, 'last')
 }
 
-test('the last release and this build share a network, and replace each other in both directions', async () => {
+const isRefused = refusedReleases.includes(release)
+const relation = isRefused ? "refuse each other's data" : 'share a network, and replace each other in both directions'
+
+test(`the last release and this build ${relation}`, async () => {
   const home = await createHome()
   const last = new Installation(process.env['INSTAR_LAST_RELEASE'] ?? (await buildLastRelease(home)), home)
   const current = new Installation(clone, home)
+  await (isRefused ? expectRefusals : expectOneNetwork)(last, current)
+}, 1_200_000)
+
+async function expectRefusals(last: Installation, current: Installation): Promise<void> {
+  await last.create('one')
+  await last.call('one', 'add', '7')
+  await last.run('one', 'peer', 'backup', 'old.backup')
+  const ticket = await last.run('one', 'ticket', '--keys', 'keys')
+  await current.launch('two', ticket)
+  await current.until('two', 'names the remedy', ({ problems }) => problems.join().includes('the network is older'))
+  for (const peer of ['one', 'two']) await current.run(peer, 'peer', 'stop')
+
+  await expect(last.start('two')).rejects.toThrow('update Instar')
+  await expect(current.start('one')).rejects.toThrow('one has an older format')
+  await expect(current.run('three', 'peer', 'restore', '--from', 'old.backup', '--yes')).rejects.toThrow(
+    'old.backup has an older format'
+  )
+  await last.start('one')
+  expect(await last.call('one', 'total')).toBe(7)
+}
+
+async function expectOneNetwork(last: Installation, current: Installation): Promise<void> {
   const runs = { one: last, two: current }
   let total = 0
 
@@ -68,4 +93,4 @@ test('the last release and this build share a network, and replace each other in
     await swap('two', current)
   }
   await expectBothAt(4)
-}, 1_200_000)
+}

@@ -1,11 +1,12 @@
-import { globSync, readFileSync } from 'node:fs'
-import { writeFile } from 'node:fs/promises'
+import { globSync, mkdtempSync, readFileSync } from 'node:fs'
+import { rm, writeFile } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { encodeTicket, instarVersion, parseTicket } from '@instar/core'
-import { describe, expect, test } from 'vitest'
+import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { createFakedClock } from '../faults/faked-clock.js'
 import { needs } from '../fixtures/needs.js'
-import { createHome, releases, run, vectors } from './home.js'
+import { createHome, refusedReleases, releases, run, vectors } from './home.js'
 import { clone, Installation } from './installation.js'
 import { contentOf, type Message } from './messages.js'
 
@@ -18,9 +19,17 @@ interface Facts {
 
 const jsonOf = (...path: string[]): unknown => JSON.parse(readFileSync(join(...path), 'utf8'))
 
+// This build writes vectors too, so that the tests of data directories also cover a format that is not released yet.
+const thisBuild = mkdtempSync(join(tmpdir(), 'instar-'))
+beforeAll(() => run(process.execPath, [join(clone, 'scripts/write-vectors.mjs'), thisBuild]), 240_000)
+afterAll(() => rm(thisBuild, { recursive: true, force: true }))
+
+const folderOf = (release: string) => (release === 'this build' ? thisBuild : join(vectors, release))
+const factsOf = (release: string) => jsonOf(folderOf(release), 'messages.json') as Facts
+
 async function unpack(release: string): Promise<string> {
   const home = await createHome()
-  await run('tar', ['-xzf', join(vectors, release, 'home.tar.gz')], { cwd: home })
+  await run('tar', ['-xzf', join(folderOf(release), 'home.tar.gz')], { cwd: home })
   return home
 }
 
@@ -29,22 +38,36 @@ test('every package has the number of this release', () => {
     expect(jsonOf(clone, file)).toMatchObject({ version: instarVersion })
 })
 
-describe.each(releases)('the vectors of Instar %s', release => {
-  const { writtenAt, network, ticket, messages } = jsonOf(vectors, release, 'messages.json') as Facts
-
-  /** Documents and tickets expire, so the clock counts from the day on which the vectors were written. */
-  async function daysLater(days: number): Promise<Installation> {
-    const home = await unpack(release)
-    const clock = await createFakedClock(join(home, 'clock'))
-    await clock.setDays(Number((days + (Date.parse(writtenAt) - Date.now()) / 86_400_000).toFixed(4)))
-    return new Installation(clone, home, clock.env)
-  }
+describe.each(releases)('the messages of Instar %s', release => {
+  const { network, messages } = factsOf(release)
 
   test.each(messages)('a message of the kind $kind keeps its meaning', async message => {
     expect(await contentOf(message, network)).toMatchObject(message.content)
   })
+})
+
+test.each(refusedReleases)('a data directory of Instar %s is refused, and stays unchanged', async release => {
+  const home = await unpack(release)
+  const instar = new Installation(clone, home)
+  const refusal = `cannot read: use the Instar that wrote it (${release})`
+  await expect(instar.start('one')).rejects.toThrow(refusal)
+  await expect(instar.run('two', 'peer', 'reset', '--yes')).rejects.toThrow(refusal)
+  await expect(run('diff', ['-r', home, await unpack(release)])).resolves.toMatchObject({ stdout: '' })
+})
+
+const readable = [...releases.filter(each => !refusedReleases.includes(each)), 'this build']
+
+describe.each(readable)('the data directories of %s', release => {
+  /** Documents and tickets expire, so the clock counts from the day on which the vectors were written. */
+  async function daysLater(days: number): Promise<Installation> {
+    const home = await unpack(release)
+    const clock = await createFakedClock(join(home, 'clock'))
+    await clock.setDays(Number((days + (Date.parse(factsOf(release).writtenAt) - Date.now()) / 86_400_000).toFixed(4)))
+    return new Installation(clone, home, clock.env)
+  }
 
   test('the ticket admits a peer, and the keys sign a release that keeps the state', needs('faketime'), async () => {
+    const { network, ticket } = factsOf(release)
     const instar = await daysLater(0.01)
     await instar.start('one')
     const { addresses } = await instar.committed('one', 2)
@@ -66,13 +89,14 @@ describe.each(releases)('the vectors of Instar %s', release => {
 })
 
 test('a directory of a newer release starts if it is readable, and otherwise asks for an update', async () => {
-  const home = await unpack(releases.at(-1)!)
+  const home = await unpack('this build')
   const instar = new Installation(clone, home)
   const write = (name: string, value: object) => writeFile(join(home, 'one', name), JSON.stringify(value))
+  const mark = jsonOf(home, 'one/release.json') as object
   const update = /Instar 99\.0\.0 has used .* update Instar\..*OtherRelease|OtherRelease.*update Instar/
   await write('release.json', { format: 99, instar: '99.0.0' })
   await expect(instar.start('one')).rejects.toThrow(update)
-  await write('release.json', { format: 1, instar: '99.0.0' })
+  await write('release.json', { ...mark, instar: '99.0.0' })
   await instar.start('one')
   await instar.run('one', 'peer', 'stop')
   await write('config.json', { ...(jsonOf(home, 'one/config.json') as object), newOption: true })

@@ -5,15 +5,22 @@ import { InstarError, instarVersion, isNewerInstar, type ErrorCode } from '@inst
 import { dataPaths, onDisk, replaceFile } from '@instar/disk'
 import * as z from 'zod'
 
-/** Raise this number if an older release would misread the directory, or would lose a part of it. */
-const format = 1
+/** Raise this number if one release would misread the directory of another, or would lose a part of it. No release converts a directory. */
+const format = 2
 
 const markSchema = z.object({ format: z.int(), instar: z.string() })
 
-/** Refuses a directory that this release must not open. Changes nothing. @throws InstarError OtherRelease */
-export async function assertKnownFormat(root: string): Promise<void> {
+/** Refuses a directory that this release must not open. Changes nothing. `name` stands for it in the message. @throws InstarError OtherRelease */
+export async function assertKnownFormat(root: string, name = root): Promise<void> {
   const mark = await markOf(root)
-  if (mark !== undefined && mark.format > format) throw needsUpdate(root, mark.instar)
+  if (mark === undefined || mark.format === format) return
+  const { instar } = mark
+  if (mark.format > format) throw needsUpdate(name, instar)
+  throw new InstarError(
+    'OtherRelease',
+    `${name} has an older format, which Instar ${instarVersion} cannot read: use the Instar that wrote it (${instar}), or create a new network in another directory.`,
+    { detail: { path: root, instar } }
+  )
 }
 
 /** Records that this release uses the directory, unless a newer one has. The caller must hold the directory's lock. */

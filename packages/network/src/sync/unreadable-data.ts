@@ -25,7 +25,7 @@ export class UnreadableData {
     const what = this.#subject()
     return (
       what &&
-      `this peer runs Instar ${instarVersion}, which cannot read ${what}: update Instar here, and restart this peer`
+      `this peer runs Instar ${instarVersion}, which cannot read ${what}: update Instar here, and restart this peer; if the network is older than this release, install the release of its other peers`
     )
   }
 

@@ -12,7 +12,8 @@ import {
   ownCertificatesKey,
   readOrMakeIdentity,
   Store,
-  type DataDirectory
+  type DataDirectory,
+  assertKnownFormat
 } from '@instar/network/store'
 import {
   assertReplaceable,
@@ -71,6 +72,7 @@ export async function restoreBackup(init: RestoreBackupInit): Promise<RestoredBa
     await removeDirectory(unpacked.root)
     await mkdir(unpacked.root, 0o700)
     await unpackFolder(init.file, unpacked.root)
+    await assertKnownFormat(unpacked.root, init.file)
     const index = await indexOf(unpacked, init.file)
     await assertSamePeer(paths, index, init.file)
     await assertReplaceable(paths.state, index.dataFolder)

@@ -2,7 +2,7 @@ import { mkdir } from 'node:fs/promises'
 import { InstarError, instarVersion } from '@instar/core'
 import { isHostCommand, endOrphans, readStateVersion } from '@instar/host'
 import { openOnlineSigner } from '@instar/network'
-import { assertNotRestoring, openDataDirectory, toStartError } from '@instar/network/store'
+import { assertKnownFormat, assertNotRestoring, openDataDirectory, toStartError } from '@instar/network/store'
 import { removeDirectory } from '@instar/disk'
 import { toEntries } from '../engine/engine.js'
 import { parseFaults } from '../engine/faults.js'
@@ -37,6 +37,7 @@ export async function assertPeerOptions(options: PeerOptions): Promise<void> {
 
 async function assemblePeer(options: PeerOptions): Promise<Peer> {
   const faults = parseFaults(options.faults ?? process.env['INSTAR_FAULTS'])
+  await assertKnownFormat(options.dataDirectory)
   await assertNotRestoring(options.dataDirectory)
   const seed = await readGenesisSeed(options.dataDirectory)
   const config = await settleConfig(options, seed?.network)
