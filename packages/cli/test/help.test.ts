@@ -29,6 +29,13 @@ describe('help', () => {
     expect(lines.filter(line => line.length > 90)).toEqual([])
   })
 
+  it.each(['release', 'revert', 'build'])('of %s shows at most ten options before the first other heading', name => {
+    const sections = helpOf(commands.find(each => each.name() === name)!).split('\n\n')
+    const first = sections.find(each => /^ {2}-/m.test(each))!
+    expect(first).toMatch(/^Options:.*--schedule/s)
+    expect(first.match(/^ {2}-/gm)!.length).toBeLessThanOrEqual(10)
+  })
+
   it('contains an example for every command', () => {
     for (const command of commands.filter(each => each.commands.length === 0))
       expect(helpOf(command), pathOf(command)).toMatch(/Examples?:\n {2}\$ instar /)

@@ -79,7 +79,24 @@ export function addUpgradeOptions(command: Command): Command {
       ).choices(rollbackModes)
     )
     .option('-o, --out <dir>', 'the folder for proposal.json, descriptor.json and bundles/', 'upgrade')
-  return addDryRunOption(command)
+  return groupOptions(addDryRunOption(command))
+}
+
+/** The rarer options of a release, under their headings in the help. The common options come first, under "Options:". */
+const headings: Readonly<Record<string, readonly string[]>> = {
+  'Roll-out:': ['deadline', 'deadline-spread', 'before-last', 'introduce-over', 'needs'],
+  'Health and data:': ['health', 'probation', 'durability', 'irreversible'],
+  'Older versions:': ['supersedes', 'from', 'retire-after', 'retire-by'],
+  'Programs:': ['ready', 'config', 'start-timeout', 'stop-timeout'],
+  'Signing and publishing:': ['ticket', 'passphrase-file', 'trust-clock', 'out']
+}
+
+function groupOptions(command: Command): Command {
+  for (const [heading, names] of Object.entries(headings))
+    for (const option of command.options) if (names.includes(option.name())) option.helpGroup(heading)
+  // Commander prints the headings in the order of their first options.
+  const rankOf = ({ helpGroupHeading = '' }: Option): number => Object.keys(headings).indexOf(helpGroupHeading)
+  return Object.assign(command, { options: command.options.toSorted((a, b) => rankOf(a) - rankOf(b)) })
 }
 
 /** The options that `release` and `revert` share. */
