@@ -90,7 +90,7 @@ test('its status is short, and its list of peers is complete', async () => {
     await ask('status', '--peers', '--json')
   ]
   expect(status).toContain(`peers    ${count} known\n`)
-  expect(status).toContain(`and ${count - 40} more: instar status --peers\n`)
+  expect(status).toContain(`and ${count - 10} more: instar status --peers\n`)
   expect(upgrade).toContain(`Version 1 is committed at all ${count + 1} peers.\n`)
   expect(upgrade.split('\n').length).toBeLessThan(60)
   expect(

@@ -46,7 +46,7 @@ async function expectRefusals(last: Installation, current: Installation): Promis
 
   await expect(last.start('two')).rejects.toThrow('update Instar')
   await expect(current.start('one')).rejects.toThrow('one has an older format')
-  await expect(current.run('three', 'peer', 'restore', '--from', 'old.backup', '--yes')).rejects.toThrow(
+  await expect(current.run('three', 'peer', 'restore', 'old.backup', '--yes')).rejects.toThrow(
     'old.backup has an older format'
   )
   await last.start('one')

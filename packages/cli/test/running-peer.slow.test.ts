@@ -3,6 +3,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { createInterface } from 'node:readline'
 import { CallError } from '@instar/core'
+import type { PeerStatus } from '@instar/node/control'
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest'
 import { startFakePeer, type FakePeer } from './fake-peer.js'
 import { instar, instarOn, objectsOf, startInstar } from './instar.js'
@@ -48,10 +49,29 @@ describe('the state of a running peer', () => {
     Reflect.deleteProperty(peer.changes, 'peers')
     Reflect.deleteProperty(peer.changes, 'peerCounts')
     expect(out).toContain('peers    1203 known, 12 connected, 7 silent, 3 failing')
-    expect(out).toMatch(/eer-0039 [^\n]+\nand 1163 more: instar status --peers\n/)
+    expect(out).toMatch(/eer-0009 [^\n]+\nand 1193 more: instar status --peers\n/)
     expect(all.map(each => each['peer'])).toEqual(peers.map(each => each.peer))
     expect(upgrade).toContain('v2 Colours: 1203 upgrading\n')
     expect(upgrade).toContain('and 1163 more: instar status 2 --peers')
+  })
+
+  it('status fits a screen after 100 releases, and lists them all with --history', async () => {
+    const { versions: some, running } = peer.status()
+    const numbers = Array.from({ length: 100 }, (_, i) => i + 1)
+    const callers = [{ peer: 'caller', calls: 1, last: '2026-01-01T00:00:00.000Z' }]
+    const changes: Partial<PeerStatus> = {
+      running: { ...running, version: 90 },
+      versions: numbers.map(version => ({ ...some[0]!, version, phase: version > 90 ? 'waiting' : 'committed' })),
+      needed: numbers.map(version => ({ version, reason: 'used', peers: [], peersCount: 0, callers, callersCount: 1 })),
+      callsPerVersion: Object.fromEntries(numbers.map(version => [version, { calls: 1, disallowed: 0, errors: 0 }]))
+    }
+    Object.assign(peer.changes, changes)
+    const [short, all] = [(await instar(folder, 'status')).out, (await instar(folder, 'status', '--history')).out]
+    for (const name of Object.keys(changes)) Reflect.deleteProperty(peer.changes, name)
+    expect(short.match(/^v\d+/gm)).toEqual(['v90', 'v91', 'v98', 'v99', 'v100'])
+    expect(short).toContain('and 95 more: instar status --history')
+    expect(short.match(/.{1,120}|^$/gm)!.length).toBeLessThanOrEqual(40)
+    for (const rows of [/^v\d+/gm, /^keeps/gm]) expect(all.match(rows)).toHaveLength(100)
   })
 
   it('status --json prints one object on one line', async () => {

@@ -1,4 +1,4 @@
-import { InstarError, defined, shortPeer } from '@instar/core'
+import { InstarError, defined, plural, shortPeer } from '@instar/core'
 import type { RollOutPeer, NeededVersion, ControlEvent } from '@instar/node/control'
 import { Option } from 'commander'
 import type { Command } from '../command.js'
@@ -17,6 +17,7 @@ interface Options extends PeerOptions {
   readonly watch?: true
   readonly check?: true
   readonly peers?: true
+  readonly history?: true
 }
 
 export function addStatus(program: Command): void {
@@ -31,6 +32,7 @@ export function addStatus(program: Command): void {
     .option('-w, --watch', 'keep running and show changes')
     .option('--check', 'exit with code 1 if a problem needs an operator')
     .addOption(new Option('--peers', 'list all known peers').conflicts(['watch', 'check']))
+    .addOption(new Option('--history', 'list all versions, not only the current ones').conflicts(['watch', 'peers']))
     .examples(
       'instar status --data ./one',
       'instar status newest',
@@ -57,7 +59,8 @@ export function addStatus(program: Command): void {
         return
       }
       const status = await withPeer(options, io, async client => client.status())
-      io.result(status, () => statusText(status, io, io.now()))
+      const releases = options.history && (await withPeer(options, io, client => client.overview())).releases
+      io.result({ ...status, releases }, () => statusText(status, io, io.now(), releases))
       const { problems } = status
       if (options.check === true && problems.length > 0)
         throw new CheckFailed(
@@ -91,13 +94,17 @@ async function showRollOut(asked: number | 'newest', options: Options, io: Io): 
   const peers = options.peers === true ? all : all.slice(0, peerRowsMax)
   const counts = Object.entries(states).flatMap(([state, count]) => (count === 0 ? [] : `${count} ${state}`))
   const needed = status.needed.filter(each => each.version <= version)
+  // Versions retire in order, so the oldest one explains why the others are still served.
+  const explained = options.history === true ? needed : needed.slice(0, 1)
+  const more = needed.length - explained.length
   io.result({ ...rollOut, peers, needed }, () => [
     `v${version} ${title}: ${counts.join(', ')}`,
     expectedEnd === undefined ? summary : `${summary} It should end at about ${expectedEnd.slice(0, 16)}Z.`,
     '',
     inPages(peers, page => table(page, io)),
     ...(peers.length === all.length ? [] : [`and ${all.length - peers.length} more: instar status ${version} --peers`]),
-    ...needed.flatMap(each => ['', neededText(each)])
+    ...explained.flatMap(each => ['', neededText(each)]),
+    ...(more > 0 ? [`and ${plural(more, 'later version')}: instar status ${version} --history`] : [])
   ])
 }
 
@@ -135,8 +142,6 @@ function neededText(needed: NeededVersion): Lines {
 }
 
 const recentMax = 8
-/** Maximum number of peers shown by `--watch`. Output that is taller than the terminal would lose its first lines. */
-const peerRowsWatched = 10
 
 /**
  * Shows the status of a peer until the peer stops. On a terminal, the status is redrawn in place. Otherwise the command prints the phase
@@ -154,7 +159,7 @@ async function watchStatus(client: ControlClient, io: Io): Promise<void> {
     else if (page === undefined && text !== undefined) io.line(text)
     if (text !== undefined) recent.push(text)
     if (recent.length > recentMax) recent.shift()
-    if (event.type === 'status') status = statusText(event.status, io, io.now(), peerRowsWatched)
+    if (event.type === 'status') status = statusText(event.status, io, io.now())
     page?.draw([status, '', ...recent])
   }
   page?.close()

@@ -39,6 +39,7 @@ import {
   type PeerPage,
   type PeerStatus,
   type RehearsalReport,
+  type Overview,
   type RollOut,
   type PolicyChange,
   type ShownRule,
@@ -87,6 +88,7 @@ export function createControlClient(access: ControlAccess, signal?: AbortSignal)
       ...(await ask<PeerStatus>('GET', '/v1/status')),
       peers: await peers()
     }),
+    overview: (): Promise<Overview> => ask('GET', '/v1/overview'),
     rollOut: (version?: number): Promise<RollOut> => ask('GET', `/v1/roll-out?${toQuery({ version })}`),
     why: (peer?: string, limit = 20): Promise<Why> =>
       ask('GET', `/v1/why?limit=${limit}${peer === undefined ? '' : `&peer=${encodeURIComponent(peer)}`}`),

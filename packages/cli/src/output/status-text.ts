@@ -14,6 +14,7 @@ import {
   trialSummary,
   versionWords,
   type NeighbourStatus,
+  type Overview,
   type PeerCounts,
   type PeerStatus,
   type ControlEvent
@@ -34,13 +35,25 @@ export function inPages<T>(rows: readonly T[], table: (page: readonly T[]) => Li
 
 const pageRows = 100
 
-/** Returns the output of `instar status`: the peer, its versions, the most important other peers, and problems. */
-export function statusText(status: PeerStatus, output: Output, nowMs: number, rowsMax = peerRowsMax): Lines {
-  const peers = status.peers.slice(0, rowsMax)
+/** The status lists only this many peers and this many entries of each history, so that it fits a screen. */
+const shownMax = { peers: 10, history: 3 }
+
+/**
+ * Returns the output of `instar status`: the peer, its current versions, the most important other peers, and all problems.
+ *
+ * @param releases all releases of the network. If given, the text contains the whole history
+ */
+export function statusText(status: PeerStatus, output: Output, nowMs: number, releases?: Overview['releases']): Lines {
+  const peers = status.peers.slice(0, shownMax.peers)
   const more = status.peerCounts.known - peers.length
+  const versions = releases === undefined ? currentVersions(status) : status.versions
+  const hidden = releases === undefined ? status.versions.length - versions.length : 0
   const sections = [
-    peerLines(status, output),
-    versionTable(status, output, nowMs),
+    peerLines(status, output, releases === undefined ? shownMax.history : Infinity),
+    [
+      ...versionTable({ ...status, versions }, releases ?? [], output, nowMs),
+      ...(hidden > 0 ? [`and ${hidden} more: instar status --history`] : [])
+    ],
     [peerTable(peers, output), ...(more > 0 ? [`and ${more} more: instar status --peers`] : [])]
   ]
   if (status.banned !== undefined) sections.push(bannedTable(status.banned, output))
@@ -51,7 +64,21 @@ export function statusText(status: PeerStatus, output: Output, nowMs: number, ro
     .slice(1)
 }
 
-function peerLines(status: PeerStatus, output: Output): Lines {
+/** Returns the running version, the next one that the peer must install, and the newest ones. */
+function currentVersions({ versions, running }: PeerStatus): PeerStatus['versions'] {
+  const next = versions.find(({ version, phase }) => version > running.version && phase !== 'superseded')
+  return versions.filter(
+    (each, i) => each.version === running.version || each === next || i >= versions.length - shownMax.history
+  )
+}
+
+/** Returns the first `countMax` entries of a history, and says how to see the others. */
+function shortened(entries: readonly string[], countMax: number, indent = ' '.repeat(9)): readonly string[] {
+  const more = entries.length - countMax
+  return more > 0 ? [...entries.slice(0, countMax), `${indent}and ${more} more (--history)`] : entries
+}
+
+function peerLines(status: PeerStatus, output: Output, historyMax: number): Lines {
   const { trust, host } = status
   const freshness = trust.fresh
     ? `fresh until ${trust.freshUntil ?? 'further notice'}`
@@ -66,8 +93,8 @@ function peerLines(status: PeerStatus, output: Output): Lines {
     `network  ${status.network.slice(0, 16)}…  newest v${status.newest}  trust ${freshness}`,
     `runs     ${status.joined ? `v${status.running.version}  serves ${served(status.served)}` : 'nothing yet'}  instar ${status.instar}`,
     `host     ${host.pid === undefined ? output.style('red', 'not running') : `pid ${host.pid}, up ${durationWords(host.uptimeMs)}`}, plan ${host.plan}, ${host.restarts} restarts, ${host.heldCalls} calls queued${host.stateBytes === undefined ? '' : `, state ${sizeWords(host.stateBytes)}`}`,
-    `calls    ${calls.join('; ') || 'none yet'}`,
-    ...status.needed.filter(({ callers }) => callers.length > 0).map(keptLine),
+    `calls    ${shortened(calls.toReversed(), historyMax, '').join('; ') || 'none yet'}`,
+    ...shortened(status.needed.filter(({ callers }) => callers.length > 0).map(keptLine), historyMax),
     `peers    ${countsText(status.peerCounts, output)}`,
     ...(status.limits ?? []).map(
       ({ group, limit, membersCount, down }) =>
@@ -77,7 +104,7 @@ function peerLines(status: PeerStatus, output: Output): Lines {
     ...renewalLine(trust),
     `audit    line ${status.audit.seq}, head ${status.audit.hash.slice(0, 16)}`,
     ...programLimitsLines(status, output),
-    ...(status.setAside ?? []).map(setAsideLine),
+    ...shortened((status.setAside ?? []).toSorted((a, b) => b.version - a.version).map(setAsideLine), historyMax),
     ...(status.keeps === undefined ? [] : [`keeps    ${status.keeps}`]),
     ...(status.warnings ?? []).map(each => `warning  ${each}`),
     ...outboxLine(host, output),
@@ -169,7 +196,11 @@ function outboxLine({ outbox }: PeerStatus['host'], output: Output): readonly st
   return [`outbox   ${waiting} calls wait, ${delivered} delivered, ${words}`]
 }
 
-function versionTable(status: PeerStatus, output: Output, nowMs: number): Lines {
+function versionTable(status: PeerStatus, releases: Overview['releases'], output: Output, nowMs: number): readonly Lines[] {
+  // The status has no entry for a version that is retired, or that is older than this peer.
+  const past = releases
+    .filter(({ version }) => status.versions.every(each => each.version !== version))
+    .map(({ version, title, stop }) => [`v${version}`, title, '', '', '', '', stop ?? 'not served here'])
   const rows = status.versions.map(each => [
     `v${each.version}`,
     each.title,
@@ -179,7 +210,8 @@ function versionTable(status: PeerStatus, output: Output, nowMs: number): Lines 
     spreadWords(each.spread, status.peerCounts, output),
     versionWords(each)
   ])
-  return output.table(['VERSION', 'TITLE', 'STATE', 'FOR', 'PAUSE', 'RUN BY', 'REASON'], rows)
+  const all = [...past, ...rows].sort(([a = ''], [b = '']) => Number(a.slice(1)) - Number(b.slice(1)))
+  return [output.table(['VERSION', 'TITLE', 'STATE', 'FOR', 'PAUSE', 'RUN BY', 'REASON'], all)].flat()
 }
 
 /** Formats the number of other peers that run a version. Counts only admitted, reachable peers. */

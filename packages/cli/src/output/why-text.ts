@@ -8,7 +8,11 @@ import { stateText, trialLines } from './status-text.js'
 export function whyText(why: Why, output: Output, nowMs: number): Lines {
   const heard = why.lastHeardMs === undefined ? '' : ` (heard ${durationWords(why.lastHeardMs)} ago)`
   const lines = [`${output.names.withId(why.peer)}${heard}`, why.summary, ...facadeLines(why)]
+  // Versions retire in order, so the oldest one explains why the others are still served.
+  const skipped = why.versions.filter(({ phase }) => phase === 'committed' || phase === 'superseded').slice(1, -2)
   for (const version of why.versions) {
+    if (version === skipped[0]) lines.push('', `and ${skipped.length} more: instar status --history`)
+    if (skipped.includes(version)) continue
     lines.push('', `v${version.version} ${version.title}: ${stateText(version.phase, output)}`, `  ${version.summary}`)
     if (version.deadline !== undefined) lines.push(`  deadline ${version.deadline.at}: ${version.deadline.then}`)
     if (version.back !== undefined) lines.push(`  rollback: ${version.back}`)
