@@ -52,10 +52,10 @@ test('a release with only a ticket and keys sends a delta, and leaves all platfo
   const [only] = (await network.startPeers(['only'], allowed)) as [LocalPeer]
   await write('here/ballast', Buffer.concat([Buffer.from('moved'), ballast]))
   await write('other/main.cjs', '// 2')
-  const ran = await release('--ticket', await network.ticket())
+  const ran = await release('--ticket', await network.ticket(), '--json')
   expect(ran, ran.out).toMatchObject({ code: 0, err: '' })
-  expect(ran.out).toMatch(/Made \d+ (B|bytes) of deltas[^]*also stored at[^]*committed at 1 of 1/)
-  expect(ran.out).not.toMatch(/^! /m)
+  expect(ran.out).toMatch(/"deltaBytes":\d{1,3}\}[^]*"holders":\["[^]*"committed":1,"peers":1,"done":true/)
+  expect(ran.out).toContain('"blockers":[]')
   expect(await textsAt(only)).toContain('// 2')
   expect(await only.status()).toMatchObject({ floor: 2, peers: [], problems: [] })
 })

@@ -71,7 +71,11 @@ test('a failed release names the peer and its error, and the next release supers
 
   expect(await author.succeed(`release move.ts --back copy ${quickly}`)).toContain('REPAIRS version 2')
   expect(await read()).toEqual(['moved 150', 'moved 150'])
-  await author.succeed(`release moved-patch.ts ${quickly}`)
+  const lines = (await author.succeed(`release moved-patch.ts ${quickly}`)).split('\n')
+  // A slow machine can add lines on waiting peers, which are indented.
+  expect(lines.filter(line => /^\S/.test(line)).join('\n')).toMatch(
+    /is published\.\nFollowing .*\nWave 1 of 2 .*peer-\d\.\nWave 2 of 2 .*peer-\d\.\nVersion 4 is committed .*$/
+  )
   expect(await read()).toEqual(['patched 150', 'patched 150'])
 
   // The previous code is the module of an upgrade. Its transform and its `verify` must not run again.

@@ -51,8 +51,8 @@ export interface Output {
   readonly names: PeerNames
   /** Prints human-readable text. Prints nothing with `--json`. */
   line: (text?: Lines) => void
-  /** Prints a result: with `--json` the object, otherwise the text. */
-  result: (record: object, text: () => Lines) => void
+  /** Prints a result: with `--json` the object, otherwise the text. A result without a text is only for scripts. */
+  result: (record: object, text?: () => Lines) => void
   style: (style: Style, text: string) => string
   /** Lays out a table without its empty columns. A table without rows has no lines. */
   table: (head: readonly string[], rows: ReadonlyArray<readonly string[]>) => Lines

@@ -359,7 +359,7 @@ describe('publishing an upgrade', () => {
   it('can publish again, and waits until the other peers know the version', async () => {
     const { code, out } = await instar(folder, ...publish.slice(0, -1), '5s')
     expect(code).toBe(0)
-    expect(out).toContain('The peer already has bundle')
+    expect(out).toMatch(/^Version 2, History, is published/)
     expect(out).toContain('All 1 other peers know the version.')
   })
 

@@ -7,7 +7,8 @@ import type { ControlClient } from './control-client.js'
 const lookEveryMs = 250
 /** A peer gets this long to begin a download, before the next peer is asked. */
 const turnMs = 2000
-const printEveryMs = 3000
+/** A log gets its first line on a download after this time. The pauses between its lines then double. */
+const firstLineMs = 3000
 
 /** Lets the local peer download a bundle that it lacks, if a connected member has it. Gives up after `patienceMs` without progress. */
 export async function maybeFetchBundle(
@@ -55,20 +56,32 @@ async function followCopies(
   patienceMs: number,
   io: Io
 ): Promise<readonly BundleCopy[]> {
-  let printedMs = performance.now()
+  const beganMs = performance.now()
+  const page = io.isJson ? undefined : await io.openPage?.()
+  let nextLineMs = firstLineMs
   let last: readonly BundleCopy[] = []
+  try {
   // Only the pauses count, because a single look can take long on a slow line.
   for (let idleMs = 0; idleMs <= patienceMs; idleMs += lookEveryMs) {
     const copies = await look()
     if (copies.length > 0) last = copies
     if (last.length === 0 || copies.some(each => each.complete)) break
     const [first] = copies.filter(isAdvancing).sort((a, b) => b.done - a.done)
-    if (first !== undefined) idleMs = 0
-    if (first !== undefined && performance.now() - printedMs > printEveryMs) {
-      printedMs = performance.now()
-      io.result({ bundle, ...first }, () => `  ${shortPeer(first.peer)} is ${downloadWords(first)}`)
+    if (first !== undefined) {
+      idleMs = 0
+      const text = `${shortPeer(first.peer)} is ${downloadWords(first)}`
+      const elapsedMs = performance.now() - beganMs
+      if (page !== undefined) page.draw(text)
+      else if (elapsedMs > nextLineMs) {
+        nextLineMs = 2 * elapsedMs
+        io.result({ bundle, ...first }, () => text)
+      }
     }
     await pause(lookEveryMs)
+  }
+  } finally {
+    page?.clear()
+    page?.close()
   }
   return last
 }

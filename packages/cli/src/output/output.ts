@@ -17,7 +17,7 @@ export function createOutput(io: Pick<Io, 'out' | 'hasColours' | 'names'>, optio
     line,
     result(record, text) {
       if (isJson) io.out(toPrintableJson(JSON.stringify(record)))
-      else line(text())
+      else if (text !== undefined) line(text())
     },
     style,
     table(head, rows) {

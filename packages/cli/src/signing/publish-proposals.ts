@@ -4,7 +4,6 @@ import {
   bundlesOfUpgrade,
   partsOf,
   shortPeer,
-  sizeWords,
   toClause,
   type Descriptor,
   durationWords,
@@ -174,16 +173,14 @@ async function upload(
   const folder = join(dirname(path), 'bundles')
   const { log } = await readAnyTrust(client, io.now())
   await uploadBundles(client, newBundlesOf(proposal.change.descriptor, log, folder), folder, (id, uploaded) =>
-    io.result({ bundle: id, uploadedFiles: uploaded }, () =>
-      uploaded === 0 ? `The peer already has bundle ${id.slice(0, 16)}.` : `Uploaded bundle ${id.slice(0, 16)}.`
-    )
+    io.result({ bundle: id, uploadedFiles: uploaded })
   )
   for (const [bundle, base] of basesOf(proposal.change.descriptor, log)) {
     if (!(await client.bundle(bundle)).complete) continue
     await maybeFetchBundle(client, base, options.timeout, io)
-    const slow = setTimeout(() => io.line(`Comparing bundle ${bundle.slice(0, 16)} with the previous version…`), 2000)
+    const slow = setTimeout(() => io.line('Comparing the code with the previous version…'), 2000)
     const deltaBytes = await client.makeDeltas(bundle, base).finally(() => clearTimeout(slow))
-    if (deltaBytes > 0) io.line(`Made ${sizeWords(deltaBytes)} of deltas for bundle ${bundle.slice(0, 16)}.`)
+    if (deltaBytes > 0) io.result({ bundle, deltaBytes })
   }
 }
 
@@ -224,8 +221,7 @@ export function handOver(
     }
     if (holders.size > 0)
       io.result(
-        { version, holders: [...holders] },
-        () => `The code is also stored at ${[...holders].map(each => shortPeer(each)).join(', ')}.`
+        { version, holders: [...holders] }
       )
   }
   return withPeer(options, io, operation, 'endless')
@@ -322,10 +318,10 @@ export function readNewestTrust(
   })
 }
 
-/** Sends documents to a peer and prints for each whether the peer accepts it. @throws Refused if the peer does not accept a document */
+/** Sends documents to a peer. @throws Refused if the peer does not accept a document */
 export async function submitDocuments(client: ControlClient, submission: Submission, output: Output): Promise<void> {
   const verdicts = await client.submit(submission)
-  for (const verdict of verdicts) output.result(verdict, () => `  ${verdictWords(verdict)}`)
+  for (const verdict of verdicts) output.result(verdict)
   const refused = verdicts.find(isRefusal)
   if (refused !== undefined) throw new Refused(`The peer refused ${verdictWords(refused)}.`)
 }

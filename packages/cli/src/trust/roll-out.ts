@@ -9,19 +9,18 @@ import {
   supersederOf,
   type VersionLog,
   comparePhases,
-  occupiesLimit,
   plural,
   shortPeer,
-  stateOf,
   phaseWords,
   toClause
 } from '@instar/core'
-import { detailOf, type NeighbourStatus, type PeerStatus } from '@instar/node/control'
+import type { NeighbourStatus, PeerStatus } from '@instar/node/control'
 import { withPeer } from '../control/connect.js'
 import type { ControlClient } from '../control/control-client.js'
 import { CheckFailed } from '../exit-code.js'
 import type { Io } from '../io.js'
 import type { PeerOptions } from '../options/global.js'
+import { RollOutProgress } from '../output/roll-out-progress.js'
 
 // These functions read from a peer's status how far the published versions have come, and what that means for the next version.
 
@@ -156,11 +155,17 @@ export async function* pollStatus(options: PeerOptions, io: Io): AsyncGenerator<
  * @throws CheckFailed with the peer, its error and the next command, if the roll-out cannot finish
  */
 export async function followRollOut(log: VersionLog, options: PeerOptions, io: Io): Promise<void> {
-  const version = log.length
   io.line('Following the roll-out. It continues if you press Ctrl-C.')
-  let shown = ''
+  const page = io.isJson ? undefined : await io.openPage?.()
+  const progress = new RollOutProgress(entryOf(log, log.length).descriptor.classes, io, page)
+  await awaitEnd(log, progress, options, io).finally(() => progress.close())
+}
+
+async function awaitEnd(log: VersionLog, progress: RollOutProgress, options: PeerOptions, io: Io): Promise<void> {
+  const version = log.length
   let unhinderedAtMs = io.now()
   for await (const status of pollStatus(options, io)) {
+    progress.show(await withPeer(options, io, client => client.rollOut(version)), livePeersOf(status), io.now())
     const peers = livePeersOf(status)
     const pending = peers.filter(each => each.floor < version || failureAt(each, version) !== undefined)
     const counts = { version, committed: peers.length - pending.length, peers: peers.length }
@@ -169,6 +174,7 @@ export async function followRollOut(log: VersionLog, options: PeerOptions, io: I
     else if (obstacle.isSettled || io.now() - unhinderedAtMs > options.timeout) {
       const { peer, error, next } = obstacle
       const words = `${counts.committed} of ${peers.length} peers have committed version ${version}.`
+      progress.close()
       io.result({ ...counts, done: false, peer, error, next }, () => words)
       throw new CheckFailed(`${error}. ${next}`)
     }
@@ -179,15 +185,10 @@ export async function followRollOut(log: VersionLog, options: PeerOptions, io: I
       const silent = admittedPeersOf(status).filter(each => !each.reachable && each.floor < version).length
       const later = silent === 0 ? '' : ` ${plural(silent, 'silent peer')} will get it later.`
       const words = `Version ${version} is committed at ${peers.length} of ${peers.length} live peers.${later}`
+      progress.close()
       io.result({ ...counts, done: true, silent }, () => io.style('green', words))
       return
     }
-    const step = stepOf(pending, version)
-    // A reason can contain a countdown or a counter, which is not worth a new line.
-    const key = `${counts.committed} ${step?.replace(/[\d.]+/g, '')}`
-    if (step === undefined || key === shown) continue
-    shown = key
-    io.result({ ...counts, step }, () => `  ${counts.committed} of ${peers.length} committed; ${step}`)
   }
 }
 
@@ -230,15 +231,4 @@ function obstacleOf(log: VersionLog, status: PeerStatus, pending: readonly PeerP
       }
   }
   return undefined
-}
-
-/** Describes what the most advanced peer is doing. Returns undefined if no peer has anything to report. */
-function stepOf(pending: readonly PeerProgress[], version: number): string | undefined {
-  const [first] = pending
-    .flatMap(({ peer, versions }) => versions.filter(each => each.version === version).map(each => ({ ...each, peer })))
-    .filter(({ phase, reason }) => reason !== undefined || occupiesLimit(phase))
-    .sort((a, b) => comparePhases(b.phase, a.phase))
-  if (first === undefined) return undefined
-  const detail = detailOf(first)
-  return `${shortPeer(first.peer)} ${stateOf(first.phase)}${detail === undefined ? '' : `: ${detail}`}`
 }
