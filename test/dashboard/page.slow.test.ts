@@ -48,30 +48,26 @@ test('the page follows and steers a good and a bad release', needs('chromium'), 
   await sees(page, '[role=alert]', 'instar open still runs')
 })
 
-test(
-  'the page keeps a failed trial, and drops an outdated question',
-  needs('chromium'),
-  async () => {
-    const author = await Author.with(files)
-    const [home] = await author.start('--class first.ts', 1)
-    const { page, errors } = await openDashboard(home)
-    const health = '--health probe:greet/100ms/30s/3,on-failure:hold --stable 1h'
-    await author.succeed(`release bad.ts --schedule manual --no-wait ${quickly} ${health}`)
-    await sees(page, '.tile', 'waiting for its operator')
+test('the page keeps a failed trial, and drops an outdated question', needs('chromium'), async () => {
+  const author = await Author.with(files)
+  const [home] = await author.start('--class first.ts', 1)
+  const { page, errors } = await openDashboard(home)
+  const health = '--health probe:greet/100ms/30s/3,on-failure:hold --stable 1h'
+  await author.succeed(`release bad.ts --schedule manual --no-wait ${quickly} ${health}`)
+  await sees(page, '.tile', 'waiting for its operator')
 
-    await press(page, 'Approve')
-    await sees(page, '.legend', '1 failed')
-    await press(page, 'Keep…', 'Keep')
-    await sees(page, '.legend', '1 trial')
-    expect((await home.status()).versions.at(-1)?.trial?.remarks.join()).toContain('approved')
+  await press(page, 'Approve')
+  await sees(page, '.legend', '1 failed')
+  await press(page, 'Keep…', 'Keep')
+  await sees(page, '.legend', '1 trial')
+  expect((await home.status()).versions.at(-1)?.trial?.remarks.join()).toContain('approved')
 
-    await press(page, 'Roll back…')
-    await sees(page, 'dialog', 'Roll back')
-    await author.succeed(`revert ${quickly}`)
-    await page.locator('dialog').waitFor({ state: 'detached' })
-    expect(errors).toEqual([])
-  }
-)
+  await press(page, 'Roll back…')
+  await sees(page, 'dialog', 'Roll back')
+  await author.succeed(`revert ${quickly}`)
+  await page.locator('dialog').waitFor({ state: 'detached' })
+  expect(errors).toEqual([])
+})
 
 async function goodRelease(page: Page, author: Author, home: LocalPeer, others: readonly LocalPeer[]) {
   await author.succeed(

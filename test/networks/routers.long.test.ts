@@ -49,28 +49,24 @@ test('join and status give each address with its last error', needsLab(), async 
   expect(await instarAt(peer, 'status')).toContain(words)
 })
 
-test.for(routerKinds)(
-  'UPnP makes a peer behind a %s router a relay for others',
-  needsLab('miniupnpd'),
-  async kind => {
-    const lab = await createLab()
-    const home = await lab.addHome(kind)
-    await home.startUpnp()
-    await createNetwork({ classes: [fixtureModule('branch')] })
-    const first = await startOn(await home.addMachine(), '--set', 'upnp=true', ...onPort4001)
-    const untilMapped = () =>
-      first.until(
-        'has the outer address',
-        ({ addresses }) => addresses[0]!.startsWith(`/ip4/${home.router.ip}/tcp/4001/`),
-        150_000
-      )
-    await untilMapped()
-    const other = await startHome(lab, kind)
-    expect(await depositFrom(await lab.addServer(), [first, other])).toEqual([1, 1])
-    home.changeAddress()
-    await untilMapped()
-  }
-)
+test.for(routerKinds)('UPnP makes a peer behind a %s router a relay for others', needsLab('miniupnpd'), async kind => {
+  const lab = await createLab()
+  const home = await lab.addHome(kind)
+  await home.startUpnp()
+  await createNetwork({ classes: [fixtureModule('branch')] })
+  const first = await startOn(await home.addMachine(), '--set', 'upnp=true', ...onPort4001)
+  const untilMapped = () =>
+    first.until(
+      'has the outer address',
+      ({ addresses }) => addresses[0]!.startsWith(`/ip4/${home.router.ip}/tcp/4001/`),
+      150_000
+    )
+  await untilMapped()
+  const other = await startHome(lab, kind)
+  expect(await depositFrom(await lab.addServer(), [first, other])).toEqual([1, 1])
+  home.changeAddress()
+  await untilMapped()
+})
 
 test(
   'mDNS finds peers at new ports in a network without a default route, where UPnP explains its failure',
@@ -80,7 +76,10 @@ test(
     const [one, two] = [await home.addMachine(), await home.addMachine()]
     for (const each of [one, two]) each.sh('ip route delete default')
     await createNetwork({ classes: [fixtureModule('branch')] })
-    const [anna, ben] = [await startOn(one, '--set', 'mdns=true', '--set', 'upnp=true'), await startOn(two, '--set', 'mdns=true')]
+    const [anna, ben] = [
+      await startOn(one, '--set', 'mdns=true', '--set', 'upnp=true'),
+      await startOn(two, '--set', 'mdns=true')
+    ]
     await Promise.all([anna.stop(), ben.stop()])
     await Promise.all([anna.start(one.peerOptions()), ben.start(two.peerOptions())])
     await anna.until('finds the other', ({ peerCounts }) => peerCounts.connected === 1)

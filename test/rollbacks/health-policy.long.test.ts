@@ -76,7 +76,9 @@ describe('a version that fails its probe, and is held on trial', () => {
       if (pid !== undefined && pid !== killed) process.kill((killed = pid), 'SIGKILL')
       return problems.join().includes('keeps crashing')
     })
-    expect(problems).toContainEqual(expect.stringContaining('Version 2 is on trial, and its host process keeps crashing'))
+    expect(problems).toContainEqual(
+      expect.stringContaining('Version 2 is on trial, and its host process keeps crashing')
+    )
   })
 })
 

@@ -99,7 +99,13 @@ describe('a program', () => {
   )
 
   test('shows its output in the log and its stored limits in the status', async () => {
-    await start('program', ['--allow-programs', '--set', 'programLimits.memoryMiB=1536', '--set', 'programLimits.cpus=2'])
+    await start('program', [
+      '--allow-programs',
+      '--set',
+      'programLimits.memoryMiB=1536',
+      '--set',
+      'programLimits.cpus=2'
+    ])
     await peer.stop()
     await peer.start({ words: ['--set', 'programLimits.cpus='] })
     const { pid } = await (await connect()).list({})

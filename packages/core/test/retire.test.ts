@@ -57,7 +57,12 @@ describe('the time since a version was last called (§14)', () => {
   it('does not grow while no host serves, because no call can arrive', () => {
     let isBroken = false
     const failure = { cause: 'exit code 1', stage: 'opened', restored: false } as const
-    const simulation = new Simulation({ peers: 1, seed: 1, faults: { switch: () => (isBroken ? failure : undefined) } })
+    const simulation = new Simulation({
+      peers: 1,
+      seed: 1,
+      timing: { retryMaxMs: hour / 4 },
+      faults: { switch: () => (isBroken ? failure : undefined) }
+    })
     const [peer] = simulation.peers as [SimulatedPeer]
     peer.boot()
     publish(

@@ -760,20 +760,12 @@ function describeEntry(entry: JournalEntry): string {
   }
 }
 
-function describeTrial({
-  version,
-  beganAtMs,
-  before,
-  failure,
-  approved,
-  returns
-}: Extract<JournalEntry, { type: 'trial' }>) {
+function describeTrial({ version, beganAtMs, before, failure, approved }: Extract<JournalEntry, { type: 'trial' }>) {
   const words = [
     ...(beganAtMs === undefined ? [] : ['begins']),
     ...(before === undefined ? [] : [`has ${before.calls} calls to compare with`]),
     ...(failure === undefined ? [] : [failure === '' ? 'is judged anew' : `has failed: ${failure}`]),
-    ...(approved === undefined ? [] : ['is approved']),
-    ...(returns === undefined ? [] : [`has failed ${returns} times`])
+    ...(approved === undefined ? [] : ['is approved'])
   ]
   return `trial of v${version} ${words.join(', ')}`
 }

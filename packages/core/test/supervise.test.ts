@@ -120,23 +120,20 @@ it('a failed trial without a rollback is a crash loop if it keeps crashing, so t
   simulation.run(() => peer.isCommittedAt(3))
 })
 
-it.each([false, true])(
-  'a held trial that keeps crashing can still be rolled back (signed resume: %s)',
-  isResumed => {
-    const simulation = new Simulation({ peers: 1, seed: 1 })
-    const peer = simulation.peers[0]!
-    peer.boot()
-    const held = { back: 'copy', stableMs: 600_000, health: { onFailure: 'hold' } } as const
-    for (const { descriptor } of versions(2, version => ({ classes: [classUpgrade(version, held)] })))
-      simulation.publish(descriptor)
-    simulation.run(() => phaseOf(peer, 2) === 'trial')
-    for (let times = 0; times < 8; times++) crashHost(peer, 2)
-    if (isResumed) peer.trust({ fact: 'resume', version: 2, order: '2026-02-01T00:00:00.000Z' })
-    expect(loopOf(peer)).toBeDefined()
-    peer.input({ fact: 'operator', word: 'rollBack', version: 2 })
-    simulation.run(() => phaseOf(peer, 2) === 'rolledBack' && peer.state.host.status === 'up')
-  }
-)
+it.each([false, true])('a held trial that keeps crashing can still be rolled back (signed resume: %s)', isResumed => {
+  const simulation = new Simulation({ peers: 1, seed: 1 })
+  const peer = simulation.peers[0]!
+  peer.boot()
+  const held = { back: 'copy', stableMs: 600_000, health: { onFailure: 'hold' } } as const
+  for (const { descriptor } of versions(2, version => ({ classes: [classUpgrade(version, held)] })))
+    simulation.publish(descriptor)
+  simulation.run(() => phaseOf(peer, 2) === 'trial')
+  for (let times = 0; times < 8; times++) crashHost(peer, 2)
+  if (isResumed) peer.trust({ fact: 'resume', version: 2, order: '2026-02-01T00:00:00.000Z' })
+  expect(loopOf(peer)).toBeDefined()
+  peer.input({ fact: 'operator', word: 'rollBack', version: 2 })
+  simulation.run(() => phaseOf(peer, 2) === 'rolledBack' && peer.state.host.status === 'up')
+})
 
 describe('the repair of a version whose host keeps crashing', () => {
   /** Creates two peers that have committed version 2. From then on, their hosts crash at every start. */
@@ -175,20 +172,17 @@ describe('the repair of a version whose host keeps crashing', () => {
     simulation.run(() => peers.every(peer => peer.isCommittedAt(3)))
   })
 
-  it(
-    'is tried again if its process was killed, and no other version is blamed',
-    () => {
-      let tries = 0
-      const isBad = (plan: HostPlan): boolean => plan.object.version === 3 && ++tries <= 2
-      const { simulation, peers, log } = brokenAt2(isBad)
-      const [first, second] = peers as [SimulatedPeer, SimulatedPeer]
-      second.kill()
-      simulation.publish(repair(log, 1))
-      simulation.run(() => tries === 1 && first.state.host.switching === undefined)
-      expect(phaseOf(first, 3)).toBe('waiting')
-      restart(first)
-      simulation.run(() => first.isCommittedAt(3))
-      expect(tries).toBe(3)
-    }
-  )
+  it('is tried again if its process was killed, and no other version is blamed', () => {
+    let tries = 0
+    const isBad = (plan: HostPlan): boolean => plan.object.version === 3 && ++tries <= 2
+    const { simulation, peers, log } = brokenAt2(isBad)
+    const [first, second] = peers as [SimulatedPeer, SimulatedPeer]
+    second.kill()
+    simulation.publish(repair(log, 1))
+    simulation.run(() => tries === 1 && first.state.host.switching === undefined)
+    expect(phaseOf(first, 3)).toBe('waiting')
+    restart(first)
+    simulation.run(() => first.isCommittedAt(3))
+    expect(tries).toBe(3)
+  })
 })

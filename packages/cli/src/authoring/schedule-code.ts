@@ -43,10 +43,7 @@ export async function scheduleCodeOf(proposal: Proposal, path: string): Promise<
  *
  * @param modules absolute paths of candidate sources. The last path with a matching file name is used
  */
-export async function verifyFunction(
-  code: CodeRef,
-  modules: readonly string[]
-): Promise<VerifiedFunction> {
+export async function verifyFunction(code: CodeRef, modules: readonly string[]): Promise<VerifiedFunction> {
   const { buildScheduleBundle, scheduleEntryOf } = await import('@instar/bundler')
   const module = modules.findLast(each => scheduleEntryOf(each) === code.entry)
   if (module === undefined) return { ...code, same: false }

@@ -191,7 +191,9 @@ export function verifiedText(
     ...classes.flatMap(each => classLines(each, cwd, output)),
     ...functions.flatMap(each => functionLines(each, cwd, output))
   ]
-  return [...classes, ...functions].some(each => !each.same && each.module !== undefined && !('renamed' in each)) ? [...lines, '', causes] : lines
+  return [...classes, ...functions].some(each => !each.same && each.module !== undefined && !('renamed' in each))
+    ? [...lines, '', causes]
+    : lines
 }
 
 const changedShownMax = 10

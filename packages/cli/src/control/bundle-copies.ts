@@ -61,24 +61,24 @@ async function followCopies(
   let nextLineMs = firstLineMs
   let last: readonly BundleCopy[] = []
   try {
-  // Only the pauses count, because a single look can take long on a slow line.
-  for (let idleMs = 0; idleMs <= patienceMs; idleMs += lookEveryMs) {
-    const copies = await look()
-    if (copies.length > 0) last = copies
-    if (last.length === 0 || copies.some(each => each.complete)) break
-    const [first] = copies.filter(isAdvancing).sort((a, b) => b.done - a.done)
-    if (first !== undefined) {
-      idleMs = 0
-      const text = `${shortPeer(first.peer)} is ${downloadWords(first)}`
-      const elapsedMs = performance.now() - beganMs
-      if (page !== undefined) page.draw(text)
-      else if (elapsedMs > nextLineMs) {
-        nextLineMs = 2 * elapsedMs
-        io.result({ bundle, ...first }, () => text)
+    // Only the pauses count, because a single look can take long on a slow line.
+    for (let idleMs = 0; idleMs <= patienceMs; idleMs += lookEveryMs) {
+      const copies = await look()
+      if (copies.length > 0) last = copies
+      if (last.length === 0 || copies.some(each => each.complete)) break
+      const [first] = copies.filter(isAdvancing).sort((a, b) => b.done - a.done)
+      if (first !== undefined) {
+        idleMs = 0
+        const text = `${shortPeer(first.peer)} is ${downloadWords(first)}`
+        const elapsedMs = performance.now() - beganMs
+        if (page !== undefined) page.draw(text)
+        else if (elapsedMs > nextLineMs) {
+          nextLineMs = 2 * elapsedMs
+          io.result({ bundle, ...first }, () => text)
+        }
       }
+      await pause(lookEveryMs)
     }
-    await pause(lookEveryMs)
-  }
   } finally {
     page?.clear()
     page?.close()

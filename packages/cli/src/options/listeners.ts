@@ -32,7 +32,10 @@ export function addListenerOptions(command: Command): Command {
 
 /** Returns the settings of both listeners. An undefined one keeps its stored settings. @throws InstarError BadInput */
 export function listenersOf(options: ListenerOptions): { http: PeerOptions['http']; tcp: PeerOptions['tcp'] } {
-  return { http: listenerOf('http', options.http, options.httpPublic), tcp: listenerOf('tcp', options.tcp, options.tcpPublic) }
+  return {
+    http: listenerOf('http', options.http, options.httpPublic),
+    tcp: listenerOf('tcp', options.tcp, options.tcpPublic)
+  }
 }
 
 function listenerOf(kind: 'http' | 'tcp', address?: string | false, isPublic?: true): PeerOptions['tcp'] {

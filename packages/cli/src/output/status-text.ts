@@ -196,7 +196,12 @@ function outboxLine({ outbox }: PeerStatus['host'], output: Output): readonly st
   return [`outbox   ${waiting} calls wait, ${delivered} delivered, ${words}`]
 }
 
-function versionTable(status: PeerStatus, releases: Overview['releases'], output: Output, nowMs: number): readonly Lines[] {
+function versionTable(
+  status: PeerStatus,
+  releases: Overview['releases'],
+  output: Output,
+  nowMs: number
+): readonly Lines[] {
   // The status has no entry for a version that is retired, or that is older than this peer.
   const past = releases
     .filter(({ version }) => status.versions.every(each => each.version !== version))

@@ -219,10 +219,7 @@ export function handOver(
         )
       }
     }
-    if (holders.size > 0)
-      io.result(
-        { version, holders: [...holders] }
-      )
+    if (holders.size > 0) io.result({ version, holders: [...holders] })
   }
   return withPeer(options, io, operation, 'endless')
 }

@@ -146,6 +146,6 @@ export function healthWords(
   return [
     `committed after ${durationWords(upgrade.stableMs)} without a crash${calls}`,
     `if ${failed.join(', or ')}, ${end}`,
-    ...(waitMs === 0 ? [] : [`errors in the first ${durationWords(waitMs)} do not count`]),
+    ...(waitMs === 0 ? [] : [`errors in the first ${durationWords(waitMs)} do not count`])
   ].join('; ')
 }

@@ -4,7 +4,7 @@ import { connect, createServer, type AddressInfo, type Socket } from 'node:net'
 import { buffer, text } from 'node:stream/consumers'
 import { ProgramGate } from '@instar/host'
 import { expect, onTestFinished, test, vi } from 'vitest'
-import { settleTcp, TcpListener, type TcpListenerInit } from '../../src/calls/tcp-listener.js'
+import { assertTcp, TcpListener, type TcpListenerInit } from '../../src/calls/tcp-listener.js'
 
 async function start(init: Partial<TcpListenerInit> = {}) {
   const gate = new ProgramGate()
@@ -79,9 +79,9 @@ test.for([
 })
 
 test('an address beyond loopback needs --tcp-public', () => {
-  for (const address of ['1', 'localhost:1', '[::1]:1']) expect(settleTcp({ address }, undefined)).toEqual({ address })
+  for (const address of ['1', 'localhost:1', '[::1]:1']) expect(() => assertTcp({ address })).not.toThrow()
   for (const address of ['0.0.0.0:1', '[::]:1', '127.example.org:1']) {
-    expect(() => settleTcp(undefined, { address })).toThrow('--tcp-public')
-    expect(settleTcp({ address, public: true }, undefined)).toMatchObject({ address })
+    expect(() => assertTcp({ address })).toThrow('--tcp-public')
+    expect(() => assertTcp({ address, public: true })).not.toThrow()
   }
 })

@@ -63,11 +63,7 @@ export function callNoteOf(trial: TrialWatch): TrialNote {
   return { ...kept(trial), outgoing: kept(trial.outgoing) }
 }
 
-export function foldTrial(
-  state: PeerState,
-  entry: Extract<JournalEntry, { type: 'trial' }>,
-  { monoMs }: Now
-): void {
+export function foldTrial(state: PeerState, entry: Extract<JournalEntry, { type: 'trial' }>, { monoMs }: Now): void {
   const progress = state.versions.get(entry.version)
   if (progress === undefined) return
   const { beganAtMs, lastedMs, before, failure } = entry

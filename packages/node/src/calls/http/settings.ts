@@ -9,7 +9,13 @@ export const httpSettingsSchema = z.strictObject({
   /** The version to use if a request does not name one. Default: the oldest served version. */
   version: z.int().min(1).optional(),
   /** The origins of the web pages that may call the service, such as `https://app.example.org`. */
-  origins: z.array(z.string().refine(isOrigin, 'an origin has a scheme, one host and no path or final slash, as in https://app.example.org')).optional(),
+  origins: z
+    .array(
+      z
+        .string()
+        .refine(isOrigin, 'an origin has a scheme, one host and no path or final slash, as in https://app.example.org')
+    )
+    .optional(),
   /** Whether callers on this machine need a token too. */
   requireToken: z.boolean().optional(),
   /** Whether all callers reach the service without a token. Instar's own paths stay protected. */

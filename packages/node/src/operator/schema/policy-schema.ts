@@ -49,7 +49,7 @@ export const policyOverridesSchema = z
     highestVersion: fields.highestVersion.nullable(),
     keepOut: fields.keepOut.nullable(),
     windows: fields.windows.nullable(),
-    oldStates: fields.oldStates.nullable(),
+    oldStates: fields.oldStates.nullable()
   })
   .partial()
 

@@ -15,12 +15,7 @@ import {
   toPeerName
 } from '@instar/core'
 import { dataPaths } from '@instar/disk'
-import {
-  defaultHoldLimits,
-  type HoldLimits,
-  canLockHosts,
-  type ProgramLimits
-} from '@instar/host'
+import { defaultHoldLimits, type HoldLimits, canLockHosts, type ProgramLimits } from '@instar/host'
 import { assertAddresses, isBootstrapAddress, type OnlineKeysOptions } from '@instar/network'
 import { parseInvitation, type BearerInvitation, type Invitation } from '@instar/signer'
 import type { Logger } from 'pino'

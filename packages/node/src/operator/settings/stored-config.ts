@@ -82,7 +82,10 @@ export async function readConfig(path: string): Promise<StoredConfig | undefined
   try {
     const parsed = configSchema.safeParse(JSON.parse(text))
     if (parsed.success) return parsed.data
-    throw new InstarError('BadConfig', `${path} is not a peer's configuration: ${flaws(parsed.error)}. Correct the file.`)
+    throw new InstarError(
+      'BadConfig',
+      `${path} is not a peer's configuration: ${flaws(parsed.error)}. Correct the file.`
+    )
   } catch (thrown) {
     if (thrown instanceof InstarError) throw thrown
     throw new InstarError('BadConfig', `${path} is not JSON: ${messageOf(thrown)}.`, { cause: thrown })

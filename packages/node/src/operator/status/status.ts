@@ -250,7 +250,9 @@ function problemsOf(state: Readonly<PeerState>, from: StatusSources): string[] {
   const loop = crashLoopOf(state, monoMs())
   if (loop !== undefined) {
     const standing = state.versions.get(state.running)?.phase === 'trial' ? 'on trial' : 'committed'
-    problems.push(`Version ${state.running} is ${standing}, and ${crashLoopWords(loop)}. Release a repair, or run \`instar revert\`.`)
+    problems.push(
+      `Version ${state.running} is ${standing}, and ${crashLoopWords(loop)}. Release a repair, or run \`instar revert\`.`
+    )
   } else if (host.status === 'down' && host.lastError !== undefined)
     problems.push(`The host process is not running: ${host.lastError}`)
   problems.push(...bundleProblems(state, from.fetches))
