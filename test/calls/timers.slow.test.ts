@@ -26,7 +26,7 @@ const reaches = (phase: string) =>
   peer.until(phase, ({ versions }) => versions.some(each => each.version === 2 && each.phase === phase))
 const patiently = { timeout: 60_000 }
 
-test('timers run once despite SIGKILL, call the version that set them, and delay its retirement', async () => {
+test('timers run once despite SIGKILL, call the contract that they name, and delay its retirement', async () => {
   await at(1).repeat('tick', 500)
   await network.upgrade(peer, { modules: [fixtureModule('alarms/v2')], retireAfter: '0s' })
   await reaches('committed')

@@ -7,7 +7,13 @@ import {
   type StateKind,
   type TransformKind
 } from '@instar/core'
-import type { ClassDefinition, Contract, SimulationDefinition, UpgradeDefinition } from '@instar/simulator-runtime'
+import type {
+  ClassDefinition,
+  Contract,
+  DeclaredCall,
+  SimulationDefinition,
+  UpgradeDefinition
+} from '@instar/simulator-runtime'
 import { compareContracts, contractFacts, type ContractFacts } from './contract-facts.js'
 import { programFacts, type ProgramFacts } from './program-facts.js'
 
@@ -20,6 +26,12 @@ export interface ModuleFacts {
   /** The contract that the upgrade starts from. */
   readonly oldContract?: ContractFacts
   readonly contract: ContractFacts
+  /** The contracts that the new class declares in `calls`, if any. */
+  readonly calls?: readonly CallFacts[]
+  /** The contracts that the simulation objects call, if any. */
+  readonly simulationCalls?: readonly CallFacts[]
+  /** The upgrades that the new class lists in `simulations`, if any. */
+  readonly simulations?: readonly ModuleFacts[]
   readonly future?: SimulationModel
   readonly past?: SimulationModel
   readonly transform: TransformKind
@@ -45,6 +57,12 @@ export interface ModuleFacts {
   readonly attempts?: readonly string[]
 }
 
+/** One entry of `calls`. `version` is present if the author has named one. */
+export interface CallFacts {
+  readonly contract: ContractFacts
+  readonly version?: number
+}
+
 export type InspectReply = { readonly facts: ModuleFacts } | { readonly flaw: string }
 
 /**
@@ -65,9 +83,18 @@ export function factsOf(exported: unknown): ModuleFacts {
     const contract = classFacts(definition)
     const state = stateOf(definition)
     const program = defined({ program: programFacts(definition), config: requiredConfig(definition) })
-    return { kind: 'class', newClass: contract.name, contract, transform: 'none', state, ...program, compatible: false }
+    return {
+      kind: 'class',
+      newClass: contract.name,
+      contract,
+      transform: 'none',
+      state,
+      ...program,
+      ...relationsOf(definition),
+      compatible: false
+    }
   }
-  const { from, to, future, past, map } = definition as Partial<UpgradeDefinition>
+  const { from, to, future, past, map, calls } = definition as Partial<UpgradeDefinition>
   if (from === undefined || to === undefined) throw new TypeError('the upgrade lacks its `from` or its `to`')
   const contract = classFacts(to)
   if (to.directory !== undefined) assertNoShadows(map, past)
@@ -81,7 +108,9 @@ export function factsOf(exported: unknown): ModuleFacts {
     oldClass: oldContract.name,
     oldContract,
     contract,
+    ...relationsOf(to),
     ...defined({
+      simulationCalls: (future ?? past) && callFacts(calls),
       program: programFacts(to, definition as Partial<UpgradeDefinition>),
       config: requiredConfig(to),
       future: future && modelOf(future, to.contract, from),
@@ -94,6 +123,32 @@ export function factsOf(exported: unknown): ModuleFacts {
     compatible:
       future === undefined && past === undefined && compareContracts(oldContract, contract).difference === undefined
   }
+}
+
+function relationsOf({
+  calls,
+  simulations = []
+}: Partial<ClassDefinition>): Pick<ModuleFacts, 'calls' | 'simulations'> {
+  const listed: unknown = simulations
+  if (!Array.isArray(listed) || listed.some((each?: Partial<UpgradeDefinition>) => each?.past === undefined))
+    throw new TypeError(
+      'its `simulations` must be a list of upgrades (defineUpgrade) that have a past simulation object'
+    )
+  return defined({ calls: callFacts(calls), simulations: listed.length === 0 ? undefined : listed.map(factsOf) })
+}
+
+function callFacts(calls: unknown = []): CallFacts[] | undefined {
+  const flaw = 'its `calls` must be a list of contracts (defineContract), or of `{ contract, version }`'
+  if (!Array.isArray(calls)) throw new TypeError(flaw)
+  const facts = calls.map((call: unknown) => {
+    // An entry is undefined if two modules import each other.
+    const { contract = call as Contract | undefined, version } = (call ?? {}) as Partial<
+      Exclude<DeclaredCall, Contract>
+    >
+    if (contract?.methods === undefined) throw new TypeError(flaw)
+    return { contract: contractFacts(contract), ...defined({ version }) }
+  })
+  return facts.length === 0 ? undefined : facts
 }
 
 function transformOf({ transform, entries, map }: Partial<UpgradeDefinition>): TransformKind {

@@ -1,5 +1,11 @@
 import type { Contract, ClassDefinition, UpgradeDefinition, ReverseDefinition } from '@instar/simulator-runtime'
-import { exampleConfigOf, isOnSameState, revisionsOf, type TestVersions } from '@instar/simulator-runtime/internal'
+import {
+  areSameContracts,
+  exampleConfigOf,
+  isOnSameState,
+  revisionsOf,
+  type TestVersions
+} from '@instar/simulator-runtime/internal'
 import type { Specification } from './specification.js'
 
 export type Versions = TestVersions
@@ -43,8 +49,8 @@ export function lineageOf(versions: Versions, given: ReadonlyArray<Specification
       (each, i) =>
         each.instar === 'upgrade' &&
         !specifications.has(i + 1) &&
-        areSame(each.from, specification.from) &&
-        areSame(each.to.contract, specification.to)
+        areSameContracts(each.from, specification.from) &&
+        areSameContracts(each.to.contract, specification.to)
     )
     if (at === -1) {
       throw new TypeError(
@@ -55,19 +61,6 @@ export function lineageOf(versions: Versions, given: ReadonlyArray<Specification
   }
   const unspecified = [...classes.keys()].filter(revision => revision !== 1 && !specifications.has(revision))
   return { versions, revisions, classes, specifications, unspecified }
-}
-
-/**
- * Compares two contracts by their methods. Comparing the objects is not enough, because a specification that was built separately contains
- * copies of the contracts.
- */
-function areSame(a: Contract, b: Contract): boolean {
-  const methods = (contract: Contract): string =>
-    Object.entries(contract.methods)
-      .map(([name, { kind }]) => `${name} ${kind}`)
-      .sort()
-      .join()
-  return a === b || (a.name === b.name && methods(a) === methods(b))
 }
 
 export function revisionOf(lineage: Lineage, version: number): number {
@@ -103,7 +96,7 @@ export function gapOf(lineage: Lineage): string | undefined {
     if (i === 0) continue
     const before = contractOf(lineage, i)
     const from = definition.instar === 'class' ? definition.contract : definition.from
-    if (!areSame(from, before)) {
+    if (!areSameContracts(from, before)) {
       return `version ${i + 1} is an upgrade of ${wordsOf(from)}, but version ${i} is ${wordsOf(before)}`
     }
   }

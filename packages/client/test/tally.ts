@@ -86,7 +86,7 @@ export const tallyV1 = defineClass(tally, Tally)
 /** An upgrade that keeps both the old and the new state up to date, so a rollback loses no writes. */
 export const twin = defineUpgrade({
   from: tallyV1,
-  to: defineClass(tally2, Tally),
+  to: defineClass(tally2, Tally, { calls: [tally] }),
   twin: {
     map: ({ key, value }, { newState }) => newState.put(key, value),
     future: Twin,
@@ -97,7 +97,7 @@ export const twin = defineUpgrade({
 /** An upgrade that transforms the state once. A rollback restores the old state and loses all writes since the upgrade. */
 export const copy = defineUpgrade({
   from: tally,
-  to: defineClass(tally2, Tally),
+  to: defineClass(tally2, Tally, { calls: [tally] }),
   future: { model: 'direct', implementation: Forwarder },
   past: { model: 'direct', implementation: Forwarder },
   transform: {

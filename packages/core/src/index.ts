@@ -79,6 +79,7 @@ export {
 export { toOneLine, toPrintableJson } from './codec/printable.js'
 export {
   bundlesOfUpgrade,
+  callsOfUpgrade,
   codeOfUpgrade,
   descriptorBytesMax,
   losesLengthMax,
@@ -152,6 +153,7 @@ export {
   codeOfPlan,
   programsOfPlan,
   switchStages,
+  type CalledContract,
   type HostPlan,
   type KeptState,
   type ObjectPlan,
@@ -166,7 +168,14 @@ export {
   type Rollback
 } from './host-plan/host-plan.js'
 export { canExtendChain } from './host-plan/can-extend-chain.js'
-export { futureChain, lowestServable, pastChain, type ServableChain, type Simulated } from './host-plan/servable.js'
+export {
+  futureChain,
+  lowestServable,
+  pastChain,
+  pastCodeOf,
+  type ServableChain,
+  type Simulated
+} from './host-plan/servable.js'
 export { decodeJournal, encodeJournalRecord } from './codec/journal-record.js'
 export {
   comparePhases,
@@ -236,7 +245,7 @@ export type { RehearsedState, RoundTrip, RoundTripPlans } from './state/rehearse
 export { rehearsalPlan, type RehearsedPlans } from './lifecycle/introduce/rehearse-state.js'
 export { step } from './lifecycle/step.js'
 export { trialReport, type TrialReport } from './lifecycle/trial/trial-report.js'
-export { flawOfCertificate, type Admission } from './roster/admission.js'
+export { flawOfCertificate, isOfClass, type Admission } from './roster/admission.js'
 export {
   admittedPeers,
   announcedProgress,
@@ -254,7 +263,13 @@ export {
 export { admittedMax, strangersMax, type Roster } from './roster/roster.js'
 export { placeOf } from './roster/roll-out-position.js'
 export { firstOf } from './roster/sorted-list.js'
-export { contractIdOf, findSameContract, type CalledClass } from './version-log/same-contract.js'
+export {
+  callsContract,
+  contractIdAt,
+  contractIdOf,
+  versionsWithContract,
+  type CalledClass
+} from './version-log/same-contract.js'
 export { flawInHistory } from './version-log/flaw-in-history.js'
 export {
   appendVersion,

@@ -84,3 +84,27 @@ export const asPatch: Partial<ClassUpgrade> = {
   ...{ oldClass: 'Counter1', newClass: 'Counter1', compatible: true, future: undefined, past: undefined },
   ...{ transform: 'none', back: 'exact' }
 }
+
+/** Creates the class `Gateway` in version 1, or else a patch of it. It calls the contract that `Counter` has at version `called`. */
+export function gateway(version: number, called: number): ClassUpgrade {
+  return classUpgrade(version, {
+    ...(version > 1 && { ...asPatch, oldClass: 'Gateway' }),
+    newClass: 'Gateway',
+    bundle: sha256Hex(`gateway ${version}`),
+    calls: [{ className: `Counter${called}`, version: called }]
+  })
+}
+
+/** Creates one version for each list of class upgrades. Their lowest `from` says which versions it supersedes. */
+export function logOf(...all: ReadonlyArray<readonly ClassUpgrade[]>): VersionLog {
+  return versions(all.length, version => {
+    const classes = all[version - 1]!
+    const count = version - 1 - Math.min(...classes.map(each => each.from ?? version - 1))
+    return { classes, supersedes: Array.from({ length: count }, (_, i) => version - 1 - i) }
+  })
+}
+
+/** Creates a patch of `Counter2`. */
+export function patchOf2(version: number, over: Partial<ClassUpgrade> = {}): ClassUpgrade {
+  return classUpgrade(version, { ...asPatch, oldClass: 'Counter2', newClass: 'Counter2', ...over })
+}

@@ -1,6 +1,6 @@
 // Peers that only make and answer calls. They use real connections and a fake host. The test defines the host's answers.
 
-import type { Routes } from '@instar/core'
+import type { Routes, VersionLog } from '@instar/core'
 import type { HostCallHeader, HostPort } from '@instar/host'
 import { connectionParts, type Hello } from '@instar/rpc'
 import { encodeValue, openSessionMethod } from '@instar/simulator-runtime/codec'
@@ -57,7 +57,7 @@ export async function startCaller(init: Partial<RpcInit> & { network?: string } 
   }
   const rpc = new Rpc({
     access: { guard: caller => () => ({ caller, kind: 'member' }) },
-    versionLog: () => [],
+    versionLog: () => [{ version: 1, chainId } as VersionLog[number]],
     overlay: {
       peerId: id,
       openStream: async (to, protocol) => node.dialProtocol(peerIdFromString(to), protocol),

@@ -151,9 +151,9 @@ export interface HostRuntimeLimits {
 export interface OutgoingCall {
   readonly peer: string
   readonly className: string
-  /** The version of the code that makes the call (R2). This can be an older or newer version than the one that the peer runs. */
+  /** The version of the code that makes the call. This can be an older or newer version than the one that the peer runs. */
   readonly version: number
-  /** The id of the called contract (`contractIdOf`). Only queued calls have it, because only they can outlive their version. */
+  /** The id of the called contract (`contractIdOf`). The peer sends the call to a version with this contract (R2). */
   readonly contractId?: string
   readonly method: string
   readonly args: Uint8Array

@@ -2,7 +2,7 @@ import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
 import type { BuiltBundle, ModuleFacts } from '@instar/bundler'
-import { defined, InstarError, messageOf, classesAt, type VersionLog } from '@instar/core'
+import { defined, InstarError, messageOf, classesAt, type ClassUpgrade, type VersionLog } from '@instar/core'
 import { bundleFolderOf } from '@instar/node/control'
 import { describeAttempts } from '@instar/simulator-runtime/confinement'
 import { buildProgram, type BuiltProgram } from './build-program.js'
@@ -11,6 +11,8 @@ export interface BuiltClass {
   readonly built: BuiltBundle
   readonly facts: ModuleFacts
   readonly builtProgram?: BuiltProgram | undefined
+  /** The contracts that the class calls, if it is the class of a published version. */
+  readonly publishedCalls?: ClassUpgrade['calls']
   readonly source: string
   readonly hints: readonly string[]
 }
@@ -87,7 +89,7 @@ export class PublishedClasses {
     const found = classesAt(this.#log, version).get(className)
     if (found === undefined)
       throw new InstarError('BadInput', `The network has no class ${className} at version ${version}.`)
-    const { bundle, entry, program } = found
+    const { bundle, entry, program, calls } = found
     const source = `${className} at version ${version}`
     const folder = bundleFolderOf(this.#dataDirectory, bundle)
     await this.#fetch?.(bundle)
@@ -102,6 +104,6 @@ export class PublishedClasses {
       throw new InstarError('BundleInvalid', `${folder} contains the bundle ${held.bundle}, not ${bundle}.`)
     const facts = await inspectModule(join(folder, 'files', entry))
     const builtProgram = program && { program, bundles: [], hints: [] }
-    return withoutUpgrade({ built: { ...held, entry }, facts, builtProgram, source, hints: [] })
+    return withoutUpgrade({ built: { ...held, entry }, facts, builtProgram, publishedCalls: calls, source, hints: [] })
   }
 }

@@ -15,6 +15,7 @@ import { createFirstIdentity, instarVersion, storeProgramFiles, writeGenesisSeed
 import type { NewProtection } from '@instar/signer'
 import { admissionLedgerFile, signCertificate } from '../trust/keystore.js'
 import type { BuiltClass } from './build-class.js'
+import { contractHash, unknownContract } from './link-contracts.js'
 import type { BuiltProgram } from './build-program.js'
 
 export interface GenesisInit {
@@ -33,7 +34,7 @@ export interface Genesis {
   readonly write: (dataDirectory: string, keysDirectory: string, protection: NewProtection) => Promise<string>
 }
 
-interface GenesisClass {
+interface GenesisClass extends Pick<ClassUpgrade, 'contract' | 'calls'> {
   readonly built: BuiltBundle
   readonly className: string
   readonly state: StateKind
@@ -51,7 +52,27 @@ export function buildGenesis(init: GenesisInit): Genesis {
       throw new InstarError('BadInput', `${entry} defines an upgrade, but version 1 needs a class (defineClass).`)
     if (name !== undefined && name !== facts.newClass)
       throw new InstarError('BadInput', `${entry} defines the class ${facts.newClass}, not ${name}.`)
-    classes.push({ built, builtProgram, className: facts.newClass, state: facts.state, config: facts.config })
+    if (facts.simulations !== undefined)
+      throw new InstarError(
+        'BadInput',
+        `${entry} replaces simulation objects, but version 1 has none: remove \`simulations\`.`
+      )
+    const calls = facts.calls?.map(call => {
+      const isKnown = init.modules.some(
+        each => contractHash(each.module.facts.contract) === contractHash(call.contract)
+      )
+      if (!isKnown || (call.version ?? 1) !== 1) throw unknownContract(entry, call)
+      return { className: call.contract.name, version: 1 }
+    })
+    classes.push({
+      built,
+      contract: contractHash(facts.contract),
+      calls,
+      builtProgram,
+      className: facts.newClass,
+      state: facts.state,
+      config: facts.config
+    })
     hints.push(...found)
   }
   return {
@@ -109,7 +130,7 @@ export function buildGenesis(init: GenesisInit): Genesis {
 }
 
 function genesisClass(
-  { className, built, builtProgram, state, config }: GenesisClass,
+  { className, built, builtProgram, state, config, contract, calls }: GenesisClass,
   init: GenesisInit
 ): ClassUpgrade {
   return {
@@ -119,7 +140,7 @@ function genesisClass(
     compatible: false,
     transform: 'none',
     state,
-    ...defined({ program: builtProgram?.program, needs: config && { config } }),
+    ...defined({ contract, calls, program: builtProgram?.program, needs: config && { config } }),
     durability: init.durability,
     back: 'none',
     // Version 1 needs no schedule, but the descriptor format requires these fields.

@@ -15,10 +15,12 @@ import { instarVersion, type PeerStatus } from '@instar/node/control'
 import type { Proposal } from '@instar/signer'
 import type { UpgradeTerms } from '../options/upgrade.js'
 import type { ReadTrust } from '../trust/read-trust.js'
-import { assertNotBlocked, livePeersOf } from '../trust/roll-out.js'
+import { admittedPeersOf, assertNotBlocked, livePeersOf } from '../trust/roll-out.js'
+import { assertCallsServed, lowestServedOf } from './affected-callers.js'
 import { withoutUpgrade, type PublishedClasses } from './build-class.js'
 import { type BuiltSchedule, flawOfSchedule } from './build-schedule.js'
 import { changeOf, healthOf, patchOf, type ClassChange } from './class-change.js'
+import { contractHash, linkContracts } from './link-contracts.js'
 import { routelessBundle, routelessClass } from './program-folder.js'
 import { rollbackHint, rollbackModeOf } from './rollback.js'
 import {
@@ -26,6 +28,7 @@ import {
   assignStarts,
   startsWithoutUpgrade,
   versionsAbove,
+  type BuiltStart,
   type StartModule
 } from './superseding.js'
 import { twinHints } from './twin-hints.js'
@@ -72,7 +75,7 @@ export async function buildUpgrade(init: UpgradeInit): Promise<BuiltUpgrade> {
   })
   await assertOneContract(init.modules)
   const missing = startsWithoutUpgrade(built, log, lowest)
-  const descriptor: Descriptor = {
+  const draft: Descriptor = {
     format: 1,
     ...nextVersionFields(trusted.state),
     title: init.title,
@@ -89,7 +92,9 @@ export async function buildUpgrade(init: UpgradeInit): Promise<BuiltUpgrade> {
       ...classUpgradeOf(module, change, classesAt(log, start), init)
     }))
   }
+  const descriptor = withContracts(draft, built, init)
   const extended = appendVersion(log, descriptor)
+  assertCallsServed(extended, admittedPeersOf(status))
   assertNotBlocked(extended, status)
   const around = {
     nowMs: init.nowMs,
@@ -120,6 +125,16 @@ export async function buildUpgrade(init: UpgradeInit): Promise<BuiltUpgrade> {
     ...init.schedule.hints
   ].filter(each => each !== undefined)
   return { descriptor, log: extended, proposal, bundles, programFiles, hints: [...new Set(hints)] }
+}
+
+/** Adds the called contracts to a descriptor. This comes last, because a class may call a contract of the same release. */
+function withContracts(draft: Descriptor, built: readonly BuiltStart[], { log, status }: NetworkView): Descriptor {
+  const drafted = appendVersion(log, draft)
+  const classes = draft.classes.map((upgrade, i) => {
+    const lowest = lowestServedOf(drafted, upgrade.newClass, admittedPeersOf(status))
+    return linkContracts(drafted, upgrade, (built[i] as BuiltStart).module, lowest)
+  })
+  return { ...draft, classes }
 }
 
 /** All peers must serve the same contract at the new version, whichever version they come from. */
@@ -159,7 +174,7 @@ async function changeAt(module: StartModule, start: number, init: UpgradeInit): 
   if (facts.kind === 'class' && known.has(facts.newClass)) return patch(module)
   if (await isInstalled(module, start, init)) {
     const change = await patch(withoutUpgrade(module))
-    const hint = `Version ${start} already has the contract to which ${module.source} leads. So its peers get only the class, as a patch: no transform runs, and the simulation objects stay as they are.`
+    const hint = `Version ${start} already has the contract to which ${module.source} leads. So its peers get the module as a patch, and no transform runs.`
     return { ...change, hints: [hint, ...change.hints] }
   }
   return changeOf(module, known, start === log.length ? undefined : start)
@@ -196,7 +211,7 @@ async function isInstalled(
 }
 
 function classUpgradeOf(
-  { built: { bundle, entry }, facts: { config } }: StartModule,
+  { built: { bundle, entry }, facts: { config, contract } }: StartModule,
   change: ClassChange,
   known: ReadonlyMap<string, ClassUpgrade>,
   init: UpgradeInit
@@ -213,6 +228,7 @@ function classUpgradeOf(
     ...change.fields,
     bundle,
     entry,
+    contract: contractHash(contract),
     // Callers rely on the current durability, so keep it unless the author chooses another one.
     durability: init.durability ?? before?.durability ?? 'os',
     ...rollbackModeOf(change, init.back),

@@ -34,6 +34,7 @@ import type { TrustState, UpgradeChange } from '@instar/signer'
 import type { Output } from '../io.js'
 import type { Lines } from '../output/lines.js'
 import { peerRowsMax } from '../output/status-text.js'
+import { callerWarnings } from './affected-callers.js'
 import { sandbox } from './build-schedule.js'
 import { functionsIn } from './schedule-code.js'
 import { rollOutText, simulateRollOut, type RollOutPlan } from './simulate-roll-out.js'
@@ -51,7 +52,7 @@ export interface UpgradePlan {
   /** Size of the local peer's state, if known. An upgrade that builds a second state needs about this much extra disk space. */
   readonly stateBytes?: number
   readonly blockers: readonly string[]
-  /** The risks of an upgrade at the local peer. They do not stop the upgrade. */
+  /** The risks for callers, and those of an upgrade at the local peer. They do not stop the upgrade. */
   readonly warnings?: readonly string[]
 }
 
@@ -118,7 +119,8 @@ export async function planUpgrade({ descriptor, manifests }: UpgradeChange, init
     })),
     peers: peers.map(each => planPeer(each, log, descriptor)),
     rollOut: await planRollOut(peers, log, init),
-    ...(status.joined && defined({ stateBytes: status.host.stateBytes, warnings: status.warnings })),
+    ...(status.joined && defined({ stateBytes: status.host.stateBytes })),
+    warnings: [...callerWarnings(log, peers), ...(status.joined ? (status.warnings ?? []) : [])],
     requirements: newRequirements(log, descriptor),
     blockers: blockersOfAll(status)
   }

@@ -29,7 +29,7 @@ function supersededTwinHints(log: VersionLog): string[] {
     )
 }
 
-/** An upgrade that keeps the contract does not replace an older twin's code. If it has a transform, it retires the twin. */
+/** An upgrade that keeps the contract retires an older twin if it has a transform. */
 function servedTwinHints(log: VersionLog, lowestServed: number): string[] {
   const version = log.length
   return [...classesAt(log, version).keys()].flatMap(className => {
@@ -37,11 +37,7 @@ function servedTwinHints(log: VersionLog, lowestServed: number): string[] {
     if (lineage === undefined || upgradeAt(log, lineage, version)?.compatible !== true) return []
     const { found } = pastChain(log, lineage, versionBefore(log, lineage, version), lowestServed)
     const twin = found.find(({ upgrade }) => upgrade.past === 'twin')?.version
-    if (twin === undefined) return []
-    const effect =
-      lowestServable(log, lineage, version) >= twin
-        ? 'This transform retires that version, so upgrade its callers first. Otherwise they get Retired, and their queued calls are dropped.'
-        : `This upgrade does not replace the twin's code, so calls to that version still run code of version ${twin}.`
-    return `Peers still serve version ${versionBefore(log, lineage, twin)} of ${className} with a twin. ${effect}`
+    if (twin === undefined || lowestServable(log, lineage, version) < twin) return []
+    return `Peers still serve version ${versionBefore(log, lineage, twin)} of ${className} with a twin. This transform retires that version, so upgrade its callers first. Otherwise they get Retired, and their queued calls are dropped.`
   })
 }

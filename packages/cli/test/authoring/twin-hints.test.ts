@@ -26,16 +26,14 @@ function logOf(upgrades: readonly Kind[], supersedes: readonly number[] = []): V
 
 it.each<[Kind[], number, RegExp]>([
   [['twin', 'transform'], 1, /^Peers still serve version 1 of Set with a twin\. This transform retires/],
-  [['twin', 'patch'], 1, /version 1 of Set .* still run code of version 2\.$/],
-  [['twin', 'twin', 'transform'], 1, /version 2 of Set .* retires/],
-  [['patch', 'twin', 'patch', 'patch'], 1, /version 2 of Set .* still run code of version 3\.$/]
+  [['twin', 'twin', 'transform'], 1, /version 2 of Set .* retires/]
 ])('warns after %j if version %i is served', (upgrades, lowestServed, hint) => {
   expect(twinHints(logOf(upgrades), lowestServed)).toEqual([expect.stringMatching(hint)])
 })
 
 it.each<[Kind[], number]>([
   [['twin', 'transform'], 2],
-  [['twin', 'patch'], 2],
+  [['twin', 'patch'], 1],
   [['direct', 'transform'], 1],
   [['twin', 'transform', 'patch'], 1],
   [['twin', 'twin'], 1]

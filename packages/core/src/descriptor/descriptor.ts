@@ -26,6 +26,12 @@ export const descriptorBytesMax = 64 * 1024
 /** The maximum length of the `loses` field. */
 export const losesLengthMax = 300
 
+/** The contracts that some code declares in `calls`, in the same order. Each is named by a version at which its class has that contract. */
+const callsSchema = z
+  .array(z.strictObject({ className, version: versionNumber }))
+  .min(1)
+  .max(64)
+
 /** How an upgrade changes one class: its code, the transform of the state, the simulation objects and the schedule. */
 const classUpgradeSchema = z.strictObject({
   /**
@@ -40,6 +46,21 @@ const classUpgradeSchema = z.strictObject({
   bundle: hexDigest,
   /** The path of the ES module in the bundle. Its default export is the class (version 1) or the definition of the upgrade. */
   entry: z.string().min(1).max(200),
+  /** A hash of the new contract's name, methods and JSON Schemas. Only the build reads it, to find the contracts that a later release calls. */
+  contract: hexDigest.optional(),
+  /** The contracts that the new class calls, besides its own. */
+  calls: callsSchema.optional(),
+  /** The contracts that the simulation objects call, besides the old and the new one. */
+  simulationCalls: callsSchema.optional(),
+  /**
+   * New code for the past simulation objects of earlier upgrades (§7). `version` names such an upgrade. `index` is the place of the new
+   * code in the class's `simulations`, and is absent if the module itself is the mended upgrade.
+   */
+  simulations: z
+    .array(z.strictObject({ version: versionNumber, index: z.int().min(0).optional(), calls: callsSchema.optional() }))
+    .min(1)
+    .max(64)
+    .optional(),
   /**
    * Whether only the code changes and the contract stays the same. A compatible upgrade needs no simulation objects, because the object
    * answers calls to both versions (§6).
@@ -160,6 +181,15 @@ export function bundlesOfUpgrade(upgrade: ClassUpgrade): readonly string[] {
   return [...codeOfUpgrade(upgrade).map(each => each.bundle), ...Object.values(upgrade.program?.files ?? {})]
 }
 
+/** Returns the declared calls of all code in a class upgrade: those of the class, and those of its simulation objects. */
+export function callsOfUpgrade({
+  calls = [],
+  simulationCalls = [],
+  simulations = []
+}: ClassUpgrade): NonNullable<ClassUpgrade['calls']> {
+  return [...calls, ...simulationCalls, ...simulations.flatMap(each => each.calls ?? [])]
+}
+
 function flawOf(descriptor: Descriptor): string | undefined {
   const { version, supersedes, classes } = descriptor
   const contiguous = supersedes.every((each, i) => each === version - 1 - i && each > 1)
@@ -171,6 +201,7 @@ function flawOf(descriptor: Descriptor): string | undefined {
   const classFlaw = classes
     .map(
       each =>
+        flawOfReferences(each, version) ??
         flawOfTwin(each) ??
         flawOfExact(each) ??
         flawOfBack(each) ??
@@ -180,6 +211,16 @@ function flawOf(descriptor: Descriptor): string | undefined {
     )
     .find(flaw => flaw !== undefined)
   return flawOfStarts(descriptor) ?? classFlaw
+}
+
+/** Checks that a class upgrade names no version that comes after it. */
+function flawOfReferences(upgrade: ClassUpgrade, version: number): string | undefined {
+  const { newClass, simulations = [] } = upgrade
+  if (simulations.some(each => each.version >= version))
+    return `the upgrade to ${newClass} can replace only the simulation objects of earlier versions`
+  return callsOfUpgrade(upgrade).some(each => each.version > version)
+    ? `${newClass} calls the contract of a later version`
+    : undefined
 }
 
 /**
@@ -238,10 +279,11 @@ export function isOnSameState({ compatible, transform }: Pick<ClassUpgrade, 'com
 
 /**
  * Whether a peer can pass an upgrade without its code, on its way to a later version (§14). This holds for a patch of a class without
- * files. Code with files may convert them when it opens them.
+ * files. Code with files may convert them when it opens them. A patch's simulation objects outlive its class, so the peer needs their code.
  */
 export function isSkippable(upgrade: ClassUpgrade): boolean {
-  const { state, program, oldClass, newClass } = upgrade
+  const { state, program, oldClass, newClass, simulations } = upgrade
+  if (simulations !== undefined) return false
   return isOnSameState(upgrade) && state !== 'directory' && program === undefined && oldClass === newClass
 }
 

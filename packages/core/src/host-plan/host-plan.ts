@@ -56,10 +56,20 @@ export type Rollback =
     }
   | { readonly by: 'transform' }
 
+/** Where the calls that name one contract go (R2). */
+export interface CalledContract {
+  /** The id by which the peer finds a version with this contract at the receiver; see `contractIdOf`. */
+  readonly contractId?: string | undefined
+  /** The revision under which this object serves the contract, for its timers. Absent for the contract of another class. */
+  readonly revision?: number | undefined
+}
+
 /** Code that can call other peers. */
 interface CallingCode extends CodeRef {
-  /** The id of each contract that this code can call, by class name. The outbox stores the id with each queued call (§9). */
-  readonly contractIds?: Readonly<Record<string, string>>
+  /** The id of the contract that this code serves. */
+  readonly contractId?: string
+  /** One entry for each contract that the code declares in `calls`, in the same order. */
+  readonly calls?: readonly CalledContract[]
 }
 
 /** The code of the object itself. */
@@ -81,6 +91,8 @@ export interface SimulationPlan extends CallingCode {
   /** The version in which the contract that this simulation object serves first appeared. */
   readonly revision: number
   readonly model: SimulationModel
+  /** The place of the upgrade in the `simulations` of the module's class. Absent if the module itself is the upgrade. */
+  readonly index?: number
 }
 
 export interface UpgradeStep extends CodeRef {

@@ -1,7 +1,9 @@
 import type { ClassUpgrade } from '../descriptor/descriptor.js'
-import { upgradeAt, upgradePathTo, type Lineage, type VersionLog } from '../version-log/version-log.js'
+import { startOf } from '../descriptor/starts.js'
+import { contractIdOf } from '../version-log/same-contract.js'
+import { supersederOf, upgradeAt, upgradePathTo, type Lineage, type VersionLog } from '../version-log/version-log.js'
 import { canExtendChain } from './can-extend-chain.js'
-import type { SimulationModel } from '../descriptor/fields.js'
+import type { CodeRef, SimulationModel } from '../descriptor/fields.js'
 
 // These functions say which versions an object can serve beside its own (§7). Each contract change in between needs a simulation object
 // that fits into the chain.
@@ -50,6 +52,47 @@ export function futureChain(
 /** Returns the lowest version that an object can serve. */
 export function lowestServable(log: VersionLog, lineage: Lineage, object: number): number {
   return pastChain(log, lineage, object, lineage.since).endsAt ?? lineage.since
+}
+
+/** The module that holds a simulation object, and the version that has released it. */
+export interface SimulationCode extends CodeRef {
+  readonly version: number
+  /** See `ClassUpgrade.simulations`. */
+  readonly index?: number | undefined
+  readonly calls?: ClassUpgrade['calls']
+}
+
+/**
+ * Returns the code of a past simulation object while the object runs version `object`: that of the newest version which has replaced it,
+ * or else that of its own upgrade. A repair or a revert undoes the replacements of the versions that it supersedes.
+ */
+export function pastCodeOf(
+  log: VersionLog,
+  lineage: Lineage,
+  object: number,
+  original: Simulated<'past'>
+): SimulationCode {
+  for (const version of upgradePathTo(log, lineage, object).toReversed()) {
+    if (version <= original.version) break
+    const upgrade = upgradeAt(log, lineage, version)
+    if (upgrade?.simulations === undefined || (supersederOf(log, version) ?? Infinity) <= object) continue
+    // After a repair, peers have the same simulation object from different versions. So compare what it connects, and not its version.
+    const found = upgrade.simulations.find(
+      each =>
+        linkOf(log, each.version, upgradeAt(log, { ...lineage, ran: [] }, each.version)) ===
+        linkOf(log, original.version, original.upgrade)
+    )
+    if (found !== undefined) return { ...found, version, bundle: upgrade.bundle, entry: upgrade.entry }
+  }
+  const { bundle, entry, simulationCalls } = original.upgrade
+  return { version: original.version, bundle, entry, calls: simulationCalls }
+}
+
+/** Returns a text that is equal for two past simulation objects with the same model and the same two contracts. */
+function linkOf(log: VersionLog, version: number, upgrade: ClassUpgrade | undefined): string | undefined {
+  if (upgrade?.oldClass === undefined) return undefined
+  const from = contractIdOf(log, { className: upgrade.oldClass, version: startOf(upgrade, version) })
+  return [upgrade.past, from, contractIdOf(log, { className: upgrade.newClass, version })].join()
 }
 
 function chainOf<S extends Side>(

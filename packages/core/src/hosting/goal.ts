@@ -11,9 +11,8 @@ import {
   type UpgradeStep,
   type Rollback
 } from '../host-plan/host-plan.js'
-import type { SimulationModel } from '../descriptor/fields.js'
-import { futureChain, lowestServable, pastChain } from '../host-plan/servable.js'
-import { contractIdsAt } from '../version-log/same-contract.js'
+import { futureChain, lowestServable, pastChain, pastCodeOf } from '../host-plan/servable.js'
+import { contractIdAt, contractIdOf } from '../version-log/same-contract.js'
 import {
   chainIdPrefix,
   classAt,
@@ -145,7 +144,7 @@ export function planOf(state: PeerState, goal: Goal, plan: number): HostPlan {
     format: 1,
     plan,
     className: object.className,
-    object: objectPlan(state, object),
+    object: objectPlan(state, lineage, object),
     past: pastPlans(state, lineage, goal),
     future: futurePlans(state, lineage, goal),
     steps: upgradeSteps(state, lineage, goal.object),
@@ -173,10 +172,27 @@ export function upgradePlanOf(state: PeerState, version: number): HostPlan {
   return rollback === undefined ? plan : { ...plan, rollback }
 }
 
-function objectPlan(state: PeerState, { codeVersion, revision, upgrade }: ClassAt): ObjectPlan {
+function objectPlan(state: PeerState, lineage: Lineage, { codeVersion, revision, upgrade }: ClassAt): ObjectPlan {
   const chainId = chainIdPrefix(state.log, codeVersion) ?? ''
-  const contractIds = contractIdsAt(state.log, codeVersion)
-  return { version: codeVersion, chainId, revision, contractIds, ...codeOf(state.config, upgrade) }
+  const contracts = contractsOf(state, lineage, revision, { version: codeVersion, calls: upgrade.calls })
+  return { version: codeVersion, chainId, revision, ...contracts, ...codeOf(state.config, upgrade) }
+}
+
+/** Returns the contract that the code of `version` serves, and the contracts that it calls. */
+function contractsOf(
+  { log }: PeerState,
+  lineage: Lineage,
+  revision: number,
+  { version, calls }: { readonly version: number } & Pick<ClassUpgrade, 'calls'>
+): Pick<ObjectPlan, 'contractId' | 'calls'> {
+  return defined({
+    contractId: contractIdAt(log, lineage, revision),
+    calls: calls?.map(called => {
+      const contractId = contractIdOf(log, called)
+      const own = upgradePathTo(log, lineage, version).findLast(each => contractIdAt(log, lineage, each) === contractId)
+      return defined({ contractId, revision: own && classAt(log, lineage, own).revision })
+    })
+  })
 }
 
 function rollbackFrom(state: PeerState, lineage: Lineage, to: ClassAt): Pick<HostPlan, 'rollBack' | 'reverse'> {
@@ -221,7 +237,7 @@ function rollbackTo(state: PeerState, lineage: Lineage, { codeVersion, upgrade }
   const before = classAt(state.log, lineage, rollbackTargetOf(state, codeVersion))
   if (effectiveBack(state, codeVersion, upgrade) === 'copy') return { by: 'copy', to: before.codeVersion }
   const isRepaired = isPatchOfBadCode(state, codeVersion) || undefined
-  return { by: 'exact', object: objectPlan(state, before), ...defined({ isRepaired }) }
+  return { by: 'exact', object: objectPlan(state, lineage, before), ...defined({ isRepaired }) }
 }
 
 /** Whether the version is a patch here, and supersedes the code that it replaces. */
@@ -236,26 +252,26 @@ export function isPatchOfBadCode(state: PeerState, version: number): boolean {
 function pastPlans(state: PeerState, lineage: Lineage, goal: Goal): SimulationPlan[] {
   return pastChain(state.log, lineage, goal.object, goal.low).found.map(({ version, upgrade }) => {
     const { revision } = classAt(state.log, lineage, versionBefore(state.log, lineage, version))
+    const code = pastCodeOf(state.log, lineage, goal.object, { version, upgrade })
     return {
-      ...simulationPlan(state, revision, upgrade.past, upgrade),
-      ...defined({ className: upgrade.program && upgrade.oldClass })
+      revision,
+      model: upgrade.past,
+      bundle: code.bundle,
+      entry: code.entry,
+      ...contractsOf(state, lineage, revision, code),
+      ...defined({ index: code.index, className: upgrade.program && upgrade.oldClass })
     }
   })
 }
 
 function futurePlans(state: PeerState, lineage: Lineage, goal: Goal): SimulationPlan[] {
-  return futureChainUpTo(state, lineage, goal.object, goal.high).found.map(({ version, upgrade }) =>
-    simulationPlan(state, version, upgrade.future, upgrade)
-  )
-}
-
-function simulationPlan(
-  { log }: PeerState,
-  revision: number,
-  model: SimulationModel,
-  { bundle, entry }: ClassUpgrade
-): SimulationPlan {
-  return { revision, model, bundle, entry, contractIds: contractIdsAt(log, revision) }
+  return futureChainUpTo(state, lineage, goal.object, goal.high).found.map(({ version, upgrade }) => ({
+    revision: version,
+    model: upgrade.future,
+    bundle: upgrade.bundle,
+    entry: upgrade.entry,
+    ...contractsOf(state, lineage, version, { version, calls: upgrade.simulationCalls })
+  }))
 }
 
 /** Returns the future simulation objects for the versions up to `high`. */

@@ -2,7 +2,16 @@ import { differsFrom, peersWhere, stoppingShare } from '../gates/count.js'
 import { classKey } from '../roster/counted-peer.js'
 import type { RosterEntry } from '../roster/entry.js'
 import type { SortedList } from '../roster/sorted-list.js'
-import { chainIdPrefix, findLineage, supersederOf, type Lineage, type VersionLog } from '../version-log/version-log.js'
+import { contractIdAt, contractIdOf } from '../version-log/same-contract.js'
+import {
+  chainIdPrefix,
+  classesAt,
+  findLineage,
+  supersederOf,
+  upgradePathTo,
+  type Lineage,
+  type VersionLog
+} from '../version-log/version-log.js'
 import { learnVersions } from '../state/history.js'
 import type { Now } from '../now.js'
 import { effectivePolicy } from '../state/policy.js'
@@ -68,13 +77,23 @@ function versionsInUse(state: Readonly<PeerState>, lineage: Lineage, now: Now): 
   if (live.length > 0)
     return { committed: Math.min(committed, committedByMost(state, live)), served: lowestServed(live) }
   const served = lowestServed(all)
-  if (ofClass.length === 0) return { committed, served }
+  if (ofClass.length === 0) return { committed, served: Math.min(served, lowestCalled(state.log, lineage, committed)) }
   // Do not take a vote here, because liars could outvote the honest peer that lowers the version.
   const floor = ofClass.reduce((lowest, { announcement }) => Math.min(lowest, announcement.floor), Infinity)
   return {
     committed: Math.min(committed, floor),
     served: Math.max(served, lowestServed(ofClass))
   }
+}
+
+/** Returns the lowest version that the first peer of a class must serve, so that it answers the calls of all classes at `committed`. */
+function lowestCalled(log: VersionLog, lineage: Lineage, committed: number): number {
+  const version = Math.min(committed, log.length)
+  const path = upgradePathTo(log, lineage, version)
+  const ids = [...classesAt(log, version).values()].flatMap(({ calls = [] }) =>
+    calls.map(each => contractIdOf(log, each))
+  )
+  return Math.min(...ids.map(id => path.findLast(each => contractIdAt(log, lineage, each) === id) ?? Infinity))
 }
 
 /**

@@ -1,5 +1,13 @@
 import { startOf } from '../descriptor/starts.js'
-import { classAt, entryOf, findLineage, supersederOf, type Lineage, type VersionLog } from './version-log.js'
+import {
+  classAt,
+  classNameAt,
+  entryOf,
+  findLineage,
+  supersederOf,
+  type Lineage,
+  type VersionLog
+} from './version-log.js'
 
 /** A class and a version, as a call names them. */
 export interface CalledClass {
@@ -7,26 +15,37 @@ export interface CalledClass {
   readonly version: number
 }
 
+/** Each call between objects needs its contract's versions. Logs are immutable, so the results stay valid. */
+const versionsByLog = new WeakMap<VersionLog, Map<string, readonly CalledClass[]>>()
+
 /**
- * Finds the newest other version in a range at which a class has the same contract. A call can go to that version unchanged. Superseded
- * versions are left out, because most peers refuse them.
- *
- * @param served the lowest and the highest version that the receiver serves
+ * Returns all versions at which a class has the contract with this {@link contractIdOf id}, each with the name that the class has there.
+ * The newest comes first, so that calls keep no older version from retiring. Superseded versions come last, because most peers refuse them.
  */
-export function findSameContract(
+export function versionsWithContract(
   log: VersionLog,
-  called: CalledClass,
-  [low, high]: readonly [number, number]
-): CalledClass | undefined {
-  const lineage = findNamed(log, called)?.lineage
-  if (lineage === undefined) return undefined
-  const id = contractIdOf(log, called)
-  for (let version = Math.min(high, log.length); version >= Math.max(low, lineage.since); version--) {
-    if (version === called.version || supersederOf(log, version) !== undefined) continue
-    const other = { className: classAt(log, lineage, version).className, version }
-    if (contractIdOf(log, other) === id) return other
-  }
-  return undefined
+  className: string,
+  contractId: string | undefined
+): readonly CalledClass[] {
+  let known = versionsByLog.get(log)
+  if (known === undefined) versionsByLog.set(log, (known = new Map()))
+  const key = `${className} ${contractId}`
+  let found = known.get(key)
+  if (found === undefined) known.set(key, (found = searchVersions(log, className, contractId)))
+  return found
+}
+
+function searchVersions(log: VersionLog, name: string, contractId: string | undefined): CalledClass[] {
+  const found = log.flatMap(({ version }) => {
+    const lineage = findLineage(log, name, version) ?? findLineage(log, name)
+    const className = lineage && version >= lineage.since ? classNameAt(log, lineage, version) : undefined
+    return className !== undefined && contractIdOf(log, { className, version }) === contractId
+      ? { className, version }
+      : []
+  })
+  const rank = ({ version }: CalledClass): number =>
+    supersederOf(log, version) === undefined ? version : version - log.length
+  return found.sort((a, b) => rank(b) - rank(a))
 }
 
 /**
@@ -44,17 +63,28 @@ export function contractIdOf(log: VersionLog, called: CalledClass): string | und
   return contractIdOf(log, { className: kept.oldClass, version: startOf(kept, revision) })
 }
 
-/** Returns the {@link contractIdOf id} of each contract that the code of a version can call, by class name. Former names are included. */
-export function contractIdsAt(log: VersionLog, version: number): Readonly<Record<string, string>> {
-  const names = new Set(
-    log.slice(0, version).flatMap(({ descriptor }) => descriptor.classes.map(each => each.newClass))
-  )
-  const ids: Record<string, string> = {}
-  for (const className of names) {
-    const id = contractIdOf(log, { className, version })
-    if (id !== undefined) ids[className] = id
-  }
-  return ids
+/** Returns the {@link contractIdOf id} of the contract that a class has at a version. */
+export function contractIdAt(log: VersionLog, lineage: Lineage, version: number): string | undefined {
+  return contractIdOf(log, { className: classAt(log, lineage, version).className, version })
+}
+
+/**
+ * Whether a peer of this class calls a contract: with the code that it runs, can roll back to, or will upgrade to. The calls of
+ * simulation objects do not count, because two classes could then keep each other's old versions for ever.
+ */
+export function callsContract(
+  log: VersionLog,
+  { lineage, floor, running }: { readonly lineage: Lineage; readonly floor: number; readonly running: number },
+  contractId: string | undefined
+): boolean {
+  return log.slice(Math.max(lineage.since, Math.min(floor, log.length)) - 1).some(({ version }) => {
+    if (version > running && supersederOf(log, version) !== undefined) return false
+    const { className, codeVersion } = classAt(log, lineage, version)
+    // A repair has one class upgrade for each start, and the peer may have taken any of them.
+    return entryOf(log, codeVersion).descriptor.classes.some(
+      ({ newClass, calls = [] }) => newClass === className && calls.some(each => contractIdOf(log, each) === contractId)
+    )
+  })
 }
 
 /** Finds the called class, and the last version at which it had the called name. The caller's code may use a former name. */

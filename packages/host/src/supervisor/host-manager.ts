@@ -402,7 +402,7 @@ export class HostManager implements HostPort {
 
   #onCall(header: CallHeader, body: Uint8Array, signal: AbortSignal): Promise<Uint8Array> {
     const { peer = '', kind = 'command', className, version, method, remainingMs, hops = 1, trail = '' } = header
-    // The host process sends the contract id of a queued call in the field `chainId`.
+    // The host process sends the id of the called contract in the field `chainId`.
     const { session, seq, doneBelow, isRepeat = false, chainId: contractId } = header
     return this.#init.outgoing({
       ...{ peer, kind, className, version, method, remainingMs, hops, trail, signal, args: body },

@@ -1,4 +1,4 @@
-import { CallError, findSameContract, messageOf, type Route } from '@instar/core'
+import { CallError, contractIdOf, messageOf, type Route } from '@instar/core'
 import type { HostManager } from '@instar/host'
 import { encodeValue } from '@instar/simulator-runtime/codec'
 import { anyRevision, type TimerInfo } from '@instar/simulator-runtime/host'
@@ -94,12 +94,13 @@ export function routeOf(
   engine: Pick<Engine, 'routes'> & { readonly state: Pick<Engine['state'], 'log' | 'running'> },
   revision: number
 ): Route | undefined {
-  const { entries, served: range } = engine.routes()
+  const { entries } = engine.routes()
   const { log, running } = engine.state
   const served = entries.filter(each => each.state === 'served')
   if (revision === anyRevision) return served.find(each => each.version === running)
-  // A repair can keep the contract of a version that it supersedes, and still have another revision number.
-  const superseded = entries.find(each => each.version === revision && each.state === 'superseded')
-  const repair = superseded && range && findSameContract(log, superseded, range)
-  return served.find(each => each.revision === revision || each.version === repair?.version)
+  const own = served.find(each => each.revision === revision)
+  if (own !== undefined) return own
+  // A repair can keep a contract or bring it back, and still have another revision number.
+  const first = entries.find(each => each.version === revision)
+  return first && served.findLast(each => contractIdOf(log, each) === contractIdOf(log, first))
 }

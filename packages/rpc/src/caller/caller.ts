@@ -11,7 +11,11 @@ export interface Call extends Pick<CallHeader, 'className' | 'version' | 'method
   /** Time limit for the whole call, including retries. */
   readonly remainingMs: number
   readonly signal?: AbortSignal
+  /** Makes each attempt through `send`, at a version of its own choice. By default, every attempt goes to the call's version. */
+  readonly address?: (send: (at: Address) => Promise<Uint8Array>) => Promise<Uint8Array>
 }
+
+type Address = Pick<CallHeader, 'className' | 'version'>
 
 export interface CallerInit {
   /** Returns a channel to the peer and opens one if necessary. @throws CallError */
@@ -56,8 +60,20 @@ export class Caller {
     return this.#send(peer, call, call.remainingMs, request)
   }
 
-  async #send(peer: string, call: Call, remainingMs: number, request?: RequestId): Promise<Uint8Array> {
-    const { className, version, method, signal, hops = 0, trail = '' } = call
+  #send(peer: string, call: Call, remainingMs: number, request?: RequestId): Promise<Uint8Array> {
+    if (call.address === undefined) return this.#sendAt(call, peer, call, remainingMs, request)
+    const endMs = performance.now() + remainingMs
+    return call.address(at => this.#sendAt(at, peer, call, Math.max(1, endMs - performance.now()), request))
+  }
+
+  async #sendAt(
+    { className, version }: Address,
+    peer: string,
+    call: Call,
+    remainingMs: number,
+    request?: RequestId
+  ): Promise<Uint8Array> {
+    const { method, signal, hops = 0, trail = '' } = call
     const { channel } = await this.#init.reach(peer, { signal, withinMs: remainingMs })
     // List every header field explicitly, because object spreads would cost 10 % of the caller's processor time.
     const header = {

@@ -84,8 +84,8 @@ export class FacadeContext implements SimulationContext<Contract>, DirectoryCont
     return this.#scope.externalCalls.sendStub(this.#facade, peer, contract) as SendsOf<C>
   }
 
-  setTimer<C extends Contract>(name: string, _contract: C, options: TimerOptions): SendsOf<C> {
-    return this.#scope.timersFor(this.#facade).stub(this.#facade, name, options) as SendsOf<C>
+  setTimer<C extends Contract>(name: string, contract: C, options: TimerOptions): SendsOf<C> {
+    return this.#scope.timersFor(this.#facade).stub(this.#facade, name, contract, options) as SendsOf<C>
   }
 
   clearTimer(name: string): void {

@@ -1,11 +1,11 @@
-import { CallError, extendTrail } from '@instar/core'
+import { CallError, defined, extendTrail } from '@instar/core'
 import { decodeValue, encodeValue } from '../codec/codec.js'
 import type { Contract, Method, MethodKind } from '../contract/contract.js'
 import type { HostRuntimeInit, CallRequest, OutgoingCall } from '../host-types.js'
 import type { Send } from '../outbox/send.js'
 import { messageBytesMax, validate } from '../code/validate.js'
 import { nameOf, type Facade } from '../code/facade.js'
-import { outOfContract } from '../code/failures.js'
+import { calledContract, outOfContract } from '../code/failures.js'
 
 /**
  * The kind of code that is running. A `shadow` mirrors a command of another version. A `view` is a read-only query that a shadow makes to
@@ -13,7 +13,7 @@ import { outOfContract } from '../code/failures.js'
  */
 export type ScopeKind = MethodKind | 'shadow' | 'view'
 
-/** A call from this peer to another peer. It is made at the version of the code that makes it (R2). */
+/** A call from this peer to another peer. It goes to a version that serves its contract (R2). */
 export interface PeerCall {
   readonly facade: Facade
   readonly peer: string
@@ -61,11 +61,13 @@ export interface PeerCallInit extends Pick<HostRuntimeInit, 'outgoing' | 'onCall
 /** @throws CallError */
 export async function callPeer(call: PeerCall, init: PeerCallInit, signal: AbortSignal): Promise<unknown> {
   const { facade, peer, contract, name, method, args } = call
+  const { contractId } = calledContract(facade, contract, 'ctx.peer')
   const bytes = await init
     .outgoing({
       peer,
       className: contract.name,
       version: facade.version,
+      ...defined({ contractId }),
       method: name,
       args: encodeValue(args),
       kind: method.kind,
@@ -99,7 +101,8 @@ export function toSend({ facade, peer, contract, name, method, args }: PeerCall,
   // Reset the hop count, because the caller controls it. A count just below the limit would let the command succeed, but make the receiver
   // refuse the command's outgoing call.
   const chain = onward({ ...request, hops: 0, trail: '' }, facade.className)
-  const called = { className: contract.name, version: facade.version, contractId: facade.contractIds?.[contract.name] }
+  const { contractId } = calledContract(facade, contract, 'ctx.after')
+  const called = { className: contract.name, version: facade.version, contractId }
   return { peer, ...called, method: name, args: bytes, ...chain }
 }
 

@@ -1,5 +1,5 @@
-import type { HostPlan, ObjectPlan, SimulationPlan } from '@instar/core'
-import type { Contract } from '../contract/contract.js'
+import type { CalledContract, HostPlan, ObjectPlan, SimulationPlan } from '@instar/core'
+import { declaredContract, type Contract, type DeclaredCall } from '../contract/contract.js'
 import type { ClassDefinition } from '../definition/define-class.js'
 import { programClass, requiring } from '../definition/define-program.js'
 import type { UpgradeDefinition, SimulationDefinition } from '../definition/define-upgrade.js'
@@ -61,11 +61,12 @@ export function objectCode(definition: Definition, plan: HostPlan): FacadeCode {
       `the class is called ${plan.className} in the descriptor, but ${code.contract.name} in the code`
     )
   }
-  const { revision, version, contractIds } = plan.object
+  const { revision, version, contractId } = plan.object
   const place = {
     revision,
     version,
-    contractIds,
+    contractId,
+    calls: declaredCalls(code.calls, plan.object.calls).set(code.contract, { contractId, revision }),
     role: 'object',
     model: 'direct',
     interceptorRevision: undefined
@@ -90,18 +91,21 @@ export function withRoutesOf(next: Definition, object: FacadeCode): FacadeCode {
 /** Returns the code of a simulation object. @throws TypeError if it does not fit the plan, its contract or its delegate */
 export function simulationCode(
   definition: Definition,
-  { revision, model, contractIds, className }: SimulationPlan,
+  { revision, model, contractId, calls: planned, className, index }: SimulationPlan,
   role: 'past' | 'future',
   delegate: FacadeCode
 ): FacadeCode {
-  const upgrade = upgradeOf(definition)
+  const upgrade = upgradeOf(index === undefined ? definition : toDefinition(classOf(definition).simulations?.[index]))
   const { from, to, [role]: code } = upgrade
   if (code === undefined) throw new TypeError(`the upgrade has no ${role} simulation object`)
   const [serves, delegateContract] = role === 'past' ? [from, to.contract] : [to.contract, from]
   if (code.model !== model)
     throw new TypeError(`its model is ${model} in the descriptor, but ${code.model} in the code`)
   assertServes(delegate, delegateContract)
-  const place = { revision, version: revision, contractIds, role, model, interceptorRevision: undefined }
+  const calls = declaredCalls(upgrade.calls, planned)
+    .set(delegateContract, { contractId: delegate.contractId, revision: delegate.revision })
+    .set(serves, { contractId, revision })
+  const place = { revision, version: revision, contractId, calls, role, model, interceptorRevision: undefined }
   const config = code.config ?? upgrade.to.config
   const facade = { ...facadeCode(serves, code, place), config, className: className ?? serves.name }
   if (model === 'direct') return facade
@@ -119,11 +123,23 @@ export function simulationCode(
       ...place,
       revision: delegate.revision,
       version: delegate.version,
-      contractIds: delegate.contractIds,
+      contractId: delegate.contractId,
       interceptorRevision: revision
     }
   )
   return { ...facade, instead: { ...instead, config } }
+}
+
+/** Pairs the contracts that the code declares with those that the build has found for them. */
+function declaredCalls(
+  declared: readonly DeclaredCall[] = [],
+  planned: readonly CalledContract[] = []
+): Map<Contract, CalledContract> {
+  if (declared.length !== planned.length)
+    throw new TypeError(
+      `its \`calls\` has ${declared.length} entries in the code, but ${planned.length} in the descriptor`
+    )
+  return new Map(declared.map((each, i) => [declaredContract(each), planned[i] as CalledContract]))
 }
 
 /**
@@ -161,7 +177,7 @@ function assertServes(delegate: FacadeCode, contract: Contract): void {
 function facadeCode(
   contract: Contract,
   code: SimulationDefinition,
-  place: Pick<FacadeCode, 'revision' | 'version' | 'contractIds' | 'role' | 'model' | 'interceptorRevision'>
+  place: Pick<FacadeCode, 'revision' | 'version' | 'contractId' | 'calls' | 'role' | 'model' | 'interceptorRevision'>
 ): FacadeCode {
   if (typeof code.implementation !== 'function') throw new TypeError('its implementation is not a class')
   const prototype = code.implementation.prototype as Record<string, unknown>

@@ -1,6 +1,6 @@
 import type { StandardSchemaV1 } from '@standard-schema/spec'
-import type { SimulationModel } from '@instar/core'
-import type { MethodKind } from '../contract/contract.js'
+import type { CalledContract, SimulationModel } from '@instar/core'
+import type { Contract, MethodKind } from '../contract/contract.js'
 import type { HttpRoute } from '../contract/route-url.js'
 import type { ClassDefinition, Initialize, ReadEntry } from '../definition/define-class.js'
 import { prefixOf } from '../state/spaces.js'
@@ -8,10 +8,12 @@ import type { ByteKey } from '../state/layer.js'
 
 export interface FacadeCode {
   readonly revision: number
-  /** The version at which this code calls other peers (R2). */
+  /** The version of this code. For a simulation object, it is the revision. */
   readonly version: number
-  /** The ids of the contracts at that version, by class name. */
-  readonly contractIds: Readonly<Record<string, string>> | undefined
+  /** The id of the contract that this code serves. */
+  readonly contractId: string | undefined
+  /** The contracts that this code may name in a call or a timer (R2). */
+  readonly calls: ReadonlyMap<Contract, CalledContract>
   readonly role: 'object' | 'past' | 'future'
   /** The kind of simulation object, which determines the calls that it sees (R11). Always `direct` for the object itself. */
   readonly model: SimulationModel

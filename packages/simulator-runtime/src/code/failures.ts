@@ -1,4 +1,13 @@
-import { defined, CallError, messageOf, isHttpAnswer, type CallErrorCode, type HttpAnswer } from '@instar/core'
+import {
+  defined,
+  CallError,
+  messageOf,
+  isHttpAnswer,
+  type CalledContract,
+  type CallErrorCode,
+  type HttpAnswer
+} from '@instar/core'
+import type { Contract } from '../contract/contract.js'
 import { nameOf, type FacadeCode } from './facade.js'
 import { HttpFailed } from '../definition/call-refusal.js'
 
@@ -35,6 +44,19 @@ export function disallowed(facade: FacadeCode, method: string, reason: string): 
 
 export function outOfContract(facade: FacadeCode, method: string, what: string): CallError {
   return new CallError('OutOfContract', { message: `${nameOf(facade)}, ${method}: ${what}` })
+}
+
+/** Returns where the calls go that name this contract. @throws CallError OutOfContract if the code has not declared the contract */
+export function calledContract(facade: FacadeCode, contract: Contract, method: string): CalledContract {
+  const called = facade.calls.get(contract)
+  if (called !== undefined) return called
+  const which =
+    contract.name === facade.className
+      ? `another contract of ${contract.name} than its own`
+      : `a contract of ${contract.name}`
+  const place =
+    facade.role === 'object' ? 'defineClass(…, { calls: [contract] })' : 'defineUpgrade({ calls: [contract] })'
+  throw outOfContract(facade, method, `it calls ${which}, but does not declare it: add that contract to ${place}`)
 }
 
 export function upgrading(message: string, executed: 'no' | 'unknown' = 'no'): CallError {

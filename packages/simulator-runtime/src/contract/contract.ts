@@ -45,6 +45,17 @@ export interface Contract<
   readonly methods: Methods
 }
 
+/**
+ * An entry of `calls`: a contract that the code passes to `ctx.peer`, `ctx.after` or `ctx.setTimer`. The build finds the published contract
+ * with the same methods and JSON Schemas. If several look the same, add a `version` that has the right one.
+ */
+export type DeclaredCall = Contract | { readonly contract: Contract; readonly version: number }
+
+/** Returns the contract of an entry of `calls`. */
+export function declaredContract(call: DeclaredCall): Contract {
+  return 'contract' in call ? call.contract : call
+}
+
 /** Defines a method that changes nothing. `input` validates the array of arguments, and `output` the result. */
 export function query<Input extends ArgumentsSchema, Output extends ResultSchema>(
   input: Input,

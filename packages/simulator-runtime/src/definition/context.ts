@@ -28,7 +28,8 @@ export interface ObjectContext<Config = unknown> {
   /** Returns the next random number from 0 to 1. All versions that take part in a request get the same numbers. */
   random(): number
   /**
-   * Returns a stub for the object of another peer. Calls through the stub carry the version of the calling class (R2).
+   * Returns a stub for the object of another peer. Its calls reach a version that serves `contract` (R2). A class must
+   * declare each contract but its own in `calls`, also for {@link after} and {@link setTimer}.
    *
    * - A query can only call queries.
    * - A flow can call all methods.
@@ -48,12 +49,12 @@ export interface ObjectContext<Config = unknown> {
    * Schedules a command of this object: `ctx.setTimer('hold 7', seats, { afterMs: 60_000 }).release(7)`. Only a command can set a timer,
    * and the timer is stored atomically with that command's changes.
    *
-   * The scheduled command takes effect once, at the version that set the timer. If it throws anything but `Failed`, the peer retries it.
+   * The scheduled command takes effect once, at a version that serves `contract`. If it throws anything but `Failed`, the peer retries it.
    * Its encoded arguments are limited to 4 KiB.
    * If no method call follows `setTimer(…)`, the running command fails with `OutOfContract`.
    *
    * @param name 1 to 200 characters. An existing timer with this name is replaced, even if another version set it.
-   * @param contract the contract that this class or simulation object implements
+   * @param contract a contract that this object serves: its own, or an older one
    */
   setTimer<C extends Contract>(name: string, contract: C, options: TimerOptions): SendsOf<C>
   /** Removes the timer with this name, if there is one. Only a command can do this. */

@@ -1,5 +1,5 @@
 import { defined } from '@instar/core'
-import type { Contract, ObjectOf } from '../contract/contract.js'
+import type { Contract, DeclaredCall, ObjectOf } from '../contract/contract.js'
 import type { StateView } from './state-view.js'
 import type { ConfigOptions } from './config.js'
 import type { DirectoryContext, ObjectContext } from './context.js'
@@ -18,15 +18,23 @@ export type InitializeDirectory = (directory: string) => void | Promise<void>
  */
 export type ReadEntry = (entry: MappedEntry) => void | Promise<void>
 
+/** What a class has to do with other contracts than its own. */
+export interface ClassRelations {
+  /** The other contracts that the class calls. Peers keep serving them while a member runs this class. */
+  readonly calls?: readonly DeclaredCall[]
+  /** Mended copies of earlier upgrades (`defineUpgrade`). Their past simulation objects replace those that peers still serve. */
+  readonly simulations?: ReadonlyArray<{ readonly instar: 'upgrade' }>
+}
+
 /** Options of a class that keeps its state in the database of Instar. */
-export interface ClassOptions<Config = unknown> extends ConfigOptions<Config> {
+export interface ClassOptions<Config = unknown> extends ConfigOptions<Config>, ClassRelations {
   readonly state?: 'managed'
   readonly initialize?: Initialize
   readonly readEntry?: ReadEntry
 }
 
 /** Options of a class that keeps its state in files (§8). */
-export interface DirectoryClassOptions<Config = unknown> extends ConfigOptions<Config> {
+export interface DirectoryClassOptions<Config = unknown> extends ConfigOptions<Config>, ClassRelations {
   readonly state: 'directory'
   readonly initialize?: InitializeDirectory
 }
@@ -35,7 +43,7 @@ export interface DirectoryClassOptions<Config = unknown> extends ConfigOptions<C
  * A class: its contract and its code. Each request gets a new, frozen instance, so the class must store everything in `ctx.state` (§9). The
  * methods must be on the prototype.
  */
-export interface ClassDefinition<C extends Contract = Contract> extends ConfigOptions {
+export interface ClassDefinition<C extends Contract = Contract> extends ConfigOptions, ClassRelations {
   readonly instar: 'class'
   readonly format: 1
   readonly contract: C
@@ -71,13 +79,13 @@ export function defineClass<C extends Contract>(
 ): ClassDefinition<C> {
   // The cast is safe, because the overloads ensure that the constructor accepts the right context type.
   const implementation = given as ClassDefinition<C>['implementation']
-  const { config, exampleConfig } = options
+  const { config, exampleConfig, calls, simulations } = options
   const definition = {
     instar: 'class',
     format: 1,
     contract,
     implementation,
-    ...defined({ config, exampleConfig })
+    ...defined({ config, exampleConfig, calls, simulations })
   } as const
   if (options.state !== 'directory')
     return {

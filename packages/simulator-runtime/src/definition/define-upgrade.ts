@@ -1,5 +1,5 @@
 import { defined } from '@instar/core'
-import type { Contract, ObjectOf } from '../contract/contract.js'
+import type { Contract, DeclaredCall, ObjectOf } from '../contract/contract.js'
 import type { ReadOnlyStateView, StateView } from './state-view.js'
 import type { ConfigOptions } from './config.js'
 import type { SimulationContext } from './context.js'
@@ -121,9 +121,11 @@ export interface VerifiedStates {
 }
 
 interface UpgradeEnds<From extends Contract, To extends Contract> {
-  /** The contract of the old class. In a twin upgrade, pass the old class itself if that class has an initial state or a configuration. */
+  /** The contract of the old class. In a twin upgrade, pass the old class itself if that class has an initial state, a configuration or `calls`. */
   readonly from: From | ClassDefinition<From>
   readonly to: ClassDefinition<To>
+  /** Further contracts that the simulation objects call. They may always call `from`, `to`, and the `calls` of the new class or a twin's old class. */
+  readonly calls?: readonly DeclaredCall[]
   /** Checks the new state as a whole. The `readEntry` function of the new class checks only individual entries. */
   readonly verify?: Verify
   /** How the peer decides whether the trial is successful (§15). */
@@ -206,6 +208,8 @@ export interface UpgradeDefinition<From extends Contract = Contract, To extends 
   readonly to: ClassDefinition<To>
   readonly future?: SimulationDefinition
   readonly past?: SimulationDefinition
+  /** All contracts that the simulation objects call, besides the two of the upgrade. */
+  readonly calls?: readonly DeclaredCall[]
   /** Converts the whole state at once. At most one of `transform`, `entries` and `map` is present. */
   readonly transform?: Transform
   readonly entries?: EntriesTransform
@@ -231,7 +235,9 @@ export function defineUpgrade<
   const from = contractOf(init.from)
   const verify = init.verify === undefined ? {} : { verify: init.verify }
   const health = init.health === undefined ? {} : { health: healthDefinition(init.health) }
-  const ends = { instar: 'upgrade', format: 1, from, to, ...verify, ...health } as const
+  const old = twin !== undefined && 'instar' in init.from ? init.from : undefined
+  const calls = [...new Set([to, old, init].flatMap(each => each?.calls ?? []))]
+  const ends = { instar: 'upgrade', format: 1, from, to, calls, ...verify, ...health } as const
   if (twin !== undefined) {
     return {
       ...ends,

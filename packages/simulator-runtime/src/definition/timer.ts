@@ -10,7 +10,7 @@ export interface TimerOptions {
   /** Repeats the command at this interval (at least 100 ms). After several missed runs, the command runs only once to catch up. */
   readonly everyMs?: number
   /**
-   * If true, the timer calls the version that the peer runs when the timer fires. By default, it calls the version that set it. With this
+   * If true, the timer calls the version that the peer runs when the timer fires. By default, it calls the contract that it names. With this
    * option, every version must have the command, with the same arguments.
    */
   readonly anyVersion?: boolean

@@ -7,9 +7,9 @@ import type { CommandAccess } from '../state/request-access.js'
 export interface Send {
   readonly peer: string
   readonly className: string
-  /** The version of the code that made the call (R2). It stays the same, even if this peer upgrades before it sends the call. */
+  /** The version of the code that made the call. It stays the same, even if this peer upgrades before it sends the call. */
   readonly version: number
-  /** Identifies the called contract even after a fork. Undefined if the class is unknown. */
+  /** The id of the called contract, which decides at which version the call arrives (R2). */
   readonly contractId: string | undefined
   readonly method: string
   readonly args: Uint8Array

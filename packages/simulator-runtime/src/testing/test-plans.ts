@@ -5,11 +5,12 @@ import {
   type ObjectPlan,
   type ReverseStep,
   type SimulationModel,
+  type SimulationPlan,
   type TransformKind,
   type UpgradeStep,
   type Rollback
 } from '@instar/core'
-import type { Contract } from '../contract/contract.js'
+import { declaredContract, type Contract, type DeclaredCall } from '../contract/contract.js'
 import type { ClassDefinition } from '../definition/define-class.js'
 import type { UpgradeDefinition } from '../definition/define-upgrade.js'
 
@@ -67,11 +68,12 @@ export class TestPlans {
       plan: ++this.#plans,
       className: contractOf(this.#definitionOf(current)).name,
       object: this.#objectPlan(current),
-      past: past.map(each => {
-        const left = this.#nextRevision(each)
-        return { ...ref(left), revision: each, model: this.#modelOf(left, 'past') }
-      }),
-      future: future.map(each => ({ ...ref(each), revision: each, model: this.#modelOf(each, 'future') })),
+      past: past.map(each => this.#pastPlan(each, current)),
+      future: future.map(each => ({
+        ...ref(each),
+        ...this.#contracts(each, this.#definitionOf(each)?.calls),
+        model: this.#modelOf(each, 'future')
+      })),
       steps: Array.from({ length: current - 1 }, (_, i) => this.#stepTo(i + 2)),
       rollBack,
       ...defined({ reverse: rollBack === 'transform' ? [this.#reverseStep(current + 1)] : undefined }),
@@ -115,13 +117,46 @@ export class TestPlans {
     return this.#revisions.find(each => each > revision) ?? revision
   }
 
+  /** Takes a past simulation object from the newest class that replaces it, or else from its own upgrade. */
+  #pastPlan(revision: number, current: number): SimulationPlan {
+    const left = this.#nextRevision(revision)
+    const model = this.#modelOf(left, 'past')
+    for (let version = current; version > left; version--) {
+      const mended = (classOf(this.#definitionOf(version)).simulations ?? []) as readonly UpgradeDefinition[]
+      const index = mended.findIndex(({ from, to }) => this.#has(revision, from) && this.#has(left, to.contract))
+      if (index >= 0) return { ...ref(version), ...this.#contracts(revision, mended[index]?.calls), model, index }
+    }
+    return { ...ref(left), ...this.#contracts(revision, this.#definitionOf(left)?.calls), model }
+  }
+
+  /** Describes the served and the called contracts. The id of a contract is its revision, and those of other classes have none. */
+  #contracts(
+    revision: number,
+    calls: readonly DeclaredCall[] = []
+  ): Pick<ObjectPlan, 'revision' | 'contractId' | 'calls'> {
+    const called = calls.map(call => {
+      const alike = this.#distinctRevisions.filter(each => this.#has(each, declaredContract(call)))
+      const own = alike.find(each => 'version' in call && each === this.revisionOf(call.version)) ?? alike[0]
+      return defined({ revision: own, contractId: own?.toString() })
+    })
+    return { revision, contractId: String(revision), calls: called }
+  }
+
+  #has(version: number, contract: Contract): boolean {
+    const all = this.#init.versions.map(contractOf)
+    const own = contractOf(this.#definitionOf(version))
+    return all.includes(contract)
+      ? this.revisionOf(all.indexOf(contract) + 1) === version
+      : areSameContracts(own, contract)
+  }
+
   #objectPlan(version: number): ObjectPlan {
     return {
       ...ref(version),
       ...programOf(this.#definitionOf(version)),
       version,
       chainId: chainIdOf(version),
-      revision: this.revisionOf(version)
+      ...this.#contracts(this.revisionOf(version), classOf(this.#definitionOf(version)).calls)
     }
   }
 
@@ -175,9 +210,23 @@ function chainIdOf(version: number): string {
   return version.toString(16).padStart(16, '0')
 }
 
-function contractOf(definition: TestVersions[number] | undefined): Contract {
+function classOf(definition: TestVersions[number] | undefined): ClassDefinition {
   if (definition === undefined) throw new RangeError('the test has no such version')
-  return definition.instar === 'class' ? definition.contract : definition.to.contract
+  return definition.instar === 'class' ? definition : definition.to
+}
+
+function contractOf(definition: TestVersions[number] | undefined): Contract {
+  return classOf(definition).contract
+}
+
+/** Compares two contracts by their methods. Comparing the objects is not enough, because each bundle contains copies of the contracts. */
+export function areSameContracts(a: Contract, b: Contract): boolean {
+  const methods = (contract: Contract): string =>
+    Object.entries(contract.methods)
+      .map(([name, { kind }]) => `${name} ${kind}`)
+      .sort()
+      .join()
+  return a === b || (a.name === b.name && methods(a) === methods(b))
 }
 
 /** Returns each version's revision, which is the version that last changed the contract (§6). */

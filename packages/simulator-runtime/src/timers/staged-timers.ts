@@ -1,8 +1,9 @@
 import { toTimerCaller } from '@instar/core'
 import { encodeValue } from '../codec/codec.js'
+import type { Contract } from '../contract/contract.js'
 import type { TimerOptions } from '../definition/timer.js'
 import type { Facade, FacadeMethod } from '../code/facade.js'
-import { outOfContract } from '../code/failures.js'
+import { calledContract, outOfContract } from '../code/failures.js'
 import { validate } from '../code/validate.js'
 import { stagePrefixOf } from '../outbox/send.js'
 import type { ByteKey, Layer } from '../state/layer.js'
@@ -37,12 +38,18 @@ export class StagedTimers {
   }
 
   /** Returns the result of `ctx.setTimer`: one function for each command. @throws CallError OutOfContract */
-  stub(facade: Facade, name: string, options: TimerOptions): object {
+  stub(facade: Facade, name: string, contract: Contract, options: TimerOptions): object {
     const flaw = flawOf(name, options)
     if (flaw !== undefined) throw outOfContract(facade, 'ctx.setTimer', flaw)
     const { afterMs, atMs, everyMs = 0, anyVersion = false } = options
     const dueMs = Math.ceil(atMs ?? this.#nowMs + (afterMs ?? everyMs))
-    const revision = anyVersion ? anyRevision : facade.revision
+    const revision = anyVersion ? anyRevision : calledContract(facade, contract, 'ctx.setTimer').revision
+    if (revision === undefined)
+      throw outOfContract(
+        facade,
+        'ctx.setTimer',
+        `a timer calls its own object, but ${contract.name} is another class: use ctx.after`
+      )
     const times = {
       dueMs,
       nextMs: dueMs,
@@ -51,7 +58,7 @@ export class StagedTimers {
       writtenMs: this.#nowMs
     }
     const stub: Record<string, (...args: unknown[]) => void> = {}
-    for (const method of facade.methods.values()) {
+    for (const method of methodsOf(contract)) {
       if (method.kind !== 'command') continue
       stub[method.name] = (...args) => {
         const call = { revision, method: method.name, args: encodeArguments(facade, method, args) }
@@ -103,6 +110,12 @@ export class StagedTimers {
   }
 }
 
+type TimerMethod = Pick<FacadeMethod, 'name' | 'kind' | 'input'>
+
+function methodsOf({ methods }: Contract): TimerMethod[] {
+  return Object.entries(methods).map(([name, { kind, input }]) => ({ name, kind, input: input['~standard'] }))
+}
+
 function flawOf(name: unknown, { afterMs, atMs, everyMs }: TimerOptions): string | undefined {
   // Reject lone UTF-16 surrogates, because encoding replaces them and would change the timer's name.
   if (typeof name !== 'string' || name === '' || name.length > nameLengthMax || /\p{Surrogate}/u.test(name))
@@ -115,7 +128,7 @@ function flawOf(name: unknown, { afterMs, atMs, everyMs }: TimerOptions): string
   return everyMs !== undefined && everyMs < everyMsMin ? `everyMs must be at least ${everyMsMin}` : undefined
 }
 
-function encodeArguments(facade: Facade, method: FacadeMethod, args: readonly unknown[]): Uint8Array {
+function encodeArguments(facade: Facade, method: TimerMethod, args: readonly unknown[]): Uint8Array {
   const refuse = (flaw: string): Error =>
     outOfContract(facade, 'ctx.setTimer', `the arguments for ${method.name} ${flaw}`)
   const valid = validate(method.input, args, flaw => refuse(`are invalid: ${flaw}`))

@@ -120,7 +120,7 @@ describe('a flow', () => {
     expect(object.host.stats().withdrawn).toBe(0)
   })
 
-  it('of the new class makes its calls at its own version', async () => {
+  it('of the new class answers the callers of both versions', async () => {
     await other.introduce(2)
     await object.upgrade()
     expect(await object.at(2, bank2).payTwice('other', 1)).toBe(-2)

@@ -41,7 +41,7 @@ const bell = defineContract('Bell', {
   rung: query(z.tuple([]), z.array(z.string()))
 })
 class Bell {
-  constructor(private readonly ctx: ObjectContext) {}
+  constructor(protected readonly ctx: ObjectContext) {}
   set(name: string, options: TimerOptions): void {
     this.ctx.setTimer(name, bell, options).ring(name)
     andThen?.(this.ctx)
@@ -271,7 +271,13 @@ describe('rolling back', () => {
   })
 
   it("from a version with another contract keeps that version's timers for the next attempt, and runs `anyVersion` timers", async () => {
-    const to = defineClass(defineContract('Bell', bell.methods), Bell)
+    const bell2 = defineContract('Bell', bell.methods)
+    class Bell2 extends Bell {
+      override set(name: string, options: TimerOptions): void {
+        this.ctx.setTimer(name, bell2, options).ring(name)
+      }
+    }
+    const to = defineClass(bell2, Bell2)
     await start({
       versions: [
         one,

@@ -6,6 +6,7 @@ import { namePeers } from '../../state/gate.js'
 import { type RosterEntry } from '../../roster/entry.js'
 import { peersWhere } from '../../gates/count.js'
 import type { Sequence } from '../../roster/sorted-list.js'
+import { callsContract, contractIdAt } from '../../version-log/same-contract.js'
 import { classAt, upgradeAt, upgradePathTo } from '../../version-log/version-log.js'
 import { floorOf } from '../announce.js'
 import type { Now } from '../../now.js'
@@ -21,6 +22,7 @@ import { durationWords, plural } from '../../words.js'
  *
  * - This peer no longer runs the version and cannot roll back to it.
  * - No admitted peer can still run the version, according to its announced `floor`.
+ * - No member's class calls the version's contract.
  * - None of the object's timers needs the version.
  * - The version has been unused for long enough.
  *
@@ -135,12 +137,28 @@ function needOf(
       reason: `${peers} may still run it (${names}): it is served until every peer has upgraded`
     }
   }
-  // After a compatible upgrade, timers do not delay the retirement. The contract is unchanged, so the next version can run the timers.
-  const timers = next.compatible ? undefined : timerReason(state, version)
-  if (timers !== undefined) return { ...known, quietLeftMs, reason: timers }
+  // Objects and timers call a contract, and not a version. After a compatible upgrade, the next version answers them.
+  const called = next.compatible ? undefined : (callerReason(state, version, now) ?? timerReason(state, version))
+  if (called !== undefined) return { ...known, quietLeftMs, reason: called }
   if (quietLeftMs === 0) return { ...known, reason: undefined }
   // Leave the time of the last call out of the reason, or each call would trigger a new announcement.
   return { ...known, quietLeftMs, reason: `it is retired after ${durationWords(rule.quietMs, 'exact')} without a call` }
+}
+
+function callerReason(state: PeerState, version: number, now: Now): string | undefined {
+  const { log, lineage, running } = state
+  if (lineage === undefined) return undefined
+  const contractId = contractIdAt(log, lineage, version)
+  // A repair can bring an earlier contract back.
+  if (contractId === contractIdAt(log, lineage, floorOf(state))) return undefined
+  if (callsContract(log, { lineage, floor: floorOf(state), running }, contractId))
+    return "this peer's class calls its contract: it is served until a release ends these calls"
+  const callers = peersWhere(state, now, 'callers', version, ({ objectsAs, announcement }) => {
+    const versions = { floor: announcement.floor, running: announcement.running.version }
+    return objectsAs !== undefined && callsContract(log, { lineage: objectsAs, ...versions }, contractId)
+  })
+  if (callers.length === 0) return undefined
+  return `the class of ${plural(callers.length, 'peer')} calls its contract (${namePeers(callers)}): it is served until a release ends these calls`
 }
 
 function timerReason({ host, log, lineage }: PeerState, version: number): string | undefined {

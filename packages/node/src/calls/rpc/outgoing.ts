@@ -3,9 +3,10 @@ import {
   type CalledClass,
   type Routes,
   type VersionLog,
-  contractIdOf,
-  findSameContract,
-  shortPeer
+  chainIdPrefix,
+  shortPeer,
+  supersederOf,
+  versionsWithContract
 } from '@instar/core'
 import { Caller, type Call, type Channel, type ChannelPool, type RequestId, type RetryCounters } from '@instar/rpc'
 import { committedMethod, openSession, openSessionMethod } from '@instar/simulator-runtime/codec'
@@ -17,7 +18,7 @@ export interface CallOut extends Call {
   readonly trail: string
   readonly signal: AbortSignal
   readonly request?: RequestId
-  /** Present for a queued call. It identifies the called contract even after a fork. */
+  /** The contract that an object calls. An operator's call has none, and goes to its `version`. */
   readonly contractId?: string
 }
 
@@ -42,14 +43,14 @@ export class Outgoing {
 
   constructor(init: OutgoingInit) {
     this.#init = init
-    const { self, pool, router, routes } = init
+    const { self, pool, router, versionLog } = init
     const toSelf: Pick<Channel, 'request'> = {
       request: (header, args, { signal = never } = {}) =>
         router(self, header, args, { from: 'member', signal, remainingMs: header.remainingMs })
     }
     this.#caller = new Caller({
       reach: async (peer, options) => (peer === self ? { channel: toSelf } : pool.get(peer, options)),
-      chainIdAt: (_, version) => routes().entries.find(each => each.version === version)?.chainId,
+      chainIdAt: (_, version) => chainIdPrefix(versionLog(), version),
       openSession
     })
     this.counters = this.#caller.counters
@@ -61,38 +62,20 @@ export class Outgoing {
    *
    * @throws CallError
    */
-  async call({ peer, request, ...call }: CallOut): Promise<Uint8Array> {
+  async call({ peer, request, contractId, ...call }: CallOut): Promise<Uint8Array> {
+    const isQueued = request !== undefined || call.method === openSessionMethod || call.method === committedMethod
     // If this peer's service makes the call, add this peer to the call's trail of visited peers. An operator's call starts here and has no
     // trail.
-    const onward = call.hops === 0 ? call : { ...call, trail: `${call.trail} at ${shortPeer(this.#init.self)}` }
-    const isQueued = request !== undefined || call.method === openSessionMethod || call.method === committedMethod
-    if (isQueued) return this.#sendQueued(peer, onward, request)
-    // A patch does not wait for other peers, so its code calls a peer that is behind at an older version with the same contract (§1).
-    const served = call.hops === 0 ? undefined : this.#init.servedBy?.(peer)
-    const isBehind = served !== undefined && served[1] < call.version
-    const addressed = isBehind ? { ...onward, ...findSameContract(this.#init.versionLog(), call, served) } : onward
-    return this.#notingFork(
-      peer,
-      this.#caller.call(() => [peer], addressed)
-    )
-  }
-
-  /**
-   * Sends a call of the outbox. Such a call can outlive its version, for example after a rollback or a repair. If the receiver does not
-   * serve that version, the call goes to a served version with the same contract (§9).
-   */
-  async #sendQueued(peer: string, queued: Omit<CallOut, 'peer'>, request: RequestId | undefined): Promise<Uint8Array> {
-    const { versionLog } = this.#init
-    const send = (at: CalledClass) => this.#notingFork(peer, this.#caller.send(peer, { ...queued, ...at }, request))
-    const first = addressOf(versionLog(), queued)
-    try {
-      return await send(first)
-    } catch (thrown) {
-      return send(readdress(versionLog(), { ...queued, ...first }, thrown)).catch((again: unknown) => {
-        throwNotYetIfForked(queued, again)
-        throw again
-      })
+    const trail = call.hops === 0 ? call.trail : `${call.trail} at ${shortPeer(this.#init.self)}`
+    const address: Call['address'] = send => {
+      const noted: Send = at => this.#notingFork(peer, send(at))
+      if (contractId === undefined) return noted(call)
+      const { self, routes, servedBy, versionLog } = this.#init
+      const served = peer === self ? routes().served : servedBy?.(peer)
+      return sendToContract(versionLog(), { className: call.className, contractId, served, isQueued }, noted)
     }
+    const onward = { ...call, trail, address }
+    return isQueued ? this.#caller.send(peer, onward, request) : this.#caller.call(() => [peer], onward)
   }
 
   /** Passes an answer through, and reports a peer that refuses the call because of a fork. */
@@ -104,48 +87,62 @@ export class Outgoing {
   }
 }
 
-/** The address of a queued call. The `contractId` is absent if the called class was unknown. */
-type Queued = CalledClass & { readonly contractId?: string }
+type Send = (at: CalledClass) => Promise<Uint8Array>
 
-/**
- * Returns the version at which a queued call is sent first (§9). This is its own version, unless the root has rejected that version. The
- * number may then mean another contract, so the call goes to a remaining version with its contract.
- *
- * @throws CallError Diverged if no version has the contract
- */
-export function addressOf(log: VersionLog, { className, version, contractId }: Queued): CalledClass {
-  const hasContract = (at: CalledClass) => contractIdOf(log, at) === contractId
-  if (contractId === undefined || hasContract({ className, version })) return { className, version }
-  const other = log.map(each => ({ className, version: each.version })).find(hasContract)
-  if (other !== undefined) return other
-  const message = `the root has rejected the version ${version} that queued this call, and no other version has its contract of ${className}`
-  throw new CallError('Diverged', { message })
-}
-
-/** Turns a refusal because of a fork into `NotYet`, so that the call waits for the root's decision. @throws CallError NotYet */
-function throwNotYetIfForked({ contractId }: Queued, thrown: unknown): void {
-  if (!(thrown instanceof CallError) || thrown.detail.executed !== 'no') return
-  // Without a contract id, a waiting call could reach the contract of the other side.
-  if (thrown.code === 'UnknownVersion' || (thrown.code === 'Diverged' && contractId !== undefined))
-    throw new CallError('NotYet', thrown.detail)
+interface ContractCall {
+  readonly className: string
+  readonly contractId: string
+  /** The versions that the receiver has last announced. They may have changed since. */
+  readonly served: Routes['served']
+  readonly isQueued: boolean
 }
 
 /**
- * Returns the version to which a queued call goes after the receiver has refused the call's own version (§9).
+ * Makes one attempt of a call, at a version that has the called contract (R2). If the receiver refuses that version, its refusal lists
+ * the served ones, and the call goes to the next of them with the contract.
  *
- * @throws `thrown` if no such version exists, or CallError NotYet if the receiver may serve one later
+ * @throws CallError NotYet if the receiver may serve the contract later, or Diverged if no version has the contract any more
  */
-export function readdress(log: VersionLog, called: Queued, thrown: unknown): CalledClass {
-  if (!(thrown instanceof CallError) || thrown.detail.executed !== 'no') throw thrown
-  throwNotYetIfForked(called, thrown)
-  if (!['NotYet', 'Superseded', 'Retired', 'UnknownClass'].includes(thrown.code)) throw thrown
-  const { served, newest = 0 } = thrown.detail
-  const other = served && findSameContract(log, called, served)
-  if (other !== undefined) return other
-  // The receiver may be starting, may serve a version that is still unknown here, or may not have loaded a repair yet.
-  const mayServeLater =
-    served === undefined ||
-    newest > log.length ||
-    (thrown.code !== 'UnknownClass' && findSameContract(log, called, [served[1], log.length]) !== undefined)
-  throw mayServeLater ? new CallError('NotYet', thrown.detail) : thrown
+async function sendToContract(log: VersionLog, call: ContractCall, send: Send): Promise<Uint8Array> {
+  const versions = versionsWithContract(log, call.className, call.contractId)
+  let left = versions
+  let at = firstServed(left, call.served) ?? left[0]
+  if (at === undefined) {
+    const message = `the root has rejected the version with the called contract of ${call.className}, and no other version has that contract`
+    throw new CallError('Diverged', { message })
+  }
+  for (;;) {
+    try {
+      return await send(at)
+    } catch (thrown) {
+      if (!refusesVersion(thrown)) throw thrown
+      left = left.toSpliced(left.indexOf(at), 1)
+      at = firstServed(left, thrown.detail.served)
+      if (at !== undefined) continue
+      // Only a queued call can wait until the root has decided a fork.
+      const waits = forkCodes.includes(thrown.code) ? call.isQueued : mayServeLater(log, versions, thrown)
+      throw waits ? new CallError('NotYet', thrown.detail) : thrown
+    }
+  }
+}
+
+function firstServed(versions: readonly CalledClass[], served: Routes['served']): CalledClass | undefined {
+  return served && versions.find(({ version }) => version >= served[0] && version <= served[1])
+}
+
+const forkCodes = ['Diverged', 'UnknownVersion']
+
+function refusesVersion(thrown: unknown): thrown is CallError {
+  if (!(thrown instanceof CallError) || thrown.detail.executed !== 'no' || thrown.detail.isStored === true) return false
+  return ['NotYet', 'Superseded', 'Retired', ...forkCodes].includes(thrown.code)
+}
+
+/** Whether the receiver is starting, knows a version that is still unknown here, or has yet to load a version with the contract. */
+function mayServeLater(
+  log: VersionLog,
+  versions: readonly CalledClass[],
+  { detail: { served, newest = 0 } }: CallError
+): boolean {
+  if (served === undefined || newest > log.length) return true
+  return versions.some(({ version }) => version > served[1] && supersederOf(log, version) === undefined)
 }

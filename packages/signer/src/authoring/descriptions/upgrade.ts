@@ -50,6 +50,10 @@ function describeClass(upgrade: ClassUpgrade, { manifests, descriptor }: Upgrade
   return [
     `${oldClass === undefined ? `adds class ${newClass}` : `upgrades class ${oldClass} → ${newClass}`}${describeStart(upgrade, descriptor)}`,
     `  code: ${entry} in bundle ${bundle}, ${size}`,
+    ...(upgrade.calls ?? []).map(each => `  calls the contract of ${each.className} from version ${each.version}`),
+    ...(upgrade.simulations ?? []).map(
+      each => `  replaces the past simulation object of the upgrade to version ${each.version}`
+    ),
     ...(upgrade.program === undefined ? [] : describeProgram(upgrade.program)),
     ...(oldClass === undefined ? [`  state: ${stateWords(upgrade)}`] : costs(upgrade, descriptor)),
     `  schedule: ${strategyWords(upgrade.schedule.strategy)}; ${latest(upgrade.schedule.deadline)}, spread over ${durationWords(upgrade.schedule.deadlineSpreadMs, 'exact')}`,

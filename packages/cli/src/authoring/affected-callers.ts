@@ -1,0 +1,162 @@
+import {
+  callsOfUpgrade,
+  classAt,
+  classesAt,
+  contractIdOf,
+  entryOf,
+  findLineage,
+  InstarError,
+  isOfClass,
+  lowestServable,
+  namePeers,
+  pastChain,
+  pastCodeOf,
+  startOf,
+  upgradeAt,
+  versionBefore,
+  versionsWithContract,
+  type CalledClass,
+  type ClassUpgrade,
+  type Lineage,
+  type VersionLog
+} from '@instar/core'
+import type { PeerProgress } from '../trust/roll-out.js'
+
+// These functions say what a release means for callers. In each `log`, the release is the last version.
+
+/** An admitted peer, according to its last announcement. */
+export type ServingPeer = Pick<PeerProgress, 'peer' | 'class' | 'running' | 'served' | 'reachable'>
+
+/** Returns the lowest version that a member of a class serves. Without such a member, any version may be served later. */
+export function lowestServedOf(log: VersionLog, className: string, peers: readonly ServingPeer[]): number {
+  const members = peersOfClass(log, className, peers)
+  return members.length === 0 ? 1 : members.reduce((low, each) => Math.min(low, each.served?.[0] ?? 1), Infinity)
+}
+
+/**
+ * Refuses a release that calls a contract which all reachable peers of its class have retired, or which they cannot serve after the release.
+ *
+ * @throws InstarError BadInput
+ */
+export function assertCallsServed(log: VersionLog, peers: readonly ServingPeer[]): void {
+  for (const upgrade of entryOf(log, log.length).descriptor.classes)
+    for (const called of callsOfUpgrade(upgrade)) {
+      const live = peers.filter(each => each.reachable)
+      const last = lastVersionOf(log, called)
+      const lineage = findLineage(log, called.className, called.version)
+      const isRetired = last < lowestServedOf(log, called.className, live)
+      if (!isRetired && (lineage === undefined || last >= lowestServable(log, lineage, log.length))) continue
+      throw new InstarError(
+        'BadInput',
+        `The code for ${upgrade.newClass} calls ${contractWords(called)}, which ${isRetired ? 'is retired' : `peers cannot serve at version ${log.length}`}: release code that calls the current contract.`
+      )
+    }
+}
+
+/** Returns one warning for each group of callers that the release cuts off, or that do not get its new code. */
+export function callerWarnings(log: VersionLog, peers: readonly ServingPeer[]): string[] {
+  const warnings = entryOf(log, log.length).descriptor.classes.flatMap(upgrade => [
+    ...undeclaredCalls(log, upgrade),
+    ...callsOfUpgrade(upgrade).flatMap(called => partlyRetired(log, upgrade, called, peers)),
+    ...unpatchedCallers(log, upgrade, peers)
+  ])
+  const cutOff = [...classesAt(log, log.length).values()].flatMap(caller =>
+    (caller.calls ?? []).flatMap(called => cutOffCalls(log, caller, called))
+  )
+  return [...new Set([...cutOff, ...warnings])]
+}
+
+/** Declared calls delay a retirement, but not beyond its date, and not without a simulation object. */
+function cutOffCalls(log: VersionLog, caller: ClassUpgrade, called: CalledClass): string[] {
+  const lineage = findLineage(log, called.className, called.version)
+  if (lineage === undefined) return []
+  const last = lastVersionOf(log, called)
+  const calls = `The class ${caller.newClass} calls ${contractWords(called)}`
+  const advice = `release a ${caller.newClass} that calls the current contract`
+  if (last < lowestServable(log, lineage, log.length))
+    return [`${calls}, which peers cannot serve at version ${log.length}. These calls fail until you ${advice}.`]
+  for (let version = log.length; version > last; version = versionBefore(log, lineage, version)) {
+    const date = upgradeAt(log, lineage, version)?.retirement.notAfter
+    if (date !== undefined)
+      return [
+        `${calls}. The --retire-by of version ${version} cuts these calls off from ${date}: ${advice} before then.`
+      ]
+  }
+  return []
+}
+
+function partlyRetired(
+  log: VersionLog,
+  { newClass }: ClassUpgrade,
+  called: CalledClass,
+  peers: readonly ServingPeer[]
+): string[] {
+  const last = lastVersionOf(log, called)
+  const retired = peersOfClass(log, called.className, peers).filter(each => (each.served?.[0] ?? 1) > last)
+  if (retired.length === 0) return []
+  return [
+    `The code for ${newClass} calls ${contractWords(called)}. These peers have retired it, and refuse the calls: ${namePeers(retired.map(each => each.peer))}.`
+  ]
+}
+
+/** A class that extends the old class inherits its code, but not its `calls`. An idle peer would not notice that during the trial. */
+function undeclaredCalls(log: VersionLog, upgrade: ClassUpgrade): string[] {
+  const { oldClass = '', newClass, calls = [], simulationCalls = [], past } = upgrade
+  const before = classesAt(log, startOf(upgrade, log.length)).get(oldClass)?.calls ?? []
+  return before.flatMap(called => {
+    const old = `The old ${oldClass} calls ${contractWords(called)}`
+    if (
+      !calls.some(({ className, version }) =>
+        isOfClass(log, { class: className, running: { version } }, called.className)
+      )
+    )
+      return `${old}, but the new ${newClass} declares no contract of that class. If it still calls one, add it to \`calls\`.`
+    if (past === 'twin' && !simulationCalls.some(each => contractIdOf(log, each) === contractIdOf(log, called)))
+      return `${old}, but its twin does not declare that contract. Pass the old class as \`from\`.`
+    return []
+  })
+}
+
+/** A twin answers with its own copy of the class. Other simulation objects pass their calls on, so their callers get a patch of the class. */
+function unpatchedCallers(log: VersionLog, upgrade: ClassUpgrade, peers: readonly ServingPeer[]): string[] {
+  const found = findLineage(log, upgrade.newClass)
+  if (found === undefined || !upgrade.compatible) return []
+  const lineage: Lineage = { ...found, ran: [startOf(upgrade, log.length)] }
+  const lowest = lowestServedOf(log, upgrade.newClass, peers)
+  const chain = pastChain(log, lineage, log.length, lowest).found
+  return chain.flatMap((simulated, i) => {
+    const code = pastCodeOf(log, lineage, log.length, simulated)
+    if (simulated.upgrade.past !== 'twin' || code.version === log.length) return []
+    const high = versionBefore(log, lineage, simulated.version)
+    // The callers of older versions end at this twin too, unless another twin answers them first.
+    const isLast = chain[i + 1]?.upgrade.past !== 'twin'
+    const low = Math.min(
+      high,
+      isLast ? Math.max(lowest, lowestServable(log, lineage, log.length)) : classAt(log, lineage, high).revision
+    )
+    const classes = classesThatCall(log, upgrade.newClass, low, high)
+    const named = classes.length === 0 ? '' : `, including ${classes.join(' and ')},`
+    return `Callers of ${upgrade.newClass} at ${low === high ? `version ${low}` : `the versions ${low} to ${high}`}${named} do not get this patch: a twin answers them with code of version ${code.version}. To replace it, list the mended upgrade in the class's \`simulations\`.`
+  })
+}
+
+function classesThatCall(log: VersionLog, className: string, low: number, high: number): string[] {
+  const isInRange = (called: CalledClass): boolean => {
+    const last = lastVersionOf(log, called)
+    return last >= low && last <= high && isOfClass(log, { class: called.className, running: called }, className)
+  }
+  return [...classesAt(log, log.length)].filter(([, { calls = [] }]) => calls.some(isInRange)).map(([name]) => name)
+}
+
+function peersOfClass(log: VersionLog, className: string, peers: readonly ServingPeer[]): readonly ServingPeer[] {
+  return peers.filter(each => isOfClass(log, { class: each.class, running: { version: each.running } }, className))
+}
+
+/** Returns the newest version that has the called contract. */
+function lastVersionOf(log: VersionLog, called: CalledClass): number {
+  return versionsWithContract(log, called.className, contractIdOf(log, called))[0]?.version ?? called.version
+}
+
+function contractWords({ className, version }: CalledClass): string {
+  return `the contract of ${className} from version ${version}`
+}
