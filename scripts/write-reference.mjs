@@ -11,7 +11,14 @@ import { isRetryable } from '../packages/core/dist/index.js'
 
 /** The sections of the page on limits. Each lists constants in packages/X/src, which hold a number or an object of numbers. */
 const limitSections = {
-  'Calls, sessions and the outbox': ['messageBytesMax', 'valueDepthMax', 'valueItemsMax', 'hopsMax', 'defaultLimits'],
+  'Calls, sessions and the outbox': [
+    'messageBytesMax',
+    'valueDepthMax',
+    'valueItemsMax',
+    'hopsMax',
+    'defaultLimits',
+    'timerLimits'
+  ],
   'Calls that wait for the host': ['defaultHoldLimits'],
   Callers: ['defaultCallerLimits'],
   'One channel of a caller': ['defaultChannelLimits'],

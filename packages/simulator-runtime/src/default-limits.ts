@@ -9,6 +9,7 @@ export const defaultLimits: HostRuntimeLimits = {
   commandsWaitingMax: 10_000,
   queriesMax: 10_000,
   flowsMax: 1000,
+  lateCallBytesMax: 64 * 1024 * 1024,
   simulationMsMax: 1000,
   futureCommandMsMax: 5000,
   buildSliceMs: 5,

@@ -26,6 +26,7 @@ import type {
   HostStats,
   TakenOver
 } from './host-types.js'
+import { MemberList } from './members.js'
 import { createOpenState, type Building, type OpenState } from './open-state.js'
 import { applyPlanToState } from './open/apply-plan.js'
 import { openDatabase, stateError, unbuildable, writeTables, machineFaultIn } from './state/database.js'
@@ -60,6 +61,7 @@ export class HostRuntime {
   #plan: HostPlan
   #code: LoadedCode | undefined
   #serving: OpenState | undefined
+  #members: MemberList | undefined
   #preparation: Preparation | undefined
   #stopReading: (() => void) | undefined
   readonly #copies = new Set<{ readonly stop: () => void; readonly done: Promise<unknown> }>()
@@ -76,7 +78,16 @@ export class HostRuntime {
     this.#configs = new Configs(init.config)
     this.#program = new ProgramClient(init.programs)
     this.#modules = new ModuleCache(init.load)
-    const requests = new Requests({ ...init, program: this.#program, configs: this.#configs, limits, deadlines })
+    this.#members = init.members === undefined ? undefined : new MemberList(init.members)
+    const members = (): MemberList => this.#currentMembers()
+    const requests = new Requests({
+      ...init,
+      members,
+      program: this.#program,
+      configs: this.#configs,
+      limits,
+      deadlines
+    })
     this.#calls = new CallRunner(requests, this.#lane, init.log)
     this.#building = {
       lane: this.#lane,
@@ -183,6 +194,8 @@ export class HostRuntime {
     if (taken === undefined) return undefined
     this.#plan = next
     this.#code = loaded
+    this.#calls.cutTimerFlows()
+    this.#followMembers()
     this.#checkOldClassCanRead(serving, loaded)
     builds.start()
     leftOvers.clean()
@@ -207,6 +220,12 @@ export class HostRuntime {
     })
     if (!leftOvers.underWay && dueToSetAside(simulations.meta).length > 0) leftOvers.clean()
     return oldStates(db, this.#init.stateDirectory, simulations.meta)
+  }
+
+  /** Replaces the members that new requests see. @param encoded a result of `encodeMembers` */
+  setMembers(encoded: string): void {
+    this.#members = new MemberList(encoded)
+    this.#followMembers()
   }
 
   /** Returns the object's timers, or `undefined` if the host accepts no calls. The host never runs a timer by itself. */
@@ -375,6 +394,19 @@ export class HostRuntime {
     return this.#draining || this.#closed ? undefined : this.#serving
   }
 
+  #currentMembers(): MemberList {
+    return (this.#members ??= MemberList.alone(
+      this.describe().map(each => each.className),
+      this.#init.peer
+    ))
+  }
+
+  #followMembers(): void {
+    const asked = this.#code?.object.onMembersChanged
+    const watched = asked && { method: asked.method, hash: this.#currentMembers().hashOf(asked.classNames) }
+    this.#accepting()?.timers.followMembers(watched)
+  }
+
   /** Creates the parts that use the open state, and starts their background work. */
   async #startServing(db: Database, code: LoadedCode, meta: StateMeta): Promise<void> {
     const isPreparing = (space: string): boolean => this.#preparation?.isBuilding(space) === true
@@ -384,6 +416,7 @@ export class HostRuntime {
     builds.start()
     outbox.start()
     timers.start()
+    this.#followMembers()
     leftOvers.clean()
   }
 

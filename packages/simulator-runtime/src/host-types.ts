@@ -5,14 +5,17 @@ import type { Method, MethodKind } from './contract/contract.js'
 import type { ConfigValues } from './definition/config.js'
 import type { HttpFailed } from './definition/call-refusal.js'
 import type { Occupation } from './directory/data-folder.js'
+import type { MemberList } from './members.js'
 
 /** Everything that a host runtime gets from the process that contains it. */
 export interface HostRuntimeInit {
   readonly plan: HostPlan
   /** The id of the network. The host refuses a state that belongs to another network. */
   readonly network: string
-  /** The id of this peer, by which the host recognizes queued calls to its own object. */
+  /** The id of this peer. A rehearsal has none. */
   readonly peer?: string | undefined
+  /** The members at the start, as a result of `encodeMembers`. Default: this peer alone. */
+  readonly members?: string | undefined
   /** The operator's configuration values. Default: none. */
   readonly config?: ConfigValues
   /** Imports a module of a bundle and returns its default export, unchecked. */
@@ -117,6 +120,8 @@ export interface HostRuntimeLimits {
   readonly queriesMax: number
   /** The maximum number of concurrent flows. Further flows get `Busy`. */
   readonly flowsMax: number
+  /** The total size of the calls that outlive their flows. Each counts as 16 KiB plus its arguments. Above it, the oldest are cancelled. */
+  readonly lateCallBytesMax: number
   /** Time limit for a simulation object that takes part in a call to another version. Capped at half of the caller's remaining time (P2). */
   readonly simulationMsMax: number
   /**
@@ -224,6 +229,8 @@ export interface CallRequest {
   readonly trail?: string
   readonly caller: string
   readonly http?: HttpExchange | undefined
+  /** Present for a step of a flow, which sees the same members as the flow. */
+  readonly members?: MemberList
   /** Aborted when the caller stops waiting. */
   readonly signal: CallerSignal
 }

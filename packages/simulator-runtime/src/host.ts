@@ -13,11 +13,13 @@ export type {
   ProgramControl,
   ProgramRequest
 } from './host-types.js'
+export { isErrorOfIgnoredCall } from './call/open-calls.js'
+export { encodeMembers, type ListedMember } from './members.js'
 export { HostRuntime } from './host-runtime.js'
 export type { CopiedState, CopyProgress } from './rehearse/copy-state.js'
 export { TransformRehearsal, type RehearsalRun, type TransformRehearsalInit } from './rehearse/transform-rehearsal.js'
 export type { QueuedCall, QueuedCallQuery, QueuedCallSelection } from './outbox/queued-call.js'
-export { anyRevision } from './timers/timer.js'
+export { anyRevision, timerLimits } from './timers/timer.js'
 export type { DueTimers, TimerControl, TimerInfo, TimerSelection } from './timers/timers.js'
 export { rest, restFactor } from './state/rest.js'
 export { damagedState, stateError, unbuildable } from './state/database.js'

@@ -19,7 +19,8 @@ export {
   type QueriesOf,
   type ResultSchema,
   type SendsOf,
-  type StubOf
+  type StubOf,
+  type TimersOf
 } from './contract/contract.js'
 export {
   del,
@@ -38,7 +39,7 @@ export {
 export type { HttpRoute, HttpVerb, Query } from './contract/route-url.js'
 export { Disallowed, Failed, HttpFailed } from './definition/call-refusal.js'
 export type { ConfigOptions, ConfigValues } from './definition/config.js'
-export type { DirectoryContext, ObjectContext, SimulationContext } from './definition/context.js'
+export type { DirectoryContext, Member, ObjectContext, SimulationContext } from './definition/context.js'
 export {
   defineClass,
   type ClassDefinition,
@@ -47,6 +48,7 @@ export {
   type DirectoryClassOptions,
   type Initialize,
   type InitializeDirectory,
+  type MemberOptions,
   type ReadEntry
 } from './definition/define-class.js'
 export { defineProgram, migrate, type Migration } from './definition/define-program.js'

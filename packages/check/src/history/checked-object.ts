@@ -70,6 +70,8 @@ export class CheckedObject {
         overrides: {
           now: () => this.moment.now,
           random: () => (this.#asking > 0 ? this.moment.seed : Math.random()),
+          // The reference delivers no call, not even one to `ctx.id`.
+          outgoing: () => Promise.reject(new Error('the check makes no calls to peers')),
           // Relax the limits on the size of stored answers and on the run time of simulation objects. The check does not treat large
           // answers or slow code as mistakes.
           limits: { keptAnswerBytesMax: Infinity, simulationMsMax: 2500 },

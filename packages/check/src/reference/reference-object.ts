@@ -3,6 +3,8 @@ import { decodeValue, encodeValue } from '@instar/simulator-runtime/codec'
 import type { Contract, ObjectContext, ClassDefinition, StateView } from '@instar/simulator-runtime'
 import {
   type FacadeCode,
+  MemberList,
+  standInId,
   outOfContract,
   toCallError,
   seededRandom,
@@ -111,6 +113,8 @@ export class ReferenceObject {
         return new AbortController().signal
       },
       caller: moment.caller,
+      id: standInId,
+      members: ({ name }, options) => MemberList.alone([facade.className]).select(name, options?.group),
       now: () => moment.now,
       random,
       peer: () => ({}) as never,
@@ -118,7 +122,7 @@ export class ReferenceObject {
       after: (_peer, contract) =>
         Object.fromEntries(Object.keys(contract.methods).map(each => [each, () => undefined])) as never,
       // Timers never fire during a check. The generated tests call the timers' commands directly.
-      setTimer: (name, contract) => context.after(name, contract),
+      setTimer: (name, contract) => context.after(name, contract) as never,
       clearTimer: () => undefined,
       self: () => ({}) as never
     }

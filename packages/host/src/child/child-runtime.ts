@@ -56,12 +56,13 @@ export function codeAndState(
   }
 }
 
-export function createRuntime(request: LoadRequest, hooks: RuntimeHooks): HostRuntime {
+export function createRuntime(request: LoadRequest, hooks: RuntimeHooks, members?: string): HostRuntime {
   const { outgoing, emit } = hooks
   const isDue = progressThrottle()
   return new HostRuntime({
     ...codeAndState(request, hooks),
     config: request.config,
+    members,
     outgoing,
     now: Date.now,
     log: {

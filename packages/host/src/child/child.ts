@@ -16,6 +16,7 @@ import {
   type CopyProgress,
   type FacadeDescription,
   type HostRuntime,
+  isErrorOfIgnoredCall,
   type OutgoingCall,
   type SimulationFailed,
   TransformRehearsal
@@ -39,6 +40,7 @@ import { Watch } from '../watchdog/watch.js'
 let loaded: LoadRequest | undefined
 let runtime: HostRuntime | undefined
 let rehearsal: TransformRehearsal | undefined
+let members: string | undefined
 let channel: Channel | undefined
 /** Resolves when this process has freed all resources of the most recently closed state. */
 let released: Promise<void> = Promise.resolve()
@@ -91,7 +93,7 @@ async function load(request: LoadRequest): Promise<readonly FacadeDescription[]>
     await rehearsal.load()
     return []
   }
-  runtime = createRuntime(request, hooks)
+  runtime = createRuntime(request, hooks, members)
   await runtime.load()
   if (request.warmsUp) await warmUp(request, outgoing)
   return runtime.describe()
@@ -127,7 +129,7 @@ async function rehearseBuilds(opened: HostRuntime): Promise<void> {
 async function freshRuntime(): Promise<HostRuntime> {
   if (runtime !== undefined) return runtime
   invariant(loaded !== undefined, 'a host loads its code before it opens its state')
-  runtime = createRuntime(loaded, hooks)
+  runtime = createRuntime(loaded, hooks, members)
   await runtime.load()
   return runtime
 }
@@ -260,7 +262,9 @@ function reportCrash(thrown: unknown): void {
 process.on('SIGINT', () => undefined)
 process.on('SIGTERM', () => undefined)
 process.on('uncaughtException', reportCrash)
-process.on('unhandledRejection', reportCrash)
+process.on('unhandledRejection', reason => {
+  if (!isErrorOfIgnoredCall(reason)) reportCrash(reason)
+})
 process.once('disconnect', () => {
   killHostAndHelpers(process.pid)
   process.exit(0)
@@ -299,7 +303,11 @@ process.on(
       close,
       keepStates,
       programDone: done => programs.hear(done),
-      takeDueTimers: revisions => served(runtime?.timers()).takeDue(revisions),
+      setMembers: encoded => {
+        members = encoded
+        runtime?.setMembers(encoded)
+      },
+      takeDueTimers: asked => served(runtime?.timers()).takeDue(...asked),
       listTimers: countMax => served(runtime?.timers()).list(countMax),
       clearTimers: selection => served(runtime?.timers()).clear(selection),
       listOutbox: query => served(runtime?.outbox()).list(query),

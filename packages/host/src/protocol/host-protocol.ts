@@ -23,6 +23,7 @@ import type {
   RehearsalRun,
   SimulationFailed,
   TakenOver,
+  TimerControl,
   TimerInfo,
   TimerSelection
 } from '@instar/simulator-runtime/host'
@@ -69,8 +70,10 @@ export interface HostRequests {
    * or deletion failed.
    */
   keepStates: Request<readonly number[] | 'all', readonly OldState[] | undefined>
+  /** Replaces the list behind `ctx.members` by this result of `encodeMembers`. The state need not be open. */
+  setMembers: Request<string, void>
   /** These three requests are the methods of `TimerControl`. They fail with `Stopped` if the host accepts no calls. */
-  takeDueTimers: Request<readonly number[], DueTimers>
+  takeDueTimers: Request<Parameters<TimerControl['takeDue']>, DueTimers>
   listTimers: Request<number, readonly TimerInfo[]>
   clearTimers: Request<TimerSelection, number>
   listOutbox: Request<QueuedCallQuery, readonly QueuedCall[]>

@@ -27,6 +27,8 @@ export interface HostProcessInit {
   readonly network: string
   /** The id of this peer. A rehearsal has none. */
   readonly peer?: string | undefined
+  /** Returns the current result of `encodeMembers`. Without it, the host takes itself for the only member. */
+  readonly members?: (() => string) | undefined
   /** The operator's configuration values. Default: none. */
   readonly config?: ConfigValues
   readonly stateDirectory: string

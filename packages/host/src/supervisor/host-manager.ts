@@ -7,7 +7,6 @@ import {
   type CallError,
   type HostPlan,
   type OldState,
-  type StateMeta,
   type SwitchStage,
   type CodeRef,
   isHttpCaller
@@ -15,14 +14,7 @@ import {
 import type { CallHeader, Cancellation } from '@instar/rpc'
 import type { ConfigValues } from '@instar/simulator-runtime'
 import { contractMethod, encodeValue, openSessionMethod, outboxArguments } from '@instar/simulator-runtime/codec'
-import type {
-  BuildProgress,
-  CopiedState,
-  FacadeDescription,
-  OutboxStats,
-  OutgoingCall,
-  SimulationFailed
-} from '@instar/simulator-runtime/host'
+import type { CopiedState, OutgoingCall, SimulationFailed } from '@instar/simulator-runtime/host'
 import type { Logger } from 'pino'
 import { toEnvelope } from '../protocol/envelope.js'
 import { CallGate } from './call-gate.js'
@@ -32,7 +24,7 @@ import { FaultReporter, type Fault } from './fault-record.js'
 import { blamelessExit, isUnrelatedToBuild, type HostExit } from './host-ending.js'
 import { HostExits } from './host-exits.js'
 import { HostProcess, type CopyOptions } from './host-process.js'
-import type { HostMemory } from '../protocol/host-protocol.js'
+import type { HostStats } from './host-stats.js'
 import { runSwitch, type Serving } from './run-switch.js'
 import type { StageDetail, SwitchResult } from '../protocol/switch-result.js'
 import type { HostCallHeader, HostPort } from '../protocol/host-port.js'
@@ -50,6 +42,8 @@ export interface HostManagerInit {
   readonly network: string
   /** The id of this peer. */
   readonly peer?: string
+  /** Returns the current result of `encodeMembers`. Call `membersChanged` after a change. Default: this peer alone. */
+  readonly members?: () => string
   /** Returns the operator's configuration values for a new host. Default: none. */
   readonly config?: () => ConfigValues
   /** Checks the table files of the state for damage; see `StateTables.look`. Default: no check. @throws InstarError StateDamaged */
@@ -104,25 +98,6 @@ export interface HostManagerInit {
 export interface SwitchOptions {
   readonly signal?: AbortSignal
   readonly onStage?: (stage: SwitchStage, detail: StageDetail) => void
-}
-
-export interface HostStats {
-  readonly plan?: number
-  readonly pid?: number
-  readonly meta?: StateMeta
-  readonly facades: readonly FacadeDescription[]
-  readonly building?: readonly BuildProgress[]
-  readonly serving: boolean
-  readonly switching: boolean
-  readonly uptimeMs?: number
-  readonly memory?: HostMemory
-  /** Statistics on outgoing calls queued by the service's commands since this host started (§9). */
-  readonly outbox?: OutboxStats
-  /** The number of the object's timers. */
-  readonly timers?: number
-  readonly calls: { readonly running: number; readonly total: number; readonly cut: number; readonly resent: number }
-  readonly held: { readonly calls: number; readonly bytes: number; readonly total: number; readonly refused: number }
-  readonly lastPauseMs?: number
 }
 
 const retryAfterMsDefault = 250
@@ -321,6 +296,11 @@ export class HostManager implements HostPort {
     return (await this.#serving?.host.unreadConfig(values)) ?? []
   }
 
+  /** Passes the current members on to the host. */
+  membersChanged(): void {
+    this.#serving?.host.sendMembers()
+  }
+
   /** Returns the timers of the object. @throws InstarError Stopped if no host is running */
   timers(): HostProcess['timers'] {
     return this.#runningHost().timers
@@ -416,6 +396,7 @@ export class HostManager implements HostPort {
     if (confined !== undefined) this.#confinementArgs ??= confinedTo(confined, stateDirectory)
     const host: HostProcess = new HostProcess({
       ...{ plan, network, peer, stateDirectory, modulePath, programs, now },
+      members: this.#init.members,
       warmsUp: this.#serving !== undefined,
       onCall: (header, body, { signal }) => this.#onCall(header, body, signal),
       onBroken: error => {
@@ -469,6 +450,7 @@ export class HostManager implements HostPort {
   #watch(next: Serving): void {
     this.#serving = next
     const { host } = next
+    host.sendMembers()
     this.#init.programs?.serve(host)
     this.#lastServed = host
     void host.exited.then(exit => {

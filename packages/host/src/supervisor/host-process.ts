@@ -68,7 +68,7 @@ export class HostProcess {
   /** The timers of the object. All methods can throw InstarError Stopped or HostFailed. */
   readonly timers: Omit<TimerControl, 'count'> = {
     // These requests have no timeout, because they wait for earlier commands, which have their own deadlines.
-    takeDue: revisions => this.#control.ask('takeDueTimers', revisions, { task: 'find due timers', timeoutMs: anyMs }),
+    takeDue: (...asked) => this.#control.ask('takeDueTimers', asked, { task: 'find due timers', timeoutMs: anyMs }),
     list: countMax => this.#control.ask('listTimers', countMax, { task: 'list its timers', timeoutMs: anyMs }),
     clear: selection => this.#control.ask('clearTimers', selection, { task: 'clear timers', timeoutMs: anyMs })
   }
@@ -87,6 +87,7 @@ export class HostProcess {
   readonly #plans: readonly HostPlan[]
   readonly #child: HostChild
   #plan: HostPlan
+  #sentMembers: string | undefined
   #hasStarted = false
   #facades: readonly FacadeDescription[] = []
   readonly #control: PeerEnd
@@ -151,6 +152,7 @@ export class HostProcess {
       locked: locked ?? confined !== undefined,
       ...defined({ back: scratch?.back, dieAfterCommand })
     } as const
+    this.sendMembers()
     try {
       this.#facades = await this.#control.ask('load', request, {
         task: 'load its code',
@@ -178,6 +180,7 @@ export class HostProcess {
     const transforms = steps.filter(step => step.transform !== 'none').length + (reverse?.length ?? 0) + copies
     const transforming = transforms > 0
     this.building.clear()
+    this.sendMembers()
     return this.#control.ask('open', undefined, {
       task: transforming ? 'transform its state' : 'open its state',
       timeoutMs: Math.min(anyMs, this.#openMs + transforms * limits.transformMs + this.#programsMs()),
@@ -216,6 +219,15 @@ export class HostProcess {
       signal,
       graceMs: cancelMs
     })
+  }
+
+  /** Gives the host the current members, unless it has them. */
+  sendMembers(): void {
+    const members = this.#init.members?.()
+    if (members === undefined || members === this.#sentMembers) return
+    this.#sentMembers = members
+    // The request fails only if the process has ended, and the next process gets the members at its start.
+    this.#control.ask('setMembers', members, { task: 'take the members', timeoutMs: anyMs }).catch(() => undefined)
   }
 
   giveUp(): void {

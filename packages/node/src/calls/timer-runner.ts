@@ -1,13 +1,13 @@
 import { CallError, contractIdOf, messageOf, type Route } from '@instar/core'
 import type { HostManager } from '@instar/host'
 import { encodeValue } from '@instar/simulator-runtime/codec'
-import { anyRevision, type TimerInfo } from '@instar/simulator-runtime/host'
+import { anyRevision, timerLimits, type TimerInfo } from '@instar/simulator-runtime/host'
 import type { Logger } from 'pino'
 import type { Engine } from '../engine/engine.js'
 
 export interface TimerRunnerInit {
   readonly engine: Pick<Engine, 'state' | 'routes' | 'input'>
-  readonly host: Pick<HostManager, 'timers' | 'call' | 'serving' | 'broken'>
+  readonly host: Pick<HostManager, 'timers' | 'call' | 'serving' | 'broken' | 'lastServed'>
   /** Returns an error if the peer refuses commands at the moment. */
   readonly refuseCommands: () => CallError | undefined
   readonly wallMs: () => number
@@ -21,15 +21,15 @@ export interface TimerRunnerInit {
  * served again.
  */
 const pollEveryMs = 1000
-/** The timeout for a command that a timer triggers. It matches the default timeout of client calls. */
-const commandMsMax = 10_000
 
 /**
- * Runs the commands of due timers, one at a time. These commands are treated like client calls. They wait during a host switch, count in a
- * version's health statistics, and are temporarily banned if they crash the host.
+ * Runs due timers: commands one at a time, and flows beside them. They are treated like client calls. They wait during a host switch, count
+ * in a version's health statistics, and are temporarily banned if they crash the host.
  */
 export class TimerRunner {
   readonly #init: TimerRunnerInit
+  /** The flows that run now, by the name of their timer. */
+  readonly #flows = new Map<string, Promise<void>>()
   #revisions: readonly number[] = []
   #timeout: NodeJS.Timeout | undefined
   #isRunning = false
@@ -44,6 +44,10 @@ export class TimerRunner {
     if (this.#init.signal.aborted) return
     if (reported.join() !== this.#revisions.join()) this.#init.engine.input({ fact: 'timers', revisions: reported })
     this.#revisions = reported
+    this.#pollSoon()
+  }
+
+  #pollSoon(): void {
     this.#reports++
     void this.#poll()
   }
@@ -67,25 +71,37 @@ export class TimerRunner {
   async #runDue(): Promise<number> {
     const { host, engine } = this.#init
     if (!host.serving || host.broken() !== undefined || this.#init.refuseCommands() !== undefined) return Infinity
-    const { due, nextMs } = await host
-      .timers()
-      .takeDue(this.#revisions.filter(each => routeOf(engine, each) !== undefined))
+    const { due, nextMs } = await host.timers().takeDue(
+      this.#revisions.filter(each => routeOf(engine, each) !== undefined),
+      [...this.#flows.keys()]
+    )
     for (const timer of due) await this.#run(timer)
     return nextMs
   }
 
+  /** Resolves when the next timer may run. */
   async #run({ name, method, caller, attempts, revision: asked }: TimerInfo): Promise<void> {
     const { engine, signal, host, log } = this.#init
     const route = routeOf(engine, asked)
     if (route?.revision === undefined || signal.aborted) return
     const { version, className, revision } = route
     const header = { version, className, revision, method, caller, seq: 0, doneBelow: 0 }
-    try {
-      await host.call({ ...header, remainingMs: commandMsMax }, encodeValue(name), signal)
-    } catch (thrown) {
-      const level = thrown instanceof CallError && thrown.code === 'Failed' ? 'info' : 'warn'
-      log[level]({ timer: name, method, version, attempts }, `the command of a timer failed: ${messageOf(thrown)}`)
+    const call = async (remainingMs: number): Promise<void> => {
+      try {
+        await host.call({ ...header, remainingMs }, encodeValue(name), signal)
+      } catch (thrown) {
+        const level = thrown instanceof CallError && ['Failed', 'Upgrading'].includes(thrown.code) ? 'info' : 'warn'
+        log[level]({ timer: name, method, version, attempts }, `the method of a timer failed: ${messageOf(thrown)}`)
+      }
     }
+    const facade = host.lastServed()?.facades.find(each => each.revision === revision)
+    if (facade?.methods.find(each => each.name === method)?.kind !== 'flow') return call(timerLimits.callMsMax)
+    const flow = call(timerLimits.flowMsMax).then(() => {
+      this.#flows.delete(name)
+      this.#pollSoon()
+    })
+    this.#flows.set(name, flow)
+    if (this.#flows.size >= timerLimits.timerFlowsMax) await Promise.race(this.#flows.values())
   }
 }
 

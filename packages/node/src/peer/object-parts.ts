@@ -33,6 +33,8 @@ import { Cleaner } from '../storage/cleaner.js'
 import { GarbageCollection } from '../operator/control/collect-garbage.js'
 import { PeerMetrics } from '../operator/metrics/peer-metrics.js'
 import { Rpc } from '../calls/rpc/rpc.js'
+import { MemberWatch } from '../calls/member-watch.js'
+import { silentSinceMs } from '../operator/status/silent-peers.js'
 import { TimerRunner } from '../calls/timer-runner.js'
 import { monoMs, readNow, wallMs } from '../clock.js'
 import type { Foundation } from './foundation.js'
@@ -56,7 +58,7 @@ export function createObjectParts(foundation: Foundation, network: NetworkParts)
 
 type HostParts = ReturnType<typeof createHostParts>
 
-function createHostParts(foundation: Foundation, { run, trust }: NetworkParts) {
+function createHostParts(foundation: Foundation, { run, trust, admission }: NetworkParts) {
   const { config, serviceConfig, directory, log, faults, events, engine, input } = foundation
   const { paths } = directory
   const { network } = config
@@ -104,13 +106,15 @@ function createHostParts(foundation: Foundation, { run, trust }: NetworkParts) {
     watchdog
   )
   const outgoing = new OutgoingCalls()
-  const host = new HostManager({
+  const members = watchMembers(foundation, admission, () => host.membersChanged())
+  const host: HostManager = new HostManager({
     checkTables: (signal, restFactor) => stateTables.look(signal, restFactor),
     stateDirectory: paths.state,
     modulePath,
     programs,
     network,
     peer: engine.state.config.peer,
+    members: () => members.current(),
     config: () => serviceConfig.values,
     outgoing: call => outgoing.send(call),
     log,
@@ -167,6 +171,26 @@ function createHostParts(foundation: Foundation, { run, trust }: NetworkParts) {
     ...{ bundles, exchange, modulePath, stateTables, stateSize, scratch },
     ...{ health, faultRecord, hostRecord, launcher, programs, watchdog, outgoing, host, spentHost }
   }
+}
+
+function watchMembers(
+  { engine, overlay, events, signal }: Foundation,
+  admission: NetworkParts['admission'],
+  onChange: () => void
+): MemberWatch {
+  const members = new MemberWatch({
+    state: () => engine.state,
+    ownAdmission: () => admission.ownAdmission(),
+    reachability(now) {
+      const contacts = overlay.contacts()
+      return entry => silentSinceMs(engine.state, entry, now, contacts) === undefined
+    },
+    now: readNow,
+    onChange,
+    signal
+  })
+  events.on('stateChanged', () => members.changed())
+  return members
 }
 
 function createExchange(

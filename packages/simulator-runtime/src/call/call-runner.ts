@@ -1,9 +1,9 @@
 import { CallError, isTimerCaller } from '@instar/core'
-import { contractMethod, encodeValue, openSessionMethod } from '../codec/index.js'
+import { contractMethod, decodeValue, encodeValue, openSessionMethod } from '../codec/index.js'
 import type { CallRequest, HostLog, HostStats } from '../host-types.js'
 import { Commands } from './command.js'
 import { servedContract, target } from './dispatch.js'
-import type { Facade, FacadeMethod } from '../code/facade.js'
+import { nameOf, type Facade, type FacadeMethod } from '../code/facade.js'
 import { isFault, upgrading } from '../code/failures.js'
 import { Flows } from './flow.js'
 import type { Lane } from '../state/lane.js'
@@ -21,7 +21,8 @@ export class CallRunner {
     const queries = new Queries(requests, lane)
     this.#lane = lane
     this.#log = log
-    this.#byKind = { query: queries, command: commands, flow: new Flows(requests, { commands, queries }) }
+    const flows = new Flows(requests, { commands, queries, onError: (...failed) => this.#logFault(...failed) })
+    this.#byKind = { query: queries, command: commands, flow: flows }
   }
 
   /** The number of commands and queries since the start. */
@@ -34,12 +35,17 @@ export class CallRunner {
     if (request.method === openSessionMethod) return createSession(serving, request)
     const { facade, method } = target(serving.simulations.chain, request)
     try {
-      if (isTimerCaller(request.caller)) return await this.#byKind.command.runTimer(serving, facade, method, request)
+      if (isTimerCaller(request.caller)) return await this.#runTimer(serving, facade, method, request)
       return await this.#byKind[method.kind].run(serving, facade, method, request)
     } catch (error) {
       this.#logFault(error, facade, method)
       throw error
     }
+  }
+
+  /** See `Flows.cutTimers`. */
+  cutTimerFlows(): void {
+    this.#byKind.flow.cutTimers()
   }
 
   notifyStop(): void {
@@ -76,6 +82,14 @@ export class CallRunner {
       running: query.running + flow.running + (this.#lane.busy ? 1 : 0),
       waiting: this.#lane.waiting
     }
+  }
+
+  /** The request of a timer contains the timer's name in place of the arguments. */
+  #runTimer(serving: Serving, facade: Facade, method: FacadeMethod, request: CallRequest): Promise<Uint8Array> {
+    if (method.kind === 'query')
+      throw new CallError('UnknownMethod', { message: `${nameOf(facade)} has no command or flow ${method.name}` })
+    const timer = serving.timers.taken(decodeValue(request.args) as string)
+    return this.#byKind[method.kind].runTimer(serving, facade, method, { ...request, args: timer.args }, timer)
   }
 
   #logFault(error: unknown, facade: Facade, method: FacadeMethod): void {

@@ -1,5 +1,4 @@
 import { CallError, InFlightMap, errorCodeOf, messageOf } from '@instar/core'
-import { decodeValue } from '../codec/codec.js'
 import type { CallRequest } from '../host-types.js'
 import type { Timer } from '../timers/timer.js'
 import { argumentsOf, type Arguments, currentFacade, withdrawn } from './dispatch.js'
@@ -48,14 +47,16 @@ export class Commands {
     return this.#begin(serving, facade, method, request, remainingMs, once)
   }
 
-  /** Runs the command of a due timer. The request contains the timer's name in place of the arguments. @throws CallError */
-  async runTimer(serving: Serving, facade: Facade, method: FacadeMethod, request: CallRequest): Promise<Uint8Array> {
-    if (method.kind !== 'command')
-      throw new CallError('UnknownMethod', { message: `${nameOf(facade)} has no command ${method.name}` })
+  /** Runs the command of a due timer. @throws CallError */
+  async runTimer(
+    serving: Serving,
+    facade: Facade,
+    method: FacadeMethod,
+    request: CallRequest,
+    timer: Timer
+  ): Promise<Uint8Array> {
     this.#assertRoom(serving)
-    const timer = serving.timers.taken(decodeValue(request.args) as string)
-    const remainingMs = this.#requests.remainingMs(request)
-    return this.#begin(serving, facade, method, { ...request, args: timer.args }, remainingMs, undefined, timer)
+    return this.#begin(serving, facade, method, request, this.#requests.remainingMs(request), undefined, timer)
   }
 
   /** Aborts all commands whose results are not being written yet. Returns how many were aborted. */

@@ -1,10 +1,11 @@
 import { isTimerCaller, shownCaller } from '@instar/core'
 import { timerCaller, type TimerOptions } from '../definition/timer.js'
-import type { AtomicOf, Contract, SendsOf, StubOf } from '../contract/contract.js'
+import type { AtomicOf, Contract, SendsOf, StubOf, TimersOf } from '../contract/contract.js'
 import type { HttpRoute } from '../contract/route-url.js'
-import type { DirectoryContext, SimulationContext } from '../definition/context.js'
+import type { DirectoryContext, Member, SimulationContext } from '../definition/context.js'
 import type { ProgramContext } from '../definition/define-program.js'
 import type { StateView } from '../definition/state-view.js'
+import type { MemberList } from '../members.js'
 import { View } from '../state/view.js'
 import type { Access } from '../state/access.js'
 import type { StagedTimers } from '../timers/staged-timers.js'
@@ -16,6 +17,8 @@ export interface RequestScope extends DelegateCalls, ProgramContext {
   readonly access: Access
   readonly signal: AbortSignal
   readonly caller: string
+  readonly id: string
+  readonly members: MemberList
   readonly now: number
   random(): number
   directory(facade: Facade): string
@@ -64,6 +67,14 @@ export class FacadeContext implements SimulationContext<Contract>, DirectoryCont
     return isTimerCaller(this.#scope.caller) ? timerCaller : shownCaller(this.#scope.caller)
   }
 
+  get id(): string {
+    return this.#scope.id
+  }
+
+  members(contract: Contract, options?: { readonly group?: string }): readonly Member[] {
+    return this.#scope.members.select(contract.name, options?.group)
+  }
+
   callProgram(route: HttpRoute, argument: unknown): Promise<unknown> {
     return this.#scope.callProgram(route, argument)
   }
@@ -84,8 +95,8 @@ export class FacadeContext implements SimulationContext<Contract>, DirectoryCont
     return this.#scope.externalCalls.sendStub(this.#facade, peer, contract) as SendsOf<C>
   }
 
-  setTimer<C extends Contract>(name: string, contract: C, options: TimerOptions): SendsOf<C> {
-    return this.#scope.timersFor(this.#facade).stub(this.#facade, name, contract, options) as SendsOf<C>
+  setTimer<C extends Contract>(name: string, contract: C, options: TimerOptions): TimersOf<C> {
+    return this.#scope.timersFor(this.#facade).stub(this.#facade, name, contract, options) as TimersOf<C>
   }
 
   clearTimer(name: string): void {

@@ -6,6 +6,7 @@ import { StagedSends } from '../outbox/send.js'
 import type { CommandAccess } from '../state/request-access.js'
 import type { Facade, FacadeMethod } from '../code/facade.js'
 import { countedOutcome, isCallError, outOfContract, RequestOver } from '../code/failures.js'
+import { ignorable, type OpenCalls } from './open-calls.js'
 import {
   assertMayCall,
   callPeer,
@@ -27,6 +28,7 @@ export interface ExternalCallsInit extends PeerCallInit {
 }
 
 export interface FlowSteps {
+  readonly calls: OpenCalls
   /** Records that the flow has begun, so that it never starts again. Call this before the first step that can have an effect. */
   begin(): Promise<void>
   /** Runs a query or command of the same object as a separate request. @throws CallError */
@@ -48,7 +50,7 @@ export class ExternalCalls {
   /** Runs the listeners of `ctx.signal` in the request's async context, so that the host can attribute their work to the request. */
   #inRequest: (<T>(work: () => T) => T) | undefined
   #abortReason: string | undefined
-  /** Aborts calls to other peers. It is separate from `ctx.signal`, which aborts earlier to warn that the host is about to stop. */
+  /** Aborts a query's calls to other peers. It is separate from `ctx.signal`, which aborts earlier to warn that the host is about to stop. */
   #calls: AbortController | undefined
   #waiting = 0
   #stopReason: string | undefined
@@ -98,17 +100,9 @@ export class ExternalCalls {
   }
 
   peerStub(facade: Facade, peer: string, contract: Contract): object {
-    return stubOfPeer(contract, ['query', 'command', 'flow'], async (name, method, args) => {
-      const call = { facade, peer, contract, name, method, args }
-      try {
-        const answer = await this.#callPeer(call)
-        this.#count(call, 'ok')
-        return answer
-      } catch (thrown) {
-        if (isCallError(thrown)) this.#count(call, countedOutcome(thrown.cause ?? thrown))
-        throw thrown
-      }
-    })
+    return stubOfPeer(contract, ['query', 'command', 'flow'], (name, method, args) =>
+      this.#begun(this.#callAndCount({ facade, peer, contract, name, method, args }))
+    )
   }
 
   sendStub(facade: Facade, peer: string, contract: Contract): object {
@@ -133,16 +127,39 @@ export class ExternalCalls {
     const stub: Record<string, (...args: unknown[]) => Promise<unknown>> = {}
     for (const [name, method] of facade.methods) {
       if (method.kind === 'flow') continue
-      stub[name] = async (...args) => this.step(steps, steps.self(facade), method, args)
+      stub[name] = (...args) => this.#begun(this.#step(steps, () => steps.self(facade), method, args))
     }
     return stub
   }
 
-  async step(steps: FlowSteps, facade: Facade, method: FacadeMethod, args: readonly unknown[]): Promise<unknown> {
+  step(steps: FlowSteps, facade: Facade, method: FacadeMethod, args: readonly unknown[]): Promise<unknown> {
+    return this.#begun(this.#step(steps, () => facade, method, args))
+  }
+
+  /** A flow or a query need not await its call. In a command the call is a mistake, which must not go unnoticed. */
+  #begun(call: Promise<unknown>): Promise<unknown> {
+    const { kind, steps } = this.#init
+    if (steps !== undefined) return ignorable(steps.calls.add(call))
+    return kind === 'query' ? ignorable(call) : call
+  }
+
+  async #step(steps: FlowSteps, find: () => Facade, method: FacadeMethod, args: readonly unknown[]): Promise<unknown> {
     this.#assertNotOver()
+    const facade = find()
     if (method.kind !== 'query') await steps.begin()
-    this.#assertNotOver()
+    steps.calls.signal.throwIfAborted()
     return steps.run(facade, method, args)
+  }
+
+  async #callAndCount(call: PeerCall): Promise<unknown> {
+    try {
+      const answer = await this.#callPeer(call)
+      this.#count(call, 'ok')
+      return answer
+    } catch (thrown) {
+      if (isCallError(thrown)) this.#count(call, countedOutcome(thrown.cause ?? thrown))
+      throw thrown
+    }
   }
 
   async #callPeer(call: PeerCall): Promise<unknown> {
@@ -152,9 +169,9 @@ export class ExternalCalls {
     if (this.#stopReason !== undefined) this.#abort(this.#stopReason)
     try {
       if (call.method.kind !== 'query') await this.#init.steps?.begin()
-      this.#assertNotOver()
-      this.#calls ??= new AbortController()
-      return await callPeer(call, this.#init, this.#calls.signal)
+      const { signal } = this.#init.steps?.calls ?? (this.#calls ??= new AbortController())
+      signal.throwIfAborted()
+      return await callPeer(call, this.#init, signal)
     } finally {
       this.#waiting--
     }

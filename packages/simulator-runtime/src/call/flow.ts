@@ -1,6 +1,8 @@
-import { CallError, isRetryable } from '@instar/core'
+import { CallError, isRetryable, isTimerCaller } from '@instar/core'
 import { decodeValue, encodeValue } from '../codec/codec.js'
 import type { CallRequest } from '../host-types.js'
+import { timerLimits, type Timer } from '../timers/timer.js'
+import { LateCalls, OpenCalls } from './open-calls.js'
 import type { Commands } from './command.js'
 import { argumentsOf, currentFacade, withdrawn, withoutInterceptor } from './dispatch.js'
 import { nameOf, type Facade, type FacadeMethod } from '../code/facade.js'
@@ -15,15 +17,25 @@ import { Scope } from './scope.js'
 import type { Outcome } from '../sessions/session-records.js'
 import type { Turn } from '../sessions/sessions.js'
 
+/** What runs the steps of flows. */
+interface StepRunners {
+  readonly commands: Commands
+  readonly queries: Queries
+  /** Gets the error of each step, because the flow may never look at it. */
+  readonly onError: (error: unknown, facade: Facade, method: FacadeMethod) => void
+}
+
 /** Runs all flows of a host. A flow is a method with several steps. Each step runs like a call from another program. */
 export class Flows {
   readonly #requests: Requests
-  readonly #own: { readonly commands: Commands; readonly queries: Queries }
+  readonly #own: StepRunners
   readonly #underWay = new Set<Flow>()
+  readonly #lateCalls: LateCalls
 
-  constructor(requests: Requests, own: { readonly commands: Commands; readonly queries: Queries }) {
+  constructor(requests: Requests, own: StepRunners) {
     this.#requests = requests
     this.#own = own
+    this.#lateCalls = new LateCalls(requests.limits.lateCallBytesMax)
   }
 
   get running(): number {
@@ -44,10 +56,10 @@ export class Flows {
         ? upgrading('the state cannot be written; flows wait for a new host')
         : busy(`${limits.flowsMax} flows are under way`)
     }
-    const ended = new AbortController()
-    const scope = this.#requests.scope(request, remainingMs)
-    const steps = this.#steps(serving, request, scope.remainingMs, ended.signal)
-    const flow = new Flow({ serving, facade, method, args, turn: once, scope, steps })
+    const calls = new OpenCalls()
+    const scope = scopeOfFlow(this.#requests.scope(request, remainingMs), calls)
+    const steps = this.#steps(serving, request, scope, calls)
+    const flow = new Flow({ serving, facade, method, args, turn: once, scope, steps, lateCalls: this.#lateCalls })
     this.#underWay.add(flow)
     const abandon = (): void => {
       // Abort the flow only if it has no session. A flow with a session keeps running, because the caller can still fetch its answer by
@@ -63,17 +75,40 @@ export class Flows {
       return await flow.answer
     } finally {
       this.#underWay.delete(flow)
-      ended.abort()
       deadline.cancel()
       request.signal.removeEventListener('abort', abandon)
     }
   }
 
+  /** Runs the flow of a due timer. The timer stays due unless the flow returns, so the flow runs at least once. @throws CallError */
+  async runTimer(
+    serving: Serving,
+    facade: Facade,
+    method: FacadeMethod,
+    request: CallRequest,
+    timer: Timer
+  ): Promise<Uint8Array> {
+    const answer = await this.run(serving, facade, method, request).catch(async (error: unknown) => {
+      if (error instanceof CallError && error.code === 'Failed') await serving.timers.flowEnded(timer, 'failed')
+      throw error
+    })
+    await serving.timers.flowEnded(timer, 'returned')
+    return answer
+  }
+
+  /** Ends the flows of timers for a switch. They can run for minutes, and the peer starts them again, so no caller should wait for them. */
+  cutTimers(): void {
+    // With `unknown`, the peer does not send the same call to the next host. The retry then goes to the version that runs by then.
+    for (const each of this.#underWay) if (each.isTimer) each.cut(() => upgrading('the peer switches', 'unknown'))
+  }
+
   notifyStop(why: string): void {
+    this.cutTimers()
     for (const each of this.#underWay) each.notifyStop(why)
   }
 
   cut(error: (executed: 'no' | 'unknown') => CallError): number {
+    this.#lateCalls.cancelAll()
     return [...this.#underWay].filter(each => each.cut(error)).length
   }
 
@@ -84,12 +119,13 @@ export class Flows {
   #steps(
     serving: Serving,
     flow: CallRequest,
-    remainingMs: () => number,
-    signal: AbortSignal
+    { remainingMs, members }: RequestInit['scope'],
+    calls: OpenCalls
   ): Omit<FlowSteps, 'begin'> {
-    const { commands, queries } = this.#own
+    const { commands, queries, onError } = this.#own
     const { version, caller, hops = 0, trail = '' } = flow
     return {
+      calls,
       self: facade => {
         const { chain } = serving.simulations
         const found = chain.facades.get(facade.revision)
@@ -109,16 +145,33 @@ export class Flows {
           caller,
           hops,
           trail,
-          signal
+          members,
+          signal: calls.signal
         }
         const kind = method.kind === 'query' ? queries : commands
-        return decodeValue(await kind.run(serving, facade, facade.methods.get(method.name) ?? method, step))
+        try {
+          return decodeValue(await kind.run(serving, facade, facade.methods.get(method.name) ?? method, step))
+        } catch (error) {
+          onError(error, facade, method)
+          throw error
+        }
       }
     }
   }
 }
 
+function scopeOfFlow(scope: RequestInit['scope'], calls: OpenCalls): RequestInit['scope'] {
+  // A timer's flow has much time, but one peer that is down must not use all of it up.
+  const callMsMax = isTimerCaller(scope.caller) ? timerLimits.callMsMax : Infinity
+  return {
+    ...scope,
+    remainingMs: () => Math.min(scope.remainingMs(), callMsMax),
+    outgoing: call => calls.add(scope.outgoing(call), call.args.byteLength)
+  }
+}
+
 interface FlowInit extends RequestInit {
+  readonly lateCalls: LateCalls
   readonly turn: Turn | undefined
   readonly steps: Omit<FlowSteps, 'begin'>
 }
@@ -148,10 +201,15 @@ class Flow {
     void this.#run()
   }
 
-  /** Ends the flow with an error. The effects of its finished steps remain. Returns false if the flow has already ended. */
+  get isTimer(): boolean {
+    return isTimerCaller(this.#scope.caller)
+  }
+
+  /** Ends the flow and its open calls. The effects of its finished steps remain. Returns false if the flow has already ended. */
   cut(error: (executed: 'no' | 'unknown') => CallError): boolean {
     if (this.#over) return false
     this.#end()
+    this.#init.steps.calls.cancel('the flow was cut off')
     this.#init.turn?.drop()
     this.#settle.reject(error(this.#executed))
     return true
@@ -186,7 +244,8 @@ class Flow {
   #answer(outcome: Outcome): void {
     if (this.#over) return
     this.#end()
-    const { turn, serving } = this.#init
+    const { turn, serving, steps, lateCalls } = this.#init
+    lateCalls.adopt(steps.calls)
     const settle = (): void => {
       if (outcome instanceof CallError) this.#settle.reject(outcome)
       else this.#settle.resolve(outcome)

@@ -6,6 +6,7 @@ import type { Simulations } from '../code/simulations.js'
 import { decodeValue, encodeValue } from '../codec/codec.js'
 import type { Deadlines } from '../deadlines.js'
 import type { CallRequest, HostRuntimeInit, HostRuntimeLimits } from '../host-types.js'
+import { standInId, type MemberList } from '../members.js'
 import type { Outbox } from '../outbox/outbox.js'
 import type { Sessions, Turn } from '../sessions/sessions.js'
 import { Layer } from '../state/layer.js'
@@ -26,8 +27,9 @@ export interface Serving {
 
 export interface RequestsInit extends Pick<
   HostRuntimeInit,
-  'now' | 'random' | 'outgoing' | 'onCallEnded' | 'stateDirectory'
+  'peer' | 'now' | 'random' | 'outgoing' | 'onCallEnded' | 'stateDirectory'
 > {
+  readonly members: () => MemberList
   readonly configs: Configs
   readonly program: ProgramClient
   readonly limits: HostRuntimeLimits
@@ -53,11 +55,13 @@ export class Requests {
 
   scope(request: CallRequest, remainingMs: number): RequestInit['scope'] {
     const { now, random, outgoing, onCallEnded, stateDirectory, configs, program } = this.#init
-    const { deadlines } = this
+    const { peer = standInId, members, deadlines } = this.#init
     const endsAt = deadlines.monotonicMs() + remainingMs
     return {
       request,
       caller: request.caller,
+      id: peer,
+      members: request.members ?? members(),
       remainingMs: () => Math.max(endsAt - deadlines.monotonicMs(), 0),
       moment: new Moment(now, random),
       outgoing,

@@ -1,6 +1,7 @@
 import type { HttpRoute } from '../contract/route-url.js'
 import type { Configs } from '../code/configs.js'
 import { dataFolderOf } from '../directory/directories.js'
+import type { MemberList } from '../members.js'
 import { stagePrefixOf, type StagedSends } from '../outbox/send.js'
 import type { ProgramClient } from './program-client.js'
 import type { Access } from '../state/access.js'
@@ -19,6 +20,8 @@ import { failureOf, AttemptFailed, type SimulationFailure } from '../code/simula
 export interface ScopeInit extends ExternalCallsInit {
   readonly access: RequestAccess
   readonly caller: string
+  readonly id: string
+  readonly members: MemberList
   readonly moment: Moment
   readonly configs: Configs
   readonly program: ProgramClient
@@ -70,6 +73,14 @@ export class Scope implements RequestScope {
 
   get caller(): string {
     return this.#init.caller
+  }
+
+  get id(): string {
+    return this.#init.id
+  }
+
+  get members(): MemberList {
+    return this.#init.members
   }
 
   get now(): number {

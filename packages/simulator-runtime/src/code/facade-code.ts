@@ -6,6 +6,7 @@ import type { UpgradeDefinition, SimulationDefinition } from '../definition/defi
 import type { ReverseDefinition } from '../definition/reverse.js'
 import type { Mapping } from '../definition/twin.js'
 import type { FacadeCode, FacadeMethod, ShadowMethod, ShadowCode } from './facade.js'
+import { validate } from './validate.js'
 
 // These functions read the parts of a bundle's default export. Each throws a TypeError if the part is missing.
 
@@ -72,7 +73,27 @@ export function objectCode(definition: Definition, plan: HostPlan): FacadeCode {
     interceptorRevision: undefined
   } as const
   const facade = facadeCode(code.contract, { model: 'direct', disallow: {}, ...code }, place)
-  return { ...facade, directory: code.directory }
+  return { ...facade, directory: code.directory, onMembersChanged: onMembersChangedOf(code) }
+}
+
+function onMembersChangedOf({
+  contract,
+  calls = [],
+  onMembersChanged: name
+}: ClassDefinition): FacadeCode['onMembersChanged'] {
+  if (name === undefined) return undefined
+  const refusal = new TypeError(
+    `its option onMembersChanged is ${name}, but must name a command or flow of ${contract.name} without arguments`
+  )
+  const method = contract.methods[name]
+  if (method?.kind !== 'command' && method?.kind !== 'flow') throw refusal
+  const valid = validate(method.input['~standard'], [], () => refusal)
+  // Do not wait for an asynchronous validator, because the arguments are validated again when the method runs.
+  if (valid instanceof Promise) valid.catch(() => undefined)
+  return {
+    method: name,
+    classNames: [contract, ...calls].map(each => ('contract' in each ? each.contract : each).name)
+  }
 }
 
 /** Returns the class of a module. A program's configuration comes from the plan, because a folder is released without a new module. */

@@ -36,6 +36,8 @@ export interface FacadeCode {
   readonly directory: ClassDefinition['directory']
   /** The validator whose result this code gets as `ctx.config`. */
   readonly config: ClassDefinition['config']
+  /** The method that runs after the members of these classes have changed. Only the object can have it. */
+  readonly onMembersChanged?: { readonly method: string; readonly classNames: readonly string[] } | undefined
 }
 
 export interface FacadeMethod {

@@ -169,9 +169,16 @@ export type AnyPeerOf<C extends Contract> = Contract<
   }
 >
 
-/** The methods that `ctx.after` and `ctx.setTimer` offer. They are commands that run later, so they return no answer. */
+/** The methods that `ctx.after` offers. They are commands that run later, so they return no answer. */
 export type SendsOf<C extends Contract> = {
   readonly [M in keyof CommandsOf<C>['methods']]: (
+    ...args: ArgumentsOf<StandardSchemaV1.InferInput<C['methods'][M]['input']>>
+  ) => void
+}
+
+/** The methods that `ctx.setTimer` offers. They are commands and flows that run later, so they return no answer. */
+export type TimersOf<C extends Contract> = {
+  readonly [M in keyof PartOf<C, 'command' | 'flow'>['methods']]: (
     ...args: ArgumentsOf<StandardSchemaV1.InferInput<C['methods'][M]['input']>>
   ) => void
 }

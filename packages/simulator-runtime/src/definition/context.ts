@@ -1,6 +1,15 @@
-import type { AtomicOf, Contract, DelegateOf, SendsOf, StubOf } from '../contract/contract.js'
+import type { AtomicOf, Contract, DelegateOf, SendsOf, StubOf, TimersOf } from '../contract/contract.js'
 import type { StateView } from './state-view.js'
 import type { TimerOptions } from './timer.js'
+
+/** A peer that is admitted to the network, and has not been revoked or declared gone. */
+export interface Member {
+  readonly id: string
+  /** The labels that the member's operator has set. */
+  readonly labels: Readonly<Record<string, string>>
+  /** Whether the member seems to be up. This is only a hint, which can lag and differ between peers. */
+  readonly isReachable: boolean
+}
 
 /** Everything that the code of a class can use during a request. Each request gets a new instance of the class, with its own context. */
 export interface ObjectContext<Config = unknown> {
@@ -20,6 +29,15 @@ export interface ObjectContext<Config = unknown> {
    * is `public:<its peer id>`, `http:(public)` or `http:(local)`.
    */
   readonly caller: string
+  /** The id of this peer. `ctx.peer` and `ctx.after` accept it like any other id. */
+  readonly id: string
+  /**
+   * Returns the members that run the contract's class, at any version, sorted by id. The list includes this peer if it is one of them, and
+   * members that are down. It stays the same during a request: in all versions, and in all steps of a flow.
+   *
+   * @param options `group` selects the members of one group
+   */
+  members(contract: Contract, options?: { readonly group?: string }): readonly Member[]
   /**
    * Returns the time in milliseconds since 1970. It stays the same during a request. All versions that take part in the request see the
    * same time.
@@ -32,7 +50,7 @@ export interface ObjectContext<Config = unknown> {
    * declare each contract but its own in `calls`, also for {@link after} and {@link setTimer}.
    *
    * - A query can only call queries.
-   * - A flow can call all methods.
+   * - A flow can call all methods. A call that it has begun goes on after the flow has ended, until the deadline or a switch.
    * - A command cannot call other peers, because commands that wait for each other could deadlock (§9). Such a call fails with
    * `OutgoingCallInCommand`. Use {@link after}, or make the method a flow.
    */
@@ -46,17 +64,17 @@ export interface ObjectContext<Config = unknown> {
    */
   after<C extends Contract>(peer: string, contract: C): SendsOf<C>
   /**
-   * Schedules a command of this object: `ctx.setTimer('hold 7', seats, { afterMs: 60_000 }).release(7)`. Only a command can set a timer,
+   * Schedules a command or flow of this object: `ctx.setTimer('hold 7', seats, { afterMs: 60_000 }).release(7)`. Only a command can set a timer,
    * and the timer is stored atomically with that command's changes.
    *
    * The scheduled command takes effect once, at a version that serves `contract`. If it throws anything but `Failed`, the peer retries it.
-   * Its encoded arguments are limited to 4 KiB.
+   * A flow is retried from its start after any error. The encoded arguments are limited to 4 KiB.
    * If no method call follows `setTimer(…)`, the running command fails with `OutOfContract`.
    *
    * @param name 1 to 200 characters. An existing timer with this name is replaced, even if another version set it.
    * @param contract a contract that this object serves: its own, or an older one
    */
-  setTimer<C extends Contract>(name: string, contract: C, options: TimerOptions): SendsOf<C>
+  setTimer<C extends Contract>(name: string, contract: C, options: TimerOptions): TimersOf<C>
   /** Removes the timer with this name, if there is one. Only a command can do this. */
   clearTimer(name: string): void
   /**

@@ -1,5 +1,5 @@
 import { defined } from '@instar/core'
-import type { Contract, DeclaredCall, ObjectOf } from '../contract/contract.js'
+import type { Contract, DeclaredCall, ObjectOf, TimersOf } from '../contract/contract.js'
 import type { StateView } from './state-view.js'
 import type { ConfigOptions } from './config.js'
 import type { DirectoryContext, ObjectContext } from './context.js'
@@ -24,6 +24,18 @@ export interface ClassRelations {
   readonly calls?: readonly DeclaredCall[]
   /** Mended copies of earlier upgrades (`defineUpgrade`). Their past simulation objects replace those that peers still serve. */
   readonly simulations?: ReadonlyArray<{ readonly instar: 'upgrade' }>
+}
+
+/** The option by which a class learns that its members have changed. */
+export interface MemberOptions<C extends Contract = Contract> {
+  /**
+   * A command or flow without arguments. It runs like a timer with `anyVersion`: at the first start, and after the ids, labels or groups of
+   * the members have changed, in this class or in a class of `calls`.
+   */
+  readonly onMembersChanged?: {
+    [M in keyof TimersOf<C>]: TimersOf<C>[M] extends () => void ? M : never
+  }[keyof TimersOf<C>] &
+    string
 }
 
 /** Options of a class that keeps its state in the database of Instar. */
@@ -51,6 +63,8 @@ export interface ClassDefinition<C extends Contract = Contract> extends ConfigOp
   readonly implementation: new (ctx: ObjectContext) => object
   readonly initialize?: Initialize
   readonly readEntry?: ReadEntry
+  /** See {@link MemberOptions}. */
+  readonly onMembersChanged?: string
   /** Present if the class keeps its state in files (§8). `initialize` writes the initial files. */
   readonly directory?: { readonly initialize?: InitializeDirectory }
   /** Present if the class was defined with `defineProgram`. */
@@ -61,7 +75,7 @@ export interface ClassDefinition<C extends Contract = Contract> extends ConfigOp
 export function defineClass<C extends Contract, Config = unknown>(
   contract: C,
   implementation: new (ctx: ObjectContext<NoInfer<Config>>) => ObjectOf<C>,
-  options?: ClassOptions<Config>
+  options?: ClassOptions<Config> & MemberOptions<NoInfer<C>>
 ): ClassDefinition<C>
 /**
  * Defines a class that keeps its state in files. It has `ctx.directory` instead of `ctx.state`. Such classes have limits: see "Keep files of
@@ -70,22 +84,22 @@ export function defineClass<C extends Contract, Config = unknown>(
 export function defineClass<C extends Contract, Config = unknown>(
   contract: C,
   implementation: new (ctx: DirectoryContext<NoInfer<Config>>) => ObjectOf<C>,
-  options: DirectoryClassOptions<Config>
+  options: DirectoryClassOptions<Config> & MemberOptions<NoInfer<C>>
 ): ClassDefinition<C>
 export function defineClass<C extends Contract>(
   contract: C,
   given: new (ctx: never) => ObjectOf<C>,
-  options: ClassOptions | DirectoryClassOptions = {}
+  options: (ClassOptions | DirectoryClassOptions) & Pick<ClassDefinition, 'onMembersChanged'> = {}
 ): ClassDefinition<C> {
   // The cast is safe, because the overloads ensure that the constructor accepts the right context type.
   const implementation = given as ClassDefinition<C>['implementation']
-  const { config, exampleConfig, calls, simulations } = options
+  const { config, exampleConfig, calls, simulations, onMembersChanged } = options
   const definition = {
     instar: 'class',
     format: 1,
     contract,
     implementation,
-    ...defined({ config, exampleConfig, calls, simulations })
+    ...defined({ config, exampleConfig, calls, simulations, onMembersChanged })
   } as const
   if (options.state !== 'directory')
     return {

@@ -1,4 +1,4 @@
-/** The value of `ctx.caller` in a command that a timer runs. No peer or client can have this id. */
+/** The value of `ctx.caller` in a method that a timer runs, and in the steps of such a flow. No peer or client can have this id. */
 export const timerCaller = 'timer'
 
 /** When a timer runs its command. Set at least one of `afterMs`, `atMs` and `everyMs`. Do not combine `afterMs` with `atMs`. */

@@ -1,1 +1,7 @@
-export { createTestObject, type TestCall, type TestObject, type TestObjectInit } from './test-object.js'
+export {
+  createTestObject,
+  type TestCall,
+  type TestMember,
+  type TestObject,
+  type TestObjectInit
+} from './test-object.js'

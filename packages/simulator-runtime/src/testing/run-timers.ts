@@ -1,7 +1,7 @@
 import { CallError } from '@instar/core'
 import { encodeValue } from '../codec/index.js'
 import type { HostRuntime } from '../host-runtime.js'
-import { anyRevision } from '../timers/timer.js'
+import { anyRevision, timerLimits } from '../timers/timer.js'
 
 /** Runs timers as a peer does, until no timer is due. @throws CallError the first error that would make a peer retry */
 export async function runTimers(host: HostRuntime, now: () => number): Promise<void> {
@@ -15,8 +15,11 @@ export async function runTimers(host: HostRuntime, now: () => number): Promise<v
     for (const { name, method, caller, revision: asked } of taken.due) {
       const revision = asked === anyRevision ? running : asked
       const call = { revision, version: revision, method, args: encodeValue(name), caller }
-      await host.call({ ...call, seq: 0, doneBelow: 0, remainingMs: 5000, signal }).catch((error: unknown) => {
-        if (!(error instanceof CallError) || error.code !== 'Failed') errors.push(error)
+      const served = facades.find(each => each.revision === revision)?.methods.find(each => each.name === method)
+      const isFlow = served?.kind === 'flow'
+      const remainingMs = isFlow ? timerLimits.flowMsMax : timerLimits.callMsMax
+      await host.call({ ...call, seq: 0, doneBelow: 0, remainingMs, signal }).catch((error: unknown) => {
+        if (isFlow || !(error instanceof CallError) || error.code !== 'Failed') errors.push(error)
       })
     }
   }

@@ -1,11 +1,12 @@
 import { cp, readdir, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { assertNodeVersion, defined, errorCodeOf, type Rollback, type StateMeta } from '@instar/core'
-import { decodeValue, encodeValue, openSessionMethod, parseSessionName } from '../codec/index.js'
+import { committedMethod, decodeValue, encodeValue, openSessionMethod, parseSessionName } from '../codec/index.js'
 import type { Contract, StubOf } from '../contract/contract.js'
 import type { ConfigValues } from '../definition/config.js'
 import { HostRuntime } from '../host-runtime.js'
-import type { CallRequest, HostRuntimeInit, StateProgress } from '../host-types.js'
+import type { CallRequest, HostRuntimeInit, OutgoingCall, StateProgress } from '../host-types.js'
+import { encodeMembers, standInId, type ListedMember } from '../members.js'
 import type { CopiedState } from '../rehearse/copy-state.js'
 import { TransformRehearsal } from '../rehearse/transform-rehearsal.js'
 import { exampleConfigOf } from './example-config.js'
@@ -15,6 +16,7 @@ import { testProgram } from './test-program.js'
 
 const network = '0'.repeat(64)
 const defaultCaller = 'test'
+const ownClass = ''
 
 /** The input of {@link createTestObject}. */
 export interface TestObjectInit {
@@ -71,6 +73,14 @@ export interface TestCall {
   readonly signal?: AbortSignal
 }
 
+/** A member in {@link TestObject.setMembers}. By default, it is reachable and has no labels and no groups. */
+export interface TestMember {
+  readonly id: string
+  readonly labels?: Readonly<Record<string, string>>
+  readonly groups?: readonly string[]
+  readonly isReachable?: boolean
+}
+
 /** Creates an object that runs the version `start` and serves no newer version. */
 export function createTestObject(init: TestObjectInit): Promise<TestObject> {
   return TestObject.open(init)
@@ -80,6 +90,12 @@ export function createTestObject(init: TestObjectInit): Promise<TestObject> {
 export class TestObject {
   /** The progress reports of all hosts that this object has started. */
   readonly progress: StateProgress[] = []
+  /** The value of `ctx.id`: `overrides.peer`, or `self`. */
+  readonly id: string
+  /** The members of each class, by its name or by `ownClass`. */
+  readonly #members = new Map<string, readonly ListedMember[]>()
+  /** The names that the object's class has in its versions. */
+  readonly #names: readonly string[]
   readonly #init: TestObjectInit
   readonly #plans: TestPlans
   readonly #config: ConfigValues
@@ -92,6 +108,9 @@ export class TestObject {
 
   private constructor(init: TestObjectInit) {
     this.#init = init
+    this.id = init.overrides?.peer ?? standInId
+    this.#names = init.versions.map(each => (each.instar === 'class' ? each : each.to).contract.name)
+    this.#members.set(ownClass, [toListed({ id: this.id })])
     this.#plans = new TestPlans({
       versions: init.versions,
       durability: init.durability ?? 'os',
@@ -149,6 +168,22 @@ export class TestObject {
       ...defined({ session: options.session })
     }
     return decodeValue(await this.#host.call(request))
+  }
+
+  /** Answers a call that the test object `from` has passed to its `overrides.outgoing`. This connects test objects. @throws CallError */
+  async answer({ request, ...call }: OutgoingCall, from: string): Promise<Uint8Array> {
+    if (call.method === committedMethod) return encodeValue(!this.#servedVersions.onTrial)
+    const revision = this.#plans.revisionOf(call.version)
+    return this.#host.call({ ...call, seq: 0, doneBelow: 0, ...request, revision, caller: from })
+  }
+
+  /**
+   * Sets the result of `ctx.members(contract)`. At first, this object is the only member of the network. {@link runTimers} runs the method
+   * `onMembersChanged`.
+   */
+  setMembers({ name }: Contract, members: readonly TestMember[]): void {
+    this.#members.set(this.#names.includes(name) ? ownClass : name, members.map(toListed))
+    this.#host.setMembers(this.#encodeMembers())
   }
 
   /**
@@ -254,14 +289,26 @@ export class TestObject {
     for (const each of [this.#host, ...this.#dropped]) await each.close()
   }
 
+  #encodeMembers(): string {
+    return encodeMembers(
+      Array.from(this.#members, ([name, members]) => ({ names: name === ownClass ? this.#names : [name], members }))
+    )
+  }
+
+  async #callItself(call: OutgoingCall): Promise<Uint8Array> {
+    if (call.peer !== this.id) throw new Error('there is no other peer in this test')
+    return this.answer(call, this.id)
+  }
+
   async #start(rollBack?: Rollback['by']): Promise<HostRuntime> {
-    const { outgoing = () => Promise.reject(new Error('there is no other peer in this test')) } =
-      this.#init.overrides ?? {}
+    const outgoing = this.#init.overrides?.outgoing ?? (call => this.#callItself(call))
     const next: HostRuntime = new HostRuntime({
       plan: this.#plans.planOf(this.#servedVersions, rollBack),
       network,
       load: ref => this.#plans.load(ref),
       stateDirectory: this.#directory,
+      peer: this.id,
+      members: this.#encodeMembers(),
       config: this.#config,
       programs: testProgram(this.#init.versions, this.#init.programPort),
       now: () => Date.now(),
@@ -310,6 +357,10 @@ export class TestObject {
   #upTo(version: number): Partial<ServedVersions> {
     return { highest: Math.max(this.#servedVersions.highest, version) }
   }
+}
+
+function toListed(member: TestMember): ListedMember {
+  return { labels: {}, groups: [], isReachable: true, ...member }
 }
 
 /** Copies a directory. If LevelDB adds or removes files in the meantime, it starts again. */

@@ -8,7 +8,7 @@ import { validate } from '../code/validate.js'
 import { stagePrefixOf } from '../outbox/send.js'
 import type { ByteKey, Layer } from '../state/layer.js'
 import type { CommandAccess } from '../state/request-access.js'
-import { anyRevision, type Timer } from './timer.js'
+import { anyRevision, membersTimerName, type Timer } from './timer.js'
 
 const nameLengthMax = 200
 const argumentBytesMax = 4096
@@ -37,7 +37,7 @@ export class StagedTimers {
     this.#caller = toTimerCaller(caller)
   }
 
-  /** Returns the result of `ctx.setTimer`: one function for each command. @throws CallError OutOfContract */
+  /** Returns the result of `ctx.setTimer`: one function for each command and flow. @throws CallError OutOfContract */
   stub(facade: Facade, name: string, contract: Contract, options: TimerOptions): object {
     const flaw = flawOf(name, options)
     if (flaw !== undefined) throw outOfContract(facade, 'ctx.setTimer', flaw)
@@ -59,7 +59,7 @@ export class StagedTimers {
     }
     const stub: Record<string, (...args: unknown[]) => void> = {}
     for (const method of methodsOf(contract)) {
-      if (method.kind !== 'command') continue
+      if (method.kind === 'query') continue
       stub[method.name] = (...args) => {
         const call = { revision, method: method.name, args: encodeArguments(facade, method, args) }
         this.#stage(facade, [name, { name, ...call, ...times, caller: this.#caller, attempts: 0 }])
@@ -104,6 +104,8 @@ export class StagedTimers {
   }
 
   #stage(facade: Facade, change: TimerChange): void {
+    if (change[0] === membersTimerName)
+      throw outOfContract(facade, 'timers', `the name ${membersTimerName} is reserved: choose another one`)
     const key = `${stagePrefixOf(facade.prefix)}timer${this.#changes.size}`
     this.#access.write(key, Buffer.alloc(0))
     this.#changes.set(key, change)

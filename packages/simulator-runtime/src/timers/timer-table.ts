@@ -12,6 +12,8 @@ interface Summary {
   readonly counts: Readonly<Record<string, number>>
   /** The latest system time at which a timer was written. */
   readonly clockMs: number
+  /** The method and the hash of the members for which the timer of `onMembersChanged` was last set. */
+  readonly members?: string | undefined
 }
 
 const summaryKey = 't!summary'
@@ -57,6 +59,7 @@ export class TimerTable {
     }
     this.#write(layer, indexKey(name), timer === undefined ? null : Buffer.from(queueKey(timer), 'latin1'))
     this.putSummary(layer, {
+      ...summary,
       counts: Object.fromEntries(Object.entries(counts).filter(([, count]) => count > 0)),
       clockMs: Math.max(summary.clockMs, timer?.writtenMs ?? 0)
     })

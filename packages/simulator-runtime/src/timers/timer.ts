@@ -1,6 +1,6 @@
 import { decodeValue, encodeValue } from '../codec/codec.js'
 
-/** A scheduled call to one of the object's own commands. All timestamps are in milliseconds since 1970. */
+/** A scheduled call to one of the object's own commands or flows. All timestamps are in milliseconds since 1970. */
 export interface Timer {
   readonly name: string
   /** The contract version to call, or {@link anyRevision}. */
@@ -26,6 +26,19 @@ export interface Timer {
 
 /** A special value for `revision`: the timer calls whichever version the peer is running. */
 export const anyRevision = 0
+
+/** The name of the timer that runs the class's method `onMembersChanged`. Authors cannot set or clear it. */
+export const membersTimerName = 'onMembersChanged'
+
+/** Limits for the methods that timers run. */
+export const timerLimits = {
+  /** The time for a timer's command, and for each call and step of a timer's flow. */
+  callMsMax: 10_000,
+  /** The time for one run of a timer's flow. */
+  flowMsMax: 600_000,
+  /** While this many flows of timers run, further timers wait. */
+  timerFlowsMax: 100
+} as const
 
 const retryMsMin = 1000
 const retryMsMax = 600_000

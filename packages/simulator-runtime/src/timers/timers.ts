@@ -1,16 +1,19 @@
-import { CallError, type StateMeta } from '@instar/core'
+import { CallError, toTimerCaller, type StateMeta } from '@instar/core'
+import { encodeValue } from '../codec/codec.js'
+import { standInId } from '../members.js'
 import type { Lane } from '../state/lane.js'
 import { hashOfSend, withoutSent, type Send } from '../outbox/send.js'
 import { Layer } from '../state/layer.js'
 import type { Store } from '../state/store.js'
 import { TimerTable } from './timer-table.js'
-import { afterClockJumpedBack, afterRun, beforeAttempt, type Timer } from './timer.js'
+import { afterClockJumpedBack, afterRun, anyRevision, beforeAttempt, membersTimerName, type Timer } from './timer.js'
 
 // A timer runs in two steps:
 // 1. The peer asks the host for due timers. The host stores a retry time for each of them.
 // 2. The peer calls each timer's command as the timer's `caller`, and passes the timer's name in place of the arguments.
 //
 // The timer is removed atomically with the command's effects. So the command takes effect once, and any failure leads to a retry.
+// A flow has no single commit. Its timer is removed after it has returned, so the flow runs at least once.
 
 /** Describes a timer without its arguments. */
 export type TimerInfo = Pick<Timer, 'name' | 'revision' | 'method' | 'caller' | 'nextMs' | 'everyMs' | 'attempts'>
@@ -32,8 +35,10 @@ export interface TimerControl {
   /**
    * Returns a batch of due timers for the given contract versions, earliest first. A returned timer becomes due again after a delay, unless
    * the peer runs it.
+   *
+   * @param running the names of the timers whose flows still run. They are not due.
    */
-  takeDue(revisions: readonly number[]): Promise<DueTimers>
+  takeDue(revisions: readonly number[], running?: readonly string[]): Promise<DueTimers>
   /** Returns the next timers, at most `countMax`. */
   list(countMax: number): Promise<readonly TimerInfo[]>
   /** Removes the selected timers and returns how many were removed. */
@@ -61,10 +66,13 @@ export class Timers implements TimerControl {
   /** The latest time at which the peer will next ask for due timers. */
   #nextMs = Infinity
   #reported: readonly number[] = []
+  /** The field `members` of the summary, including a change that waits to be written. */
+  #members: string | undefined
 
   constructor(init: TimersInit) {
     this.#init = init
     this.#table = new TimerTable(init.store, init.meta)
+    this.#members = this.#table.summary().members
   }
 
   get count(): number {
@@ -103,6 +111,37 @@ export class Timers implements TimerControl {
   }
 
   /**
+   * Records the end of a timer's flow, unless the timer was replaced or cleared meanwhile. A flow that has failed waits for its retry, or
+   * for its next regular run if that comes first.
+   */
+  async flowEnded(timer: Timer, how: 'returned' | 'failed'): Promise<void> {
+    await this.#tryChange(layer => {
+      const nextRunMs = afterRun(timer, this.#init.now())?.nextMs ?? Infinity
+      if (this.isUnchanged(timer) && (how === 'returned' || nextRunMs <= timer.nextMs)) this.finish(layer, timer)
+    })
+  }
+
+  /**
+   * Sets the timer of `onMembersChanged`, unless it was last set for the same method and members. One write stores the timer and the hash.
+   * So a host also notices the changes that came while it was down, and those whose run a rollback has undone.
+   *
+   * @param watched undefined if the running class has no such method
+   */
+  followMembers(watched: { readonly method: string; readonly hash: string } | undefined): void {
+    const members = watched && `${watched.method} ${watched.hash}`
+    if (members === this.#members) return
+    this.#members = members
+    void this.#tryChange(layer => {
+      const { now, peer = standInId } = this.#init
+      const nowMs = now()
+      const call = { name: membersTimerName, revision: anyRevision, args: encodeValue([]), caller: toTimerCaller(peer) }
+      const times = { dueMs: nowMs, nextMs: nowMs, writtenMs: nowMs, everyMs: 0, isDate: false, attempts: 0 }
+      this.put(layer, membersTimerName, watched && { ...call, ...times, method: watched.method })
+      this.#table.putSummary(layer, { ...this.#table.summary(layer), members })
+    })
+  }
+
+  /**
    * Returns the calls that a timer's command may send. A rollback to a copy makes a timer run again, but cannot take its calls back. So the
    * second run leaves out each call that the first run has sent to another peer. Call this after `finish`.
    */
@@ -114,7 +153,7 @@ export class Timers implements TimerControl {
     return sends
   }
 
-  async takeDue(revisions: readonly number[]): Promise<DueTimers> {
+  async takeDue(revisions: readonly number[], running: readonly string[] = []): Promise<DueTimers> {
     return this.#change(async layer => {
       const nowMs = this.#init.now()
       if (this.#table.summary().clockMs > nowMs + clockToleranceMs) {
@@ -123,7 +162,8 @@ export class Timers implements TimerControl {
       }
       const next = await this.#first(
         this.#revisions().filter(each => revisions.includes(each)),
-        dueAtOnce
+        dueAtOnce,
+        running
       )
       const due = next.filter(each => each.nextMs <= nowMs).map(each => beforeAttempt(each, nowMs))
       for (const timer of due) this.#table.put(layer, timer.name, timer)
@@ -158,11 +198,12 @@ export class Timers implements TimerControl {
     this.#table.putSummary(layer, { ...this.#table.summary(layer), clockMs: nowMs })
   }
 
-  async #first(revisions: readonly number[], countMax: number): Promise<Timer[]> {
+  async #first(revisions: readonly number[], countMax: number, skipped: readonly string[] = []): Promise<Timer[]> {
     const found: Timer[] = []
     for (const revision of revisions) {
       const enough = found.length + countMax
-      for await (const timer of this.#table.queue(revision)) if (found.push(timer) === enough) break
+      for await (const timer of this.#table.queue(revision))
+        if (!skipped.includes(timer.name) && found.push(timer) === enough) break
     }
     return found.sort((a, b) => a.nextMs - b.nextMs).slice(0, countMax)
   }
@@ -171,7 +212,12 @@ export class Timers implements TimerControl {
     return Object.keys(this.#table.summary().counts).map(Number)
   }
 
-  #change<T>(work: (layer: Layer) => Promise<T>): Promise<T> {
+  /** Ignores a failed write. The store reports it, and the next host finds the same work to do. */
+  #tryChange(work: (layer: Layer) => void): Promise<void> {
+    return this.#change(work).catch(() => undefined)
+  }
+
+  #change<T>(work: (layer: Layer) => T | Promise<T>): Promise<T> {
     const { lane, store } = this.#init
     return lane.alone(async () => {
       const layer = new Layer()

@@ -1,0 +1,125 @@
+import {
+  findLineage,
+  groupsOf,
+  isAdmitted,
+  type Admission,
+  type Now,
+  type PeerState,
+  type RosterEntry,
+  type VersionLog
+} from '@instar/core'
+import { encodeMembers, type ListedMember } from '@instar/simulator-runtime/host'
+
+export interface MemberWatchInit {
+  readonly state: () => Pick<PeerState, 'config' | 'log' | 'roster'>
+  readonly ownAdmission: () => Admission
+  /** Returns a function that tells whether another peer seems to be up at this time. */
+  readonly reachability: (now: Now) => (entry: RosterEntry) => boolean
+  readonly now: () => Now
+  /** Runs when `current` has a new result. */
+  readonly onChange: () => void
+  /** Stops the watch. */
+  readonly signal: AbortSignal
+}
+
+/** Certificates expire and peers fall silent without any event, so the watch also scans at this interval. */
+const scanEveryMs = 1000
+/** The pause before a scan grows with the roster, so that scans take the same small share of the time in a network of any size. */
+const pauseMsPerPeer = 3
+
+const noLabels = {}
+
+interface Found {
+  /** The name of the class in the member's certificate. */
+  readonly className: string
+  readonly member: ListedMember
+}
+
+/** Derives the list behind `ctx.members` from the roster: all admitted peers, whether they are up or not (§9). */
+export class MemberWatch {
+  readonly #init: MemberWatchInit
+  #log: VersionLog | undefined
+  #found: readonly Found[] = []
+  #encoded = ''
+  #timeout: NodeJS.Timeout | undefined
+  #scansAtMs = Infinity
+
+  constructor(init: MemberWatchInit) {
+    this.#init = init
+  }
+
+  /** Returns the encoded list for a host. The first call starts the watch. */
+  current(): string {
+    // A new version can bring a new name of a class, which its code must find from the start.
+    if (this.#log !== this.#init.state().log) this.#scan()
+    return this.#encoded
+  }
+
+  /** Notes that the roster may have changed. */
+  changed(): void {
+    if (this.#log !== undefined) this.#scanAfter(0)
+  }
+
+  #scanAfter(ms: number): void {
+    const waitMs = Math.max(ms, (this.#init.state().roster.size + 1) * pauseMsPerPeer)
+    const atMs = this.#init.now().monoMs + waitMs
+    if (atMs >= this.#scansAtMs) return
+    this.#scansAtMs = atMs
+    clearTimeout(this.#timeout)
+    this.#timeout = setTimeout(() => this.#scan(), waitMs).unref()
+  }
+
+  #scan(): void {
+    this.#scansAtMs = Infinity
+    if (!this.#init.signal.aborted) this.#scanAfter(scanEveryMs)
+    const { log } = this.#init.state()
+    const now = this.#init.now()
+    const found = [...this.#self(now), ...this.#others(now)]
+    const before = this.#found
+    if (log === this.#log && found.length === before.length && found.every((each, i) => isSame(each, before[i]))) return
+    this.#log = log
+    this.#found = found
+    this.#encoded = encodeByClass(log, found)
+    this.#init.onChange()
+  }
+
+  #self({ wallMs }: Now): Found[] {
+    const admission = this.#init.ownAdmission()
+    if (admission.by === 'nothing' || wallMs < admission.fromMs || wallMs >= admission.untilMs) return []
+    const { peer: id, labels, groups } = this.#init.state().config
+    const allowed = groups.filter(group => admission.groups.includes(group))
+    return [{ className: admission.class, member: { id, labels, groups: allowed, isReachable: true } }]
+  }
+
+  #others(now: Now): Found[] {
+    const state = this.#init.state()
+    const isReachable = this.#init.reachability(now)
+    const found: Found[] = []
+    for (const entry of state.roster.values()) {
+      if (entry.admission.by === 'nothing' || !isAdmitted(state, entry, now)) continue
+      const { peer: id, labels = noLabels } = entry.announcement
+      const member = { id, labels, groups: groupsOf(entry), isReachable: isReachable(entry) }
+      found.push({ className: entry.admission.class, member })
+    }
+    return found
+  }
+}
+
+/** Compares labels by identity, because the roster keeps the same object while they stay equal. */
+function isSame({ className, member }: Found, other: Found | undefined): boolean {
+  if (other?.className !== className) return false
+  const { id, labels, groups, isReachable } = other.member
+  const hasSameGroups = member.groups === groups || member.groups.join() === groups.join()
+  return member.id === id && member.labels === labels && member.isReachable === isReachable && hasSameGroups
+}
+
+function encodeByClass(log: VersionLog, found: readonly Found[]): string {
+  const allNames = new Set(log.flatMap(({ descriptor }) => descriptor.classes.map(each => each.newClass)))
+  const classes = Map.groupBy(allNames, name => JSON.stringify(findLineage(log, name)))
+  return encodeMembers(
+    Array.from(classes.values(), names => ({
+      names,
+      members: found.filter(each => names.includes(each.className)).map(each => each.member)
+    }))
+  )
+}

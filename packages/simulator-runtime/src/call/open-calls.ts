@@ -1,0 +1,101 @@
+import { RequestOver } from '../code/failures.js'
+
+// A flow need not wait for all its calls. For example, it writes three copies and returns after two answers. The third call is then a late
+// call: it goes on until its deadline, or until the host closes (§9).
+
+/** What each open call counts against `lateCallBytesMax`, in addition to its arguments. */
+const callBytes = 16 * 1024
+
+/** The calls and steps that one flow has begun, and that have not ended yet. */
+export class OpenCalls {
+  readonly #controller = new AbortController()
+  /** Aborts when the calls are cancelled. */
+  readonly signal: AbortSignal = this.#controller.signal
+  #bytes = 0
+  onChange: (() => void) | undefined
+
+  /** The memory that the calls take, roughly. It is 0 if no call is open. */
+  get bytes(): number {
+    return this.#bytes
+  }
+
+  /** Counts `bytes` until the call has ended. Returns the same promise. */
+  add<T>(call: Promise<T>, bytes = callBytes): Promise<T> {
+    const ended = (): void => this.#change(-bytes)
+    call.then(ended, ended)
+    this.#change(bytes)
+    return call
+  }
+
+  cancel(why: string): void {
+    this.#controller.abort(new RequestOver(why))
+  }
+
+  #change(bytes: number): void {
+    this.#bytes += bytes
+    this.onChange?.()
+  }
+}
+
+/**
+ * The open calls of all flows that have ended. Above the limit, the oldest are cancelled. They most likely wait for a peer that is down,
+ * which must not make this host refuse new flows.
+ */
+export class LateCalls {
+  readonly #bytesMax: number
+  /** The counted bytes of each flow, the oldest first. */
+  readonly #flows = new Map<OpenCalls, number>()
+  #bytes = 0
+
+  constructor(bytesMax: number) {
+    this.#bytesMax = bytesMax
+  }
+
+  /** Takes over the calls of a flow that has just ended. */
+  adopt(calls: OpenCalls): void {
+    if (calls.bytes === 0) return
+    calls.onChange = () => {
+      this.#count(calls, calls.bytes)
+      this.#cancelDownTo(this.#bytesMax, 'too many calls have outlived their flows')
+    }
+    calls.onChange()
+  }
+
+  cancelAll(): void {
+    this.#cancelDownTo(0, 'this host stops')
+  }
+
+  #cancelDownTo(bytesMax: number, why: string): void {
+    for (const oldest of this.#flows.keys()) {
+      if (this.#bytes <= bytesMax) return
+      oldest.onChange = undefined
+      this.#count(oldest, 0)
+      oldest.cancel(why)
+    }
+  }
+
+  #count(calls: OpenCalls, bytes: number): void {
+    this.#bytes += bytes - (this.#flows.get(calls) ?? 0)
+    if (bytes === 0) this.#flows.delete(calls)
+    else this.#flows.set(calls, bytes)
+  }
+}
+
+const ignorableErrors = new WeakSet<Error>()
+
+/** Allows the author's code to leave a call unawaited, even if the call fails. Returns the same promise. */
+export function ignorable<T>(call: Promise<T>): Promise<T> {
+  call.catch((error: unknown) => {
+    if (error instanceof Error) ignorableErrors.add(error)
+  })
+  return call
+}
+
+/**
+ * Whether an unhandled rejection is only the error of a call that its request has not awaited. Such an error reaches the process through
+ * the author's own promises, for example those of `members.map(async …)`. It must not end the host.
+ */
+export function isErrorOfIgnoredCall(reason: unknown): boolean {
+  const errors: readonly unknown[] = reason instanceof AggregateError ? reason.errors : [reason]
+  return errors.every(each => each instanceof Error && ignorableErrors.has(each))
+}

@@ -1,0 +1,59 @@
+import type { Client } from '@instar/client'
+import { createLocalNetwork, runInstar, type LocalNetwork, type LocalPeer } from '@instar/local-network'
+import { afterAll, beforeAll, expect, test } from 'vitest'
+import { fixtureModule } from '../fixtures/modules.js'
+import { neighbour } from '../fixtures/neighbour.js'
+
+// The tests share two peers, and build on each other.
+let network: LocalNetwork
+let one: LocalPeer
+let two: LocalPeer
+let client: Client
+beforeAll(async () => {
+  network = await createLocalNetwork({ classes: [fixtureModule('neighbour')] })
+  one = network.addPeer('one')
+  two = network.addPeer('two')
+  await one.start({ timing: { lostAfterMs: 200 }, words: ['--http', '127.0.0.1:0'] })
+  client = await network.client()
+}, 120_000)
+afterAll(() => network.stop())
+
+const at = (peer: LocalPeer) => client.object(neighbour, peer.id, { version: 1, deadlineMs: 60_000 })
+const patiently = { timeout: 60_000 }
+
+test('a class learns of its first start and of a new member', async () => {
+  await expect.poll(() => at(one).notes(), patiently).toEqual(['1 members'])
+  await two.start({ words: ['--label', 'rack=b'] })
+  client = await network.client()
+  await expect.poll(() => at(one).notes(), patiently).toEqual(['1 members', '2 members'])
+  expect(await at(one).members()).toContainEqual({ id: two.id, labels: { rack: 'b' }, isReachable: true })
+  expect(await at(two).members()).toEqual(await at(one).members())
+})
+
+test('calls that a flow does not await arrive, and their errors do not end the host', async () => {
+  const { pid } = (await one.status()).host
+  await at(one).tellAll(404)
+  await at(one).tellAll('hello')
+  for (const peer of [one, two]) await expect.poll(() => at(peer).notes(), patiently).toContain('hello')
+  expect(() => process.kill(pid ?? NaN, 0)).not.toThrow()
+})
+
+test("a timer's flow holds up no other timer, and does not run twice at once", async () => {
+  await at(two).hangThenNote()
+  await expect.poll(() => at(two).notes(), patiently).toEqual(expect.arrayContaining(['hangs', 'beside']))
+  expect((await at(two).notes()).filter(each => each === 'hangs')).toHaveLength(1)
+})
+
+test('a member that is down stays listed, also after a restart, until it is declared gone', async () => {
+  await two.kill()
+  await expect
+    .poll(() => at(one).members(), patiently)
+    .toContainEqual({ id: two.id, labels: { rack: 'b' }, isReachable: false })
+  await one.kill()
+  await one.start()
+  client = await network.client()
+  expect(await at(one).members()).toHaveLength(2)
+  const signed = ['--keys', network.keysDirectory, '--yes', '--wait', '0s', '--out', `${network.directory}/gone.json`]
+  expect(await runInstar(['member', 'gone', two.id, '--data', one.dataDirectory, ...signed])).toMatchObject({ code: 0 })
+  await expect.poll(() => at(one).notes(), patiently).toEqual(['1 members', '2 members', 'hello', '1 members'])
+})
