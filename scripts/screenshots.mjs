@@ -73,7 +73,7 @@ async function badRelease() {
 
 async function release(module, title, notes, stable) {
   const env = { INSTAR_DATA: home.dataDirectory, INSTAR_KEYS: network.keysDirectory }
-  const options = `--yes --no-wait --introduce-over 0s --probation 1s --stable ${stable}`.split(' ')
+  const options = `--yes --no-wait --probation 1s --stable ${stable}`.split(' ')
   const words = ['release', source(module), '--title', title, '--notes', notes, ...options]
   const { code, err } = await runCaptured(words, { cwd: network.directory, env })
   if (code !== 0) throw new Error(err)

@@ -23,6 +23,9 @@ beforeAll(async () => {
   await newcomer.start()
   await network.upgrade(veteran, { modules: [intSetModule(3)], probation: '1h' })
   for (const peer of [veteran, newcomer]) {
+    // Otherwise one peer would wait for the probation of the other.
+    await peer.until('knows version 3', ({ newest }) => newest === 3)
+    await peer.control.approve(3, { now: true })
     await peer.until('has version 3 on probation', ({ versions }) =>
       versions.some(({ version, phase }) => version === 3 && phase === 'probation')
     )

@@ -9,7 +9,7 @@ import { instarPath, runInstar, type LocalPeer } from '@instar/local-network'
 import { expect, onTestFinished, test } from 'vitest'
 import { createNetwork, network } from '../fixtures/network.js'
 
-const quickly = '--yes --irreversible --schedule eager --introduce-over 0s --probation 0s --stable 0s'.split(' ')
+const quickly = '--yes --irreversible --schedule eager --probation 0s --stable 0s'.split(' ')
 const allowed = { words: ['--allow-programs'] }
 const bundlesOf = (peer: LocalPeer): string => join(peer.dataDirectory, 'bundles')
 

@@ -11,7 +11,7 @@ import { Simulation, type SimulatedPeer, type SimulationOptions } from '../../pa
 import { heldBackProblems } from '../../packages/node/src/operator/status/held-back.js'
 import { whyOf } from '../../packages/node/src/operator/status/why.js'
 import { ask, other, self } from '../../packages/scheduler/test/facts.js'
-import { waves } from '../../packages/scheduler/src/strategies/waves.js'
+import { inWaves } from '../../packages/scheduler/src/strategies/waves.js'
 
 const seed = 1
 const minute = 60_000
@@ -347,7 +347,7 @@ describe('among 1,000 peers', () => {
     const mayGo = ({ peer, place, phase }: PeerFacts): boolean =>
       phase === 'waiting' &&
       ask(
-        waves(),
+        inWaves([{ type: 'waves' }]),
         self(peer, { place, freeSinceMs: 0 }),
         peers.filter(each => each.peer !== peer)
       ).decision === 'upgrade'

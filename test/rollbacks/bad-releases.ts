@@ -176,7 +176,7 @@ async function release(name: string, ...options: string[]): Promise<void> {
   version++
   const places = ['--keys', network.keysDirectory, '-o', join(network.directory, `v${version}`)]
   const words = ['release', await moduleOf(name), ...places, '--yes', '--no-wait']
-  const { code, err } = await instar(peers[0]!, ...words, '--introduce-over', '0s', '--probation', '1s', ...options)
+  const { code, err } = await instar(peers[0]!, ...words, '--probation', '1s', ...options)
   expect(code, err).toBe(0)
 }
 

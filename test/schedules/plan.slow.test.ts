@@ -17,17 +17,7 @@ test('the plan warns of a function that blocks a peer, and five peers upgrade in
     expect(code, err).toBe(0)
     return out
   }
-  const build = [
-    twinModule,
-    '--out',
-    join(folder, 'upgrade'),
-    '--stable',
-    '1s',
-    '--introduce-over',
-    '0s',
-    '--probation',
-    '0s'
-  ]
+  const build = [twinModule, '--out', join(folder, 'upgrade'), '--stable', '1s', '--probation', '0s']
   const signing = ['--keys', network.keysDirectory, '--yes']
 
   const schedule = join(folder, 'not-all.ts')

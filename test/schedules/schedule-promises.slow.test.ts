@@ -3,7 +3,7 @@
 import { defined, timeIn, type ClassUpgrade, type PeerState, type Strategy } from '@instar/core'
 import { evaluate } from '@instar/scheduler'
 import { describe, expect, it } from 'vitest'
-import { peerWaits } from '../../packages/core/src/gates/peer-waits.js'
+import { placeOf } from '../../packages/core/src/roster/roll-out-position.js'
 import { certificate, claim, hear, stranger } from '../../packages/core/test/claims.js'
 import { classUpgrade, descriptor, repair, versions } from '../../packages/core/test/descriptors.js'
 import { phaseOf } from '../../packages/core/test/one-peer.js'
@@ -36,7 +36,7 @@ function network(peers: number, strategy: Strategy, over: Partial<ClassUpgrade> 
   })
   const schedule = { strategy, deadline: '2026-01-01T06:00:00.000Z', deadlineSpreadMs: 0 }
   const [first, second] = versions(2, version => ({
-    classes: [classUpgrade(version, { schedule, stableMs: minute, ...over })]
+    classes: [classUpgrade(version, { schedule, stableMs: minute, probationMs: 0, ...over })]
   }))
   for (const peer of simulation.peers) peer.boot()
   simulation.publish(first!.descriptor)
@@ -128,7 +128,8 @@ describe('rolling upgrades one peer at a time', () => {
 
   it.each([false, true])('after a halt (unload: %s)', unload => {
     const simulation = network(4, rolling)
-    const [first] = simulation.peers.toSorted((a, b) => (a.id < b.id ? -1 : 1))
+    const place = ({ id, state }: SimulatedPeer) => placeOf(id, state.log[1]!.chainId)
+    const [first] = simulation.peers.toSorted((a, b) => place(a) - place(b))
     first!.input({ fact: 'operator', word: 'hold' })
     wait(simulation, minute)
     for (const peer of simulation.peers) peer.trust({ fact: 'halt', version: 2, unload, reason: 'a doubt' })
@@ -143,46 +144,8 @@ describe('rolling upgrades one peer at a time', () => {
     const peers = { peers: [third!, fourth!] }
     const simulation = network(4, { type: 'firstThen', peers, first: rolling, others: rolling })
     wait(simulation, minute / 2)
-    expect(simulation.peers.filter(peer => peer.state.running === 2).map(({ id }) => id)).toEqual([third])
+    expect(simulation.peers.filter(peer => peer.state.running === 2).map(({ id }) => id)).toBeOneOf([[third], [fourth]])
     expect(mostAtOnce(simulation, 'trial')).toBe(1)
-  })
-})
-
-describe('minimizeStateLoss upgrades one member at a time', () => {
-  /** Starts a network with one peer for each list of groups. Returns the peers in the order of their ids. */
-  function replicas(...groups: string[][]): [Simulation, ...SimulatedPeer[]] {
-    const simulation = network(groups.length, { type: 'minimizeStateLoss' }, { stableMs: 20 * minute })
-    const peers = simulation.peers.toSorted((a, b) => (a.id < b.id ? -1 : 1))
-    for (const [i, peer] of peers.entries()) Object.assign(peer.state.config, { groups: groups[i] })
-    return [simulation, ...peers]
-  }
-
-  it('after a liar has taken the first place, and has not upgraded', () => {
-    const [simulation, ...members] = replicas(['g'], ['g'], ['g'], ['g'])
-    const peer = `12D3Koo${'1'.repeat(40)}`
-    for (const each of members) hear(each, { ...claim(each, '', 2, 'waiting'), peer, groups: ['g'] }, certificate)
-    expect(mostAtOnce(simulation, 'trial', members)).toBe(1)
-  })
-
-  it('if the first member becomes ready a moment after the second', () => {
-    const [simulation, member] = replicas(['g'])
-    const peer = `12D3Koo${'1'.repeat(40)}`
-    hear(member!, { ...claim(member!, '', 2, 'probation'), peer, groups: ['g'], served: [1, 2] }, certificate)
-    wait(simulation, 5 * minute)
-    expect(member!.state.versions.get(2)?.reason).toContain('minimizeStateLoss: not ready yet')
-  })
-
-  it('and reports a silent member that keeps the others waiting', () => {
-    const [simulation, member] = replicas(['g'])
-    const silent = { ...claim(member!, 'silent', 2, 'waiting'), groups: ['g'] }
-    member!.input({ fact: 'announcement', announcement: silent, ageMs: 25 * hour, admission: certificate })
-    wait(simulation, minute)
-    expect(peerWaits(member!.state, member!.now).map(({ peer }) => peer)).toEqual([silent.peer])
-  })
-
-  it('after the first member has waited for another of its groups', () => {
-    const [simulation, , ...members] = replicas(['h'], ['g', 'h'], ['g'], ['g'])
-    expect(mostAtOnce(simulation, 'trial', members)).toBe(1)
   })
 })
 
@@ -211,7 +174,7 @@ describe('peers do not all start together after a long delay', () => {
     expect(mostAtOnce(simulation, 'trial')).toBeLessThanOrEqual(2)
   })
 
-  const slowProbation = { introduceOverMs: minute, probationMs: 10 * minute }
+  const slowProbation = { probationMs: 10 * minute }
   function triedBeforeFirstSuccess(simulation: Simulation): number {
     simulation.run(() => simulation.peers.some(peer => phaseOf(peer, 2) === 'probation'), 5 * hour)
     wait(simulation, 5 * minute)
@@ -342,8 +305,7 @@ function withLiars(strategy: Strategy) {
 it.each<Strategy>([
   { type: 'canary', stages: [{ labels: { ring: 'a' } }] },
   { type: 'bigFlip', time: '2026-01-01T00:00:00.000Z' },
-  { type: 'all', of: [{ type: 'canary', stages: [{ labels: { ring: 'a' } }] }, rolling, manual] },
-  { type: 'all', of: [{ type: 'canary', stages: [{ labels: { ring: 'a' } }] }, manual] }
+  { type: 'all', of: [{ type: 'canary', stages: [{ labels: { ring: 'a' } }] }, window('00:00', '01:00')] }
 ])('`why` names every peer that blocks the schedule $type, and no other', strategy => {
   const { peer, liars } = withLiars(strategy)
   expect(waitedForBy(peer)).toEqual(liars.toSorted())

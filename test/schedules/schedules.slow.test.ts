@@ -1,14 +1,24 @@
+import { placeOf } from '@instar/core'
 import { createLocalNetwork, type LocalNetwork, type LocalPeer } from '@instar/local-network'
-import { afterAll, expect, test } from 'vitest'
+import { afterEach, expect, test } from 'vitest'
 import { intSetModule, twinModule } from '../fixtures/modules.js'
 
 let network: LocalNetwork | undefined
-afterAll(() => network?.stop())
+afterEach(() => network?.stop())
 
 const phaseOf = (peer: LocalPeer, phase: string) =>
   peer.until(`is ${phase}`, ({ versions }) => versions.some(each => each.version === 2 && each.phase === phase))
 
-test('a canary follows the labels of the peers, and pauses when its second stage fails', async () => {
+/** Waits until the waves keep a peer in this phase, because of the other peer. */
+async function waitsFor(peer: LocalPeer, phase: string, other: LocalPeer, kind = 'peers'): Promise<void> {
+  const look = async () => {
+    const version = (await peer.control.why()).versions.find(each => each.version === 2)
+    return { phase: version?.phase, ...version?.gates.find(({ gate }) => gate === 'schedule') }
+  }
+  await expect.poll(look, { timeout: 100_000, interval: 250 }).toMatchObject({ phase, kind, waitsFor: [other.id] })
+}
+
+test('the labelled canary loads and upgrades first, and the roll-out pauses when its second stage fails', async () => {
   network = await createLocalNetwork({ classes: [intSetModule(1)] })
   const timing = { lookEveryMs: 500 }
   const [last] = await network.startPeers(['last'], { timing })
@@ -23,7 +33,16 @@ test('a canary follows the labels of the peers, and pauses when its second stage
   expect((await early!.status()).labels).toEqual({ ring: 'early' })
   expect((await last!.status()).peers.map(({ labels }) => labels['ring']).sort()).toEqual(['early', 'second'])
 
-  await network.upgrade(last!, { modules: [twinModule], schedule: 'canary:ring=early,ring=second:soak=5s' })
+  // The others must not load the version while the canary is down.
+  await second!.until('knows the others', ({ peerCounts }) => peerCounts.admitted === 2)
+  await early!.stop()
+  await network.upgrade(last!, {
+    modules: [twinModule],
+    schedule: 'canary:ring=early,ring=second:soak=5s',
+    probation: '1s'
+  })
+  for (const peer of [second!, last!]) await waitsFor(peer, 'rehearsing', early!)
+  await early!.start({ timing, words: ['--label', 'ring=early'] })
   await phaseOf(early!, 'trial')
   await phaseOf(last!, 'waiting')
   const [waiting] = (await last!.control.why()).versions
@@ -37,7 +56,28 @@ test('a canary follows the labels of the peers, and pauses when its second stage
   expect(paused?.gates.find(({ gate }) => gate === 'schedule')).toMatchObject({
     kind: 'failures',
     waitsFor: [second!.id],
-    reason: expect.stringContaining('canary: the roll-out is paused, because the version failed at') as unknown
+    reason: expect.stringContaining('the roll-out is paused, because the version failed at') as unknown
   })
   expect((await last!.status()).running.version).toBe(1)
+})
+
+test('four held peers that are resumed during the trial of the fifth wait for it, and pause when it fails', async () => {
+  network = await createLocalNetwork({ classes: [intSetModule(1)] })
+  const peers = await network.startPeers(['a', 'b', 'c', 'd', 'e'])
+  for (const peer of peers) {
+    await peer.until('knows the others', ({ peerCounts }) => peerCounts.admitted === 4)
+    await peer.control.hold('all')
+  }
+  await network.upgrade(peers[0]!, { modules: [twinModule], schedule: 'waves', stable: '1h' })
+  const { chainId } = (await phaseOf(peers[0]!, 'waiting')).versions.find(each => each.version === 2)!
+  const held = peers.toSorted((a, b) => placeOf(a.id, chainId) - placeOf(b.id, chainId))
+  const fifth = held.pop()!
+  await fifth.control.resume('all')
+  for (const peer of held) {
+    await peer.until('has heard of the trial', status => status.peers.some(each => each.running === 2), 150_000)
+    await peer.control.resume('all')
+  }
+  for (const peer of held) await waitsFor(peer, 'waiting', fifth)
+  await fifth.control.rollBack(2)
+  for (const peer of held) await waitsFor(peer, 'waiting', fifth, 'failures')
 })

@@ -17,7 +17,7 @@ test('a peer whose only neighbour is a stranger downloads no new version', async
   await countsAt(cutOff, first, true)
   await countsAt(cutOff, stranger, false)
   await cutOff.stop()
-  await network.upgrade(first, { modules: [intSetModule(2)], schedule: 'manual', introduceOver: '0s', probation: '0s' })
+  await network.upgrade(first, { modules: [intSetModule(2)], schedule: 'manual', probation: '0s' })
   const phaseOf = ({ versions }: PeerStatus) => versions.find(({ version }) => version === 2)?.phase
   await stranger.until('knows the version', ({ newest }) => newest === 2)
   await expect.poll(async () => (await stranger.control.why()).summary, { timeout: 30_000 }).toContain('were asked')

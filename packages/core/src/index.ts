@@ -112,7 +112,6 @@ export { flawOfHealth, readyCheckMs, readyProbeMethod, healthPolicyOf, type Heal
 export {
   functionsOf,
   partsOf,
-  readsWholeClass,
   soakMsOf,
   type FunctionStrategy,
   type Schedule,
@@ -235,7 +234,17 @@ export type {
   RehearsalOutcome
 } from './state/input.js'
 export type { Now } from './now.js'
-export { introduceOverMsDefault } from './lifecycle/introduce/ramp.js'
+export {
+  hasWaves,
+  introductionMs,
+  isIntroducedInWaves,
+  sortIntoWaves,
+  upgradeOrderOf,
+  waveOverheadMs,
+  type WaveOrder,
+  type WavePeer,
+  type WaveStatus
+} from './gates/waves.js'
 export type { MachineFacts, OldState } from './state/host-state.js'
 export { servedOldVersions, type Need } from './lifecycle/retire/retire.js'
 export { routesOf, servedRange, type Route, type Routes } from './hosting/routes.js'

@@ -69,10 +69,10 @@ describe('peers without a certificate', () => {
   it('cannot make several peers introduce a version at once', () => {
     const simulation = new Simulation({ peers: 4, seed: 1 })
     for (const peer of simulation.peers) peer.boot()
-    const ramp = { introduceOverMs: 10 * minute, probationMs: minute }
-    publish(simulation, 1, ramp)
+    const watched = { probationMs: minute }
+    publish(simulation, 1, watched)
     simulation.run(() => simulation.peers.every(peer => peer.isSettledAt(1) && peer.state.roster.size === 3))
-    publish(simulation, 2, ramp)
+    publish(simulation, 2, watched)
     simulation.run(() => simulation.peers.every(peer => peer.state.log.length === 2))
     for (const peer of simulation.peers)
       for (let i = 0; i < 5; i++) hear(peer, claim(peer, `liar ${i}`, 2, 'committed'), stranger)

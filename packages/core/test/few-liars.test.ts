@@ -24,7 +24,7 @@ it('an honest peer upgrades, whatever 4 of 100 admitted peers announce', () => {
       const simulation = new Simulation({ peers: 1, seed: 1 })
       const peer = simulation.peers[0]!
       peer.boot()
-      const careful = { introduceOverMs: minute, probationMs: 5000, stableMs: 5000 }
+      const careful = { probationMs: 5000, stableMs: 5000 }
       const [first, second] = versions(2, version => ({ classes: [classUpgrade(version, careful)] }))
       simulation.publish(first!.descriptor)
       simulation.run(() => peer.isSettledAt(1))

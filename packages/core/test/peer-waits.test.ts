@@ -16,8 +16,8 @@ function publish(simulation: Simulation, over: Partial<ClassUpgrade>): () => voi
 
 describe('a wait for a peer that has crashed', () => {
   it.each([
-    ['to serve the version', { introduceOverMs: 0 }],
-    ['to introduce it first', { introduceOverMs: hour, probationMs: 1000 }]
+    ['to serve the version', { probationMs: 0 }],
+    ['to introduce it first', { probationMs: 1000 }]
   ])('%s ends at the announced time', (_, over) => {
     for (const dead of [1, 2]) {
       const simulation = new Simulation({ peers: 3, seed: 1 })
@@ -74,7 +74,7 @@ describe('a wait for a live peer', () => {
     const simulation = new Simulation({ peers: 3, seed: 1, faults: { lostBundle } })
     const { peers } = simulation
     for (const peer of peers) peer.boot()
-    const publishUpgrade = publish(simulation, { introduceOverMs: 60_000 })
+    const publishUpgrade = publish(simulation, {})
     simulation.run(() => peers.every(peer => peer.state.roster.size === 2))
     publishUpgrade()
     simulation.run(() => peers.filter(peer => peer.state.running === 2).length === 2, 180_000)

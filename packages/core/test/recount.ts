@@ -6,7 +6,6 @@ import { placeOf } from '../src/roster/roll-out-position.js'
 import { namedMax, placeSteps } from '../src/state/schedule-inputs.js'
 import {
   admittedPeers,
-  comparePhases,
   defined,
   differsFrom,
   entryOf,
@@ -18,7 +17,6 @@ import {
   isFailurePhase,
   phaseAt,
   serves,
-  sha256Hex,
   supersederOf,
   trialPolicy,
   type Now,
@@ -111,27 +109,6 @@ export function late(state: PeerState, { version, readyMs }: VersionProgress, no
     const peers = admitted.filter(isLate).map(idOf)
     return peers.length < stoppingCount ? [] : peers
   })
-}
-
-/** Computes the queue in which the other peers introduce the version. */
-export function line(state: PeerState, version: number, now: Now) {
-  const hashOf = (peer: string): string => sha256Hex(peer, entryOf(state.log, version).descriptorHash)
-  const by = Object.groupBy(ownClass(state, version, now), entry => {
-    const phase = phaseAt(entry.announcement, version) ?? 'known'
-    if (!isReachable(entry, now.monoMs, state.config.timing.unreachableAfterMs)) return 'gone'
-    if (entry.announcement.floor >= version && committedOf(state, entry) < version) return 'gone'
-    if (entry.announcement.floor >= version) return 'committed'
-    if (comparePhases(phase, 'retired') > 0) return 'gone'
-    if (comparePhases(phase, 'introduced') >= 0) return serves(entry.announcement, version) ? 'passed' : 'skipped'
-    return comparePhases(phase, 'introducing') >= 0 ? 'trying' : 'inLine'
-  })
-  const inFront = (by.inLine ?? []).map(idOf).filter(peer => hashOf(peer) < hashOf(state.config.peer))
-  return {
-    committed: by.committed?.length ?? 0,
-    passed: by.passed?.length ?? 0,
-    trying: [...(by.trying ?? []), ...(by.skipped ?? [])].map(idOf),
-    inFront: inFront.sort((a, b) => (hashOf(a) < hashOf(b) ? -1 : 1))
-  }
 }
 
 export function isCommittedElsewhere(state: PeerState, version: number, now: Now): boolean {

@@ -88,7 +88,7 @@ export interface SimulationOptions {
   readonly timing?: Partial<Timing>
   readonly policy?: Partial<LocalPolicy>
   /** Overrides settings of a peer at each of its starts. */
-  readonly config?: () => Partial<PeerConfig>
+  readonly config?: (peer: SimulatedPeer) => Partial<PeerConfig>
   /** Faults to inject. If a function returns a cause, the step fails for this reason. */
   readonly faults?: {
     readonly machine?: (peer: SimulatedPeer) => Partial<MachineFacts>
@@ -134,6 +134,8 @@ export interface SimulationOptions {
   readonly asksOperators?: boolean
   /** A custom schedule evaluator, which overrides `asksOperators`. Returning an error makes the evaluation fail. */
   readonly evaluate?: (effect: Extract<Effect, { effect: 'evaluateSchedule' }>) => ScheduleDecision | Error
+  /** If set, each peer sends only its newest announcement, once in this time. Hundreds of peers need that limit, as real ones do. */
+  readonly announceEveryMs?: number
   readonly compact?: boolean
   /** Called with a line of text for every effect and every input event, in order. */
   readonly trace?: (line: string) => void
@@ -204,6 +206,13 @@ export class Simulation {
   }
 
   deliver(from: SimulatedPeer, announcement: Announcement): void {
+    const { announceEveryMs } = this.options
+    if (announceEveryMs !== undefined)
+      return this.later(from, announceEveryMs - (this.nowMs % announceEveryMs), () => {
+        if (from.announced !== announcement) return
+        for (const peer of this.peers)
+          peer.input({ fact: 'announcement', announcement, ageMs: 0, admission: certificate })
+      })
     for (const peer of this.peers) {
       if (peer === from || !peer.isUp) continue
       for (const delayMs of this.options.faults?.delaysMs?.(from, peer) ?? [1 + this.random(50)])
@@ -274,7 +283,7 @@ export class SimulatedPeer {
       },
       policy: { ...defaultPolicy, ...this.simulation.options.policy },
       archive: false,
-      ...this.simulation.options.config?.()
+      ...this.simulation.options.config?.(this)
     }
   }
 

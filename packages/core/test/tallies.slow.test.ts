@@ -12,7 +12,6 @@ import {
   type Admission,
   type Announcement
 } from '../src/index.js'
-import { lineOf } from '../src/lifecycle/introduce/ramp.js'
 import { isCommittedElsewhere } from '../src/lifecycle/upgrade/catch-up.js'
 import { schedulePeers } from '../src/lifecycle/upgrade/schedule-peers.js'
 import { noteWaits } from '../src/lifecycle/upgrade/wait-times.js'
@@ -139,14 +138,12 @@ it('the cached counts match a full recount for every rule, after every event', (
         const progress = state.versions.get(3)!
         const health = healthGate(state, 3, now)
         const serving = othersServe(state, progress, now)
-        const line = lineOf(state, 3, now)
         seen.add(`${health.open} ${serving.open}`)
         expect({
           failures: health.open
             ? undefined
             : { peers: [...health.waitsFor], tried: Number(/ of (\d+) /.exec(health.reason)?.[1]) },
           late: serving.open ? [] : [...serving.waitsFor],
-          line: { ...line, trying: [...line.trying], inFront: [...line.inFront].map(each => each.peer) },
           isCommitted: isCommittedElsewhere(state, 3, now),
           behind: servedOldVersions(state, now)[0]?.peers.map(each => each.peer),
           guides: guides(state, now),
@@ -154,7 +151,6 @@ it('the cached counts match a full recount for every rule, after every event', (
         }).toEqual({
           failures: recount.failures(state, 3, now),
           late: recount.late(state, progress, now),
-          line: recount.line(state, 3, now),
           isCommitted: recount.isCommittedElsewhere(state, 3, now),
           behind: recount.behind(state, 1, now),
           guides: recount.guides(state, now),

@@ -25,9 +25,7 @@ export interface PublishInit {
   /** When the peers upgrade. Default `eager`: as soon as possible. */
   readonly schedule?: string
   readonly deadline?: string
-  /** The period over which the peers, one after another, start to serve the version. Default `0s`: all start at once. */
-  readonly introduceOver?: string
-  /** How long a peer monitors the newly loaded version before it can upgrade. Default `200ms`. */
+  /** How long a peer monitors the newly loaded version before it can upgrade. Default `0s`: all peers load it at once. */
   readonly probation?: string
   /** The minimum duration of the trial after the upgrade. Default `500ms`. */
   readonly stable?: string
@@ -47,7 +45,6 @@ const upgradeOptions = [
   'title',
   'schedule',
   'deadline',
-  'introduceOver',
   'probation',
   'stable',
   'back',
@@ -207,8 +204,7 @@ function secretIn(out: string): string {
 const upgradeDefaults = {
   title: 'an upgrade',
   schedule: 'eager',
-  introduceOver: '0s',
-  probation: '200ms',
+  probation: '0s',
   stable: '500ms'
 }
 

@@ -1,16 +1,14 @@
-import type { FunctionStrategy, ScheduleDecision, ScheduleInputs, Strategy } from '@instar/core'
+import type { FunctionStrategy, ScheduleDecision, ScheduleInputs, SimpleStrategy, Strategy } from '@instar/core'
+import { isInStage, upgradeOrderOf } from '@instar/core/for-schedules'
 import { factsOf, type ScheduleFunction, type TimeIn } from './facts.js'
 import { afterClass } from './strategies/after-class.js'
 import { at } from './strategies/at.js'
 import { bigFlip } from './strategies/big-flip.js'
-import { canary } from './strategies/canary.js'
-import { all, any, firstThen } from './strategies/combined.js'
+import { all, any } from './strategies/combined.js'
 import { eager } from './strategies/eager.js'
 import { gradual } from './strategies/gradual.js'
 import { manual } from './strategies/manual.js'
-import { minimizeStateLoss } from './strategies/minimize-state-loss.js'
-import { rolling } from './strategies/rolling.js'
-import { waves } from './strategies/waves.js'
+import { inWaves } from './strategies/waves.js'
 import { whenIdle } from './strategies/when-idle.js'
 import { window } from './strategies/window.js'
 
@@ -39,14 +37,27 @@ function noAnswer({ entry }: FunctionStrategy): never {
 }
 
 function functionOf(strategy: Strategy, answerOf: AnswerOf): ScheduleFunction {
-  const partOf = (part: Strategy): ScheduleFunction => functionOf(part, answerOf)
+  if (strategy.type === 'any') return any(...strategy.of.map(part => functionOf(part, answerOf)))
+  const [order, conditions] = [upgradeOrderOf(strategy), conditionsOf(strategy, answerOf)]
+  if (order.length === 0) return conditions
+  return facts => {
+    const wave = inWaves(order)(facts)
+    // Report a pause first, because a person must act. Report the wave last, because a closed window also delays the peers ahead.
+    if (wave.decision === 'wait' && wave.kind === 'failures') return wave
+    const decision = conditions(facts)
+    return decision.decision === 'wait' ? decision : wave
+  }
+}
+
+/** Returns what a strategy demands besides its waves. */
+function conditionsOf(strategy: Exclude<Strategy, { type: 'any' }>, answerOf: AnswerOf): ScheduleFunction {
+  const partOf = (part: SimpleStrategy): ScheduleFunction => conditionsOf(part, answerOf)
   switch (strategy.type) {
     case 'eager':
-      return eager()
     case 'waves':
-      return waves()
+    case 'canary':
     case 'rolling':
-      return rolling(strategy)
+      return eager()
     case 'at':
       return at(strategy)
     case 'manual':
@@ -55,23 +66,17 @@ function functionOf(strategy: Strategy, answerOf: AnswerOf): ScheduleFunction {
       return window(strategy)
     case 'gradual':
       return gradual(strategy)
-    case 'canary':
-      return canary(strategy)
     case 'bigFlip':
       return bigFlip(strategy)
     case 'afterClass':
       return afterClass(strategy)
     case 'whenIdle':
       return whenIdle(strategy)
-    case 'minimizeStateLoss':
-      return minimizeStateLoss()
     case 'function':
       return () => answerOf(strategy)
     case 'all':
       return all(...strategy.of.map(partOf))
-    case 'any':
-      return any(...strategy.of.map(partOf))
     case 'firstThen':
-      return firstThen(strategy.peers, partOf(strategy.first), partOf(strategy.others))
+      return facts => partOf(isInStage(strategy.peers, facts.self) ? strategy.first : strategy.others)(facts)
   }
 }

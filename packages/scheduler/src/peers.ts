@@ -1,5 +1,6 @@
 import type { Labels, PeerCount, ScheduleInputs } from '@instar/core'
-import { standingOf, type Standing } from './standing.js'
+import { hasLabels } from '@instar/core/for-schedules'
+import { standingOf, type UpgradeStanding } from './standing.js'
 
 /**
  * The other admitted peers that a schedule can count: by default, all peers with this peer's class.
@@ -8,16 +9,16 @@ import { standingOf, type Standing } from './standing.js'
  */
 export interface Peers {
   /** Counts the peers with this upgrade status. If `labels` is given, counts only peers that have all those labels. */
-  count(standing: Standing, labels?: Labels): number
+  count(standing: UpgradeStanding, labels?: Labels): number
   /** The fraction of peers with this upgrade status, from 0 to 1. Without any peers, the result is 0. */
-  share(standing: Standing, labels?: Labels): number
+  share(standing: UpgradeStanding, labels?: Labels): number
   /** Counts the peers, whatever their upgrade status. */
   admitted(labels?: Labels): number
   /**
    * Returns sample ids of peers with this upgrade status, for messages. Among peers with identical attributes, at most three ids are
    * returned.
    */
-  some(standing: Standing, labels?: Labels): readonly string[]
+  some(standing: UpgradeStanding, labels?: Labels): readonly string[]
   /** Narrows the selection to the members of this group. */
   inGroup(group: string): Peers
   /** Selects the peers of another class. `name` is the class name in the version being scheduled. */
@@ -33,7 +34,7 @@ export type PeerRow = Omit<PeerCount, 'count' | 'named'> & { readonly peer?: str
 
 interface Row {
   readonly facts: PeerRow
-  readonly standing: Standing
+  readonly standing: UpgradeStanding
   readonly count: number
   readonly named: readonly string[]
 }
@@ -52,16 +53,16 @@ function isSilent({ facts, standing }: Row): boolean {
 }
 
 /** A peer that holds a failed trial counts as both `upgrading` and `failed`. Both counts are only reasons to wait. */
-function hasStanding(row: Row, standing: Standing): boolean {
+function hasStanding(row: Row, standing: UpgradeStanding): boolean {
   return row.standing === standing || (standing === 'failed' && row.facts.hasFailed === true)
 }
 
 function peersOf(all: readonly Row[], matches: (peer: PeerRow) => boolean, ofSilent: boolean): Peers {
   const selected = all.filter(({ facts }) => matches(facts))
   const rows = selected.filter(row => isSilent(row) === ofSilent)
-  const counted = (standing: Standing, labels?: Labels): readonly Row[] =>
+  const counted = (standing: UpgradeStanding, labels?: Labels): readonly Row[] =>
     rows.filter(row => hasStanding(row, standing) && hasLabels(row.facts, labels))
-  const count = (standing: Standing, labels?: Labels): number => sum(counted(standing, labels))
+  const count = (standing: UpgradeStanding, labels?: Labels): number => sum(counted(standing, labels))
   const admitted = (labels?: Labels): number => sum(rows.filter(({ facts }) => hasLabels(facts, labels)))
   return {
     count,
@@ -76,11 +77,6 @@ function peersOf(all: readonly Row[], matches: (peer: PeerRow) => boolean, ofSil
     silent: () => peersOf(selected, () => true, true),
     only: matchesToo => peersOf(selected, matchesToo, ofSilent)
   }
-}
-
-/** Whether a peer has all of these labels. */
-export function hasLabels({ labels }: { readonly labels: Labels }, wanted: Labels = {}): boolean {
-  return Object.entries(wanted).every(([name, value]) => labels[name] === value)
 }
 
 function sum(rows: readonly Row[]): number {

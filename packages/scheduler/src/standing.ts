@@ -8,9 +8,9 @@ import type { Phase } from '@instar/core'
  * - `committed`: has finished the upgrade
  * - `failed`: reports that the version failed, or has committed it and keeps crashing
  */
-export type Standing = 'behind' | 'ready' | 'upgrading' | 'committed' | 'failed'
+export type UpgradeStanding = 'behind' | 'ready' | 'upgrading' | 'committed' | 'failed'
 
-const standings: Readonly<Record<Phase, Standing>> = {
+const standings: Readonly<Record<Phase, UpgradeStanding>> = {
   known: 'behind',
   fetching: 'behind',
   rehearsing: 'behind',
@@ -36,7 +36,13 @@ const standings: Readonly<Record<Phase, Standing>> = {
 }
 
 /** Returns a peer's progress with the version being scheduled. */
-export function standingOf({ phase, hasFailed }: { readonly phase?: Phase; readonly hasFailed?: true }): Standing {
+export function standingOf({
+  phase,
+  hasFailed
+}: {
+  readonly phase?: Phase
+  readonly hasFailed?: true
+}): UpgradeStanding {
   if (phase === 'committed' && hasFailed === true) return 'failed'
   return phase === undefined ? 'behind' : standings[phase]
 }

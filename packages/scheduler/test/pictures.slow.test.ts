@@ -3,7 +3,6 @@ import { expect, it } from 'vitest'
 import {
   afterClass,
   all,
-  any,
   at,
   bigFlip,
   canary,
@@ -11,11 +10,11 @@ import {
   firstThen,
   gradual,
   manual,
-  minimizeStateLoss,
   rolling,
   whenIdle,
   window
 } from '../src/index.js'
+import { inWaves } from '../src/strategies/waves.js'
 import { rollOut, type Member, type RollOutInit } from './roll-out.js'
 
 const hourMs = 3_600_000
@@ -27,10 +26,11 @@ const isServer = (index: number): boolean => index % 4 === 0
 const isApproved = ({ place }: Member, nowMs: number): boolean => nowMs >= (8 + 10 * place) * hourMs
 
 const pictures: ReadonlyArray<readonly [string, Pick<RollOutInit, 'schedule'> & Partial<RollOutInit>]> = [
+  ['waves', { schedule: inWaves([{ type: 'waves' }]), isWholeClass: true }],
   ['eager', { schedule: eager() }],
   ['manual, in office hours', { schedule: manual(), isApproved }],
-  ['at 12:00', { schedule: at({ time: noon }) }],
-  ['window 02:00-05:00', { schedule: night }],
+  ['at 12:00 and eager', { schedule: at({ time: noon }) }],
+  ['window and eager', { schedule: night }],
   ['gradual over 12 h', { schedule: gradual({ overMs: 12 * hourMs }) }],
   [
     'canary 1 %, 10 %, 50 %',
@@ -39,17 +39,16 @@ const pictures: ReadonlyArray<readonly [string, Pick<RollOutInit, 'schedule'> & 
   ['rolling, 20 of 200', { schedule: rolling({ maxUnavailable: 20 }), isWholeClass: true }],
   ['bigFlip 12:00', { schedule: bigFlip({ time: noon }) }],
   [
-    'afterClass Server',
+    'afterClass and eager',
     { schedule: afterClass({ class: 'Server' }), classOf: i => (isServer(i) ? 'Server' : 'Client') }
   ],
   [
-    'whenIdle',
+    'whenIdle and eager',
     {
       schedule: whenIdle({ callsPerSecond: 10 }),
       callsPerSecond: ({ place }, nowMs) => ((nowMs / hourMs + 14 * place) % 24 > 16 ? 1 : 100)
     }
   ],
-  ['minimizeStateLoss', { schedule: minimizeStateLoss(), groupSize: 5 }],
   [
     'window and rolling',
     {
@@ -60,7 +59,6 @@ const pictures: ReadonlyArray<readonly [string, Pick<RollOutInit, 'schedule'> & 
       isWholeClass: true
     }
   ],
-  ['manual or at 12:00', { schedule: any(manual(), at({ time: noon })), isApproved }],
   [
     'eu first, then gradual',
     { schedule: firstThen({ labels: { region: 'eu' } }, eager(), gradual({ overMs: 12 * hourMs })) }

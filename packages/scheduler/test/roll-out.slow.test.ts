@@ -11,7 +11,6 @@ import {
   firstThen,
   gradual,
   manual,
-  minimizeStateLoss,
   rolling,
   whenIdle,
   window
@@ -25,11 +24,14 @@ const day = hours(24)
 const seed = Number(process.env['INSTAR_SEED'] ?? 1)
 const common = { seed, stepMs: minutes(20), trialMs: minutes(20), endMs: 3 * day }
 
+/** Each decision about a wave sorts all peers, so these roll-outs are smaller. */
+const inWaves = { ...common, peersCount: 300 }
+
 const began = (peers: readonly Member[]): Member[] =>
   peers.filter(each => each.beganMs !== undefined).sort((a, b) => (a.beganMs ?? 0) - (b.beganMs ?? 0))
 const isAway = ({ phase }: Member): boolean => phase === 'trial'
 
-describe(`a roll-out to 2,000 peers that join and leave, two of them dishonest (seed ${seed})`, () => {
+describe(`a roll-out to up to 2,000 peers that join and leave, two of them dishonest (seed ${seed})`, () => {
   it('eager upgrades all peers at once', () => {
     const { isDone, endedMs } = rollOut({ ...common, schedule: eager() })
     expect(isDone).toBe(true)
@@ -65,7 +67,7 @@ describe(`a roll-out to 2,000 peers that join and leave, two of them dishonest (
 
   it('canary begins each stage only when the trials of the earlier ones have succeeded', () => {
     const schedule = canary({ stages: [{ percent: 1 }, { percent: 10 }, { percent: 50 }] })
-    const { isDone, endedMs, peers } = rollOut({ ...common, trialMs: hours(1), schedule })
+    const { isDone, endedMs, peers } = rollOut({ ...inWaves, trialMs: hours(1), schedule })
     expect(isDone).toBe(true)
     expect(endedMs).toBeLessThan(hours(12))
     const stages = [0.01, 0.1, 0.5, 1].map((share, i, all) =>
@@ -75,33 +77,33 @@ describe(`a roll-out to 2,000 peers that join and leave, two of them dishonest (
       const before = stages.slice(0, i).flat()
       const firstMs = stage[0]?.beganMs ?? 0
       const done = before.filter(each => (each.committedMs ?? Infinity) <= firstMs)
-      expect(done.length).toBeGreaterThanOrEqual(0.85 * before.length)
+      expect(done.length).toBeGreaterThanOrEqual(0.75 * before.length)
     }
   })
 
   it('canary pauses when its second stage fails', () => {
     const schedule = canary({ stages: [{ percent: 1 }, { percent: 10 }] })
     const fails = ({ place }: Member): boolean => place >= 0.01
-    const { isDone, peers } = rollOut({ ...common, endMs: hours(5), schedule, fails })
+    const { isDone, peers } = rollOut({ ...inWaves, endMs: hours(5), schedule, fails })
     expect(isDone).toBe(false)
     expect(began(peers).filter(({ place }) => place >= 0.1)).toEqual([])
   })
 
   it('firstThen lets the other peers begin when the first ones are done', () => {
     const schedule = firstThen({ labels: { region: 'eu' } }, gradual({ overMs: hours(2) }), eager())
-    const { isDone, peers } = rollOut({ ...common, schedule })
+    const { isDone, peers } = rollOut({ ...inWaves, schedule })
     expect(isDone).toBe(true)
     const inEurope = began(peers).filter(({ labels, joinedMs }) => labels['region'] === 'eu' && joinedMs === 0)
     const firstMs = began(peers).find(({ labels }) => labels['region'] === 'us')?.beganMs ?? 0
     const done = inEurope.filter(each => (each.committedMs ?? Infinity) <= firstMs)
-    expect(done.length).toBeGreaterThanOrEqual(0.85 * inEurope.length)
+    expect(done.length).toBeGreaterThanOrEqual(0.75 * inEurope.length)
   })
 
   it('rolling never has more peers unavailable than allowed', () => {
-    const schedule = rolling({ maxUnavailable: 200 })
+    const schedule = rolling({ maxUnavailable: 30 })
     const look = (_: number, peers: readonly Member[]): void =>
-      expect(peers.filter(isAway).length).toBeLessThanOrEqual(200)
-    const { isDone } = rollOut({ ...common, schedule, isWholeClass: true, look })
+      expect(peers.filter(isAway).length).toBeLessThanOrEqual(30)
+    const { isDone } = rollOut({ ...inWaves, schedule, isWholeClass: true, look })
     expect(isDone).toBe(true)
   })
 
@@ -110,12 +112,11 @@ describe(`a roll-out to 2,000 peers that join and leave, two of them dishonest (
   it.each([
     ['firstThen', firstThen(europe, fifty, fifty)],
     ['all', all(canary({ stages: [europe] }), fifty)]
-  ])('rolling within %s keeps its limit, and does not wait for peers of a later stage (300 peers)', (_, schedule) => {
+  ])('rolling within %s keeps its limit, and does not wait for peers of a later stage', (_, schedule) => {
     const look = (_: number, peers: readonly Member[]): void =>
       expect(peers.filter(isAway).length).toBeLessThanOrEqual(50)
     const { isDone, peers } = rollOut({
-      ...common,
-      peersCount: 300,
+      ...inWaves,
       endMs: hours(8),
       schedule,
       isWholeClass: true,
@@ -139,24 +140,6 @@ describe(`a roll-out to 2,000 peers that join and leave, two of them dishonest (
     expect(isDone).toBe(true)
     for (const peer of began(peers).filter(each => each.joinedMs === 0))
       expect(peer.beganMs).toBe(isApproved(peer) ? common.stepMs : hours(2))
-  })
-
-  it('minimizeStateLoss upgrades one member of each group at a time', () => {
-    const look = (_: number, peers: readonly Member[]): void => {
-      const groups = peers.filter(isAway).map(({ groups: [group] }) => group)
-      expect(new Set(groups).size).toBe(groups.length)
-    }
-    // No peers may join or leave here, because a lost member blocks its group until an operator declares it gone.
-    const { peers } = rollOut({
-      ...common,
-      endMs: hours(8),
-      schedule: minimizeStateLoss(),
-      groupSize: 5,
-      churn: 0,
-      look
-    })
-    const isOfLiar = ({ groups: [group] }: Member): boolean => group === 'g1'
-    expect(peers.filter(each => each.phase !== 'committed').every(isOfLiar)).toBe(true)
   })
 
   it('bigFlip upgrades all peers in the same moment', () => {

@@ -35,10 +35,6 @@ export interface RollOutInit {
   readonly endMs: number
   /** Whether the schedule's inputs list every peer of the class individually. */
   readonly isWholeClass?: boolean
-  /** How many members each group has. Default: no groups. */
-  readonly groupSize?: number
-  /** The name of one group that has all peers as members. */
-  readonly group?: string
   readonly classOf?: (index: number) => string
   readonly callsPerSecond?: (peer: Member, nowMs: number) => number
   /** Whether the operator of a peer has approved the version. Default: never. */
@@ -104,11 +100,11 @@ export function rollOut(init: RollOutInit): RollOut {
 
 function createMember(init: RollOutInit, index: number, nowMs: number): Member {
   const peer = sha256Hex(`${init.seed} ${index}`).slice(0, 16)
-  const { groupSize, group, hasLiars = true } = init
+  const { hasLiars = true } = init
   return {
     peer,
     class: init.classOf?.(index) ?? 'Set',
-    groups: group !== undefined ? [group] : groupSize === undefined ? [] : [`g${Math.floor(index / groupSize)}`],
+    groups: [],
     labels: { region: index % 4 === 0 ? 'eu' : 'us' },
     place: parseInt(sha256Hex(peer, 'place').slice(0, 8), 16) / 0x1_0000_0000,
     phase: 'rehearsing',
@@ -117,7 +113,7 @@ function createMember(init: RollOutInit, index: number, nowMs: number): Member {
     lostMs: undefined,
     beganMs: undefined,
     committedMs: undefined,
-    lie: !hasLiars ? undefined : index === 7 ? 'committed' : index === 8 ? 'failed' : undefined
+    lie: !hasLiars ? undefined : index === 7 ? 'committed' : index === 8 ? 'introduceFailed' : undefined
   }
 }
 
@@ -137,12 +133,11 @@ function decideAll(init: RollOutInit, peers: readonly Member[], alive: readonly 
   for (const each of facts)
     if (each.reachable && each.place < (firstOf.get(each.class)?.place ?? 1)) firstOf.set(each.class, each)
   const placed = facts.map(each => (firstOf.get(each.class) === each ? { ...each, place: 0 } : each))
-  const byGroup = Map.groupBy(placed, each => each.groups[0] ?? '')
   const rows = countAlike(placed)
   const going = alive.filter(each => {
     if (each.phase !== 'introduced' || each.lie !== undefined) return false
     const { isWholeClass = false } = init
-    const members = isWholeClass ? placed : each.groups.length === 0 ? [] : (byGroup.get(each.groups[0] ?? '') ?? [])
+    const members = isWholeClass ? placed : []
     const place = firstOf.get(each.class)?.peer === each.peer ? 0 : each.place
     const { peer, class: name, groups, labels, readyMs } = each
     const load = init.callsPerSecond?.(each, nowMs) ?? 0

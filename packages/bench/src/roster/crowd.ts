@@ -33,7 +33,7 @@ export function announcementOf({ network, className, from, to, peers, phases }: 
   // Make each reason for waiting unique, as with real peers, whose reasons name other peers.
   const reason =
     phase === 'waiting'
-      ? `canary: stage 4 of 4 waits for …a1b2c3d4, …e5f6g7h8, …i9j1k2m3 and ${index} more`
+      ? `wave 3 waits for …a1b2c3d4, …e5f6g7h8, …i9j1k2m3 and ${index} more`
       : `the usual reason of a peer in the phase ${phase}`
   const wait = phase === 'waiting' ? { kind: 'peers' as const, for: peers.slice(0, 3) } : undefined
   return {

@@ -31,7 +31,7 @@ export function measureCore(
   size: number,
   budgetMicros: number
 ): Record<string, CoreSample> {
-  const core = new WaitingCore(strategy)
+  const core = new WaitingCore(strategy, waitsIn === 'rehearsing' ? 86_400_000 : 0)
   const ref = (version: number) => ({ version, chainId: chainIdPrefix(core.log, version) ?? '' })
   const peers = Array.from({ length: size }, (_, i) => peerId(String(i)))
   const crowd = { network, className, from: ref(1), to: ref(2), peers, phases }

@@ -42,8 +42,8 @@ export class WaitingCore {
   #monoMs = 0
   #wakeMonoMs = Infinity
 
-  constructor(strategy: Strategy) {
-    const upgrade = { oldClass: className, future: 'direct', past: 'direct' } as const
+  constructor(strategy: Strategy, probationMs = 0) {
+    const upgrade = { oldClass: className, future: 'direct', past: 'direct', probationMs } as const
     this.log = withVersion(withVersion([], strategy, {}), strategy, upgrade)
     this.trust(1)
     this.input({ fact: 'freshUntil', untilMs: Number.MAX_SAFE_INTEGER })
@@ -87,7 +87,7 @@ function withVersion(log: VersionLog, strategy: Strategy, more: Partial<ClassUpg
   const upgrade: ClassUpgrade = {
     ...{ newClass: className, bundle: sha256Hex(`bundle ${version}`), entry: 'index.js', compatible: false },
     ...{ transform: 'none', state: 'managed', durability: 'os', back: 'none' },
-    ...{ probationMs: 0, stableMs: 60_000, retirement: { quietMs: 0 }, introduceOverMs: 86_400_000 },
+    ...{ probationMs: 0, stableMs: 60_000, retirement: { quietMs: 0 } },
     schedule: { strategy, deadline: '2100-01-01T00:00:00.000Z', deadlineSpreadMs: 0 },
     ...more
   }

@@ -238,7 +238,6 @@ function classUpgradeOf(
       deadlineSpreadMs: init.deadlineSpread,
       ...defined({ beforeLast: init.beforeLast })
     },
-    introduceOverMs: init.introduceOver,
     probationMs: init.probation,
     ...defined({ needs: config === undefined ? init.needs : { ...init.needs, config } }),
     // The next roll-out stage starts when this stage's trials end. So each trial must last at least the schedule's soak time.

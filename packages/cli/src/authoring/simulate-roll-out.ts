@@ -8,14 +8,15 @@ import {
   caughtUpMsOf,
   durationWords,
   functionsOf,
-  introduceOverMsDefault,
+  introductionMs,
   leftOutWords,
   namePeers,
   nextOpeningMs,
   partsOf,
   plural,
-  readsWholeClass,
+  hasWaves,
   stepOf,
+  waveOverheadMs,
   type ClassUpgrade,
   type CodeRef,
   type Group,
@@ -25,11 +26,10 @@ import {
 } from '@instar/core'
 import { evaluateSchedule } from '@instar/node/schedule'
 import { wait } from '@instar/scheduler'
-import { waveOverheadMs } from '@instar/scheduler/forecast'
 import type { Output } from '../io.js'
 import type { Lines } from '../output/lines.js'
 
-type Upgrade = Pick<ClassUpgrade, 'schedule' | 'stableMs' | 'future' | 'introduceOverMs' | 'program'>
+type Upgrade = Pick<ClassUpgrade, 'schedule' | 'stableMs' | 'future' | 'probationMs' | 'program'>
 
 /** A release, and the network as it is announced now. */
 export interface RollOutInit {
@@ -61,8 +61,8 @@ export interface RollOutPlan {
 
 type Wait = Extract<ScheduleDecision, { decision: 'wait' }>
 
-/** A reachable peer that has to upgrade. Its times are on the simulated wall clock, and Infinity until its turn comes. */
-interface Turn {
+/** A reachable peer that has to upgrade. Its times are on the simulated wall clock, and Infinity until its wave begins. */
+interface PlannedPeer {
   readonly peer: string
   readonly upgrade: Upgrade
   readonly readyMs: number
@@ -112,7 +112,7 @@ class Simulation {
   readonly #init: RollOutInit
   /** In the order of the peer ids, like the lists that a schedule gets. */
   readonly #peers: readonly PeerFacts[]
-  readonly #turns = new Map<string, Turn>()
+  readonly #planned = new Map<string, PlannedPeer>()
   #nowMs: number
   #work = 0
 
@@ -123,12 +123,20 @@ class Simulation {
     const lastToFirst = peers.filter(each => each.facts.reachable).sort((a, b) => b.facts.place - a.facts.place)
     const firsts = new Map(lastToFirst.map(({ facts }) => [facts.class, facts]))
     this.#peers = peers.map(({ facts }) => (firsts.get(facts.class) === facts ? { ...facts, place: 0 } : facts))
+    const present = this.#peers.filter(each => each.reachable).map(each => ({ ...each, status: 'waiting' as const }))
+    const loadingMs = new Map<string, number>()
     for (const { facts, upgrade } of peers) {
       if (upgrade === undefined || !facts.reachable) continue
-      const { future, introduceOverMs = introduceOverMsDefault } = upgrade
-      const readyMs = init.nowMs + (future === undefined ? 0 : introduceOverMs)
+      const loadedMs =
+        loadingMs.get(facts.class) ??
+        introductionMs(
+          upgrade,
+          present.filter(each => each.class === facts.class)
+        )
+      loadingMs.set(facts.class, loadedMs)
+      const readyMs = init.nowMs + loadedMs
       const times = { readyMs, startMs: Infinity, endMs: Infinity }
-      this.#turns.set(facts.peer, { peer: facts.peer, upgrade, ...times, approved: false, isLimited: false })
+      this.#planned.set(facts.peer, { peer: facts.peer, upgrade, ...times, approved: false, isLimited: false })
     }
   }
 
@@ -138,66 +146,66 @@ class Simulation {
       this.#nowMs = this.#nextMs()
     }
     const { nowMs } = this.#init
-    const begun = [...this.#turns.values()]
+    const begun = [...this.#planned.values()]
       .filter(each => each.startMs < Infinity)
       .sort((a, b) => a.startMs - b.startMs)
     return {
-      waves: [...Map.groupBy(begun, each => each.startMs)].map(([startMs, turns]) => ({
+      waves: [...Map.groupBy(begun, each => each.startMs)].map(([startMs, peers]) => ({
         afterMs: startMs - nowMs,
-        peers: turns.map(each => each.peer),
-        waits: [...new Set(turns.flatMap(each => each.wait?.reason ?? []))]
+        peers: peers.map(each => each.peer),
+        waits: [...new Set(peers.flatMap(each => each.wait?.reason ?? []))]
       })),
-      ...(begun.length === this.#turns.size && { durationMs: Math.max(0, ...begun.map(each => each.endMs - nowMs)) }),
+      ...(begun.length === this.#planned.size && { durationMs: Math.max(0, ...begun.map(each => each.endMs - nowMs)) }),
       approvals: begun.filter(each => each.approved).map(each => each.peer),
       warnings: [...this.#lateWords(begun), ...this.#stuckWords()]
     }
   }
 
-  #waiting(): Turn[] {
-    return [...this.#turns.values()].filter(each => each.startMs === Infinity)
+  #waiting(): PlannedPeer[] {
+    return [...this.#planned.values()].filter(each => each.startMs === Infinity)
   }
 
   async #round(): Promise<void> {
     const peers = this.#peers.map(each => this.#announced(each))
     for (const self of peers) {
-      const turn = this.#turns.get(self.peer)
-      if (turn === undefined || self.phase !== 'waiting' || this.#work >= workMax) continue
-      const bySchedule = await this.#scheduleWait(turn, self, peers)
-      const waits = bySchedule ?? this.#limitWait(turn)
+      const planned = this.#planned.get(self.peer)
+      if (planned === undefined || self.phase !== 'waiting' || this.#work >= workMax) continue
+      const bySchedule = await this.#scheduleWait(planned, self, peers)
+      const waits = bySchedule ?? this.#limitWait(planned)
       if (waits === undefined) {
-        const { stableMs, program } = turn.upgrade
-        turn.startMs = this.#nowMs
-        turn.endMs = this.#nowMs + waveOverheadMs + Math.max(stableMs, program ? caughtUpMsOf(program) : 0)
+        const { stableMs, program } = planned.upgrade
+        planned.startMs = this.#nowMs
+        planned.endMs = this.#nowMs + waveOverheadMs + Math.max(stableMs, program ? caughtUpMsOf(program) : 0)
       } else {
-        turn.wait = waits
-        turn.isLimited = bySchedule === undefined
+        planned.wait = waits
+        planned.isLimited = bySchedule === undefined
       }
     }
   }
 
   #announced(facts: PeerFacts): PeerFacts {
     if (!facts.reachable) return facts
-    const { readyMs = 0, startMs = 0, endMs = 0 } = this.#turns.get(facts.peer) ?? {}
+    const { readyMs = 0, startMs = 0, endMs = 0 } = this.#planned.get(facts.peer) ?? {}
     if (this.#nowMs < startMs) return { ...facts, phase: this.#nowMs < readyMs ? 'introducing' : 'waiting' }
     return { ...facts, running: this.#init.version, phase: this.#nowMs < endMs ? 'trial' : 'committed' }
   }
 
-  async #scheduleWait(turn: Turn, self: PeerFacts, peers: readonly PeerFacts[]): Promise<Wait | undefined> {
-    const { strategy } = turn.upgrade.schedule
+  async #scheduleWait(planned: PlannedPeer, self: PeerFacts, peers: readonly PeerFacts[]): Promise<Wait | undefined> {
+    const { strategy } = planned.upgrade.schedule
     this.#work += peers.length + sandboxWork * functionsOf(strategy).length
-    const outcome = await evaluateSchedule(strategy, this.#inputs(turn, self, peers), this.#init.decide)
+    const outcome = await evaluateSchedule(strategy, this.#inputs(planned, self, peers), this.#init.decide)
     if (!outcome.ok) return wait(`the schedule fails: ${outcome.cause}`)
     const { decision } = outcome
     if (decision.decision === 'upgrade') return undefined
     // With `or`, the peer has a way that needs no approval.
-    if (decision.kind !== 'approval' || turn.approved || strategy.type === 'any') return decision
-    turn.approved = true
-    turn.wait = decision
-    return this.#scheduleWait(turn, self, peers)
+    if (decision.kind !== 'approval' || planned.approved || strategy.type === 'any') return decision
+    planned.approved = true
+    planned.wait = decision
+    return this.#scheduleWait(planned, self, peers)
   }
 
-  #inputs({ upgrade, approved, readyMs }: Turn, self: PeerFacts, peers: readonly PeerFacts[]): ScheduleInputs {
-    const isWholeClass = readsWholeClass(upgrade.schedule.strategy)
+  #inputs({ upgrade, approved, readyMs }: PlannedPeer, self: PeerFacts, peers: readonly PeerFacts[]): ScheduleInputs {
+    const isWholeClass = hasWaves(upgrade.schedule.strategy)
     const isListed = (each: PeerFacts): boolean =>
       each.class === self.class && (isWholeClass || each.groups.some(group => self.groups.includes(group)))
     const others = peers.filter(each => each !== self)
@@ -215,34 +223,34 @@ class Simulation {
     }
   }
 
-  #limitWait(turn: Turn): Wait | undefined {
-    const { beforeLast } = turn.upgrade.schedule
-    for (const group of this.#init.groups.filter(each => each.members.includes(turn.peer))) {
+  #limitWait(planned: PlannedPeer): Wait | undefined {
+    const { beforeLast } = planned.upgrade.schedule
+    for (const group of this.#init.groups.filter(each => each.members.includes(planned.peer))) {
       const { members, limit } = group
       if (limit === 0) return wait(leftOutWords(group))
-      const others = members.filter(peer => peer !== turn.peer)
+      const others = members.filter(peer => peer !== planned.peer)
       const down = others.filter(peer => this.#isDown(peer))
       if (down.length >= limit)
         return wait(`its group may have ${plural(limit, 'member')} down; down now: ${namePeers(down)}`)
-      const upMs = Math.max(turn.readyMs, ...others.map(peer => this.#turns.get(peer)?.endMs ?? 0))
+      const upMs = Math.max(planned.readyMs, ...others.map(peer => this.#planned.get(peer)?.endMs ?? 0))
       if (beforeLast === undefined || upMs === Infinity) continue
       const untilMs = upMs + (beforeLast === 'approval' ? 0 : beforeLast)
-      turn.approved ||= beforeLast === 'approval'
+      planned.approved ||= beforeLast === 'approval'
       if (this.#nowMs < untilMs) return wait('it is the last member of its group', { untilMs })
     }
     return undefined
   }
 
   #isDown(peer: string): boolean {
-    const turn = this.#turns.get(peer)
-    if (turn === undefined) return !this.#peers.some(each => each.peer === peer && each.reachable)
-    return turn.startMs <= this.#nowMs && this.#nowMs < turn.endMs
+    const planned = this.#planned.get(peer)
+    if (planned === undefined) return !this.#peers.some(each => each.peer === peer && each.reachable)
+    return planned.startMs <= this.#nowMs && this.#nowMs < planned.endMs
   }
 
   /** Returns the next moment at which a decision can change, or Infinity. */
   #nextMs(): number {
     const nowMs = this.#nowMs
-    const known = [...this.#turns.values()]
+    const known = [...this.#planned.values()]
       .flatMap(each => [each.readyMs, each.startMs < Infinity ? each.endMs : (each.wait?.untilMs ?? 0)])
       .sort((a, b) => a - b)
     const knownMs = known.find(ms => ms > nowMs) ?? Infinity
@@ -257,11 +265,11 @@ class Simulation {
     return Math.min(knownMs, againMs, opensMs > nowMs ? opensMs : Infinity)
   }
 
-  #allowedMs({ upgrade }: Turn): number {
+  #allowedMs({ upgrade }: PlannedPeer): number {
     return Date.parse(upgrade.schedule.deadline) - this.#init.createdMs
   }
 
-  #lateWords(begun: readonly Turn[]): string[] {
+  #lateWords(begun: readonly PlannedPeer[]): string[] {
     // No deadline passes the limit of a group.
     const late = begun.filter(each => !each.isLimited && each.startMs > each.readyMs + this.#allowedMs(each))
     const last = late.at(-1)
@@ -272,18 +280,18 @@ class Simulation {
   }
 
   #stuckWords(): string[] {
-    return [...Map.groupBy(this.#waiting(), each => each.isLimited).values()].flatMap(turns => {
-      const [first] = turns
+    return [...Map.groupBy(this.#waiting(), each => each.isLimited).values()].flatMap(peers => {
+      const [first] = peers
       if (first === undefined) return []
       const reason = first.wait === undefined ? '' : ` (${first.wait.reason})`
       if (this.#work >= workMax)
-        return `This roll-out is too large to simulate to its end. It has not reached ${namesOf(turns)}${reason}.`
-      if (first.isLimited) return `${namesOf(turns)} cannot upgrade until the limit of a group allows it${reason}.`
-      return `The schedule never lets ${namesOf(turns)} upgrade${reason}. Only the deadline ends that wait, after ${durationWords(this.#allowedMs(first))}.`
+        return `This roll-out is too large to simulate to its end. It has not reached ${namesOf(peers)}${reason}.`
+      if (first.isLimited) return `${namesOf(peers)} cannot upgrade until the limit of a group allows it${reason}.`
+      return `The schedule never lets ${namesOf(peers)} upgrade${reason}. Only the deadline ends that wait, after ${durationWords(this.#allowedMs(first))}.`
     })
   }
 }
 
-function namesOf(turns: readonly Turn[]): string {
-  return namePeers(turns.map(each => each.peer))
+function namesOf(peers: readonly PlannedPeer[]): string {
+  return namePeers(peers.map(each => each.peer))
 }

@@ -8,7 +8,7 @@ import {
   type ScheduleInputs,
   type SelfFacts
 } from '@instar/core'
-import type { Standing } from '@instar/scheduler'
+import type { UpgradeStanding } from '@instar/scheduler'
 
 /** A test scenario for a scheduling function: the time, the local peer and the other peers. */
 export interface Situation extends Partial<Pick<ScheduleInputs, 'version' | 'approved' | 'stableMs'>> {
@@ -28,12 +28,12 @@ export interface OtherPeers extends Partial<Omit<PeerFacts, 'peer'>> {
   /** The number of peers in this set. Default: 1. */
   readonly count?: number
   /** The upgrade progress of these peers. Ignored if `phase` is given. Default: `ready`. */
-  readonly standing?: Standing
+  readonly standing?: UpgradeStanding
 }
 
 export const defaultNowMs = Date.parse('2030-01-01T00:00:00Z')
 
-const phases: Readonly<Record<Standing, Phase>> = {
+const phases: Readonly<Record<UpgradeStanding, Phase>> = {
   behind: 'fetching',
   ready: 'waiting',
   upgrading: 'trial',

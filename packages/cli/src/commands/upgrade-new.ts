@@ -72,7 +72,7 @@ function nextSteps(folder: string): readonly string[] {
     'Upgrade it from a second terminal, in the same folder:',
     '  instar call add 5',
     '  instar upgrade check counter.ts counter-with-history.ts --histories 20',
-    '  instar release counter-with-history.ts --keys keys --introduce-over 0s --probation 1s --stable 1s',
+    '  instar release counter-with-history.ts --keys keys --probation 1s --stable 1s',
     '  instar call history --at-version 2'
   ]
 }

@@ -34,8 +34,7 @@ const forms = {
   canary: 'canary:<stage>,<stage>…[:soak=<duration>], for example canary:1%,10%,50%:soak=1h',
   bigFlip: 'bigFlip:<time>, for example bigFlip:2026-03-01T12:00:00Z',
   afterClass: 'afterClass:<class>, for example afterClass:Storage',
-  whenIdle: 'whenIdle:<calls per second>, for example whenIdle:10',
-  minimizeStateLoss: 'minimizeStateLoss'
+  whenIdle: 'whenIdle:<calls per second>, for example whenIdle:10'
 } satisfies Record<BuiltIn['type'], string>
 
 /**
@@ -82,8 +81,7 @@ function parseSimple(text: string, nowMs: number): WrittenPart {
 
 /** Parses the parameters of a built-in strategy. Returns undefined if their syntax is wrong. */
 function strategyOf(type: BuiltIn['type'], value: string | undefined, nowMs: number): BuiltIn | undefined {
-  if (type === 'waves' || type === 'eager' || type === 'manual' || type === 'minimizeStateLoss')
-    return value === undefined ? { type } : undefined
+  if (type === 'waves' || type === 'eager' || type === 'manual') return value === undefined ? { type } : undefined
   if (value === undefined) return undefined
   switch (type) {
     case 'at':

@@ -19,7 +19,7 @@ export function addUpgradeOptions(command: Command): Command {
     .addOption(
       new Option(
         '--schedule <strategy>',
-        'when peers upgrade: waves (of 1, 2, 4, … peers), eager, manual, at:<time>, rolling:<peers at the same time>[:<group>], canary:1%,10%,50%:soak=1h, gradual:<duration>, window:<days and times>, bigFlip:<time>, afterClass:<class>, whenIdle:<calls per second>, minimizeStateLoss, or the path of your own scheduling function; combine them with "and" or "or"'
+        'when peers upgrade: waves (of 1, 2, 4, … peers), eager, manual, at:<time>, rolling:<peers at the same time>[:<group>], canary:1%,10%,50%:soak=1h, gradual:<duration>, window:<days and times>, bigFlip:<time>, afterClass:<class>, whenIdle:<calls per second>, or the path of your own scheduling function; combine them with "and" or "or"'
       )
         .argParser((text: string) => parseStrategy(text, io.now()))
         .default({ type: 'waves' }, 'waves')
@@ -40,11 +40,6 @@ export function addUpgradeOptions(command: Command): Command {
       (text: string) => (text === 'approval' ? text : Math.max(1, parseDuration(text)))
     )
     .duration('--stable <duration>', 'minimum length of the trial, in which a peer can still roll back', '1m')
-    .duration(
-      '--introduce-over <duration>',
-      'spread the loading of the new code over this period, peer by peer; with 0s, all peers load it at once',
-      '10m'
-    )
     .option(
       '--health <policy>',
       `the rules that decide whether a trial passes; overrides the health policy in the module; for example ${healthExample}; with "off", crashes and errors do not stop the version`,
@@ -52,7 +47,7 @@ export function addUpgradeOptions(command: Command): Command {
     )
     .duration(
       '--probation <duration>',
-      'how long a peer watches a newly loaded future simulation object before it serves the version',
+      'how long a peer watches a newly loaded future simulation object before it serves the version and the next wave loads it; with 0s, all peers load it at once',
       '1m'
     )
     .option(
@@ -256,7 +251,6 @@ export interface UpgradeTerms {
   readonly retireAfter: number
   readonly retireBy?: number | undefined
   readonly stable: number
-  readonly introduceOver: number
   readonly health?: Health | undefined
   readonly probation: number
   readonly needs?: Needs | undefined

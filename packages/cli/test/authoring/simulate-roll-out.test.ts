@@ -21,7 +21,7 @@ async function simulate(strategy: Strategy, options: Options = {}) {
   const common = { class: 'Store', groups: [], labels: {}, running: 1, load: 0, overstays: false }
   const peers = (options.ids ?? ids).map((peer, i, { length }) => ({
     facts: { ...common, peer, place: (length - i) / (length + 1), reachable: peer !== options.silent },
-    upgrade: { schedule, stableMs: 57_000 }
+    upgrade: { schedule, stableMs: 57_000, probationMs: 0 }
   }))
   const decide = () => Promise.reject(new Error('no such label'))
   const plan = await simulateRollOut({ version: 2, nowMs, createdMs: nowMs, peers, groups: [], decide, ...options })
@@ -31,7 +31,8 @@ async function simulate(strategy: Strategy, options: Options = {}) {
 test.each<[Strategy, string]>([
   [{ type: 'eager' }, 'abcdefgh'],
   [{ type: 'waves' }, 'h fg de bc a'],
-  [{ type: 'rolling', maxUnavailable: 3 }, 'abc def gh'],
+  [{ type: 'whenIdle', callsPerSecond: 1 }, 'h fg de bc a'],
+  [{ type: 'rolling', maxUnavailable: 3 }, 'fgh cde ab'],
   [{ type: 'canary', stages: [{ percent: 1 }, { percent: 50 }] }, 'h efg abcd']
 ])('%j upgrades in the waves %s', async (strategy, order) => {
   expect(await simulate(strategy)).toMatchObject({ order, durationMs: order.split(' ').length * 60_000, warnings: [] })
@@ -42,7 +43,10 @@ test('a silent peer gives its place to the next', async () => {
 })
 
 test('a short window is found days ahead', async () => {
-  const { waves } = await simulate({ type: 'window', days: ['sat'], from: '02:10', to: '02:15', zone: 'UTC' })
+  const { waves } = await simulate({
+    type: 'all',
+    of: [{ type: 'window', days: ['sat'], from: '02:10', to: '02:15', zone: 'UTC' }, { type: 'eager' }]
+  })
   expect(waves).toMatchObject([{ afterMs: 98 * hourMs + 600_000, waits: [expect.stringContaining('opens Saturday')] }])
 })
 

@@ -56,7 +56,6 @@ describe('schedules', () => {
     ['bigFlip:1s', { type: 'bigFlip', time: '1970-01-01T00:00:01.000Z' }],
     ['afterClass:Storage', { type: 'afterClass', class: 'Storage' }],
     ['whenIdle:10', { type: 'whenIdle', callsPerSecond: 10 }],
-    ['minimizeStateLoss', { type: 'minimizeStateLoss' }],
     [
       'window:sat 02:00-05:00 Europe/Berlin and rolling:1',
       { type: 'all', of: [sat, { type: 'rolling', maxUnavailable: 1 }] }

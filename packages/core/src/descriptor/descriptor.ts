@@ -101,8 +101,6 @@ const classUpgradeSchema = z.strictObject({
   schedule: scheduleSchema,
   /** How long the new version's code must stay loaded without a failure before the peer accepts calls to that version (§2). */
   probationMs: durationUpTo(1),
-  /** The period over which peers, one after another, start to serve the version (§2b). With 0, all start at once. Default: 10 minutes. */
-  introduceOverMs: durationUpTo(30).optional(),
   /** The upgrade's extra system requirements. The peer already estimates basic requirements from the size of its state. */
   needs: needsSchema.optional(),
   /** How long the new object must run without a crash before the upgrade is committed. */

@@ -20,7 +20,7 @@ const simpleStrategySchema = z.discriminatedUnion('type', [
   z.strictObject({ type: z.literal('eager') }),
   /** Upgrade in waves of 1, 2, 4, … peers, up to a quarter of the class. A wave starts when 80 % of the peers before it have committed. */
   z.strictObject({ type: z.literal('waves') }),
-  /** Peers upgrade in id order, at most `maxUnavailable` at a time. The limit applies to `group`, or by default to the whole class. */
+  /** Peers upgrade at most `maxUnavailable` at a time. The limit applies to `group`, or by default to the whole class. */
   z.strictObject({
     type: z.literal('rolling'),
     maxUnavailable: z.int().min(1).max(10_000),
@@ -41,7 +41,7 @@ const simpleStrategySchema = z.discriminatedUnion('type', [
   }),
   /** Spread the upgrades evenly over this time. */
   z.strictObject({ type: z.literal('gradual'), overMs: durationUpTo(366).min(1) }),
-  /** Upgrade in stages. A stage begins when the trials of all earlier stages have succeeded. The remaining peers form a final stage. */
+  /** Each stage is one wave. The remaining peers form the last wave. */
   z.strictObject({
     type: z.literal('canary'),
     stages: z.array(stageSchema).min(1).max(16),
@@ -54,8 +54,6 @@ const simpleStrategySchema = z.discriminatedUnion('type', [
   z.strictObject({ type: z.literal('afterClass'), class: className }),
   /** Upgrade only while the peer receives at most this many calls per second. */
   z.strictObject({ type: z.literal('whenIdle'), callsPerSecond: z.int().min(0).max(1_000_000) }),
-  /** Upgrade only while all other members of this peer's groups are available, so that their copies of the state stay reachable. */
-  z.strictObject({ type: z.literal('minimizeStateLoss') }),
   /** Upgrade when the author's function allows it. The function is the default export of the module `entry`, in a bundle of its own. */
   z.strictObject({ type: z.literal('function'), bundle: hexDigest, entry: z.string().min(1).max(200) })
 ])
@@ -132,18 +130,4 @@ export function needsApproval(strategy: Strategy): boolean {
 /** Returns the minimum trial duration that a strategy requires. */
 export function soakMsOf(strategy: Strategy): number {
   return Math.max(0, ...partsOf(strategy).map(part => (part.type === 'canary' ? (part.soakMs ?? 0) : 0)))
-}
-
-/**
- * Whether the strategy needs details about every peer of the class. Other strategies get details only about the members of this peer's
- * groups, which is much cheaper in a large network.
- */
-export function readsWholeClass(strategy: Strategy): boolean {
-  if (strategy.type === 'firstThen' && 'peers' in strategy.peers) return true
-  return partsOf(strategy).some(
-    part =>
-      part.type === 'waves' ||
-      (part.type === 'rolling' && part.group === undefined) ||
-      (part.type === 'canary' && part.stages.some(stage => 'peers' in stage))
-  )
 }

@@ -17,9 +17,9 @@ export function isPaused(state: PeerState, progress: VersionProgress, now: Now):
   return (!gate.open && gate.cause.kind === 'failures') || isPausedBySchedule(progress)
 }
 
-/** Whether the last decision of the schedule was to wait because of failures. */
-export function isPausedBySchedule({ schedule }: VersionProgress): boolean {
-  return schedule?.decision === 'wait' && schedule.cause.kind === 'failures'
+/** Whether the last decision of the schedule, or of the introduction's waves, was to wait because of failures. */
+export function isPausedBySchedule({ schedule, loading }: VersionProgress): boolean {
+  return (schedule?.decision === 'wait' ? schedule.cause : loading?.wait)?.kind === 'failures'
 }
 
 /** Whether the schedule has paused the roll-out, or may do so once it has seen the newest announcements. */
@@ -47,7 +47,7 @@ export function alarmingFailures(state: Readonly<PeerState>, version: number, no
   })
   const own = state.versions.get(version)
   const isAlarming =
-    (own?.phase === 'waiting' && isPausedBySchedule(own)) ||
+    ((own?.phase === 'waiting' || own?.phase === 'rehearsing') && isPausedBySchedule(own)) ||
     [...named.keys()].some(peer => failed.some(peers => peers.has(peer))) ||
     stoppingClasses(state, now, query).length > 0
   return isAlarming ? joined(failed) : []

@@ -39,7 +39,10 @@ export function stuckPeers(state: Readonly<PeerState>, now: Now, waits: readonly
     if (entry === undefined || upgrade === undefined || !isReachable(entry, now.monoMs, unreachableAfterMs))
       return false
     const { readyMs = now.wallMs } = state.versions.get(version) ?? {}
-    const isLate = now.wallMs - readyMs > (upgrade.introduceOverMs ?? 0) + upgrade.probationMs + introduceGraceMs
+    // The last wave of an introduction comes long after the first one.
+    const { phase, wait } = entry.announcement.versions.find(each => each.version === version) ?? {}
+    if (phase === 'introducing' || phase === 'probation' || (phase === 'rehearsing' && wait !== undefined)) return false
+    const isLate = now.wallMs - readyMs > upgrade.probationMs + introduceGraceMs
     const isBlocked = isBlockedAt(entry.announcement, version)
     const isReady = comparePhases(phaseAt(entry.announcement, version) ?? 'known', 'introduced') >= 0
     // A ready peer is blocked by a choice of its operator, such as a hold. That is not a problem at once.
@@ -55,10 +58,15 @@ interface Waiting {
 function waitOf(state: Readonly<PeerState>, progress: VersionProgress, now: Now): Waiting {
   const { introduceGraceMs, unreachableAfterMs } = state.config.timing
   const wallMsOf = (monoMs: number): number => now.wallMs + Math.max(0, monoMs - now.monoMs)
-  const { phase, version, ramp } = progress
-  if (phase === 'rehearsing' && ramp?.waits !== undefined) {
-    const { ahead, untilMonoMs } = ramp.waits
-    return { ahead, untilMs: entry => wallMsOf(Math.min(untilMonoMs, silentFromMonoMs(entry) + unreachableAfterMs)) }
+  const { phase, version, loading } = progress
+  const upgrade = state.lineage && upgradeAt(state.log, state.lineage, version)
+  if (upgrade !== undefined && loading?.wait?.kind === 'peers') {
+    const untilMs = ({ announcement: { peer } }: RosterEntry): number => {
+      const monoMs = (loading.waited.sinceMonoMs.get(peer) ?? now.monoMs) + introduceGraceMs + upgrade.probationMs
+      // Only a stage whose peers are all gone is awaited for longer.
+      return loading.decidedMonoMs > monoMs ? overdueFromMs(state, upgrade.schedule, version) : wallMsOf(monoMs)
+    }
+    return { ahead: loading.wait.waitsFor, untilMs }
   }
   const schedule = phase === 'introduced' || phase === 'waiting' ? scheduleOf(state, version) : undefined
   const gate = schedule === undefined ? undefined : firstClosed(state, progress, now)

@@ -57,12 +57,13 @@ export function isBlockedHere(state: PeerState, version: number, now: Now): bool
   if ((refusedProgram(state)?.version ?? Infinity) <= version) return true
   return [...state.versions.values()].some(each => {
     if (each.version <= state.running || each.version > version || each.phase === 'superseded') return false
-    if (isFailurePhase(each.phase)) return each.version < version
+    if (isFailurePhase(each.phase)) return each.version < version || each.hasFailedEarly
     if (each.lack !== undefined || each.neededConfig !== undefined || each.isBuildSlow) return true
     if (isRetrying(state, each)) return true
     // A peer on hold still serves the version, and other peers must wait for that.
     if (each.version < version || (each.phase !== 'introduced' && each.phase !== 'waiting')) return false
     if (!downtimeGate(state, each).open || isLeftOutOfGroups(state, now)) return true
+    if (each.schedule?.cause.kind === 'load') return true
     const schedule = scheduleOf(state, version)
     return (
       schedule !== undefined && (!policyGate(state, each, schedule, now).open || lacksApproval(state, each, schedule))

@@ -1,6 +1,7 @@
 import { gatesOf, loadingGates, type NamedGate } from '../gates/all-gates.js'
 import type { Now } from '../now.js'
 import { isFailurePhase, type Phase } from '../phase.js'
+import { closed } from '../state/gate.js'
 import type { PeerState, VersionProgress } from '../state/state.js'
 import { walkGate } from './upgrade/catch-up.js'
 
@@ -13,6 +14,9 @@ export function gatesInForce(state: Readonly<PeerState>, progress: VersionProgre
   const inWalk = walkGate(state, progress, now)
   if (inWalk !== undefined)
     return gatesOf(state, progress, now).map(gate => (gate.name === 'schedule' ? { ...gate, state: inWalk } : gate))
-  if (phase === 'rehearsing') return loadingGates(state, version, now)
+  const wait = progress.loading?.wait
+  const wave = wait && closed('schedule', '§2b', wait.reason, wait.waitsFor, { kind: wait.kind })
+  if (phase === 'rehearsing')
+    return loadingGates(state, version, now).concat(wave ? { name: 'schedule', state: wave } : [])
   return gatedPhases.has(phase) || isFailurePhase(phase) ? gatesOf(state, progress, now) : []
 }

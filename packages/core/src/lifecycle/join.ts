@@ -17,7 +17,7 @@ import type { Now } from '../now.js'
 import { effectivePolicy } from '../state/policy.js'
 import { newestKnown, type PeerState } from '../state/state.js'
 import { haltOrForkOf } from '../state/stop.js'
-import type { Turn } from '../state/turn.js'
+import { wakeAtMono, type Turn } from '../state/turn.js'
 
 /**
  * Joins the network at the first start (§14). The peer begins at the newest version that most other peers have committed; see
@@ -154,6 +154,18 @@ function guideIds(state: Readonly<PeerState>, now: Now): SortedList<string> {
 export function hasSyncedWithMember(state: Readonly<PeerState>, now: Now): boolean {
   const ids = guideIds(state, now)
   return [...state.asked].some(peer => ids.has(peer))
+}
+
+/** How long a returning peer waits for fresh announcements before it relies on stored ones. */
+export const answerMs = 10_000
+
+/** Whether this peer has just started, and still waits for fresh announcements. */
+export function isStillAsking(turn: Turn): boolean {
+  const { state, now } = turn
+  // An untrusted neighbour could end the wait with an empty answer, before any fresh announcement arrives.
+  if (now.monoMs - state.startedMonoMs >= answerMs || hasSyncedWithMember(state, now)) return false
+  wakeAtMono(turn, state.startedMonoMs + answerMs)
+  return true
 }
 
 /**

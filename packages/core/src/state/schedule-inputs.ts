@@ -50,6 +50,8 @@ export interface SelfFacts extends CommonFacts {
   readonly readyMs: number
   /** The wall clock time since which only the schedule has kept this peer waiting. Absent while anything else does. */
   readonly freeSinceMs?: number
+  /** Set while the release is so new that no other peer can have passed this peer over. */
+  readonly isPunctual?: true
 }
 
 /** The attributes of another peer that a schedule can read. */
@@ -61,7 +63,7 @@ export interface PeerFacts extends CommonFacts {
   readonly reachable: boolean
   /** Whether the other peer has kept this peer waiting for longer than a normal upgrade takes. */
   readonly overstays: boolean
-  /** Set if the peer cannot upgrade for a reason of its own, such as a hold or a full disk. */
+  /** Set if the peer cannot upgrade for a reason of its own, such as a hold, a full disk or a failed rehearsal. */
   readonly isBlocked?: true
   /** If failures have paused the roll-out at the peer: the id of one of the failed peers. */
   readonly pausedBy?: string
@@ -85,6 +87,13 @@ export const namedMax = 3
 
 /** One of {@link waitKinds}. */
 export type WaitKind = (typeof waitKinds)[number]
+
+/** Why the order of the roll-out makes a peer wait. `waitsFor` has the peers that have failed, or that can act now. */
+export interface WaveWait {
+  readonly kind: 'peers' | 'failures'
+  readonly reason: string
+  readonly waitsFor: readonly string[]
+}
 
 /** The answer of a schedule, as plain JSON. */
 export type ScheduleDecision =

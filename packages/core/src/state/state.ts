@@ -1,4 +1,5 @@
-import type { PeerCount } from './schedule-inputs.js'
+import type { Now } from '../now.js'
+import type { PeerCount, WaveWait } from './schedule-inputs.js'
 import type { AnnouncedWait, AnnouncementContent, VersionRef } from '../announcement/announcement.js'
 import type { WaitCause } from './gate.js'
 import { Roster } from '../roster/roster.js'
@@ -197,8 +198,10 @@ export interface VersionProgress {
   probation: HealthSignals
   /** Set while the host must run without the version's simulation object. `briefly` lasts until the host has dropped its stale state. */
   leftOut: 'briefly' | 'untilUpgrade' | undefined
-  /** This peer's progress in the staggered introduction of the version (§2b). Set once the version is ready to be introduced. */
-  ramp: Ramp | undefined
+  /** Set while this peer has rehearsed the version, and waits for its wave to load it (§2b). */
+  loading: LoadingWait | undefined
+  /** Whether the version has failed while this peer was still waiting for its wave, for example in a rehearsal. */
+  hasFailedEarly: boolean
   /** The resources that this machine lacked at the last check for the next step. */
   lack: Lack | undefined
   /** A message that lists the configuration values that the rehearsal lacked. The upgrade is paused until the operator changes a value. */
@@ -257,16 +260,13 @@ interface ProbeState {
   before: 'answered' | 'missed' | 'unknown' | undefined
 }
 
-/** A peer's progress in the staggered introduction of a version. */
-interface Ramp {
-  /** The monotonic time at which the version became ready to be introduced. */
-  readonly sinceMonoMs: number
-  /** When this peer may load the version. Set once the version has passed probation at enough peers. `wallMs` is for display only. */
-  turn: { readonly monoMs: number; readonly wallMs: number } | undefined
-  /** The peers that must pass probation first. This peer stops waiting for them at the monotonic time `untilMonoMs`. */
-  waits: { readonly ahead: Iterable<string>; readonly untilMonoMs: number } | undefined
-  /** Whether the staggered roll-out has reached this peer. Once true, it stays true. */
-  isOpen: boolean
+/** A peer's wait for its wave of an introduction. */
+export interface LoadingWait {
+  readonly since: Now
+  readonly waited: Waited
+  /** When the peer has computed `wait`. */
+  decidedMonoMs: number
+  wait: WaveWait | undefined
 }
 
 /** Records when calls last used one version. */

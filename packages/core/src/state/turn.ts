@@ -4,7 +4,7 @@ import type { JournalEntry } from './journal-entries.js'
 import { chainIdPrefix } from '../version-log/version-log.js'
 import type { Effect } from './effect.js'
 import type { Now } from '../now.js'
-import { isIntroduced, occupiesLimit, type PastFailure, type Phase } from '../phase.js'
+import { isFailurePhase, isIntroduced, occupiesLimit, type PastFailure, type Phase } from '../phase.js'
 import type { PeerState, StateRehearsal, VersionProgress, Waited } from './state.js'
 import { createHealthSignals } from './health.js'
 import { defined } from '../defined.js'
@@ -77,7 +77,8 @@ export function newProgress(version: number, phase: Phase, wallMs: number): Vers
     missedProbation: undefined,
     probation: createHealthSignals(),
     leftOut: undefined,
-    ramp: undefined,
+    loading: undefined,
+    hasFailedEarly: false,
     lack: undefined,
     neededConfig: undefined,
     watchedMonoMs: 0,
@@ -115,7 +116,9 @@ export function setPhase(
   progress.wait = why.wait
   if (why.cause !== undefined) progress.cause = why.cause
   if (progress.phase === phase) return
+  progress.hasFailedEarly = isFailurePhase(phase) && ['rehearsing', 'introduced', 'waiting'].includes(progress.phase)
   progress.phase = phase
+  progress.loading = undefined
   if (phase !== 'trial') progress.trial = undefined
   if (!isIntroduced(phase)) progress.missedProbation = undefined
   progress.isSuspected = false

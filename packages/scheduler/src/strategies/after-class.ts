@@ -1,6 +1,6 @@
-import { go, wait } from '../decision.js'
+import { go, wait, waitForPeers } from '../decision.js'
 import type { ScheduleFunction } from '../facts.js'
-import { pauseForFailures, waitUntilCommitted } from '../stages.js'
+import { formatPeerList } from '../words.js'
 
 const doneShare = 0.9
 
@@ -11,9 +11,18 @@ export function afterClass({ class: name }: { readonly class: string }): Schedul
     const others = peers.ofClass(name)
     if (others.admitted() === 0)
       return wait(`afterClass: no admitted peer of class ${name} is known`, { kind: 'peers' })
-    const decision = waitUntilCommitted(`afterClass: waits for class ${name}:`, others, doneShare)
-    if (decision === undefined) return go(`afterClass: ${name} is done`)
+    if (others.share('committed') >= doneShare) return go(`afterClass: ${name} is done`)
     // If too many peers have failed for the class to finish, name them instead of the peers that are merely late.
-    return 1 - others.share('failed') < doneShare ? pauseForFailures('afterClass', others) : decision
+    if (1 - others.share('failed') < doneShare) {
+      const waitsFor = others.some('failed')
+      const words = formatPeerList({ peers: waitsFor, count: others.count('failed') })
+      return wait(`afterClass: the roll-out is paused, because the version failed at ${words}`, {
+        kind: 'failures',
+        waitsFor
+      })
+    }
+    const left = (['upgrading', 'ready', 'behind'] as const).flatMap(standing => others.some(standing))
+    const count = others.admitted() - others.count('committed')
+    return waitForPeers(`afterClass: waits for class ${name}: ${formatPeerList({ peers: left, count })}`, left)
   }
 }

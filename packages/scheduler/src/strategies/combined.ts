@@ -1,8 +1,8 @@
 import type { ScheduleDecision, Stage } from '@instar/core'
-import { defined } from '@instar/core/for-schedules'
+import { defined, isInStage } from '@instar/core/for-schedules'
 import { go, wait } from '../decision.js'
 import type { ScheduleFunction } from '../facts.js'
-import { isInStage, waitForStage } from '../stages.js'
+import { canary } from './waves.js'
 
 type Wait = Extract<ScheduleDecision, { decision: 'wait' }>
 
@@ -29,7 +29,9 @@ export function firstThen(peers: Stage, first: ScheduleFunction, others: Schedul
   const stages = [peers]
   const decide: ScheduleFunction = facts => {
     const own = isInStage(peers, facts.self) ? first : others
-    return waitForStage('firstThen', stages, facts) ?? own({ ...facts, stages })
+    const staged = { ...facts, stages }
+    const stage = canary({ stages })(staged)
+    return isWait(stage) ? stage : own(staged)
   }
   return Object.assign(decide, { stages })
 }
@@ -58,7 +60,7 @@ function joined(waits: readonly Wait[], word: 'and' | 'or'): ScheduleDecision {
   return {
     decision: 'wait',
     kind: (pause ?? first).kind,
-    reason: waits.map(each => each.reason).join(`, ${word} `),
+    reason: [...new Set(waits.map(each => each.reason))].join(`, ${word} `),
     waitsFor,
     ...defined({
       untilMs: Number.isFinite(untilMs) ? untilMs : undefined,

@@ -1,121 +1,75 @@
-import type { PeerFacts, ScheduleDecision, Stage } from '@instar/core'
-import { namePeers } from '@instar/core/for-schedules'
-import { go, waitForPeers } from '../decision.js'
+import type { PeerFacts, Stage, WaveOrder, WavePeer, WaveStatus } from '@instar/core'
+import { patienceMs, waitForWave } from '@instar/core/for-schedules'
+import { go } from '../decision.js'
 import type { ScheduleFacts, ScheduleFunction } from '../facts.js'
-import { comesBefore, inOrderOfTurns, pauseForFailures } from '../stages.js'
 import { standingOf } from '../standing.js'
 
-// The peers of a class stand in a line, in the same order as for the percentage stages of `canary`. The waves are stages of that line with
-// 1, 2, 4, … peers. A peer looks only at the waves before its own, so the claims of a peer further back have no effect on it.
+/** Upgrades the peers in the waves of an order. A peer has passed when it has committed the version. */
+export function inWaves(order: WaveOrder): ScheduleFunction {
+  return facts => {
+    const { self, now } = facts
+    const leftMs = (self.freeSinceMs ?? now) + patienceMs - now
+    const wait = waitForWave(order, self, othersOf(facts, leftMs > 0))
+    if (wait === undefined) return go('the wave of this peer has begun')
+    return { decision: 'wait', ...wait, blockedBy: wait.waitsFor, ...(leftMs > 0 && { lookAgainMs: leftMs }) }
+  }
+}
 
-/** A wave starts when this share of the peers before it has committed. */
-const doneShare = 0.8
-
-/**
- * How long a peer waits before it passes peers that are not ready. Peers often become ready at almost the same time, for example when their
- * maintenance windows open. Without this wait, each of them would think that it is the first.
- */
-const patienceMs = 30_000
-
-/** Any percentage stage makes turns follow the roll-out positions. */
-const stages: readonly Stage[] = [{ percent: 1 }]
-
-/**
- * Upgrades the peers in waves of 1, 2, 4, … peers, up to a quarter of the class. A wave starts when 80 % of the peers before it have
- * committed, and the roll-out pauses if failures make that impossible. A peer that is silent, on hold or not ready before its switch gives
- * its place to the next.
- *
- * @throws Error inside a scheduling function, which does not get all peers one by one
- */
-export function waves(): ScheduleFunction {
+/** Upgrades in one wave for each stage, and a last wave for all other peers. */
+export function canary({ stages }: { readonly stages: readonly Stage[] }): ScheduleFunction {
   const decide: ScheduleFunction = facts => {
-    const { members, isWholeClass } = facts.inputs
-    if (!isWholeClass)
-      throw new Error('waves does not work inside a function: write --schedule "waves and ./function.ts"')
-    return (
-      announcedPause(facts) ?? waitAmong(members, { ...facts, stages }) ?? go('waves: the wave of this peer has begun')
-    )
+    if (!facts.inputs.isWholeClass && stages.some(stage => 'peers' in stage))
+      throw new Error('a stage cannot name single peers inside a function: give these peers a label')
+    return inWaves([...(facts.stages === stages ? [] : enclosingOrder(facts)), { type: 'canary', stages }])(facts)
   }
   return Object.assign(decide, { stages })
 }
 
-/** Returns the position in the line at which each wave starts. */
-export function waveStarts(peersCount: number): number[] {
-  const waveMax = Math.max(1, Math.floor(peersCount / 4))
-  const starts: number[] = []
-  for (let start = 0; start < peersCount; start += Math.min(start + 1, waveMax)) starts.push(start)
-  return starts
-}
-
 /**
- * Joins a pause that another peer announces. Otherwise a peer that returns or joins could take the first place, and so end the pause. One
- * liar cannot cause this, because the failure and the pause must come from different peers.
+ * Lets at most `maxUnavailable` peers of the class, or members of a group, upgrade at the same time. The limit relies on announcements,
+ * so it is not a safety guarantee (R17).
  */
-function announcedPause(facts: ScheduleFacts): ScheduleDecision | undefined {
-  const { members } = facts.inputs
-  const named = new Set(members.filter(each => each.pausedBy !== each.peer).map(each => each.pausedBy))
-  const failed = members.filter(each => named.has(each.peer) && hasFailed(each))
-  return failed.length === 0 ? undefined : pause(failed, facts)
+export function rolling(limit: {
+  readonly maxUnavailable: number
+  readonly group?: string | undefined
+}): ScheduleFunction {
+  return facts => {
+    if (limit.group === undefined && !facts.inputs.isWholeClass)
+      throw new Error('rolling needs the name of a group here, because a function does not get all peers one by one')
+    return inWaves([...enclosingOrder(facts), { ...limit, type: 'rolling' }])(facts)
+  }
 }
 
-function waitAmong(others: readonly PeerFacts[], facts: ScheduleFacts): ScheduleDecision | undefined {
-  const { self, now } = facts
-  const leftMs = (self.freeSinceMs ?? now) + patienceMs - now
-  const present = others.filter(each => hasBegun(each) || (each.reachable && !each.overstays))
-  const ahead = inOrderOfTurns(
-    present.filter(each => comesBefore(each, facts)),
-    facts
-  )
-  const starts = waveStarts(present.length + 1)
-  const isPassed = (peer: PeerFacts): boolean =>
-    !hasBegun(peer) && (peer.isBlocked === true || (leftMs <= 0 && standingOf(peer) === 'behind'))
-  const decision = waitBehind(
-    ahead.filter(each => !isPassed(each)),
-    starts,
-    facts
-  )
-  if (leftMs <= 0) return decision
-  const patient = decision ?? waitBehind(ahead, starts, facts)
-  return patient?.decision === 'wait' ? { ...patient, lookAgainMs: leftMs } : undefined
+function enclosingOrder({ stages }: ScheduleFacts): WaveOrder {
+  return stages === undefined ? [] : [{ type: 'canary', stages }]
 }
 
-/** Returns why a peer behind these peers must wait, or undefined if its wave has begun. */
-function waitBehind(
-  ahead: readonly PeerFacts[],
-  starts: readonly number[],
-  facts: ScheduleFacts
-): ScheduleDecision | undefined {
-  // For each wave up to that of this peer, the peers before it.
-  const before = starts.filter(start => start <= ahead.length).map(start => ahead.slice(0, start))
-  const current = before.findLastIndex(peers => peers.filter(hasCommitted).length >= doneShare * peers.length)
-  const begun = before[current + 1]
-  if (begun === undefined) return undefined
-  const failed = begun.filter(hasFailed)
-  if (begun.length - failed.length < doneShare * begun.length) return pause(failed, facts)
-  const left = begun.filter(each => !hasCommitted(each) && !hasFailed(each)).map(each => each.peer)
-  return waitForPeers(
-    `waves: this peer is in wave ${before.length}, and wave ${current + 1} waits for ${namePeers(left)}`,
-    left
-  )
+/** Returns the other peers of the class. A function gets most of them only as counts, so they share the sample ids of their row. */
+function othersOf({ self, inputs }: ScheduleFacts, isPatient: boolean): readonly WavePeer[] {
+  const toWavePeer = (facts: Described): WavePeer => {
+    const { peer, place, labels, groups, pausedBy } = facts
+    return { peer, place, labels, groups, pausedBy, status: statusOf(facts, isPatient) }
+  }
+  const counted = inputs.counts
+    .filter(row => row.class === self.class)
+    .flatMap(row => {
+      const samples = row.named.map(peer => ({ ...row, peer, overstays: false }))
+      return samples.concat(
+        samples.slice(0, 1).flatMap(first => Array<typeof first>(row.count - samples.length).fill(first))
+      )
+    })
+  return [...inputs.members, ...counted].map(toWavePeer)
 }
 
-function pause(failed: readonly PeerFacts[], { peers }: ScheduleFacts): ScheduleDecision {
-  const rows = new Set<unknown>(failed)
-  return pauseForFailures(
-    'waves',
-    peers.only(row => rows.has(row))
-  )
-}
+type Described = Omit<PeerFacts, 'load'>
 
-function hasBegun(peer: PeerFacts): boolean {
+function statusOf(peer: Described, isPatient: boolean): WaveStatus {
   const standing = standingOf(peer)
-  return standing !== 'behind' && standing !== 'ready'
-}
-
-function hasCommitted(peer: PeerFacts): boolean {
-  return standingOf(peer) === 'committed'
-}
-
-function hasFailed(peer: PeerFacts): boolean {
-  return peer.hasFailed === true || standingOf(peer) === 'failed'
+  if (standing === 'failed') return peer.isBlocked || peer.phase === 'introduceFailed' ? 'unfit' : 'failed'
+  if (peer.hasFailed) return 'failing'
+  if (standing === 'committed') return 'passed'
+  // A peer that goes silent during its upgrade keeps its place (R18).
+  if (standing === 'upgrading') return peer.overstays ? 'stuck' : 'trying'
+  if (!peer.reachable) return 'gone'
+  return peer.overstays || (!isPatient && (peer.isBlocked || standing === 'behind')) ? 'late' : 'waiting'
 }

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import { afterClass, all, any, at, canary, eager, firstThen, minimizeStateLoss, rolling } from '../../src/index.js'
+import { afterClass, all, any, at, canary, eager, firstThen, rolling } from '../../src/index.js'
 import { ask, other, self } from '../facts.js'
 
 describe('canary', () => {
@@ -38,29 +38,24 @@ describe('canary', () => {
     expect(decision).toMatchObject(kind === undefined ? { decision: 'upgrade' } : { kind, waitsFor: ['c'] })
   })
 
-  it('lets a stage continue after one failure in it, but not after two', () => {
-    expect(ask(schedule, first, [canaryPeer('failed')]).decision).toBe('upgrade')
-    expect(ask(schedule, first, [canaryPeer('failed'), other('d', 'failed', { place: 0.01 })]).decision).toBe('wait')
-  })
-
-  it.each(['failed', 'waiting', 'trial'] as const)('lets two commits outvote one peer in the phase %s', phase => {
-    const early = { labels: { ring: 'early' } }
-    const decide = (...phases: Parameters<typeof other>[1][]) =>
+  it('begins a stage when 80 % of the peers before it have committed', () => {
+    const decide = (committed: number) =>
       ask(
         schedule,
         last,
-        phases.map((each, i) => other(`p${i}`, each, early)),
-        { nowMs: 3_600_000 }
+        [0, 1, 2, 3, 4].map(i => other(`p${i}`, i < committed ? 'committed' : 'trial', { place: 0.01 }))
       ).decision
-    expect(decide(phase, 'committed', 'committed')).toBe('upgrade')
-    expect(decide(phase, 'committed')).toBe('wait')
-    expect(decide(phase, phase, 'committed', 'committed', 'committed')).toBe('wait')
+    expect([decide(3), decide(4)]).toEqual(['wait', 'upgrade'])
   })
 
-  it('finishes even if the earlier stages are empty: each stage then begins after the duration of two trials', () => {
-    const askAt = (nowMs: number) => ask(schedule, last, [], { nowMs, stableMs: 1000 })
-    expect(askAt(3999)).toMatchObject({ decision: 'wait', kind: 'time', untilMs: 4000 })
-    expect(askAt(4000).decision).toBe('upgrade')
+  it('waits for a canary that is on hold', () => {
+    const held = other('c', 'waiting', { labels: { ring: 'early' }, isBlocked: true, overstays: true })
+    expect(ask(schedule, self('m', { freeSinceMs: 0 }), [held])).toMatchObject({ waitsFor: ['c'] })
+  })
+
+  it('lets one peer go first if no peer matches a stage', () => {
+    expect(ask(schedule, last, [other('z')]).decision).toBe('upgrade')
+    expect(ask(schedule, last, [other('a')])).toMatchObject({ waitsFor: ['a'] })
   })
 })
 
@@ -87,48 +82,6 @@ describe('afterClass', () => {
   })
 })
 
-describe('minimizeStateLoss', () => {
-  const schedule = minimizeStateLoss()
-  const groups = ['g']
-  const me = self('m', { groups })
-
-  it.each([
-    ['is upgrading', other('z', 'trial', { groups }), 'peers'],
-    ['is silent', other('z', 'committed', { groups, reachable: false }), 'peers'],
-    ['has failed', other('z', 'failed', { groups }), 'failures'],
-    ['comes first, and is still on probation', other('a', 'probation', { groups }), 'peers'],
-    ['comes first, but may be waiting for another group', other('a', 'introduced', { groups: ['g', 'h'] }), 'peers']
-  ])('waits without a timeout for a member of its group that %s', (_, replica, kind) => {
-    const decision = ask(schedule, me, [replica])
-    expect(decision).toMatchObject({ decision: 'wait', kind, blockedBy: [replica.peer] })
-    expect(decision).not.toHaveProperty('waitsFor.0')
-  })
-
-  it('names all ready members before this peer, but lets only the next one time out', () => {
-    const members = [
-      other('a', 'fetching', { groups }),
-      other('b', 'introduced', { groups }),
-      other('c', 'waiting', { groups })
-    ]
-    expect(ask(schedule, me, members)).toMatchObject({ decision: 'wait', waitsFor: ['b'], blockedBy: ['b', 'c'] })
-  })
-
-  it('waits one minute for a member before it that is not ready yet', () => {
-    const late = [other('a', 'rehearsing', { groups })]
-    const readyFor = (ms: number) => self('m', { groups, readyMs: 1_000_000 - ms })
-    expect(ask(schedule, readyFor(59_000), late)).toMatchObject({
-      decision: 'wait',
-      blockedBy: ['a'],
-      lookAgainMs: 1000
-    })
-    expect(ask(schedule, readyFor(60_000), late).decision).toBe('upgrade')
-  })
-
-  it('does not wait for peers of other groups', () => {
-    expect(ask(schedule, me, [other('a', 'trial', { groups: ['h'] })]).decision).toBe('upgrade')
-  })
-})
-
 describe('combined strategies', () => {
   const later = at({ time: '2030-01-01T00:00:00Z' })
   const one = rolling({ maxUnavailable: 1 })
@@ -136,8 +89,8 @@ describe('combined strategies', () => {
 
   it('`all` waits for each part, and gives every reason', () => {
     const decision = ask(all(later, one), self(), busy)
-    expect(decision).toMatchObject({ decision: 'wait', kind: 'time', waitsFor: [], lookAgainMs: 60_000 })
-    expect(decision.reason).toMatch(/^at: .*, and rolling: /)
+    expect(decision).toMatchObject({ decision: 'wait', kind: 'time', waitsFor: [], lookAgainMs: 30_000 })
+    expect(decision.reason).toMatch(/^at: .*, and wave 1 /)
     expect(ask(all(eager(), one), self(), []).decision).toBe('upgrade')
   })
 
@@ -150,7 +103,7 @@ describe('combined strategies', () => {
 
   it('`any` upgrades if one part allows it', () => {
     expect(ask(any(later, eager()), self()).decision).toBe('upgrade')
-    expect(ask(any(later, one), self(), busy).reason).toMatch(/^at: .*, or rolling: /)
+    expect(ask(any(later, one), self(), busy).reason).toMatch(/^at: .*, or wave 1 /)
   })
 
   it('firstThen gives each peer the strategy of its step', () => {

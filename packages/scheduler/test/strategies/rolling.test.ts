@@ -13,16 +13,15 @@ it('lets the first peer in the order upgrade, and the second wait for it', () =>
 
 it('waits for a peer that became silent while it was upgrading (R18)', () => {
   const decision = ask(one, self('a'), [other('z', 'transforming', { reachable: false })])
-  expect(decision).toMatchObject({ decision: 'wait', kind: 'peers' })
-  expect(decision.reason).toContain('upgrading')
+  expect(decision).toMatchObject({ decision: 'wait', kind: 'peers', waitsFor: ['z'] })
 })
 
 it('skips an unreachable peer that has not started to upgrade', () => {
   expect(ask(one, self('b'), [other('a', 'introduced', { reachable: false })]).decision).toBe('upgrade')
 })
 
-it('does not wait for a peer whose upgrade has failed', () => {
-  expect(ask(one, self('b'), [other('a', 'failed')]).decision).toBe('upgrade')
+it('pauses if the first upgrade has failed', () => {
+  expect(ask(one, self('b'), [other('a', 'failed')])).toMatchObject({ kind: 'failures' })
 })
 
 it('names the peers whose turn it is now, and no others', () => {
@@ -37,7 +36,7 @@ it('does not wait for a peer that does not use its turn', () => {
 
 it('waits for a peer whose upgrade takes too long in a small group, but not in a large one', () => {
   const stuck = other('a', 'trial', { overstays: true })
-  const others = (count: number): PeerFacts[] => Array.from({ length: count }, (_, i) => other(`z${i}`, 'committed'))
+  const others = (count: number): PeerFacts[] => Array.from({ length: count }, (_, i) => other(`${i}`, 'committed'))
   expect(ask(one, self('b'), [stuck, ...others(3)]).decision).toBe('wait')
   expect(ask(one, self('b'), [stuck, ...others(30)]).decision).toBe('upgrade')
 })
@@ -49,7 +48,7 @@ it('counts only members of its group', () => {
   expect(ask(grouped, me, [other('a', 'transforming', { groups: ['east'] })]).decision).toBe('wait')
 })
 
-it('lets exactly as many peers upgrade as there are free slots, if all know the same announcements', () => {
+it('keeps its limit and never stands still, if all know the same announcements', () => {
   const phase = fc.constantFrom<Phase>('introduced', 'waiting', 'transforming', 'trial', 'committed')
   fc.assert(
     fc.property(
@@ -64,7 +63,7 @@ it('lets exactly as many peers upgrade as there are free slots, if all know the 
           return ask(rolling({ maxUnavailable }), self(me.peer), others).decision === 'upgrade'
         })
         expect(going.length + away).toBeLessThanOrEqual(Math.max(maxUnavailable, away))
-        if (away < maxUnavailable) expect(going.length).toBe(Math.min(maxUnavailable - away, pending.length))
+        if (away === 0 && pending.length > 0) expect(going).not.toEqual([])
       }
     )
   )

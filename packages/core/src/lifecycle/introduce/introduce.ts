@@ -1,3 +1,4 @@
+import { waitsForMax } from '../../announcement/announcement.js'
 import { isOnSameState, type ClassUpgrade } from '../../descriptor/descriptor.js'
 import { durationWords, toClause } from '../../words.js'
 import type { HostPlan } from '../../host-plan/host-plan.js'
@@ -14,7 +15,7 @@ import type { LoadOutcome } from '../../state/input.js'
 import type { PreflightStep } from '../../state/host-state.js'
 import { isSwitching } from '../../phase.js'
 import { preflight } from './preflight.js'
-import { waitForTurn } from './ramp.js'
+import { waitToLoad } from './wait-to-load.js'
 import { isLooping, recentCrashes } from '../../hosting/supervise.js'
 import { isStuckRollingBack } from '../trial/trial.js'
 import type { PeerState, VersionProgress } from '../../state/state.js'
@@ -22,7 +23,7 @@ import { nextEffectId, setPhase, wakeAtMono, type Turn } from '../../state/turn.
 
 /**
  * Moves each pending version from `known` to `introduced`, so that the peer serves it before upgrading (§2). The peer fetches the code,
- * tests it in a scratch process, and waits for its turn in the roll-out. The peer then loads the code into its host, and monitors the code
+ * tests it in a scratch process, and waits for its wave. The peer then loads the code into its host, and monitors the code
  * for a probation period. Each version depends on its predecessor, so a failed version blocks all later versions (R4).
  */
 export function introduceVersions(turn: Turn): void {
@@ -88,7 +89,6 @@ function introduce(turn: Turn, progress: VersionProgress): void {
   if (progress.phase === 'known') {
     if (!isClear(turn, progress, 'fetch')) return
     progress.isRehearsed = upgrade !== undefined && changesOnlyFiles(state, upgrade)
-    progress.ramp = undefined
     progress.probation.crashesBefore = recentCrashes(state, now.monoMs).length
     setPhase(turn, version, upgrade === undefined ? 'introducing' : 'fetching')
   }
@@ -153,16 +153,19 @@ function isBlockedByFailure(state: PeerState, version: number): boolean {
 }
 
 /**
- * Begins to load the version into the host if three conditions hold. The trust and health checks pass (P1), the staggered roll-out has
- * reached this peer (§2b), and the machine has enough resources.
+ * Begins to load the version into the host if three conditions hold. The trust and health checks pass (P1), the wave of this peer
+ * has begun (§2b), and the machine has enough resources.
  */
 function maybeBegin(turn: Turn, progress: VersionProgress, upgrade: ClassUpgrade | undefined): void {
   if (turn.now.monoMs < progress.retryMonoMs) return wakeAtMono(turn, progress.retryMonoMs)
   const gate = closedGate(turn, progress.version)
-  // Reset the timeout for the peers ahead in the queue. The closed gate probably blocks them too, so their delay is not their fault.
-  if (gate !== undefined) progress.ramp = undefined
-  const wait = gate ?? (upgrade && waitForTurn(turn, progress, upgrade, skipsProbation(turn, progress.version)))
-  if (wait !== undefined) progress.reason = `its rehearsal passed: ${wait}`
+  const loads = gate === undefined && upgrade !== undefined && !skipsProbation(turn, progress.version)
+  const wait = loads ? waitToLoad(turn, progress, upgrade) : undefined
+  // Reset the timeouts for the peers ahead. A closed gate probably blocks them too, so their delay is not their fault.
+  if (!loads) progress.loading = undefined
+  progress.wait = wait && { kind: wait.kind, for: wait.waitsFor.slice(0, waitsForMax) }
+  const reason = gate ?? wait?.reason
+  if (reason !== undefined) progress.reason = `its rehearsal passed: ${reason}`
   else if (isClear(turn, progress, 'introduce')) setPhase(turn, progress.version, 'introducing')
 }
 

@@ -13,7 +13,7 @@ import { goalAt, planOf, needsRoundTrip } from '../../hosting/goal.js'
 import type { Now } from '../../now.js'
 import { preflight } from '../introduce/preflight.js'
 import { comparePhases, isStopped, isSwitching, isFailurePhase } from '../../phase.js'
-import { hasSyncedWithMember, isAlone } from '../join.js'
+import { answerMs, isAlone, isStillAsking } from '../join.js'
 import { isLooping } from '../../hosting/supervise.js'
 import type { PeerState, VersionProgress, Walk } from '../../state/state.js'
 import { nextEffectId, progressOf, setPhase, wakeAtMono, type Turn } from '../../state/turn.js'
@@ -40,7 +40,7 @@ export function catchUp(turn: Turn): boolean {
     abandonWalk(turn)
     return false
   }
-  if (isStillAsking(turn)) {
+  if (!isAlone(state) && isStillAsking(turn)) {
     progressOf(state, to).reason = `it asks the other peers for their versions, for at most ${durationWords(answerMs)}`
     return true
   }
@@ -60,7 +60,10 @@ export function catchUp(turn: Turn): boolean {
 function prepareWalk(turn: Turn, walk: Walk): string | undefined {
   const { state, now } = turn
   const steps = stepsTo(state, walk.to)
-  for (const { progress } of steps) progress.reason = `it is part of one switch to version ${walk.to}`
+  for (const { progress } of steps) {
+    progress.reason = `it is part of one switch to version ${walk.to}`
+    progress.loading = progress.wait = undefined
+  }
   // This requests all bundles at the same time.
   const run = steps.filter(each => each === steps.at(-1) || !isSkippable(each.upgrade))
   const missing = run.filter(each => ensureClass(turn, each.upgrade) !== undefined)
@@ -82,18 +85,6 @@ function prepareWalk(turn: Turn, walk: Walk): string | undefined {
 /** Whether a switch or a trial is in progress. If so, no other upgrade begins (§4). */
 function isUnderWay({ versions, running }: PeerState): boolean {
   return versions.get(running)?.phase === 'trial' || [...versions.values()].some(each => isSwitching(each.phase))
-}
-
-/** How long a returning peer waits for fresh announcements before it relies on stored ones. */
-const answerMs = 10_000
-
-function isStillAsking(turn: Turn): boolean {
-  const { state, now } = turn
-  if (isAlone(state) || now.monoMs - state.startedMonoMs >= answerMs) return false
-  // An untrusted neighbour could end the wait with an empty answer, before any fresh announcement arrives.
-  if (hasSyncedWithMember(state, now)) return false
-  wakeAtMono(turn, state.startedMonoMs + answerMs)
-  return true
 }
 
 interface Step {

@@ -3,13 +3,14 @@ import { scheduleOf } from '../../gates/schedule-gate.js'
 import { placeOf } from '../../roster/roll-out-position.js'
 import type { ScheduleInputs, SelfFacts } from '../../state/schedule-inputs.js'
 import type { ClassUpgrade } from '../../descriptor/descriptor.js'
-import { readsWholeClass } from '../../descriptor/schedule.js'
+import { hasWaves, patienceMs } from '../../gates/waves.js'
 import { classNameAt, entryOf } from '../../version-log/version-log.js'
 import type { Now } from '../../now.js'
 import { effectivePolicy } from '../../state/policy.js'
 import type { PeerState, VersionProgress } from '../../state/state.js'
 import { expandSamples, schedulePeers } from './schedule-peers.js'
 import { standstillMs } from './standstill.js'
+import { beginMs } from './wait-times.js'
 
 /** Collects everything that the schedule of a version may read (R15). Reads only its arguments. */
 export function scheduleInputs(
@@ -20,7 +21,7 @@ export function scheduleInputs(
 ): ScheduleInputs {
   const { version } = progress
   const self = selfFacts(state, progress, now)
-  const isWholeClass = readsWholeClass(strategy)
+  const isWholeClass = hasWaves(strategy)
   return {
     version,
     nowMs: now.wallMs,
@@ -39,11 +40,20 @@ export function waitedForBySchedule(
 ): readonly string[] {
   const schedule = scheduleOf(state, progress.version)
   if (schedule === undefined) return []
-  const inputs = { self: selfFacts(state, progress, now), isWholeClass: readsWholeClass(schedule.strategy) }
+  const inputs = { self: selfFacts(state, progress, now), isWholeClass: hasWaves(schedule.strategy) }
   return expandSamples(state, progress, inputs, now)
 }
 
-function selfFacts(state: Readonly<PeerState>, progress: VersionProgress, now: Now): SelfFacts {
+/**
+ * Returns the pause between two decisions that read every peer: one second with 10,000 known peers. The pause is safe, because an outdated
+ * decision starts nothing.
+ */
+export function restMsOf({ roster }: Readonly<PeerState>): number {
+  return Math.floor(roster.size / 100) * 10
+}
+
+/** Returns what a schedule may read about this peer. */
+export function selfFacts(state: Readonly<PeerState>, progress: VersionProgress, now: Now): SelfFacts {
   const { config, running, machine, log, lineage } = state
   const { version, phase, readyMs } = progress
   return {
@@ -56,6 +66,17 @@ function selfFacts(state: Readonly<PeerState>, progress: VersionProgress, now: N
     place: placeOf(config.peer, entryOf(log, version).chainId),
     callsPerSecond: state.callsPerSecond,
     ...defined({ stateBytes: machine.facts?.stateBytes, freeSinceMs: progress.freeSinceMs }),
+    ...(isPunctual(state, progress, now) && { isPunctual: true }),
     readyMs: (readyMs ?? now.wallMs) + Math.round(standstillMs(progress, now))
   }
+}
+
+/** Other peers wait `patienceMs` for a peer to get ready, and `beginMs` for it to start. Neither wait can begin before the build. */
+function isPunctual(
+  { log }: Readonly<PeerState>,
+  { version, freeSinceMs = Infinity }: VersionProgress,
+  now: Now
+): boolean {
+  const builtMs = Date.parse(entryOf(log, version).descriptor.createdAt)
+  return Math.abs(freeSinceMs - builtMs) < patienceMs && now.wallMs - builtMs < beginMs
 }

@@ -1,15 +1,17 @@
 import { waitsForMax, type AnnouncedWait } from '../../announcement/announcement.js'
 import { defined } from '../../defined.js'
 import { durationWords, toClause } from '../../words.js'
-import { functionsOf, readsWholeClass, type Schedule } from '../../descriptor/schedule.js'
+import { functionsOf, type Schedule } from '../../descriptor/schedule.js'
 import { mayBypassStrategy, nextWindowMs, overdueFromMs, scheduleOf } from '../../gates/schedule-gate.js'
 import { firstClosed } from '../../gates/all-gates.js'
+import { hasWaves } from '../../gates/waves.js'
 import { askForSlot } from '../../gates/limit-gate.js'
 import type { GateState } from '../../state/gate.js'
 import type { ScheduleDecision } from '../../state/schedule-inputs.js'
 import { firstOf } from '../../roster/sorted-list.js'
 import { entryOf, upgradeAt } from '../../version-log/version-log.js'
 import { backoffMs } from '../../config.js'
+import { isStillAsking } from '../join.js'
 import { retryReason } from './switch-host.js'
 import { nextVersion } from '../../hosting/goal.js'
 import type { ScheduleOutcome } from '../../state/input.js'
@@ -23,7 +25,7 @@ import { lacksProbeBaseline } from '../trial/probe.js'
 import { isStuckRollingBack } from '../trial/trial.js'
 import type { PeerState, VersionProgress } from '../../state/state.js'
 import { nextEffectId, progressOf, setPhase, wakeAtMono, wakeAtWall, type Turn } from '../../state/turn.js'
-import { scheduleInputs } from './schedule-inputs.js'
+import { restMsOf, scheduleInputs } from './schedule-inputs.js'
 import { noteWaits } from './wait-times.js'
 
 /**
@@ -123,6 +125,8 @@ export function maybeEvaluateSchedule(turn: Turn, progress: VersionProgress): vo
   // Set no wake-up for a deadline that has passed. If something else still blocks the upgrade, the peer would wake up in a tight loop.
   if (now.wallMs < overdueMs) wakeAtWall(turn, overdueMs)
   wakeAtWall(turn, nextWindowMs(state, now))
+  // Stored announcements do not show that another peer has taken this peer's place.
+  if (hasWaves(schedule.strategy) && state.epoch > 1 && state.roster.size > 0 && isStillAsking(turn)) return
   const last = progress.schedule
   if (last !== undefined && last.rosterRevision === state.rosterRevision && isEarly(last, now)) {
     wakeAtWall(turn, last.lookAgainAtMs)
@@ -138,19 +142,13 @@ export function maybeEvaluateSchedule(turn: Turn, progress: VersionProgress): vo
   // Do not let an outdated `upgrade` decision start the upgrade while the schedule is being re-evaluated.
   if (last?.decision === 'upgrade') progress.schedule = undefined
   if (functionsOf(schedule.strategy).length > 0 && !prepareFunctions(turn, progress, schedule)) return
-  state.schedulesRestMonoMs = now.monoMs + Math.floor(state.roster.size / 100) * restMsPer100Peers
+  state.schedulesRestMonoMs = now.monoMs + restMsOf(state)
   progress.effect = nextEffectId(turn)
   progress.evaluating = state.rosterRevision
   const inputs = scheduleInputs(state, progress, upgrade, now)
   progress.evaluatingCounts = inputs.counts
   turn.effects.push({ effect: 'evaluateSchedule', id: progress.effect, schedule, inputs })
 }
-
-/**
- * The pause between schedule evaluations, per 100 known peers. With 10,000 peers, the pause is one second. An evaluation can read every
- * peer, so it should not run after each announcement. The pause is safe, because an outdated decision never starts an upgrade.
- */
-const restMsPer100Peers = 10
 
 function isResting({ state, now, effects }: Turn): boolean {
   // Evaluate the schedules of all versions in the same step, because a multi-version upgrade needs a fresh decision from each schedule.
@@ -237,7 +235,7 @@ function waitsOnlyForStrategy({ state, now }: Turn, progress: VersionProgress): 
 
 function canHaveMembers(state: PeerState, version: number): boolean {
   const schedule = scheduleOf(state, version)
-  return state.config.groups.length > 0 || (schedule !== undefined && readsWholeClass(schedule.strategy))
+  return state.config.groups.length > 0 || (schedule !== undefined && hasWaves(schedule.strategy))
 }
 
 /**

@@ -30,7 +30,7 @@ export function waitedMs({ endedMs, sinceMonoMs }: Waited, peer: string, monoMs:
  * How long a peer may take to begin its upgrade once the schedule allows it. Seconds are normally enough, but a peer may first need a
  * restart or more disk space.
  */
-const beginMs = 10 * 60_000
+export const beginMs = 10 * 60_000
 
 /**
  * Returns how long a peer may keep other peers waiting. Before that peer begins its upgrade, the limit is `beginMs`. Afterwards, the limit

@@ -20,9 +20,9 @@ import type { Overview, RollOut, RollOutPeer } from '../schema/roll-out.js'
 import type { PeerStatus } from '../schema/status.js'
 import { silentSinceMs } from '../status/silent-peers.js'
 import { reachWords, supersededWords, versionWords } from '../status/status-words.js'
-import { forecastOf, type Participant } from './forecast.js'
 import { standingIn, type History } from './history.js'
 import { actionsFor, commandsFor } from './next-steps.js'
+import { wavesOf, type Participant } from './waves.js'
 
 /** All that a peer knows at one moment. */
 export interface Knowledge {
@@ -48,7 +48,7 @@ export function rollOutOf(knowledge: Knowledge, version: number): RollOut {
   const members = membersOf(knowledge)
   const rows = rowsOf(knowledge, members, version)
   const { outcome, summary } = outcomeOf(state, rows, version)
-  const { waves, endMs } = forecastOf(state, version, rows, now.wallMs)
+  const { indexes, endMs } = wavesOf(state, version, rows, now.wallMs)
   const counts = versionStates.map(each => [each, rows.filter(row => row.state === each).length])
   return {
     version,
@@ -62,7 +62,7 @@ export function rollOutOf(knowledge: Knowledge, version: number): RollOut {
     ...(outcome === 'underWay' && endMs < now.wallMs + foreseenMsMax && { expectedEnd: new Date(endMs).toISOString() }),
     states: Object.fromEntries(counts) as RollOut['states'],
     peers: rows
-      .map(({ announced: _, sinceMs: _since, ...row }) => ({ ...row, wave: waves.get(row.peer) ?? 0 }))
+      .map(({ announced: _, sinceMs: _since, ...row }) => ({ ...row, wave: indexes.get(row.peer) ?? 0 }))
       .sort((a, b) => byUrgency.indexOf(a.state) - byUrgency.indexOf(b.state) || a.wave - b.wave),
     actions: actionsFor(state, version, now),
     commands: commandsFor(state, version, outcome)

@@ -1,7 +1,14 @@
-import { type Stage, type Strategy, durationWords } from '@instar/core'
+import { type Stage, type Strategy, durationWords, upgradeOrderOf } from '@instar/core'
 
 /** Returns a phrase that describes when peers upgrade under this strategy. */
 export function strategyWords(strategy: Strategy): string {
+  const parts = strategy.type === 'all' ? strategy.of : [strategy]
+  const isImplied =
+    upgradeOrderOf(strategy)[0]?.type === 'waves' && !parts.some(({ type }) => type === 'waves' || type === 'any')
+  return (isImplied ? [...parts, { type: 'waves' } as const] : parts).map(partWords).join(', and ')
+}
+
+function partWords(strategy: Exclude<Strategy, { type: 'all' }>): string {
   switch (strategy.type) {
     case 'eager':
       return 'as soon as the safety checks pass'
@@ -25,12 +32,8 @@ export function strategyWords(strategy: Strategy): string {
       return `after the peers of class ${strategy.class}`
     case 'whenIdle':
       return `while a peer gets at most ${strategy.callsPerSecond} calls/s`
-    case 'minimizeStateLoss':
-      return 'one member of each group at a time, while all others have their state'
     case 'function':
       return `when the author's function allows it (${strategy.entry} in bundle ${strategy.bundle})`
-    case 'all':
-      return strategy.of.map(strategyWords).join(', and ')
     case 'any':
       return strategy.of.map(strategyWords).join(', or ')
     case 'firstThen':

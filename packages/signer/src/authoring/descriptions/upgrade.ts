@@ -1,7 +1,7 @@
 import {
   bundleBytes,
   bundleId,
-  introduceOverMsDefault,
+  isIntroducedInWaves,
   startOf,
   stateWords,
   upgradeWords,
@@ -111,11 +111,11 @@ function describeStart(upgrade: ClassUpgrade, { version, supersedes }: Descripto
 }
 
 /** Describes how quickly peers start serving the new version, and the version's system requirements (§2b). */
-function introduction({ introduceOverMs = introduceOverMsDefault, future, needs }: ClassUpgrade): readonly string[] {
-  const ramp =
-    introduceOverMs === 0
-      ? 'by all peers AT ONCE: no peer tries it first'
-      : `peer by peer over ${durationWords(introduceOverMs, 'exact')}, after a few peers have tried it first`
+function introduction(upgrade: ClassUpgrade): readonly string[] {
+  const { probationMs, future, needs } = upgrade
+  const pace = isIntroducedInWaves(upgrade)
+    ? `in waves, each with a probation of ${durationWords(probationMs, 'exact')}`
+    : 'by all peers AT ONCE: no peer tries it first'
   const requirements = [
     ...(needs?.diskBytes === undefined ? [] : [`${sizeWords(needs.diskBytes)} of free disk`]),
     ...(needs?.memoryMiB === undefined ? [] : [`${needs.memoryMiB} MiB of free memory`]),
@@ -126,7 +126,7 @@ function introduction({ introduceOverMs = introduceOverMsDefault, future, needs 
     ...(needs?.node === undefined ? [] : [`Node ${needs.node}`])
   ]
   return [
-    ...(future === undefined ? [] : [`  introduced ${ramp}`]),
+    ...(future === undefined ? [] : [`  introduced ${pace}`]),
     ...(requirements.length === 0 ? [] : [`  needs ${requirements.join(', ')}`])
   ]
 }

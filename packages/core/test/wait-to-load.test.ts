@@ -1,6 +1,4 @@
-import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import { firstGroupSize, placeInLine, type Standing } from '../src/lifecycle/introduce/ramp.js'
 import { compactEntries, comparePhases, sha256Hex } from '../src/index.js'
 import { classUpgrade, versions } from './descriptors.js'
 import { phaseOf } from './one-peer.js'
@@ -13,11 +11,11 @@ function network(peers: number, seed = 1): [Simulation, SimulatedPeer, () => voi
   const simulation = new Simulation({ peers, seed })
   for (const peer of simulation.peers) peer.boot()
   const [one, two] = versions(2, version => ({
-    classes: [classUpgrade(version, { introduceOverMs: 10 * minute, probationMs: minute })]
+    classes: [classUpgrade(version, { probationMs: minute })]
   }))
   simulation.publish(one!.descriptor)
   simulation.run(() => simulation.peers.every(peer => peer.isSettledAt(1) && peer.state.roster.size === peers - 1))
-  const keys = new Map(simulation.peers.map(peer => [sha256Hex(peer.id, two!.descriptorHash), peer]))
+  const keys = new Map(simulation.peers.map(peer => [sha256Hex(peer.id, two!.chainId), peer]))
   const first = keys.get([...keys.keys()].sort()[0]!)!
   return [simulation, first, () => simulation.publish(two!.descriptor)]
 }
@@ -66,34 +64,31 @@ function watchedMsBeforeOthers(simulation: Simulation, first: SimulatedPeer): nu
   return watchedMs
 }
 
-describe('the gradual introduction of a version (§2b)', () => {
-  it('lets one peer introduce the version alone, and the others one by one after its probation', () => {
+describe('the introduction of a version in waves (§2b)', () => {
+  it('lets one peer introduce the version alone, and the others in waves after its probation', () => {
     const [simulation, , publish] = network(8)
     publish()
-    const turns: number[] = []
+    const fromMs = simulation.nowMs
+    const minutes = new Map<SimulatedPeer, number>()
     simulation.run(() => {
-      const trying = simulation.peers.filter(isTrying)
-      if (!simulation.peers.some(hasPassed)) expect(trying.length).toBeLessThanOrEqual(1)
-      turns.push(simulation.peers.filter(hasPassed).length)
+      for (const peer of simulation.peers.filter(isTrying))
+        if (!minutes.has(peer)) minutes.set(peer, Math.floor((simulation.nowMs - fromMs) / minute))
       return simulation.peers.every(hasPassed)
-    }, 20 * minute)
-    // The peers introduce the version one at a time, so the count passes through every number from 0 to 8.
-    expect(new Set(turns)).toEqual(new Set([0, 1, 2, 3, 4, 5, 6, 7, 8]))
-    expect(simulation.nowMs).toBeGreaterThan(2 * minute)
+    })
+    expect([...minutes.values()]).toEqual([0, 1, 1, 2, 2, 3, 3, 4])
   })
 
-  it('lets a waiting peer announce which peer it waits for, and when its turn comes (R18)', () => {
+  it('lets a waiting peer announce which peer it waits for (R18)', () => {
     const [simulation, first, publish] = network(3)
     publish()
-    const isWaiting = (peer: SimulatedPeer): boolean => /introduces it first|follow one by one/.test(reasonOf(peer))
+    const isWaiting = (peer: SimulatedPeer): boolean => reasonOf(peer).includes('wave 1')
     simulation.run(() => simulation.peers.filter(isWaiting).length === 2)
     simulation.run(() => phaseOf(first, 2) === 'probation')
     for (const peer of simulation.peers.filter(isWaiting))
       expect(peer.announced?.versions[0]).toMatchObject({
         phase: 'rehearsing',
-        reason: `its rehearsal passed: one peer introduces it first; this peer waits until the new code has proved stable there (…${first.id.slice(-8)})`
+        reason: `its rehearsal passed: wave 1 waits for …${first.id.slice(-8)}`
       })
-    simulation.run(() => simulation.peers.filter(isWaiting).every(peer => reasonOf(peer).includes('follow one by one')))
   })
 
   it.each([
@@ -110,9 +105,8 @@ describe('the gradual introduction of a version (§2b)', () => {
     const others = simulation.peers.filter(peer => peer !== first)
     const from = simulation.nowMs
     simulation.run(() => others.every(hasPassed), 40 * minute)
-    // The first peer delays the others by at most 11 minutes. The second peer then tries the version alone for a minute, and the rest
-    // follow within 10 minutes.
-    expect(simulation.nowMs - from).toBeLessThan(24 * minute)
+    // The first peer delays the others by at most 11 minutes. Then four waves take a minute each.
+    expect(simulation.nowMs - from).toBeLessThan(16 * minute)
   })
 
   it('lets a module that crashes its host on probation reach only two peers', () => {
@@ -197,68 +191,10 @@ describe('the gradual introduction of a version (§2b)', () => {
     const [peer] = simulation.peers
     peer!.boot()
     for (const { descriptor } of versions(2, version => ({
-      classes: [classUpgrade(version, { introduceOverMs: 10 * minute })]
+      classes: [classUpgrade(version)]
     })))
       simulation.publish(descriptor)
     simulation.run(() => hasPassed(peer!), 1000)
-  })
-})
-
-interface Walker {
-  readonly peer: string
-  readonly key: string
-  is: Standing
-  readonly isStuck: boolean
-}
-
-describe('the order of introduction', () => {
-  const worlds = fc.record({
-    peers: fc.oneof({ weight: 5, arbitrary: fc.integer({ min: 1, max: 12 }) }, fc.integer({ min: 190, max: 210 })),
-    // Three percentages: peers that fail, peers that never finish, and peers that act in each round.
-    failing: fc.integer({ min: 0, max: 100 }),
-    stuck: fc.integer({ min: 0, max: 100 }),
-    acting: fc.integer({ min: 20, max: 100 }),
-    seed: fc.integer()
-  })
-
-  it('limits how many peers start before the first ones have succeeded, and eventually lets every peer start', () => {
-    fc.assert(
-      fc.property(worlds, ({ peers, failing, stuck, acting, seed }) => {
-        const simulation = new Simulation({ peers: 0, seed })
-        const all = Array.from({ length: peers }, (_, i): Walker => ({
-          peer: `${i}`,
-          key: sha256Hex(`${seed} ${i}`),
-          is: 'inLine',
-          isStuck: simulation.random(100) < stuck
-        }))
-        const first = firstGroupSize(peers)
-        let periods = 0
-        const act = (self: Walker): boolean => {
-          if (self.is === 'trying' && !self.isStuck) self.is = simulation.random(100) < failing ? 'gone' : 'passed'
-          else if (self.is === 'inLine') {
-            const line = {
-              committed: 0,
-              passed: all.filter(each => each.is === 'passed').length,
-              trying: all.filter(each => each.is === 'trying').map(each => each.peer),
-              inFront: all.filter(each => each.is === 'inLine' && each.key < self.key)
-            }
-            if (placeInLine(line, first, periods).may === 'wait') return false
-            self.is = 'trying'
-          } else return false
-          return true
-        }
-        while (all.some(each => each.is === 'inLine')) {
-          for (const self of all) if (simulation.random(100) < acting) act(self)
-          const passed = all.filter(each => each.is === 'passed').length
-          const trying = all.filter(each => each.is === 'trying').length
-          if (passed < first) expect(passed + trying).toBeLessThanOrEqual(first * 2 ** periods)
-          // If no peer can act, let one waiting period pass. After each period, more peers may load the version.
-          if (!all.some(act)) periods++
-          expect(periods).toBeLessThanOrEqual(Math.log2(peers / first) + 2)
-        }
-      }),
-      { numRuns: 10 }
-    )
   })
 })
 

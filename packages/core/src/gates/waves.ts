@@ -1,0 +1,261 @@
+import type { ClassUpgrade } from '../descriptor/descriptor.js'
+import type { Labels } from '../descriptor/labels.js'
+import type { SimpleStrategy, Stage, Strategy } from '../descriptor/schedule.js'
+import { namePeers } from '../state/gate.js'
+import type { WaveWait } from '../state/schedule-inputs.js'
+
+// The one order of a roll-out (§2b). `sortIntoWaves` puts the peers of a class into waves, and `waitForWave` says when a peer may start.
+// Peers go through the waves twice: first with their probations, and then with their trials.
+//
+// The sandbox for scheduling functions loads this file, so it must not import any package.
+
+/** The steps that divide a class into waves. Each step divides the waves of the step before it. */
+export type WaveOrder = ReadonlyArray<
+  | Extract<SimpleStrategy, { type: 'waves' | 'rolling' }>
+  | { readonly type: 'canary'; readonly stages: readonly Stage[] }
+  | { readonly type: 'firstThen'; readonly peers: Stage; readonly first: WaveOrder; readonly others: WaveOrder }
+>
+
+/**
+ * How far a peer is with its probation or trial.
+ *
+ * - `late`: the others pass the peer over, so it moves to the end of its stage.
+ * - `gone`: the peer is in no wave, for example because it is silent.
+ * - `stuck`: the peer has been trying the version for too long.
+ * - `failing`: the version has failed, but the peer has not rolled it back.
+ * - `unfit`: the version has failed before the peer could start, for example in a rehearsal. That can happen long before its wave.
+ */
+export type WaveStatus = 'waiting' | 'late' | 'gone' | 'trying' | 'stuck' | 'passed' | 'failing' | 'failed' | 'unfit'
+
+/** What the order reads of a peer. */
+export interface WavePeer {
+  readonly peer: string
+  readonly place: number
+  readonly labels: Labels
+  readonly groups: readonly string[]
+  readonly status: WaveStatus
+  /** The failed peer because of which this peer announces a pause. */
+  readonly pausedBy?: string | undefined
+}
+
+/**
+ * How long a peer waits before it passes over peers that are not ready. Peers often become ready at almost the same time, for example when
+ * their maintenance windows open. Without this wait, each of them would think that it is the first.
+ */
+export const patienceMs = 30_000
+
+/** What a wave takes besides its probation or trial: the switch, and the announcements before and after it. Only estimates use this. */
+export const waveOverheadMs = 3000
+
+/** A wave starts when this share of the peers before it has passed. */
+const passedShare = 0.8
+/** Stuck peers leave room for others, unless they are at least this share of all peers. */
+const stuckShare = 0.05
+
+/** Waves of 1, 2, 4, … peers, up to a quarter of the class. */
+export const defaultOrder: WaveOrder = [{ type: 'waves' }]
+const conditions: ReadonlyArray<Strategy['type']> = ['window', 'at', 'whenIdle', 'afterClass']
+
+/** Returns the order in which peers upgrade. It is empty if the strategy has no waves. Conditions come on top of the default waves. */
+export function upgradeOrderOf(strategy: Strategy): WaveOrder {
+  if (strategy.type === 'firstThen')
+    return [{ ...strategy, first: upgradeOrderOf(strategy.first), others: upgradeOrderOf(strategy.others) }]
+  // Each alternative has its own order. The first one with waves stands for all.
+  if (strategy.type === 'any') return upgradeOrderOf(strategy.of.find(hasWaves) ?? { type: 'eager' })
+  const parts = strategy.type === 'all' ? strategy.of : [strategy]
+  const others = parts.filter(({ type }) => !conditions.includes(type))
+  if (others.length < parts.length && others.every(({ type }) => type === 'manual')) return defaultOrder
+  return [
+    ...parts.filter(part => part.type === 'canary'),
+    ...parts.filter(part => part.type === 'waves'),
+    ...parts.filter(part => part.type === 'rolling')
+  ]
+}
+
+/** Whether a strategy divides the whole class into waves. It then needs details about every peer of the class, and not only counts. */
+export function hasWaves(strategy: Strategy): boolean {
+  if (strategy.type === 'any') return strategy.of.some(hasWaves)
+  return upgradeOrderOf(strategy).some(step => step.type !== 'rolling' || step.group === undefined)
+}
+
+/** Returns the order in which peers introduce a version. */
+export function introductionOrderOf(strategy: Strategy): WaveOrder {
+  return hasWaves(strategy) ? upgradeOrderOf(strategy) : defaultOrder
+}
+
+/** Whether peers introduce a version wave by wave. Without a future simulation object or a probation, they have nothing to wait for. */
+export function isIntroducedInWaves({ future, probationMs }: Pick<ClassUpgrade, 'future' | 'probationMs'>): boolean {
+  return future !== undefined && probationMs > 0
+}
+
+/** Estimates how long the introduction takes at the peers that have not passed their probation. */
+export function introductionMs(
+  upgrade: Pick<ClassUpgrade, 'future' | 'probationMs' | 'schedule'>,
+  peers: readonly WavePeer[]
+): number {
+  if (!isIntroducedInWaves(upgrade)) return 0
+  const waves = sortIntoWaves(introductionOrderOf(upgrade.schedule.strategy), peers)
+  return waves.filter(wave => !wave.every(hasPassed)).length * (upgrade.probationMs + waveOverheadMs)
+}
+
+/** Sorts the peers of one class into waves. No wave is empty. */
+export function sortIntoWaves<Peer extends WavePeer>(order: WaveOrder, peers: readonly Peer[]): Peer[][] {
+  // Switching off the only canary must not start the next stage.
+  const deserted = stagesOf(order).filter(
+    stage => !('percent' in stage) && !peers.some(each => each.status !== 'gone' && isInStage(stage, each))
+  )
+  const rankOf = ({ status, place }: Peer): number => (status === 'late' ? 2 + place : place)
+  const line = peers
+    .filter(each => each.status !== 'gone' || deserted.some(stage => isInStage(stage, each)))
+    .sort((a, b) => rankOf(a) - rankOf(b) || (a.peer < b.peer ? -1 : Number(a.peer > b.peer)))
+  return divide(order, line)
+}
+
+/**
+ * Returns why a peer must wait, or undefined if it may start. A wave starts when 80 % of the peers before it have passed, and a peer starts
+ * only while the current wave has room. The roll-out pauses if failures keep the next wave from ever starting.
+ *
+ * @param self `isPunctual` says that no peer can have passed it over. It then ignores what the peers behind it claim
+ */
+export function waitForWave(
+  order: WaveOrder,
+  self: Omit<WavePeer, 'status'> & { readonly isPunctual?: true },
+  others: readonly WavePeer[]
+): WaveWait | undefined {
+  const own: WavePeer = { ...self, status: 'waiting' }
+  const waves = sortIntoWaves(order, [own, ...others])
+  const line = waves.flat()
+  const ahead = line.slice(0, line.indexOf(own))
+  // A failure and a pause must come from different peers, so that one liar cannot announce both.
+  const blamed = new Set(others.map(({ peer, pausedBy }) => (pausedBy === peer ? undefined : pausedBy)))
+  const isBlamed = (each: WavePeer): boolean => hasFailed(each) && blamed.has(each.peer)
+  const failed = line.filter(each => (hasFailed(each) && each.status !== 'unfit') || isBlamed(each))
+  const busy = busyAmong(line)
+  // Peers that have begun fill the waves from the front, wherever they stand. Their claims can only add a reason to wait.
+  const filled = new Set([...line.filter(hasPassed), ...failed, ...busy, ...ahead])
+  const waits = [
+    self.isPunctual && !failed.some(isBlamed) ? undefined : waitBehind([...filled], waves),
+    waitBehind(ahead, waves),
+    ...limitsOf(order, own).map(limit => waitForLimit(limit, line, ahead))
+  ].filter(each => each !== undefined)
+  if (waits.length === 0) return undefined
+  return waits.find(each => each.kind === 'failures') ?? waits.reduce((wait, other) => narrowed(wait, other, busy))
+}
+
+/** Whether a peer matches a stage. */
+export function isInStage(stage: Stage, peer: Pick<WavePeer, 'peer' | 'place' | 'labels'>): boolean {
+  if ('percent' in stage) return peer.place * 100 <= stage.percent
+  return 'labels' in stage ? hasLabels(peer, stage.labels) : stage.peers.includes(peer.peer)
+}
+
+/** Whether a peer has all of these labels. */
+export function hasLabels({ labels }: { readonly labels: Labels }, wanted: Labels = {}): boolean {
+  return Object.entries(wanted).every(([name, value]) => labels[name] === value)
+}
+
+function stagesOf(order: WaveOrder): readonly Stage[] {
+  return order.flatMap(step => {
+    if (step.type === 'firstThen') return [step.peers, ...stagesOf([...step.first, ...step.others])]
+    return step.type === 'canary' ? step.stages : []
+  })
+}
+
+function divide<Peer extends WavePeer>([step, ...rest]: WaveOrder, line: Peer[]): Peer[][] {
+  if (line.length === 0) return []
+  return step === undefined ? [line] : divideOnce(step, line).flatMap(wave => divide(rest, wave))
+}
+
+function divideOnce<Peer extends WavePeer>(step: WaveOrder[number], line: Peer[]): Peer[][] {
+  switch (step.type) {
+    case 'waves':
+      return bySize(line, start => Math.min(start + 1, Math.max(1, Math.floor(line.length / 4))))
+    case 'rolling':
+      return step.group === undefined ? bySize(line, () => step.maxUnavailable) : [line]
+    case 'canary':
+      return byStage(line, step.stages)
+    case 'firstThen':
+      return byStage(line, [step.peers]).flatMap((wave, index) => divide(index === 0 ? step.first : step.others, wave))
+  }
+}
+
+function bySize<Peer>(line: Peer[], sizeAt: (start: number) => number): Peer[][] {
+  const waves: Peer[][] = []
+  for (let start = 0; start < line.length; start += sizeAt(start)) waves.push(line.slice(start, start + sizeAt(start)))
+  return waves
+}
+
+/** Peers that match no stage come last. If no peer matches the first stage, the next peer forms it alone. */
+function byStage<Peer extends WavePeer>(line: Peer[], stages: readonly Stage[]): Peer[][] {
+  const waves = Array.from({ length: stages.length + 1 }, (): Peer[] => [])
+  for (const peer of line) waves.at(stages.findIndex(stage => isInStage(stage, peer)))?.push(peer)
+  if (waves[0]?.length === 0) waves[0] = waves.find(wave => wave.length > 0)?.splice(0, 1) ?? []
+  return waves
+}
+
+/** Returns why a peer behind these peers must wait. Reads only the sizes of `waves`. */
+function waitBehind(ahead: readonly WavePeer[], waves: readonly WavePeer[][]): WaveWait | undefined {
+  let [end, passed] = [0, 0]
+  let current: { readonly index: number; readonly end: number } | undefined
+  for (const [index, { length }] of waves.entries()) {
+    if (end + length > ahead.length) break
+    passed += ahead.slice(end, end + length).filter(hasPassed).length
+    end += length
+    current = passed >= passedShare * end ? undefined : (current ?? { index, end })
+  }
+  if (current === undefined) return undefined
+  const begun = ahead.slice(0, current.end)
+  const failed = begun.filter(hasFailed)
+  if (begun.length - failed.length < passedShare * begun.length)
+    return waitFor('failures', 'the roll-out is paused, because the version failed at', failed)
+  const left = begun.filter(each => !hasPassed(each) && !hasFailed(each))
+  return waitFor('peers', `wave ${current.index + 1} waits for`, left)
+}
+
+type Rolling = Extract<SimpleStrategy, { type: 'rolling' }>
+
+function limitsOf(order: WaveOrder, self: WavePeer): readonly Rolling[] {
+  return order.flatMap(step => {
+    if (step.type === 'firstThen') return limitsOf(isInStage(step.peers, self) ? step.first : step.others, self)
+    return step.type === 'rolling' && isLimitedBy(step, self) ? step : []
+  })
+}
+
+function isLimitedBy({ group }: Rolling, { groups }: WavePeer): boolean {
+  return group === undefined || groups.includes(group)
+}
+
+/** Waves overlap, because only 80 % must have passed. So `rolling` also counts the peers that are busy, or that go before this one. */
+function waitForLimit(limit: Rolling, line: readonly WavePeer[], ahead: readonly WavePeer[]): WaveWait | undefined {
+  const busy = busyAmong(line.filter(each => isLimitedBy(limit, each)))
+  const room = Math.max(0, limit.maxUnavailable - busy.length)
+  const next = ahead.filter(each => each.status === 'waiting' && isLimitedBy(limit, each)).slice(0, room)
+  if (next.length < room) return undefined
+  return waitFor('peers', `peers go ${limit.maxUnavailable} at a time, and this peer waits for`, [...busy, ...next])
+}
+
+function busyAmong(peers: readonly WavePeer[]): readonly WavePeer[] {
+  const areManyStuck = peers.filter(each => each.status === 'stuck').length >= stuckShare * peers.length
+  return peers.filter(
+    ({ status }) => status === 'trying' || status === 'failing' || (status === 'stuck' && areManyStuck)
+  )
+}
+
+/** An awaited peer is passed over after some time. So leave out the peers that the other wait still holds back. */
+function narrowed(wait: WaveWait, other: WaveWait, busy: readonly WavePeer[]): WaveWait {
+  const free = new Set([...other.waitsFor, ...busy.map(each => each.peer)])
+  const waitsFor = wait.waitsFor.filter(peer => free.has(peer))
+  return waitsFor.length === 0 ? wait : { ...wait, waitsFor }
+}
+
+function waitFor(kind: WaveWait['kind'], words: string, peers: readonly WavePeer[]): WaveWait {
+  const waitsFor = [...new Set(peers.map(each => each.peer))]
+  return { kind, reason: `${words} ${namePeers(waitsFor)}`, waitsFor }
+}
+
+function hasPassed({ status }: WavePeer): boolean {
+  return status === 'passed'
+}
+
+function hasFailed({ status }: WavePeer): boolean {
+  return status === 'failing' || status === 'failed' || status === 'unfit'
+}
