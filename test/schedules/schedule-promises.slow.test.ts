@@ -182,7 +182,7 @@ describe('peers do not all start together after a long delay', () => {
   }
 
   it('of an introduction, caused by expired trust', () => {
-    const simulation = network(6, eager, slowProbation)
+    const simulation = network(6, eager, slowProbation, minute)
     for (const peer of simulation.peers) hear(peer, claim(peer, 'member', 2, 'probation'), certificate)
     wait(simulation, minute)
     staleForTwoHours(simulation)

@@ -1,7 +1,8 @@
-import { placeOf } from '@instar/core'
 import { createLocalNetwork, type LocalNetwork, type LocalPeer } from '@instar/local-network'
 import { afterEach, expect, test } from 'vitest'
 import { intSetModule, twinModule } from '../fixtures/modules.js'
+
+const patience = { timeout: 100_000, interval: 250 }
 
 let network: LocalNetwork | undefined
 afterEach(() => network?.stop())
@@ -15,7 +16,7 @@ async function waitsFor(peer: LocalPeer, phase: string, other: LocalPeer, kind =
     const version = (await peer.control.why()).versions.find(each => each.version === 2)
     return { phase: version?.phase, ...version?.gates.find(({ gate }) => gate === 'schedule') }
   }
-  await expect.poll(look, { timeout: 100_000, interval: 250 }).toMatchObject({ phase, kind, waitsFor: [other.id] })
+  await expect.poll(look, patience).toMatchObject({ phase, kind, waitsFor: [other.id] })
 }
 
 test('the labelled canary loads and upgrades first, and the roll-out pauses when its second stage fails', async () => {
@@ -69,9 +70,13 @@ test('four held peers that are resumed during the trial of the fifth wait for it
     await peer.control.hold('all')
   }
   await network.upgrade(peers[0]!, { modules: [twinModule], schedule: 'waves', stable: '1h' })
-  const { chainId } = (await phaseOf(peers[0]!, 'waiting')).versions.find(each => each.version === 2)!
-  const held = peers.toSorted((a, b) => placeOf(a.id, chainId) - placeOf(b.id, chainId))
-  const fifth = held.pop()!
+  const rows = async () => (await peers[0]!.control.rollOut()).peers
+  await expect
+    .poll(async () => (await rows()).filter(each => each.waitsFor === 'its operator'), patience)
+    .toHaveLength(5)
+  const lastId = (await rows()).find(({ wave }) => wave === 4)?.peer
+  const fifth = peers.find(({ id }) => id === lastId)!
+  const held = peers.filter(peer => peer !== fifth)
   await fifth.control.resume('all')
   for (const peer of held) {
     await peer.until('has heard of the trial', status => status.peers.some(each => each.running === 2), 150_000)

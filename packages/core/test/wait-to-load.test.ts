@@ -109,6 +109,14 @@ describe('the introduction of a version in waves (§2b)', () => {
     expect(simulation.nowMs - from).toBeLessThan(16 * minute)
   })
 
+  it('passes over only one peer at a time if announcements are late', () => {
+    const [simulation, , publish] = network(12)
+    Object.assign(simulation.options, { faults: { delaysMs: () => [minute] } })
+    publish()
+    simulation.run(() => simulation.peers.some(hasPassed))
+    expect(simulation.peers.filter(isTrying)).toHaveLength(1)
+  })
+
   it('lets a module that crashes its host on probation reach only two peers', () => {
     const [simulation, , publish] = network(12)
     publish()

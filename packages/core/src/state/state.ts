@@ -1,4 +1,3 @@
-import type { Now } from '../now.js'
 import type { PeerCount, WaveWait } from './schedule-inputs.js'
 import type { AnnouncedWait, AnnouncementContent, VersionRef } from '../announcement/announcement.js'
 import type { WaitCause } from './gate.js'
@@ -262,7 +261,7 @@ interface ProbeState {
 
 /** A peer's wait for its wave of an introduction. */
 export interface LoadingWait {
-  readonly since: Now
+  readonly sinceMs: number
   readonly waited: Waited
   /** When the peer has computed `wait`. */
   decidedMonoMs: number

@@ -26,9 +26,15 @@ import { noteWaits, waitedMs } from '../upgrade/wait-times.js'
 export function waitToLoad(turn: Turn, progress: VersionProgress, upgrade: ClassUpgrade): WaveWait | undefined {
   const { state, now } = turn
   if (!isIntroducedInWaves(upgrade) || progress.goNow || progress.passesPause) return undefined
-  const loading = (progress.loading ??= { since: now, waited: newWaited(), decidedMonoMs: -Infinity, wait: undefined })
+  const loading = (progress.loading ??= {
+    sinceMs: now.wallMs,
+    waited: newWaited(),
+    decidedMonoMs: -Infinity,
+    wait: undefined
+  })
+  const lookAgainMs = Math.max(1000, patienceOf(turn) / 3)
   const isOutdated = progress.evaluating !== state.rosterRevision
-  const dueMonoMs = loading.decidedMonoMs + (isOutdated ? restMsOf(state) : patienceOf(turn))
+  const dueMonoMs = loading.decidedMonoMs + (isOutdated ? restMsOf(state) : lookAgainMs)
   if (loading.wait !== undefined && now.monoMs < dueMonoMs) {
     wakeAtMono(turn, dueMonoMs)
     return loading.wait
@@ -37,26 +43,26 @@ export function waitToLoad(turn: Turn, progress: VersionProgress, upgrade: Class
   loading.decidedMonoMs = now.monoMs
   loading.wait = decide(turn, progress, upgrade, loading)
   noteWaits(state, loading.waited, loading.wait?.kind === 'peers' ? loading.wait.waitsFor : [], now.monoMs)
-  wakeAtMono(turn, now.monoMs + patienceOf(turn))
+  wakeAtMono(turn, now.monoMs + lookAgainMs)
   return loading.wait
 }
 
-function patienceOf({ state }: Turn): number {
-  return Math.min(patienceMs, Math.max(1000, state.config.timing.introduceGraceMs))
+/** Returns how long to wait for a peer that lacks the code. In a large network, peers announce a download up to a minute late (§13). */
+function patienceOf({ state: { config, roster } }: Turn): number {
+  return Math.min(patienceMs + 1000 * Math.min(roster.size, 60), config.timing.introduceGraceMs)
 }
 
 function decide(
   turn: Turn,
   progress: VersionProgress,
   { schedule, probationMs }: ClassUpgrade,
-  { since, waited }: LoadingWait
+  { sinceMs, waited }: LoadingWait
 ): WaveWait | undefined {
   const { state, now } = turn
   const { version } = progress
-  const own = selfFacts(state, { ...progress, freeSinceMs: since.wallMs }, now)
+  const own = selfFacts(state, { ...progress, freeSinceMs: sinceMs }, now)
   const { self, members } = schedulePeers(state, progress, { self: own, isWholeClass: true }, now)
   const serving = peersWhere(state, now, 'serving', version, peer => serves(peer.announcement, version))
-  const isPatient = now.monoMs < since.monoMs + patienceOf(turn)
   const pauses = hasWaves(schedule.strategy)
 
   function statusOf({ peer, phase = 'known', reachable, isBlocked }: PeerFacts): WaveStatus {
@@ -65,10 +71,10 @@ function decide(
     if (isStopped(phase) || phase === 'diverged') return 'gone'
     // A peer that has skipped its probation does not serve the version, and proves nothing.
     if (phase === 'committed' || (comparePhases(phase, 'introduced') >= 0 && serving.has(peer))) return 'passed'
-    const overstays = waitedMs(waited, peer, now.monoMs) > state.config.timing.introduceGraceMs + probationMs
-    if (!reachable || isBlocked || overstays) return 'gone'
-    if (phase === 'introducing' || phase === 'probation') return 'trying'
-    return isPatient || comparePhases(phase, 'rehearsing') >= 0 ? 'waiting' : 'gone'
+    const hasCode = comparePhases(phase, 'rehearsing') >= 0
+    const allowedMs = hasCode ? state.config.timing.introduceGraceMs + probationMs : patienceOf(turn)
+    if (!reachable || isBlocked || waitedMs(waited, peer, now.monoMs) > allowedMs) return 'gone'
+    return phase === 'introducing' || phase === 'probation' ? 'trying' : 'waiting'
   }
 
   // A canary that never returns delays the others only until the deadline.
