@@ -116,8 +116,8 @@ async function otherViews(page: Page, home: LocalPeer, other: LocalPeer) {
 async function rollBackByHand(page: Page, author: Author, home: LocalPeer) {
   await author.succeed(`release slow.ts --schedule at:1h --no-wait ${quickly} --stable 1h`)
   await go(page, 'Overview')
-  // The roll-out begins in an hour, and its trial takes another.
-  await sees(page, 'main', 'expected to end in 2 h')
+  // The roll-out begins in an hour, and each of its three waves takes another.
+  await sees(page, 'main', 'expected to end in 4 h')
   await press(page, 'Upgrade now…', 'Upgrade now', 'Roll back…')
   await sees(page, 'dialog', 'No write is lost')
   await expectAccessible(page)

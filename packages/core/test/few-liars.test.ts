@@ -32,6 +32,7 @@ it('an honest peer upgrades, whatever 4 of 100 admitted peers announce', () => {
         hear(peer, { ...claim(peer, `member ${i}`, 2, 'introduced'), versions: [] }, certificate)
       simulation.publish(second!.descriptor)
       simulation.run(() => peer.state.log.length === 2)
+      for (let i = 4; i < 99; i++) hear(peer, claim(peer, `member ${i}`, 2, 'introduced', 2), certificate)
       for (let seq = 2; seq < 10; seq++)
         for (const [i, each] of lies.entries())
           simulation.always(peer, (seq - 2) * 5 * minute, () => hear(peer, lieOf(peer, i, seq, each), certificate))

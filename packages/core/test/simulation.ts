@@ -180,6 +180,12 @@ export class Simulation {
     this.#queue.splice(this.#queue.findLastIndex(each => each.atMs > event.atMs) + 1, 0, event)
   }
 
+  /** Removes the event that would run this function. */
+  cancel(run: () => void): void {
+    const index = this.#queue.findIndex(each => each.run === run)
+    if (index >= 0) this.#queue.splice(index, 1)
+  }
+
   rebootLater(peer: SimulatedPeer, delayMs: number): void {
     this.always(peer, delayMs, () => peer.boot())
   }
@@ -255,7 +261,7 @@ export class SimulatedPeer {
   readonly #unneeded = new Map<string, number>()
   announced: Announcement | undefined
   #seq = 0
-  #wake = 0
+  readonly #wake = (): void => this.input({ fact: 'tick' })
   #switches = 0
   #switching: { id: number; cancelled: boolean } | undefined
 
@@ -471,12 +477,9 @@ export class SimulatedPeer {
         return simulation.deliver(this, this.announced)
       case 'forgetPeers':
         return
-      case 'wake': {
-        const wake = ++this.#wake
-        simulation.later(this, effect.afterMs, () => {
-          if (wake === this.#wake) this.input({ fact: 'tick' })
-        })
-      }
+      case 'wake':
+        simulation.cancel(this.#wake)
+        simulation.later(this, effect.afterMs, this.#wake)
     }
   }
 
