@@ -2,6 +2,7 @@ import {
   codeOfPlan,
   compactEntries,
   createPeerState,
+  decisivePartOf,
   defaultPolicy,
   defaultTiming,
   descriptorHash,
@@ -134,7 +135,7 @@ export interface SimulationOptions {
   readonly asksOperators?: boolean
   /** A custom schedule evaluator, which overrides `asksOperators`. Returning an error makes the evaluation fail. */
   readonly evaluate?: (effect: Extract<Effect, { effect: 'evaluateSchedule' }>) => ScheduleDecision | Error
-  /** If set, each peer sends only its newest announcement, once in this time. Hundreds of peers need that limit, as real ones do. */
+  /** If set, each peer announces at most once in this time, and never just a new reason. Real peers limit both in a large network. */
   readonly announceEveryMs?: number
   readonly compact?: boolean
   /** Called with a line of text for every effect and every input event, in order. */
@@ -154,6 +155,7 @@ export class Simulation {
   /** How far the wall clock was set forward. A negative number means that it was set back. */
   wallJumpMs = 0
   #queue: Pending[] = []
+  readonly #sent = new Map<SimulatedPeer, string>()
   #random: () => number
 
   constructor(options: SimulationOptions) {
@@ -215,7 +217,10 @@ export class Simulation {
     const { announceEveryMs } = this.options
     if (announceEveryMs !== undefined)
       return this.later(from, announceEveryMs - (this.nowMs % announceEveryMs), () => {
-        if (from.announced !== announcement) return
+        const { epoch, running, floor, served, versions } = announcement
+        const news = JSON.stringify([epoch, running, floor, served, versions.map(decisivePartOf)])
+        if (from.announced !== announcement || this.#sent.get(from) === news) return
+        this.#sent.set(from, news)
         for (const peer of this.peers)
           peer.input({ fact: 'announcement', announcement, ageMs: 0, admission: certificate })
       })
