@@ -16,7 +16,7 @@ const arrows = {
   dashboard: ['core', 'node'],
   cli: ['core', 'signer', 'scheduler', 'simulator-runtime', 'check', 'bundler', 'node', 'client', 'dashboard'],
   'local-network': ['core', 'node', 'client', 'cli'],
-  examples: ['core', 'simulator-runtime', 'check', 'client', 'dashboard', 'local-network'],
+  examples: ['core', 'scheduler', 'simulator-runtime', 'check', 'client', 'dashboard', 'local-network'],
   bench: [
     'core',
     'signer',

@@ -15,6 +15,10 @@ test('three peers upgrade, answer both versions, and revert', { timeout: 300_000
   expect(status).toMatchObject({ floor: 3, peerCounts: { admitted: 2 } })
 })
 
+test('the replicated store changes its protocol, and its gateway follows', async () => {
+  expect(await follow(await read('start/store.md'), await createFolder(), clone)).toMatchObject({ floor: 3 })
+})
+
 test('the notes service is adopted and upgraded', async () => {
   expect(await follow(await read('authoring/programs.md'), await createFolder(), clone)).toMatchObject({ floor: 2 })
 })

@@ -1,0 +1,18 @@
+import { defineClass } from '@instar/simulator-runtime'
+import { read, replicate } from './causal-store.ts'
+import { causalStore, gateway } from './contracts.ts'
+import { Gateway } from './gateway.ts'
+import { toSibling } from './siblings.ts'
+
+/** A patch that moves the gateways to version 2 of the stores. Their own clients notice nothing. */
+class CausalGateway extends Gateway {
+  override put(key: string, value: string): Promise<void> {
+    return replicate(this.ctx, key, toSibling({ value, time: this.ctx.now() }))
+  }
+
+  override async get(key: string): Promise<string | null> {
+    return (await read(this.ctx, key)).values[0] ?? null
+  }
+}
+
+export default defineClass(gateway, CausalGateway, { calls: [causalStore] })

@@ -1,0 +1,22 @@
+import { defineClass, type ObjectContext, type ObjectOf } from '@instar/simulator-runtime'
+import { gateway, store } from './contracts.ts'
+import { get, put } from './store.ts'
+
+/** Answers clients by calling version 1 of the stores. */
+export class Gateway implements ObjectOf<typeof gateway> {
+  protected readonly ctx: ObjectContext
+
+  constructor(ctx: ObjectContext) {
+    this.ctx = ctx
+  }
+
+  put(key: string, value: string): Promise<void> {
+    return put(this.ctx, key, value)
+  }
+
+  get(key: string): Promise<string | null> {
+    return get(this.ctx, key)
+  }
+}
+
+export default defineClass(gateway, Gateway, { calls: [store] })

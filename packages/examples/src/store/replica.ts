@@ -1,0 +1,90 @@
+import { Failed, type Contract, type ObjectContext } from '@instar/simulator-runtime'
+import type { repairMethods } from './contracts.ts'
+import { copies, hash, Ring } from './ring.ts'
+
+/** A call fails for this reason while the news of a new or lost store spreads. */
+export const ringIsChanging = 'the list of stores is changing; try again'
+
+/** Returns the ring of the stores that this peer knows. @throws Failed if the stores are too few */
+export function ringOf(ctx: ObjectContext, contract: Contract): Ring {
+  const stores = ctx.members(contract).map(({ id }) => id)
+  if (stores.length < copies) throw new Failed(`the service needs ${copies} stores, and has ${stores.length}`)
+  return new Ring(stores)
+}
+
+/** Returns as soon as most calls have an answer. The other calls go on. */
+export function majority<T>(calls: readonly Promise<T>[]): Promise<T[]> {
+  const { promise, resolve, reject } = Promise.withResolvers<T[]>()
+  const answers: T[] = []
+  let failures = 0
+  for (const call of calls) {
+    call.then(
+      answer => answers.push(answer) > calls.length / 2 && resolve([...answers]),
+      (error: unknown) => ++failures >= calls.length / 2 && reject(error)
+    )
+  }
+  return promise
+}
+
+type Digests = [key: string, hash: number][]
+
+/** The part of a store that keeps three copies of each key. It works with any stored form, so both versions extend it. */
+export abstract class Replica {
+  protected readonly ctx: ObjectContext
+  protected abstract readonly contract: Contract<string, typeof repairMethods>
+
+  constructor(ctx: ObjectContext) {
+    this.ctx = ctx
+  }
+
+  /** Runs at the first start, and when the members have changed. The timer also repairs a store that has missed writes. */
+  startRepair(): void {
+    this.ctx.setTimer('repair', this.contract, { afterMs: 0, everyMs: 5000, anyVersion: true }).repair()
+  }
+
+  /** Sends each store the keys that it lacks. Then drops the keys that this store no longer owns. */
+  async repair(): Promise<void> {
+    const { ctx, contract } = this
+    const digests = await ctx.self(contract).digests()
+    if (digests.length === 0) return
+    const ring = ringOf(ctx, contract)
+    const fill = async (id: string) => {
+      const owned = digests.filter(([key]) => ring.ownersOf(key).includes(id))
+      if (id === ctx.id || owned.length === 0) return
+      for (const key of await ctx.peer(id, contract).lacks(ring.id, owned)) await this.sendCopy(id, ring, key)
+    }
+    const results = await Promise.allSettled(ring.stores.map(fill))
+    // A store that is down may still need this store's copies. The next run tries again.
+    if (results.some(({ status }) => status === 'rejected')) return
+    for (const [key] of digests) if (!ring.ownersOf(key).includes(ctx.id)) await ctx.self(contract).forget(ring.id, key)
+  }
+
+  async digests(): Promise<Digests> {
+    const entries = await this.ctx.state.iterator().all()
+    return entries.map(([key, stored]) => [key, digestOf(stored)])
+  }
+
+  /** Returns the keys that are missing or different here. */
+  async lacks(ringId: number, digests: Digests): Promise<string[]> {
+    this.assertRing(ringId)
+    const stored = await this.ctx.state.getMany(digests.map(([key]) => key))
+    return digests.filter(([, digest], i) => digest !== digestOf(stored[i])).map(([key]) => key)
+  }
+
+  async forget(ringId: number, key: string): Promise<void> {
+    this.assertRing(ringId)
+    await this.ctx.state.del(key)
+  }
+
+  /** Two majorities overlap only if they come from the same list of stores. */
+  protected assertRing(ringId: number): void {
+    if (ringId !== ringOf(this.ctx, this.contract).id) throw new Failed(ringIsChanging)
+  }
+
+  /** Sends this store's copy of a key to another store. */
+  protected abstract sendCopy(to: string, ring: Ring, key: string): Promise<void>
+}
+
+function digestOf(stored: unknown): number {
+  return hash(JSON.stringify(stored ?? null))
+}

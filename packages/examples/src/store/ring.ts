@@ -1,0 +1,44 @@
+/** How many stores keep each key. */
+export const copies = 3
+
+/** Consistent hashing: stores and keys lie on a circle, and a key belongs to the stores that follow it. */
+export class Ring {
+  /** The ids of all stores, in their order on the circle. */
+  readonly stores: readonly string[]
+  /** Two peers have the same ring id if they know the same stores. */
+  readonly id: number
+
+  constructor(stores: readonly string[]) {
+    this.stores = stores.toSorted().sort((a, b) => hash(a) - hash(b))
+    this.id = hash(this.stores.join())
+  }
+
+  /** Returns the stores that keep a key. */
+  ownersOf(key: string): string[] {
+    return this.#following(key).slice(0, copies)
+  }
+
+  /** Returns the owners and the next store. If an owner has just joined, that next store may still have its copy. */
+  readersOf(key: string): string[] {
+    return this.#following(key).slice(0, copies + 1)
+  }
+
+  /** Whether some read asks both stores. */
+  areNeighbours(a: string, b: string): boolean {
+    return this.readersOf(a).includes(b) || this.readersOf(b).includes(a)
+  }
+
+  #following(key: string): string[] {
+    const position = hash(key)
+    const before = this.stores.filter(id => hash(id) < position)
+    return [...this.stores.slice(before.length), ...before]
+  }
+}
+
+/** FNV-1a with 32 bits. The scheduling function needs the ring too, and cannot import `node:crypto`. */
+export function hash(text: string): number {
+  let sum = 0x811c9dc5
+  for (let i = 0; i < text.length; i++) sum = Math.imul(sum ^ text.charCodeAt(i), 0x01000193)
+  // Mix once more, so that keys which differ only at their end lie far apart.
+  return Math.imul(sum ^ (sum >>> 16), 0x9e3779b1) >>> 0
+}

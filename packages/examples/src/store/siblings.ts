@@ -1,0 +1,35 @@
+import type { Entry, Sibling, Vector } from './contracts.ts'
+import { latestFirst } from './store.ts'
+
+/** The writer of version 1, which has no name. Its writes never conflict: the later write wins. */
+export const anonymous = '*'
+
+/** Converts a write of version 1. */
+export function toSibling({ value, time }: Entry): Sibling {
+  return { value, time, writer: anonymous, seen: { [anonymous]: time } }
+}
+
+/** Returns the writes that no later write replaces, with the latest first. */
+export function survivors(writes: readonly Sibling[]): Sibling[] {
+  const kept: Sibling[] = []
+  for (const write of writes.toSorted((a, b) => latestFirst(a, b) || namedFirst(a.writer, b.writer))) {
+    if (!kept.some(later => replaces(later, write))) kept.push(write)
+  }
+  return kept
+}
+
+/** Returns the vector of a client that has read these siblings. */
+export function vectorOf(siblings: readonly Sibling[]): Vector {
+  const entries = siblings.flatMap(({ seen }) => Object.entries(seen))
+  // Of two entries for one writer, `fromEntries` keeps the last.
+  return Object.fromEntries(entries.sort(([, a], [, b]) => a - b))
+}
+
+function replaces({ seen }: Sibling, { writer, time }: Sibling): boolean {
+  return writer === anonymous || [writer, anonymous].some(name => (seen[name] ?? 0) >= time)
+}
+
+/** The repair of version 1 copies a write without its writer's name. The original must win over that copy. */
+function namedFirst(a: string, b: string): number {
+  return Number(a === anonymous) - Number(b === anonymous) || Number(a > b) - Number(a < b)
+}

@@ -1,0 +1,15 @@
+import { defineSchedule, go, standingOf, wait } from '@instar/scheduler'
+import { Ring } from './ring.ts'
+
+/** Keeps neighbours on the ring from switching together, so that each key always has a majority. The stores must share a group. */
+export default defineSchedule(({ self, peers, inputs: { members } }) => {
+  if (peers.count('failed') > 0) return wait('the version has failed at another store', { kind: 'failures' })
+  const ring = new Ring([self, ...members].map(({ peer }) => peer))
+  const neighbours = members.filter(({ peer }) => ring.areNeighbours(self.peer, peer))
+  if (neighbours.some(each => !each.reachable || standingOf(each) === 'upgrading'))
+    return wait('a neighbour on the ring is upgrading or down', { kind: 'peers' })
+  // Two neighbours can become ready at the same moment, so the lower id goes first.
+  if (neighbours.some(each => each.peer < self.peer && standingOf(each) !== 'committed'))
+    return wait('a neighbour on the ring goes first', { kind: 'peers' })
+  return go()
+})
