@@ -7,7 +7,7 @@ import { BaseSequencer, type TestSpecification } from 'vitest/node'
 const unit = 'packages/*/test/**/*.test.ts'
 const endToEnd = 'test/*/**/*.test.ts'
 // These tests depend on the timing of many peers, or measure processor time, so no other test runs beside them.
-const alone = ['test/docs/demo.test.ts', 'test/peers/many-*.test.ts']
+const alone = ['test/docs/demo.slow.test.ts', 'test/peers/many-*.test.ts']
 
 // A file's name says which job runs it. `--mode` names the job; without it, vitest runs the files of all jobs.
 const jobs = { quick: '**/!(*.slow|*.long).test.ts', slow: '**/*.slow.test.ts', long: '**/*.long.test.ts' }

@@ -1,93 +1,114 @@
-import { messageOf } from '@instar/core'
-import { serveDashboard } from '@instar/dashboard'
-import { helpText, parseDemoOptions, type DemoOptions } from './options.js'
-import { DemoRun } from './run-demo.js'
-import { Screen } from './screen.js'
-import { demoSettings } from './settings.js'
-import { summaryText } from './summary-text.js'
+// The program behind `npm run demo`. It always stops the peers that it has started, and removes their folder.
 
+import { once } from 'node:events'
+import { mkdtempSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { parseArgs, styleText } from 'node:util'
+import { errorCodeOf, messageOf } from '@instar/core'
+import { serveDashboard } from '@instar/dashboard'
+import { createLocalNetwork, type LocalNetwork, type LocalPeer } from '@instar/local-network'
+import { runScenario } from './scenario.js'
+import { Screen } from './screen.js'
+import { storeClasses, StoreNetwork } from './store-network.js'
+
+const helpText = `Usage: npm run demo -- [options]
+
+Runs a replicated store on this machine, and upgrades it while clients of the
+old and the new version check every answer. Kills one store during its upgrade,
+adds another one, and then shows a bad release stopping at one store.
+
+  --keep   leave the network running afterwards, until Ctrl-C
+  --plain  print no live table (default if the output is not a terminal)
+  --help   this text
+
+Exit codes: 0 no error, 1 an answer is wrong or a step fails, 2 the command
+line is wrong, 130 stopped by Ctrl-C.
+`
 const interruptedExitCode = 130
 
-/** The program behind `npm run demo`. It runs the demo and always stops the peers that it has started. */
-async function main(options: DemoOptions): Promise<number> {
-  const stream = options.json ? process.stderr : process.stdout
+const options = parseOptions()
+if (options.help) print(helpText)
+// Exit explicitly, because pending calls to stopped peers would keep the process alive.
+else process.exit(await main())
+
+async function main(): Promise<number> {
+  const screen = new Screen()
+  const interrupted = watchSignals(screen)
+  const directory = mkdtempSync(join(tmpdir(), 'instar-demo-'))
+  let network: LocalNetwork | undefined
+  process.once('exit', () => {
+    for (const peer of network?.peers ?? []) killGroup(peer)
+    rmSync(directory, { recursive: true, force: true, maxRetries: 20, retryDelay: 50 })
+  })
+  try {
+    screen.log('creating a network with a gateway and five stores')
+    network = await createLocalNetwork({ classes: storeClasses, directory })
+    const service = new StoreNetwork(network, interrupted)
+    screen.watch(service, process.stdout.isTTY && !options.plain)
+    const summary = await runScenario(service, line => screen.log(line))
+    screen.close()
+    print('', screen.withNames(summary.join('\n')), '', styleText('green', `No error. ${screen.elapsed} in all.`))
+    if (options.keep) await keepRunning(service.gateway, interrupted)
+    return 0
+  } catch (thrown) {
+    if (interrupted.aborted) return interruptedExitCode
+    screen.close()
+    print('', styleText('red', `The demo failed: ${thrown instanceof Error ? thrown.message : messageOf(thrown)}`))
+    return 1
+  } finally {
+    await network?.stop({ keep: true })
+  }
+}
+
+function parseOptions() {
+  const flag = { type: 'boolean', default: false } as const
+  try {
+    return parseArgs({ options: { help: flag, keep: flag, plain: flag } }).values
+  } catch (thrown) {
+    process.stderr.write(`${messageOf(thrown)}\n\n${helpText}`)
+    return process.exit(2)
+  }
+}
+
+/** Returns a signal that aborts at the first Ctrl-C. The second one ends the process. */
+function watchSignals(screen: Screen): AbortSignal {
   const interrupt = new AbortController()
-  let screen: Screen | undefined = undefined
   for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) {
     process.on(signal, () => {
       if (interrupt.signal.aborted) process.exit(interruptedExitCode)
       interrupt.abort(new Error(`interrupted by ${signal}`))
-      screen?.close()
-      stream.write('\nStopping all peers. Ctrl-C again stops them by force.\n')
+      screen.close()
+      print('', 'Stopping all peers. Ctrl-C again stops them by force.')
     })
   }
-  const run = new DemoRun(demoSettings, interrupt.signal)
-  // If this process ends because of a bug, it must also end the peers.
-  process.once('exit', () => run.kill())
-  const isLive = stream.isTTY && !options.plain && !options.json
-  screen = new Screen({ stream, isLive, frame: () => run.frame(), elapsedMs: () => run.elapsedMs() })
-  try {
-    return await play(run, screen, options, interrupt.signal)
-  } finally {
-    screen.close()
-    await run.stop()
-  }
+  return interrupt.signal
 }
 
-async function play(run: DemoRun, screen: Screen, options: DemoOptions, signal: AbortSignal): Promise<number> {
-  const stream = options.json ? process.stderr : process.stdout
-  try {
-    const summary = await run.play(screen)
-    screen.close()
-    stream.write(`\n${summaryText(summary, screen.paint)}\n`)
-    if (options.json) process.stdout.write(`${JSON.stringify(summary)}\n`)
-    if (options.keep) await keepRunning(run, stream, signal)
-    return summary.ok ? 0 : 1
-  } catch (thrown) {
-    if (signal.aborted) return interruptedExitCode
-    screen.close()
-    stream.write(`\n${screen.paint('red', `The demo failed: ${messageOf(thrown, 4000)}`)}\n`)
-    return 1
-  }
-}
-
-async function keepRunning(run: DemoRun, stream: NodeJS.WriteStream, signal: AbortSignal): Promise<void> {
-  const dataDirectory = `${run.directory}/peer-1`
-  const data = `--data ${dataDirectory}`
+async function keepRunning({ dataDirectory }: LocalPeer, interrupted: AbortSignal): Promise<void> {
   const dashboard = await serveDashboard({ dataDirectory })
-  stream.write(
-    [
-      '',
-      'The network runs until Ctrl-C. See it in a browser:',
-      `  ${dashboard.url}`,
-      'Or try these commands in another terminal, in this folder:',
-      '  export PATH="$PWD/bin:$PATH"',
-      `  instar status --watch ${data}`,
-      `  instar why ${data}`,
-      `  instar call contains 2500 ${data}`,
-      `Folders and logs of all peers are in ${run.directory}`,
-      ''
-    ].join('\n')
+  print(
+    '',
+    'The network runs until Ctrl-C. See it in a browser:',
+    `  ${dashboard.url}`,
+    'Or try these commands in another terminal, in this folder:',
+    `  export PATH="$PWD/bin:$PATH" INSTAR_DATA=${dataDirectory}`,
+    '  instar status',
+    '  instar call get concepts/model.md'
   )
-  if (!signal.aborted) await new Promise(resolve => signal.addEventListener('abort', resolve, { once: true }))
+  if (!interrupted.aborted) await once(interrupted, 'abort')
   await dashboard.close()
 }
 
-function parse(): DemoOptions | string {
+/** Kills a peer's process group. Its host then exits by itself. */
+function killGroup({ pid }: LocalPeer): void {
   try {
-    return parseDemoOptions(process.argv.slice(2))
+    if (pid !== undefined) process.kill(-pid, 'SIGKILL')
   } catch (thrown) {
-    return messageOf(thrown)
+    if (errorCodeOf(thrown) !== 'ESRCH') throw thrown
   }
 }
 
-const options = parse()
-if (typeof options === 'string') {
-  process.stderr.write(`${options}\n\n${helpText}`)
-  process.exitCode = 2
-} else if (options.help) {
-  process.stdout.write(helpText)
-} else {
-  // Exit explicitly, because pending calls to stopped peers would keep the process alive.
-  process.exit(await main(options))
+function print(...lines: readonly string[]): void {
+  process.stdout.write(`${lines.join('\n')}\n`)
 }

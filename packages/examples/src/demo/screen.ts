@@ -1,57 +1,103 @@
 import { styleText } from 'node:util'
-import { renderFrame, type Frame, type Paint } from './view.js'
+import { shortPeer, stateOf } from '@instar/core'
+import type { LocalPeer, PeerStatus } from '@instar/local-network'
+import type { StoreNetwork } from './store-network.js'
 
-export interface ScreenInit {
-  readonly stream: NodeJS.WriteStream
-  /** Whether the screen is redrawn in place. Otherwise the demo prints line by line. */
-  readonly isLive: boolean
-  readonly frame: () => Omit<Frame, 'elapsedMs' | 'events'>
-  readonly elapsedMs: () => number
-}
+const redrawMs = 200
+const colours = {
+  waiting: 'reset',
+  upgrading: 'cyan',
+  trial: 'cyan',
+  committed: 'green',
+  failed: 'red',
+  stopped: 'red'
+} as const
 
-const redrawMs = 100
-const hideCursor = '\u001b[?25l'
-const showCursor = '\u001b[?25h'
-
+/** Prints the events of the demo. On a terminal, a table of the peers and clients stays below them. */
 export class Screen {
-  readonly #init: ScreenInit
-  readonly paint: Paint
-  readonly #events: string[] = []
-  #drawnLines = 0
+  readonly #startedMs = performance.now()
+  readonly #versions = new Map<LocalPeer, number>()
+  #service: StoreNetwork | undefined
   #redrawing: NodeJS.Timeout | undefined
+  #tableHeight = 0
 
-  constructor(init: ScreenInit) {
-    this.#init = init
-    const hasColours = init.stream.isTTY && init.stream.hasColors()
-    this.paint = (style, text) => (hasColours ? styleText(style, text, { validateStream: false }) : text)
-    this.#redrawing = init.isLive ? setInterval(() => this.#draw(), redrawMs) : undefined
-    if (init.isLive) init.stream.write(hideCursor)
+  /** Reports the upgrades of a network from now on. @param isLive whether to draw the table */
+  watch(service: StoreNetwork, isLive: boolean): void {
+    this.#service = service
+    service.onStatus = (peer, status) => this.#logUpgrade(peer, status)
+    if (isLive) this.#redrawing = setInterval(() => this.#draw(), redrawMs)
+  }
+
+  /** The time since the start, such as `12.3 s`. */
+  get elapsed(): string {
+    return `${((performance.now() - this.#startedMs) / 1000).toFixed(1)} s`
   }
 
   log(line: string): void {
-    const stamped = `${(this.#init.elapsedMs() / 1000).toFixed(1).padStart(5)} s  ${line}`
-    this.#events.push(stamped)
-    if (!this.#init.isLive) this.#init.stream.write(`${stamped}\n`)
+    this.#draw(`${this.elapsed.padStart(7)} ${line}`)
   }
 
-  /** Ends the live view. Its last frame stays on the screen. You can call this twice. */
+  /** Stops the output. The last table stays on the screen. */
   close(): void {
-    if (this.#redrawing === undefined) return
+    this.#draw()
     clearInterval(this.#redrawing)
     this.#redrawing = undefined
-    this.#draw()
-    this.#init.stream.write(showCursor)
+    if (this.#service !== undefined) this.#service.onStatus = () => undefined
   }
 
-  #draw(): void {
-    const lines = renderFrame(
-      { ...this.#init.frame(), elapsedMs: this.#init.elapsedMs(), events: this.#events },
-      { columns: this.#init.stream.columns, rows: this.#init.stream.rows },
-      this.paint
-    )
-    // To avoid flicker, overwrite the previous frame in a single write, and clear only the rest of each line.
-    const up = this.#drawnLines === 0 ? '' : `\u001b[${this.#drawnLines}A`
-    this.#init.stream.write(`${up}${lines.map(line => `${line}\u001b[K\n`).join('')}\u001b[J`)
-    this.#drawnLines = lines.length
+  /** Replaces the ids of peers in a text by their names. */
+  withNames(text: string): string {
+    return [...this.#versions.keys()].reduce((named, { id, name }) => named.replaceAll(shortPeer(id), name), text)
   }
+
+  #logUpgrade(peer: LocalPeer, { running: { version }, versions, served }: PeerStatus): void {
+    if (served === undefined) return
+    const before = this.#versions.get(peer) ?? version
+    this.#versions.set(peer, version)
+    const pauseMs = versions.find(each => each.version === version)?.lastPauseMs
+    if (version > before && pauseMs !== undefined)
+      this.log(`${peer.name} runs version ${version}; its calls waited ${Math.round(pauseMs)} ms`)
+  }
+
+  #draw(...events: readonly string[]): void {
+    const { stdout } = process
+    if (this.#redrawing === undefined || this.#service === undefined) {
+      for (const line of events) stdout.write(`${line}\n`)
+      return
+    }
+    const table = this.#table(this.#service).slice(0, stdout.rows - 1)
+    // To avoid flicker, overwrite the previous table in a single write, and clear only the rest of each line.
+    const up = this.#tableHeight === 0 ? '' : `\u001b[${this.#tableHeight}A`
+    stdout.write(`${up}${[...events, ...table].map(line => `${line}\u001b[K\n`).join('')}\u001b[J`)
+    this.#tableHeight = table.length
+  }
+
+  #table({ network, statuses, load }: StoreNetwork): string[] {
+    const peers = network.peers.map(peer => {
+      const { running, served, versions } = statuses.get(peer) ?? {}
+      const newest = versions?.at(-1)
+      if (running === undefined || served === undefined || newest === undefined)
+        return styleText('dim', row(peer.name, peer.running ? 'starting' : 'down'))
+      const state = stateOf(newest.phase)
+      const news = `v${newest.version} ${state}  ${this.withNames(newest.reason ?? '')}`
+      return styleText(
+        colours[state],
+        row(peer.name, `v${running.version}`, `v${[...new Set(served)].join('–')}`, news)
+      )
+    })
+    const clients = [...load.counts].map(([name, each]) => row(`${each.answered}`, `${each.repeated}`, name))
+    const heading = (...cells: string[]) => ['', styleText('bold', row(...cells))]
+    return [
+      ...heading('PEER', 'RUNS', 'SERVES', 'NEWEST'),
+      ...peers,
+      ...heading('RIGHT', 'RETRIES', 'CLIENT'),
+      ...clients
+    ]
+  }
+}
+
+/** Joins cells to a line that the terminal does not wrap. */
+function row(...cells: readonly string[]): string {
+  const line = cells.map(cell => cell.padEnd(9)).join('')
+  return line.replaceAll('\n', ' ').slice(0, process.stdout.columns - 1)
 }

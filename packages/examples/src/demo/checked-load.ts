@@ -1,0 +1,122 @@
+import { randomInt } from 'node:crypto'
+import { setTimeout as pause } from 'node:timers/promises'
+import { CallError, messageOf } from '@instar/core'
+import { ringIsChanging } from '../store/replica.js'
+
+/** One way to call the store. Each call may go to another peer. */
+export interface StoreClient {
+  readonly name: string
+  /** Returns all values of a key. More than one value is a conflict. */
+  read(key: string): Promise<readonly string[]>
+  /** Replaces the values that `read` has returned last for this key. */
+  write(key: string, value: string): Promise<void>
+}
+
+/** What one client has seen so far. */
+export interface CallCounts {
+  answered: number
+  /** Calls that the client has made again, because a peer was switching or down, or the ring was changing. */
+  repeated: number
+}
+
+/** The pause between two edits of one client. It leaves processor time for the peers. */
+const pauseMs = 60
+const repeatForMs = 90_000
+
+/** Edits pages through several clients, and checks every answer. Calls for one key never overlap, so exactly one answer is right. */
+export class CheckedLoad {
+  /** The last acknowledged value of each key. */
+  readonly expected = new Map<string, string>()
+  readonly counts = new Map<string, CallCounts>()
+  readonly #pages: ReadonlyMap<string, string>
+  readonly #idleKeys: string[]
+  readonly #onError: (error: Error) => void
+  readonly #running = new Map<StoreClient, { readonly stop: AbortController; readonly ended: Promise<void> }>()
+  #edits = 0
+
+  /** @param onError runs when a started client gets a wrong answer or an error. That client then stops */
+  constructor(pages: ReadonlyMap<string, string>, onError: (error: Error) => void) {
+    this.#pages = pages
+    this.#idleKeys = [...pages.keys()]
+    this.#onError = onError
+  }
+
+  /** Stores every page. @throws Error if a call fails */
+  async fill(client: StoreClient): Promise<void> {
+    await Promise.all([...this.#pages].map(([key, text]) => this.#write(client, key, text)))
+  }
+
+  /** Reads every page. Stop all clients first. @throws Error if an answer is wrong */
+  async readAll(client: StoreClient): Promise<void> {
+    await Promise.all([...this.#pages.keys()].map(key => this.#read(client, key)))
+  }
+
+  /** Lets each client read and edit random pages until `stop`. */
+  start(...clients: readonly StoreClient[]): void {
+    for (const client of clients) {
+      const stop = new AbortController()
+      this.#running.set(client, { stop, ended: this.#keepEditing(client, stop.signal).catch(this.#onError) })
+    }
+  }
+
+  /** Stops all clients, and waits for their last answers. */
+  async stop(): Promise<void> {
+    const running = [...this.#running.values()]
+    this.#running.clear()
+    for (const { stop } of running) stop.abort()
+    await Promise.all(running.map(({ ended }) => ended))
+  }
+
+  async #keepEditing(client: StoreClient, signal: AbortSignal): Promise<void> {
+    while (!signal.aborted) {
+      const [key = ''] = this.#idleKeys.splice(randomInt(this.#idleKeys.length), 1)
+      await this.#read(client, key)
+      await this.#write(client, key, `<!-- edit ${++this.#edits} -->\n${this.#pages.get(key) ?? ''}`)
+      await pause(pauseMs)
+      this.#idleKeys.push(key)
+    }
+  }
+
+  async #read(client: StoreClient, key: string): Promise<void> {
+    const values = await this.#call(client, () => client.read(key))
+    const expected = this.expected.get(key) ?? ''
+    if (values.length === 1 && values[0] === expected) return
+    throw new Error(`${client.name}: ${key} is ${firstLines(values)}, but should be ${firstLines([expected])}`)
+  }
+
+  async #write(client: StoreClient, key: string, value: string): Promise<void> {
+    await this.#call(client, () => client.write(key, value))
+    this.expected.set(key, value)
+  }
+
+  async #call<T>({ name }: StoreClient, call: () => Promise<T>): Promise<T> {
+    const counts = this.counts.get(name) ?? { answered: 0, repeated: 0 }
+    this.counts.set(name, counts)
+    const endMs = performance.now() + repeatForMs
+    for (;;) {
+      try {
+        const answer = await call()
+        counts.answered++
+        return answer
+      } catch (cause) {
+        if (!isWorthRepeating(cause) || performance.now() > endMs)
+          throw new Error(`${name}: ${messageOf(cause)}`, { cause })
+        counts.repeated++
+        await pause(pauseMs)
+      }
+    }
+  }
+}
+
+/** Instar does not repeat an interrupted flow. The methods of this store can safely run twice, so its clients do. */
+function isWorthRepeating(error: unknown): boolean {
+  if (!(error instanceof CallError)) return false
+  const interrupted = /^(AnswerTooOld|DeadlineExceeded|NotYet|Unreachable|Upgrading)$/
+  // A flow reports the error of its own call to a store as `Failed`.
+  const code = /failed with (\w+)/.exec(error.message)?.[1] ?? error.code
+  return interrupted.test(code) || error.message.includes(ringIsChanging)
+}
+
+function firstLines(values: readonly string[]): string {
+  return JSON.stringify(values.map(value => value.split('\n', 1)[0]))
+}
