@@ -70,7 +70,10 @@ function join(log: VersionLog, className: string, low: number): SimulatedPeer {
   for (const { bundle } of peer.disk.trusted.flatMap(each => each.classes)) peer.disk.bundles.add(bundle)
   peer.boot()
   const member = claim(peer, 'member', log.length, 'committed')
-  hear(peer, { ...member, class: className, served: [low, log.length] }, { ...certificate, class: className })
+  hear(peer, { ...member, class: className, served: [low, log.length] }, {
+    ...certificate,
+    class: className
+  } as Admission)
   peer.input({ fact: 'synced', peer: member.peer })
   simulation.run(() => peer.state.host.status === 'up')
   return peer

@@ -28,7 +28,7 @@ export function versionsWithContract(
   contractId: string | undefined
 ): readonly CalledClass[] {
   let known = versionsByLog.get(log)
-  if (known === undefined) versionsByLog.set(log, (known = new Map()))
+  if (known === undefined) versionsByLog.set(log, (known = new Map<string, readonly CalledClass[]>()))
   const key = `${className} ${contractId}`
   let found = known.get(key)
   if (found === undefined) known.set(key, (found = searchVersions(log, className, contractId)))

@@ -1,6 +1,6 @@
 import { cp, readdir, rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import { assertNodeVersion, defined, errorCodeOf, type Rollback, type StateMeta } from '@instar/core'
+import { assertNodeVersion, CallError, defined, errorCodeOf, type Rollback, type StateMeta } from '@instar/core'
 import { committedMethod, decodeValue, encodeValue, openSessionMethod, parseSessionName } from '../codec/index.js'
 import type { Contract, StubOf } from '../contract/contract.js'
 import type { ConfigValues } from '../definition/config.js'
@@ -173,8 +173,12 @@ export class TestObject {
   /** Answers a call that the test object `from` has passed to its `overrides.outgoing`. This connects test objects. @throws CallError */
   async answer({ request, ...call }: OutgoingCall, from: string): Promise<Uint8Array> {
     if (call.method === committedMethod) return encodeValue(!this.#servedVersions.onTrial)
-    const revision = this.#plans.revisionOf(call.version)
-    return this.#host.call({ ...call, seq: 0, doneBelow: 0, ...request, revision, caller: from })
+    const revision = this.#plans.revisionWith(call.contractId)
+    if (revision === undefined)
+      throw new CallError('UnknownClass', {
+        message: `no version of this object has the called contract of ${call.className}`
+      })
+    return this.#host.call({ ...call, seq: 0, doneBelow: 0, ...request, version: revision, revision, caller: from })
   }
 
   /**

@@ -91,6 +91,12 @@ export class TestPlans {
     return { back: this.planOf({ ...served, current, highest: current, onTrial: false }, 'transform') }
   }
 
+  /** Returns the revision with the contract that another test object has called, if this class has it. */
+  revisionWith(contractId: string | undefined): number | undefined {
+    const contract = contractsById[Number(contractId)]
+    return contract && this.#distinctRevisions.find(each => this.#has(each, contract))
+  }
+
   revisionOf(version: number): number {
     return this.#revisions[version - 1] ?? 0
   }
@@ -129,7 +135,7 @@ export class TestPlans {
     return { ...ref(left), ...this.#contracts(revision, this.#definitionOf(left)?.calls), model }
   }
 
-  /** Describes the served and the called contracts. The id of a contract is its revision, and those of other classes have none. */
+  /** Describes the served and the called contracts. */
   #contracts(
     revision: number,
     calls: readonly DeclaredCall[] = []
@@ -137,9 +143,9 @@ export class TestPlans {
     const called = calls.map(call => {
       const alike = this.#distinctRevisions.filter(each => this.#has(each, declaredContract(call)))
       const own = alike.find(each => 'version' in call && each === this.revisionOf(call.version)) ?? alike[0]
-      return defined({ revision: own, contractId: own?.toString() })
+      return defined({ revision: own, contractId: contractIdOf(declaredContract(call)) })
     })
-    return { revision, contractId: String(revision), calls: called }
+    return { revision, contractId: contractIdOf(contractOf(this.#definitionOf(revision))), calls: called }
   }
 
   #has(version: number, contract: Contract): boolean {
@@ -191,6 +197,14 @@ export class TestPlans {
     const definition = this.#definitionOf(version)
     return (definition?.instar === 'upgrade' ? definition[role]?.model : undefined) ?? 'direct'
   }
+}
+
+/** All test objects of a process share these ids, because objects of different classes share no version numbers. */
+const contractsById: Contract[] = []
+
+function contractIdOf(contract: Contract): string {
+  if (!contractsById.includes(contract)) contractsById.push(contract)
+  return String(contractsById.indexOf(contract))
 }
 
 function programOf(definition: TestVersions[number] | undefined): Pick<ObjectPlan, 'program'> {

@@ -3,7 +3,6 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { expect, it, onTestFinished } from 'vitest'
 import * as z from 'zod'
-import { encodeValue } from '../../src/codec/index.js'
 import {
   command,
   defineClass,
@@ -13,7 +12,7 @@ import {
   type ClassOptions,
   type ObjectContext
 } from '../../src/index.js'
-import { createTestObject, type TestObjectInit } from '../../src/testing/index.js'
+import { createTestObject, type TestObject, type TestObjectInit } from '../../src/testing/index.js'
 
 const which = z.tuple([z.enum(['old', 'current', 'foreign'])])
 const methods = {
@@ -57,34 +56,36 @@ function upgradeWith(options: ClassOptions, past = 'past') {
   return defineUpgrade({ from: old, to: defineClass(current, nodeCalled('object'), options), past: nodeCalled(past) })
 }
 
-/** Starts version 2. The other peer answers a query with the id of the called contract, which is its revision in these tests. */
-async function start(...later: Array<TestObjectInit['versions'][number]>) {
+/** Creates an object whose calls go to `receiver`, or else to itself. */
+async function create(versions: TestObjectInit['versions'], receiver?: TestObject): Promise<TestObject> {
   const directory = await mkdtemp(join(tmpdir(), 'instar-contracts-'))
-  const sent: unknown[] = []
-  const object = await createTestObject({
-    versions: [defineClass(old, nodeCalled('first')), ...later],
+  const object: TestObject = await createTestObject({
+    versions,
     directory,
-    overrides: {
-      outgoing: ({ contractId }) => {
-        sent.push(contractId)
-        return Promise.resolve(encodeValue(contractId))
-      }
-    }
+    overrides: { outgoing: call => (receiver ?? object).answer(call, 'sender') }
   })
   onTestFinished(() => object.close().then(() => rm(directory, { recursive: true })))
-  await object.upgrade()
-  return { object, sent, v1: object.at(1, old), v2: object.at(2, current) }
+  return object
 }
 
-it('a call carries the contract that it names, from an object and from a simulation object', async () => {
-  const { v1, v2 } = await start(upgradeWith({ calls: [old] }))
-  for (const each of [v1, v2]) expect([await each.ask('old'), await each.ask('current')]).toEqual(['1', '2'])
+/** Starts an object that has upgraded to version 2. */
+async function start(...later: Array<TestObjectInit['versions'][number]>) {
+  const object = await create([defineClass(old, nodeCalled('first')), ...later])
+  await object.upgrade()
+  return { object, v1: object.at(1, old), v2: object.at(2, current) }
+}
+
+it('a call reaches the contract that it names, from an object, a simulation object and another class', async () => {
+  const { object, v1, v2 } = await start(upgradeWith({ calls: [old] }))
+  const other = await create([defineClass(foreign, nodeCalled('other'), { calls: [current, old] })], object)
+  for (const each of [v1, v2, other.at(1, foreign)])
+    expect([await each.ask('old'), await each.ask('current')]).toEqual(['past false', 'object false'])
 })
 
-it('a queued call carries the contract that it names', async () => {
-  const { v2, sent } = await start(upgradeWith({ calls: [old] }))
+it('a queued call reaches the contract that it names', async () => {
+  const { v1, v2 } = await start(upgradeWith({ calls: [old] }))
   await v2.send('old')
-  await expect.poll(() => sent[0]).toBe('1')
+  await expect.poll(() => v1.noted(), { timeout: 20_000 }).toBe('past true')
 })
 
 it.each([
@@ -105,10 +106,9 @@ it('a timer cannot name the contract of another class', async () => {
 it.each(['ask', 'send', 'later'] as const)(
   'the error for an undeclared contract says what to add (%s)',
   async method => {
-    const { v1, v2, sent } = await start(upgradeWith({}))
+    const { v1, v2 } = await start(upgradeWith({}))
     await expect(v2[method]('old')).rejects.toThrow(/another contract of Node than its own.*defineClass\(…, \{ calls:/)
     await expect(v1[method]('foreign')).rejects.toThrow(/a contract of Other.*defineUpgrade\(\{ calls:/)
-    expect(sent).toEqual([])
   }
 )
 
