@@ -79,7 +79,7 @@ export function addUpgradeOptions(command: Command): Command {
 
 /** The rarer options of a release, under their headings in the help. The common options come first, under "Options:". */
 const headings: Readonly<Record<string, readonly string[]>> = {
-  'Roll-out:': ['deadline', 'deadline-spread', 'before-last', 'introduce-over', 'needs'],
+  'Roll-out:': ['deadline', 'deadline-spread', 'before-last', 'needs'],
   'Health and data:': ['health', 'probation', 'durability', 'irreversible'],
   'Older versions:': ['supersedes', 'from', 'retire-after', 'retire-by'],
   'Programs:': ['ready', 'config', 'start-timeout', 'stop-timeout'],
