@@ -12,6 +12,8 @@ import { Post, unreachable, until } from '../fixtures/bank.js'
 const replica = defineContract('Replica', {
   keep: command(z.tuple([z.string().min(1)]), z.void()),
   call: flow(z.tuple([z.string()]), z.void()),
+  begin: flow(z.tuple([z.string()]), z.void()),
+  callLater: command(z.tuple([z.string()]), z.void()),
   queue: command(z.tuple([z.string()]), z.void())
 })
 
@@ -27,6 +29,14 @@ class Replica {
 
   async call(text: string): Promise<void> {
     await Promise.allSettled([this.ctx.peer('other', replica).keep(text)])
+  }
+
+  begin(text: string): void {
+    void this.ctx.peer('other', replica).keep(text)
+  }
+
+  callLater(text: string): void {
+    this.ctx.setTimer('later', replica, { afterMs: 0 }).call(text)
   }
 
   queue(text: string): void {
@@ -119,4 +129,19 @@ it('does not count a call that an earlier host has queued', async () => {
   await sender.restart()
   failWith()
   expect([await outcomes(), sender.host.stats().outbox.refused]).toEqual([[], 1])
+})
+
+it('counts the call of a timer', async () => {
+  await sender.at(1, replica).callLater('throw')
+  await sender.runTimers()
+  expect(await outcomes()).toEqual(['OutOfContract'])
+})
+
+it('counts a call that ends after its flow has returned', async () => {
+  const returned = Promise.withResolvers<undefined>()
+  post.before = () => returned.promise
+  await sender.at(1, replica).begin('throw')
+  returned.resolve(undefined)
+  await until(() => ended.length > 0)
+  expect(await outcomes()).toEqual(['OutOfContract'])
 })
