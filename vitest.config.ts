@@ -102,6 +102,12 @@ export default defineConfig(({ mode }) => {
   if (mode === 'fast') return { test: { ...shared, ...projects[0], include: [fast], alias: sourceAliases() } }
   return {
     test: {
+      coverage: {
+        include: ['packages/*/src/**/*.{ts,tsx}'],
+        exclude: ['packages/bench/**', '**/*.d.ts'],
+        reporter: ['text-summary', 'html'],
+        reportOnFailure: true
+      },
       globalSetup: 'test/bundle-programs.ts',
       sequence: { sequencer: MostCodeFirst },
       projects: projects.map((project, i) => ({ test: { ...shared, ...project, sequence: { groupOrder: i + 1 } } }))
