@@ -28,6 +28,7 @@ function connect(handlers: Partial<Handlers>) {
       unreadable: note,
       timers: note,
       program: () => undefined,
+      callsEnded: () => undefined,
       started: note,
       crashed: note
     }
