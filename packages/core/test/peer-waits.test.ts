@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest'
 import { deadlineOf, defaultTiming, peerWaits, stuckPeers, type ClassUpgrade } from '../src/index.js'
 import { certificate, claim, hear } from './claims.js'
-import { asPatch, classUpgrade, versions } from './descriptors.js'
+import { asPatch, classUpgrade, twinUpgrade, versions } from './descriptors.js'
 import { phaseOf } from './one-peer.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
 
@@ -133,4 +133,20 @@ describe('the announced effect of a deadline', () => {
       then: expect.stringMatching(/nothing changes: an operator has put it on hold/) as string
     })
   })
+})
+
+it.each([
+  ['a patch', asPatch],
+  ['a migration', {}],
+  ['a twin', twinUpgrade(2)]
+])('a peer without neighbours does not wait for its regular look before %s without a probation', (_, over) => {
+  const simulation = new Simulation({ peers: 1, seed: 1, timing: { lookEveryMs: hour } })
+  const peer = simulation.peers[0]!
+  peer.boot()
+  const publishUpgrade = publish(simulation, { ...over, probationMs: 0 })
+  simulation.run(() => peer.isSettledAt(1))
+  const publishedMs = simulation.nowMs
+  publishUpgrade()
+  simulation.run(() => peer.state.running === 2, day)
+  expect(simulation.nowMs - publishedMs).toBeLessThan(5000)
 })

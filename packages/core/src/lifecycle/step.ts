@@ -105,6 +105,7 @@ function runRules(turn: Turn): void {
     introduceVersions(turn)
     decideUpgrade(turn)
   }
+  const decidedCount = turn.entries.length
   // Judge the trial before a crashed host restarts, so that a version that has failed is not started once more.
   if (turn.state.host.status === 'down') endTrials(turn)
   driveHost(turn)
@@ -114,6 +115,9 @@ function runRules(turn: Turn): void {
   updateAndStop(turn)
   if (!isWalking) introduceVersions(turn)
   driveHost(turn)
+  // The upgrade to a version that was introduced this late is still undecided, and a peer without neighbours gets no other input soon.
+  if (turn.entries.slice(decidedCount).some(each => each.type === 'phase' && each.phase === 'introduced'))
+    wakeAtMono(turn, turn.now.monoMs)
   driveProbes(turn)
   driveSlots(turn)
   watchCrashLoop(turn)
