@@ -1,3 +1,5 @@
+import { connect } from 'node:net'
+import { text } from 'node:stream/consumers'
 import type { Client } from '@instar/client'
 import { createLocalNetwork, runInstar, type LocalNetwork, type LocalPeer } from '@instar/local-network'
 import { afterAll, beforeAll, expect, test } from 'vitest'
@@ -37,6 +39,40 @@ test('calls that a flow does not await arrive, and their errors do not end the h
   for (const peer of [one, two]) await expect.poll(() => at(peer).notes(), patiently).toContain('hello')
   expect(() => process.kill(pid ?? NaN, 0)).not.toThrow()
 })
+
+/** Calls as Python's urllib does: it asks the server to close the connection, and reads nothing until it has sent everything. */
+async function post(method: string, args: readonly unknown[]): Promise<string> {
+  const { host, hostname, port } = new URL(one.httpUrl)
+  const body = JSON.stringify(args)
+  const head = `POST /${method} HTTP/1.1\r\nHost: ${host}\r\nConnection: close\r\nContent-Length: ${body.length}\r\n\r\n`
+  const socket = connect(Number(port), hostname).pause()
+  await new Promise((resolve, reject) => socket.on('error', reject).write(head + body, resolve))
+  return text(socket)
+}
+
+const limit = 4 * 1024 * 1024
+const paths: Record<string, (sent: number, answered: number) => Promise<unknown>> = {
+  'a client': (sent, answered) => at(one).resize('x'.repeat(sent), answered),
+  'another peer': (sent, answered) => at(one).resizeAt(two.id, sent, answered),
+  'the same peer': (sent, answered) => at(one).resizeAt(one.id, sent, answered),
+  HTTP: (sent, answered) => post('resize', ['x'.repeat(sent), answered]),
+  'the command line': async (sent, answered) =>
+    (await runInstar(['call', 'resize', 'x'.repeat(sent), `${answered}`, '--data', one.dataDirectory])).err
+}
+
+test.each(Object.entries(paths))(
+  'the error for a large argument or result names the limit, from %s',
+  async (_, call) => {
+    const said = (sent: number, answered: number) => call(sent, answered).then(String, String)
+    expect(await said(limit - 16, 1)).toMatch(/^[x1]?$|200 OK/)
+    for (const [sent, answered] of [
+      [limit, 1],
+      [5 * limit, 1],
+      [1, limit]
+    ] as const)
+      expect.soft(await said(sent, answered)).toContain(`at most ${limit}`)
+  }
+)
 
 test("a timer's flow holds up no other timer, and does not run twice at once", async () => {
   await at(two).hangThenNote()

@@ -124,9 +124,10 @@ export class OutgoingCalls {
         message: `the deadline of ${nameOf(header)} passed before it was sent`
       })
     }
-    if (body.byteLength > limits.frameBytesMax - callHeaderBytesMax - 2) {
+    const bytesMax = limits.frameBytesMax - callHeaderBytesMax - 2
+    if (body.byteLength > bytesMax) {
       return new CallError('InvalidInput', {
-        message: `the arguments of ${nameOf(header)} are too large: ${body.byteLength} bytes`
+        message: `the arguments of ${nameOf(header)} are too large: ${body.byteLength} bytes, but the limit is ${bytesMax}`
       })
     }
     if (this.#pending.size >= limits.pendingMax || sendQueue.bytes > limits.queuedBytesMax) {
@@ -291,7 +292,7 @@ export class IncomingCalls {
     if (this.#running.get(id) === call) {
       this.#running.delete(id)
       if (value === undefined) this.#sendFailure(id, error as CallError)
-      else if (value.byteLength > limits.frameBytesMax) this.#sendFailure(id, tooLarge(call.header, value))
+      else if (value.byteLength > limits.frameBytesMax) this.#sendFailure(id, tooLarge(call.header, value, limits))
       else sendQueue.pushFrame(frameKind.reply, id, value)
     } else {
       this.#abandoned--
@@ -381,9 +382,9 @@ function ownBytes(payload: Uint8Array, from: number): Uint8Array {
 }
 const copiedBytesMax = 16 * 1024
 
-function tooLarge(header: CallHeader, value: Uint8Array): CallError {
+function tooLarge(header: CallHeader, value: Uint8Array, { frameBytesMax }: ChannelLimits): CallError {
   return new CallError('OutOfContract', {
-    message: `the result of ${nameOf(header)} is too large to send: ${value.byteLength} bytes`,
+    message: `the result of ${nameOf(header)} is too large to send: ${value.byteLength} bytes, but the limit is ${frameBytesMax}`,
     executed: 'unknown'
   })
 }

@@ -1,9 +1,9 @@
 import { CallError, defined, extendTrail } from '@instar/core'
-import { decodeValue, encodeValue } from '../codec/codec.js'
+import { decodeValue, encodeValue, messageBytesMax } from '../codec/codec.js'
 import type { Contract, Method, MethodKind } from '../contract/contract.js'
 import type { HostRuntimeInit, CallRequest, OutgoingCall } from '../host-types.js'
 import type { Send } from '../outbox/send.js'
-import { messageBytesMax, validate } from '../code/validate.js'
+import { validate } from '../code/validate.js'
 import { nameOf, type Facade } from '../code/facade.js'
 import { calledContract, outOfContract } from '../code/failures.js'
 
@@ -60,7 +60,7 @@ export interface PeerCallInit extends Pick<HostRuntimeInit, 'outgoing' | 'onCall
 
 /** @throws CallError */
 export async function callPeer(call: PeerCall, init: PeerCallInit, signal: AbortSignal): Promise<unknown> {
-  const { facade, peer, contract, name, method, args } = call
+  const { facade, peer, contract, name, method } = call
   const { contractId } = calledContract(facade, contract, 'ctx.peer')
   const bytes = await init
     .outgoing({
@@ -69,7 +69,7 @@ export async function callPeer(call: PeerCall, init: PeerCallInit, signal: Abort
       version: facade.version,
       ...defined({ contractId }),
       method: name,
-      args: encodeValue(args),
+      args: encodeArguments(call),
       kind: method.kind,
       remainingMs: init.remainingMs(),
       ...onward(init.request, facade.className),
@@ -91,19 +91,23 @@ export function toSend({ facade, peer, contract, name, method, args }: PeerCall,
   )
   // Do not wait for an asynchronous validator, because the receiver checks the arguments too.
   if (valid instanceof Promise) valid.catch(() => undefined)
-  const bytes = encodeValue(args)
-  if (bytes.byteLength > messageBytesMax)
-    throw outOfContract(
-      facade,
-      name,
-      `it sent ${bytes.byteLength} bytes, but a call can carry at most ${messageBytesMax}`
-    )
+  const bytes = encodeArguments({ facade, name, args })
   // Reset the hop count, because the caller controls it. A count just below the limit would let the command succeed, but make the receiver
   // refuse the command's outgoing call.
   const chain = onward({ ...request, hops: 0, trail: '' }, facade.className)
   const { contractId } = calledContract(facade, contract, 'ctx.after')
   const called = { className: contract.name, version: facade.version, contractId }
   return { peer, ...called, method: name, args: bytes, ...chain }
+}
+
+function encodeArguments({ facade, name, args }: Pick<PeerCall, 'facade' | 'name' | 'args'>): Uint8Array {
+  const bytes = encodeValue(args)
+  if (bytes.byteLength <= messageBytesMax) return bytes
+  throw outOfContract(
+    facade,
+    name,
+    `it sent ${bytes.byteLength} bytes, but a call can carry at most ${messageBytesMax}`
+  )
 }
 
 /** Returns the error for using `ctx.after` outside a command. */

@@ -1,6 +1,6 @@
 import { messageOf } from '@instar/core'
 import type { StandardSchemaV1 } from '@standard-schema/spec'
-import { encodeValue } from '../codec/codec.js'
+import { encodeValue, messageBytesMax } from '../codec/codec.js'
 import type { FacadeCode, FacadeMethod } from './facade.js'
 import { outOfContract } from './failures.js'
 
@@ -30,9 +30,6 @@ function flawOf(issues: readonly StandardSchemaV1.Issue[]): string {
     .join('; ')
   return messageOf(first).slice(0, 300)
 }
-
-/** The largest answer, or list of arguments, that can be sent in one message. */
-export const messageBytesMax = 4 * 1024 * 1024
 
 /** Validates the result of a method. Returns a promise only if the validator is asynchronous. @throws CallError OutOfContract */
 export function validAnswer(facade: FacadeCode, method: FacadeMethod, result: unknown): unknown {

@@ -8,7 +8,7 @@ export {
   callWithValues,
   openSession
 } from './value-call.js'
-export { decodeValue, encodeValue, InvalidInput } from './codec.js'
+export { decodeValue, encodeValue, InvalidInput, messageBytesMax } from './codec.js'
 export {
   contractMethod,
   parseServedContract,

@@ -1,5 +1,5 @@
 import { CallError, messageOf } from '@instar/core'
-import { decodeValue, encodeValue } from './codec.js'
+import { decodeValue, encodeValue, messageBytesMax } from './codec.js'
 import { contractMethod } from './served-contract.js'
 
 /**
@@ -7,7 +7,7 @@ import { contractMethod } from './served-contract.js'
  *
  * @param method the name of the method, for messages
  * @param send sends the encoded arguments and returns the encoded answer
- * @throws CallError InvalidInput for arguments that cannot be encoded, OutOfContract for an answer that cannot be decoded, and all errors
+ * @throws CallError InvalidInput for arguments that are too large or cannot be encoded, OutOfContract for an answer that cannot be decoded, and all errors
  * of `send`
  */
 export async function callWithValues(
@@ -26,7 +26,9 @@ export async function callWithValues(
 
 function encodeArguments(method: string, args: readonly unknown[]): Uint8Array {
   try {
-    return encodeValue(args)
+    const bytes = encodeValue(args)
+    if (bytes.byteLength <= messageBytesMax) return bytes
+    throw new RangeError(`they have ${bytes.byteLength} bytes, but a call can carry at most ${messageBytesMax}`)
   } catch (thrown) {
     throw new CallError('InvalidInput', { message: `the arguments of ${method}: ${messageOf(thrown)}` })
   }

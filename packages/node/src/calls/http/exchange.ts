@@ -135,7 +135,7 @@ export class Exchange implements Cancellation {
 
   reply(answer: Answer): void {
     this.#hold(answer.body.byteLength)
-    reply(this.response, this.#init.settings, answer)
+    reply(this.response, this.#init.settings, answer, this.announcedBytes !== 0 && !this.request.complete)
   }
 
   /** Releases this request's share of the memory quota. Call it when the response is sent or the caller has disconnected. */

@@ -21,15 +21,26 @@ export function writeHead(
 
 /**
  * Sends a complete response. If a response has already started, closes the connection instead, so that the caller sees it as incomplete.
+ *
+ * @param isUploading keeps the connection open until the request has ended. A caller that reads only after it has sent everything would
+ *   otherwise get a broken pipe in place of the response.
  */
-export function reply(response: ServerResponse, settings: HttpSettings, { status, headers, body }: Answer): void {
+export function reply(
+  response: ServerResponse,
+  settings: HttpSettings,
+  { status, headers, body }: Answer,
+  isUploading = false
+): void {
   if (response.headersSent) {
     if (!response.writableEnded) response.destroy()
     return
   }
   const hasBody = status !== 204 && status !== 304
   writeHead(response, settings, status, hasBody ? [...headers, 'content-length', `${body.byteLength}`] : headers)
-  response.end(hasBody ? body : undefined)
+  if (isUploading && hasBody && !response.shouldKeepAlive) {
+    response.write(body)
+    response.req.once('end', () => response.end()).resume()
+  } else response.end(hasBody ? body : undefined)
 }
 
 /** Whether this is a browser's CORS preflight request. Browsers send no token with a preflight. */

@@ -1,10 +1,12 @@
 import type { ServerResponse } from 'node:http'
-import { InstarError } from '@instar/core'
+import { finished } from 'node:stream/promises'
+import { errorCodeOf, InstarError } from '@instar/core'
+import { messageBytesMax } from '@instar/simulator-runtime/codec'
 import { fastify, type FastifyInstance, type FastifyReply, type FastifyRequest } from 'fastify'
 import type { Logger } from 'pino'
 import type { z } from 'zod'
 import { metricsType } from '../metrics/metrics-server.js'
-import { answer, toErrorAnswer } from './error-answer.js'
+import { answer, toErrorAnswer, type ErrorAnswer } from './error-answer.js'
 import { streamEvents, type EventStream } from './event-stream.js'
 import { toOpenApi } from './openapi.js'
 import type { PeerControl } from './peer-control.js'
@@ -57,8 +59,9 @@ export function createControlApp(init: ControlAppInit, { streams, untilEnded }: 
     reply.raw.on('close', () => streams.delete(stream))
   })
 
-  app.setErrorHandler((error, request, reply) => {
-    const { status, body } = toErrorAnswer(error)
+  app.setErrorHandler(async (error, request, reply) => {
+    const isTooLarge = errorCodeOf(error) === 'FST_ERR_CTP_BODY_TOO_LARGE'
+    const { status, body } = isTooLarge ? await refuseLargeBody(request) : toErrorAnswer(error)
     if (body.error.code === 'Internal') init.log.error({ err: error, route: request.url }, 'control call failed')
     return reply.status(status).send(body)
   })
@@ -68,6 +71,14 @@ export function createControlApp(init: ControlAppInit, { streams, untilEnded }: 
     return reply.status(status).send(body)
   })
   return app
+}
+
+/** Discards the rest of the body first. Fastify closes the connection after this answer, so the sender would get only a broken pipe. */
+async function refuseLargeBody({ raw }: FastifyRequest): Promise<ErrorAnswer> {
+  // If the sender has disconnected, it needs no answer.
+  await finished(raw.resume()).catch(() => undefined)
+  const message = `The request is too large: its body can have at most ${bodyBytesMax} bytes, and the arguments of a call at most ${messageBytesMax}.`
+  return answer(413, 'BadInput', message, {})
 }
 
 function register(
