@@ -92,7 +92,7 @@ function onMembersChangedOf({
   if (valid instanceof Promise) valid.catch(() => undefined)
   return {
     method: name,
-    classNames: [contract, ...calls].map(each => ('contract' in each ? each.contract : each).name)
+    classNames: [contract, ...calls].map(each => declaredContract(each).name)
   }
 }
 
