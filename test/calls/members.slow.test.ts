@@ -56,15 +56,15 @@ const paths: Record<string, (sent: number, answered: number) => Promise<unknown>
   'another peer': (sent, answered) => at(one).resizeAt(two.id, sent, answered),
   'the same peer': (sent, answered) => at(one).resizeAt(one.id, sent, answered),
   HTTP: (sent, answered) => post('resize', ['x'.repeat(sent), answered]),
-  'the command line': async (sent, answered) =>
-    (await runInstar(['call', 'resize', 'x'.repeat(sent), `${answered}`, '--data', one.dataDirectory])).err
+  'the control API, which `instar call` uses': async (sent, answered) =>
+    (await one.control.call({ method: 'resize', args: ['x'.repeat(sent), answered], timeoutMs: 60_000 })).result
 }
 
 test.each(Object.entries(paths))(
   'the error for a large argument or result names the limit, from %s',
   async (_, call) => {
     const said = (sent: number, answered: number) => call(sent, answered).then(String, String)
-    expect(await said(limit - 16, 1)).toMatch(/^[x1]?$|200 OK/)
+    expect(await said(limit - 16, 1)).toMatch(/^[x1]$|200 OK/)
     for (const [sent, answered] of [
       [limit, 1],
       [5 * limit, 1],
