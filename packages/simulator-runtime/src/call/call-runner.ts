@@ -1,7 +1,7 @@
 import { CallError, isTimerCaller } from '@instar/core'
 import { contractMethod, decodeValue, encodeValue, openSessionMethod } from '../codec/index.js'
 import type { CallRequest, HostLog, HostStats } from '../host-types.js'
-import { Commands } from './command.js'
+import { Commands } from './commands.js'
 import { servedContract, target } from './dispatch.js'
 import { nameOf, type Facade, type FacadeMethod } from '../code/facade.js'
 import { isFault, upgrading } from '../code/failures.js'

@@ -55,7 +55,7 @@ export class ExternalCalls {
   #waiting = 0
   #stopReason: string | undefined
   #sends: StagedSends | undefined
-  #full: unknown
+  #fullOutboxError: unknown
   #over: string | undefined
 
   constructor(init: ExternalCallsInit) {
@@ -80,8 +80,8 @@ export class ExternalCalls {
   }
 
   /** Returns whether this error means that the outbox is full. The author's code is not to blame for such an error. */
-  isFull(error: unknown): boolean {
-    return error !== undefined && error === this.#full
+  isOutboxFull(error: unknown): boolean {
+    return error !== undefined && error === this.#fullOutboxError
   }
 
   /**
@@ -186,7 +186,7 @@ export class ExternalCalls {
     try {
       outbox.assertRoom(send.peer, this.#sends.bytes + send.args.byteLength, this.#sends.count(send.peer))
     } catch (error) {
-      this.#full = error
+      this.#fullOutboxError = error
       throw error
     }
     this.#sends.stage(access as CommandAccess, call.facade.prefix, send)

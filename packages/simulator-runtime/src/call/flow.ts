@@ -3,7 +3,7 @@ import { decodeValue, encodeValue } from '../codec/codec.js'
 import type { CallRequest } from '../host-types.js'
 import { timerLimits, type Timer } from '../timers/timer.js'
 import { LateCalls, OpenCalls } from './open-calls.js'
-import type { Commands } from './command.js'
+import type { Commands } from './commands.js'
 import { argumentsOf, currentFacade, withdrawn, withoutInterceptor } from './dispatch.js'
 import { nameOf, type Facade, type FacadeMethod } from '../code/facade.js'
 import { busy, deadlineExceeded, disallowed, upgrading, toCallError } from '../code/failures.js'
@@ -15,7 +15,7 @@ import { Layer } from '../state/layer.js'
 import { encodeAnswer, validAnswer } from '../code/validate.js'
 import { Scope } from './scope.js'
 import type { Outcome } from '../sessions/session-records.js'
-import type { Turn } from '../sessions/sessions.js'
+import type { Permit } from '../sessions/sessions.js'
 
 /** What runs the steps of flows. */
 interface StepRunners {
@@ -48,10 +48,10 @@ export class Flows {
     const remainingMs = this.#requests.remainingMs(request)
     if (method.disallowed !== undefined) throw disallowed(facade, method.name, method.disallowed)
     const args = argumentsOf(facade, method, request)
-    const once = deduplicateRequest(serving.sessions, deadlines, method, request, remainingMs)
-    if (once instanceof Promise) return once
+    const permit = deduplicateRequest(serving.sessions, deadlines, method, request, remainingMs)
+    if (permit instanceof Promise) return permit
     if (this.#underWay.size >= limits.flowsMax || serving.store.broken) {
-      once?.drop()
+      permit?.drop()
       throw serving.store.broken
         ? upgrading('the state cannot be written; flows wait for a new host')
         : busy(`${limits.flowsMax} flows are under way`)
@@ -59,12 +59,12 @@ export class Flows {
     const calls = new OpenCalls()
     const scope = scopeOfFlow(this.#requests.scope(request, remainingMs), calls)
     const steps = this.#steps(serving, request, scope, calls)
-    const flow = new Flow({ serving, facade, method, args, turn: once, scope, steps, lateCalls: this.#lateCalls })
+    const flow = new Flow({ serving, facade, method, args, permit, scope, steps, lateCalls: this.#lateCalls })
     this.#underWay.add(flow)
     const abandon = (): void => {
       // Abort the flow only if it has no session. A flow with a session keeps running, because the caller can still fetch its answer by
       // retrying.
-      if (once === undefined) flow.cut(executed => deadlineExceeded('the caller stopped waiting', executed))
+      if (permit === undefined) flow.cut(executed => deadlineExceeded('the caller stopped waiting', executed))
     }
     const deadline = deadlines.add(remainingMs, () => {
       flow.cut(executed => deadlineExceeded(`${nameOf(facade)} did not answer ${method.name} in time`, executed))
@@ -172,7 +172,7 @@ function scopeOfFlow(scope: RequestInit['scope'], calls: OpenCalls): RequestInit
 
 interface FlowInit extends RequestInit {
   readonly lateCalls: LateCalls
-  readonly turn: Turn | undefined
+  readonly permit: Permit | undefined
   readonly steps: Omit<FlowSteps, 'begin'>
 }
 
@@ -195,7 +195,7 @@ class Flow {
   constructor(init: FlowInit) {
     this.#init = init
     this.answer.catch(() => undefined)
-    init.turn?.answeredBy(this.answer)
+    init.permit?.answeredBy(this.answer)
     const steps = { ...init.steps, begin: () => (this.#begun ??= this.#begin()) }
     this.#scope = new Scope(init.scope, { kind: 'flow', access: new FlowAccess(), steps })
     void this.#run()
@@ -210,7 +210,7 @@ class Flow {
     if (this.#over) return false
     this.#end()
     this.#init.steps.calls.cancel('the flow was cut off')
-    this.#init.turn?.drop()
+    this.#init.permit?.drop()
     this.#settle.reject(error(this.#executed))
     return true
   }
@@ -244,26 +244,26 @@ class Flow {
   #answer(outcome: Outcome): void {
     if (this.#over) return
     this.#end()
-    const { turn, serving, steps, lateCalls } = this.#init
+    const { permit, serving, steps, lateCalls } = this.#init
     lateCalls.adopt(steps.calls)
     const settle = (): void => {
       if (outcome instanceof CallError) this.#settle.reject(outcome)
       else this.#settle.resolve(outcome)
     }
-    if (turn === undefined) {
+    if (permit === undefined) {
       settle()
       return
     }
     const layer = new Layer()
-    turn.keep(outcome, layer)
+    permit.keep(outcome, layer)
     serving.store.commit(
       layer,
       () => {
-        turn.committed()
+        permit.committed()
         settle()
       },
       () => {
-        turn.drop()
+        permit.drop()
         this.#settle.reject(
           upgrading('the state could not be written, so the outcome of the flow is unknown', 'unknown')
         )
@@ -272,10 +272,10 @@ class Flow {
   }
 
   async #begin(): Promise<void> {
-    const { turn, serving } = this.#init
-    if (turn === undefined) return
+    const { permit, serving } = this.#init
+    if (permit === undefined) return
     const layer = new Layer()
-    turn.begin(layer)
+    permit.begin(layer)
     if (!(await serving.store.tryCommitDurably(layer)))
       throw upgrading('the state cannot be written, so the flow cannot begin')
   }

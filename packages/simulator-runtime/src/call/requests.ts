@@ -8,7 +8,7 @@ import type { Deadlines } from '../deadlines.js'
 import type { CallRequest, HostRuntimeInit, HostRuntimeLimits } from '../host-types.js'
 import { standInId, type MemberList } from '../members.js'
 import type { Outbox } from '../outbox/outbox.js'
-import type { Sessions, Turn } from '../sessions/sessions.js'
+import type { Sessions, Permit } from '../sessions/sessions.js'
 import { Layer } from '../state/layer.js'
 import type { Store } from '../state/store.js'
 import type { Timers } from '../timers/timers.js'
@@ -96,8 +96,8 @@ export async function createSession({ store, sessions }: Serving, { caller, args
 }
 
 /**
- * Deduplicates a request within its session (§12). For a retry, returns the answer of the first run. For a new request, returns a `Turn`,
- * which permits it to run. For a request without a session, returns `undefined`.
+ * Deduplicates a request within its session (§12). For a retry, returns the answer of the first run. For a new request, returns a `Permit`,
+ * which allows it to run. For a request without a session, returns `undefined`.
  *
  * @throws CallError if the request is not allowed to run, or the error with which its first run ended
  */
@@ -107,10 +107,10 @@ export function deduplicateRequest(
   method: FacadeMethod,
   { session, seq, doneBelow, isRepeat, caller }: CallRequest,
   remainingMs: number
-): Turn | Promise<Uint8Array> | undefined {
+): Permit | Promise<Uint8Array> | undefined {
   if (session === undefined) return undefined
   const begun = sessions.begin({ caller, session, seq, doneBelow, isRepeat, method: method.name })
-  if ('turn' in begun) return begun.turn
+  if ('permit' in begun) return begun.permit
   if ('join' in begun) {
     return deadlines.limit(begun.join, remainingMs, () =>
       deadlineExceeded(`${method.name} did not answer in time`, 'unknown')

@@ -126,8 +126,8 @@ export class Scope implements RequestScope {
   }
 
   /** Returns whether this error came from a full outbox. If so, the caller can retry the request. */
-  isFull(error: unknown): boolean {
-    return this.#externalCalls?.isFull(error) ?? false
+  isOutboxFull(error: unknown): boolean {
+    return this.#externalCalls?.isOutboxFull(error) ?? false
   }
 
   /** True if a command may have changed files. Such changes cannot be rolled back (§8). */
@@ -213,7 +213,7 @@ export class Scope implements RequestScope {
     method: FacadeMethod,
     args: readonly unknown[],
     maker?: Facade,
-    beforeShadows?: (result: unknown) => Promise<void>
+    beforeShadows?: (result: unknown) => Promise<unknown>
   ): unknown {
     const isShadowed = method.kind === 'command' && facade.shadowedBy.some(each => each.facade !== maker)
     return isShadowed ? this.#withShadows(facade, method, args, maker, beforeShadows) : this.#run(facade, method, args)
@@ -224,7 +224,7 @@ export class Scope implements RequestScope {
     method: FacadeMethod,
     args: readonly unknown[],
     maker: Facade | undefined,
-    beforeShadows: ((result: unknown) => Promise<void>) | undefined
+    beforeShadows: ((result: unknown) => Promise<unknown>) | undefined
   ): Promise<unknown> {
     const mark = (this.access as CommandAccess).mark()
     const asGiven = isolated(args)
@@ -260,7 +260,7 @@ export class Scope implements RequestScope {
     } catch (error) {
       if (
         isContractual(error) ||
-        this.isFull(error) ||
+        this.isOutboxFull(error) ||
         (typeof error === 'object' && error !== null && this.#thrown?.has(error) === true)
       ) {
         throw error

@@ -60,7 +60,7 @@ export async function runShadows(scope: ShadowScope, call: ExecutedCall, maker: 
 
 function withdraw(scope: ShadowScope, { facade, blamed }: Listener, failure: SimulationFailure): void {
   const isMissed = facade !== blamed
-  scope.addFailure(isMissed ? { ...failure, again: true } : failure)
+  scope.addFailure(isMissed ? { ...failure, needsRerun: true } : failure)
   if (isMissed) throw new AttemptFailed(failure)
 }
 

@@ -159,8 +159,8 @@ export interface SimulationFailure {
    * returned `opaque` instead of describing the change.
    */
   readonly lacksEquivalent: boolean
-  /** True if the request must run again without this simulation object. */
-  readonly again: boolean
+  /** True if the failure has interrupted the request, which must then run again without this simulation object. */
+  readonly needsRerun: boolean
   readonly by?: FailedCall
 }
 
@@ -173,14 +173,19 @@ export class AttemptFailed extends Error {
   }
 }
 
-export function failureOf(facade: FacadeCode, what: string, thrown: unknown, again = false): SimulationFailure {
+export function failureOf(facade: FacadeCode, what: string, thrown: unknown, needsRerun = false): SimulationFailure {
   const why = isCallError(thrown) ? thrown.detail.message : messageOf(thrown)
-  return { facade, cause: `${nameOf(facade)} failed in ${what}: ${why}`.slice(0, 500), lacksEquivalent: false, again }
+  return {
+    facade,
+    cause: `${nameOf(facade)} failed in ${what}: ${why}`.slice(0, 500),
+    lacksEquivalent: false,
+    needsRerun
+  }
 }
 
 export function missingEquivalent(facade: Facade, by: Facade, method: string): SimulationFailure {
   const cause = `${nameOf(facade)} cannot follow ${method}: ${nameOf(by)} has no equivalent call for it`
-  return { facade, cause, lacksEquivalent: true, again: false }
+  return { facade, cause, lacksEquivalent: true, needsRerun: false }
 }
 
 /**

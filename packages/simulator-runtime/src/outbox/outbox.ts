@@ -1,7 +1,7 @@
 import { CallError, defined } from '@instar/core'
 import type { Deadlines } from '../deadlines.js'
 import { busy } from '../code/failures.js'
-import type { Turn } from '../sessions/sessions.js'
+import type { Permit } from '../sessions/sessions.js'
 import type { HostLog, HostRuntimeInit, HostRuntimeLimits, OutboxStats, OutgoingCall } from '../host-types.js'
 import { Layer, type ByteKey } from '../state/layer.js'
 import { storedEntries } from '../state/merged-entries.js'
@@ -166,7 +166,7 @@ export class Outbox implements OutboxControl {
    *
    * @returns the calls that the command may send. A restored call does not repeat those of its undone run.
    */
-  noteRun({ session, seq }: Pick<Turn, 'session' | 'seq'>, queued: readonly Send[], layer: Layer): readonly Send[] {
+  noteRun({ session, seq }: Pick<Permit, 'session' | 'seq'>, queued: readonly Send[], layer: Layer): readonly Send[] {
     const own = this.#receivers.get(this.#init.peer ?? '')?.first
     return own?.send.session === session && own.send.seq === seq ? this.#ownCalls.ran(own, queued, layer) : queued
   }

@@ -37,10 +37,10 @@ export interface SessionRequest {
 export type Quota = 'stranger' | 'admitted' | 'admittedOutbox'
 
 /** How a request in a session proceeds: it gets a stored answer, joins a run that is already in progress, or runs now. */
-export type Begun = { readonly answer: Outcome } | { readonly join: Promise<Uint8Array> } | { readonly turn: Turn }
+export type Begun = { readonly answer: Outcome } | { readonly join: Promise<Uint8Array> } | { readonly permit: Permit }
 
 /** The permission to run one request of a session. To release it, call either `keep` followed by `committed`, or `drop`. */
-export interface Turn {
+export interface Permit {
   readonly session: string
   readonly seq: number
   /** Records that the request has begun, so that no retry reruns it. A flow must call this before its first effect (§9). */
@@ -173,7 +173,7 @@ export class Sessions {
       markStale(session)
     }
     session.running.set(seq, undefined)
-    return { turn: this.#turn(session, seq, method) }
+    return { permit: this.#permit(session, seq, method) }
   }
 
   /** Returns the session. @throws CallError if it does not exist or belongs to another caller */
@@ -213,7 +213,7 @@ export class Sessions {
     return session
   }
 
-  #turn(session: Session, seq: number, method: string): Turn {
+  #permit(session: Session, seq: number, method: string): Permit {
     let hasBegun = false
     return {
       session: session.name,
