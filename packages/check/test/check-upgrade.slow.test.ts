@@ -417,3 +417,14 @@ describe('a reverse transform', () => {
     expect(failure?.text).toMatch(says)
   })
 })
+
+it('gives a class and its reference the same id and members, and delivers no call to that id', async () => {
+  class Member extends Names {
+    override add(name: Name): Promise<void> {
+      this.ctx.after(this.ctx.id, names).remove(name)
+      return this.ctx.members(names)[0]?.id === this.ctx.id ? super.add(name) : Promise.reject(new Error('no member'))
+    }
+  }
+  const member = defineClass(names, Member)
+  expect((await checkUpgrade({ versions: [member, member], seed: 1, budget })).passed).toBe(true)
+})

@@ -26,7 +26,7 @@ import type {
   HostStats,
   TakenOver
 } from './host-types.js'
-import { MemberList } from './members.js'
+import { encodeMembers, MemberList, onlyMember } from './members.js'
 import { createOpenState, type Building, type OpenState } from './open-state.js'
 import { applyPlanToState } from './open/apply-plan.js'
 import { openDatabase, stateError, unbuildable, writeTables, machineFaultIn } from './state/database.js'
@@ -61,7 +61,7 @@ export class HostRuntime {
   #plan: HostPlan
   #code: LoadedCode | undefined
   #serving: OpenState | undefined
-  #members: MemberList | undefined
+  #members: MemberList
   #preparation: Preparation | undefined
   #stopReading: (() => void) | undefined
   readonly #copies = new Set<{ readonly stop: () => void; readonly done: Promise<unknown> }>()
@@ -78,8 +78,8 @@ export class HostRuntime {
     this.#configs = new Configs(init.config)
     this.#program = new ProgramClient(init.programs)
     this.#modules = new ModuleCache(init.load)
-    this.#members = init.members === undefined ? undefined : new MemberList(init.members)
-    const members = (): MemberList => this.#currentMembers()
+    this.#members = new MemberList(init.members ?? encodeMembers([onlyMember(init.peer)]))
+    const members = (): MemberList => this.#members
     const requests = new Requests({
       ...init,
       members,
@@ -394,16 +394,9 @@ export class HostRuntime {
     return this.#draining || this.#closed ? undefined : this.#serving
   }
 
-  #currentMembers(): MemberList {
-    return (this.#members ??= MemberList.alone(
-      this.describe().map(each => each.className),
-      this.#init.peer
-    ))
-  }
-
   #followMembers(): void {
     const asked = this.#code?.object.onMembersChanged
-    const watched = asked && { method: asked.method, hash: this.#currentMembers().hashOf(asked.classNames) }
+    const watched = asked && { method: asked.method, hash: this.#members.hashOf(asked.classNames) }
     this.#accepting()?.timers.followMembers(watched)
   }
 

@@ -8,13 +8,18 @@ export interface ListedMember extends Member {
 
 /** The members of one class, in any order. */
 export interface ClassMembers {
-  /** All names that the class has had, because an upgrade can rename it. */
-  readonly names: readonly string[]
+  /** All names that the class has had, because an upgrade can rename it. `any` stands for every class that no earlier entry names. */
+  readonly names: readonly string[] | 'any'
   readonly members: readonly ListedMember[]
 }
 
 /** The value of `ctx.id` where no real peer exists: in a rehearsal, a check or a test. */
 export const standInId = 'self'
+
+/** Stands in for the members where no network exists: this peer is the only member of every class. */
+export function onlyMember(id = standInId): ClassMembers {
+  return { names: 'any', members: [{ id, labels: {}, groups: [], isReachable: true }] }
+}
 
 /** Encodes the members for a host. A text costs the host almost nothing until its class asks for the members. */
 export function encodeMembers(classes: readonly ClassMembers[]): string {
@@ -30,11 +35,6 @@ export class MemberList {
   /** @param encoded a result of {@link encodeMembers} */
   constructor(encoded: string) {
     this.#encoded = encoded
-  }
-
-  /** Returns the list of a network whose only member is this peer. */
-  static alone(names: readonly string[], id = standInId): MemberList {
-    return new MemberList(encodeMembers([{ names, members: [{ id, labels: {}, groups: [], isReachable: true }] }]))
   }
 
   /** Returns the result of `ctx.members`. It is frozen, and sorted by id. */
@@ -68,6 +68,6 @@ export class MemberList {
       names,
       members: members.toSorted((a, b) => (a.id < b.id ? -1 : 1))
     }))
-    return this.#classes.find(({ names }) => names.includes(className))?.members ?? []
+    return this.#classes.find(({ names }) => names === 'any' || names.includes(className))?.members ?? []
   }
 }

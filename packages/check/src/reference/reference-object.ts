@@ -3,7 +3,9 @@ import { decodeValue, encodeValue } from '@instar/simulator-runtime/codec'
 import type { Contract, ObjectContext, ClassDefinition, StateView } from '@instar/simulator-runtime'
 import {
   type FacadeCode,
+  encodeMembers,
   MemberList,
+  onlyMember,
   standInId,
   outOfContract,
   toCallError,
@@ -12,6 +14,8 @@ import {
   Configs
 } from '@instar/simulator-runtime/internal'
 import { MemoryState } from './memory-state.js'
+
+const members = new MemberList(encodeMembers([onlyMember()]))
 
 /** The time, the random seed and the caller of a request. Every version that handles the request sees the same values. */
 export interface RequestMoment {
@@ -114,7 +118,7 @@ export class ReferenceObject {
       },
       caller: moment.caller,
       id: standInId,
-      members: ({ name }, options) => MemberList.alone([facade.className]).select(name, options?.group),
+      members: ({ name }, options) => members.select(name, options?.group),
       now: () => moment.now,
       random,
       peer: () => ({}) as never,

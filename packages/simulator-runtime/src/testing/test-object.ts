@@ -6,7 +6,7 @@ import type { Contract, StubOf } from '../contract/contract.js'
 import type { ConfigValues } from '../definition/config.js'
 import { HostRuntime } from '../host-runtime.js'
 import type { CallRequest, HostRuntimeInit, OutgoingCall, StateProgress } from '../host-types.js'
-import { encodeMembers, standInId, type ListedMember } from '../members.js'
+import { encodeMembers, onlyMember, standInId, type ClassMembers, type ListedMember } from '../members.js'
 import type { CopiedState } from '../rehearse/copy-state.js'
 import { TransformRehearsal } from '../rehearse/transform-rehearsal.js'
 import { exampleConfigOf } from './example-config.js'
@@ -16,7 +16,6 @@ import { testProgram } from './test-program.js'
 
 const network = '0'.repeat(64)
 const defaultCaller = 'test'
-const ownClass = ''
 
 /** The input of {@link createTestObject}. */
 export interface TestObjectInit {
@@ -92,10 +91,7 @@ export class TestObject {
   readonly progress: StateProgress[] = []
   /** The value of `ctx.id`: `overrides.peer`, or `self`. */
   readonly id: string
-  /** The members of each class, by its name or by `ownClass`. */
-  readonly #members = new Map<string, readonly ListedMember[]>()
-  /** The names that the object's class has in its versions. */
-  readonly #names: readonly string[]
+  #members: readonly ClassMembers[]
   readonly #init: TestObjectInit
   readonly #plans: TestPlans
   readonly #config: ConfigValues
@@ -109,8 +105,7 @@ export class TestObject {
   private constructor(init: TestObjectInit) {
     this.#init = init
     this.id = init.overrides?.peer ?? standInId
-    this.#names = init.versions.map(each => (each.instar === 'class' ? each : each.to).contract.name)
-    this.#members.set(ownClass, [toListed({ id: this.id })])
+    this.#members = [onlyMember(this.id)]
     this.#plans = new TestPlans({
       versions: init.versions,
       durability: init.durability ?? 'os',
@@ -182,12 +177,13 @@ export class TestObject {
   }
 
   /**
-   * Sets the result of `ctx.members(contract)`. At first, this object is the only member of the network. {@link runTimers} runs the method
+   * Sets the result of `ctx.members(contract)`. At first, this object is the only member of every class. {@link runTimers} runs the method
    * `onMembersChanged`.
    */
   setMembers({ name }: Contract, members: readonly TestMember[]): void {
-    this.#members.set(this.#names.includes(name) ? ownClass : name, members.map(toListed))
-    this.#host.setMembers(this.#encodeMembers())
+    const own = this.#init.versions.map(each => (each.instar === 'class' ? each : each.to).contract.name)
+    this.#members = [{ names: own.includes(name) ? own : [name], members: members.map(toListed) }, ...this.#members]
+    this.#host.setMembers(encodeMembers(this.#members))
   }
 
   /**
@@ -293,12 +289,6 @@ export class TestObject {
     for (const each of [this.#host, ...this.#dropped]) await each.close()
   }
 
-  #encodeMembers(): string {
-    return encodeMembers(
-      Array.from(this.#members, ([name, members]) => ({ names: name === ownClass ? this.#names : [name], members }))
-    )
-  }
-
   async #callItself(call: OutgoingCall): Promise<Uint8Array> {
     if (call.peer !== this.id) throw new Error('there is no other peer in this test')
     return this.answer(call, this.id)
@@ -312,7 +302,7 @@ export class TestObject {
       load: ref => this.#plans.load(ref),
       stateDirectory: this.#directory,
       peer: this.id,
-      members: this.#encodeMembers(),
+      members: encodeMembers(this.#members),
       config: this.#config,
       programs: testProgram(this.#init.versions, this.#init.programPort),
       now: () => Date.now(),
