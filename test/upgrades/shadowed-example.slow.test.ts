@@ -37,7 +37,7 @@ describe('an upgrade in the shadowed model', () => {
       { version: 1, role: 'object', state: 'managed' },
       { version: 2, role: 'future', model: 'shadowed' }
     ])
-    expect(why.versions.find(each => each.version === 2)?.back).toContain('NONE')
+    expect(why.versions.find(each => each.version === 2)?.back).toContain('to other peers are NOT undone')
     const { o, so } = await callersOf(peer)
     await so.insertColor(1, 'red')
     expect([await o.contains(1), await so.getColor(1)]).toEqual([true, 'red'])

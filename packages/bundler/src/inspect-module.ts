@@ -11,6 +11,8 @@ const ownPackage = fileURLToPath(new URL('..', import.meta.url))
  */
 const childModule = fileURLToPath(new URL('../dist/bundled/inspect-child.js', import.meta.url))
 const heapMiB = 256
+/** This limit only ends a module that never loads. It must be far above the time that a sound module needs on a busy machine. */
+const timeoutMsDefault = 120_000
 
 /**
  * Imports a built module and returns the metadata for its descriptor.
@@ -20,7 +22,7 @@ const heapMiB = 256
  * @throws InstarError BundleLoadFailed
  */
 export async function inspectModule(path: string, options: { readonly timeoutMs?: number } = {}): Promise<ModuleFacts> {
-  const { timeoutMs = 10_000 } = options
+  const { timeoutMs = timeoutMsDefault } = options
   const module = resolve(path)
   const answer: { reply?: InspectReply; late?: boolean } = {}
   const child = forkConfined({
@@ -39,7 +41,11 @@ export async function inspectModule(path: string, options: { readonly timeoutMs?
   clearTimeout(timer)
   const { reply, late } = answer
   if (reply !== undefined && 'facts' in reply) return reply.facts
-  const cause = reply?.flaw ?? (late === true ? `it was not loaded within ${timeoutMs} ms` : how)
+  const cause =
+    reply?.flaw ??
+    (late === true
+      ? `it was not loaded within ${timeoutMs} ms; look for an endless loop at its top level, or build on a less busy machine`
+      : how)
   throw new InstarError('BundleLoadFailed', `The module ${module} cannot be used: ${cause}.`, {
     detail: { path: module }
   })

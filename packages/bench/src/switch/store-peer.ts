@@ -171,8 +171,6 @@ async function introduce(network: LocalNetwork, peer: LocalPeer, shape: Shape): 
   await network.upgrade(peer, {
     modules: [fixture(`store-${shape}`)],
     schedule: 'manual',
-    // Twin upgrades and patches can roll back without loss by default. Other upgrades need a copy of the old state to roll back.
-    ...defined({ back: shape === 'twin' || shape === 'patch' ? undefined : 'copy' }),
     probation: '0s',
     stable: '1h',
     retireAfter: '1h'

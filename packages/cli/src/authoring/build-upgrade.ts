@@ -22,7 +22,7 @@ import { type BuiltSchedule, flawOfSchedule } from './build-schedule.js'
 import { changeOf, healthOf, patchOf, type ClassChange } from './class-change.js'
 import { contractHash, linkContracts } from './link-contracts.js'
 import { routelessBundle, routelessClass } from './program-folder.js'
-import { rollbackHint, rollbackModeOf } from './rollback.js'
+import { rollbackModeOf } from './rollback.js'
 import {
   assertNotOlderCode,
   assignStarts,
@@ -116,7 +116,7 @@ export async function buildUpgrade(init: UpgradeInit): Promise<BuiltUpgrade> {
     status.joined ? status.running.version : log.length
   )
   const hints = [
-    ...built.flatMap(({ change }) => [...change.hints, init.back === undefined ? rollbackHint(change) : undefined]),
+    ...built.flatMap(({ change }) => change.hints),
     ...missing.map(
       each =>
         `No live peer runs version ${each}, so the new code gets the state of version ${lowest}, without the changes of version ${each}.`

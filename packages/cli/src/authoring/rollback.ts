@@ -16,7 +16,8 @@ import type { ClassChange } from './class-change.js'
  * - `copy` for a program that is not replicated and has no reverse transform, because many programs convert their files when they start
  * - `exact` for an upgrade that keeps both states up to date (a twin), or a compatible upgrade without a transform
  * - `transform` for an upgrade with a reverse transform
- * - `none` otherwise
+ * - `none` for a new class, and for a replicated program that cannot roll back exactly
+ * - `copy` otherwise
  *
  * @param chosen the value of `--back`
  * @throws InstarError `BadInput` if the code does not support the chosen mode
@@ -37,8 +38,8 @@ export function rollbackModeOf(
 }
 
 function defaultRollbackMode(fields: ClassChange['fields']): ClassUpgrade['back'] {
-  if (fields.program !== undefined && fields.program.replicated !== true && fields.oldClass !== undefined) return 'copy'
-  return isExact(fields) ? 'exact' : 'none'
+  if (fields.oldClass === undefined || fields.program?.replicated === true) return isExact(fields) ? 'exact' : 'none'
+  return fields.program === undefined && isExact(fields) ? 'exact' : 'copy'
 }
 
 /** Whether a peer can roll back to the old class without losing data that the new class wrote. */
@@ -53,17 +54,6 @@ function flawOf(back: ClassUpgrade['back'], fields: ClassChange['fields'], hasRe
     return 'only a twin, or a compatible upgrade without a transform, can roll back without losing calls'
   if (back === 'transform' && !hasReverse) return 'its module has no reverse transform (`reverse` of defineUpgrade)'
   return undefined
-}
-
-/** Returns a warning for the author if the upgrade cannot be rolled back and `--back` was not given. */
-export function rollbackHint({ fields, reverse }: Pick<ClassChange, 'fields' | 'reverse'>): string | undefined {
-  if (defaultRollbackMode(fields) !== 'none' || reverse !== undefined || fields.oldClass === undefined) return undefined
-  if (fields.program?.replicated === true) return undefined
-  const price =
-    fields.transform === 'none'
-      ? 'callers wait while the state is copied'
-      : 'the old state takes disk space until the commit'
-  return `The upgrade to ${fields.newClass} can NOT be rolled back. With --back copy, it can roll back to the old state, which sets the writes of the trial aside; ${price}. With --back none, this warning disappears.`
 }
 
 /**

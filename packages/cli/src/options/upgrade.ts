@@ -70,7 +70,7 @@ export function addUpgradeOptions(command: Command): Command {
     .addOption(
       new Option(
         '--back <how>',
-        'how a failed trial rolls back: exact (keeps all data that the old version can store; for patches and twins), transform (runs the reverse transform), copy (restores the old state, and sets the writes of the trial aside) or none (no rollback). The default is "exact" or "transform" if the module supports one of them, and otherwise "none". For a program that is not replicated, the default is "transform" if possible, and otherwise "copy"'
+        'how a failed trial rolls back: exact (keeps all data that the old version can store; for patches and twins), transform (runs the reverse transform), copy (restores the old state, and sets the writes of the trial aside) or none (no rollback). The default is "exact" or "transform" if the module supports one of them, and otherwise "copy". A program gets "exact" by default only if it is replicated, and then never "copy"'
       ).choices(rollbackModes)
     )
     .option('-o, --out <dir>', 'the folder for proposal.json, descriptor.json and bundles/', 'upgrade')

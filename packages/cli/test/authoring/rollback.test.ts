@@ -1,7 +1,7 @@
 import { defined, type ClassUpgrade, type Descriptor } from '@instar/core'
 import { describe, expect, it } from 'vitest'
 import type { ClassChange } from '../../src/authoring/class-change.js'
-import { askIfIrreversible, rollbackHint, rollbackModeOf } from '../../src/authoring/rollback.js'
+import { askIfIrreversible, rollbackModeOf } from '../../src/authoring/rollback.js'
 
 type Change = Pick<ClassChange, 'fields' | 'reverse'>
 
@@ -20,11 +20,11 @@ describe('rollbackModeOf', () => {
     [change('whole', 'colours'), 'copy', { back: 'copy' }],
     [change('entries'), 'copy', { back: 'copy' }],
     [change('none'), 'copy', { back: 'copy' }],
-    [change('none'), undefined, { back: 'none' }],
+    [change('none'), undefined, { back: 'copy' }],
     [patch, undefined, { back: 'exact' }],
     [patch, 'copy', { back: 'copy' }],
     [patch, 'none', { back: 'none' }],
-    [change('whole'), undefined, { back: 'none' }]
+    [change('whole'), undefined, { back: 'copy' }]
   ] as const)('for %j with --back %s returns %j', (of, chosen, back) => {
     expect(rollbackModeOf(of, chosen)).toEqual(back)
   })
@@ -35,14 +35,6 @@ describe('rollbackModeOf', () => {
     [change('whole'), 'transform', /has no reverse transform/]
   ] as const)('for %j refuses --back %s', (of, chosen, sentence) => {
     expect(() => rollbackModeOf(of, chosen)).toThrow(sentence)
-  })
-
-  it('comes with a warning if there is no rollback', () => {
-    expect(rollbackHint(change('whole'))).toMatch(/NOT be rolled back.*--back copy.*the old state takes disk space/)
-    expect(rollbackHint(change('none'))).toMatch(/callers wait while the state is copied/)
-    expect(rollbackHint(change('mapping'))).toBeUndefined()
-    expect(rollbackHint(patch)).toBeUndefined()
-    expect(rollbackHint(change('whole', 'colours'))).toBeUndefined()
   })
 })
 

@@ -39,9 +39,8 @@ export function upgradeWords(
   >,
   names: { readonly old: string; readonly new: string }
 ): UpgradeWords {
-  const { compatible, future, past, transform, back, loses } = upgrade
+  const { compatible, future, past, back, loses } = upgrade
   const isReplicated = upgrade.program?.replicated === true
-  const isCopied = transform === 'none' && keepsSnapshot(upgrade)
   const condition =
     back === 'exact' && upgrade.state === 'directory' ? (isReplicated ? replicatedWords : roundTripWords) : ''
   const rollback = back === 'exact' && !compatible ? twinBackWords(names) : backWords[back]
@@ -51,10 +50,19 @@ export function upgradeWords(
   return {
     before: compatible ? same : simulated(future, names.new, 'its callers wait until the peer has upgraded'),
     after: compatible ? same : simulated(past, names.old, 'a peer that has upgraded refuses its callers'),
-    state: `${isCopied ? 'stays in place; a snapshot is taken while the old version serves, so callers wait only for the last changes' : transformWords[transform]}; ${stateWords(upgrade)}`,
+    state: `${newStateWords(upgrade)}; ${stateWords(upgrade)}`,
     back: loses === undefined ? rollback + condition : `${rollback} ${loses.replace(/\.\s*$/, '')}`,
     health: healthWords(upgrade)
   }
+}
+
+function newStateWords(upgrade: Parameters<typeof upgradeWords>[0]): string {
+  if (upgrade.transform !== 'none') return transformWords[upgrade.transform]
+  if (keepsSnapshot(upgrade))
+    return 'stays in place; a snapshot is taken while the old version serves, so callers wait only for the last changes'
+  return upgrade.back === 'copy'
+    ? 'copied for the rollback, and callers wait as long as that takes'
+    : transformWords.none
 }
 
 /** Describes where a class keeps its state and how durable that state is. */
@@ -102,6 +110,6 @@ const backWords: Readonly<Record<ClassUpgrade['back'], string>> = {
   exact: 'exact: every acknowledged call and answer of both versions is kept',
   transform:
     "by the author's reverse transform, and callers wait as long as that takes; the trial's data is SET ASIDE for the operator, and the service LOSES:",
-  copy: 'to the state before the upgrade; calls acknowledged during the trial are UNDONE, and their data is SET ASIDE for the operator',
+  copy: 'to the state before the upgrade; calls acknowledged during the trial are UNDONE, and their data is SET ASIDE for the operator; calls that the trial has made to other peers are NOT undone',
   none: 'NONE: a peer that has upgraded stays on the new version'
 }

@@ -16,18 +16,28 @@ interface Target {
   readonly port: number
 }
 
-interface Request {
+/** How the gate treats a request when the program must stop. */
+interface Ending {
+  /** Marks a GET or HEAD. The peer can send it again, so it does not keep other callers waiting for long. */
+  readonly isRead?: boolean
+  /** Asks a connection to end, because it would never end by itself. */
+  readonly onDrain?: () => void
+}
+
+interface Request extends Ending {
   readonly onCut: () => void
-  readonly onDrain: (() => void) | undefined
   isStream: boolean
 }
+
+/** How long a GET or HEAD may go on while other callers wait. It may be a long poll. */
+const readDrainMs = 500
 
 /** Lets HTTP requests and TCP connections through to the running program, and queues them while the program is being replaced or restarted. */
 export class ProgramGate {
   readonly #running = new Set<Request>()
   readonly #waiting = new Set<() => void>()
   #state: Target | 'holding' | undefined
-  #onIdle: (() => void) | undefined
+  readonly #onChange = new Set<() => void>()
   #answers = 0
 
   /** How often programs have answered callers. */
@@ -41,19 +51,19 @@ export class ProgramGate {
    * request again.
    *
    * @param onCut called if the program must stop before the lease is released
-   * @param onDrain called when the peer begins to wait for the lease, because the program is about to stop
    */
-  enter(revision: number | 'any', onCut: () => void, onDrain?: () => void): ProgramLease | 'wait' | undefined {
+  enter(revision: number | 'any', onCut: () => void, ending?: Ending): ProgramLease | 'wait' | undefined {
     const state = this.#state
     if (state === 'holding') return 'wait'
     if (state === undefined || (revision !== 'any' && revision !== state.revision)) return undefined
-    const request = { onCut, onDrain, isStream: false }
+    const request = { onCut, ...ending, isStream: false }
     this.#running.add(request)
     return {
       port: state.port,
       streaming: () => {
         request.isStream = true
         if (this.#state === 'holding') this.#cut(request)
+        else for (const look of this.#onChange) look()
       },
       answered: () => this.#answers++,
       release: () => void this.#release(request)
@@ -86,19 +96,48 @@ export class ProgramGate {
     this.#state = 'holding'
   }
 
-  /** Queues new requests and aborts streams. Gives other running requests `drainMs` to finish, and then aborts them too. */
+  /** Gives the requests that run now `drainMs` to finish. New requests still pass, and no request is aborted. */
+  async awaitRunning(drainMs: number, signal: AbortSignal): Promise<void> {
+    const requests = [...this.#running].filter(each => each.onDrain === undefined)
+    await this.#ended(requests, drainMs, signal)
+  }
+
+  /** Queues new requests and aborts streams. Gives reads a moment and other requests `drainMs` to finish, and then aborts them too. */
   async drain(drainMs: number): Promise<void> {
     this.hold()
     for (const request of this.#running) {
       if (request.isStream) this.#cut(request)
       else request.onDrain?.()
     }
-    if (this.#running.size === 0) return
-    const timer = setTimeout(() => {
-      for (const request of this.#running) this.#cut(request)
-    }, drainMs)
-    await new Promise<void>(resolve => (this.#onIdle = resolve))
-    clearTimeout(timer)
+    const end = async (requests: readonly Request[], timeoutMs: number): Promise<void> => {
+      await this.#ended(requests, timeoutMs)
+      for (const request of requests) this.#cut(request)
+    }
+    const begun = performance.now()
+    await end(
+      [...this.#running].filter(each => each.isRead !== true),
+      drainMs
+    )
+    await end([...this.#running], Math.max(0, Math.min(drainMs, readDrainMs) - (performance.now() - begun)))
+  }
+
+  /** Resolves when each of these requests has ended or has become a stream, or after the timeout. */
+  #ended(requests: readonly Request[], timeoutMs: number, signal?: AbortSignal): Promise<void> {
+    return new Promise(resolve => {
+      const finish = (): void => {
+        clearTimeout(timer)
+        this.#onChange.delete(look)
+        signal?.removeEventListener('abort', finish)
+        resolve()
+      }
+      const look = (): void => {
+        if (signal?.aborted === true || requests.every(each => each.isStream || !this.#running.has(each))) finish()
+      }
+      const timer = setTimeout(finish, timeoutMs)
+      this.#onChange.add(look)
+      signal?.addEventListener('abort', finish)
+      look()
+    })
   }
 
   #cut(request: Request): void {
@@ -107,7 +146,7 @@ export class ProgramGate {
 
   #release(request: Request): boolean {
     const wasRunning = this.#running.delete(request)
-    if (this.#running.size === 0) this.#onIdle?.()
+    for (const look of this.#onChange) look()
     return wasRunning
   }
 }

@@ -139,6 +139,7 @@ export async function runSwitch(init: SwitchInit): Promise<SwitchResult> {
     if (plan.steps.some(each => each.transform === 'entries')) await prepare()
     await init.look(init.serving() === undefined ? 0 : restFactor)
     await copyFilesInAdvance(init)
+    await awaitRequests(init)
     await settle()
     const mustEnd = await holdsFiles(init)
     if (signal.aborted) throw new InstarError('Stopped', 'The switch was cancelled before calls were held.')
@@ -266,6 +267,14 @@ async function copyFilesInAdvance({ plan, stateDirectory, serving, signal, now, 
     // The caller reports a cancelled switch.
     if (!signal.aborted) throw unbuildable(thrown, stateDirectory)
   }
+}
+
+/** Lets the running requests of a program end while it still serves. A rollback does not wait, because it may set new writes aside. */
+async function awaitRequests({ plan, programs, serving, whileClosed, signal }: SwitchInit): Promise<void> {
+  const old = serving()?.host.plan
+  if (old === undefined || plan.rollBack !== undefined) return
+  const keepsProgram = old.object.version === plan.object.version && old.configChanges === plan.configChanges
+  if (!keepsProgram || whileClosed !== undefined) await programs?.gate.awaitRunning(plan.limits.drainMs, signal)
 }
 
 /**

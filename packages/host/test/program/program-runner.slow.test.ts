@@ -90,6 +90,23 @@ it('holds requests until a host serves; when stopping, it closes streams but wai
   expect(onCut).not.toHaveBeenCalled()
 })
 
+it('serves while old requests end, and does not wait `drainMs` for a long poll', async () => {
+  const host = hostWith({}, 3_600_000)
+  await started(host)
+  const [onCut, onPollCut, onEnded] = [vi.fn(), vi.fn(), vi.fn()]
+  runner.serve({ ...host, endWithProgram: onCut })
+  const old = runner.gate.enter(1, onCut, { isRead: true }) as ProgramLease
+  const ended = runner.gate.awaitRunning(3_600_000, host.signal).then(onEnded)
+  expect(runner.gate.enter(1, onPollCut, { isRead: true })).toHaveProperty('port')
+  await started(host)
+  expect(onEnded).not.toHaveBeenCalled()
+  old.release()
+  await ended
+  await runner.stop()
+  expect(onPollCut).toHaveBeenCalledOnce()
+  expect(onCut).not.toHaveBeenCalled()
+})
+
 it('ends the host of a program that dies, and aborts a request that is never released', async () => {
   const host = hostWith({}, 1)
   const { pid } = await started(host)

@@ -108,11 +108,7 @@ export class TcpListener {
       const refusal = this.#init.refusal()
       if (refusal !== undefined) return refusal
       const relay = new Relay(caller)
-      const lease = gate.enter(
-        'any',
-        () => relay.cut(),
-        () => relay.closeWhenQuiet()
-      )
+      const lease = gate.enter('any', () => relay.cut(), { onDrain: () => relay.closeWhenQuiet() })
       if (lease === 'wait') await gate.opened(signal)
       else if (lease !== undefined && (await relay.open(lease, signal))) return undefined
       // The program has not started yet, or has just ended. No byte has been sent, so another attempt is safe.

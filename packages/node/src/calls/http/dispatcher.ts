@@ -122,7 +122,8 @@ export class Dispatcher {
     // If a request has a session, always send it to the host process. Only the host knows whether it has already run.
     if (keyed?.session !== undefined) return this.#callHost(exchange, target, keyed)
     let pipe: Pipe | undefined
-    const lease = this.#init.programGate.enter(target.revision, () => pipe?.cut())
+    const isRead = exchange.head.verb === 'GET' || exchange.head.verb === 'HEAD'
+    const lease = this.#init.programGate.enter(target.revision, () => pipe?.cut(), { isRead })
     if (lease === 'wait') return lease
     if (lease === undefined) return this.#callHost(exchange, target, keyed)
     try {
