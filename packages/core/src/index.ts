@@ -98,7 +98,8 @@ export {
   keepsSnapshot,
   rehearsalCommandOf,
   type Program,
-  type ProgramPlan
+  type ProgramPlan,
+  readyMsDefault
 } from './descriptor/program.js'
 export {
   peerIdText,

@@ -11,6 +11,8 @@ import { instarPath } from './run-instar.js'
 export interface StartOptions {
   /** Faults to inject, in the format of `INSTAR_FAULTS`. */
   readonly faults?: string
+  /** The `instar` command of another installation. */
+  readonly instar?: string
   readonly env?: Readonly<Record<string, string>>
   /** Overrides for the peer's timing settings. They are written to `config.json` before the first start and ignored on restarts. */
   readonly timing?: Partial<Timing>
@@ -105,7 +107,7 @@ export class LocalPeer {
     for (const group of options.groups ?? []) args.push('--group', group)
     args.push(...(options.words ?? []))
     const env = { ...process.env, ...options.env, INSTAR_FAULTS: options.faults ?? '' }
-    const [program, ...rest] = [...(options.enter ?? []), process.execPath, instarPath]
+    const [program, ...rest] = [...(options.enter ?? []), process.execPath, options.instar ?? instarPath]
     const started = spawn(program, [...rest, ...args], {
       env,
       stdio: [input === undefined ? 'ignore' : 'pipe', 'pipe', 'pipe'],

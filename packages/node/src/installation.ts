@@ -16,7 +16,7 @@ export function isInstarReplaced(): boolean {
 /** Returns a sentence for the operator if the peer must restart to match its files. */
 export function installationProblem(): string | undefined {
   return isInstarReplaced()
-    ? 'Instar was updated on this machine, and no upgrade starts until the peer uses it: restart this peer'
+    ? 'Instar was updated or moved on this machine, so no upgrade starts: restart this peer, or put the files of Instar back'
     : undefined
 }
 

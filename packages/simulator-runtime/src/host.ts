@@ -34,6 +34,14 @@ export {
   takeSnapshot,
   takesSnapshot
 } from './directory/data-folder.js'
+export {
+  assertNotMixed,
+  dataFolderProblem,
+  findStamp,
+  identityOf,
+  isStampCurrent,
+  writeStamp
+} from './directory/stamp.js'
 export { claimName, dataFolderOf, syncTree } from './directory/directories.js'
 export { listSetAside } from './state/set-aside.js'
 export { extendedAttributesOf, setExtendedAttributes } from './directory/attributes.js'

@@ -123,7 +123,7 @@ export async function buildUpgrade(init: UpgradeInit): Promise<BuiltUpgrade> {
     ),
     ...twinHints(extended, lowestServed),
     ...init.schedule.hints
-  ].filter(each => each !== undefined)
+  ]
   return { descriptor, log: extended, proposal, bundles, programFiles, hints: [...new Set(hints)] }
 }
 

@@ -55,7 +55,24 @@ async function backUp(io: Io, name: string, options: PeerOptions): Promise<void>
 export interface RestoreOptions extends JsonOptions, WriteOptions {
   readonly data?: string
   readonly yes?: true
+  readonly asIs?: true
   readonly queuedCalls?: 'send' | 'drop'
+}
+
+/** Carries out `instar peer restore --as-is`. */
+export async function restoreAsIs(io: Io, name: string | undefined, options: RestoreOptions): Promise<void> {
+  if (name !== undefined) throw new InstarError('BadInput', `--as-is takes no file or version: leave out ${name}.`)
+  const { acceptDataFolder } = await import('@instar/node/backup')
+  const isDry = options.dryRun === true
+  const result = await acceptDataFolder(dataDirectoryOf(options, io), async folder => {
+    const question = `The service will run on ${folder} as it is now, without a migration. Accept it? [y/N] `
+    return !isDry && (options.yes === true || /^y(es)?$/i.test((await io.ask(question)).trim()))
+  })
+  if (!result.restored && !isDry) throw new Refused('Nothing was changed.')
+  io.result(
+    result,
+    () => `${isDry ? 'Would accept' : 'Accepted'} ${result.folder}. A running peer then starts the service by itself.`
+  )
 }
 
 /** Carries out `instar peer restore` for a backup. */

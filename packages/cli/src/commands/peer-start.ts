@@ -212,7 +212,7 @@ async function assertBegun(dataDirectory: string): Promise<void> {
   if ((await Promise.all(signs.map(sign => isThere(join(dataDirectory, sign))))).includes(true)) return
   throw new InstarError(
     'BadInput',
-    `There is no peer in ${dataDirectory}: join a network with instar join, or create one with instar network create.`
+    `There is no peer in ${dataDirectory}: join a network with instar join, or create one with instar network create. If a peer was there, mount its disk.`
   )
 }
 

@@ -15,7 +15,7 @@ import {
 } from '../options/global.js'
 import type { Lines } from '../output/lines.js'
 import { addPeerAddBundle } from './peer-add-bundle.js'
-import { addPeerBackup, restoreFile, type RestoreOptions } from './peer-backup.js'
+import { addPeerBackup, restoreAsIs, restoreFile, type RestoreOptions } from './peer-backup.js'
 
 export function addPeerCommands(peer: Command): void {
   for (const add of [addPeerStop, addGc, addPeerAddBundle, addPeerBackup, addPeerRestore, addPeerReset]) add(peer)
@@ -114,6 +114,9 @@ function addPeerRestore(peer: Command): void {
     )
     .argument('[file-or-version]', 'what to restore (if omitted, the command only lists the available states)')
     .addOption(
+      new Option('--as-is', 'accept a data folder that you have restored or emptied yourself').conflicts('queuedCalls')
+    )
+    .addOption(
       new Option('--queued-calls <action>', 'for calls that the peer may have sent after the backup').choices([
         'send',
         'drop'
@@ -125,6 +128,7 @@ function addPeerRestore(peer: Command): void {
       '\nExample:\n  $ instar peer stop --data ./one\n  $ instar peer restore 1 --data ./one\n  $ instar peer restore /backup/peer.tar.gz'
     )
     .run(async (io, text: string | undefined, options: RestoreOptions) => {
+      if (options.asIs === true) return restoreAsIs(io, text, options)
       if (text !== undefined && !/^\d+$/.test(text)) return restoreFile(io, text, options)
       const dataDirectory = dataDirectoryOf(options, io)
       const version = text === undefined ? undefined : Number(text)

@@ -122,3 +122,6 @@ export function keepsSnapshot({
     ? state === 'directory' && (back === 'copy' || back === 'exact')
     : program.replicated !== true
 }
+
+/** How long a program may take to get ready, unless its author has set `readyMs`. */
+export const readyMsDefault = 60_000

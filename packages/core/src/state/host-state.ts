@@ -54,6 +54,8 @@ export interface HostState {
   suspect: { readonly revision: number; readonly times: number } | undefined
   /** When the host last started, on the monotonic clock. */
   upMonoMs: number
+  /** Since when a program may try to come up without blame. Undefined once it has come up; see `isStillStarting`. */
+  startingMonoMs: number | undefined
   /** Crashes since the start of the peer. */
   crashes: number
   /** The last few crashes of the running code, oldest first. */
@@ -82,6 +84,7 @@ export function createHostState(): HostState {
     failures: 0,
     suspect: undefined,
     upMonoMs: 0,
+    startingMonoMs: undefined,
     crashes: 0,
     objectCrashes: [],
     loopCrashes: 0,

@@ -218,6 +218,8 @@ export type SwitchOutcome =
       readonly needsConfig?: boolean
       /** The process was killed from outside, so a retry may help. */
       readonly wasKilled?: boolean
+      /** A program was started, and did not get ready. */
+      readonly programFailed?: boolean
       readonly stage: SwitchStage | undefined
       readonly restored: boolean
       readonly stateVersion: number | undefined

@@ -210,6 +210,8 @@ export interface VersionProgress {
   rehearsal: StateRehearsal
   /** The evidence on which the trial is judged (§15). Set only during the trial. */
   trial: TrialWatch | undefined
+  /** The trial of a program that is rolled back because it does not start. It goes on if the old program does not start either. */
+  unstartedTrial?: TrialWatch | undefined
   /** The state of the health probe, a query that the peer calls regularly to check the version. */
   probe: ProbeState
 }

@@ -122,6 +122,7 @@ export function setPhase(
   if (phase !== 'trial') progress.trial = undefined
   if (!isIntroduced(phase)) progress.missedProbation = undefined
   progress.isSuspected = false
+  progress.unstartedTrial = undefined
   progress.isBuildSlow = false
   progress.pastFailure = why.pastFailure
   progress.neededConfig = undefined

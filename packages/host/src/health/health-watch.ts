@@ -16,7 +16,7 @@ import type { OutgoingTally } from '../protocol/host-protocol.js'
 export interface HealthWatchInit {
   readonly state: () => Readonly<PeerState>
   readonly input: (fact: Fact) => void
-  readonly isDiskFull: () => boolean
+  readonly isDiskAtFault: () => boolean
   /** Returns monotonic milliseconds. */
   readonly now: () => number
 }
@@ -112,9 +112,9 @@ export class HealthWatch {
     if (errors > 0) this.#reportSoon(errorDelayMs)
   }
 
-  /** Whether a full disk explains a failure that has just happened. If so, the failure must not count, and a trial lasts longer. */
+  /** Whether a full or missing disk explains a failure that has just happened. If so, the failure must not count, and a trial lasts longer. */
   excusesFailure(): boolean {
-    if (!this.#init.isDiskFull()) return false
+    if (!this.#init.isDiskAtFault()) return false
     this.#hasExcused = true
     this.#reportSoon(errorDelayMs)
     return true

@@ -1,6 +1,6 @@
 import { realpath } from 'node:fs/promises'
 import { resolve } from 'node:path'
-import { InstarError, invariant, rehearsalCommandOf, type ProgramPlan } from '@instar/core'
+import { InstarError, invariant, readyMsDefault, rehearsalCommandOf, type ProgramPlan } from '@instar/core'
 import type { ConfigValues } from '@instar/simulator-runtime'
 import { dataFolderOf, isOccupant, occupy, stateError, syncTree, takeSnapshot } from '@instar/simulator-runtime/host'
 import { describeProcessExit, type ProcessExit } from '../protocol/watch-report.js'
@@ -53,7 +53,6 @@ interface Network extends Pick<Isolation, 'bridge'> {
   readonly port?: number
 }
 
-export const readyMsDefault = 60_000
 export const stopMsDefault = 10_000
 
 /**
@@ -120,7 +119,9 @@ async function awaitReady(
       ? [`was not ready within ${readyMs} ms: ${answer}`, { timeoutMs: readyMs }]
       : [`ended before it was ready: ${how}`, { how }]
   const code = mentionsFullDisk(exit) ? 'DiskFull' : 'HostFailed'
-  throw new InstarError(code, `The program of version ${job.version} ${what}.`, { detail })
+  throw new InstarError(code, `The program of version ${job.version} ${what}.`, {
+    detail: { ...detail, programFailed: true }
+  })
 }
 
 /**

@@ -4,13 +4,20 @@
 // The runner handles one request at a time. When a host exits, its unfinished request is aborted. The next host's request waits until all
 // processes of the aborted request have exited.
 
-import { CallError, InstarError, programsOfPlan, readyCheckMs, type HostPlan, type ProgramPlan } from '@instar/core'
+import {
+  CallError,
+  InstarError,
+  programsOfPlan,
+  readyCheckMs,
+  readyMsDefault,
+  type HostPlan,
+  type ProgramPlan
+} from '@instar/core'
 import type { ConfigValues } from '@instar/simulator-runtime'
 import { isOccupant, occupy, stateError, type ProgramRequest } from '@instar/simulator-runtime/host'
 import { describeProcessExit } from '../protocol/watch-report.js'
 import { configOf } from './command-line.js'
 import {
-  readyMsDefault,
   reportFailure,
   runMigration,
   runProgram,

@@ -40,7 +40,11 @@ export async function freePort(fixed = 0): Promise<number> {
     await once(server.close(), 'close')
     return port
   } catch (cause) {
-    throw new InstarError('ProcessNotStarted', `The program cannot get its port: ${messageOf(cause)}.`, { cause })
+    const remedy =
+      errorCodeOf(cause) === 'EADDRINUSE' ? ' Stop the process that has it; the peer then goes on by itself.' : ''
+    throw new InstarError('ProcessNotStarted', `The program cannot get its port: ${messageOf(cause)}.${remedy}`, {
+      cause
+    })
   }
 }
 

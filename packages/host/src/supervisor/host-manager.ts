@@ -48,6 +48,8 @@ export interface HostManagerInit {
   readonly config?: () => ConfigValues
   /** Checks the table files of the state for damage; see `StateTables.look`. Default: no check. @throws InstarError StateDamaged */
   readonly checkTables?: (signal: AbortSignal, restFactor: number) => Promise<void>
+  /** Returns a sentence if no host may open the data that is there now. Default: no check. */
+  readonly dataProblem?: () => string | undefined
   /** Sends a call from the service to another peer, using the version specified in the call (R2). @throws CallError */
   readonly outgoing: (call: OutgoingCall) => Promise<Uint8Array>
   readonly log: Logger
@@ -224,6 +226,7 @@ export class HostManager implements HostPort {
         },
         start: plan => this.#start(plan),
         look: async restFactor => this.#init.checkTables?.(signal, restFactor),
+        dataProblem: this.#init.dataProblem,
         endedByCall: host => isUnrelatedToBuild(this.#exits.endingOf(host)),
         gate: this.#gate,
         now,
@@ -357,6 +360,17 @@ export class HostManager implements HostPort {
   /** What the last exact rollback has left in the files of the serving host. */
   get traces(): Serving['meta']['traces'] {
     return this.#serving?.meta.traces
+  }
+
+  /** Ends the host and its program, and reports an exit for which no code is to blame. Does nothing during a switch. */
+  async stopService(cause: string): Promise<void> {
+    const host = this.#serving?.host
+    if (host === undefined || this.#runningSwitch !== undefined) return
+    this.#serving = undefined
+    this.#gate.down()
+    const ended = Promise.all([host.kill(), this.#init.programs?.stop()])
+    this.#init.onExit(blamelessExit(host.plan, cause))
+    await ended
   }
 
   /** Cancels any running switch and stops the host. Kills the host if it has not exited after a timeout. */

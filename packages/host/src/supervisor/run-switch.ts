@@ -39,6 +39,7 @@ export interface SwitchInit {
   readonly start: (plan: HostPlan) => HostProcess
   /** Checks new table files of the state for damage; see `StateTables.look`. @throws InstarError StateDamaged */
   readonly look: (restFactor: number) => Promise<void>
+  readonly dataProblem: (() => string | undefined) | undefined
   /** Whether the process was killed by a call or from outside. If so, the new code is not at fault. */
   readonly endedByCall: (host: HostProcess) => boolean
   readonly gate: CallGate
@@ -131,6 +132,7 @@ export async function runSwitch(init: SwitchInit): Promise<SwitchResult> {
 
   let next: HostProcess | undefined
   try {
+    assertData(init)
     next = init.start(plan)
     reached('spawned')
     await next.load(signal)
@@ -238,6 +240,7 @@ export async function runSwitch(init: SwitchInit): Promise<SwitchResult> {
 
   async function open(host: HostProcess, options: OpenOptions = {}): Promise<Serving> {
     try {
+      assertData(init)
       const meta = await host.open(options)
       stateVersion = meta.current
       return { host, meta, since: now() }
@@ -248,6 +251,12 @@ export async function runSwitch(init: SwitchInit): Promise<SwitchResult> {
       throw thrown
     }
   }
+}
+
+/** @throws InstarError StateDamaged if the data is not as the peer left it */
+function assertData({ dataProblem }: SwitchInit): void {
+  const problem = dataProblem?.()
+  if (problem !== undefined) throw new InstarError('StateDamaged', problem)
 }
 
 /** Takes most of the snapshot while the old version still serves. @throws InstarError DiskFull, StateDamaged */

@@ -71,17 +71,17 @@ const threw = { code: 'OutOfContract' } as const
 
 let state: PeerState
 let facts: Fact[]
-let isDiskFull: boolean
+let isDiskAtFault: boolean
 let watch: HealthWatch
 beforeEach(() => {
   vi.useFakeTimers()
   state = stateOfNetwork()
   facts = []
-  isDiskFull = false
+  isDiskAtFault = false
   watch = new HealthWatch({
     state: () => state,
     input: fact => facts.push(fact),
-    isDiskFull: () => isDiskFull,
+    isDiskAtFault: () => isDiskAtFault,
     now: () => Date.now()
   })
   watch.changed()
@@ -138,7 +138,7 @@ it('counts neither probes, nor built-in methods, nor errors on a full disk', () 
   beginTrial(2)
   answer(threw, { isProbe: true })
   answer(undefined, { method: '$contract' })
-  isDiskFull = true
+  isDiskAtFault = true
   answer(threw)
   expect(lastReport()).toMatchObject({ figures: { calls: 0 } })
   expect(facts).toContainEqual({ fact: 'machineFault' })

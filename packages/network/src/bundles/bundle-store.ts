@@ -1,6 +1,6 @@
 import { mkdir, readdir, rename, rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import { InstarError, messageOf, parseManifest, type CodeRef, type Manifest } from '@instar/core'
+import { InstarError, messageOf, parseManifest, unlessMissing, type CodeRef, type Manifest } from '@instar/core'
 import { onDisk, syncPath } from '@instar/disk'
 import { pathInside, readRange, sha256 } from './bundle-folder.js'
 import { makeDeltas, type HeldBundle } from './deltas.js'
@@ -58,6 +58,16 @@ export class BundleStore {
 
   has(bundle: string): boolean {
     return this.#stored.has(bundle)
+  }
+
+  /** Like {@link has}, but also finds a bundle whose folder was missing and is back. Its files are verified before they run. */
+  async find(bundle: string): Promise<boolean> {
+    if (this.has(bundle) || this.#removing.has(bundle)) return this.has(bundle)
+    const found = new StoredBundle(this.#init.directory, bundle)
+    // A folder that cannot be read is as good as a missing one.
+    const manifest = await found.manifestBytes().catch(() => undefined)
+    if (manifest !== undefined && !this.has(bundle)) this.#stored.set(bundle, found)
+    return this.has(bundle)
   }
 
   /**
@@ -172,8 +182,9 @@ export class BundleStore {
     const partial = join(this.#partials, bundle)
     await onDisk(partial, async () => {
       await rm(partial, { recursive: true, force: true })
-      await rename(this.#finalFolderOf(bundle), partial)
-      await syncPath(this.#init.directory)
+      // The whole folder may be gone.
+      await rename(this.#finalFolderOf(bundle), partial).catch(unlessMissing)
+      await syncPath(this.#init.directory).catch(unlessMissing)
     })
     this.#init.onDamaged?.(bundle, detail)
   }

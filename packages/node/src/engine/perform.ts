@@ -35,6 +35,8 @@ export interface PerformInit {
   readonly measure: () => Promise<MachineFacts>
   readonly rehearse: (plans: readonly HostPlan[], signal: AbortSignal) => Promise<RehearsalResult>
   readonly cleaner: Cleaner
+  /** Returns a sentence if the data or Instar's own files are not as the peer left them. No failure is then blamed on a version. */
+  readonly machineProblem: () => string | undefined
   readonly compactJournal: () => void
   readonly probe: (probe: Extract<Effect, { effect: 'probe' }>) => Promise<ProbeOutcome>
   readonly checkMember: () => Promise<MemberOutcome>
@@ -133,7 +135,7 @@ export class Performer {
   async #fetchBundle(id: number, bundle: string): Promise<void> {
     const { cleaner, bundles, exchange, providers, searchProviders, signal } = this.#init
     cleaner.wanted(bundle)
-    if (bundles.has(bundle)) {
+    if (await bundles.find(bundle)) {
       this.#done(id, { of: 'fetchBundle', ok: true })
       return
     }
@@ -177,7 +179,7 @@ export class Performer {
       return
     }
     const { error } = result
-    this.#done(id, { of: 'rehearse', ok: false, ...failureOf(error) })
+    this.#done(id, { of: 'rehearse', ok: false, ...failureOf(error, this.#init.machineProblem()) })
   }
 
   async #rehearseState(
@@ -217,7 +219,14 @@ export class Performer {
     log.warn({ plan: plan.plan, stage: result.stage, err: result.error }, 'the host could not be switched')
     const { error, stage, restored } = result
     const stateVersion = result.stateVersion ?? result.meta?.current
-    this.#done(id, { of: 'switchHost', ok: false, stage, restored, stateVersion, ...failureOf(error) })
+    this.#done(id, {
+      of: 'switchHost',
+      ok: false,
+      stage,
+      restored,
+      stateVersion,
+      ...failureOf(error, this.#init.machineProblem())
+    })
   }
 
   readonly #decide = async (code: CodeRef, inputs: ScheduleInputs): Promise<ScheduleDecision> =>
@@ -247,12 +256,14 @@ const transient: ReadonlySet<ErrorCode> = new Set([
 ])
 
 /** Describes a failed rehearsal or switch for the core. */
-function failureOf(error: InstarError) {
+function failureOf(error: InstarError, machineProblem: string | undefined) {
+  if (machineProblem !== undefined) return { cause: machineProblem, transient: true }
   const { code, message, detail } = error
   const wasKilled = /^SIG(KILL|TERM)/.test(String(detail['how']))
   return {
     cause: message,
     wasKilled,
+    programFailed: detail['programFailed'] === true,
     transient: transient.has(code),
     needsConfig: code === 'ConfigNeeded',
     ...stepOf(error)

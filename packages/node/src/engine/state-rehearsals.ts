@@ -16,6 +16,8 @@ import { readNow, wallMs } from '../clock.js'
 type Plans = Pick<RehearsedPlans, 'plan' | 'back' | 'roundTrip'>
 
 export interface StateRehearsalsInit {
+  /** Returns a sentence if the data or Instar's own files are not as the peer left them. No failure is then blamed on a version. */
+  readonly machineProblem: () => string | undefined
   readonly rehearse: (
     plans: Plans,
     signal: AbortSignal,
@@ -88,6 +90,11 @@ export class StateRehearsals {
       .rehearse(plans, cancel.signal, progress => {
         begun.progress = progress
         this.#init.onProgress(version, progress)
+      })
+      .then(outcome => {
+        // A pass on the wrong data proves nothing either.
+        const problem = this.#init.machineProblem()
+        return problem === undefined ? outcome : notNow(problem)
       })
       .finally(() => {
         if (this.#underWay === begun) this.#underWay = undefined

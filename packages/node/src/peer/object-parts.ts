@@ -30,6 +30,8 @@ import { BundleExchange, bundleSources, isStillSpreading } from '@instar/network
 import { BundleStore } from '@instar/network/store'
 import { isAuthorPass } from '@instar/signer'
 import { Cleaner } from '../storage/cleaner.js'
+import { DataWatch } from '../storage/data-watch.js'
+import { installationProblem } from '../installation.js'
 import { GarbageCollection } from '../operator/control/collect-garbage.js'
 import { PeerMetrics } from '../operator/metrics/peer-metrics.js'
 import { Rpc } from '../calls/rpc/rpc.js'
@@ -77,12 +79,17 @@ function createHostParts(foundation: Foundation, { run, trust, admission }: Netw
   const stateTables = new StateTables({ directory: paths.state, log, now: monoMs })
   const stateSize = new StateSize({ directory: paths.state, log, now: monoMs })
   const scratch = new ScratchFolder(paths.scratch)
+  const dataWatch: DataWatch = new DataWatch({
+    ...{ stateDirectory: paths.state, log, now: monoMs },
+    onProblem: problem => host.stopService(problem)
+  })
+  events.on('pause', () => dataWatch.changed())
 
   // The host process
   const health = new HealthWatch({
     state: () => engine.state,
     input,
-    isDiskFull: () => isDiskFull(paths.state),
+    isDiskAtFault: () => isDiskFull(paths.state) || dataWatch.problem() !== undefined,
     now: monoMs
   })
   events.on('stateChanged', () => health.changed())
@@ -108,6 +115,7 @@ function createHostParts(foundation: Foundation, { run, trust, admission }: Netw
   const outgoing = new OutgoingCalls()
   const members = watchMembers(foundation, admission, () => host.membersChanged())
   const host: HostManager = new HostManager({
+    dataProblem: () => dataWatch.problem(),
     checkTables: (signal, restFactor) => stateTables.look(signal, restFactor),
     stateDirectory: paths.state,
     modulePath,
@@ -168,7 +176,7 @@ function createHostParts(foundation: Foundation, { run, trust, admission }: Netw
   events.on('hostBroken', () => spentHost.broke())
 
   return {
-    ...{ bundles, exchange, modulePath, stateTables, stateSize, scratch },
+    ...{ bundles, exchange, modulePath, stateTables, stateSize, scratch, dataWatch },
     ...{ health, faultRecord, hostRecord, launcher, programs, watchdog, outgoing, host, spentHost }
   }
 }
@@ -285,7 +293,9 @@ function createEffectParts(foundation: Foundation, { announcements, history }: N
   const garbage = new GarbageCollection({
     ...{ state: () => engine.state, input, cleaner, bundles, host, paths, scratch, wallMs, monoMs }
   })
+  const machineProblem = (): string | undefined => hostParts.dataWatch.problem() ?? installationProblem()
   const stateRehearsals = new StateRehearsals({
+    machineProblem,
     rehearse: (plans, signal, onProgress) =>
       rehearseState({
         ...plans,
@@ -306,6 +316,7 @@ function createEffectParts(foundation: Foundation, { announcements, history }: N
   events.on('stateChanged', () => stateRehearsals.end(version => isStopped(engine.state, version)))
   const performer = new Performer({
     ...{ cleaner, bundles, exchange, host, stateRehearsals, announcements, input, log, wallMs, signal },
+    machineProblem,
     withSteps: content => history.withSteps(content),
     compactJournal: () => engine.compact(),
     providers: bundle => bundleSources(engine.state, [...overlay.neighbours()], bundle, readNow()),

@@ -3,7 +3,8 @@ import { InstarError, instarVersion } from '@instar/core'
 import { isHostCommand, endOrphans, readStateVersion } from '@instar/host'
 import { openOnlineSigner } from '@instar/network'
 import { assertKnownFormat, assertNotRestoring, openDataDirectory, toStartError } from '@instar/network/store'
-import { removeDirectory } from '@instar/disk'
+import { dataPaths, removeDirectory } from '@instar/disk'
+import { assertNotMixed } from '@instar/simulator-runtime/host'
 import { toEntries } from '../engine/engine.js'
 import { parseFaults } from '../engine/faults.js'
 import { readGenesisSeed, type GenesisSeed } from '../storage/genesis-seed.js'
@@ -39,6 +40,7 @@ async function assemblePeer(options: PeerOptions): Promise<Peer> {
   const faults = parseFaults(options.faults ?? process.env['INSTAR_FAULTS'])
   await assertKnownFormat(options.dataDirectory)
   await assertNotRestoring(options.dataDirectory)
+  assertNotMixed(dataPaths(options.dataDirectory).state)
   const seed = await readGenesisSeed(options.dataDirectory)
   const config = await settleConfig(options, seed?.network)
   const signer = options.onlineKeys === undefined ? undefined : await openOnlineSigner(options.onlineKeys)
@@ -168,6 +170,7 @@ export class Peer {
     await rpc.start()
     this.#followNeighbours()
     await parts.history.start()
+    await parts.dataWatch.start()
     await this.#startCore()
     sync.onSynced((peer, isNewcomer) => {
       // A new peer picks its initial version from its neighbours' announcements. Before that, it must check their certificates against the
@@ -252,6 +255,7 @@ export class Peer {
     await parts.host.stop()
     await parts.programs.close()
     await parts.launcher.killAll()
+    await parts.dataWatch.stop()
     await parts.engine.stop()
     await parts.server.stop()
     await parts.metricsServer?.stop()

@@ -14,8 +14,9 @@ import {
 import { readStateVersion } from '@instar/host'
 import { TrustService } from '@instar/network'
 import { openDataDirectory, type DataDirectory } from '@instar/network/store'
-import { readStateMeta, restoreState } from '@instar/simulator-runtime/host'
+import { assertNotMixed, readStateMeta, restoreState } from '@instar/simulator-runtime/host'
 import { peerIdFromPrivateKey } from '@libp2p/peer-id'
+import { dataPaths } from '@instar/disk'
 import { TableVerifier } from '@instar/disk/level'
 import { toEntries, toRecord } from '../engine/engine.js'
 import { readGenesisSeed } from '../storage/genesis-seed.js'
@@ -57,6 +58,7 @@ export async function restorePeer(
   init: RestoreInit
 ): Promise<{ readonly offer: RestoreOffer; readonly done: boolean }> {
   const { dataDirectory, version, confirm, now = Date.now } = init
+  assertNotMixed(dataPaths(dataDirectory).state)
   const seed = await readGenesisSeed(dataDirectory)
   const config = await settleConfig({ dataDirectory }, seed?.network)
 

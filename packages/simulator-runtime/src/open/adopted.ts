@@ -2,14 +2,15 @@
 // object's state.
 
 import { createReadStream, existsSync } from 'node:fs'
-import { lstat, mkdir, readdir, readFile, readlink, realpath, stat, symlink, writeFile } from 'node:fs/promises'
+import { lstat, mkdir, readdir, readlink, realpath, stat, symlink } from 'node:fs/promises'
 import { isAbsolute, join, relative, resolve, sep } from 'node:path'
-import { InstarError, messageOf, unlessMissing, type HostPlan } from '@instar/core'
+import { InstarError, messageOf, type HostPlan } from '@instar/core'
 import { removeDirectory, syncPath } from '@instar/disk'
 import { readStateMeta } from '../state/meta.js'
 import { whyNotRestorable } from '../directory/attributes.js'
 import { DirectoryCopy } from '../directory/copy-directory.js'
-import { claimName, dataFolderOf, findOccupant, isOfService, setOccupant } from '../directory/directories.js'
+import { dataFolderOf, findOccupant, isOfService, setOccupant } from '../directory/directories.js'
+import { findClaim, removeStamps, writeClaim } from '../directory/stamp.js'
 
 const prefix = 'adopted.'
 const unfinished = 'adopting'
@@ -41,6 +42,7 @@ export async function adoptDirectory(
     const data = join(state, 'data')
     await setOccupant(state, { phase: 'at', space: unfinished })
     await removeDirectory(data)
+    await removeStamps(state)
     await (how.copies ? mkdir(data, 0o700) : symlink(root, data))
     const { signal } = new AbortController()
     if (how.copies) await new DirectoryCopy({ from: root, to: data, signal, isDurable: true }).finish()
@@ -73,10 +75,10 @@ export async function findAdopted(
 
 /** Writes the peer's path into the folder, so that no second peer adopts it. */
 export async function claim(root: string, stateDirectory: string): Promise<void> {
-  const other = await readFile(join(root, claimName), 'utf8').catch(unlessMissing)
+  const other = findClaim(root)?.owner
   if (other !== undefined && other !== stateDirectory && dataFolderOf(other) === root)
     throw new Error(`the peer with the state ${other} uses it, so name another folder or add --copy`)
-  await writeFile(join(root, claimName), stateDirectory)
+  await writeClaim(root, stateDirectory, 0)
 }
 
 /** Refuses a folder in which a process has a file open. Processes that have ended, or that this user cannot see, are skipped. */

@@ -2,14 +2,15 @@
 // in `files/`, like those of old states. A restore then moves them in as a rollback does, which also works for an adopted folder.
 
 import { existsSync } from 'node:fs'
-import { mkdir, readFile, realpath, rename, symlink } from 'node:fs/promises'
+import { mkdir, realpath, rename, symlink } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
 import { closing, InstarError, messageOf, unlessMissing } from '@instar/core'
 import { removeDirectory } from '@instar/disk'
 import { copyDatabase } from '@instar/disk/level'
 import { DirectoryCopy } from '../directory/copy-directory.js'
 import { occupy } from '../directory/data-folder.js'
-import { claimName, dataFolderOf, directoryOf, entriesOf, findOccupant } from '../directory/directories.js'
+import { dataFolderOf, directoryOf, entriesOf, findOccupant } from '../directory/directories.js'
+import { findClaim } from '../directory/stamp.js'
 import { decodeSend, outboxSpace } from '../outbox/send.js'
 import { openDatabase } from '../state/database.js'
 import { toBytes } from '../state/layer.js'
@@ -107,6 +108,5 @@ export async function fillDataFolder(directory: string, folder: BackedUpFolder, 
 }
 
 async function owns(directory: string, adopted: string): Promise<boolean> {
-  const claimant = await readFile(join(adopted, claimName), 'utf8').catch(unlessMissing)
-  return dataFolderOf(directory) === adopted && claimant === (await realpath(directory))
+  return dataFolderOf(directory) === adopted && findClaim(adopted)?.owner === (await realpath(directory))
 }

@@ -115,7 +115,7 @@ function lacksOf(
   if (needs.node !== undefined && !canRunOn(facts.node, needs.node))
     lacks.push(`it needs Node ${needs.node}, and this is ${facts.node}`)
   if (step === 'fetch') return lacks
-  if (facts.isInstarReplaced === true) lacks.push('Instar was updated, so restart this peer')
+  if (facts.isInstarReplaced === true) lacks.push('Instar was updated or moved, so restart this peer')
   const diskBytes = diskNeed(facts, upgrade, step, state, progress)
   if (facts.freeDiskBytes !== undefined && facts.freeDiskBytes < diskBytes)
     lacks.push(`its disk has ${sizeWords(facts.freeDiskBytes)} free, but it needs ${sizeWords(diskBytes)}`)

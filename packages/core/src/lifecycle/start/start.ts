@@ -51,7 +51,7 @@ export function startBoot(
   const { state } = turn
   state.started = true
   state.epoch = boot.epoch
-  state.startedMonoMs = turn.now.monoMs
+  state.startedMonoMs = state.host.startingMonoMs = turn.now.monoMs
   state.downtime.ms = 0
   state.clean.dueMonoMs = turn.now.monoMs + state.config.timing.cleanEveryMs
   for (const bundle of boot.bundles)

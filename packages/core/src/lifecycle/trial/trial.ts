@@ -17,7 +17,8 @@ import { resetCrashCounts } from '../../hosting/supervise.js'
 import type { Fact, FailedCall } from '../../state/input.js'
 import { isSwitching } from '../../phase.js'
 import type { PeerState, VersionProgress } from '../../state/state.js'
-import { callNoteOf, note, rememberTrial } from './trial-journal.js'
+import { stopOf } from '../../state/stop.js'
+import { callNoteOf, compactTrial, note, rememberTrial } from './trial-journal.js'
 import { trialPolicy } from '../../state/policy.js'
 import { setPhase, wakeAtMono, type Turn } from '../../state/turn.js'
 
@@ -149,6 +150,19 @@ export function rollbackFailed(turn: Turn, cause: string, isResourceShortage: bo
   const { version, phase, attempt } = progress
   const chainId = chainIdPrefix(state.log, version) ?? ''
   turn.entries.push({ type: 'phase', version, chainId, phase, attempt, cause: progress.reason })
+}
+
+/** Calls off the rollback of a program that does not start, because the old program does not start either. Returns whether it did. */
+export function maybeReturnToTrial(turn: Turn): boolean {
+  const { state, now } = turn
+  const progress = state.versions.get(state.running)
+  const trial = progress?.unstartedTrial
+  if (progress === undefined || trial === undefined || stopOf(state, state.running) !== undefined) return false
+  setPhase(turn, state.running, 'trial')
+  Object.assign(progress, { trial, cause: undefined, watchedMonoMs: now.monoMs })
+  note(turn, state.running, compactTrial(trial, now))
+  state.host.startingMonoMs = now.monoMs
+  return true
 }
 
 /** Whether the peer has tried to roll back and failed. In that case, a later version with a fix may replace the running version. */

@@ -1,4 +1,5 @@
 import { durationWords, toClause } from '../../words.js'
+import { readyMsDefault } from '../../descriptor/program.js'
 import { healthGate } from '../../gates/health-gate.js'
 import { askForSlot } from '../../gates/limit-gate.js'
 import { trustGate } from '../../gates/trust-gate.js'
@@ -16,7 +17,13 @@ import { stopOf } from '../../state/stop.js'
 import { needsRefusedProgram } from '../../hosting/programs.js'
 import { rehearsePendingAgain, countHostCrash, goalNow } from '../../hosting/supervise.js'
 import { crashesMax } from '../../state/health.js'
-import { failTrial, recordUnreadableData, rollbackFailed } from '../trial/trial.js'
+import {
+  failTrial,
+  restartStablePeriod,
+  maybeReturnToTrial,
+  recordUnreadableData,
+  rollbackFailed
+} from '../trial/trial.js'
 import type { Goal, SwitchPurpose } from '../../state/host-state.js'
 import type { PeerState } from '../../state/state.js'
 import { nextEffectId, progressOf, setPhase, wakeAtMono, type Turn } from '../../state/turn.js'
@@ -176,6 +183,12 @@ export function switched(turn: Turn, outcome: SwitchOutcome): void {
     host.building = new Set(outcome.building)
     host.lastError = undefined
     host.upMonoMs = turn.now.monoMs
+    // The time before the first start proves nothing about a version on trial.
+    if (host.startingMonoMs !== undefined && host.failures > 0) {
+      restartStablePeriod(turn)
+      host.failures = 0
+    }
+    host.startingMonoMs = undefined
     for (const version of state.foreign) if (version > switching.goal.high) state.foreign.delete(version)
     if (!host.began) turn.entries.push({ type: 'began' })
     host.began = true
@@ -184,6 +197,8 @@ export function switched(turn: Turn, outcome: SwitchOutcome): void {
     return
   }
   host.lastError = outcome.cause
+  if (outcome.programFailed === true && !outcome.restored)
+    host.lastError += ' If it needs a server that is down, bring it back; the peer keeps trying.'
   if (outcome.stateVersion !== undefined) host.stateVersion = outcome.stateVersion
   if (!outcome.restored) host.status = 'down'
   switchFailed(turn, switching, outcome)
@@ -215,7 +230,7 @@ function switchFailed(
     else if (walk !== undefined && switching.isCancelled) abortWalk(turn, walk)
     else if (walk !== undefined) walkFailed(turn, walk, outcome.step)
     else if (switching.isCancelled) setPhase(turn, version, 'introduced')
-    else upgradeFailed(turn, version, outcome)
+    else upgradeFailed(turn, version, failsWithOld(state, switching.plan) ? excused(outcome) : outcome)
   } else if (switching.isCancelled) {
     // The phase needs no update here: the halt or failure that cancelled the switch has already set it.
   } else if (purpose === 'introduce' && version !== undefined && isComplete(turn, switching.plan)) {
@@ -223,25 +238,56 @@ function switchFailed(
       failIntroduction(turn, version, outcome.cause)
   }
   // If the stored state is already at the old version, the rollback has succeeded. Only the host still needs to start.
-  if (purpose === 'rollBack' && outcome.stateVersion !== switching.plan.object.version)
+  const isStuck = purpose === 'rollBack' && outcome.stateVersion !== switching.plan.object.version
+  if (isStuck && !(outcome.programFailed === true && maybeReturnToTrial(turn)))
     rollbackFailed(turn, outcome.cause, isResourceShortage)
   if (host.status === 'down' || isResourceShortage || (purpose !== 'upgrade' && purpose !== 'introduce')) {
     host.failures++
-    host.retryMonoMs = now.monoMs + backoffMs(timing, host.failures)
-    if (purpose === 'start' && !isResourceShortage) startFailed(turn, switching.plan, outcome)
+    // A program's time begins when the machine lets it start.
+    if (isResourceShortage && host.startingMonoMs !== undefined) host.startingMonoMs = now.monoMs
+    const isExcused = isResourceShortage || isStillStarting(turn, switching.plan, outcome)
+    // A service that is down must notice soon that the missing thing is back.
+    const pauseMsMax = isExcused && host.status === 'down' ? excusedPauseMsMax : Infinity
+    host.retryMonoMs = now.monoMs + Math.min(pauseMsMax, backoffMs(timing, host.failures))
+    if (purpose === 'start' && !isExcused) startFailed(turn, switching.plan, outcome)
   }
+}
+
+const excusedPauseMsMax = 10_000
+
+/** After a start of the peer, a program has its whole start timeout for any number of tries. It may need a server that starts later. */
+function isStillStarting({ state: { host }, now }: Turn, { object }: HostPlan, outcome: SwitchFailure): boolean {
+  if (outcome.programFailed !== true || host.startingMonoMs === undefined) return false
+  return now.monoMs < host.startingMonoMs + (object.program?.readyMs ?? readyMsDefault)
+}
+
+/** Whether the old version is down too after a failed upgrade. A replicated program has no snapshot, so it may have caused that itself. */
+function failsWithOld({ host }: PeerState, { object: { program } }: HostPlan): boolean {
+  return host.status === 'down' && program !== undefined && program.replicated !== true
+}
+
+function excused(outcome: SwitchFailure): SwitchFailure {
+  return { ...outcome, transient: true, cause: `${toClause(outcome.cause)}; the old version does not start either.` }
 }
 
 /** If the host fails to start twice, the newest uncommitted code in it has failed. This holds even if its health checks are off. */
 function startFailed(turn: Turn, plan: HostPlan, outcome: SwitchFailure): void {
   const { cause } = outcome
   const { host, versions, running, config } = turn.state
-  const future = plan.future.at(-1)?.revision
+  // A simulation object cannot keep a program from starting.
+  const future = outcome.programFailed === true ? undefined : plan.future.at(-1)?.revision
   if (future === undefined) countHostCrash(turn, cause)
   const progress = versions.get(future ?? running)
   if (progress === undefined || host.failures < crashesMax || !isFinalFailure(config.timing, host.failures, outcome))
     return
-  if (future === undefined) return failTrial(turn, progress, `it does not start: ${cause}`)
+  if (future === undefined) {
+    const { trial } = progress
+    failTrial(turn, progress, `it does not start: ${cause}`)
+    // After an exact rollback, the old program may fail on the files of the new one.
+    if (progress.phase === 'rollingBack' && outcome.programFailed === true && plan.rollback?.by !== 'exact')
+      progress.unstartedTrial = trial
+    return
+  }
   failIntroduction(turn, future, cause)
   progress.isSuspected = true
 }

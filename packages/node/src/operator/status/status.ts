@@ -253,7 +253,8 @@ function problemsOf(state: Readonly<PeerState>, from: StatusSources): string[] {
     problems.push(
       `Version ${state.running} is ${standing}, and ${crashLoopWords(loop)}. Release a repair, or run \`instar revert\`.`
     )
-  } else if (host.status === 'down' && host.lastError !== undefined)
+  }
+  if (host.status === 'down' && host.lastError !== undefined && host.lastError !== loop?.cause)
     problems.push(`The host process is not running: ${host.lastError}`)
   problems.push(...bundleProblems(state, from.fetches))
   for (const { version, phase, cause, lack, trial, attempt, reason, leftOut } of state.versions.values()) {

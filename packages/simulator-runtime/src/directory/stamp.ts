@@ -1,0 +1,142 @@
+// Stamps show whether the data is as the peer left it. No file of the service is read for that.
+//
+// A stamp is a number that grows. The peer writes it to three places, in this order:
+//
+// 1. the claim in an adopted folder. An older copy of that folder brings an older number back.
+// 2. the record `stamp/last`, which also describes the data folder.
+// 3. the *name* of an empty file in `stamp/`. A copy over the peer's directory replaces the record, but leaves the newer name.
+//
+// A crash can leave each place one number ahead of the next. Data that is moved or copied as a whole keeps matching numbers.
+
+import { constants, existsSync, opendirSync, readdirSync, readFileSync, statSync, type Stats } from 'node:fs'
+import { mkdir, open, realpath, rename, rm, writeFile } from 'node:fs/promises'
+import { dirname, join, resolve } from 'node:path'
+import { closing, InstarError, maybeParseJson } from '@instar/core'
+import { removeDirectory, replaceFile, syncPath } from '@instar/disk'
+import { claimName, dataFolderOf, isOfService } from './directories.js'
+
+/** What the peer sees of its data folder. */
+interface Sight {
+  /** Tells this folder from another one at the same path. A stamp has it only while the service may run, and so may empty the folder. */
+  readonly identity?: string | undefined
+  readonly hasFiles: boolean
+}
+
+interface Stamp extends Sight {
+  readonly count: number
+}
+
+/** Returns the last stamp. Undefined if there is none, or if it is damaged. */
+export function findStamp(stateDirectory: string): Stamp | undefined {
+  const stamp = maybeParseJson(textOf(join(stateDirectory, 'stamp', 'last')) ?? '') as Stamp | undefined
+  return Number.isSafeInteger(stamp?.count) ? stamp : undefined
+}
+
+/** Records the present data as the right data. @param service whether the service can change its folder before the next stamp */
+export async function writeStamp(stateDirectory: string, service: 'running' | 'stopped'): Promise<void> {
+  const [folder, data] = [join(stateDirectory, 'stamp'), dataFolderOf(stateDirectory)]
+  const count = (findStamp(stateDirectory)?.count ?? 0) + 1
+  const { identity, hasFiles } = sightOf(data)
+  if (isAdopted(stateDirectory)) await writeClaim(data, await realpath(stateDirectory), count)
+  if (!existsSync(folder)) await mkdir(folder, 0o700)
+  const stamp: Stamp = { count, hasFiles, identity: service === 'running' ? identity : undefined }
+  await replaceFile(join(folder, 'last'), JSON.stringify(stamp), 0o600)
+  const [name, ...others] = namesOf(stateDirectory).map(each => join(folder, `${each}`))
+  for (const other of others) await rm(other)
+  await (name === undefined
+    ? writeFile(join(folder, `${count}`), '', { mode: 0o600 })
+    : rename(name, join(folder, `${count}`)))
+  await syncPath(folder)
+}
+
+/** Forgets all stamps, because the peer gets other data. */
+export function removeStamps(stateDirectory: string): Promise<void> {
+  return removeDirectory(join(stateDirectory, 'stamp'))
+}
+
+/** Whether the last stamp still describes the data folder of a running service. */
+export function isStampCurrent(stateDirectory: string): boolean {
+  const [stamp, sight] = [findStamp(stateDirectory), sightOf(dataFolderOf(stateDirectory))]
+  return stamp?.hasFiles === sight.hasFiles && stamp.identity === sight.identity
+}
+
+/** Refuses a peer's directory over which an older copy was written. @throws InstarError DataDirectoryDamaged */
+export function assertNotMixed(stateDirectory: string): void {
+  const names = namesOf(stateDirectory)
+  if (names.length < 2 || Math.max(...names) <= (findStamp(stateDirectory)?.count ?? Infinity)) return
+  throw new InstarError(
+    'DataDirectoryDamaged',
+    `An older copy was written over the peer's directory ${dirname(stateDirectory)}, which now mixes old and new files: move the directory away, and put the copy in its place.`
+  )
+}
+
+/**
+ * Returns a sentence for the operator if the service must not run on the data folder.
+ *
+ * @param isInUse whether the service has had this very folder since the last stamp
+ */
+export function dataFolderProblem(stateDirectory: string, isInUse = false): string | undefined {
+  const [stamp, data] = [findStamp(stateDirectory), dataFolderOf(stateDirectory)]
+  const isClaimed = isAdopted(stateDirectory)
+  if (!isClaimed && stamp?.hasFiles !== true) return undefined
+  const { identity, hasFiles } = sightOf(data)
+  const remedy = 'mount its disk or put it back, and the peer goes on by itself.'
+  const accept = 'To use the folder as it is now, run `instar peer restore --as-is`.'
+  if (identity === undefined) return `The data folder ${data} is missing: ${remedy}`
+  const claim = isClaimed ? findClaim(data) : undefined
+  if ((isClaimed ? claim === undefined : !hasFiles) && !isInUse && identity !== stamp?.identity)
+    return `The data folder ${data} is ${hasFiles ? 'not the one that this peer has used' : 'empty'}: ${remedy} ${accept}`
+  if (stamp === undefined || claim?.count === undefined || [0, 1].includes(claim.count - stamp.count)) return undefined
+  return `The data folder ${data} is ${claim.count < stamp.count ? 'older' : 'newer'} than the peer's directory: put back the one that a copy has replaced. ${accept}`
+}
+
+/** Returns the state directory and the stamp that an adopted folder names. */
+export function findClaim(folder: string): { readonly owner: string; readonly count?: number } | undefined {
+  const [owner, count = ''] = textOf(join(folder, claimName))?.split('\n') ?? []
+  if (owner === undefined) return undefined
+  return /^\d+$/.test(count) ? { owner, count: Number(count) } : { owner }
+}
+
+/** Overwrites the claim in place, because a temporary file would look like a file of the service. */
+export async function writeClaim(folder: string, owner: string, count: number): Promise<void> {
+  const bytes = Buffer.from(`${owner}\n${count}\n`)
+  // The service can write here, and must not redirect the peer with a link.
+  const flags = constants.O_WRONLY | constants.O_CREAT | constants.O_NOFOLLOW
+  await closing(await open(join(folder, claimName), flags), async file => {
+    await file.writeFile(bytes)
+    await file.truncate(bytes.length)
+    await file.sync()
+  })
+  await syncPath(folder)
+}
+
+/** Identifies a folder across reboots, which can change the number of its device. */
+export function identityOf({ ino, birthtimeMs }: Stats): string {
+  return `${ino} ${birthtimeMs}`
+}
+
+function sightOf(folder: string): Sight {
+  const found = statSync(folder, { throwIfNoEntry: false })
+  if (found?.isDirectory() !== true) return { hasFiles: false }
+  const entries = opendirSync(folder)
+  try {
+    let entry = entries.readSync()
+    while (entry !== null && !isOfService(entry.name)) entry = entries.readSync()
+    return { identity: identityOf(found), hasFiles: entry !== null }
+  } finally {
+    entries.closeSync()
+  }
+}
+
+function isAdopted(stateDirectory: string): boolean {
+  return dataFolderOf(stateDirectory) !== resolve(stateDirectory, 'data')
+}
+
+function namesOf(stateDirectory: string): number[] {
+  const folder = join(stateDirectory, 'stamp')
+  return existsSync(folder) ? readdirSync(folder).map(Number).filter(Number.isSafeInteger) : []
+}
+
+function textOf(path: string): string | undefined {
+  return statSync(path, { throwIfNoEntry: false })?.isFile() === true ? readFileSync(path, 'utf8') : undefined
+}

@@ -1,0 +1,3 @@
+import { testCells } from './machine.js'
+
+testCells('slow')
