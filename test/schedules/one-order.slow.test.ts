@@ -12,6 +12,11 @@ it('a good twin at three peers takes three probations and three trials', () => {
   rollOut.until(() => rollOut.count('committed') === 3, 6 * minute + 15_000)
 })
 
+it('the only peer of a network starts a patch without a further input', () => {
+  const rollOut = new RollOut(1, waves, asPatch)
+  rollOut.until(() => rollOut.count('trial') === 1, 2000)
+})
+
 describe('peers that were passed over', () => {
   it('go one after the other when a long first trial has passed', () => {
     const rollOut = new RollOut(5, waves, { ...asPatch, stableMs: 15 * minute })

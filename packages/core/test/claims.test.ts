@@ -11,6 +11,7 @@ import { Simulation, type SimulatedPeer, type SimulationOptions } from './simula
 
 const minute = 60_000
 const manual: Partial<ClassUpgrade> = {
+  probationMs: 0,
   schedule: { strategy: { type: 'manual' }, deadline: '2100-01-01T00:00:00.000Z', deadlineSpreadMs: 0 }
 }
 function publish(simulation: Simulation, count: number, over: Partial<ClassUpgrade> = {}): void {

@@ -124,7 +124,9 @@ function runRules(turn: Turn): void {
   fillArchive(turn)
   cleanUp(turn)
   announce(turn)
-  wakeAtMono(turn, turn.now.monoMs + turn.state.config.timing.lookEveryMs)
+  // A version that has become ready after `decideUpgrade` must not wait for the next input.
+  const isReady = turn.entries.slice(decidedCount).some(each => each.type === 'phase' && each.phase === 'introduced')
+  wakeAtMono(turn, turn.now.monoMs + (isReady ? 0 : turn.state.config.timing.lookEveryMs))
 }
 
 /** Updates the known versions and stops those that must not continue (P1). This must happen before rules start new work. */
