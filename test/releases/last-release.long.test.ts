@@ -37,6 +37,8 @@ test(`the last release and this build ${relation}`, async () => {
 
 async function expectRefusals(last: Installation, current: Installation): Promise<void> {
   await last.create('one')
+  await last.release('one', 2)
+  await last.committed('one', 2)
   await last.call('one', 'add', '7')
   await last.run('one', 'peer', 'backup', 'old.backup')
   const ticket = await last.run('one', 'ticket', '--keys', 'keys')
