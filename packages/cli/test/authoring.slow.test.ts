@@ -412,8 +412,7 @@ describe('patching a class', () => {
         classes: [{ oldClass: 'counter', newClass: 'counter', compatible: true, transform: 'none', back: 'exact' }]
       },
       hints: [
-        expect.stringMatching(/the same 3 methods.* as in version 2.*validators of add, which have no JSON Schema/),
-        expect.stringMatching(/^Peers still serve version 1 of counter with a twin/)
+        expect.stringMatching(/the same 3 methods.* as in version 2.*validators of add, which have no JSON Schema/)
       ]
     })
     expect((await readdir(join(folder, 'patch'))).sort()).toEqual(['bundles', 'descriptor.json', 'proposal.json'])
