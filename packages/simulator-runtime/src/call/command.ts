@@ -81,9 +81,11 @@ export class Command implements LaneJob {
     const next = attempt.nextStep(outcome)
     switch (next.step) {
       case 'commit':
-        return this.#commit(next.changes)
+        this.#commit(next.changes)
+        break
       case 'rerun':
-        return this.#run(next.failures)
+        await this.#run(next.failures)
+        break
       case 'handBack':
         this.#init.serving.simulations.report(next.endsTrial)
         this.cut(next.error)
