@@ -24,7 +24,8 @@ async function start(module: string, ...names: string[]): Promise<[LocalPeer, Lo
   return peers as [LocalPeer, LocalPeer]
 }
 
-const run = (line: string) => runCaptured(line.split(' '), { cwd: network.directory, env: { INSTAR_DATA: 'peer-1' } })
+const run = (line: string, data = 'peer-1') =>
+  runCaptured(line.split(' '), { cwd: network.directory, env: { INSTAR_DATA: data } })
 
 async function sign(line: string): Promise<string> {
   const { code, out, err } = await run(`${line} --keys keys --yes`)
@@ -98,7 +99,7 @@ test('one token works at every peer over HTTP and libp2p, until it expires or is
     expect(await fromOutside(peer, 'GET /guests', secret)).toMatchObject({ status: 403 })
   }
   await writeFile(join(network.directory, 'shop.ticket'), ticket)
-  expect((await run(`call sign --ticket shop.ticket --peer ${two.id} --data nowhere`)).out).toContain('token:shop')
+  expect((await run(`call sign --ticket shop.ticket --peer ${two.id}`, 'nowhere')).out).toContain('token:shop')
   expect(await run('call guests --ticket shop.ticket')).toMatchObject({ code: 4 })
 
   await sign('service token renew shop --expires 1s')

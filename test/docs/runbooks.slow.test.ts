@@ -37,7 +37,7 @@ import { numberLimit } from '../../packages/signer/src/metadata/numbers.js'
 import { trustedBy } from '../fixtures/forgeries.js'
 import { createMirrorReader, serveFolder, type MirrorReader, type ServedMirror } from '../fixtures/mirror-reader.js'
 import { intSetModule, twinModule } from '../fixtures/modules.js'
-import { chaptersOf, runStep, type Shell } from '../fixtures/runbook.js'
+import { chaptersOf, runStep, type Shell, expectedEnd } from '../fixtures/runbook.js'
 
 const page = await readFile(new URL('../../docs/operating/runbooks.md', import.meta.url), 'utf8')
 const chapters = chaptersOf(page)
@@ -297,7 +297,7 @@ async function follow(title: string, steps: readonly string[]): Promise<void> {
   const more = (step: string) => (step.includes('keys create') ? ['--no-passphrase'] : [])
   for (const step of steps) {
     const { code, out, err } = await runStep(step, { folder: world.folder, env, more })
-    expect({ step, code, err }, out).toEqual({ step, code: 0, err: '' })
+    expect({ step, code, err }, out).toEqual({ step, ...expectedEnd(out) })
   }
   await world.peer.submit({ documents: world.offered })
   const state = await world.state()

@@ -10,7 +10,7 @@ import { numberLimit } from '../../packages/signer/src/metadata/numbers.js'
 import { trustedBy } from '../fixtures/forgeries.js'
 import { intSetModule } from '../fixtures/modules.js'
 import { createNetwork, network } from '../fixtures/network.js'
-import { chaptersOf, runStep } from '../fixtures/runbook.js'
+import { chaptersOf, runStep, expectedEnd } from '../fixtures/runbook.js'
 
 const chapters = chaptersOf(await readFile(new URL('../../docs/operating/runbooks.md', import.meta.url), 'utf8'))
 export const timeoutMs = 180_000
@@ -39,7 +39,7 @@ export async function run(at: LocalPeer, title: string, names: Readonly<Record<s
   }
   for (const step of steps) {
     const { code, out, err } = await runStep(step, shell)
-    expect({ step, code, err }, out).toEqual({ step, code: 0, err: '' })
+    expect({ step, code, err }, out).toEqual({ step, ...expectedEnd(out) })
   }
 }
 

@@ -196,7 +196,7 @@ test('a release that lacks signatures leaves a proposal, and says who must sign'
   const { author, peers } = await startTotals(1)
   await author.succeed('keys create --role halt --keys other --no-passphrase')
   await author.fail(4, 'release fixed.ts', 'n')
-  expect(await author.fail(1, `release fixed.ts --keys other ${quickly}`)).toMatch(
+  expect(await author.fail(5, `release fixed.ts --keys other ${quickly}`)).toMatch(
     /1 more signature.* keys [0-9a-f]{8}/
   )
   expect(await peers[0].status()).toMatchObject({ newest: 1 })

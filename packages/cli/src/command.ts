@@ -1,5 +1,6 @@
+import { InstarError } from '@instar/core'
 import { Command as Commander, Option } from 'commander'
-import type { Io } from './io.js'
+import { type Io, keysDefault, keysDirectoryOf } from './io.js'
 import { parseDuration } from './options/values.js'
 import { createOutput } from './output/output.js'
 
@@ -8,6 +9,10 @@ export class Command extends Commander {
   readonly io: Io
   /** The default of `--timeout` for this command. */
   defaultTimeout = '30s'
+  /** The global options that this command has no use for. */
+  unusedGlobals: readonly string[] = []
+  readonly #checks: Array<() => void> = []
+  #hasKeys = false
 
   constructor(io: Io, name?: string) {
     super(name)
@@ -29,6 +34,45 @@ export class Command extends Commander {
     return this
   }
 
+  /** Adds `--keys`. The handler always gets a folder: that of the option, that of INSTAR_KEYS, or the default. */
+  keys(help: string): this {
+    this.#hasKeys = true
+    return this.option('--keys <dir>', `${help} (default: $INSTAR_KEYS, or ${keysDefault} in this folder)`)
+  }
+
+  /** Adds `--yes`, for a command that calls `confirm`. */
+  confirms(): this {
+    return this.option('-y, --yes', 'do not ask for confirmation')
+  }
+
+  /** Refuses these global options, and leaves them out of the help. */
+  without(...flags: ReadonlyArray<'--data' | '--timeout'>): this {
+    this.unusedGlobals = flags
+    return this
+  }
+
+  /** Refuses options that have no effect together with the option `mode`. */
+  notWith(mode: string, flags: readonly string[]): this {
+    this.#checks.push(() => this.refuse(this.#isGiven(mode) ? flags : [], `with ${mode}`))
+    return this
+  }
+
+  /** Refuses options that have no effect without the option `mode`. */
+  onlyWith(mode: string, flags: readonly string[]): this {
+    this.#checks.push(() => this.refuse(this.#isGiven(mode) ? [] : flags, `without ${mode}`))
+    return this
+  }
+
+  /** Refuses options while the command runs. @param when for example `on a file` @throws InstarError BadInput if the user gave one */
+  refuse(flags: readonly string[], when: string): void {
+    const flag = flags.find(each => this.#isGiven(each))
+    if (flag !== undefined) throw new InstarError('BadInput', `${flag} has no effect ${when}: leave out ${flag}.`)
+  }
+
+  #isGiven(flag: string): boolean {
+    return this.getOptionValueSourceWithGlobals(new Option(flag).attributeName()) === 'cli'
+  }
+
   /** Ends the help with these command lines. */
   examples(...lines: readonly string[]): this {
     const heading = lines.length === 1 ? 'Example:' : 'Examples:'
@@ -38,7 +82,11 @@ export class Command extends Commander {
   /** Sets what the command does. The handler gets an `Io` that follows `--json`, then the arguments, then all options. */
   run(handler: (io: Io, ...given: never[]) => Promise<void>): this {
     return this.action(() => {
-      const options = { timeout: parseDuration(this.defaultTimeout), ...this.optsWithGlobals<{ json?: true }>() }
+      this.refuse(this.unusedGlobals, 'on this command')
+      for (const check of this.#checks) check()
+      const given = this.optsWithGlobals<{ json?: true; keys?: string }>()
+      const keys = this.#hasKeys ? { keys: keysDirectoryOf(given, this.io) } : {}
+      const options = { timeout: parseDuration(this.defaultTimeout), ...given, ...keys }
       return handler(
         { ...this.io, ...createOutput(this.io, options) },
         ...([...(this.processedArgs as unknown[]), options] as never[])

@@ -3,11 +3,12 @@ import { CommanderError } from 'commander'
 
 /** The exit codes of `instar`, for scripts. docs/reference/cli.md lists them. */
 export const exitCodes = {
-  done: [0, 'success'],
+  done: [0, 'the effect that the command names has happened; for a signed order, a peer has accepted it'],
   failed: [1, 'the operation failed, or a check found a problem; see the message on standard error'],
   usage: [2, 'an option, an argument or an input file is wrong; nothing was changed'],
   unreachable: [3, 'the peer is not running, or something did not answer in time'],
-  refused: [4, 'refused by a rule, the network, the called object, or your own answer to a question']
+  refused: [4, 'refused by a rule, the network, the called object, or your own answer to a question'],
+  unsigned: [5, 'more signatures are needed, so the change is not in force yet']
 } as const satisfies Record<string, readonly [number, string]>
 
 const usage = new Set(['BadInput', 'BadConfig', 'BadTicket', 'InvalidInput'])
@@ -29,6 +30,7 @@ const refused = new Set([
 
 export function exitCodeOf(thrown: unknown): number {
   if (thrown instanceof CommanderError) return thrown.exitCode === 0 ? exitCodes.done[0] : exitCodes.usage[0]
+  if (thrown instanceof SignaturesNeeded) return exitCodes.unsigned[0]
   if (thrown instanceof Refused) return exitCodes.refused[0]
   if (!(thrown instanceof InstarError) && !(thrown instanceof CallError)) return exitCodes.failed[0]
   if (usage.has(thrown.code)) return exitCodes.usage[0]
@@ -42,7 +44,13 @@ export class Refused extends Error {
   readonly code = 'Refused'
 }
 
-/** Thrown if a check has found a problem. The command itself worked. It exits with code 1. */
+/** Thrown if a change needs signatures that the user's keystore cannot give. */
+export class SignaturesNeeded extends Error {
+  override readonly name = 'SignaturesNeeded'
+  readonly code = 'SignaturesNeeded'
+}
+
+/** Thrown after a command has printed its result, if that result is a problem or lacks the named effect. It exits with code 1. */
 export class CheckFailed extends Error {
   override readonly name = 'CheckFailed'
   readonly code = 'CheckFailed'

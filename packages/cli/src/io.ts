@@ -58,4 +58,11 @@ export interface Output {
   table: (head: readonly string[], rows: ReadonlyArray<readonly string[]>) => Lines
 }
 
+export const keysDefault = '.instar-keys'
+
+/** Returns the folder of the keys as the user would type it. */
+export function keysDirectoryOf(options: { readonly keys?: string }, io: Io): string {
+  return options.keys ?? io.env['INSTAR_KEYS'] ?? keysDefault
+}
+
 export const passphraseVariable = 'INSTAR_PASSPHRASE'

@@ -121,12 +121,19 @@ const { version } = createRequire(import.meta.url)('../package.json') as { versi
  * @param argv if given, only the invoked commands are loaded, which speeds up the start
  */
 export async function createProgram(io: Io, argv?: readonly string[]): Promise<Command> {
-  const program = new Command(io, 'instar')
+  // These options end the program with code 0, so `instar halt --version 2` would seem to succeed.
+  const refuseWithCommand = (flag: string): void => {
+    if (program.commands.some(each => argv?.includes(each.name()) === true))
+      program.error(`error: ${flag} works only without a command: leave it out`)
+  }
+  const program: Command = new Command(io, 'instar')
     .description('Upgrades a distributed service while it runs, without a central server.')
     .option('--data <dir>', "the peer's folder (default: $INSTAR_DATA, or .instar)")
     .option('--json', 'print one JSON object per line, for scripts')
     .option('--timeout <duration>', 'give up after this time, such as 10s or 5m', parseDuration)
     .option('--completion <shell>', 'print a completion script for bash, zsh or fish')
+    .on('option:version', () => refuseWithCommand('--version'))
+    .on('option:completion', () => refuseWithCommand('--completion'))
     .version(version, '-V, --version', 'print the version of Instar')
     .helpCommand(false)
     .showSuggestionAfterError()
@@ -143,9 +150,7 @@ export async function createProgram(io: Io, argv?: readonly string[]): Promise<C
     .configureHelp({ helpWidth: 100 })
     .addHelpText('after', '\nTo begin with an example project: instar upgrade new my-service')
     .addHelpText('afterAll', ({ command }) =>
-      command instanceof Command && command.commands.length === 0
-        ? `\nGlobal options: --data <dir>, --json, --timeout <duration> (default: ${command.defaultTimeout})`
-        : ''
+      command instanceof Command && command.commands.length === 0 ? globalsHelp(command) : ''
     )
   program.on('option:completion', (shell: string) => {
     io.out(completionScripts.get(shell) ?? program.error('error: the shell must be bash, zsh or fish'))
@@ -160,6 +165,11 @@ export async function createProgram(io: Io, argv?: readonly string[]): Promise<C
   // List subcommands by name only. They are loaded lazily, so their arguments are not known yet.
   program.configureHelp({ helpWidth: 100, subcommandTerm: command => command.name() })
   return program
+}
+
+function globalsHelp({ defaultTimeout, unusedGlobals }: Command): string {
+  const all = ['--data <dir>', '--json', `--timeout <duration> (default: ${defaultTimeout})`]
+  return `\nGlobal options: ${all.filter(each => !unusedGlobals.some(flag => each.startsWith(flag))).join(', ')}`
 }
 
 async function addEntry(program: Command, name: string, entry: Entry, isNeeded: boolean): Promise<void> {

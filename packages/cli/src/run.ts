@@ -1,7 +1,7 @@
 import { CallError, InstarError, messageOf } from '@instar/core'
 import { CommanderError } from 'commander'
 import { completionRequest, completionsOf } from './completion.js'
-import { exitCodeOf, Refused, CheckFailed } from './exit-code.js'
+import { exitCodeOf, Refused, CheckFailed, SignaturesNeeded } from './exit-code.js'
 import type { Io, ProcessIo } from './io.js'
 import type { Lines } from './output/lines.js'
 import { createIo, createOutput } from './output/output.js'
@@ -38,7 +38,7 @@ async function toOperatingError(thrown: unknown): Promise<unknown> {
 function report(thrown: unknown, asJson: boolean, io: Io): void {
   // With `--json`, the printed result already contains the problems.
   if (asJson && thrown instanceof CheckFailed) return
-  const isOurs = thrown instanceof Refused || thrown instanceof CheckFailed
+  const isOurs = thrown instanceof Refused || thrown instanceof CheckFailed || thrown instanceof SignaturesNeeded
   const isKnown = thrown instanceof InstarError || thrown instanceof CallError || isOurs
   const code = isKnown ? thrown.code : 'Internal'
   if (asJson) {

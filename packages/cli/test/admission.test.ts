@@ -314,7 +314,7 @@ describe('the admission document', () => {
   it('is written as a proposal if --keys is missing', async () => {
     const words = ['member', 'revoke', 'cd'.repeat(16), '--out', 'unsigned.json', '--data', 'one', '--json']
     const { code, out } = await instarHere(folder, words)
-    expect([code, objectsOf(out).at(-1)]).toMatchObject([0, { kind: 'admission', complete: false }])
+    expect([code, objectsOf(out).at(-2)]).toMatchObject([5, { kind: 'admission', complete: false }])
     expect(admissionOf(await trusted()).revoked).not.toContain('cd'.repeat(16))
   })
 })

@@ -242,8 +242,8 @@ describe('publishing an upgrade', () => {
 
   it('refuses to publish an unsigned proposal', async () => {
     expect(await instar(folder, ...publish)).toMatchObject({
-      code: 4,
-      err: expect.stringContaining('NotTrusted') as string
+      code: 5,
+      err: expect.stringContaining('SignaturesNeeded') as string
     })
     expect(peer.asked).toEqual([])
   })

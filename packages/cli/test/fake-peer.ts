@@ -163,7 +163,10 @@ export async function startFakePeer(
     approve: async (version, options) =>
       void fake.asked.push(`approve ${version}${options?.now === true ? ' now' : ''}`),
     hold: async target => void fake.asked.push(`hold ${target}`),
-    resume: async target => void fake.asked.push(`resume ${target}`),
+    async resume(target) {
+      fake.asked.push(`resume ${target}`)
+      fake.changes.versions = fake.status().versions.map(each => ({ ...each, held: false }))
+    },
     policy: () => [
       { rule: 'highestVersion', from: 'operator' },
       { rule: 'windows', from: 'file', value: [{ days: ['sat'], from: '22:00', to: '06:00', zone: 'Europe/Berlin' }] },

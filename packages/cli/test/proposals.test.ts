@@ -161,9 +161,9 @@ describe('instar halt', () => {
     await peer.close()
     await start(2)
     const first = await instar([...halt, '--yes'])
-    expect(first).toMatchObject({ code: 0, out: expect.stringContaining('instar proposal sign halt.json') as string })
+    expect(first).toMatchObject({ code: 5, out: expect.stringContaining('instar proposal sign halt.json') as string })
     expect(haltsOf(await state()).size).toBe(0)
-    expect((await instar(['proposal', 'publish', 'halt.json'])).code).toBe(4)
+    expect((await instar(['proposal', 'publish', 'halt.json'])).code).toBe(5)
     const shown = await instar(['proposal', 'show', 'halt.json'])
     expect(shown.out).toContain('signed by 1 of 2 halt keys')
     const second = await instar(['proposal', 'sign', 'halt.json', '--keys', 'other'], 'yes')
@@ -187,7 +187,7 @@ describe('instar halt', () => {
 
   it('signs a second document for the same number only with --number and --rebase', async () => {
     for (const file of ['one.json', 'two.json'])
-      expect((await instar(['network', 'renew', '--role', 'admission', '-o', file])).code).toBe(0)
+      expect((await instar(['network', 'renew', '--role', 'admission', '-o', file])).code).toBe(5)
     const trusted = await state()
     const nowMs = Date.now() + 86_400_000
     const { openLedger } = await import('@instar/signer')
@@ -213,7 +213,7 @@ describe('instar halt', () => {
 
 describe('instar proposal publish', () => {
   const sign = async (...make: readonly string[]): Promise<void> => {
-    expect((await instar([...make, '-o', 'p.json'])).code).toBe(0)
+    expect((await instar([...make, '-o', 'p.json'])).code).toBe(5)
     expect((await instar(['proposal', 'sign', 'p.json', '--keys', 'own', '--yes'])).code).toBe(0)
   }
 
@@ -285,7 +285,7 @@ it('can renew the targets document after a key rotation has made it invalid', as
   const outs: string[] = []
   for (const step of steps) {
     const { code, out, err } = await instar(step)
-    expect({ step, code, err }).toEqual({ step, code: 0, err: '' })
+    expect({ step, code }, err).toEqual({ step, code: step.includes('-o') ? 5 : 0 })
     outs.push(out)
   }
   expect(outs[0]).toContain('invalidates: targets 1')
@@ -308,10 +308,13 @@ describe('instar network', () => {
     expect(await rotate('--remove', 'ffffffffffff')).toMatchObject({ code: 2 })
     expect(await rotate('--add', 'nowhere.json')).toMatchObject({ code: 2 })
     const two = ['--threshold', 'halt=2', '--role', 'halt']
-    expect(objectsOf((await rotate(...two)).out)).toMatchObject([{ kind: 'targets', out: 'rotation.json' }])
+    expect(objectsOf((await rotate(...two)).out)).toMatchObject([
+      { kind: 'targets', out: 'rotation.json' },
+      { error: { code: 'SignaturesNeeded' } }
+    ])
     const remove = key.key.keyId.slice(0, 9)
     const { code, out } = await rotate('--remove', remove, '-o', 'gone.json')
-    expect({ code, kind: objectsOf(out)[0]?.['kind'] }).toEqual({ code: 0, kind: 'targets' })
+    expect({ code, kind: objectsOf(out)[0]?.['kind'] }).toEqual({ code: 5, kind: 'targets' })
     expect(await readFile(join(folder, 'gone.json'), 'utf8')).toContain(key.key.keyId)
     const both = ['--threshold', 'root=1', '--threshold', 'halt=2']
     expect(await rotate(...both)).toMatchObject({ code: 2, out: expect.stringContaining('two documents') as string })

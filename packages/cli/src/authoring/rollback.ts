@@ -8,6 +8,7 @@ import {
 } from '@instar/core'
 import { Refused } from '../exit-code.js'
 import type { Io } from '../io.js'
+import { confirm } from '../options/confirm.js'
 import type { IrreversibleOptions } from '../options/upgrade.js'
 import type { ClassChange } from './class-change.js'
 
@@ -79,10 +80,12 @@ export async function askIfIrreversible(
       'BadInput',
       `Version ${version} cannot be rolled back for ${names} (${words}), and there is no terminal to ask for confirmation: add --irreversible if you want to ${act} it.`
     )
-  const answer = await io.ask(
-    `Version ${version} cannot be rolled back for ${names}: ${words}. ${act === 'sign' ? 'Sign' : 'Publish'} it? [y/N] `
+  await confirm(
+    `Version ${version} cannot be rolled back for ${names}: ${words}. ${act === 'sign' ? 'Sign' : 'Publish'} it?`,
+    {},
+    io,
+    refusal
   )
-  if (!/^\s*y(es)?\s*$/i.test(answer)) throw new Refused(refusal)
   const again = await io.ask(`Only a later version can repair its faults. Type ${version} to ${act} it: `)
   if (again.trim() !== String(version)) throw new Refused(refusal)
   return true

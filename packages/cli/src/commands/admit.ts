@@ -2,6 +2,7 @@ import { defined, InstarError } from '@instar/core'
 import { Option } from 'commander'
 import type { Command } from '../command.js'
 import { withPeer } from '../control/connect.js'
+import { SignaturesNeeded } from '../exit-code.js'
 import type { Io } from '../io.js'
 import { addDryRunOption, type WriteOptions } from '../options/global.js'
 import { addKeystoreOptions, type KeystoreOptions } from '../options/keystore.js'
@@ -18,7 +19,6 @@ interface Options extends WriteOptions, KeystoreOptions {
   readonly class?: string
   readonly group?: readonly string[]
   readonly expires?: number
-  readonly keys: string
   readonly out?: string
   /** Files with signed key rotations that will be published before the new certificates. */
   readonly after?: readonly string[]
@@ -44,7 +44,7 @@ export function addAdmit(member: Command): void {
     .option('--expires <duration>', 'how long the peers are members, or never (default: as before, or never)', text =>
       text === 'never' ? Infinity : parseDuration(text)
     )
-    .requiredOption('--keys <dir>', 'the keystore with an admission key')
+    .keys('the keystore with an admission key')
     .option(
       '-o, --out <path>',
       'save the certificates instead of delivering them; a file for one certificate, a folder for several'
@@ -54,7 +54,7 @@ export function addAdmit(member: Command): void {
       'with --all: act as if this signed key rotation were already published; may be repeated',
       collect
     )
-    .option('-y, --yes', 'with --all: sign without asking for confirmation')
+    .confirms()
     .examples(
       'instar member admit …vnc6iDEp --keys ./keys',
       'instar member admit --all --keys ./keys',
@@ -102,8 +102,7 @@ async function admit(names: readonly string[], options: Options, io: Io): Promis
   for (const name of new Set(admittees.map(each => each.class))) assertClassIsKnown(name, trust.upgrades)
   const keys = await admissionKeysOf(options, trusted, io)
   if (keys.signers.length < keys.threshold && out === undefined)
-    throw new InstarError(
-      'BadInput',
+    throw new SignaturesNeeded(
       `A certificate needs signatures of ${keys.threshold} admission keys, and this keystore has ${keys.signers.length}: write the certificates to files with --out <path>. The next signer adds a signature with instar proposal sign.`
     )
   if (options.dryRun === true) {

@@ -45,6 +45,7 @@ export function addCall(program: Command): void {
     )
     .option('--class <name>', 'call any reachable peer that runs this class')
     .option('--ticket <file>', 'call without a local peer, with the ticket in this file; - reads standard input')
+    .notWith('--ticket', ['--data'])
     .examples(
       'instar call insert 7',
       'instar call contains 7 --peer berlin',

@@ -1,24 +1,25 @@
 import { InstarError, occupiesLimit } from '@instar/core'
-import type { HoldTarget } from '@instar/node/control'
-import { Option } from 'commander'
+import type { HoldTarget, PeerStatus } from '@instar/node/control'
 import type { Command } from '../command.js'
 import { withPeer } from '../control/connect.js'
-import { Refused } from '../exit-code.js'
+import { CheckFailed } from '../exit-code.js'
 import type { Io } from '../io.js'
+import { confirm } from '../options/confirm.js'
+import { keystoreFlags } from '../options/keystore.js'
 import { addOfferOptions, addWaitOption, addYesOption } from '../options/proposal.js'
 import { parseVersion } from '../options/values.js'
 import { signAndPublish, type MakeProposal, type SignAndPublishOptions } from '../signing/sign-and-publish.js'
 
 interface Options extends SignAndPublishOptions {
   readonly local?: true
-  readonly reason?: string
+  readonly reason: string
   readonly unload?: true
 }
 
 export function addHalt(program: Command): void {
   addOrder(program, 'halt', haltHere)
     .description(
-      'Stops a bad version in the whole network. Peers no longer load the version or upgrade to it. A peer rolls back if it still runs the version on trial. A peer that has already committed the version keeps running it: see instar revert. The halt takes effect within seconds, even if the trust documents have expired. If your keystore has too few halt keys, the command writes a proposal for the other signers.\n\nWith --local, only this peer stays away from the version, even after a deadline or a restart. If the version is on trial here, the peer rolls back; the command asks first if that loses writes. Without a version, --local holds all upgrades that have not begun.'
+      'Stops a bad version in the whole network. Peers no longer load the version or upgrade to it. A peer rolls back if it still runs the version on trial. A peer that has already committed the version keeps running it: see instar revert. The halt takes effect within seconds, even if the trust documents have expired. If your keystore has too few halt keys, the command writes a proposal for the other signers, and exits with 5.\n\nWith --local, only this peer stays away from the version, even after a deadline or a restart. If the version is on trial here, the peer rolls back; the command asks first if that loses writes. Without a version, --local holds all upgrades that have not begun.'
     )
     .option(
       '--unload',
@@ -43,19 +44,15 @@ function addOrder(program: Command, order: 'halt' | 'resume', here: typeof haltH
   const command = program
     .command(order)
     .argument('[version]', `the version to ${order}; optional with --local`, parseVersion)
-    .addOption(
-      new Option('--local', 'affect only this peer; needs no key').conflicts(['keys', 'reason', 'unload', 'out'])
-    )
-    .option('--reason <text>', 'your reason, shown to all operators; at most 300 characters')
-    .option('--keys <dir>', 'a keystore with a halt key; without it, the command writes an unsigned proposal')
+    .option('--local', 'affect only this peer; needs no key')
+    .option('--reason <text>', 'your reason, shown to all operators; at most 300 characters', 'no reason was given')
+    .keys('the keystore with a halt key')
+    .notWith('--local', ['--keys', ...keystoreFlags, '--reason', '--unload', '--out', '--wait', '--after', '--number'])
     .run(async (io, version: number | undefined, options: Options) => {
       const { local, reason, unload = false } = options
       if (local === true) return here(version ?? 'all', options, io)
-      if (version === undefined || reason === undefined)
-        throw new InstarError(
-          'BadInput',
-          `Give a version and --reason to ${order} it at every peer, or --local for this peer only.`
-        )
+      if (version === undefined)
+        throw new InstarError('BadInput', `Give a version to ${order} it at every peer, or --local for this peer only.`)
       const { orderFor, propose } = await import('@instar/signer')
       const make: MakeProposal = async init => {
         const orders = [orderFor(init.trusted, { version, order, reason, unload, nowMs: init.nowMs })]
@@ -71,7 +68,7 @@ function addOrder(program: Command, order: 'halt' | 'resume', here: typeof haltH
 
 async function haltHere(target: HoldTarget, options: Options, io: Io): Promise<void> {
   const { dryRun = false } = options
-  const { running } = await withPeer(options, io, client => client.status())
+  const { running } = await statusWith(target, options, io)
   if (target !== 'all' && target <= running.version) {
     await confirmLoss(target, options, io)
     if (!dryRun) await withPeer(options, io, client => client.rollBack(target))
@@ -80,7 +77,7 @@ async function haltHere(target: HoldTarget, options: Options, io: Io): Promise<v
   }
   if (!dryRun) await withPeer(options, io, client => client.hold(target))
   // Look only now, because an upgrade can begin until the hold is in force.
-  const { versions } = await withPeer(options, io, client => client.status())
+  const { versions, running: after } = await withPeer(options, io, client => client.status())
   const warnings = versions
     .filter(
       ({ version, phase }) =>
@@ -91,13 +88,42 @@ async function haltHere(target: HoldTarget, options: Options, io: Io): Promise<v
         `The upgrade to v${version} has already begun. To roll it back during its trial: instar halt --local ${version}`
     )
   io.result({ hold: target, dryRun, warnings }, () => doneText(target, 'held', dryRun, warnings))
+  if (target !== 'all' && (warnings.length > 0 || after.version >= target))
+    throw new CheckFailed(
+      `The hold comes too late to keep this peer away from v${target}: see instar status ${target}.`
+    )
 }
 
 async function resumeHere(target: HoldTarget, options: Options, io: Io): Promise<void> {
   const { dryRun = false } = options
-  const { warnings = [] } = await withPeer(options, io, client => client.status())
+  const { warnings = [] } = await statusWith(target, options, io)
   if (!dryRun) await withPeer(options, io, client => client.resume(target))
-  io.result({ resume: target, dryRun, warnings }, () => doneText(target, 'allowed', dryRun, warnings))
+  const error = dryRun ? undefined : remainingStop(target, await statusWith(target, options, io))
+  io.result(
+    { resume: target, dryRun, warnings, error },
+    error === undefined ? () => doneText(target, 'allowed', dryRun, warnings) : undefined
+  )
+  if (error !== undefined) throw new CheckFailed(error)
+}
+
+/** Describes a halt or another hold that still stops the target after `instar resume --local`. */
+function remainingStop(target: HoldTarget, { trust, versions, running }: PeerStatus): string | undefined {
+  if (trust.halts.some(each => each.version === target))
+    return `v${target} is still halted in the whole network: run instar resume ${target}.`
+  const held = versions
+    .filter(({ version, phase }) => version > running.version && phase !== 'superseded')
+    .find(each => each.held && (target === 'all' || each.version === target))
+  if (held === undefined) return undefined
+  return target === 'all'
+    ? `The hold on all versions has ended, but v${held.version} has its own: run instar resume --local ${held.version}.`
+    : `v${target} is still held, because this peer holds all versions: run instar resume --local.`
+}
+
+/** Returns the status of a peer that knows the target, so that a dry run also finds a wrong version. @throws InstarError UnknownVersion */
+async function statusWith(target: HoldTarget, options: Options, io: Io): Promise<PeerStatus> {
+  const status = await withPeer(options, io, client => client.status())
+  if (target === 'all' || target <= status.newest) return status
+  throw new InstarError('UnknownVersion', `Version ${target} is not known here; the newest is ${status.newest}.`)
 }
 
 function doneText(
@@ -118,12 +144,6 @@ async function confirmLoss(version: number, options: Options, io: Io): Promise<v
   const trial = versions.find(each => each.version === version && each.phase === 'trial')
   if (trial?.backLosesWrites !== true) return
   const words = `The rollback from version ${version} does not keep all writes (${trial.back})`
-  if (options.yes === true || options.dryRun === true) {
-    io.line(`${words}.`)
-    return
-  }
-  if (!io.canAsk)
-    throw new InstarError('BadInput', `${words}, and there is no terminal to ask for confirmation: add --yes.`)
-  if (!/^\s*y(es)?\s*$/i.test(await io.ask(`${words}. Roll back? [y/N] `)))
-    throw new Refused('Nothing was rolled back.')
+  if (options.yes === true || options.dryRun === true) io.line(`${words}.`)
+  await confirm(`${words}. Roll back?`, options, io, 'Nothing was rolled back.')
 }

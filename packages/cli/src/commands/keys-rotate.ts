@@ -25,7 +25,7 @@ export function addKeysRotate(keys: Command): void {
     .command('rotate')
     .summary('propose to change the keys or the threshold of a role')
     .description(
-      'Writes a proposal that adds or removes keys, or changes how many of them must sign. Use it when a signer joins or leaves, or when a key is lost or stolen. A change to the role "root", "targets", "snapshot" or "timestamp" must be signed with the root keys. A change to the role "halt" or "admission" must be signed with the targets keys. Removing a key may invalidate documents that were signed with that key. The proposal lists these documents, and they must be signed again. Thresholds of 3 of 4, 4 of 5 and 4 of 6 tolerate one dishonest key holder; 2 of 3 does not.'
+      'Writes a proposal that adds or removes keys, or changes how many of them must sign. The command exits with 5, because the proposal needs signatures. Use it when a signer joins or leaves, or when a key is lost or stolen. A change to the role "root", "targets", "snapshot" or "timestamp" must be signed with the root keys. A change to the role "halt" or "admission" must be signed with the targets keys. Removing a key may invalidate documents that were signed with that key. The proposal lists these documents, and they must be signed again. Thresholds of 3 of 4, 4 of 5 and 4 of 6 tolerate one dishonest key holder; 2 of 3 does not.'
     )
     .option('--role <role>', 'the role to change (default: the role of the added or removed key)', parseRole)
     .option('--add <file>', 'add the public key in this file (from instar keys export); may be repeated', collect)
@@ -86,6 +86,12 @@ async function roleChangesOf(words: RotationOptions, trusted: TrustState, io: Io
     add.set(role, [...(add.get(role) ?? []), key])
   }
   const roles = words.role === undefined ? metadataRoles : [words.role]
+  const other = words.threshold?.find(each => !roles.includes(each.role))?.role
+  if (other !== undefined)
+    throw new InstarError(
+      'BadInput',
+      `--threshold for ${other} has no effect with another --role: leave out one of them.`
+    )
   const remove = (words.remove ?? []).map(digits => keyMeant(digits, roles, trusted, authorizedKeys))
   const changes = roles.map((role): readonly [MetadataRole, RoleChange] => {
     const held = authorizedKeys(trusted, role)

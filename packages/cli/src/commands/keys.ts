@@ -15,6 +15,7 @@ import {
   unencryptedWords,
   type NewPassphraseOptions
 } from '../options/keystore.js'
+import { maybeHideFromGit } from '../trust/keystore.js'
 
 export function addKeysCommands(keys: Command): void {
   for (const add of [addKeysCreate, addKeysList, addKeysImport, addKeysExport]) add(keys)
@@ -33,9 +34,10 @@ function addKeysCreate(keys: Command): void {
     .description(
       'Creates a key for a role and stores it in a keystore, encrypted with a passphrase. The network accepts the key only after the key has been added to the role. To have the key added, send the output of instar keys export to the holders of the root keys. For a halt or admission key, send the output to the holders of the targets keys instead.'
     )
-    .requiredOption('--keys <dir>', 'the keystore; created if it does not exist')
+    .keys('the keystore; created if it does not exist')
     .requiredOption('--role <role>', 'the role of the key; repeat the option to create several keys', collectRole)
     .option('--scheme <scheme>', 'ed25519, or ecdsa-sha2-nistp256 for hardware without ed25519', parseScheme, 'ed25519')
+    .without('--data', '--timeout')
     .addHelpText(
       'after',
       `
@@ -57,6 +59,7 @@ Examples:
       const protection = await newProtectionOf(options, io)
       const made = options.role.map(role => ({ role, pair: createKeyPair(options.scheme) }))
       const files = await addKeys(directory, made, protection)
+      await maybeHideFromGit(options.keys, io)
       made.forEach(({ role, pair }, i) => {
         const { keyId, scheme } = pair.key
         const record = { role, keyId, scheme, encrypted: protection !== 'unencrypted', file: files[i] }
@@ -78,7 +81,8 @@ function addKeysList(keys: Command): void {
     .description(
       'Lists the keys of a keystore, and how each private key is protected. No passphrase is needed, and private keys are never printed. To see which keys the network accepts, use instar network show.'
     )
-    .requiredOption('--keys <dir>', 'the keystore')
+    .keys('the keystore')
+    .without('--data', '--timeout')
     .examples('instar keys list --keys ./keys')
     .run(async (io, options: JsonOptions & { keys: string }) => {
       const { loadKeystore } = await import('@instar/signer')
@@ -128,7 +132,7 @@ function addKeysImport(keys: Command): void {
     .description(
       'Adds a private or public key to a keystore. A private key is encrypted with the passphrase of the keystore. For a key in a hardware token or a signing agent, import the public key, and name a signing program after "--". That program must read the data from standard input, and write the signature to standard output, within --timeout. A public key without a signing program is stored for reference only.'
     )
-    .requiredOption('--keys <dir>', 'the keystore; created if it does not exist')
+    .keys('the keystore; created if it does not exist')
     .option(
       '--role <role>',
       'the role of the key (default: the role in the file, if instar keys export wrote the file)',
@@ -139,6 +143,7 @@ function addKeysImport(keys: Command): void {
       'read the passphrase of the imported key from this private file (default: a prompt)'
     )
     .timeout('1m')
+    .without('--data')
     .addHelpText(
       'after',
       `
@@ -152,6 +157,8 @@ Examples:
     )
     .run(async (io, file: string, program: readonly string[], options: ImportOptions) => {
       const material = await readKeyMaterial(resolve(io.cwd, file), options, io)
+      if (program.length === 0) command.refuse(['--timeout'], 'without a signing program')
+      if (material.pair === undefined) command.refuse(['--passphrase-file', '--old-passphrase-file'], 'on a public key')
       const role = options.role ?? material.role
       if (role === undefined)
         throw new InstarError('BadInput', `${file} does not name the role of the key: give it with --role.`)
@@ -166,6 +173,7 @@ Examples:
       const { addKeys } = await import('@instar/signer')
       const protection = 'pair' in added ? await newProtectionOf(options, io) : 'unencrypted'
       const [kept] = await addKeys(resolve(io.cwd, options.keys), [{ role, ...added }], protection)
+      await maybeHideFromGit(options.keys, io)
       const isOpen = 'pair' in added && protection === 'unencrypted'
       io.result({ ...record, protection: isOpen ? 'none' : how, file: kept }, () => [
         `Key ${keyId.slice(0, 8)} for ${role} is in ${kept ?? ''}.`,
@@ -207,8 +215,9 @@ function addKeysExport(keys: Command): void {
     .description(
       'Prints public keys as JSON, one per line. Send the output to the signers of the network, so that they can add your key with instar keys rotate. The output is not secret. The signers should confirm the key id with you over another channel, to be sure that the key is yours.'
     )
-    .requiredOption('--keys <dir>', 'the keystore')
+    .keys('the keystore')
     .option('--role <role>', 'only keys for this role', parseRole)
+    .without('--data', '--timeout')
     .examples('instar keys export --keys ./keys --role targets > alice.json', 'instar keys export 3fa9c1 --keys ./keys')
     .run(async (io, digits: string | undefined, options: ExportOptions) => {
       const { encodeExportedKey, loadKeystore } = await import('@instar/signer')

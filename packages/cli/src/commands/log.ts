@@ -24,6 +24,7 @@ export function addLog(program: Command): void {
       '--check',
       'check the hash chain of the audit log, and name the first line that was changed, removed or moved'
     )
+    .notWith('--check', ['--limit'])
     .examples('instar log -n 200 --data ./one', 'instar log --audit', 'instar log --check')
     .run(async (io, options: LogOptions) => {
       if (options.check === true) {

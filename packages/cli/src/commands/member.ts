@@ -1,4 +1,4 @@
-import { InstarError, reportsFailure, durationWords, shortPeer } from '@instar/core'
+import { InstarError, reportsFailure, durationWords, shortPeer, defined } from '@instar/core'
 import type { PeerStatus, Why } from '@instar/node/control'
 import type { AdmissionChange, AdmissionMetadata, TrustState, Exclusion, GroupConfiguration } from '@instar/signer'
 import type { Command } from '../command.js'
@@ -9,7 +9,7 @@ import { resolveForSigning } from '../control/resolve-peer.js'
 import { type SignAndPublishOptions, addAdmissionOptions, changeAdmission } from '../signing/sign-and-publish.js'
 import { membersWith } from '../signing/admittees.js'
 import { renewMembers } from '../signing/renew.js'
-import { openKeystore } from '../trust/keystore.js'
+import { maybeOpenKeystore } from '../trust/keystore.js'
 
 export function addMemberCommands(member: Command): void {
   for (const add of [addRevoke, addGone, addGroup]) add(member)
@@ -94,8 +94,7 @@ async function admitWitnessed(
   io.line(
     'These members joined through a peer that you revoke, so they need new certificates. Revoke any that you do not know.'
   )
-  const { keys } = options
-  const signing = keys === undefined ? options : { ...options, keystore: await openKeystore({ ...options, keys }, io) }
+  const signing = { ...options, ...defined({ keystore: await maybeOpenKeystore(options, io) }) }
   await renewMembers(members, signing, io)
   return signing
 }

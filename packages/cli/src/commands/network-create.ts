@@ -18,10 +18,7 @@ import {
   addNewPassphraseOptions,
   newProtectionOf,
   unencryptedWords,
-  type NewPassphraseOptions,
-  keysDefault,
-  keysDefaultHelp,
-  keysDirectoryOf
+  type NewPassphraseOptions
 } from '../options/keystore.js'
 import {
   adoptHelp,
@@ -33,6 +30,7 @@ import {
   type ProgramOptions
 } from '../options/program.js'
 import { collect } from '../options/values.js'
+import { maybeHideFromGit } from '../trust/keystore.js'
 import { createToken } from '../trust/new-token.js'
 
 interface Options extends AdoptOptions, JsonOptions, WriteOptions, NewPassphraseOptions, ProgramOptions {
@@ -60,7 +58,7 @@ export function addNetworkCreate(network: Command): void {
     .option('--class <[name=]module>', 'the module that defines a class of version 1; may be repeated', collect)
     .option('--program <dir>', 'instead of --class: the folder of an existing program, which runs unchanged')
   addProgramOptions(addNameOption(command), 'port')
-    .option('--keys <dir>', `folder for the new private keys ${keysDefaultHelp}`)
+    .keys('folder for the new private keys')
     .option('--adopt <dir>', adoptHelp)
     .option('--copy', copyHelp)
     .option(
@@ -73,6 +71,8 @@ export function addNetworkCreate(network: Command): void {
       'os: acknowledged writes survive a killed process; disk: they also survive a power cut',
       'os'
     )
+    .onlyWith('--adopt', ['--copy'])
+    .without('--timeout')
     .addHelpText(
       'after',
       `
@@ -86,9 +86,7 @@ A program that you already have:
 In a script, where you cannot type a passphrase:
   $ instar network create --class ./int-set.ts --data ./one --keys ./keys --passphrase-file ./secret`
     )
-    .run((io, run: readonly string[], options: Options) =>
-      create(run, { ...options, keys: keysDirectoryOf(options, io) }, io)
-    )
+    .run((io, run: readonly string[], options: Options) => create(run, options, io))
   addDryRunOption(addNewPassphraseOptions(command))
 }
 
@@ -125,8 +123,7 @@ async function create(run: readonly string[], options: Options, io: Io): Promise
       if (options.adopt !== undefined) await rm(stateFolderOf(directory), { recursive: true, force: true })
       throw thrown
     })
-  // The keys often lie in the folder of a project, and must not get into its repository.
-  if (options.keys === keysDefault) await writeFile(resolve(io.cwd, options.keys, '.gitignore'), '*\n')
+  await maybeHideFromGit(options.keys, io)
   // The operator of the first peer has typed the program's command, which is consent to run it.
   const config = defined({ name: options.name, allowPrograms: options.program !== undefined || undefined })
   if (Object.keys(config).length > 0)

@@ -1,10 +1,10 @@
 import { defined, sha256Hex, InstarError } from '@instar/core'
 import type { TrustState } from '@instar/signer'
-import { InvalidArgumentError, Option } from 'commander'
+import { InvalidArgumentError } from 'commander'
 import type { Command } from '../command.js'
 import { withPeer } from '../control/connect.js'
 import type { PeerOptions } from '../options/global.js'
-import { keysDefaultHelp } from '../options/keystore.js'
+import { keystoreFlags } from '../options/keystore.js'
 import { addOfferOptions, addWaitOption, addYesOption, type OfferOptions } from '../options/proposal.js'
 import { parseVersion } from '../options/values.js'
 import { proposeRenewal, renewedRoles as roles, renewEverything, type RenewedRole } from '../signing/renew.js'
@@ -89,25 +89,26 @@ function addNetworkRenew(network: Command): void {
     .command('renew')
     .summary('renew everything that expires')
     .description(
-      'Renews the timestamp, and all trust documents, tokens and memberships that expire within 400 days. Run it when instar status asks for it. The command signs what the keystore can sign, and writes a proposal if more signatures are needed. Tokens that have expired, or have a shorter life than the default, need `instar service token renew`.\n\nWith --role, the command only writes a proposal that renews one trust document. Use this when a key rotation invalidates a document. To keep the document valid throughout a rotation, prepare the renewal before you publish the rotation. Pass the rotation proposal to --after, then publish the two proposals together.'
+      'Renews the timestamp, and all trust documents, tokens and memberships that expire within 400 days. Run it when instar status asks for it. The command signs what the keystore can sign, and writes a proposal if more signatures are needed. It exits with 5 if anything is left for other signers. Tokens that have expired, or have a shorter life than the default, need `instar service token renew`.\n\nWith --role, the command only writes a proposal that renews one trust document. Use this when a key rotation invalidates a document. To keep the document valid throughout a rotation, prepare the renewal before you publish the rotation. Pass the rotation proposal to --after, then publish the two proposals together.'
     )
-    .addOption(new Option('--keys <dir>', `the keystore to sign with ${keysDefaultHelp}`).conflicts('role'))
+    .keys('the keystore to sign with')
     .option('--role <role>', `the document to renew: ${roles.join(', ')}`, parseRenewedRole)
     .option(
       '--to <version>',
       'with --role targets, after a key rotation: drop all versions above this one',
       parseVersion
     )
+    .onlyWith('--role', ['--to', '--after', '--number'])
+    .notWith('--role', ['--keys', ...keystoreFlags, '--wait'])
     .examples(
       'instar network renew --keys ./keys',
       'instar network renew --role root -o root.json',
       'instar network renew --role targets --after rotation.json -o targets.json'
     )
     .run(async (io, options: RenewOptions) => {
-      const { role, to, after, number } = options
+      const { role, to } = options
       if (role !== undefined) return offerProposal(init => proposeRenewal(init, role, to), options, io)
-      if ((to ?? after ?? number) === undefined) return renewEverything(options, io)
-      throw new InstarError('BadInput', '--to, --after and --number work only together with --role: add it.')
+      return renewEverything(options, io)
     })
   addOfferOptions(addWaitOption(addYesOption(command), 'until other peers have received the change'), 'renewal.json')
 }
@@ -124,7 +125,7 @@ function addNetworkResolve(network: Command): void {
     .argument('<version>', 'the forked version', parseVersion)
     .summary('propose which upgrade of a forked version is valid')
     .description(
-      'A version is forked if the authors signed two different upgrades (descriptors) with the same version number. Upgrades then stop until the holders of the root keys decide which descriptor is valid. This command writes a proposal for that decision. Once the decision is published, a peer rolls back if it runs the rejected upgrade on trial. If a peer has already committed the rejected upgrade, it refuses calls to this version until its operator resets the peer. To list the descriptors and their signers, run instar network show.'
+      'A version is forked if the authors signed two different upgrades (descriptors) with the same version number. Upgrades then stop until the holders of the root keys decide which descriptor is valid. This command writes a proposal for that decision, and exits with 5. Once the decision is published, a peer rolls back if it runs the rejected upgrade on trial. If a peer has already committed the rejected upgrade, it refuses calls to this version until its operator resets the peer. To list the descriptors and their signers, run instar network show.'
     )
     .argument('<keep>', 'the hash (at least 8 digits) of the upgrade to keep, or "none" to reject both upgrades')
     .examples('instar network resolve 4 9f31aa20', 'instar network resolve 4 none -o decision.json')

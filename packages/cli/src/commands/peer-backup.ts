@@ -4,9 +4,9 @@ import { dirname, join, resolve } from 'node:path'
 import { durationWords, InstarError, sizeWords, unlessMissing } from '@instar/core'
 import type { Command } from '../command.js'
 import { withPeer } from '../control/connect.js'
-import { Refused } from '../exit-code.js'
 import { isFolder } from '../files.js'
 import type { Io } from '../io.js'
+import { confirm } from '../options/confirm.js'
 import { dataDirectoryOf, type JsonOptions, type PeerOptions, type WriteOptions } from '../options/global.js'
 
 export function addPeerBackup(peer: Command): void {
@@ -17,6 +17,7 @@ export function addPeerBackup(peer: Command): void {
     .description(
       "Writes the state, code, identity and configuration of a running peer to one file, for instar peer restore. The service restarts once, and its calls wait as in an upgrade. The data directory needs room for a copy of the service's files. The file is not encrypted and contains secrets. Signing keys are not included."
     )
+    .without('--timeout')
     .examples('instar peer backup /backup/peer.tar.gz')
     .run(backUp)
 }
@@ -78,9 +79,8 @@ export async function restoreAsIs(io: Io, name: string | undefined, options: Res
 /** Carries out `instar peer restore` for a backup. */
 export async function restoreFile(io: Io, name: string, options: RestoreOptions): Promise<void> {
   const [file, dataDirectory] = [resolve(io.cwd, name), dataDirectoryOf(options, io)]
-  if (!existsSync(file) || isFolder(file)) throw new Refused(`${name} is not a version or a file.`)
+  if (!existsSync(file) || isFolder(file)) throw new InstarError('BadInput', `${name} is not a version or a file.`)
   const { restoreBackup } = await import('@instar/node/backup')
-  const isDry = options.dryRun === true
   io.line(`Unpacking and checking ${name}.`)
   const result = await restoreBackup({
     ...{ file, dataDirectory, now: io.now },
@@ -90,12 +90,11 @@ export async function restoreFile(io: Io, name: string, options: RestoreOptions)
         io.line(
           `Warning: the files were in ${dataFolder.path}. A service that has stored this path needs the old --data.`
         )
-      const question = `${peer} will lack all writes since ${made}, and must not run anywhere else. Restore it in ${dataDirectory}? [y/N] `
-      return !isDry && (options.yes === true || /^y(es)?$/i.test((await io.ask(question)).trim()))
+      const question = `${peer} will lack all writes since ${made}, and must not run anywhere else. Restore it in ${dataDirectory}?`
+      return confirm(question, options, io)
     }
   })
   const { restored, aside, peer, version, made } = result
-  if (!restored && !isDry) throw new Refused('Nothing was changed.')
   io.result(result, () => [
     `${restored ? 'Restored' : 'The backup is intact. Would restore'} ${peer} at version ${version}, as it was at ${made}.`,
     ...(aside === undefined ? [] : [`The replaced files are in ${aside}.`]),

@@ -64,6 +64,7 @@ export function addJoin(program: Command): void {
     .option('--copy', copyHelp)
     .option('--at-version <number>', 'with --adopt: the version that wrote the imported data (default: 1)', parseCount)
   addSettings(command)
+    .onlyWith('--adopt', ['--copy', '--at-version'])
     .examples('instar ticket --data ./one --keys ./keys | instar join - --data ./two')
     .run(async (io, argument: string, options: Options & AdoptOptions) => {
       const ticket = await ticketOf(argument, io)
@@ -109,7 +110,7 @@ function addSettings(command: Command): Command {
   addAddressOptions(addNameOption(command))
     .option(
       '--class <name>',
-      'the class that the peer runs (default: as before, the class in the invitation, or the only class of the network)'
+      'the class that the peer runs; it cannot change after the peer has joined (default: as before, the class in the invitation, or the only class of the network)'
     )
     .option('--group <name>', 'a replica group that the peer belongs to; may be repeated', collect)
     .option(
@@ -133,6 +134,7 @@ function addSettings(command: Command): Command {
     )
   return addListenerOptions(addPassphraseOption(command))
     .option('--set <name=value>', 'store one of the settings below in config.json; may be repeated', collect)
+    .without('--timeout')
     .addHelpText('after', settingsHelp)
     .showHelpAfterError('(--help lists the options, and the settings that --set <name=value> changes)')
 }

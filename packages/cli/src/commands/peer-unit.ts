@@ -17,6 +17,7 @@ export function addPeerUnit(peer: Command): void {
     .description(
       'Prints a systemd unit for this peer and this installation of Instar. The unit runs as the owner of the data directory, and can write only there and to an adopted folder. Start the peer once by hand first, so that it stores its options.'
     )
+    .without('--timeout')
     .examples(
       'instar peer unit --data /var/lib/instar > /etc/systemd/system/instar.service',
       'instar peer unit -- --online-keys /etc/instar/keys'
@@ -41,7 +42,7 @@ async function startWords(peer: Command, given: readonly string[], dataDirectory
   const [wrong] = [...operands, ...unknown]
   if (wrong !== undefined)
     throw new InstarError('BadInput', `instar peer start has no option ${wrong}: see instar peer start --help.`)
-  if (words.includes('--set')) await assertStartOptions({ dataDirectory }, start?.opts() ?? {}, io)
+  if (words.length > 0) await assertStartOptions({ dataDirectory }, start?.opts() ?? {}, io)
   return words.map((word, i) => (pathOptions.includes(words[i - 1] ?? '') ? resolve(io.cwd, word) : word))
 }
 

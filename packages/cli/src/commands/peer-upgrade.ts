@@ -4,6 +4,7 @@ import type { RehearsalReport } from '@instar/node/control'
 import type { Command } from '../command.js'
 import { withPeer } from '../control/connect.js'
 import type { ControlClient } from '../control/control-client.js'
+import { CheckFailed } from '../exit-code.js'
 import type { Output } from '../io.js'
 import { addDryRunOption, type PeerOptions, type WriteOptions } from '../options/global.js'
 import { parseVersion } from '../options/values.js'
@@ -25,7 +26,7 @@ function addPeerApprove(peer: Command): void {
     .examples('instar peer approve 2 --data ./one', 'instar peer approve 2 --now --data ./one')
     .run(async (io, version: number, options: PeerOptions & WriteOptions & { readonly now?: boolean }) => {
       const { dryRun: isDry = false, now = false } = options
-      await withPeer(options, io, async client => (isDry ? client.status() : client.approve(version, { now })))
+      await withPeer(options, io, async client => (isDry ? client.rollOut(version) : client.approve(version, { now })))
       const what = `v${version} at this peer${now ? ', without waiting for the schedule' : ''}`
       io.result({ approved: version, now, dryRun: isDry }, () => `${isDry ? 'Would approve' : 'Approved'} ${what}.`)
     })
@@ -38,8 +39,9 @@ function addPeerRehearse(peer: Command): void {
     .argument('[version]', 'the version to try (default: the next one)', parseVersion)
     .summary('try an upgrade on a copy of the state')
     .description(
-      'Shows how long calls will wait during an upgrade, how much disk space the upgrade needs, and whether the upgrade works with the real data. The peer continues to serve calls during this test. The command copies the state of the peer, and runs the upgrade on the copied state. The command also tests the conversion back to the old state, if the upgrade has one. Peers run this test automatically before each upgrade that converts the state. --timeout has no effect here; Ctrl-C ends the test.'
+      'Shows how long calls will wait during an upgrade, how much disk space the upgrade needs, and whether the upgrade works with the real data. The peer continues to serve calls during this test. The command copies the state of the peer, and runs the upgrade on the copied state. The command also tests the conversion back to the old state, if the upgrade has one. Peers run this test automatically before each upgrade that converts the state. Ctrl-C ends the test.'
     )
+    .without('--timeout')
     .examples('instar peer rehearse --data ./one', 'instar peer rehearse 2 --json | jq .pauseMs')
     .run(async (io, version: number | undefined, options: PeerOptions) => {
       const report = await withPeer(
@@ -53,6 +55,7 @@ function addPeerRehearse(peer: Command): void {
         'endless'
       )
       io.result(report, () => reportText(report))
+      if (report.skipped !== undefined) throw new CheckFailed(`The rehearsal of v${report.version} was skipped.`)
     })
 }
 

@@ -4,8 +4,8 @@ import type { Garbage, GarbageReport } from '@instar/node/control'
 import { Option } from 'commander'
 import type { Command } from '../command.js'
 import { withPeer } from '../control/connect.js'
-import { Refused } from '../exit-code.js'
 import type { Io } from '../io.js'
+import { confirm } from '../options/confirm.js'
 import {
   type PeerOptions,
   addDryRunOption,
@@ -66,6 +66,7 @@ function addGc(peer: Command): void {
     .description(
       'Frees disk space immediately, and lists what is kept and why. A running peer also cleans up by itself every ten minutes, but that automatic cleanup deletes only data that has been unused for a day. The command deletes three things: code that no upgrade or rollback needs, old states that exceed the limits of the policy rule "old-states", and files left by killed processes. The command keeps files from the last hour, because they may belong to an upgrade that is being published. To delete more old states, first lower the limits with instar peer policy old-states.'
     )
+    .without('--timeout')
     .examples('instar peer gc --dry-run --data ./one', 'instar peer gc --json | jq "[.removed[].bytes] | add"')
     .run(async (io, options: GcOptions) => {
       const dryRun = options.dryRun === true
@@ -122,7 +123,8 @@ function addPeerRestore(peer: Command): void {
         'drop'
       ])
     )
-    .option('--yes', 'do not ask for confirmation')
+    .confirms()
+    .without('--timeout')
     .addHelpText(
       'after',
       '\nExample:\n  $ instar peer stop --data ./one\n  $ instar peer restore 1 --data ./one\n  $ instar peer restore /backup/peer.tar.gz'
@@ -130,23 +132,22 @@ function addPeerRestore(peer: Command): void {
     .run(async (io, text: string | undefined, options: RestoreOptions) => {
       if (options.asIs === true) return restoreAsIs(io, text, options)
       if (text !== undefined && !/^\d+$/.test(text)) return restoreFile(io, text, options)
+      command.refuse(['--queued-calls'], 'without the file of a backup')
+      if (text === undefined) command.refuse(['--yes'], 'without a file or a version to restore')
       const dataDirectory = dataDirectoryOf(options, io)
       const version = text === undefined ? undefined : Number(text)
       if (version !== undefined && (!Number.isSafeInteger(version) || version < 1))
-        throw new Refused(`${text} is not a version.`)
+        throw new InstarError('BadInput', `${text} is not a version.`)
       const { restorePeer } = await import('@instar/node')
-      const confirm = async (offer: RestoreOffer): Promise<boolean> => {
-        const question = `${lossOf(offer)} Restore the state of version ${offer.version}? [y/N] `
-        return options.yes === true || /^y(es)?$/i.test((await io.ask(question)).trim())
-      }
-      const isOnlyLook = version === undefined || options.dryRun === true
+      const ask = (offer: RestoreOffer) =>
+        confirm(`${lossOf(offer)} Restore the state of version ${offer.version}?`, options, io)
       const { offer, done } = await restorePeer({
         dataDirectory,
         version,
         now: io.now,
-        ...defined({ confirm: isOnlyLook ? undefined : confirm })
+        ...defined({ confirm: version === undefined ? undefined : ask })
       })
-      if (isOnlyLook) {
+      if (!done) {
         io.result({ ...offer, restored: false }, () => [
           `${offer.peer} runs version ${offer.running}. Available states:`,
           ...offer.states.map(each => `  version ${each.version}, from ${toIsoTime(each.sinceMs)}`),
@@ -154,7 +155,6 @@ function addPeerRestore(peer: Command): void {
         ])
         return
       }
-      if (!done) throw new Refused('Nothing was changed.')
       io.result(
         { ...offer, restored: true },
         () =>
@@ -181,20 +181,19 @@ function addPeerReset(peer: Command): void {
     .description(
       'Use this if a peer has the status "diverged": the peer has committed an upgrade that the network has rejected. Also use it if the state and the journal of a peer contradict each other. At its next start, the peer joins the network like a new one, and its service starts from the initial state. The command deletes nothing: it moves the old state and journal to another folder in the data directory. The peer keeps its identity, trust documents, bundles and audit log. It forgets holds, the rules from "instar peer policy", public access, and an adopted folder, whose files stay where they are. If a rule must apply when the peer joins again, put that rule into config.json.'
     )
-    .option('--yes', 'do not ask for confirmation')
+    .confirms()
+    .without('--timeout')
     .addHelpText('after', '\nExample:\n  $ instar peer stop --data ./one\n  $ instar peer reset --data ./one')
     .run(async (io, options: ResetOptions) => {
       const dataDirectory = dataDirectoryOf(options, io)
-      if (options.dryRun === true) {
+      const question = `The object of this peer will start again with its initial state. Reset the peer in ${dataDirectory}?`
+      if (!(await confirm(question, options, io))) {
         io.result(
           { dryRun: true, dataDirectory },
           () => `Would move the state and the journal in ${dataDirectory} to another folder.`
         )
         return
       }
-      const question = `The object of this peer will start again with its initial state. Reset the peer in ${dataDirectory}? [y/N] `
-      if (options.yes !== true && !/^y(es)?$/i.test((await io.ask(question)).trim()))
-        throw new Refused('Nothing was changed.')
       const { resetPeer } = await import('@instar/node')
       const reset = await resetPeer({ dataDirectory, now: io.now })
       const { peer, aside, moved, adopted, closed, joinsAsNewcomer } = reset

@@ -56,9 +56,11 @@ function addProposalShow(proposal: Command): void {
       'instar proposal show upgrade/proposal.json ./color-set.ts ./europe-first.ts',
       'instar proposal show 3 ./gitea-1.25.5'
     )
-    .run((io, file: string, sources: readonly string[], options: ShowOptions) =>
-      sources.length > 0 || /^v?\d+$/.test(file) ? compareSources(file, sources, options, io) : show(file, options, io)
-    )
+    .run((io, file: string, sources: readonly string[], options: ShowOptions) => {
+      if (sources.length === 0 && !/^v?\d+$/.test(file)) return show(file, options, io)
+      command.refuse(['--after'], 'on a comparison with sources')
+      return compareSources(file, sources, options, io)
+    })
   addAfterOption(command)
 }
 
@@ -68,18 +70,21 @@ function addProposalSign(proposal: Command): void {
     .argument('<proposal>', 'the file of the proposal, or certificates from instar member admit --out')
     .summary('review a proposal and sign it')
     .description(
-      'Shows what a proposal changes, asks for confirmation, and adds the signatures of your keys. For an upgrade, the command also says whether the code was checked. Before signing, the command rebuilds the proposed document from the trust documents of your own peer, and checks that the result matches the proposal. The keystore remembers each document that you sign, and refuses to sign a different document with the same number.'
+      'Shows what a proposal changes, asks for confirmation, and adds the signatures of your keys. For an upgrade, the command also says whether the code was checked. Before signing, the command rebuilds the proposed document from the trust documents of your own peer, and checks that the result matches the proposal. The keystore remembers each document that you sign, and refuses to sign a different document with the same number. The command exits with 5 while the proposal needs more signatures.'
     )
-    .requiredOption('--keys <dir>', 'the keystore with your key')
+    .keys('the keystore with your key')
     .option('--irreversible', 'do not ask before signing an upgrade that cannot be rolled back')
     .option('--rebase', 'update an outdated proposal to the newest trust documents; all signers must sign again')
+    .onlyWith('--rebase', ['--number'])
     .examples(
       'instar proposal sign upgrade/proposal.json --keys ./keys',
       'instar proposal sign targets.json --after rotation.json --keys ./keys'
     )
-    .run(async (io, file: string, options: SignProposalOptions) =>
-      (await holdsCertificates(file, io)) ? signCertificates(file, options, io) : signProposalFile(file, options, io)
-    )
+    .run(async (io, file: string, options: SignProposalOptions) => {
+      if (!(await holdsCertificates(file, io))) return signProposalFile(file, options, io)
+      command.refuse(['--rebase'], 'on certificates')
+      return signCertificates(file, options, io)
+    })
   addDryRunOption(addNumberOption(addAfterOption(addYesOption(command))))
 }
 
@@ -91,8 +96,8 @@ function addProposalDiscard(proposal: Command): void {
     .description(
       'Use this if you find a fault after you have signed an upgrade. Your keystore then lets you sign another upgrade with the same version number. The command says whose signatures are already on the old proposal. Signatures cannot be taken back: if the old proposal has enough signatures, anyone who has the file can still publish it. If both upgrades are published, the version is forked, and no peer upgrades to it until the holders of the root keys choose one.'
     )
-    .requiredOption('--keys <dir>', 'the keystore with your key')
-    .option('-y, --yes', 'do not ask for confirmation')
+    .keys('the keystore with your key')
+    .confirms()
     .examples('instar proposal discard upgrade/proposal.json --keys ./keys')
     .run(async (io, file: string, options: DiscardOptions) => discardProposal(file, options, io))
   addDryRunOption(command)
@@ -109,7 +114,7 @@ function addProposalPublish(proposal: Command): void {
     .description(
       'Publishes proposals that have enough signatures. You can publish through any peer, without a key. For an upgrade, the command uploads the code and then shows how the peers learn of the new version. You can publish several proposals together, such as a key rotation and the documents signed with the new keys. Publishing also needs a new snapshot and timestamp. The command signs these two documents with the keys in --keys, or waits until a peer with online keys has signed them. It is safe to run the command again.'
     )
-    .option('--keys <dir>', 'a keystore with the snapshot key and the timestamp key, if you have them')
+    .keys('a keystore with the snapshot key and the timestamp key, if you have them')
     .option('--irreversible', 'do not ask before publishing an upgrade that cannot be rolled back')
     .examples(
       'instar proposal publish upgrade/proposal.json --keys ./keys',

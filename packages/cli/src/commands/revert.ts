@@ -17,7 +17,7 @@ import { buildUpgrade, type NetworkView } from '../authoring/build-upgrade.js'
 import { lowestStartOf, versionsAbove } from '../authoring/superseding.js'
 import { readNetwork } from '../authoring/write-upgrade.js'
 import type { Command } from '../command.js'
-import { CheckFailed } from '../exit-code.js'
+import { CheckFailed, SignaturesNeeded } from '../exit-code.js'
 import type { Io } from '../io.js'
 import { addReleaseOptions, type ReleaseOptions } from '../options/upgrade.js'
 import { releaseUpgrade, type OpenedOptions } from '../signing/release-upgrade.js'
@@ -96,11 +96,12 @@ async function halt(log: VersionLog, options: Options, io: Io): Promise<void> {
     return propose('halt', { orders: [order] }, init)
   }
   if (options.dryRun !== true) await mkdir(resolve(io.cwd, options.out), { recursive: true })
-  await signAndPublish(make, { ...options, out: join(options.out, 'halt.json'), wait: 0 }, io)
-  if (options.dryRun !== true && haltOf((await readNetwork(options, io)).status, version) === undefined)
-    throw new CheckFailed(
-      `The halt of version ${version} needs more signatures. When it is published, run instar revert again.`
-    )
+  await signAndPublish(make, { ...options, out: join(options.out, 'halt.json'), wait: 0 }, io).catch(
+    (thrown: unknown) => {
+      if (thrown instanceof SignaturesNeeded) io.line('When the halt is published, run instar revert again.')
+      throw thrown
+    }
+  )
 }
 
 /** Waits up to `--timeout` until each live peer has either committed the halted version or announced that it has stopped. */

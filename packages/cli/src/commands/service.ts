@@ -2,6 +2,7 @@ import { durationWords, InstarError, plural } from '@instar/core'
 import type { TimerTarget, QueuedCallTarget, ShownQueuedCall } from '@instar/node/control'
 import type { Command } from '../command.js'
 import { withPeer } from '../control/connect.js'
+import { CheckFailed } from '../exit-code.js'
 import type { Output, Io } from '../io.js'
 import type { PeerOptions } from '../options/global.js'
 import { parseCount, parseVersion } from '../options/values.js'
@@ -28,12 +29,14 @@ function addTimers(service: Command): void {
     .option('--limit <count>', 'list at most this many timers', parseCount, 100)
     .option('--remove', 'remove timers without running them')
     .option('--at-version <version>', 'with --remove: all timers of this version', parseVersion)
+    .notWith('--remove', ['--limit'])
     .examples('instar service timers', 'instar service timers --remove --at-version 2')
     .run(async (io, named: string | undefined, options: ListOptions & { readonly atVersion?: number }) => {
       if (options.remove === true) {
         const target = timersMeant(named, options.atVersion)
         const cleared = await withPeer(options, io, client => client.clearTimers(target))
         io.result({ cleared }, () => `Removed ${plural(cleared, 'timer')}.`)
+        if (cleared === 0) throw new CheckFailed('No such timer is set: instar service timers lists them.')
         return
       }
       if ((named ?? options.atVersion) !== undefined)
@@ -70,6 +73,7 @@ function addOutbox(service: Command): void {
     .option('--to <peer>', 'only the calls to this receiver')
     .option('--limit <count>', 'list at most this many calls', parseCount, 100)
     .option('--remove', 'remove calls without sending them')
+    .notWith('--remove', ['--limit', '--timeout'])
     .examples('instar service outbox', 'instar service outbox --remove 3f9a1c07b2e4')
     .run(async (io, ids: readonly string[], options: ListOptions & { readonly to?: string }) => {
       const to = options.to === undefined ? undefined : await receiverOf(options.to, options, io)
@@ -84,10 +88,12 @@ function addOutbox(service: Command): void {
       const target = callsMeant(ids, to)
       const calls = await withPeer(options, io, client => client.clearQueuedCalls(target), 'endless')
       io.result({ calls }, () =>
-        calls.length === 0
-          ? 'Removed nothing: no such call is queued. The call may have been delivered meanwhile.'
-          : [`Removed ${plural(calls.length, 'call')}:`, tableOf(calls, io)]
+        calls.length === 0 ? 'Removed nothing.' : [`Removed ${plural(calls.length, 'call')}:`, tableOf(calls, io)]
       )
+      if (calls.length < Math.max(1, new Set(ids).size))
+        throw new CheckFailed(
+          'A call that you named is not queued, and may have been delivered: see instar service outbox.'
+        )
     })
 }
 

@@ -33,6 +33,7 @@ export function addStatus(program: Command): void {
     .option('--check', 'exit with code 1 if a problem needs an operator')
     .addOption(new Option('--peers', 'list all known peers').conflicts(['watch', 'check']))
     .addOption(new Option('--history', 'list all versions, not only the current ones').conflicts(['watch', 'peers']))
+    .notWith('--watch', ['--check', '--timeout'])
     .examples(
       'instar status --data ./one',
       'instar status newest',

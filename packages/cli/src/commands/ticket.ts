@@ -1,15 +1,16 @@
-import { encodeTicket, finite, InstarError, parseTicket, type TicketInvitation } from '@instar/core'
+import { encodeTicket, finite, parseTicket, type TicketInvitation } from '@instar/core'
 import type { Command } from '../command.js'
 import { withPeer } from '../control/connect.js'
 import type { ControlClient } from '../control/control-client.js'
+import { SignaturesNeeded } from '../exit-code.js'
 import type { Io } from '../io.js'
-import { addKeystoreOptions, type KeystoreOptions } from '../options/keystore.js'
+import { addKeystoreOptions, type KeystoreOptions, keystoreFlags } from '../options/keystore.js'
 import { collect, parseDuration } from '../options/values.js'
 import { localClass } from '../signing/admittees.js'
 import { admissionKeysOf, assertClassIsKnown } from '../trust/keystore.js'
 import { readTrust } from '../trust/read-trust.js'
 
-interface Options extends KeystoreOptions {
+interface Options extends Omit<KeystoreOptions, 'keys'> {
   readonly keys?: string
   readonly class?: string
   readonly group?: readonly string[]
@@ -23,7 +24,8 @@ export function addTicket(program: Command): void {
     .description(
       'Prints a ticket for instar join. The ticket contains the network id and the addresses of this peer and of up to three others. With --keys, the ticket also contains an invitation that admits new peers. Keep such a ticket secret: its holder can start any number of admitted peers. These peers stay members after the ticket has expired. Revoking the invitation with instar member revoke <serial> excludes them all, unless you run instar member admit --all beforehand. Without --keys, the ticket is not secret. A ticket without an invitation is enough for peers that you admit later with instar member admit. For a client, use instar service token create --ticket.'
     )
-    .option('--keys <dir>', 'add an invitation, signed with the admission key in this keystore')
+    // INSTAR_KEYS must not turn a public ticket into a secret.
+    .option('--keys <dir>', 'add an invitation, signed with the admission key in this keystore; has no default')
     .option('--class <name>', 'the class that invited peers run (default: the class of the local peer)')
     .option('--group <name>', 'a replica group that invited peers may join; may be repeated', collect)
     .duration('--expires <duration>', 'how long the ticket admits new peers; at most 90d', '30d')
@@ -32,14 +34,13 @@ export function addTicket(program: Command): void {
       'how long invited peers are members (default: until they are revoked)',
       parseDuration
     )
+    .onlyWith('--keys', ['--class', '--group', '--expires', '--member-for', ...keystoreFlags])
     .examples(
       'instar ticket --data ./one --keys ./keys | instar join - --data ./two',
       'instar ticket --data ./one --keys ./keys --expires 1d'
     )
     .run(async (io, options: Options) => {
-      const { keys, group, class: className } = options
-      if (keys === undefined && (group ?? className ?? options.memberFor) !== undefined)
-        throw new InstarError('BadInput', '--member-for, --class and --group need an invitation: add --keys <dir>.')
+      const { keys } = options
       await withPeer(options, io, async client => {
         const ticket = await client.ticket()
         if (keys === undefined) {
@@ -82,8 +83,7 @@ async function invite(
   assertClassIsKnown(className, upgrades)
   const { signers, threshold, ledger } = await admissionKeysOf(options, trusted.state, io)
   if (signers.length < threshold)
-    throw new InstarError(
-      'BadInput',
+    throw new SignaturesNeeded(
       `An invitation needs signatures of ${threshold} admission keys, and this keystore has ${signers.length}: admit peers by name instead (instar member admit --out, instar proposal sign).`
     )
   const terms = { network, class: className, groups: group, nowMs: io.now(), lifeMs: options.expires }

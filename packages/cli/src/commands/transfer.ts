@@ -34,6 +34,7 @@ function addExport(network: Command): void {
     .option('--from <version>', 'first version to export (default: 1)', parseVersion)
     .option('--to <version>', 'last version to export (default: the newest that the peer knows)', parseVersion)
     .option('--no-bundles', 'leave out the code')
+    .without('--timeout')
     .examples('instar network export network.instar --from 7', 'instar network export --mirror /srv/www/upgrades')
     .run((io, path: string, options: ExportOptions) =>
       (options.mirror === true ? writeMirror : writeOneFile)(path, options, io)
@@ -98,9 +99,11 @@ function addImport(network: Command): void {
       'Imports what instar network export wrote. The peer may be running or stopped. Imported data is verified as strictly as data from the network, and the peer keeps its newer documents. If a file shows that enough other peers have committed a version, the peer upgrades directly to that version. You can interrupt the command and run it again.'
     )
     .option('--no-bundles', 'for a mirror: leave out the code')
+    .without('--timeout')
     .examples('instar network import network.instar', 'instar network import https://upgrades.example.org/')
     .run((io, source: string, options: ImportOptions) => {
       const isMirror = /^\w+:\/\//.test(source) || isFolder(resolve(io.cwd, source))
+      if (!isMirror) command.refuse(['--no-bundles'], 'on a file')
       return (isMirror ? readMirror : readOneFile)(source, options, io)
     })
   addDryRunOption(command)

@@ -40,6 +40,8 @@ export function addUpgradeCheck(upgrade: Command): void {
     .duration('--budget <duration>', 'start no new history after this time', '60s')
     .option('--histories <number>', 'maximum number of histories to run', parseCount, 400)
     .option('-o, --out <dir>', 'the folder of the proposal; if the check passes, the result is saved there', 'upgrade')
+    .onlyWith('--seed', ['--path'])
+    .without('--data', '--timeout')
     .examples(
       'instar upgrade check ./counter.ts ./counter-with-history.ts',
       'instar upgrade check ./v1.ts ./v2.ts ./v3.ts --budget 10m --histories 20000',

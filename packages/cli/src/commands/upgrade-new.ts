@@ -18,6 +18,7 @@ export function addUpgradeNew(upgrade: Command): void {
     .description(
       "Creates a small, commented project as a starting point for your own service. The project contains a class, an upgrade of that class, a specification of the upgrade, a test, and a packed copy of Instar's library for authors. The command then prints the steps to the first upgrade."
     )
+    .without('--data', '--timeout')
     .examples('instar upgrade new my-service && cd my-service && npm install && npm run check && npm test')
     .run(async (io, name: string, options: JsonOptions & WriteOptions) => {
       const folder = resolve(io.cwd, name)

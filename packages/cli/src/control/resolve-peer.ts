@@ -1,7 +1,7 @@
 import { InstarError, peerIdText, shortPeer } from '@instar/core'
 import type { PeerStatus } from '@instar/node/control'
-import { Refused } from '../exit-code.js'
 import type { Io } from '../io.js'
+import { confirm } from '../options/confirm.js'
 
 /**
  * Returns the id of the peer that a user means by `berlin`, `berlin…RnBS9p6M`, the end of an id, or a full id. Only a full id can name an
@@ -33,8 +33,7 @@ export async function resolveForSigning(
     const claim = `The peer ${peer} matches ${text}, but any peer can take that name`
     if (!io.canAsk)
       throw new InstarError('BadInput', `${claim}: if you mean this peer, write ${text}${shortPeer(peer)} or its id.`)
-    if (!/^\s*y(es)?\s*$/i.test(await io.ask(`${claim}. Do you mean this peer? [y/N] `)))
-      throw new Refused('Nothing was signed.')
+    await confirm(`${claim}. Do you mean this peer?`, {}, io, 'Nothing was signed.')
   }
   return [...peers]
 }

@@ -8,19 +8,14 @@ import type { PeerOptions } from './global.js'
 
 /** Options of a command that signs documents. Such a command needs a running peer. */
 export interface KeystoreOptions extends PeerOptions, PassphraseOptions {
+  readonly keys: string
   readonly trustClock?: true
   /** The keystore of `--keys`, if an earlier step of the command has opened it. */
   readonly keystore?: Keystore
 }
 
-export const keysDefault = '.instar-keys'
-
-export const keysDefaultHelp = `(default: $INSTAR_KEYS, or ${keysDefault} in this folder)`
-
-/** Returns the folder of the keys as the user would type it, for the commands that have a default. */
-export function keysDirectoryOf(options: { readonly keys?: string }, io: Io): string {
-  return options.keys ?? io.env['INSTAR_KEYS'] ?? keysDefault
-}
+/** The options that only signing needs, besides `--keys`. */
+export const keystoreFlags = ['--passphrase-file', '--trust-clock']
 
 export function addKeystoreOptions(command: Command): Command {
   return addPassphraseOption(command).option(

@@ -1,5 +1,5 @@
 import { resolve } from 'node:path'
-import { defined, type Program, InstarError } from '@instar/core'
+import { defined, type Program } from '@instar/core'
 import { stateFolderOf } from '@instar/node/control'
 import type { Command } from '../command.js'
 import type { Io } from '../io.js'
@@ -72,10 +72,7 @@ export async function maybeAdopt(
   dataDirectory: string,
   io: Io
 ): Promise<void> {
-  if (adopt === undefined) {
-    if (atVersion === undefined && copy === undefined) return
-    throw new InstarError('BadInput', `${copy ? '--copy' : '--at-version'} works only together with --adopt: add it.`)
-  }
+  if (adopt === undefined) return
   const { adoptDirectory } = await import('@instar/simulator-runtime/host')
   await adoptDirectory(resolve(io.cwd, adopt), stateFolderOf(dataDirectory), {
     version: atVersion ?? 1,

@@ -1,4 +1,5 @@
 import type { Command } from '../command.js'
+import type { ConfirmOptions } from './confirm.js'
 import { addDryRunOption, type PeerOptions, type WriteOptions } from './global.js'
 import { addKeystoreOptions, type KeystoreOptions } from './keystore.js'
 import { collect, parseCount } from './values.js'
@@ -10,10 +11,7 @@ export interface OfferOptions extends PeerOptions, WriteOptions {
   readonly number?: number
 }
 
-export interface SigningOptions extends KeystoreOptions {
-  readonly keys?: string
-  readonly yes?: true
-}
+export interface SigningOptions extends KeystoreOptions, ConfirmOptions {}
 
 export interface SpreadingOptions {
   /** How long the command waits for other peers to receive the documents, in milliseconds. */
@@ -43,7 +41,7 @@ export function addAfterOption(command: Command): Command {
 }
 
 export function addYesOption(command: Command): Command {
-  return addKeystoreOptions(command.option('-y, --yes', 'do not ask for confirmation'))
+  return addKeystoreOptions(command.confirms())
 }
 
 export function addWaitOption(command: Command, what: string): Command {

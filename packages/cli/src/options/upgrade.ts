@@ -2,7 +2,6 @@ import { defined, flawOfHealth, type Health, type Needs, type ClassUpgrade } fro
 import { Option, InvalidArgumentError } from 'commander'
 import type { Command } from '../command.js'
 import { addDryRunOption, type PeerOptions, type WriteOptions } from './global.js'
-import { keysDefaultHelp } from './keystore.js'
 import { addYesOption, type SigningOptions } from './proposal.js'
 import { parseStrategy, type WrittenStrategy } from './schedule.js'
 import { parseVersion, parseCount, parseDuration } from './values.js'
@@ -102,7 +101,7 @@ export interface ReleaseOptions extends UpgradeOptions, SigningOptions, Irrevers
 
 export function addReleaseOptions(command: Command): Command {
   command
-    .option('--keys <dir>', `the keystore with your keys ${keysDefaultHelp}`)
+    .keys('the keystore with your keys')
     .option('--no-wait', 'end when another member has the code, and do not follow the roll-out')
     .option('--irreversible', 'do not ask before signing an upgrade that cannot be rolled back')
   return addUpgradeOptions(addYesOption(command))

@@ -4,11 +4,12 @@ import { durationWords, certificateBytesMax, InstarError, messageOf, toIsoEnd } 
 import type { CertificateAnswer } from '@instar/node/control'
 import type { Certificate, TrustState } from '@instar/signer'
 import { withPeer } from '../control/connect.js'
+import { SignaturesNeeded } from '../exit-code.js'
 import { writeAtomically, isFolder } from '../files.js'
 import type { Io } from '../io.js'
 import type { PeerOptions, WriteOptions } from '../options/global.js'
 import { signCertificate, type AdmissionKeys, admissionKeysOf, recordCertificate } from '../trust/keystore.js'
-import { readTrustAfter } from '../trust/read-trust.js'
+import { readTrustAfter, readTrustState } from '../trust/read-trust.js'
 import type { Admittee } from './admittees.js'
 import { askToSign, type SignProposalOptions } from './sign-proposal.js'
 
@@ -65,10 +66,18 @@ export async function issueToFiles(
     await writeAtomically(resolve(io.cwd, out), bytes)
     io.result({ ...record, out, complete }, () =>
       complete
-        ? `Admitted ${admittanceWords(admittee)}. Deliver the certificate: instar proposal publish ${out}`
+        ? `Signed a certificate for ${admittanceWords(admittee)}. Deliver it: instar proposal publish ${out}`
         : `Signed ${out} with ${signers.length} of ${threshold} keys. The next signer runs: instar proposal sign ${out} --keys <dir>`
     )
   }
+  assertEnough(path, { signed: signers.length, threshold })
+}
+
+function assertEnough(path: string, { signed, threshold }: { signed: number; threshold: number }): void {
+  if (signed >= threshold) return
+  throw new SignaturesNeeded(
+    `${path} admits no peer yet, because ${signed} of ${threshold} admission keys have signed: the next signer runs instar proposal sign ${path}.`
+  )
 }
 
 interface Signed {
@@ -106,8 +115,13 @@ export async function holdsCertificates(path: string, io: Io): Promise<boolean> 
 
 /** Passes certificates to the local peer, which delivers each as soon as its owner is connected. */
 export async function deliverCertificates(path: string, options: PeerOptions & WriteOptions, io: Io): Promise<void> {
+  const { signatureCount } = await import('@instar/signer')
+  const trusted = await withPeer(options, io, readTrustState)
   for (const file of await filesIn(path, io)) {
     const bytes = await readCertificateFile(file, io)
+    const count = signatureCount(trusted, bytes)
+    // A certificate without any known signature may belong to a key rotation that is not published yet.
+    if (count.signed > 0) assertEnough(file, count)
     if (options.dryRun === true) {
       io.result({ dryRun: true, file }, () => `Would deliver ${file}.`)
       continue
@@ -150,20 +164,22 @@ export async function signCertificates(path: string, options: SignProposalOption
   const files = await readCertificates(path, trusted.network, io)
   const words = files.map(each => each.words)
   io.line(words)
-  if (options.dryRun === true) {
+  if (!(await askToSign(options, io))) {
     io.result({ dryRun: true, words }, () => 'Dry run: nothing was signed.')
     return
   }
-  await askToSign(options, io)
-  for (const file of files) await signFile(file, trusted, keys, io)
+  let signed = keys.threshold
+  for (const file of files) signed = Math.min(signed, await signFile(file, trusted, keys, io))
+  assertEnough(path, { signed, threshold: keys.threshold })
 }
 
+/** Returns how many signatures the certificate has afterwards. */
 async function signFile(
   { file, bytes: before, certificate }: CertificateFile,
   trusted: TrustState,
   { signers, ledger }: AdmissionKeys,
   io: Io
-): Promise<void> {
+): Promise<number> {
   const { addSignature, signatureCount } = await import('@instar/signer')
   const { peer, serial } = certificate
   await recordCertificate(certificate, ledger, io.now())
@@ -179,6 +195,7 @@ async function signFile(
       ? `Signed by ${signed} of ${threshold} keys. Deliver it: instar proposal publish ${file}`
       : `Signed by ${signed} of ${threshold} keys. Send ${file} to the next signer.`
   )
+  return signed
 }
 
 async function filesIn(path: string, io: Io): Promise<readonly string[]> {

@@ -16,20 +16,18 @@ import { basesOf, newBundlesOf, uploadBundles } from '../authoring/upload-bundle
 import { handOverBundle, maybeFetchBundle } from '../control/bundle-copies.js'
 import { withPeer } from '../control/connect.js'
 import type { ControlClient } from '../control/control-client.js'
-import { Refused } from '../exit-code.js'
+import { Refused, SignaturesNeeded } from '../exit-code.js'
 import type { Io, Output } from '../io.js'
 import type { PeerOptions, WriteOptions } from '../options/global.js'
 import type { KeystoreOptions } from '../options/keystore.js'
 import type { SpreadingOptions } from '../options/proposal.js'
 import type { IrreversibleOptions } from '../options/upgrade.js'
-import { maybeOnlineKeysOf, openKeystore } from '../trust/keystore.js'
+import { maybeOnlineKeysOf, maybeOpenKeystore } from '../trust/keystore.js'
 import { readAnyTrust, readTrustState, readTrustAfter } from '../trust/read-trust.js'
 import type { VisitOptions } from './visit-network.js'
 
 export interface PublishOptions
   extends WriteOptions, KeystoreOptions, SpreadingOptions, IrreversibleOptions, VisitOptions {
-  /** The keystore to sign with. If it lacks the snapshot and timestamp keys, a peer that holds those keys signs the new timestamp. */
-  readonly keys?: string
   /** Publishes an upgrade even if the start of its schedule has passed. */
   readonly late?: true
 }
@@ -127,12 +125,18 @@ async function finish(
   const { finishProposals } = await import('@instar/signer')
   const proposals = ready.map(each => each.proposal)
   const trusted = await readTrustState(client)
-  const signed = await finishProposals(proposals, trusted, undefined, io.now())
+  const signed = await finishProposals(proposals, trusted, undefined, io.now()).catch(rethrowUnsigned)
   // Apply all proposals before searching the keystore for the snapshot and timestamp keys, because a proposal can replace those keys.
   const onlineKeys = await onlineKeysAt(options, signed, io)
   if (onlineKeys === undefined) return { ...signed, joined: false }
   const joined = await finishProposals(proposals, trusted, onlineKeys, io.now())
   return { ...joined, joined: joined.state.targets !== undefined }
+}
+
+/** Rethrows an error of `finishProposals`. Only its error for missing signatures names a threshold. */
+function rethrowUnsigned(thrown: unknown): never {
+  const isUnsigned = thrown instanceof InstarError && thrown.code === 'NotTrusted' && 'threshold' in thrown.detail
+  throw isUnsigned ? new SignaturesNeeded(thrown.message) : thrown
 }
 
 export interface Finished extends FinishedProposals {
@@ -145,8 +149,8 @@ async function onlineKeysAt(
   { state }: FinishedProposals,
   io: Io
 ): Promise<OnlineKeys | undefined> {
-  const { keys } = options
-  return keys === undefined ? undefined : maybeOnlineKeysOf(await openKeystore({ ...options, keys }, io), state)
+  const keystore = await maybeOpenKeystore(options, io)
+  return keystore && maybeOnlineKeysOf(keystore, state)
 }
 
 /** Uploads the bundles of all upgrades. `--timeout` does not limit the upload, because the files of a program can take minutes. */
@@ -157,7 +161,7 @@ async function uploadAll(ready: readonly ReadyProposal[], options: PublishOption
   // Check the proposals before the slow upload, so that the author learns at once if they cannot be published.
   await withPeer(options, io, async client => {
     await client.catchUp()
-    await finishProposals(proposals, await readTrustState(client), undefined, io.now())
+    await finishProposals(proposals, await readTrustState(client), undefined, io.now()).catch(rethrowUnsigned)
   })
   for (const { proposal, path } of ready)
     await withPeer(options, io, client => upload({ proposal, path }, client, options, io), 'endless')

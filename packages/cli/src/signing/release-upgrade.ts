@@ -7,7 +7,7 @@ import { peerPlanText, planUpgrade } from '../authoring/plan-upgrade.js'
 import { askIfIrreversible } from '../authoring/rollback.js'
 import { writeBuilt } from '../authoring/write-upgrade.js'
 import { withPeer } from '../control/connect.js'
-import { CheckFailed } from '../exit-code.js'
+import { SignaturesNeeded } from '../exit-code.js'
 import type { Io } from '../io.js'
 import type { ReleaseOptions } from '../options/upgrade.js'
 import type { OpenKeys } from '../trust/keystore.js'
@@ -23,7 +23,7 @@ export type OpenedOptions = ReleaseOptions & VisitOptions & OpenKeys
 /**
  * Shows the plan of a built upgrade, signs and publishes it, and follows its roll-out.
  *
- * @throws CheckFailed if more signatures are needed, or if the roll-out fails
+ * @throws SignaturesNeeded, or CheckFailed if the roll-out fails
  */
 export async function releaseUpgrade(
   built: BuiltUpgrade,
@@ -65,7 +65,7 @@ export async function releaseUpgrade(
       'Then publish it:',
       `  ${publish}`
     ])
-    throw new CheckFailed(`Version ${version} is not published yet, because it needs ${missing}.`)
+    throw new SignaturesNeeded(`Version ${version} is not published yet, because it needs ${missing}.`)
   }
 
   const finished = await publishProposals([{ proposal, path }], { ...options, irreversible: true, wait: 0 }, io)

@@ -1,9 +1,9 @@
 import { defined, InstarError, toIsoTime } from '@instar/core'
 import type { Keystore, Proposal, ProposeInit, TrustState } from '@instar/signer'
 import { withPeer } from '../control/connect.js'
+import { SignaturesNeeded } from '../exit-code.js'
 import type { Io } from '../io.js'
-import { keysDirectoryOf } from '../options/keystore.js'
-import { admissionKeysOf, maybeOnlineKeysOf, onlineKeysOf, openKeystore } from '../trust/keystore.js'
+import { admissionKeysOf, maybeOnlineKeysOf, onlineKeysOf, withKeystore } from '../trust/keystore.js'
 import { withLife } from '../trust/new-token.js'
 import { readTrustState } from '../trust/read-trust.js'
 import { isRenewed, membersWith, type Admittee } from './admittees.js'
@@ -20,12 +20,11 @@ export type RenewedRole = (typeof renewedRoles)[number]
  * Renews the timestamp, and all documents, tokens and memberships that would otherwise be due within a year. It signs what the keystore
  * can sign, and names the rest.
  *
- * @throws InstarError KeyNotAuthorized if the keystore can renew nothing
+ * @throws InstarError KeyNotAuthorized if the keystore can renew nothing, SignaturesNeeded if something is left
  */
 export async function renewEverything(given: SignAndPublishOptions, io: Io): Promise<void> {
-  const keys = keysDirectoryOf(given, io)
-  const keystore = await openKeystore({ ...given, keys }, io)
-  const options = { ...given, keys, keystore }
+  const options = await withKeystore(given, io)
+  const { keystore } = options
   const trusted = await readNewestTrust(options, io)
   const status = await withPeer(options, io, client => client.wholeStatus())
   const members = membersWith(status, each => isRenewed(each.expires, io.now()))
@@ -33,16 +32,23 @@ export async function renewEverything(given: SignAndPublishOptions, io: Io): Pro
   // The timestamp comes first, because it needs no confirmation. A script without --yes still renews it.
   if (roles.length + members.length === 0 || (await maybeOnlineKeysOf(keystore, trusted)) !== undefined)
     await renewTimestamp(trusted, options, io)
-  if (members.length > 0) await renewMembers(members, options, io)
+  const left: string[] = []
+  if (members.length > 0 && !(await renewMembers(members, options, io))) left.push('the memberships')
   for (const role of roles) {
     if ((await countKeys(role, trusted, keystore)) === 0) {
       io.line(`The ${role} document needs renewal too: a holder of its keys must run this command.`)
+      left.push(`the ${role} document`)
       continue
     }
     const out = options.out.replace(/(\.json)?$/, `-${role}.json`)
     const wait = role === roles.at(-1) ? options.wait : 0
-    await signAndPublish(init => proposeRenewal(init, role), { ...options, out, wait }, io)
+    await signAndPublish(init => proposeRenewal(init, role), { ...options, out, wait }, io).catch((thrown: unknown) => {
+      if (!(thrown instanceof SignaturesNeeded)) throw thrown
+      left.push(`the ${role} document`)
+    })
   }
+  if (left.length > 0 && options.dryRun !== true)
+    throw new SignaturesNeeded(`The holders of other keys must still sign the renewal of ${left.join(', ')}.`)
 }
 
 function needsRenewal(role: RenewedRole, trusted: TrustState, nowMs: number): boolean {
@@ -78,24 +84,24 @@ export async function proposeRenewal(init: ProposeInit, role: RenewedRole, upTo?
   }
 }
 
-/** Lists members, asks for confirmation, and sends them new certificates. If the open keystore lacks the keys, it says what to do instead. */
+/** Lists members, asks for confirmation, and sends them new certificates. Returns false if the open keystore lacks the keys. */
 export async function renewMembers(
   admittees: readonly Admittee[],
   options: SignAndPublishOptions,
   io: Io
-): Promise<void> {
+): Promise<boolean> {
   const { thresholdOf } = await import('@instar/signer')
   const { keystore } = options
   const trusted = await withPeer(options, io, readTrustState)
   io.line(admitteesTable(admittees, io))
   if (keystore === undefined || (await countKeys('admission', trusted, keystore)) < thresholdOf(trusted, 'admission')) {
     io.line('The holders of the admission keys must renew these: instar member admit --all --keys <dir>')
-    return
+    return false
   }
-  if (options.dryRun === true) return
-  await askToSign(options, io)
-  const keys = await admissionKeysOf({ ...options, keys: keystore.directory }, trusted, io)
+  if (!(await askToSign(options, io))) return true
+  const keys = await admissionKeysOf(options, trusted, io)
   await issueToPeers({ admittees, keys, network: trusted.network }, options, io)
+  return true
 }
 
 async function countKeys(role: RenewedRole, trusted: TrustState, { keys }: Keystore): Promise<number> {

@@ -12,10 +12,10 @@ import {
   addWaitOption,
   addYesOption
 } from '../options/proposal.js'
-import { openKeystore } from '../trust/keystore.js'
+import { maybeOpenKeystore } from '../trust/keystore.js'
 import { writeProposal, readTrustAfter } from '../trust/read-trust.js'
 import { publishProposals, readNewestTrust } from './publish-proposals.js'
-import { addSignatures, askToSign, availableSigners } from './sign-proposal.js'
+import { addSignatures, askToSign, availableSigners, assertSigned } from './sign-proposal.js'
 
 export interface SignAndPublishOptions extends OfferOptions, SigningOptions, SpreadingOptions {
   /** Runs when the proposal is in its file, before it is published. */
@@ -33,6 +33,8 @@ export type MakeProposal = (init: ProposeInit) => Promise<Proposal>
  *
  * The signed proposal is always saved before publishing, because the keystore never signs the same document number twice. If publishing
  * fails, the user can retry with the saved file.
+ *
+ * @throws SignaturesNeeded
  */
 export async function signAndPublish(make: MakeProposal, options: SignAndPublishOptions, io: Io): Promise<void> {
   const trusted = await readNewestTrust(options, io)
@@ -44,7 +46,8 @@ export async function signAndPublish(make: MakeProposal, options: SignAndPublish
     return
   }
   const path = resolve(io.cwd, options.out)
-  const signed = await sign(make, proposal, trusted, options, io)
+  const opened = { ...options, ...defined({ keystore: await maybeOpenKeystore(options, io) }) }
+  const signed = await sign(make, proposal, trusted, opened, io)
   await writeProposal(path, signed)
   options.onSaved?.()
   const complete = isComplete(signed, trusted)
@@ -57,7 +60,8 @@ export async function signAndPublish(make: MakeProposal, options: SignAndPublish
           `  instar proposal sign ${options.out} --keys <dir>`
         ]
   )
-  if (complete) await publishProposals([{ proposal: signed, path }], options, io)
+  await assertSigned(signed, trusted)
+  await publishProposals([{ proposal: signed, path }], opened, io)
 }
 
 const numbersTried = 8
@@ -69,15 +73,11 @@ async function sign(
   options: SignAndPublishOptions,
   io: Io
 ): Promise<Proposal> {
-  const { keys } = options
-  if (keys === undefined) return proposal
-  const keystore = await openKeystore({ ...options, keys }, io)
-  const signers = await availableSigners(proposal, trusted, keystore)
-  if (signers.length === 0)
-    throw new InstarError(
-      'KeyNotAuthorized',
-      `${keys} contains no key that may sign this proposal (${proposal.kind}). Without --keys, the command writes the proposal for other signers.`
-    )
+  const { keys, keystore } = options
+  if (keystore === undefined || (await availableSigners(proposal, trusted, keystore)).length === 0) {
+    io.line(`No key in ${keys} may sign this. If you have one, name its folder with --keys or INSTAR_KEYS.`)
+    return proposal
+  }
   await askToSign(options, io)
   return signOnFreeNumber(make, proposal, trusted, keystore, io)
 }
@@ -112,6 +112,8 @@ function isTaken(thrown: unknown): boolean {
 /**
  * Creates a proposal based on the local peer's current trust documents. Shows what the proposal changes, and writes it to a file for the
  * signers.
+ *
+ * @throws SignaturesNeeded except in a dry run
  */
 export async function offerProposal(make: MakeProposal, options: OfferOptions, io: Io): Promise<void> {
   const { describeProposal } = await import('@instar/signer')
@@ -131,6 +133,7 @@ export async function offerProposal(make: MakeProposal, options: OfferOptions, i
           `  instar proposal sign ${options.out} --keys <dir>${after}`
         ])
   ])
+  if (!isDry) await assertSigned(proposal, trusted)
 }
 
 /** Signs and publishes the next admission document, or writes a proposal for other signers. See {@link signAndPublish}. */
@@ -145,9 +148,6 @@ export async function changeAdmission(
 
 /** Adds the options of a command that changes the admission document. @param out default file name of the proposal */
 export function addAdmissionOptions(command: Command, out: string): Command {
-  command.option(
-    '--keys <dir>',
-    'a keystore with an admission key; without it, the command writes an unsigned proposal'
-  )
+  command.keys('the keystore with an admission key')
   return addOfferOptions(addWaitOption(addYesOption(command), 'until other peers have received the change'), out)
 }

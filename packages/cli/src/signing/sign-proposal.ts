@@ -7,8 +7,9 @@ import { askIfIrreversible } from '../authoring/rollback.js'
 import { scheduleCodeOf } from '../authoring/schedule-code.js'
 import { newBundlesOf, verifyNamedBundle } from '../authoring/upload-bundles.js'
 import { withPeer } from '../control/connect.js'
-import { Refused } from '../exit-code.js'
+import { SignaturesNeeded } from '../exit-code.js'
 import type { Io } from '../io.js'
+import { confirm, type ConfirmOptions } from '../options/confirm.js'
 import type { WriteOptions, PeerOptions } from '../options/global.js'
 import type { SigningOptions } from '../options/proposal.js'
 import type { IrreversibleOptions } from '../options/upgrade.js'
@@ -18,7 +19,6 @@ import { assertNotBlocked } from '../trust/roll-out.js'
 import { missedStarts, readNewestTrust } from './publish-proposals.js'
 
 export interface SignProposalOptions extends WriteOptions, SigningOptions, IrreversibleOptions {
-  readonly keys: string
   readonly rebase?: true
   readonly after?: readonly string[]
   /** The document number for the rebuilt proposal. Valid only together with `rebase`. */
@@ -34,11 +34,6 @@ export async function signProposalFile(file: string, options: SignProposalOption
   // Fetch the newest documents first, because a newer document at another peer would make this proposal outdated.
   const trusted = await readNewestTrust(options, io)
   const { number } = options
-  if (number !== undefined && options.rebase !== true)
-    throw new InstarError(
-      'BadInput',
-      '--number changes the document and removes its signatures: use it together with --rebase.'
-    )
   const init = { trusted, nowMs: io.now(), ...defined({ number }) }
   const proposal = options.rebase === true ? rebaseProposal(read, init) : read
   const signers = await availableSigners(proposal, trusted, keystore)
@@ -73,7 +68,16 @@ export async function signProposalFile(file: string, options: SignProposalOption
   io.result(signed.kind === 'upgrade' ? { version: signed.change.descriptor.version, ...record } : record, () =>
     complete
       ? ['Signed. The proposal has enough signatures. To publish it:', `  ${publishCommand(file, options)}`]
-      : `Signed. The proposal has ${plural(signed.signatures.length, 'signature')} and needs more: send ${file} to the next signer.`
+      : `Signed. Send ${file} to the next signer.`
+  )
+  await assertSigned(signed, trusted)
+}
+
+/** Ends a command whose proposal cannot be published yet. @throws SignaturesNeeded */
+export async function assertSigned(proposal: Proposal, trusted: TrustState): Promise<void> {
+  if ((await import('@instar/signer')).isComplete(proposal, trusted)) return
+  throw new SignaturesNeeded(
+    `The change is not in force yet, because it needs ${await missingSignatures(proposal, trusted)}.`
   )
 }
 
@@ -102,6 +106,7 @@ async function assertInstallable(
 export async function missingSignatures(proposal: Proposal, trusted: TrustState): Promise<string> {
   const { quorumsOf } = await import('@instar/signer')
   return quorumsOf(proposal, trusted)
+    .filter(({ signed, threshold }) => signed.length < threshold)
     .map(({ keyIds, signed, threshold }) => {
       const others = keyIds.filter(id => !signed.some(each => each.keyId === id)).map(id => id.slice(0, 8))
       return `${plural(threshold - signed.length, 'more signature')} from the holders of the keys ${others.join(', ')}`
@@ -120,10 +125,9 @@ export async function availableSigners(
   return keystore.keys.flatMap(({ key, signer }) => (signer !== undefined && named.includes(key.keyId) ? [signer] : []))
 }
 
-/** Asks the user for confirmation. @throws Refused if the answer is no, InstarError BadInput without a terminal */
-export async function askToSign(options: SigningOptions, io: Io): Promise<void> {
-  if (options.yes === true) return
-  if (!/^\s*y(es)?\s*$/i.test(await io.ask('Sign this? [y/N] '))) throw new Refused('Nothing was signed.')
+/** Asks before a command signs. See {@link confirm}. */
+export function askToSign(options: ConfirmOptions, io: Io): Promise<boolean> {
+  return confirm('Sign this?', options, io, 'Nothing was signed.')
 }
 
 /**
@@ -157,9 +161,8 @@ function publishCommand(file: string, { after = [], keys }: SignProposalOptions)
   return ['instar proposal publish', ...after, file, '--keys', keys].join(' ')
 }
 
-export interface DiscardOptions extends PeerOptions, WriteOptions {
+export interface DiscardOptions extends PeerOptions, ConfirmOptions {
   readonly keys: string
-  readonly yes?: true
 }
 
 type UpgradeProposal = Extract<Proposal, { kind: 'upgrade' }>
@@ -194,12 +197,10 @@ export async function discardProposal(file: string, options: DiscardOptions, io:
     `You cannot take a signature back. Anyone who has a copy with enough signatures can still publish it. If another version ${version} is published too, the version is forked: no peer upgrades to it until the root keys decide. So ask the other signers to discard it as well, and delete all copies.`
   ])
   const record = { version, discarded: given }
-  if (options.dryRun === true) {
+  if (!(await confirm('Discard it?', options, io, 'Nothing was discarded.'))) {
     io.result({ dryRun: true, ...record }, () => `Dry run: the signatures for version ${version} were not discarded.`)
     return
   }
-  if (options.yes !== true && !/^\s*y(es)?\s*$/i.test(await io.ask('Discard it? [y/N] ')))
-    throw new Refused('Nothing was discarded.')
   const signersOf = (hash: string): readonly string[] => given.find(each => each.hash === hash)?.keyIds ?? []
   await ledger.discard(read.network, version, io.now(), signersOf)
   io.result(record, () => `The keys in the folder ${options.keys} can sign another version ${version} now.`)

@@ -25,10 +25,12 @@ export interface VisitOptions {
 }
 
 export function addTicketOption(command: Command): Command {
-  return command.option(
-    '--ticket <ticket>',
-    'work without a local peer, for example in CI: reach the network of this ticket (see instar ticket)'
-  )
+  return command
+    .option(
+      '--ticket <ticket>',
+      'work without a local peer, for example in CI: reach the network of this ticket (see instar ticket)'
+    )
+    .notWith('--ticket', ['--data'])
 }
 
 /**
@@ -37,7 +39,7 @@ export function addTicketOption(command: Command): Command {
  *
  * @throws InstarError BadTicket, Unreachable, KeyNotAuthorized
  */
-export async function maybeVisit<Options extends KeystoreOptions & TicketOptions & { readonly keys?: string }>(
+export async function maybeVisit<Options extends KeystoreOptions & TicketOptions>(
   given: Options,
   io: Io,
   operation: (options: Options & VisitOptions & OpenKeys) => Promise<void>

@@ -1,3 +1,4 @@
+import { writeFile } from 'node:fs/promises'
 import { resolve, join } from 'node:path'
 import { durationWords, finite, InstarError } from '@instar/core'
 import type {
@@ -12,20 +13,35 @@ import type {
 import { withPeer } from '../control/connect.js'
 import { Refused } from '../exit-code.js'
 import { isFolder } from '../files.js'
-import type { Io } from '../io.js'
-import { keysDirectoryOf, type KeystoreOptions, passphraseOf } from '../options/keystore.js'
+import { type Io, keysDefault } from '../io.js'
+import { type KeystoreOptions, passphraseOf } from '../options/keystore.js'
 
 /**
  * Opens the keystore of `--keys` for signing. It asks for the passphrase only when a key signs.
  *
  * @throws Refused if the clock of this machine is wrong
  */
-export async function openKeystore(options: KeystoreOptions & { readonly keys: string }, io: Io): Promise<Keystore> {
+export async function openKeystore(options: KeystoreOptions, io: Io): Promise<Keystore> {
   if (options.keystore !== undefined) return options.keystore
+  if (!isFolder(resolve(io.cwd, options.keys)))
+    throw new InstarError(
+      'BadInput',
+      `There are no keys in ${options.keys}: name their folder with --keys or INSTAR_KEYS.`
+    )
   const { loadKeystore } = await import('@instar/signer')
   const keystore = await loadKeystore(resolve(io.cwd, options.keys), { passphrase: passphraseOf(options, io) })
   await assertClock(options, io)
   return keystore
+}
+
+/** Like {@link openKeystore}, for a command that also works without keys. Only the default folder may be missing. */
+export async function maybeOpenKeystore(options: KeystoreOptions, io: Io): Promise<Keystore | undefined> {
+  return options.keys === keysDefault && !isFolder(resolve(io.cwd, keysDefault)) ? undefined : openKeystore(options, io)
+}
+
+/** Keeps the default keystore out of Git, because it often lies in the folder of a project. */
+export async function maybeHideFromGit(keys: string, io: Io): Promise<void> {
+  if (keys === keysDefault) await writeFile(resolve(io.cwd, keys, '.gitignore'), '*\n')
 }
 
 /** An opened keystore and its folder. */
@@ -35,14 +51,11 @@ export interface OpenKeys {
 }
 
 /** Opens the keystore before the slow build, and only once, so that the user types the passphrase once. */
-export async function withKeystore<Options extends KeystoreOptions & { readonly keys?: string }>(
+export async function withKeystore<Options extends KeystoreOptions>(
   options: Options,
   io: Io
 ): Promise<Options & OpenKeys> {
-  const keys = keysDirectoryOf(options, io)
-  if (!isFolder(resolve(io.cwd, keys)))
-    throw new InstarError('BadInput', `There are no keys in ${keys}: name their folder with --keys or INSTAR_KEYS.`)
-  return { ...options, keys, keystore: await openKeystore({ ...options, keys }, io) }
+  return { ...options, keystore: await openKeystore(options, io) }
 }
 
 /** Maximum allowed clock skew. Peers use the same limit. */
@@ -101,11 +114,7 @@ export const admissionLedgerFile = 'admissions'
  *
  * @throws InstarError KeyNotAuthorized if the keystore has no admission key of this network
  */
-export async function admissionKeysOf(
-  options: KeystoreOptions & { readonly keys: string },
-  trusted: TrustState,
-  io: Io
-): Promise<AdmissionKeys> {
+export async function admissionKeysOf(options: KeystoreOptions, trusted: TrustState, io: Io): Promise<AdmissionKeys> {
   const { authorizedKeys, openAdmissionLedger, thresholdOf } = await import('@instar/signer')
   const keystore = await openKeystore(options, io)
   const holders = authorizedKeys(trusted, 'admission')

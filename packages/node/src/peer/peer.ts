@@ -13,6 +13,7 @@ import { openLog } from '../operator/control/log.js'
 import { settleConfig, type PeerOptions } from '../operator/settings/options.js'
 import type { RunningHttp } from './http-parts.js'
 import { createParts, type Parts } from './parts.js'
+import { assertSameClass } from './same-class.js'
 
 /** Clients can wait for the process to exit. If it is still alive this long after the peer has stopped, they are answered anyway. */
 const releaseMs = 10_000
@@ -46,9 +47,15 @@ async function assemblePeer(options: PeerOptions): Promise<Peer> {
   const signer = options.onlineKeys === undefined ? undefined : await openOnlineSigner(options.onlineKeys)
   const directory = await openDataDirectory(options.dataDirectory)
   try {
-    await config.save()
     const journal = await Journal.open(directory.paths.journal)
     const log = options.log ?? openLog(directory.paths.log)
+    try {
+      await assertSameClass(config, directory, journal, log)
+      await config.save()
+    } catch (thrown) {
+      await journal.close()
+      throw thrown
+    }
     const stopping = new AbortController()
     const { signal } = stopping
     return new Peer(

@@ -107,6 +107,8 @@ const listenDefault = ['/ip4/0.0.0.0/tcp/0']
 
 /** A valid configuration. Call `save` to store it for the next start. */
 export interface SettledConfiguration extends PeerConfiguration {
+  /** The class that the options or the invitation of this start name. */
+  readonly askedClass: string | undefined
   readonly save: () => Promise<void>
 }
 
@@ -172,6 +174,7 @@ export async function settleConfig(options: PeerOptions, seed: string | undefine
     },
     network,
     className: next.className,
+    askedClass: options.className ?? invitedTo ?? (next.className === className ? undefined : next.className),
     groups: next.groups ?? [],
     name,
     labels,
