@@ -17,6 +17,7 @@ import {
   type TrustState
 } from '@instar/signer'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
+import { runCaptured } from '../src/run.js'
 import { startFakePeer, type FakePeer } from './fake-peer.js'
 import { instarHere } from './in-process.js'
 import { objectsOf } from './instar.js'
@@ -296,6 +297,16 @@ it('can renew the targets document after a key rotation has made it invalid', as
 })
 
 describe('instar network', () => {
+  it('renew exits with 5 if it leaves documents for other signers, after it has signed its own', async () => {
+    const later = { cwd: folder, now: () => Date.now() + 500 * 86_400_000 }
+    await peer.close()
+    await start(2)
+    const { code, err } = await runCaptured('network renew --keys other --trust-clock -y'.split(' '), later)
+    expect(err).toContain('the targets document, the halt document, the admission document')
+    expect(code).toBe(5)
+    expect(await readdir(folder)).toContain('renewal-halt.json')
+  })
+
   it('rotate accepts keys by file or by id prefix, and refuses a rotation that changes nothing or changes two documents', async () => {
     const key = other.keys[0]!
     await writeFile(join(folder, 'key.json'), `${encodeExportedKey(key)}\n`)

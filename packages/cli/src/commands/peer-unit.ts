@@ -42,7 +42,7 @@ async function startWords(peer: Command, given: readonly string[], dataDirectory
   const [wrong] = [...operands, ...unknown]
   if (wrong !== undefined)
     throw new InstarError('BadInput', `instar peer start has no option ${wrong}: see instar peer start --help.`)
-  if (words.length > 0) await assertStartOptions({ dataDirectory }, start?.opts() ?? {}, io)
+  if (words.includes('--set')) await assertStartOptions({ dataDirectory }, start?.opts() ?? {}, io)
   return words.map((word, i) => (pathOptions.includes(words[i - 1] ?? '') ? resolve(io.cwd, word) : word))
 }
 

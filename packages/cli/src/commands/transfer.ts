@@ -5,6 +5,7 @@ import type { Carried, CarriedPeer } from '@instar/node/mirror'
 import { Option } from 'commander'
 import type { Command } from '../command.js'
 import { withPeer } from '../control/connect.js'
+import { CheckFailed } from '../exit-code.js'
 import { isFolder } from '../files.js'
 import type { Io } from '../io.js'
 import { addDryRunOption, type PeerOptions, type WriteOptions, dataDirectoryOf } from '../options/global.js'
@@ -126,6 +127,7 @@ async function readOneFile(file: string, options: ImportOptions, io: Io): Promis
     `${file}, made ${index.made}: versions ${index.from} to ${index.to}, ${plural(descriptors, 'descriptor')}, ${plural(announcements, 'announcement')}, ${plural(index.bundles.length, 'bundle')}, ${sizeWords(bytes)}.`,
     importText(changes, dryRun)
   ])
+  assertUsed(changes)
 }
 
 async function readMirror(source: string, options: ImportOptions, io: Io): Promise<void> {
@@ -142,6 +144,15 @@ async function readMirror(source: string, options: ImportOptions, io: Io): Promi
     })
   )
   io.result({ source, ...changes }, () => importText(changes, dryRun))
+  assertUsed(changes)
+}
+
+/** @throws CheckFailed if the source has new documents, and the peer could use nothing of it */
+function assertUsed({ documents, unused, bundles }: Carried): void {
+  if (unused > 0 && documents + bundles.length === 0)
+    throw new CheckFailed(
+      'Nothing was imported, because the peer cannot verify the new documents: export all versions again.'
+    )
 }
 
 function importText({ documents, known, unused, heard, bundles, missingBundles }: Carried, dryRun = false): Lines {

@@ -1,4 +1,4 @@
-import { InstarError } from '@instar/core'
+import { InstarError, parseDescriptor } from '@instar/core'
 import { TrustService } from '@instar/network'
 import type { DataDirectory } from '@instar/network/store'
 import { trustedUpgrades } from '@instar/signer'
@@ -23,10 +23,13 @@ export async function assertSameClass(
   if (first === undefined || first === askedClass) return
   const trust = new TrustService({ network, store, audit, log, now: Date.now, onFact: () => undefined })
   await trust.start()
+  const upgrades = trustedUpgrades(trust.state())
+    .map(each => parseDescriptor(each.descriptorBytes))
+    .flatMap(each => (each.verdict === 'accept' ? each.value.classes : []))
   const names = new Set([first])
-  for (const { oldClass, newClass } of trustedUpgrades(trust.state()).flatMap(each => each.descriptor.classes))
-    if (oldClass !== undefined && names.has(oldClass)) names.add(newClass)
-  if (names.has(askedClass)) return
+  for (const { oldClass, newClass } of upgrades) if (oldClass !== undefined && names.has(oldClass)) names.add(newClass)
+  // During a key rotation, the peer may trust no version. It must still be able to start under a later name.
+  if (names.has(askedClass) || upgrades.length === 0) return
   throw new InstarError(
     'BadInput',
     `The peer in ${paths.root} has the class ${[...names].join(', later ')}, and cannot change to ${askedClass}: leave out --class and any invitation, or join with a new data directory.`
