@@ -23,7 +23,9 @@ function run(line: string, keys = 'keys') {
     line.split(' ').map(word => values[word] ?? word),
     {
       ...{ cwd: folder, env: { INSTAR_DATA: 'peer-1', INSTAR_KEYS: keys }, canAsk: true, ask: async () => 'n' },
-      out: text => void (/Ctrl-C (to stop\.|closes)/.test(text) && setImmediate(interrupt)),
+      out(text) {
+        if (/Ctrl-C (to stop\.|closes)/.test(text)) setImmediate(interrupt)
+      },
       onInterrupt(listener) {
         interrupt = listener
         return () => undefined

@@ -51,7 +51,7 @@ test('no message cites a rule or a section by its number', () => {
       charset: 'utf8'
     })
     // The core tags each closed gate with its rule. These tags never leave the peer.
-    const texts = code.replace(/"[R§]\d+"/g, '')
+    const texts = code.replace(/"[R§]\d+[a-z]?"/g, '')
     return (texts.match(/\bR\d\d?\b|§|\(P\d\)|\bv0\b/g) ?? []).map(found => `${file}: ${found}`)
   })
   expect(cited).toEqual([])

@@ -66,10 +66,9 @@ export async function restoreAsIs(io: Io, name: string | undefined, options: Res
   const { acceptDataFolder } = await import('@instar/node/backup')
   const isDry = options.dryRun === true
   const result = await acceptDataFolder(dataDirectoryOf(options, io), async folder => {
-    const question = `The service will run on ${folder} as it is now, without a migration. Accept it? [y/N] `
-    return !isDry && (options.yes === true || /^y(es)?$/i.test((await io.ask(question)).trim()))
+    const question = `The service will run on ${folder} as it is now, without a migration. Accept it?`
+    return confirm(question, options, io)
   })
-  if (!result.restored && !isDry) throw new Refused('Nothing was changed.')
   io.result(
     result,
     () => `${isDry ? 'Would accept' : 'Accepted'} ${result.folder}. A running peer then starts the service by itself.`
