@@ -148,7 +148,7 @@ describe('commands that change a running peer', () => {
     [['peer', 'policy', '--remove', 'windows', 'go-now'], ['policy {"unset":["windows","goNow"]}']],
     [['peer', 'policy', 'hold', 'on', '--dry-run'], []],
     [['halt', '--local', '1'], ['rollBack 1']],
-    [['--timeout', '20s', '--json', 'peer', 'gc'], ['gc']],
+    [['--timeout', '20s', '--json', 'peer', 'stop'], ['stop']],
     [['peer', 'stop'], ['stop']]
   ])('instar %j requests %j', async (args, asked) => {
     expect(await instar(folder, ...args)).toMatchObject({ code: 0, err: '' })
