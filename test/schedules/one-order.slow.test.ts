@@ -73,6 +73,16 @@ it('a busy peer under whenIdle gives its place to the next', () => {
   expect(rollOut.reached('trial')).toEqual([1])
 })
 
+it('a bad patch under a condition and the limit of one group reaches one peer', () => {
+  const of = [
+    { type: 'at', time: '2026-01-01T00:02:00.000Z' },
+    { type: 'rolling', maxUnavailable: 1, group: 'north' }
+  ] as const
+  const rollOut = new RollOut(5, { type: 'all', of: [...of] }, asPatch)
+  rollOut.crashIn('trial')
+  expect(rollOut.reached('trial')).toEqual([0])
+})
+
 describe('the introduction', () => {
   it('pauses when the canary fails its probation, until a person lets a peer go on', () => {
     const rollOut = new RollOut(5, labelled)

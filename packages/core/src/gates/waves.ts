@@ -64,12 +64,17 @@ export function upgradeOrderOf(strategy: Strategy): WaveOrder {
   if (strategy.type === 'any') return upgradeOrderOf(strategy.of.find(hasWaves) ?? { type: 'eager' })
   const parts = strategy.type === 'all' ? strategy.of : [strategy]
   const others = parts.filter(({ type }) => !conditions.includes(type))
-  if (others.length < parts.length && others.every(({ type }) => type === 'manual')) return defaultOrder
   return [
+    ...(others.length < parts.length && !others.some(setsPace) ? defaultOrder : []),
     ...parts.filter(part => part.type === 'canary'),
     ...parts.filter(part => part.type === 'waves'),
     ...parts.filter(part => part.type === 'rolling')
   ]
+}
+
+/** Whether a strategy sets the pace of the whole class. Approvals and the limit of one group do not. */
+function setsPace(strategy: Strategy): boolean {
+  return strategy.type === 'rolling' ? strategy.group === undefined : strategy.type !== 'manual'
 }
 
 /** Whether a strategy divides the whole class into waves. It then needs details about every peer of the class, and not only counts. */
