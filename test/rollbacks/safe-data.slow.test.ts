@@ -116,7 +116,7 @@ test(
 )
 
 test(
-  'a rehearsal skips a program whose running release needs the network too, and plan says so',
+  'a program that needs the network asks its operator once, and later rehearsals are skipped with a warning',
   needs('bubblewrap'),
   async () => {
     let requests = 0
@@ -124,12 +124,13 @@ test(
     onTestFinished(() => void upstream.close())
     await once(upstream, 'listening')
     await adoptDiary({ upstream: `http://127.0.0.1:${(upstream.address() as AddressInfo).port}` })
-    await release('fragile')
-    await rehearsed()
-    expect(await plan()).toContain('version 1 does not start in isolation either')
+    await release('fragile', { schedule: 'eager', stable: '0s' })
+    await peer.until('is in doubt', ({ versions }) => versions.at(-1)?.doubt !== undefined)
     expect(requests).toBe(1)
     await peer.control.approve(2)
-    await reaches('trial')
+    await reaches('committed')
+    await release('first', { schedule: 'eager' })
+    expect((await reaches('trial')).warnings?.join()).toContain('nor the running version starts in isolation')
   }
 )
 

@@ -124,3 +124,13 @@ it.each([[[10]], [[10, 50]]])(
     }
   }
 )
+
+it('a peer whose rehearsal is in doubt gives its place to the next, and stays behind after the deadline', () => {
+  const doubt = { doubt: 'bothFail', skipped: 'a typo' } as const
+  const untested = (peer: SimulatedPeer) => (peer === rollOut.line[0] ? doubt : undefined)
+  const rollOut: RollOut = new RollOut(3, waves, { transform: 'whole', back: 'copy' }, { untested })
+  rollOut.until(() => rollOut.count('committed') === 2)
+  expect(rollOut.simulation.nowMs).toBeLessThan(8 * minute)
+  rollOut.simulation.run(() => rollOut.simulation.nowMs > 180 * minute, 200 * minute)
+  expect(rollOut.reached('preparing')).toEqual([1, 2])
+})

@@ -96,7 +96,7 @@ export const defaultTiming: Timing = Object.freeze({
 })
 
 /** Returns the pause before the next attempt, after this many failures in a row. */
-export function backoffMs(timing: Timing, attempt: number): number {
+export function backoffMs(timing: Pick<Timing, 'retryMinMs' | 'retryMaxMs'>, attempt: number): number {
   return Math.min(timing.retryMaxMs, timing.retryMinMs * 2 ** Math.min(attempt - 1, 20))
 }
 

@@ -224,6 +224,8 @@ export {
 export { effectivePolicy, trialPolicy } from './state/policy.js'
 export { crashLoopOf, crashLoopWords } from './hosting/supervise.js'
 export type { Effect } from './state/effect.js'
+export { isErrorStatus, rehearsalDoubts, slowCallMs, type AnswerFigures, type RehearsalDoubt } from './health/doubt.js'
+export { doubtOf, doubtWords } from './hosting/in-doubt.js'
 export type { CallFigures, FailedOutgoingCall } from './state/error-rate.js'
 export type {
   MemberOutcome,

@@ -23,6 +23,7 @@ import {
   type Outcome,
   type PeerConfig,
   type PeerState,
+  type RehearsedState,
   type ScheduleDecision,
   type StateMeta,
   type SwitchStage,
@@ -105,6 +106,8 @@ export interface SimulationOptions {
     /** Makes the rehearsal of a multi-version upgrade fail. `step` is the version that caused the failure, if the peer can know it. */
     readonly walk?: (plan: HostPlan) => { readonly cause: string; readonly step: number | undefined } | undefined
     readonly rehearseState?: (plan: HostPlan, back?: HostPlan) => { cause: string; transient: boolean } | undefined
+    /** Returns why a rehearsal that has not failed could not test the program. */
+    readonly untested?: (peer: SimulatedPeer) => Pick<RehearsedState, 'skipped' | 'doubt'> | undefined
     /** Returns the failures that the test of a lossless rollback (old, new, then old version) finds. Default: none. */
     readonly roundTrip?: () => readonly string[]
     readonly switch?: (
@@ -432,12 +435,13 @@ export class SimulatedPeer {
         const stateVersion = this.disk.meta?.current ?? 0
         const fault = simulation.options.faults?.rehearseState?.(effect.plan, effect.back)
         const failures = simulation.options.faults?.roundTrip?.() ?? []
+        const untested = simulation.options.faults?.untested?.(this)
         const tested = effect.roundTrip && { roundTrip: { calls: 1, unchecked: [], failures } }
         return simulation.later(this, 50, () =>
           this.done(effect.id, {
             of: 'rehearseState',
             ...(fault === undefined
-              ? { ok: true, rehearsed: { ...rehearsed, ...tested, stateVersion, atMs: simulation.nowMs } }
+              ? { ok: true, rehearsed: { ...rehearsed, ...tested, ...untested, stateVersion, atMs: simulation.nowMs } }
               : { ok: false, ...fault })
           })
         )
@@ -746,6 +750,8 @@ function describeEffect(effect: Effect): string {
 
 function describeEntry(entry: JournalEntry): string {
   switch (entry.type) {
+    case 'isolation':
+      return `the isolation causes ${entry.causes ?? 'no doubt'}`
     case 'joined':
       return `joined as ${entry.lineage.className} at ${entry.version}`
     case 'served':

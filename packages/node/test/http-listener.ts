@@ -64,7 +64,7 @@ export async function startListener({ settings, holdMs = 60_000, refusal, progra
       router: () => Promise.reject(new Error('this test has no host')),
       received: { add: (_caller, _header, outcome) => void outcomes.push(outcome) }
     },
-    health: { windowOf: () => undefined, answered: () => undefined },
+    health: { windowOf: () => undefined, answered: () => undefined, abandoned: () => undefined },
     refuseCommands: () => refusal,
     now: () => performance.now()
   })

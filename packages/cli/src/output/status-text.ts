@@ -250,8 +250,8 @@ export function peerTable(peers: readonly NeighbourStatus[], output: Output, { w
     served(each.served),
     each.versions
       .map(
-        ({ version, phase, hasFailed }) =>
-          `v${version} ${hasFailed ? output.style('red', 'failed on trial') : stateText(phase, output)}`
+        ({ version, phase, hasFailed, doubt }) =>
+          `v${version} ${hasFailed ? output.style('red', 'failed on trial') : stateText(phase, output)}${doubt === undefined ? '' : ' (in doubt)'}`
       )
       .join(', '),
     reachability(each, output),

@@ -34,9 +34,9 @@ export type PeerProgress = Pick<
 export function admittedPeersOf(status: PeerStatus): readonly PeerProgress[] {
   const running = status.running.version
   const { crashLoop } = status.host
-  const versions = status.versions.flatMap(({ version, phase, reason, trial }): PeerProgress['versions'] => {
+  const versions = status.versions.flatMap(({ version, phase, reason, trial, doubt }): PeerProgress['versions'] => {
     if (trial?.failure !== undefined) return [{ version, phase, reason: trial.failure, hasFailed: true }]
-    if (phase !== 'committed') return [{ version, phase, reason }]
+    if (phase !== 'committed') return [{ version, phase, reason, doubt }]
     return version === running && crashLoop !== undefined
       ? [{ version, phase, reason: crashLoop, hasFailed: true }]
       : []
@@ -57,6 +57,12 @@ function failureAt({ peer, versions }: PeerProgress, version: number): string | 
   return `Version ${version} failed at peer ${shortPeer(peer)}: ${toClause(failed.reason ?? phaseWords(failed.phase))}`
 }
 
+/** Describes why a version is in doubt at a peer, or returns undefined. */
+function doubtAt({ peer, versions }: PeerProgress, version: number): string | undefined {
+  const doubt = versions.find(each => each.version === version)?.doubt
+  return doubt && `Version ${version} is in doubt at peer ${shortPeer(peer)}: ${toClause(doubt)}`
+}
+
 /** Whether a peer is rolling back, and no attempt has failed so far. */
 export function isRollingBack({ versions }: PeerProgress): boolean {
   return versions.some(({ phase, reason = '' }) => phase === 'rollingBack' && !reason.includes('the rollback failed'))
@@ -68,7 +74,7 @@ export function haltOf({ trust }: PeerStatus, version: number): string | undefin
   return halt && `Version ${version} is halted: ${halt.reason}`
 }
 
-/** A version that is halted or has failed. `cause` is a sentence without a full stop. */
+/** A version that is halted, has failed or is in doubt. `cause` is a sentence without a full stop. */
 export interface BadVersion {
   readonly version: number
   readonly cause: string
@@ -80,7 +86,8 @@ export function badVersionsOf(log: VersionLog, status: PeerStatus): readonly Bad
   const peers = admittedPeersOf(status)
   const floor = status.joined ? status.floor : peers.reduce((high, each) => Math.max(high, each.floor), 0)
   return log.slice(Math.max(1, floor - 1)).flatMap(({ version }) => {
-    const cause = haltOf(status, version) ?? peers.map(each => failureAt(each, version)).find(Boolean)
+    const cause =
+      haltOf(status, version) ?? [failureAt, doubtAt].flatMap(at => peers.map(each => at(each, version))).find(Boolean)
     return cause === undefined || supersederOf(log, version) !== undefined ? [] : [{ version, cause }]
   })
 }
@@ -103,10 +110,12 @@ export function assertNotBlocked(log: VersionLog, status: PeerStatus): void {
   for (const { version, cause } of badVersionsOf(log, status).filter(each => each.version < next)) {
     const behind = peers.filter(each => each.floor < version)
     // The authors may go on without the peers that have failed, once all other peers have committed.
-    if (behind.length < peers.length && behind.every(each => failureAt(each, version) !== undefined)) continue
+    if (behind.length < peers.length && behind.every(each => failureAt(each, version) ?? doubtAt(each, version)))
+      continue
+    const goOn = peers.some(each => doubtAt(each, version) === cause) ? 'peer approve' : 'resume'
     throw new InstarError(
       'BadInput',
-      `${cause}. Version ${next} would wait behind it: build again with --supersedes ${version}, or first finish the roll-out with instar resume ${version}.`
+      `${cause}. Version ${next} would wait behind it: build again with --supersedes ${version}, or first finish the roll-out with instar ${goOn} ${version}.`
     )
   }
   const left = reverts ? undefined : peers.find(each => isWithoutUpgrade(log, each))
@@ -230,5 +239,17 @@ function obstacleOf(log: VersionLog, status: PeerStatus, pending: readonly PeerP
         isSettled: false
       }
   }
-  return undefined
+  return pending.flatMap(at => needed.flatMap(each => doubtObstacle(at, each, next) ?? []))[0]
+}
+
+function doubtObstacle(at: PeerProgress, version: number, repair: string): Obstacle | undefined {
+  const error = doubtAt(at, version)
+  if (error === undefined) return undefined
+  const approve = `run instar peer approve ${version} there`
+  const isTrial = at.running === version
+  const next = isTrial
+    ? `${repair} If the version is sound, ${approve}.`
+    : `Remove the cause and run instar peer rehearse at that peer. If only the isolation is the cause, ${approve}.`
+  // A trial can recover soon, for example when its caches are warm.
+  return { peer: at.peer, error, next, isSettled: !isTrial }
 }

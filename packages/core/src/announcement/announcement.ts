@@ -128,6 +128,8 @@ const announcementSchema = z.object({
         keepsCrashing: z.literal(true).optional(),
         /** Set if the peer cannot go on for a reason of its own, such as a hold or a full disk. Other peers do not wait for it. */
         isBlocked: z.literal(true).optional(),
+        /** The evidence, if the rehearsal or the trial is in doubt. */
+        doubt: z.string().max(300).optional(),
         /** The machine-readable reason why the upgrade is delayed. */
         wait: waitSchema.optional()
       })
@@ -183,10 +185,20 @@ export function pausedByOf({ wait }: Announcement['versions'][number]): string |
   return wait?.kind === 'failures' ? wait.for?.[0] : undefined
 }
 
-/** Returns the part of an announced version on which decisions of other peers depend. The rest only explains. */
+/** Returns the part of an announced version on which decisions of other peers and of authors depend. The rest only explains. */
 export function decisivePartOf(progress: Announcement['versions'][number]): readonly unknown[] {
   const { version, chainId, phase, hasFailed, afterResume, isExcused, isBlocked } = progress
-  return [version, chainId, phase, hasFailed, afterResume, isExcused, isBlocked, pausedByOf(progress)]
+  return [
+    version,
+    chainId,
+    phase,
+    hasFailed,
+    afterResume,
+    isExcused,
+    isBlocked,
+    pausedByOf(progress),
+    progress.doubt !== undefined
+  ]
 }
 
 /** Reads an announcement. The caller must have verified its signature. Never throws. */

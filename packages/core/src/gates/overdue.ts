@@ -4,6 +4,7 @@ import type { PeerState, VersionProgress } from '../state/state.js'
 import { firstClosed } from './all-gates.js'
 import { isPaused } from './pause.js'
 import { downtimeGate, lacksApproval, overdueFromMs, policyGate, scheduleOf } from './schedule-gate.js'
+import { doubtOf } from '../hosting/in-doubt.js'
 
 /** A version whose deadline has passed, and the reason why this peer has not upgraded to it. */
 export interface Overdue {
@@ -50,7 +51,11 @@ export function deadlineOf(state: Readonly<PeerState>, progress: VersionProgress
   if (!policy.open) return { version, atMs, then: `nothing changes: ${policy.reason}`, needsApproval: false }
   if (isPaused(state, progress, now))
     return { version, atMs, then: 'nothing changes: only people end a pause after a failure', needsApproval: false }
-  if (lacksApproval(state, progress, schedule) || !downtimeGate(state, progress).open)
+  if (
+    lacksApproval(state, progress, schedule) ||
+    !downtimeGate(state, progress).open ||
+    doubtOf(progress) !== undefined
+  )
     return {
       version,
       atMs,

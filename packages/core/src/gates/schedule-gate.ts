@@ -18,6 +18,7 @@ import { closed, namePeers, open, type GateState } from '../state/gate.js'
 import { isInWindow, nextOpeningMs } from '../descriptor/maintenance-window.js'
 import { isPausedBySchedule, mayBePaused } from './pause.js'
 import { placeOf } from '../roster/roll-out-position.js'
+import { doubtOf } from '../hosting/in-doubt.js'
 
 /**
  * Whether the schedule lets this peer upgrade now (§1). The operator's policy always applies. Normally, all other peers must also serve the
@@ -59,7 +60,7 @@ export function isBlockedHere(state: PeerState, version: number, now: Now): bool
     if (each.version <= state.running || each.version > version || each.phase === 'superseded') return false
     if (isFailurePhase(each.phase)) return each.version < version || each.hasFailedEarly
     if (each.lack !== undefined || each.neededConfig !== undefined || each.isBuildSlow) return true
-    if (isRetrying(state, each)) return true
+    if (isRetrying(state, each) || doubtOf(each) !== undefined) return true
     // A peer on hold still serves the version, and other peers must wait for that.
     if (each.version < version || (each.phase !== 'introduced' && each.phase !== 'waiting')) return false
     if (!downtimeGate(state, each).open || isLeftOutOfGroups(state, now)) return true

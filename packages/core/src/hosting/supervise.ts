@@ -116,7 +116,7 @@ export function configChanged(turn: Turn): void {
   resetCrashCounts(turn)
   for (const progress of versions.values()) {
     progress.neededConfig = undefined
-    progress.retryMonoMs = 0
+    progress.retryMonoMs = progress.rehearsal.retryMonoMs = 0
     if (progress.phase !== 'rehearsing') continue
     // A rehearsal that uses the old configuration proves nothing about the new configuration.
     if (progress.effect !== undefined) turn.effects.push({ effect: 'cancelRehearsal', id: progress.effect })

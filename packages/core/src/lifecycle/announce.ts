@@ -18,6 +18,7 @@ import { servedRange } from '../hosting/routes.js'
 import type { PeerState } from '../state/state.js'
 import { crashLoopOf, crashLoopWords } from '../hosting/supervise.js'
 import type { Turn } from '../state/turn.js'
+import { doubtOf } from '../hosting/in-doubt.js'
 
 const reasonCharactersMax = 300
 const versionsMax = 16
@@ -145,7 +146,8 @@ function unsettled(state: PeerState, now: Now): Announcement['versions'] {
       .filter(({ version }) => !(walk?.isBegun === true && version > walk.from && version < walk.to))
       .sort((a, b) => a.version - b.version)
       .slice(0, versionsMax)
-      .map(({ version, phase, reason, cause, wait, trial }) => {
+      .map(({ version, phase, reason, cause, wait, trial, rehearsal }) => {
+        const doubt = doubtOf({ phase, trial, rehearsal })?.slice(0, reasonCharactersMax)
         const text = reason ?? cause
         const hasFailed = trial?.failure !== undefined || undefined
         // A peer that waits for a slot to restart cannot load a version meanwhile.
@@ -157,7 +159,7 @@ function unsettled(state: PeerState, now: Now): Announcement['versions'] {
           version,
           chainId: chainIdPrefix(state.log, version) ?? '',
           phase,
-          ...defined({ reason: text?.slice(0, reasonCharactersMax), wait, isBlocked, hasFailed }),
+          ...defined({ reason: text?.slice(0, reasonCharactersMax), wait, isBlocked, hasFailed, doubt }),
           ...(reportsFailure({ phase, hasFailed }) && resumeMarksOf(state, version))
         }
       })

@@ -4,6 +4,7 @@ import type { HealthPolicy } from '../descriptor/health.js'
 import type { FailedCall } from './input.js'
 import type { Now } from '../now.js'
 import { errorPercentOf, errorsMin, hasRisen, type CallFigures, type FailedOutgoingCall } from './error-rate.js'
+import type { AnswerFigures, TrialDoubt } from '../health/doubt.js'
 
 // Judges a version that is not committed yet (docs/concepts/health.md). The same judge watches a simulation object before the upgrade, and
 // the object on trial. It reads crashes, probes, and the error rates of incoming and of outgoing calls. Each signal is compared with the
@@ -55,6 +56,14 @@ export interface TrialWatch extends HealthSignals {
   approved: boolean
   /** Increases each time an operator restarts the trial's health check. Results from earlier rounds are ignored. */
   round: number
+  /** The answers of the last version that was not in doubt. */
+  answersBefore: AnswerFigures | undefined
+  doubt: TrialDoubt | undefined
+  /** How long the trial has been in doubt in total, up to the monotonic time `doubtCountedMonoMs`. */
+  doubtedMs: number
+  doubtCountedMonoMs: number
+  /** Whether the trial has once met every condition but for a doubt. It can then no longer time out. */
+  wasInTime: boolean
 }
 
 export function createHealthSignals(crashesBefore = 0): HealthSignals {
@@ -79,7 +88,12 @@ export function createTrialWatch({ wallMs, monoMs }: Now): TrialWatch {
     failure: undefined,
     unreadable: undefined,
     approved: false,
-    round: 0
+    round: 0,
+    answersBefore: undefined,
+    doubt: undefined,
+    doubtedMs: 0,
+    doubtCountedMonoMs: monoMs,
+    wasInTime: false
   }
 }
 
@@ -155,19 +169,19 @@ function missingProbe({ probes, missedBefore }: TrialWatch, { probe }: HealthPol
 }
 
 /** Fewer than `errorsMin` errors prolong a trial to this length at most. One failed call at a quiet peer must not stall the roll-out. */
-const doubtMsMax = 10 * 60_000
+const suspectMsMax = 10 * 60_000
 
-function isInDoubt(signals: CallSignals, policy: HealthPolicy, elapsedMs: number): boolean {
+function awaitsVerdict(signals: CallSignals, policy: HealthPolicy, elapsedMs: number): boolean {
   const { calls = 0, errors = 0 } = signals.figures ?? {}
   const looksBad = isSuspect(signals, policy) || (signals.wasSuspect && calls < policy.minCalls)
-  return looksBad && (errors >= errorsMin || elapsedMs < doubtMsMax)
+  return looksBad && (errors >= errorsMin || elapsedMs < suspectMsMax)
 }
 
 function missingCalls(watch: TrialWatch, policy: HealthPolicy, elapsedMs: number): string | undefined {
   // The text omits live call counts, because each change would trigger a new announcement.
   const tooFew = 'calls have failed, but too few for a verdict: waiting for more calls or `instar peer approve`'
-  if (isInDoubt(watch, policy, elapsedMs)) return tooFew
-  if (isInDoubt(watch.outgoing, policy, elapsedMs)) return `outgoing ${tooFew}`
+  if (awaitsVerdict(watch, policy, elapsedMs)) return tooFew
+  if (awaitsVerdict(watch.outgoing, policy, elapsedMs)) return `outgoing ${tooFew}`
   if (watch.answered >= policy.minCalls || elapsedMs >= policy.idleCommitMs) return undefined
   return `fewer than ${policy.minCalls} calls have succeeded; it can be committed anyway ${durationWords(policy.idleCommitMs)} after the switch`
 }

@@ -11,6 +11,7 @@ import type { RehearsedState } from './rehearsed-state.js'
 import type { PolicyField, PolicyOverrides } from '../config.js'
 import type { CallReport, FailedOutgoingCall } from './error-rate.js'
 import type { Now } from '../now.js'
+import type { AnswerFigures } from '../health/doubt.js'
 
 /**
  * The version of the stored state, from its `meta` record (§10). After an interrupted upgrade through several versions, `walkedTo` is the
@@ -148,6 +149,9 @@ export type Fact =
       readonly round: number
       /** Successful incoming calls since the trial began. */
       readonly answered: number
+      /** The refusals and times of a trial's incoming calls, and those of the previous version if they were measured. */
+      readonly answers?: AnswerFigures
+      readonly answersBefore?: AnswerFigures | undefined
       readonly outgoing?: CallReport<FailedOutgoingCall>
     })
   /** A call or probe has failed while the disk was full, and was not counted. */

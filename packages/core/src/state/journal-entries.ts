@@ -3,6 +3,7 @@ import type { PastFailure, Phase } from '../phase.js'
 import type { RehearsedState } from './rehearsed-state.js'
 import type { PolicyOverrides } from '../config.js'
 import type { Lineage } from '../version-log/version-log.js'
+import type { AnswerFigures, RehearsalDoubt, TrialDoubt } from '../health/doubt.js'
 
 /**
  * An entry of the journal. The peer writes each entry to disk before acting on it (§11), and rebuilds its state from the entries after a
@@ -13,6 +14,8 @@ export type JournalEntry =
   | { readonly type: 'joined'; readonly lineage: Lineage; readonly version: number; readonly chainId: string }
   /** The object now has a stored state. If the state directory is empty later, the state was lost. */
   | { readonly type: 'began' }
+  /** The new value of `PeerState.isolationCauses`. */
+  | { readonly type: 'isolation'; readonly causes?: RehearsalDoubt }
   /** The lowest version that this peer serves. */
   | { readonly type: 'served'; readonly low: number }
   /**
@@ -65,6 +68,11 @@ export type JournalEntry =
       readonly unreadable?: string
       /** An operator has approved the version. */
       readonly approved?: true
+      /** The fields of `TrialWatch` about doubt. `false` ends a doubt. */
+      readonly doubt?: TrialDoubt | false
+      readonly answersBefore?: AnswerFigures
+      readonly doubtedMs?: number
+      readonly wasInTime?: true
     }
   /** The object now runs this version, after an upgrade or after a rollback. */
   | { readonly type: 'running'; readonly version: number; readonly chainId: string }
@@ -115,11 +123,12 @@ export type JournalEntry =
  * - `approve`: approves a manual upgrade, or lets a trial succeed.
  * - `goNow`: upgrades without waiting for the schedule.
  * - `passPause`: upgrades although the version has failed at other peers. An `approve` during a pause implies this.
+ * - `passDoubt`: upgrades although the rehearsal is in doubt. An `approve` during that doubt implies this.
  * - `hold`: prevents the upgrade, even after the deadline.
  * - `resume`: ends a hold, clears a failure, and restarts a trial's health checks.
  * - `rollBack`: ends a trial with a rollback.
  */
-export type OperatorCommand = 'approve' | 'goNow' | 'passPause' | 'hold' | 'resume' | 'rollBack'
+export type OperatorCommand = 'approve' | 'goNow' | 'passPause' | 'passDoubt' | 'hold' | 'resume' | 'rollBack'
 
 /** Whether a value from a journal file has a type that this release knows. */
 export function isJournalEntry(value: unknown): value is JournalEntry {
@@ -131,6 +140,7 @@ export function isJournalEntry(value: unknown): value is JournalEntry {
 const types: ReadonlySet<string> = new Set<JournalEntry['type']>([
   'joined',
   'began',
+  'isolation',
   'served',
   'phase',
   'trial',

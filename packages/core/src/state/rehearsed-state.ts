@@ -1,4 +1,5 @@
 import type { HostPlan } from '../host-plan/host-plan.js'
+import type { RehearsalDoubt } from '../health/doubt.js'
 
 /** The result of running a transform on a copy of the state. */
 export interface RehearsedState {
@@ -21,6 +22,8 @@ export interface RehearsedState {
   readonly diskBytes: number
   /** Why the rehearsal only copied the files, and tested neither the program nor its migration. `pauseMs` then omits their time. */
   readonly skipped?: string
+  /** Set if the new program did not come up; `skipped` has the evidence. The core decides whether the upgrade may go on. */
+  readonly doubt?: RehearsalDoubt
   readonly roundTrip?: RoundTrip
 }
 

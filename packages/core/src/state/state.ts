@@ -9,6 +9,7 @@ import { createHostState, type HostState, type OldState, type Lack, type Machine
 import type { PastFailure, Phase } from '../phase.js'
 import { createSlotState, type SlotState } from './slot-state.js'
 import type { RehearsedState } from './rehearsed-state.js'
+import type { RehearsalDoubt } from '../health/doubt.js'
 
 /**
  * Everything that one peer knows and has decided. Only `step` changes it. `step` can modify this object in place, so callers must continue
@@ -92,6 +93,8 @@ export interface PeerState {
   walk: Walk | undefined
   /** The versions that this peer upgrades to one at a time, because a combined upgrade through them failed. */
   oneByOne: { readonly first: number; readonly last: number } | undefined
+  /** The doubt that the isolation alone raises at this peer: the program failed a rehearsal in this way, and then started for real. */
+  isolationCauses: RehearsalDoubt | undefined
 
   host: HostState
   readonly slots: SlotState
@@ -247,11 +250,15 @@ export interface Waited {
 /** The rehearsal of a transform on a copy of the real state (R13). */
 export interface StateRehearsal {
   effect: number | undefined
-  /** How many times in a row the rehearsal could not run. `cause` is the latest reason. */
+  /** How many times in a row the rehearsal could not run or was in doubt. `cause` is why it last could not run. */
   attempt: number
   retryMonoMs: number
   cause: string | undefined
   passed: RehearsedState | undefined
+  /** The evidence, while the rehearsal is in doubt. After a restart, the peer rehearses again. */
+  doubt: string | undefined
+  /** Whether the operator has approved the version during such a doubt. */
+  passesDoubt: boolean
 }
 
 interface ProbeState {
@@ -323,6 +330,7 @@ export function createPeerState(config: PeerConfig): PeerState {
     foreign: new Set(),
     walk: undefined,
     oneByOne: undefined,
+    isolationCauses: undefined,
     host: createHostState(),
     slots: createSlotState(),
     restoring: undefined,

@@ -93,7 +93,15 @@ export function newWaited(): Waited {
 }
 
 export function newRehearsal(): StateRehearsal {
-  return { effect: undefined, attempt: 0, retryMonoMs: 0, cause: undefined, passed: undefined }
+  return {
+    effect: undefined,
+    attempt: 0,
+    retryMonoMs: 0,
+    cause: undefined,
+    passed: undefined,
+    doubt: undefined,
+    passesDoubt: false
+  }
 }
 
 /** Phases that the journal does not contain, because a restart can derive them from other records. */

@@ -1,7 +1,10 @@
 import {
   classAt,
+  isErrorStatus,
   isInHost,
+  slowCallMs,
   trialPolicy,
+  type AnswerFigures,
   type CallErrorCode,
   type CallFigures,
   type Fact,
@@ -12,6 +15,7 @@ import {
 import { isBuiltInMethod } from '@instar/simulator-runtime/codec'
 import type { HostCallHeader } from '../protocol/host-port.js'
 import type { OutgoingTally } from '../protocol/host-protocol.js'
+import { CallTimes } from './call-times.js'
 
 export interface HealthWatchInit {
   readonly state: () => Readonly<PeerState>
@@ -21,11 +25,10 @@ export interface HealthWatchInit {
   readonly now: () => number
 }
 
-/** How a call has failed. `status` is the HTTP status of a program, and `elapsedMs` is how long the call has run. */
+/** How a call has failed. `status` is the HTTP status of a program. */
 export interface CallFailure {
   readonly code: CallErrorCode
   readonly status?: number | undefined
-  readonly elapsedMs?: number
 }
 
 interface Measured {
@@ -40,7 +43,7 @@ interface Windows {
   readonly outgoing: CallWindow<FailedOutgoingCall>
 }
 
-type Baseline = Readonly<Record<keyof Windows, CallFigures>>
+type Baseline = Readonly<Record<keyof Windows, CallFigures> & { answers: AnswerFigures }>
 
 const reportEveryMs = 1000
 /** The delay before an error is reported, so that a burst of errors causes only one report. */
@@ -87,16 +90,31 @@ export class HealthWatch {
     return (revision > this.#revision ? this.#simulated.get(revision) : this.#runningAfterWait())?.incoming
   }
 
-  /** Counts the answer to a call. An error that the contract declares is a success, and a refused call is not counted. */
-  answered(window: CallWindow | undefined, call: FailedCall, failure?: CallFailure): void {
+  /** Counts the answer to a call. For the error rate, an error that the contract declares is a success, and invalid input is no call. */
+  answered(window: CallWindow | undefined, call: FailedCall, elapsedMs: number, failure?: CallFailure): void {
     if (window === undefined) return
-    if (failure === undefined || !isFaultOfCode(failure)) {
-      if (failure === undefined || failure.code === 'Failed') window.count(1)
+    if (failure === undefined) {
+      window.count(1)
+      window.countAnswer(elapsedMs, true)
+    } else if (!isFaultOfCode(failure, elapsedMs)) {
+      // A program's redirect arrives as `Failed` too.
+      const { code, status = 400 } = failure
+      if (code === 'Failed') window.count(1)
+      if (code === 'Failed' || code === 'InvalidInput') window.countAnswer(elapsedMs, status < 400)
+      if (code === 'DeadlineExceeded') this.abandoned(window, elapsedMs)
     } else if (!this.excusesFailure()) {
       const { caller, method, revision } = call
       window.count(1, 1, { caller, method, revision })
+      window.countAnswer(elapsedMs, false)
       this.#reportSoon(errorDelayMs)
     }
+    this.#hasChanged = true
+  }
+
+  /** Counts the time of a slow call whose caller gave up. Otherwise a version that is too slow for all callers would look idle. */
+  abandoned(window: CallWindow | undefined, elapsedMs: number): void {
+    if (elapsedMs <= slowCallMs) return
+    window?.countTime(elapsedMs)
     this.#hasChanged = true
   }
 
@@ -156,6 +174,8 @@ export class HealthWatch {
         version,
         round,
         answered: incoming.answered,
+        answers: incoming.answers(),
+        answersBefore: before?.answers,
         ...reportOn(incoming, before?.incoming),
         outgoing: reportOn(outgoing, before?.outgoing)
       })
@@ -189,20 +209,24 @@ function createWindows(nowMs: number): Windows {
 }
 
 function toBaseline({ incoming, outgoing }: Windows): Baseline {
-  return { incoming: incoming.figures(), outgoing: outgoing.figures() }
+  return { incoming: incoming.figures(), outgoing: outgoing.figures(), answers: incoming.answers() }
 }
 
 function reportOn<Call>(window: CallWindow<Call>, before: CallFigures | undefined) {
   return { figures: window.figures(), before, lastError: window.lastError }
 }
 
-function isFaultOfCode({ code, status = 0, elapsedMs = 0 }: CallFailure): boolean {
+function isFaultOfCode({ code, status = 0 }: CallFailure, elapsedMs: number): boolean {
   if (code === 'DeadlineExceeded') return elapsedMs >= hangMs
-  return code === 'OutOfContract' || code === 'OutgoingCallInCommand' || status >= 500
+  return code === 'OutOfContract' || code === 'OutgoingCallInCommand' || isErrorStatus(status)
 }
 
 const spanMs = 10 * 60_000
 const callsMin = 1000
+
+function createCounts() {
+  return { calls: 0, errors: 0, answers: 0, accepted: 0, times: new CallTimes() }
+}
 
 /** Counts recent calls of one version. The window covers the last ten minutes or the last thousand calls, whichever is longer. */
 export class CallWindow<Call = FailedCall> {
@@ -211,8 +235,8 @@ export class CallWindow<Call = FailedCall> {
   /** The number of all successful calls, including those that are no longer recent. */
   answered = 0
   // The window consists of two buckets. The older bucket is dropped as a whole, so no per-call data is stored.
-  #current = { calls: 0, errors: 0 }
-  #previous = { calls: 0, errors: 0 }
+  #current = createCounts()
+  #previous = createCounts()
   #sinceMs: number
 
   constructor(nowMs: number) {
@@ -227,6 +251,26 @@ export class CallWindow<Call = FailedCall> {
     this.lastError = lastError ?? this.lastError
   }
 
+  /** Adds an answer to the figures that can put a trial in doubt. */
+  countAnswer(elapsedMs: number, isAccepted: boolean): void {
+    this.#current.answers++
+    if (isAccepted) this.#current.accepted++
+    this.countTime(elapsedMs)
+  }
+
+  countTime(elapsedMs: number): void {
+    this.#current.times.add(elapsedMs)
+  }
+
+  answers(): AnswerFigures {
+    const [older, newer] = [this.#previous, this.#current]
+    return {
+      count: older.answers + newer.answers,
+      accepted: older.accepted + newer.accepted,
+      ...older.times.medianWith(newer.times)
+    }
+  }
+
   figures(): CallFigures {
     return { calls: this.#previous.calls + this.#current.calls, errors: this.#previous.errors + this.#current.errors }
   }
@@ -235,7 +279,7 @@ export class CallWindow<Call = FailedCall> {
   rotate(nowMs: number): void {
     if (nowMs - this.#sinceMs < spanMs || this.#current.calls < callsMin) return
     this.#previous = this.#current
-    this.#current = { calls: 0, errors: 0 }
+    this.#current = createCounts()
     this.#sinceMs = nowMs
   }
 }

@@ -6,10 +6,12 @@ import {
   messageOf,
   programsOfPlan,
   rehearsalCommandOf,
+  toClause,
   type ErrorCode,
   type HostPlan,
   type RoundTrip,
   type RoundTripPlans,
+  type RehearsalDoubt,
   type RehearsedState
 } from '@instar/core'
 import {
@@ -131,7 +133,7 @@ async function rehearseIn(init: StateRehearsalInit, scratch: string): Promise<St
   }
 }
 
-/** Outcome the upgrade on the copy, unless a program could cause harm there, or its failure would say nothing about the new version. */
+/** Runs the upgrade on the copy, unless a program could cause harm there. A failure that may not be the new version's fault is a doubt. */
 async function runOrSkip(init: StateRehearsalInit, scratch: string, copied: CopiedState): Promise<Outcome> {
   const skip = (skipped: string): Outcome => ({ diskBytes: copied.bytes, skipped })
   const obstacle = obstacleToPrograms(init, copied)
@@ -140,13 +142,21 @@ async function runOrSkip(init: StateRehearsalInit, scratch: string, copied: Copi
   try {
     return await runUpgrade({ ...init, programs }, scratch, copied).finally(() => programs?.close())
   } catch (thrown) {
-    // A release may write elsewhere only at its first start. The running version would then pass, although the isolation is the cause.
-    if (programs !== undefined && isVerdict(thrown, init.signal) && /read-only file system/i.test(messageOf(thrown)))
-      return skip('the new version writes outside its data folder, which the isolation forbids')
-    const failure = isVerdict(thrown, init.signal) ? await failureOfRunning(init, scratch, copied) : undefined
-    if (failure === undefined) throw thrown
-    init.log.warn(`the running program fails in isolation too: ${failure}`)
-    return skip(`the running version ${copied.meta.current} does not start in isolation either`)
+    if (programs === undefined || !isVerdict(thrown, init.signal)) throw thrown
+    const inDoubt = (doubt: RehearsalDoubt, words: string, cause: string): Outcome => ({
+      ...skip(`${words}: ${toClause(createRedaction(init.config)(cause))}`),
+      doubt
+    })
+    const failure = await failureOfRunning(init, scratch, copied)
+    if (failure !== undefined)
+      return inDoubt('bothFail', 'neither the new nor the running version starts in isolation', failure)
+    // A release may write elsewhere only at its first start. The running version then passes, although the isolation is the cause.
+    if (!/read-only file system/i.test(messageOf(thrown))) throw thrown
+    return inDoubt(
+      'writesOutside',
+      'the new version cannot write outside its data folder in isolation',
+      messageOf(thrown)
+    )
   }
 }
 
@@ -322,11 +332,12 @@ interface Outcome {
   readonly run?: RehearsalRun
   readonly diskBytes: number
   readonly skipped?: string
+  readonly doubt?: RehearsalDoubt
 }
 
 function toReport(
   copied: CopiedState,
-  { run, diskBytes, skipped }: Outcome
+  { run, diskBytes, skipped, doubt }: Outcome
 ): Omit<StateRehearsalReport, 'copyMs' | 'elapsedMs'> {
   return {
     stateVersion: copied.meta.current,
@@ -339,6 +350,6 @@ function toReport(
     transformMs: run?.transformMs ?? 0,
     pauseMs: copied.lastRoundMs + (run?.pauseMs ?? 0),
     unread: run?.unread ?? [],
-    ...defined({ skipped, back: run?.back })
+    ...defined({ skipped, doubt, back: run?.back })
   }
 }

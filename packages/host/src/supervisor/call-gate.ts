@@ -221,7 +221,7 @@ export class CallGate {
       result => {
         this.#running--
         if (unsettled.overrun.length > 0) unsettled.overrun.length = 0
-        health?.answered(window, header)
+        health?.answered(window, header, now() - sentAt)
         call.resolve(result)
       },
       (thrown: unknown) => {
@@ -230,7 +230,7 @@ export class CallGate {
         const elapsedMs = now() - sentAt
         const { isStored, http } = error.detail
         // A stored error answers the repeat of a call, and that call was already counted.
-        if (isStored !== true) health?.answered(window, header, { code: error.code, status: http?.status, elapsedMs })
+        if (isStored !== true) health?.answered(window, header, elapsedMs, { code: error.code, status: http?.status })
         this.#failed(call, to, error, elapsedMs)
       }
     )

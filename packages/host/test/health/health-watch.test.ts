@@ -91,8 +91,10 @@ afterEach(() => {
   vi.useRealTimers()
 })
 
-function answer(failure?: CallFailure, over: Partial<HostCallHeader> = {}): void {
-  watch.answered(watch.windowOf({ ...call, ...over }), { ...call, ...over }, failure)
+type TimedFailure = CallFailure & { readonly elapsedMs?: number }
+
+function answer(failure?: TimedFailure, over: Partial<HostCallHeader> = {}): void {
+  watch.answered(watch.windowOf({ ...call, ...over }), { ...call, ...over }, failure?.elapsedMs ?? 1, failure)
 }
 
 function beginTrial(version: number, round = 0): void {
@@ -112,7 +114,7 @@ it('reports a trial with the calls of the old version, and with the last failed 
   expect(lastReport()).toBeUndefined()
   const begunBefore = watch.windowOf(call)
   beginTrial(2)
-  watch.answered(begunBefore, call)
+  watch.answered(begunBefore, call, 1)
   answer(threw)
   const before = { calls: 2, errors: 1 }
   expect(lastReport()).toMatchObject({ version: 2, figures: { calls: 1, errors: 1 }, before, lastError: call })
@@ -120,10 +122,12 @@ it('reports a trial with the calls of the old version, and with the last failed 
   expect(lastReport()).toMatchObject({ round: 1, figures: { calls: 0 }, before })
 })
 
-it.each<[CallFailure, number, number]>([
+it.each<[TimedFailure, number, number]>([
   [threw, 1, 1],
   [{ code: 'Failed' }, 1, 0],
   [{ code: 'Failed', status: 503 }, 1, 1],
+  [{ code: 'Failed', status: 501 }, 1, 0],
+  [{ code: 'Failed', status: 505 }, 1, 0],
   [{ code: 'InvalidInput' }, 0, 0],
   [{ code: 'Disallowed' }, 0, 0],
   [{ code: 'DeadlineExceeded', elapsedMs: 100 }, 0, 0],
@@ -132,6 +136,34 @@ it.each<[CallFailure, number, number]>([
   beginTrial(2)
   answer(failure)
   expect(lastReport()).toMatchObject({ figures: { calls, errors } })
+})
+
+it.each<[TimedFailure | undefined, number, number, number]>([
+  [undefined, 1, 1, 1],
+  [{ code: 'Failed', status: 304 }, 1, 1, 1],
+  [{ code: 'Failed', status: 403 }, 1, 0, 1],
+  [{ code: 'Failed', status: 501 }, 1, 0, 1],
+  [{ code: 'Failed' }, 1, 0, 1],
+  [{ code: 'InvalidInput' }, 1, 0, 1],
+  [threw, 1, 0, 1],
+  [{ code: 'Disallowed' }, 0, 0, 0],
+  [{ code: 'DeadlineExceeded', elapsedMs: 100 }, 0, 0, 0],
+  [{ code: 'DeadlineExceeded', elapsedMs: 3000 }, 0, 0, 1]
+])('counts %j as %i answers, %i accepted calls and %i times', (failure, count, accepted, timed) => {
+  beginTrial(2)
+  answer(failure)
+  expect(lastReport()).toMatchObject({ answers: { count, accepted, timed } })
+})
+
+it.each([
+  [[0, 0.2, 60_000], 1],
+  [[3, 1000, 60_000], 1000],
+  [[3, 1001, 60_000], 1091],
+  [[3, 1e9, 1e9], 1_024_000]
+])('reports the median of %j as %i ms, also for the old version', (times, medianMs) => {
+  for (const ms of times) watch.answered(watch.windowOf(call), call, ms)
+  beginTrial(2)
+  expect(lastReport()).toMatchObject({ answers: { timed: 0 }, answersBefore: { timed: 3, medianMs } })
 })
 
 it('counts neither probes, nor built-in methods, nor errors on a full disk', () => {

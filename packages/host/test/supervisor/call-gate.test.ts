@@ -232,6 +232,7 @@ describe('the call gate', () => {
     expect(answered).toHaveBeenCalledWith(
       undefined,
       expect.anything(),
+      expect.any(Number),
       expect.objectContaining({ code: 'Failed', status: 503 })
     )
   })

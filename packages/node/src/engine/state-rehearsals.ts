@@ -1,6 +1,7 @@
 import {
   haltOrForkOf,
   defined,
+  doubtWords,
   InstarError,
   nextVersion,
   rehearsalPlan,
@@ -130,6 +131,10 @@ export async function rehearseForOperator(
   const result = await stateRehearsals.run(version, plan, signal)
   engine.input({ fact: 'stateRehearsed', version, outcome: toOutcome(result, wallMs()) })
   if (!result.ok) throw result.error
+  await engine.kept()
+  const progress = engine.state.versions.get(version)
+  const doubt = progress && doubtWords(engine.state, progress)
+  if (doubt !== undefined) throw new InstarError('TransformFailed', `Version ${version} is ${doubt}.`)
   return { version, ...result.report }
 }
 
@@ -142,12 +147,13 @@ export function isStopped(state: Readonly<PeerState>, version: number): boolean 
 export function toOutcome(result: StateRehearsalResult, wallMs: number): RehearsalOutcome {
   if (!result.ok) return { of: 'rehearseState', ok: false, cause: result.error.message, transient: result.transient }
   const { stateVersion, pauseMs, transformMs, entries, files, bytesBefore, bytesAfter, diskBytes } = result.report
+  const { roundTrip, skipped, doubt } = result.report
   const rounded = { pauseMs: Math.ceil(pauseMs), transformMs: Math.ceil(transformMs) }
   const rehearsed = { stateVersion, atMs: wallMs, ...rounded, entries, files, bytesBefore, bytesAfter, diskBytes }
   return {
     of: 'rehearseState',
     ok: true,
-    rehearsed: { ...rehearsed, ...defined({ roundTrip: result.report.roundTrip, skipped: result.report.skipped }) }
+    rehearsed: { ...rehearsed, ...defined({ roundTrip, skipped, doubt }) }
   }
 }
 

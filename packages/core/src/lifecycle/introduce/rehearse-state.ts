@@ -1,13 +1,13 @@
 import { healthGate } from '../../gates/health-gate.js'
 import { trustGate } from '../../gates/trust-gate.js'
 import { durationWords, plural, toClause } from '../../words.js'
-import type { HostPlan } from '../../host-plan/host-plan.js'
+import type { HostPlan, SwitchStage } from '../../host-plan/host-plan.js'
 import { chainIdPrefix, upgradeAt } from '../../version-log/version-log.js'
 import { backoffMs } from '../../config.js'
 import { bundlesOf, goalAt, planBack, planOf, upgradePlanOf, needsRoundTrip } from '../../hosting/goal.js'
 import { programRefusal } from '../../hosting/programs.js'
 import { rollbackTargetOf } from '../../state/history.js'
-import type { RehearsalOutcome } from '../../state/input.js'
+import type { RehearsalOutcome, SwitchOutcome } from '../../state/input.js'
 import type { Now } from '../../now.js'
 import type { RehearsedState, RoundTripPlans } from '../../state/rehearsed-state.js'
 import type { PeerState, VersionProgress } from '../../state/state.js'
@@ -18,21 +18,33 @@ import { defined } from '../../defined.js'
 import type { ClassUpgrade } from '../../descriptor/descriptor.js'
 import { healthPolicyOf } from '../../descriptor/health.js'
 import { isSwitching } from '../../phase.js'
+import type { RehearsalDoubt } from '../../health/doubt.js'
+import { doubtWords } from '../../hosting/in-doubt.js'
 
 // A transform can fail on a single entry among a million. So the peer first rehearses the whole transform on a copy of its real state (R13,
 // P2), while the host keeps serving. The stored result stays valid until the state's version changes.
 //
 // - If the rehearsal succeeds, the peer announces how long the upgrade will pause calls.
 // - If the transform fails, the new version is `failed` until it is resumed (§4). The running version keeps serving (P2).
+// - If a program does not come up, but may be sound, the rehearsal is in doubt. The peer asks its operator, and retries later.
 // - If the rehearsal could not run, for example because the disk was full, the peer reports the reason and retries later.
 //
 // Stopping a version also cancels its rehearsal (P1).
+
+/** The pauses between rehearsals in doubt. They are long, because each rehearsal copies the data and suspends the program. */
+const doubtRetries = { retryMinMs: 60_000, retryMaxMs: 3_600_000 }
 
 /**
  * Starts a dry run of the version's transform if one is needed, and returns why the upgrade must wait for it. Returns undefined if no dry
  * run is needed, or if the trust or health gate blocks the upgrade anyway.
  */
 export function rehearseBeforeUpgrade(turn: Turn, progress: VersionProgress): string | undefined {
+  const reason = maybeRehearse(turn, progress)
+  const doubt = doubtWords(turn.state, progress)
+  return doubt === undefined ? reason : `it is ${doubt}`
+}
+
+function maybeRehearse(turn: Turn, progress: VersionProgress): string | undefined {
   const { state, now } = turn
   const { version, rehearsal } = progress
   if (!needsRehearsal(state, version) || rehearsalOf(state, progress) !== undefined) return undefined
@@ -149,7 +161,25 @@ export function stateRehearsed(turn: Turn, progress: VersionProgress, outcome: R
     // Ignore a result that arrives after the upgrade has begun. By then, the peer has already decided whether to keep a copy of the old
     // state.
     if (isSwitching(progress.phase)) return
-    Object.assign(rehearsal, { attempt: 0, retryMonoMs: 0, cause: undefined, passed: outcome.rehearsed })
+    const { doubt, skipped } = outcome.rehearsed
+    if (doubt !== undefined && doubt !== state.isolationCauses && !rehearsal.passesDoubt) {
+      const retryMonoMs = now.monoMs + backoffMs(doubtRetries, ++rehearsal.attempt)
+      Object.assign(rehearsal, { retryMonoMs, cause: undefined, doubt: skipped, passed: undefined })
+      return
+    }
+    // A later attempt that tests nothing does not answer a doubt.
+    if (doubt === undefined && skipped !== undefined && rehearsal.doubt !== undefined) {
+      rehearsal.retryMonoMs = now.monoMs + backoffMs(doubtRetries, ++rehearsal.attempt)
+      return
+    }
+    if (skipped === undefined) setIsolationCauses(turn, undefined)
+    Object.assign(rehearsal, {
+      attempt: 0,
+      retryMonoMs: 0,
+      cause: undefined,
+      doubt: undefined,
+      passed: outcome.rehearsed
+    })
     const chainId = chainIdPrefix(state.log, version) ?? ''
     turn.entries.push({ type: 'rehearsed', version, chainId, ...outcome.rehearsed })
   } else if (outcome.transient) {
@@ -160,6 +190,25 @@ export function stateRehearsed(turn: Turn, progress: VersionProgress, outcome: R
     const reason = `its rehearsal on a copy of the state failed: ${outcome.cause}`
     setPhase(turn, version, 'failed', { cause: outcome.cause, reason })
   }
+}
+
+const stagesWithNewProgram = new Set<SwitchStage | undefined>(['opened', 'transforming', 'transformed'])
+
+/** Learns from an upgrade whether only the isolation had kept the program from starting. If so, the peer does not ask about that again. */
+export function compareWithRealStart(turn: Turn, { rehearsal }: VersionProgress, outcome: SwitchOutcome): void {
+  const doubt = rehearsal.passed?.doubt
+  if (doubt === undefined) return
+  if (outcome.ok) setIsolationCauses(turn, doubt)
+  // The old release is down too, so the cause was real. A start after its removal says nothing about this rehearsal.
+  else if (!outcome.restored) rehearsal.passed = undefined
+  // The old release was stopped for the new one, and has started again.
+  else if (doubt === 'bothFail' && outcome.transient !== true && stagesWithNewProgram.has(outcome.stage))
+    setIsolationCauses(turn, doubt)
+}
+
+function setIsolationCauses({ state, entries }: Turn, causes: RehearsalDoubt | undefined): void {
+  if (state.isolationCauses !== causes) entries.push({ type: 'isolation', ...defined({ causes }) })
+  state.isolationCauses = causes
 }
 
 /** Ends rehearsals that are no longer needed, because the version was stopped or the upgrade has begun. */

@@ -8,6 +8,7 @@ import { recordResume } from './stops.js'
 import { approveTrial, rollBack, restartTrialChecks } from '../trial/trial.js'
 import type { PeerState, VersionProgress } from '../../state/state.js'
 import { newProgress, type Turn } from '../../state/turn.js'
+import { doubtOf } from '../../hosting/in-doubt.js'
 
 /**
  * Applies a command from this peer's operator. Commands override the schedule, but not a halt or the availability limit. They persist
@@ -26,21 +27,23 @@ export function applyOperatorOrder(turn: Turn, word: OperatorCommand, version: n
   }
   const progress = state.versions.get(version)
   if (progress === undefined) return
-  // An approval passes only a pause that the operator can know of. An earlier approval does not.
-  if ((word === 'approve' || word === 'goNow') && isPaused(state, progress, turn.now))
-    applyOperatorOrder(turn, 'passPause', version)
+  // An approval passes only a pause or a doubt that the operator can know of. An earlier approval does not.
+  const isApproval = word === 'approve' || word === 'goNow'
+  const endsDoubt = isApproval && doubtOf(progress) !== undefined
+  if (endsDoubt && version > state.running) applyOperatorOrder(turn, 'passDoubt', version)
+  if (isApproval && isPaused(state, progress, turn.now)) applyOperatorOrder(turn, 'passPause', version)
   const endsOnlyHold = progress.held && version > state.running && !isFailurePhase(progress.phase)
   // Discard the result of any running schedule evaluation, because it predates the operator's command.
   state.rosterRevision++
   state.schedulesRestMonoMs = -Infinity
   progress.schedule = undefined
   applyOrder(progress, word)
-  if (word === 'approve') approveTrial(turn, progress)
+  if (word === 'approve' || endsDoubt) approveTrial(turn, progress)
   if (word === 'rollBack') rollBack(turn, version, 'an operator requested a rollback')
   if (word !== 'resume' || endsOnlyHold) return
   restartTrialChecks(turn, progress)
   progress.attempt = 0
-  progress.retryMonoMs = 0
+  progress.retryMonoMs = progress.rehearsal.retryMonoMs = 0
   // A failed version is retried only after a `resume` (§4), and only if it is not halted.
   if (version > state.running && stopOf(state, version) === undefined) recordResume(turn, version)
 }
@@ -59,6 +62,8 @@ function applyOrder(progress: VersionProgress, word: OperatorCommand): void {
   if (word === 'approve') progress.approved = true
   if (word === 'goNow') progress.goNow = true
   if (word === 'passPause') progress.passesPause = true
+  // The peer rehearses once more. The operator may have removed the cause, and the isolation must then not get the blame.
+  if (word === 'passDoubt') Object.assign(progress.rehearsal, { passesDoubt: true, doubt: undefined, retryMonoMs: 0 })
   if (word === 'hold') progress.held = true
   if (word === 'resume') progress.held = false
 }

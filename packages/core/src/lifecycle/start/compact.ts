@@ -23,6 +23,7 @@ export function compactEntries(state: Readonly<PeerState>, now: Now): readonly J
     }
   ]
   if (state.host.began) entries.push({ type: 'began' })
+  if (state.isolationCauses !== undefined) entries.push({ type: 'isolation', causes: state.isolationCauses })
   if (state.running !== state.joinedAt) {
     entries.push({ type: 'running', version: state.running, chainId: chainId(state.running) })
   }
@@ -52,6 +53,7 @@ export function compactEntries(state: Readonly<PeerState>, now: Now): readonly J
     if (approved) entries.push({ type: 'operator', word: 'approve', ...of })
     if (goNow) entries.push({ type: 'operator', word: 'goNow', ...of })
     if (progress.passesPause) entries.push({ type: 'operator', word: 'passPause', ...of })
+    if (rehearsal.passesDoubt) entries.push({ type: 'operator', word: 'passDoubt', ...of })
     if (held) entries.push({ type: 'operator', word: 'hold', ...of })
   }
   for (const [version, quiet] of state.quiet) {

@@ -139,6 +139,9 @@ function fold(state: PeerState, entry: JournalEntry, { wallMs, monoMs }: Now): v
     case 'began':
       state.host.began = true
       break
+    case 'isolation':
+      state.isolationCauses = entry.causes
+      break
     case 'reset':
       state.isReset = true
       break

@@ -25,8 +25,11 @@ export function note(turn: Turn, version: number, fields: TrialNote): void {
   })
 }
 
-/** @param crashesBefore how often the previous version has crashed recently */
-export function beginTrial(turn: Turn, progress: VersionProgress, crashesBefore: number): void {
+/**
+ * @param crashesBefore how often the previous version has crashed recently
+ * @param replaced the trial that this version ends, if it is a repair
+ */
+export function beginTrial(turn: Turn, progress: VersionProgress, crashesBefore: number, replaced?: TrialWatch): void {
   const { state, now } = turn
   const { version, probe, probation } = progress
   if (state.lineage === undefined || progress.phase !== 'trial') return
@@ -36,7 +39,9 @@ export function beginTrial(turn: Turn, progress: VersionProgress, crashesBefore:
     crashes,
     lastCrash,
     crashesBefore,
-    missedBefore: probe.before === 'missed'
+    missedBefore: probe.before === 'missed',
+    // A repair must not pass just because it is no worse than the version in doubt.
+    answersBefore: replaced?.doubt && !replaced.approved ? replaced.answersBefore : undefined
   }
   const upgrade = upgradeAt(state.log, state.lineage, version)
   // Discard any unanswered probe, because it was sent to the old version.
@@ -46,13 +51,14 @@ export function beginTrial(turn: Turn, progress: VersionProgress, crashesBefore:
   note(turn, version, beginningOf(progress.trial))
 }
 
-function beginningOf({ beganAtMs, crashes, crashesBefore, missedBefore }: TrialWatch): TrialNote {
+function beginningOf({ beganAtMs, crashes, crashesBefore, missedBefore, answersBefore }: TrialWatch): TrialNote {
   return {
     beganAtMs,
     ...defined({
       crashes: crashes || undefined,
       crashesBefore: crashesBefore || undefined,
-      missedBefore: missedBefore || undefined
+      missedBefore: missedBefore || undefined,
+      answersBefore
     })
   }
 }
@@ -81,6 +87,9 @@ export function foldTrial(state: PeerState, entry: Extract<JournalEntry, { type:
   if (failure !== undefined) trial.failure = failure === '' ? undefined : failure
   if (entry.unreadable !== undefined) trial.unreadable = entry.unreadable
   if (entry.approved === true) trial.approved = true
+  if (entry.doubt !== undefined) trial.doubt = entry.doubt || undefined
+  const { answersBefore, doubtedMs, wasInTime } = entry
+  Object.assign(trial, defined({ answersBefore, doubtedMs, wasInTime }))
 }
 
 /** The shortest time between two journal entries about the length of a trial. */
@@ -94,21 +103,25 @@ export function rememberTrial(turn: Turn, { version }: VersionProgress, trial: T
   const { state, now } = turn
   const { timeoutMs, idleCommitMs } = trialPolicy(state, version)
   const firstMs = Math.min(idleCommitMs, timeoutMs === 0 ? Infinity : timeoutMs)
-  const dueMonoMs = trial.writtenMonoMs + Math.max(writeEveryMsMin, firstMs / writesMax)
+  const dueMonoMs = trial.writtenMonoMs + Math.max(writeEveryMsMin, trial.doubt === undefined ? firstMs / writesMax : 0)
   if (now.monoMs < dueMonoMs) return wakeAtMono(turn, dueMonoMs)
   trial.writtenMonoMs = now.monoMs
-  note(turn, version, { lastedMs: lasted(trial, now.monoMs) })
+  note(turn, version, durationsOf(trial, now.monoMs))
 }
 
-function lasted({ begunMonoMs }: TrialWatch, monoMs: number): number {
-  return Math.max(0, Math.round(monoMs - begunMonoMs))
+function durationsOf({ begunMonoMs, doubtedMs }: TrialWatch, monoMs: number): TrialNote {
+  return {
+    lastedMs: Math.max(0, Math.round(monoMs - begunMonoMs)),
+    ...defined({ doubtedMs: Math.round(doubtedMs) || undefined })
+  }
 }
 
 /** Returns everything about a trial as a single journal entry, so that the journal can be shortened. */
 export function compactTrial(trial: TrialWatch, { monoMs }: Now): TrialNote {
   return {
     ...beginningOf(trial),
-    lastedMs: lasted(trial, monoMs),
+    ...durationsOf(trial, monoMs),
+    ...defined({ doubt: trial.doubt, wasInTime: trial.wasInTime || undefined }),
     ...callNoteOf(trial),
     ...defined({ failure: trial.failure, unreadable: trial.unreadable, approved: trial.approved || undefined })
   }

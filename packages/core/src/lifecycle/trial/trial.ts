@@ -21,11 +21,14 @@ import { stopOf } from '../../state/stop.js'
 import { callNoteOf, compactTrial, note, rememberTrial } from './trial-journal.js'
 import { trialPolicy } from '../../state/policy.js'
 import { setPhase, wakeAtMono, type Turn } from '../../state/turn.js'
+import { doubtWords } from '../../hosting/in-doubt.js'
+import { countTimeInDoubt, recordAnswers, whyRollbackNeedsPerson } from './trial-doubt.js'
 
 /**
  * Decides the outcome of the current trial (§15).
  *
  * - If the version is unhealthy, the peer rolls back or waits for the operator's decision.
+ * - If the trial is in doubt, the peer neither commits nor rolls back.
  * - If the version is healthy, the peer commits it after `stableMs`, provided that the trust and health gates are open (P1). The commit
  *   also waits for enough successful calls, but at most for `idleCommitMs`.
  */
@@ -34,12 +37,13 @@ export function endTrials(turn: Turn): void {
   const progress = state.versions.get(state.running)
   if (progress?.phase !== 'trial' || progress.trial === undefined || state.lineage === undefined) return
   if (isSwitchingToLater(state)) return
+  countTimeInDoubt(turn, progress.trial)
   const missing = missingForCommit(turn, progress, progress.trial)
   if (missing === undefined) return setPhase(turn, state.running, 'committed')
   if (missing === '') return
   const { trial } = progress
-  const { unreadable } = trial
-  progress.reason = unreadable === undefined ? missing : `it does not roll back by itself: ${unreadable}; ${missing}`
+  const obstacle = whyRollbackNeedsPerson(state, progress.version, trial)
+  progress.reason = obstacle === undefined ? missing : `it does not roll back by itself: ${obstacle}; ${missing}`
   rememberTrial(turn, progress, trial)
   const { timeoutMs, idleCommitMs } = trialPolicy(state, progress.version)
   for (const atMs of [timeoutMs, idleCommitMs].map(ms => trial.begunMonoMs + ms))
@@ -66,8 +70,14 @@ function missingForCommit(turn: Turn, progress: VersionProgress, watch: TrialWat
   const missing =
     missingHere(turn, progress, (upgrade?.stableMs ?? 0) + policy.waitMs) ??
     (evidence && `not committed yet: ${evidence}`)
-  if (missing === undefined) return missingWithoutTimeout(turn, version)
-  if (policy.timeoutMs === 0 || elapsedMs < policy.timeoutMs || watch.approved) return missing
+  const doubt = doubtWords(state, progress)
+  if (missing === undefined && doubt !== undefined && !watch.wasInTime) {
+    watch.wasInTime = true
+    note(turn, version, { wasInTime: true })
+  }
+  const isInTime = policy.timeoutMs === 0 || elapsedMs < policy.timeoutMs || watch.approved || watch.wasInTime
+  if (missing === undefined || isInTime)
+    return doubt === undefined ? (missing ?? missingWithoutTimeout(turn, version)) : `it is ${doubt}`
   failTrial(turn, progress, `it could not be committed within ${durationWords(policy.timeoutMs)}: ${missing}`)
   return progress.phase === 'trial' ? missing : ''
 }
@@ -104,8 +114,9 @@ export function failTrial(turn: Turn, progress: VersionProgress, cause: string):
   note(turn, version, { failure: cause })
 }
 
-function rollsBackByItself(state: PeerState, version: number, { unreadable }: TrialWatch): boolean {
-  return trialPolicy(state, version).onFailure === 'back' && unreadable === undefined && canRollBack(state, version)
+function rollsBackByItself(state: PeerState, version: number, watch: TrialWatch): boolean {
+  if (whyRollbackNeedsPerson(state, version, watch) !== undefined) return false
+  return trialPolicy(state, version).onFailure === 'back' && canRollBack(state, version)
 }
 
 function heldWords(state: PeerState, version: number, cause: string): string {
@@ -216,6 +227,7 @@ export function recordCallFigures(turn: Turn, fact: Extract<Fact, { fact: 'healt
     }
     return signals.before !== before || signals.wasSuspect !== wasSuspect
   }
+  recordAnswers(turn, watch, fact)
   if (round === watch.round) watch.answered = fact.answered
   if ([record(watch, fact), record(watch.outgoing, outgoing)].includes(true)) note(turn, version, callNoteOf(watch))
 }

@@ -18,7 +18,7 @@ export function recordUpgradeTo(turn: Turn, version: number): void {
   inheritProbeBaseline(turn, version)
   // A fix can replace a version that is still on trial or stuck in its rollback (§4). Mark the replaced version as committed, because it is
   // now the target of any rollback from the fix.
-  const left = state.versions.get(state.running)?.phase
+  const { phase: left, trial: replaced } = state.versions.get(state.running) ?? {}
   if (left === 'trial' || left === 'rollingBack') setPhase(turn, state.running, 'committed')
   // A walk can pass a version whose probation has not ended. That version must not be blamed for the crashes of this trial.
   for (const { version: passed, phase } of state.versions.values())
@@ -34,7 +34,7 @@ export function recordUpgradeTo(turn: Turn, version: number): void {
   if (progress !== undefined) {
     progress.watchedMonoMs = turn.now.monoMs
     progress.attempt = 0
-    beginTrial(turn, progress, crashesBefore)
+    beginTrial(turn, progress, crashesBefore, replaced)
   }
 }
 

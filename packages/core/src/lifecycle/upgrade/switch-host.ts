@@ -28,6 +28,7 @@ import type { Goal, SwitchPurpose } from '../../state/host-state.js'
 import type { PeerState } from '../../state/state.js'
 import { nextEffectId, progressOf, setPhase, wakeAtMono, type Turn } from '../../state/turn.js'
 import { abortWalk, isWalkStopped, walkFailed, walkTo } from './multi-version-upgrade.js'
+import { compareWithRealStart } from '../introduce/rehearse-state.js'
 
 /**
  * Starts or replaces the host process whenever a phase change alters the versions that it must serve. Only one `switchHost` effect runs at
@@ -175,6 +176,8 @@ export function switched(turn: Turn, outcome: SwitchOutcome): void {
   // After a failed upgrade or introduction, the read-only process may still run and must be replaced. If its replacement fails, the peer
   // reports `hostSpent` again later.
   if (outcome.ok || !outcome.restored || switching.purpose === 'renew') host.isSpent = false
+  const upgraded = switching.purpose === 'upgrade' ? state.versions.get(switching.version ?? 0) : undefined
+  if (upgraded !== undefined) compareWithRealStart(turn, upgraded, outcome)
   if (outcome.ok) {
     host.status = 'up'
     host.goal = switching.goal

@@ -1,6 +1,6 @@
 import { Agent } from 'node:http'
 import { setTimeout as pause } from 'node:timers/promises'
-import { CallError, type CallErrorCode } from '@instar/core'
+import { CallError, isErrorStatus, type CallErrorCode } from '@instar/core'
 import type { HealthWatch, ProgramGate, ProgramLease } from '@instar/host'
 import {
   contractMethod,
@@ -32,7 +32,7 @@ export interface DispatcherInit {
   readonly isProgram: () => boolean
   readonly programGate: Pick<ProgramGate, 'enter' | 'opened'>
   readonly rpc: Pick<Rpc, 'router'> & { readonly received: Pick<Rpc['received'], 'add'> }
-  readonly health: Pick<HealthWatch, 'windowOf' | 'answered'>
+  readonly health: Pick<HealthWatch, 'windowOf' | 'answered' | 'abandoned'>
   readonly refuseCommands: () => CallError | undefined
   readonly keys: KeyStore
   /** Returns monotonic milliseconds. */
@@ -156,7 +156,7 @@ export class Dispatcher {
   }
 
   #pipe(exchange: Exchange, target: Target, lease: ProgramLease, keyed: Keyed | undefined): Pipe {
-    const { rpc, health, limits, refuseCommands } = this.#init
+    const { rpc, health, limits, refuseCommands, now } = this.#init
     const { caller, head, isWebSocket } = exchange
     const header = callHeader(target, target.method?.name ?? '')
     // Treat a WebSocket like a command, because its messages can change the state.
@@ -168,6 +168,7 @@ export class Dispatcher {
     // The name may reach other peers in a failure report, so it leaves out the request's path.
     const call = { revision: target.revision, method: target.method?.name ?? head.verb, caller }
     const window = health.windowOf(call)
+    const sentMs = now()
     return new Pipe({
       exchange,
       agent: this.#agent,
@@ -175,11 +176,12 @@ export class Dispatcher {
       version: target.version,
       keeping: keyed && limits,
       onStream: () => lease.streaming(),
+      onAbandoned: () => health.abandoned(window, now() - sentMs),
       onStatus: status => {
         if (status !== undefined) lease.answered()
         const code = codeOf(status)
         rpc.received.add(caller, header, code ?? 'ok')
-        health.answered(window, call, code && { code })
+        health.answered(window, call, now() - sentMs, code && { code })
       }
     })
   }
@@ -258,6 +260,6 @@ function toUncertain(thrown: unknown): unknown {
 
 /** Returns the error code that metrics and trials record for a program's HTTP status. A missing response counts as a server error. */
 function codeOf(status = 500): CallErrorCode | undefined {
-  if (status >= 500) return 'OutOfContract'
+  if (isErrorStatus(status)) return 'OutOfContract'
   return status >= 400 ? 'Failed' : undefined
 }

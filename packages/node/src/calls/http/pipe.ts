@@ -15,6 +15,8 @@ export interface PipeInit {
   readonly keeping: Pick<HttpLimits, 'keptBytesMax' | 'callMs'> | undefined
   /** Runs once, with the program's status, or with undefined if the program closed the connection without an answer. */
   readonly onStatus: (status: number | undefined) => void
+  /** Runs instead of `onStatus` if the request ends because its caller has disconnected. */
+  readonly onAbandoned: () => void
   /** Runs if the response is an open-ended stream: server-sent events or a WebSocket. */
   readonly onStream: () => void
 }
@@ -148,6 +150,7 @@ export class Pipe {
     clearTimeout(this.#giveUp)
     const { request, response, body } = this.#init.exchange
     response.off('close', this.#onCallerGone)
+    if (outcome === undefined && !isAnswered && !response.headersSent) this.#init.onAbandoned()
     if (body === undefined) request.unpipe(this.#upstream)
     // A connection can be reused only if both the request and the response are complete.
     if (!isAnswered || !this.#upstream.writableEnded) this.#upstream.destroy()

@@ -1,4 +1,5 @@
 import {
+  doubtOf,
   downtimeGate,
   effectivePolicy,
   entryOf,
@@ -30,7 +31,7 @@ export function actionsFor(state: Readonly<PeerState>, version: number, now: Now
   if (progress === undefined || state.lineage === undefined) return actions
   const upgrade = upgradeAt(state.log, state.lineage, version)
   if (version === state.running && progress.phase === 'trial') {
-    if (progress.trial?.failure !== undefined)
+    if (progress.trial?.failure !== undefined || doubtOf(progress) !== undefined)
       offer('Keep', 'approve', 'This peer keeps the version, and turns off the health checks of its trial.', risky)
     const terms = rollbackTerms(state, progress)
     const loss = terms?.backLosesWrites === true ? 'The old version will lack some writes.' : 'No write is lost.'
@@ -48,6 +49,8 @@ export function actionsFor(state: Readonly<PeerState>, version: number, now: Now
     const skip = { ...risky, body: { version, now: true } }
     if (isPaused(state, progress, now))
       offer('Upgrade anyway', 'approve', 'This peer upgrades, although the version has failed at other peers.', risky)
+    else if (doubtOf(progress) !== undefined)
+      offer('Upgrade anyway', 'approve', 'This peer stops the service, although it may not start again.', risky)
     else if (!downtimeGate(state, progress).open)
       offer('Approve', 'approve', 'This peer upgrades, although that takes longer than callers can wait.', risky)
     else if (

@@ -1,4 +1,4 @@
-import type { Json } from '@instar/core'
+import { rehearsalDoubts, type Json } from '@instar/core'
 import * as z from 'zod'
 import { certificateStatusSchema } from './status.js'
 import { roundTripSchema } from './round-trip.js'
@@ -46,6 +46,7 @@ export const rehearsalSchema = z.object({
     })
     .optional()
     .describe('The rollback by a reverse transform, which was tried right after the upgrade.'),
+  doubt: z.enum(rehearsalDoubts).optional().describe('Set if the new program did not come up in isolation.'),
   skipped: z
     .string()
     .optional()

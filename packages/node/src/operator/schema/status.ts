@@ -1,4 +1,4 @@
-import { phases } from '@instar/core'
+import { phases, rehearsalDoubts } from '@instar/core'
 import * as z from 'zod'
 import { trialReportSchema } from './trial.js'
 import { programLimitsSchema } from './program-limits.js'
@@ -46,11 +46,17 @@ const trustStatusSchema = z.object({
     .describe('Decisions of the root role on forked versions: the valid descriptor, or `none`.')
 })
 
+const doubt = z
+  .string()
+  .optional()
+  .describe('The evidence, if the rehearsal or trial is in doubt and the peer asks its operator.')
+
 const versionStatusSchema = z.object({
   version,
   title: z.string(),
   phase: z.enum(phases),
   reason: z.string().optional().describe('Why the version waits or has failed.'),
+  doubt,
   since: isoTime.describe('When the phase began at this peer.'),
   held: z.boolean().describe('Whether the operator holds the version.'),
   progress: z
@@ -76,6 +82,7 @@ const versionStatusSchema = z.object({
       files: count,
       bytesBefore: count,
       bytesAfter: count,
+      doubt: z.enum(rehearsalDoubts).optional().describe('Set if the new program did not come up in isolation.'),
       skipped: z
         .string()
         .optional()
@@ -210,6 +217,7 @@ export const neighbourStatusSchema = z.object({
       version,
       phase: z.enum(phases),
       reason: z.string().optional(),
+      doubt,
       hasFailed: z
         .literal(true)
         .optional()

@@ -2,6 +2,7 @@ import {
   alarmingFailures,
   bundlesOfUpgrade,
   deadlineOf,
+  doubtWords,
   stuckPeers,
   type PeerWait,
   firstOf,
@@ -28,6 +29,7 @@ const warningMs = 86_400_000
 export function heldBackProblems(state: Readonly<PeerState>, now: Now): string[] {
   const versions = [...state.versions.values()]
   return [
+    ...versions.flatMap(progress => inDoubt(state, progress)),
     ...versions.flatMap(progress => stoppedByPeers(state, progress, now)),
     ...state.log.slice(Math.max(0, state.running - 1)).flatMap(({ version }) => failedElsewhere(state, version, now)),
     ...versions.flatMap(progress => deadlineNear(state, progress, now)),
@@ -62,6 +64,11 @@ export function stuckPeerProblems(state: Readonly<PeerState>, now: Now, waits: r
     const { reason } = state.roster.get(peer)?.announcement.versions.find(each => each.reason !== undefined) ?? {}
     return `Version ${version} waits here for ${namePeers(stuck.map(each => each.peer))}, where it makes no progress: ${announcedClause(reason)}. Run \`instar why\` there.`
   })
+}
+
+function inDoubt(state: Readonly<PeerState>, progress: VersionProgress): string[] {
+  const words = doubtWords(state, progress)
+  return words === undefined ? [] : [`Version ${progress.version} is ${words}.`]
 }
 
 /** Reports a version that is blocked at this peer because too many other peers have left it (§1). */

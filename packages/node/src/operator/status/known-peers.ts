@@ -107,7 +107,7 @@ function waitedFor(
 function versionsShown(
   { log, running }: Readonly<PeerState>,
   { versions, pastFailures }: Announcement
-): readonly Pick<Announcement['versions'][number], 'version' | 'phase' | 'reason' | 'hasFailed'>[] {
+): readonly Pick<Announcement['versions'][number], 'version' | 'phase' | 'reason' | 'hasFailed' | 'doubt'>[] {
   if (pastFailures === undefined) return versions
   const failures = pastFailures.filter(
     ({ version }) => version === running || (version > running && supersederOf(log, version) === undefined)
@@ -198,10 +198,10 @@ function neighbourStatus(
     running: announcement.running.version,
     floor: announcement.floor,
     ...defined({ served: announcement.served }),
-    versions: versionsShown(state, announcement).map(({ version, phase, reason, hasFailed }) => ({
+    versions: versionsShown(state, announcement).map(({ version, phase, reason, hasFailed, doubt }) => ({
       version,
       phase,
-      ...defined({ reason, hasFailed })
+      ...defined({ reason, hasFailed, doubt })
     })),
     lastHeardMs: Math.max(0, Math.round(now.monoMs - entry.heardMonoMs)),
     reachable: silentSinceMs(state, entry, now, contacts) === undefined,

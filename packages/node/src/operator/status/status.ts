@@ -1,5 +1,6 @@
 import {
   defined,
+  doubtOf,
   haltOrForkOf,
   chainIdPrefix,
   crashLoopOf,
@@ -160,7 +161,7 @@ function versionStatus(
     version,
     title: entryOf(state.log, version).descriptor.title,
     phase,
-    ...defined({ reason }),
+    ...defined({ reason, doubt: doubtOf(progress) }),
     since: new Date(progress.sinceWallMs).toISOString(),
     held: progress.held || effectivePolicy(state).hold,
     ...defined({ progress: shown, trial: trial && toTrialStatus(trial), lastPauseMs: pause }),

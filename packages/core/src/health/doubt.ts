@@ -1,0 +1,70 @@
+import { durationWords } from '../words.js'
+
+// A check ends as passed, failed or in doubt (docs/concepts/health.md). In doubt, the peer changes nothing and asks its operator.
+//
+// Refusals and slow answers cannot fail a trial, because any caller can cause them. They only delay its commit.
+
+/** How a version has answered its recent calls. */
+export interface AnswerFigures {
+  readonly count: number
+  /** How many answers were neither a refusal nor an error. */
+  readonly accepted: number
+  /** The number of calls behind `medianMs`. It includes slow calls whose callers gave up. */
+  readonly timed: number
+  readonly medianMs: number
+}
+
+/** Why a trial is in doubt. `evidence` has the figures with which the doubt began, so that announcements seldom change. */
+export interface TrialDoubt {
+  readonly kind: 'refusals' | 'slowness'
+  readonly evidence: string
+}
+
+/**
+ * The reasons for which a program may be sound although it did not come up in a rehearsal. The running release fails in isolation too, or
+ * the new release writes outside its data folder.
+ */
+export const rehearsalDoubts = ['bothFail', 'writesOutside'] as const
+/** Why a rehearsal is in doubt. */
+export type RehearsalDoubt = (typeof rehearsalDoubts)[number]
+
+/** A median up to this time raises no doubt. */
+export const slowCallMs = 1000
+/** After this long in doubt, a trial has too many writes to set them aside without a person. */
+export const longDoubtMs = 3_600_000
+
+/** Whether a program's HTTP status is an error. Any caller can get 501 or 505 with an unknown method or protocol, so these are refusals. */
+export function isErrorStatus(status: number): boolean {
+  return status >= 500 && status !== 501 && status !== 505
+}
+
+/**
+ * Compares the answers of a trial with those of the previous version, and returns the doubt that they raise.
+ *
+ * @param last the doubt so far. Only `minCalls` good answers end it, because a restart resets the counts
+ */
+export function judgeAnswers(
+  now: AnswerFigures,
+  before: AnswerFigures,
+  minCalls: number,
+  last: TrialDoubt | undefined
+): TrialDoubt | undefined {
+  const enough = Math.max(1, minCalls)
+  const doubt = refusals(now, before, enough) ?? slowness(now, before, enough)
+  if (doubt === undefined) return now.count < enough ? last : undefined
+  return doubt.kind === last?.kind ? last : doubt
+}
+
+function refusals(now: AnswerFigures, before: AnswerFigures, enough: number): TrialDoubt | undefined {
+  if (Math.min(now.count, before.count) < enough) return undefined
+  if (4 * now.accepted * before.count >= before.accepted * now.count) return undefined
+  const evidence = `it accepted only ${now.accepted} of ${now.count} calls (before: ${before.accepted} of ${before.count})`
+  return { kind: 'refusals', evidence }
+}
+
+function slowness(now: AnswerFigures, before: AnswerFigures, enough: number): TrialDoubt | undefined {
+  if (Math.min(now.timed, before.timed) < enough) return undefined
+  if (now.medianMs <= slowCallMs || now.medianMs < 10 * before.medianMs) return undefined
+  const evidence = `its median call took ${durationWords(now.medianMs)} (before: ${durationWords(before.medianMs)})`
+  return { kind: 'slowness', evidence }
+}

@@ -1,0 +1,48 @@
+import { judgeAnswers, longDoubtMs } from '../../health/doubt.js'
+import { effectiveBack } from '../../hosting/goal.js'
+import type { TrialWatch } from '../../state/health.js'
+import type { Fact } from '../../state/input.js'
+import { trialPolicy } from '../../state/policy.js'
+import type { PeerState } from '../../state/state.js'
+import type { Turn } from '../../state/turn.js'
+import { upgradeAt } from '../../version-log/version-log.js'
+import { note } from './trial-journal.js'
+
+/** Begins or ends the doubt of a trial after a report on its answers. The journal keeps the doubt and its baseline. */
+export function recordAnswers(turn: Turn, trial: TrialWatch, report: Extract<Fact, { fact: 'health' }>): void {
+  const { version, round, answers, answersBefore } = report
+  const { off, minCalls } = trialPolicy(turn.state, version)
+  if (trial.answersBefore === undefined && answersBefore !== undefined) {
+    trial.answersBefore = answersBefore
+    note(turn, version, { answersBefore })
+  }
+  if (off || round !== trial.round || answers === undefined || trial.answersBefore === undefined) return
+  const doubt = judgeAnswers(answers, trial.answersBefore, minCalls, trial.doubt)
+  if (doubt === trial.doubt) return
+  countTimeInDoubt(turn, trial)
+  trial.doubt = doubt
+  note(turn, version, { doubt: doubt ?? false })
+}
+
+/** Brings `doubtedMs` up to date. */
+export function countTimeInDoubt({ now }: Turn, trial: TrialWatch): void {
+  if (trial.doubt !== undefined) trial.doubtedMs += now.monoMs - trial.doubtCountedMonoMs
+  trial.doubtCountedMonoMs = now.monoMs
+}
+
+/**
+ * Returns why only a person may roll this trial back, if so. Without the limit on doubt, a caller could keep a trial open for days, and then
+ * make it fail.
+ */
+export function whyRollbackNeedsPerson(
+  state: Readonly<PeerState>,
+  version: number,
+  trial: TrialWatch
+): string | undefined {
+  if (trial.unreadable !== undefined || trial.doubtedMs < longDoubtMs) return trial.unreadable
+  const upgrade = state.lineage && upgradeAt(state.log, state.lineage, version)
+  if (upgrade === undefined || upgrade.back === 'none') return undefined
+  return effectiveBack(state, version, upgrade) !== 'exact' || !upgrade.compatible
+    ? 'it was in doubt for an hour, and a rollback would set writes aside'
+    : undefined
+}

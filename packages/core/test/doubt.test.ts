@@ -1,0 +1,234 @@
+// Every rehearsal and trial ends as passed, failed or in doubt. Each row lists what happens at a peer, and where that must end.
+
+import { describe, expect, it } from 'vitest'
+import type { AnswerFigures, ClassUpgrade, OperatorCommand } from '../src/index.js'
+import { asPatch, classUpgrade, descriptor, repair } from './descriptors.js'
+import { crashHost, phaseOf } from './one-peer.js'
+import { Simulation, type SimulatedPeer } from './simulation.js'
+
+const minute = 60_000
+
+/** One peer at version 1, and what its next rehearsals and upgrades will find. */
+class World {
+  rehearsal: 'passes' | 'fails' | 'skipped' | 'bothFail' | 'writesOutside' = 'passes'
+  /** Which releases do not start in the next upgrade. */
+  unstartable: 'new' | 'both' | undefined
+  readonly peer: SimulatedPeer
+
+  constructor(compact: boolean) {
+    const simulation = new Simulation({
+      ...{ peers: 1, seed: 1, compact },
+      faults: {
+        rehearseState: () => (this.rehearsal === 'fails' ? { cause: 'it exits', transient: false } : undefined),
+        untested: () => {
+          if (this.rehearsal === 'passes' || this.rehearsal === 'fails') return undefined
+          return { skipped: 'the evidence', ...(this.rehearsal !== 'skipped' && { doubt: this.rehearsal }) }
+        },
+        switch: ({ steps }) => {
+          const { unstartable } = this
+          if (unstartable === undefined || steps.length === 0) return undefined
+          this.unstartable = undefined
+          // The operator removes the cause, because the service is down.
+          if (unstartable === 'both') this.rehearsal = 'passes'
+          return {
+            cause: 'it exits',
+            stage: 'opened',
+            restored: unstartable === 'new',
+            transient: unstartable === 'both'
+          }
+        }
+      }
+    })
+    this.peer = simulation.peers[0]!
+    this.peer.boot()
+    release()(this)
+  }
+
+  /** Returns what the peer announces about the newest version. */
+  end(): string | undefined {
+    const version = this.peer.state.log.length
+    const announced = this.peer.announced?.versions.find(each => each.version === version)
+    if (announced?.hasFailed === true) return 'needs a person'
+    return `${phaseOf(this.peer, version)}${announced?.doubt === undefined ? '' : ' in doubt'}`
+  }
+}
+
+type Event = (world: World) => void
+
+function wait(ms: number): Event {
+  return ({ peer: { simulation } }) => {
+    const untilMs = simulation.nowMs + ms
+    simulation.run(() => simulation.nowMs >= untilMs, 2 * ms + 2 * minute)
+  }
+}
+
+const terms = { back: 'copy', stableMs: 3 * minute } as const
+
+function release(over: Partial<ClassUpgrade> = {}): Event {
+  return world => {
+    const {
+      simulation,
+      state: { log }
+    } = world.peer
+    const upgrade = log.length === 0 ? classUpgrade(1) : classUpgrade(log.length + 1, { ...terms, ...over })
+    simulation.publish(descriptor(log, { classes: [upgrade] }))
+    wait(minute)(world)
+  }
+}
+
+const releaseRepair: Event = world => {
+  world.peer.simulation.publish(repair(world.peer.state.log, 1, () => terms))
+  wait(minute)(world)
+}
+
+const restart: Event = ({ peer }) => {
+  peer.kill()
+  peer.boot()
+}
+
+const order =
+  (word: OperatorCommand): Event =>
+  ({ peer }) =>
+    peer.input({ fact: 'operator', word, version: peer.state.log.length })
+const rehearsals =
+  (found: World['rehearsal']): Event =>
+  world =>
+    void (world.rehearsal = found)
+const unstartable =
+  (which: World['unstartable']): Event =>
+  world =>
+    void (world.unstartable = which)
+const crash: Event = ({ peer }) => crashHost(peer)
+
+/** Reports the answers of the trial and of the version before it. By default, each has accepted 100 quick calls. */
+function answers(now: Partial<AnswerFigures>, before: Partial<AnswerFigures> = {}, errors = 0): Event {
+  const usual = { count: 100, accepted: 100, timed: 100, medianMs: 5 }
+  return ({ peer }) => {
+    const { running: version, versions } = peer.state
+    const { round } = versions.get(version)!.trial!
+    const calls = { figures: { calls: 100, errors }, before: { calls: 100, errors: 0 }, answered: 100 - errors }
+    peer.input({
+      fact: 'health',
+      version,
+      round,
+      ...calls,
+      answers: { ...usual, ...now },
+      answersBefore: { ...usual, ...before }
+    })
+  }
+}
+
+const approve = order('approve')
+const bothFail = [rehearsals('bothFail'), release()]
+const askedOnce = [...bothFail, approve, wait(5 * minute)]
+const refuses = answers({ accepted: 0 })
+const throws = answers({ accepted: 0 }, {}, 50)
+const few = answers({ count: 19, accepted: 19, timed: 19 })
+const anHour = wait(61 * minute)
+
+type Row = readonly [title: string, end: string, ...events: Event[]]
+
+const ofRehearsals: readonly Row[] = [
+  ['passes', 'committed', release()],
+  ['fails only with the new release', 'failed', rehearsals('fails'), release()],
+  ['is skipped for a known reason', 'committed', rehearsals('skipped'), release()],
+  ['fails with both releases', 'waiting in doubt', ...bothFail, anHour, restart],
+  ['writes outside its folder', 'waiting in doubt', rehearsals('writesOutside'), release()],
+  ['ignores --health off', 'waiting in doubt', rehearsals('bothFail'), release({ health: { off: true } })],
+  ['passes at a later try', 'committed', ...bothFail, rehearsals('passes')],
+  ['fails at a later try', 'failed', ...bothFail, rehearsals('fails')],
+  ['is skipped at a later try', 'waiting in doubt', ...bothFail, rehearsals('skipped')],
+  ['is approved', 'committed', ...bothFail, approve, restart],
+  ['is approved with --now', 'committed', ...bothFail, order('goNow')],
+  ['was approved too early', 'waiting in doubt', rehearsals('bothFail'), release({ probationMs: 3 * minute }), approve],
+  ['has asked at the last release', 'committed', ...askedOnce, restart, release()],
+  ['has asked before a rollback', 'committed', ...bothFail, approve, wait(minute), throws, wait(minute), releaseRepair],
+  [
+    'has asked before a failed start',
+    'committed',
+    ...bothFail,
+    unstartable('new'),
+    approve,
+    wait(minute),
+    releaseRepair
+  ],
+  ['has asked about another doubt', 'waiting in doubt', ...askedOnce, rehearsals('writesOutside'), release()],
+  ['has passed since it asked', 'waiting in doubt', ...askedOnce, rehearsals('passes'), release(), anHour, ...bothFail],
+  [
+    'was mended before its approval',
+    'waiting in doubt',
+    ...bothFail,
+    rehearsals('passes'),
+    approve,
+    anHour,
+    ...bothFail
+  ],
+  ['was once approved by mistake', 'waiting in doubt', ...bothFail, unstartable('both'), approve, anHour, ...bothFail]
+]
+
+const ofTrials: readonly Row[] = [
+  ['accepts a quarter', 'committed', release(), answers({ accepted: 25 })],
+  ['accepts under a quarter', 'trial in doubt', release(), answers({ accepted: 24 })],
+  ['refuses as before', 'committed', release(), answers({ accepted: 0 }, { accepted: 0 })],
+  ['refuses too few calls', 'committed', release(), answers({ count: 19, accepted: 0 })],
+  ['refuses after too few calls', 'committed', release(), answers({ accepted: 0 }, { count: 19, accepted: 19 })],
+  ['is ten times slower', 'trial in doubt', release(), answers({ medianMs: 2000 }, { medianMs: 200 })],
+  ['is nine times slower', 'committed', release(), answers({ medianMs: 1800 }, { medianMs: 200 })],
+  ['takes a second', 'committed', release(), answers({ medianMs: 1000 })],
+  ['is too slow for all callers', 'trial in doubt', release(), answers({ count: 0, accepted: 0, medianMs: 9000 })],
+  ['is slow in too few calls', 'committed', release(), answers({ timed: 19, medianMs: 9000 })],
+  ['is slow after too few calls', 'committed', release(), answers({ medianMs: 9000 }, { timed: 19 })],
+  ['refuses with --health off', 'committed', release({ health: { off: true } }), refuses],
+  ['refuses and throws', 'rolledBack', release(), throws],
+  ['recovers', 'committed', release(), refuses, anHour, restart, answers({})],
+  ['is restarted in doubt', 'trial in doubt', release(), refuses, restart, few],
+  ['is resumed in doubt', 'trial in doubt', release(), refuses, order('resume'), few],
+  ['is approved in doubt', 'committed', release(), refuses, approve, restart],
+  ['is rolled back by hand', 'rolledBack', release(), refuses, anHour, order('rollBack')],
+  [
+    'is late only by doubt',
+    'trial in doubt',
+    release({ health: { timeoutMs: 5 * minute } }),
+    refuses,
+    wait(9 * minute),
+    restart
+  ],
+  ['is late anyway', 'rolledBack', release({ health: { timeoutMs: 3.5 * minute } }), refuses, crash],
+  ['throws within the hour', 'rolledBack', release(), refuses, wait(55 * minute), throws],
+  ['throws after the hour', 'needs a person', release(), refuses, anHour, throws, answers({})],
+  [
+    'crashes after the hour',
+    'needs a person',
+    release(),
+    refuses,
+    wait(35 * minute),
+    restart,
+    wait(35 * minute),
+    crash,
+    crash
+  ],
+  ['throws after the hour, but would lose no write', 'rolledBack', release(asPatch), refuses, anHour, throws],
+  ['gets a repair', 'committed', release(), refuses, anHour, releaseRepair, answers({}, { accepted: 0 })],
+  [
+    'gets a useless repair',
+    'trial in doubt',
+    release(),
+    refuses,
+    releaseRepair,
+    restart,
+    answers({ accepted: 0 }, { accepted: 0 })
+  ]
+]
+
+describe.each([
+  ['a rehearsal', ofRehearsals],
+  ['a trial', ofTrials]
+])('%s that', (_, rows) => {
+  it.for(rows)('%s ends as: %s', ([, end, ...events]) => {
+    for (const compact of [false, true]) {
+      const world = new World(compact)
+      for (const event of [...events, wait(10 * minute)]) event(world)
+      expect(world.end()).toBe(end)
+    }
+  })
+})

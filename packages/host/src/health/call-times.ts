@@ -1,0 +1,23 @@
+import { slowCallMs } from '@instar/core'
+
+const bucketsPerDoubling = 8
+/** The bucket that ends exactly at `slowCallMs`. The first bucket ends at 1 ms, and the last one at 17 minutes. */
+const middle = 10 * bucketsPerDoubling
+
+/** Counts calls by their duration, in buckets that are 9 % apart. */
+export class CallTimes {
+  readonly #counts = new Float64Array(2 * middle + 1)
+
+  add(ms: number): void {
+    const index = ms < 1 ? 0 : middle + Math.min(middle, Math.ceil(bucketsPerDoubling * Math.log2(ms / slowCallMs)))
+    this.#counts[index] = (this.#counts[index] ?? 0) + 1
+  }
+
+  /** Returns the number of these and the other calls, and the end of the bucket that holds their median. */
+  medianWith(other: CallTimes): { readonly timed: number; readonly medianMs: number } {
+    let timed = 0
+    const sums = this.#counts.map((count, index) => (timed += count + (other.#counts[index] ?? 0)))
+    const index = sums.findIndex(sum => 2 * sum >= timed)
+    return { timed, medianMs: Math.round(slowCallMs * 2 ** ((index - middle) / bucketsPerDoubling)) }
+  }
+}
