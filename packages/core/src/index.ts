@@ -1,8 +1,8 @@
-export { closing } from './closing.js'
-export { defined, finite } from './defined.js'
-export { InFlightMap } from './in-flight-map.js'
-export { setNewest } from './set-newest.js'
-export { unlessAborted } from './unless-aborted.js'
+export { closing } from './primitives/closing.js'
+export { defined, finite } from './primitives/defined.js'
+export { InFlightMap } from './primitives/in-flight-map.js'
+export { setNewest } from './primitives/set-newest.js'
+export { unlessAborted } from './primitives/unless-aborted.js'
 export {
   groupsPerPeerMax,
   announcementBytesMax,
@@ -305,6 +305,6 @@ export { keptForMember } from './lifecycle/retire/needed.js'
 export { whyNotRestored } from './lifecycle/retire/old-states.js'
 export { refusedProgram } from './hosting/programs.js'
 export { isRevertible, lacksUpgrade, layoutOf } from './version-log/layout.js'
-export { createThrottle } from './throttle.js'
-export { TokenBuckets, TokenBucket } from './token-bucket.js'
+export { createThrottle } from './primitives/throttle.js'
+export { TokenBuckets, TokenBucket } from './primitives/token-bucket.js'
 export { stepOf } from './lifecycle/upgrade/peer-rows.js'

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest'
 import { onePeer, phaseOf } from './one-peer.js'
 import type { Simulation, SimulatedPeer } from './simulation.js'
-import { defined } from '../src/defined.js'
+import { defined } from '../src/primitives/defined.js'
 
 const twin = { future: 'twin', past: 'twin', transform: 'mapping', back: 'exact' } as const
 const cause = 'its event loop was blocked for 10000 ms, so it was killed, while Counter version 2, add ran'

@@ -2,7 +2,7 @@ import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { propertyRuns } from '../../../test/property-budget.js'
 import { chooseRun, refusesCommands, handleDuplicateRun, type OwnRun, type Run } from '../src/index.js'
-import { defined } from '../src/defined.js'
+import { defined } from '../src/primitives/defined.js'
 
 type Place = 0 | 1
 const idOf = (n: number): string => n.toString(16).padStart(16, '0')

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest'
-import { InFlightMap } from '../src/in-flight-map.js'
+import { InFlightMap } from '../src/primitives/in-flight-map.js'
 
 it('keeps its entries and their order while thousands of others are added and deleted', () => {
   const map = new InFlightMap<number, string>()

@@ -30,7 +30,7 @@ import {
   type Timing
 } from '../src/index.js'
 import { network } from './descriptors.js'
-import { defined } from '../src/defined.js'
+import { defined } from '../src/primitives/defined.js'
 import { certificate } from './claims.js'
 
 /** The data of a peer that survive a crash of its process. */

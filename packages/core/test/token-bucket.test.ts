@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { TokenBucket, TokenBuckets } from '../src/token-bucket.js'
+import { TokenBucket, TokenBuckets } from '../src/primitives/token-bucket.js'
 
 test('allows a burst, and a fixed rate after it', () => {
   const bucket = new TokenBucket(2, 5, 0)

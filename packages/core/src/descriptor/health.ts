@@ -1,6 +1,6 @@
 import * as z from 'zod'
 import { maybeParseJson } from '../codec/json.js'
-import { defined } from '../defined.js'
+import { defined } from '../primitives/defined.js'
 import { durationWords } from '../words.js'
 import { durationUpTo } from './fields.js'
 import type { Program } from './program.js'

@@ -1,5 +1,5 @@
 import { reportsFailure } from '../announcement/announcement.js'
-import { defined } from '../defined.js'
+import { defined } from '../primitives/defined.js'
 import type { PastFailure } from '../phase.js'
 import type { PeerState } from '../state/state.js'
 import { upgradeAt } from '../version-log/version-log.js'

@@ -1,7 +1,7 @@
 import * as z from 'zod'
 import { parseBoundedJson } from '../codec/json.js'
 import { toOneLine } from '../codec/printable.js'
-import { defined } from '../defined.js'
+import { defined } from '../primitives/defined.js'
 import { peerIdText } from '../descriptor/fields.js'
 import { accept, reject, type Verdict } from '../verdict.js'
 import type { ScheduleDecision } from '../state/schedule-inputs.js'

@@ -1,4 +1,4 @@
-import { defined } from '../defined.js'
+import { defined } from '../primitives/defined.js'
 import { durationWords } from '../words.js'
 import { needsApproval, type Schedule } from '../descriptor/schedule.js'
 import { isServableBefore } from '../hosting/goal.js'

@@ -29,7 +29,7 @@ import { isSwitching, occupiesLimit, type Phase } from '../phase.js'
 import type { Goal } from '../state/host-state.js'
 import { codeOf } from './programs.js'
 import type { PeerState } from '../state/state.js'
-import { defined } from '../defined.js'
+import { defined } from '../primitives/defined.js'
 
 /**
  * Decides which versions the host process must serve, based on the phases of all versions. This is the only place that makes this decision.

@@ -4,7 +4,7 @@ import { isLeftOut } from './probation.js'
 import { isKeptOut, keptOutReason } from '../state/stop.js'
 import { comparePhases, isFailurePhase, occupiesLimit } from '../phase.js'
 import { newestKnown, type PeerState } from '../state/state.js'
-import { defined } from '../defined.js'
+import { defined } from '../primitives/defined.js'
 
 /** How the peer answers calls at one version (R2, R3). */
 export interface Route {

@@ -8,7 +8,7 @@ import {
 import { isSameJson } from '../codec/json.js'
 import { chainIdPrefix, classAt, supersederOf, type Lineage } from '../version-log/version-log.js'
 import { divergedAt, rollbackTargetOf } from '../state/history.js'
-import { defined } from '../defined.js'
+import { defined } from '../primitives/defined.js'
 import { isBlockedHere } from '../gates/schedule-gate.js'
 import type { Now } from '../now.js'
 import { trialPolicy } from '../state/policy.js'

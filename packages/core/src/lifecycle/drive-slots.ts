@@ -1,7 +1,7 @@
 // Runs the rules of roster/slots.ts for this peer: checks its program, and updates its request and its grants (§3).
 
 import { sha256Hex } from '../codec/hash.js'
-import { defined } from '../defined.js'
+import { defined } from '../primitives/defined.js'
 import { caughtUpMsOf } from '../descriptor/program.js'
 import { beforeLastOf, membersBefore, requestAgeMsMax } from '../gates/limit-gate.js'
 import { nextVersion } from '../hosting/goal.js'

@@ -16,7 +16,7 @@ import {
 import { isSwitching, type Phase } from '../phase.js'
 import type { PeerState, VersionProgress } from './state.js'
 import { newProgress, setPhase, type Turn, newRehearsal, newWaited } from './turn.js'
-import { defined } from '../defined.js'
+import { defined } from '../primitives/defined.js'
 
 // A peer keeps two version histories, because authors can fork a version by signing two descriptors for it (§6). `log` is the peer's own
 // history, which always contains the running version. `trusted` is the network's history. They differ if the root key holders reject a

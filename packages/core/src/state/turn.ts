@@ -7,7 +7,7 @@ import type { Now } from '../now.js'
 import { isFailurePhase, isIntroduced, occupiesLimit, type PastFailure, type Phase } from '../phase.js'
 import type { PeerState, StateRehearsal, VersionProgress, Waited } from './state.js'
 import { createHealthSignals } from './health.js'
-import { defined } from '../defined.js'
+import { defined } from '../primitives/defined.js'
 
 /**
  * The working context of one call of `step`. Lifecycle rules change `state` and append journal entries and effects, which `step` returns.

@@ -1,4 +1,4 @@
-import { defined } from '../defined.js'
+import { defined } from '../primitives/defined.js'
 import { concat, equals, fromString, toString } from 'uint8arrays'
 import * as z from 'zod'
 import { certificateBytesMax } from '../announcement/announcement.js'

@@ -9,7 +9,7 @@ import type { PeerState, VersionProgress } from '../../state/state.js'
 import { decisionWords, divergedWords, isKeptOut, isLeftBehind, stopOf, type Stop } from '../../state/stop.js'
 import { restartTrialChecks, rollBack } from '../trial/trial.js'
 import { newProgress, newWaited, setPhase, type Turn } from '../../state/turn.js'
-import { defined } from '../../defined.js'
+import { defined } from '../../primitives/defined.js'
 import { maybeRollBackForRepair } from './revert.js'
 
 /** The phases after a failure. A version leaves them only when it is resumed (§4). A halt does not change them. */

@@ -14,7 +14,7 @@ import { isSkipped } from '../../state/history.js'
 import { lastUseOf, recordUnusedTime, servingMs } from './unused-time.js'
 import type { PeerState } from '../../state/state.js'
 import { newProgress, setPhase, wakeAtMono, wakeAtWall, type Turn } from '../../state/turn.js'
-import { defined } from '../../defined.js'
+import { defined } from '../../primitives/defined.js'
 import { durationWords, plural } from '../../words.js'
 
 /**

@@ -3,7 +3,7 @@ import { chainIdPrefix } from '../../version-log/version-log.js'
 import type { Now } from '../../now.js'
 import type { PeerState, Quiet } from '../../state/state.js'
 import { wakeAtMono, type Turn } from '../../state/turn.js'
-import { defined } from '../../defined.js'
+import { defined } from '../../primitives/defined.js'
 
 // A peer retires an old version after a long enough *quiet time*, in which no call has used the version (§14). Refused calls do not count
 // as use. The journal stores the quiet time as a duration, for three reasons:

@@ -4,7 +4,7 @@ import type { Now } from '../../now.js'
 import { unusedTimeEntry } from '../retire/unused-time.js'
 import type { PeerState } from '../../state/state.js'
 import { compactTrial } from '../trial/trial-journal.js'
-import { defined } from '../../defined.js'
+import { defined } from '../../primitives/defined.js'
 
 /** Returns the shortest journal that leads to the same state after a restart (§11). Compaction replaces the old journal with it. */
 export function compactEntries(state: Readonly<PeerState>, now: Now): readonly JournalEntry[] {

@@ -6,7 +6,7 @@ import type { Now } from '../../now.js'
 import type { PeerState, VersionProgress } from '../../state/state.js'
 import { trialPolicy } from '../../state/policy.js'
 import { wakeAtMono, type Turn } from '../../state/turn.js'
-import { defined } from '../../defined.js'
+import { defined } from '../../primitives/defined.js'
 
 // The journal stores when a trial began, its baseline, its crashes and all decisions (§11). It does not store the calls and probes during
 // the trial, so these are counted from zero after a restart.

@@ -3,7 +3,7 @@ import { errorPercentOf, type CallFigures, type FailedOutgoingCall } from '../..
 import { keptCrashingBefore, type TrialWatch } from '../../state/health.js'
 import type { PeerState } from '../../state/state.js'
 import { trialPolicy } from '../../state/policy.js'
-import { defined } from '../../defined.js'
+import { defined } from '../../primitives/defined.js'
 
 /** Describes a trial to people (R18). */
 export interface TrialReport {

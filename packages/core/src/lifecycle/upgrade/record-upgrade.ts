@@ -1,4 +1,4 @@
-import { defined } from '../../defined.js'
+import { defined } from '../../primitives/defined.js'
 import { chainIdPrefix, upgradeAt, upgradePathTo, type Lineage } from '../../version-log/version-log.js'
 import { isInHost } from '../../phase.js'
 import { rollbackTargetOf, updateRanVersions, startAgain, stopWork } from '../../state/history.js'

@@ -1,4 +1,4 @@
-import { defined } from '../../defined.js'
+import { defined } from '../../primitives/defined.js'
 import { scheduleOf } from '../../gates/schedule-gate.js'
 import { placeOf } from '../../roster/roll-out-position.js'
 import type { ScheduleInputs, SelfFacts } from '../../state/schedule-inputs.js'

@@ -1,5 +1,5 @@
 import { pausedByOf } from '../../announcement/announcement.js'
-import { defined } from '../../defined.js'
+import { defined } from '../../primitives/defined.js'
 import { isPlacedBefore } from '../../roster/roll-out-position.js'
 import type { PeerFacts, ScheduleInputs, SelfFacts } from '../../state/schedule-inputs.js'
 import { countPeers } from '../../gates/count.js'

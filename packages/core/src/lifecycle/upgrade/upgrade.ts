@@ -1,5 +1,5 @@
 import { waitsForMax, type AnnouncedWait } from '../../announcement/announcement.js'
-import { defined } from '../../defined.js'
+import { defined } from '../../primitives/defined.js'
 import { durationWords, toClause } from '../../words.js'
 import { functionsOf, type Schedule } from '../../descriptor/schedule.js'
 import { mayBypassStrategy, nextWindowMs, overdueFromMs, scheduleOf } from '../../gates/schedule-gate.js'
