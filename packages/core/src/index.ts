@@ -148,7 +148,7 @@ export {
   type WaitKind
 } from './state/schedule-inputs.js'
 export { gatesInForce } from './lifecycle/gates-in-force.js'
-export { waitedForBySchedule } from './lifecycle/upgrade/schedule-inputs.js'
+export { waitedForBySchedule } from './lifecycle/schedule/schedule-inputs.js'
 export {
   codeOfPlan,
   programsOfPlan,
@@ -307,4 +307,4 @@ export { refusedProgram } from './hosting/programs.js'
 export { isRevertible, lacksUpgrade, layoutOf } from './version-log/layout.js'
 export { createThrottle } from './primitives/throttle.js'
 export { TokenBuckets, TokenBucket } from './primitives/token-bucket.js'
-export { stepOf } from './lifecycle/upgrade/peer-rows.js'
+export { stepOf } from './lifecycle/schedule/peer-rows.js'

@@ -1,6 +1,6 @@
 import { expect, it, vi } from 'vitest'
 import { admittedMax, type Phase } from '../src/index.js'
-import { schedulePeers } from '../src/lifecycle/upgrade/schedule-peers.js'
+import { schedulePeers } from '../src/lifecycle/schedule/schedule-peers.js'
 import { talliesOf } from '../src/gates/count.js'
 import { certificate, claim, hear } from './claims.js'
 import { versions } from './descriptors.js'

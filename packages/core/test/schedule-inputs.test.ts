@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest'
 import { type Announcement, type Effect, type Phase } from '../src/index.js'
-import { scheduleInputs } from '../src/lifecycle/upgrade/schedule-inputs.js'
+import { scheduleInputs } from '../src/lifecycle/schedule/schedule-inputs.js'
 import { certificate, claim, hear } from './claims.js'
 import { classUpgrade, versions } from './descriptors.js'
 import { Simulation } from './simulation.js'

@@ -30,7 +30,7 @@ import { endTrials, recordUnreadableData, recordCallFigures, restartStablePeriod
 import { walkRehearsed } from './upgrade/multi-version-upgrade.js'
 import { beginTurn, wakeAtMono, type Turn } from '../state/turn.js'
 import { retireVersions } from './retire/retire.js'
-import { countStandstill } from './upgrade/standstill.js'
+import { countStandstill } from './schedule/standstill.js'
 import { decideUpgrade, scheduleEvaluated } from './upgrade/upgrade.js'
 
 /** The result of one input. */

@@ -15,9 +15,9 @@ import { serves } from '../../roster/entry.js'
 import type { PeerFacts, WaveWait } from '../../state/schedule-inputs.js'
 import type { LoadingWait, VersionProgress } from '../../state/state.js'
 import { newWaited, wakeAtMono, type Turn } from '../../state/turn.js'
-import { restMsOf, selfFacts } from '../upgrade/schedule-inputs.js'
-import { schedulePeers } from '../upgrade/schedule-peers.js'
-import { noteWaits, waitedMs } from '../upgrade/wait-times.js'
+import { restMsOf, selfFacts } from '../schedule/schedule-inputs.js'
+import { schedulePeers } from '../schedule/schedule-peers.js'
+import { noteWaits, waitedMs } from '../schedule/wait-times.js'
 
 /**
  * Returns why this peer must not load a version yet, or undefined if its wave has begun (§2b). The waves are those of the upgrade, but

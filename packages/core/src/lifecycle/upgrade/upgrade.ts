@@ -25,8 +25,8 @@ import { lacksProbeBaseline } from '../trial/probe.js'
 import { isStuckRollingBack } from '../trial/trial.js'
 import type { PeerState, VersionProgress } from '../../state/state.js'
 import { nextEffectId, progressOf, setPhase, wakeAtMono, wakeAtWall, type Turn } from '../../state/turn.js'
-import { restMsOf, scheduleInputs } from './schedule-inputs.js'
-import { noteWaits } from './wait-times.js'
+import { restMsOf, scheduleInputs } from '../schedule/schedule-inputs.js'
+import { noteWaits } from '../schedule/wait-times.js'
 
 /**
  * Begins the upgrade to the next version if all four checks (trust, health, limit and schedule) allow it. Otherwise records the reason for
