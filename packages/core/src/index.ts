@@ -26,7 +26,7 @@ export {
   handleDuplicateRun,
   type OwnRun,
   type Run,
-  type Standing
+  type CopyStanding
 } from './announcement/duplicate-run.js'
 export {
   bundleBytes,
@@ -250,7 +250,7 @@ export {
 } from './gates/waves.js'
 export type { MachineFacts, OldState } from './state/host-state.js'
 export { servedOldVersions, type Need } from './lifecycle/retire/retire.js'
-export { routesOf, servedRange, type Route, type Routes } from './hosting/routes.js'
+export { routesOf, servedRange, type VersionRoute, type Routes } from './hosting/routes.js'
 export { createPeerState, type PeerState, type VersionProgress } from './state/state.js'
 export { isRollbackRefused, nextVersion, effectiveBack, needsRoundTrip } from './hosting/goal.js'
 export type { RehearsedState, RoundTrip, RoundTripPlans } from './state/rehearsed-state.js'

@@ -37,13 +37,13 @@ export type Run = Readonly<z.infer<typeof runSchema>>
  * - `second`: refuses commands until an operator chooses one of the copies.
  * - `dismissed`: refuses commands, because the operator has chosen another copy.
  */
-export type Standing = 'alone' | 'first' | 'second' | 'dismissed'
+export type CopyStanding = 'alone' | 'first' | 'second' | 'dismissed'
 
 /** The state that a peer process keeps to detect duplicates of itself and to decide which process accepts commands. */
 export interface OwnRun {
   readonly id: string
   readonly chosen: number
-  readonly standing: Standing
+  readonly standing: CopyStanding
   readonly other?: string
   /** The highest `chosen` number in the announcements of all copies. */
   readonly chosenHeard: number
@@ -60,7 +60,7 @@ export function handleDuplicateRun(own: OwnRun, their: Run, startedMs: number): 
   return their.other === own.id ? { ...met, standing: standingBeside(own, their, startedMs) } : met
 }
 
-function standingBeside(own: OwnRun, their: Run, startedMs: number): Standing {
+function standingBeside(own: OwnRun, their: Run, startedMs: number): CopyStanding {
   if (their.chosen !== own.chosen) return their.chosen > own.chosen ? 'dismissed' : own.standing
   if (refusesCommands(own)) return own.standing
   if (their.refusesCommands) return 'first'

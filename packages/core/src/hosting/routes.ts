@@ -7,7 +7,7 @@ import { newestKnown, type PeerState } from '../state/state.js'
 import { defined } from '../primitives/defined.js'
 
 /** How the peer answers calls at one version (R2, R3). */
-export interface Route {
+export interface VersionRoute {
   readonly version: number
   readonly chainId: string
   readonly className: string
@@ -27,7 +27,7 @@ export interface Route {
 /** The routing table of a peer: how it answers calls at each version. */
 export interface Routes {
   /** One entry for each trusted version of this class, ascending. */
-  readonly entries: readonly Route[]
+  readonly entries: readonly VersionRoute[]
   readonly served: readonly [low: number, high: number] | undefined
   readonly newest: number
   /**
@@ -70,7 +70,7 @@ export function routesOf(state: PeerState): Routes {
   const isChanging = awaitsRepair || [...state.versions.values()].some(({ phase }) => occupiesLimit(phase))
   const entries = log
     .filter(({ version }) => version >= lineage.since)
-    .map(({ version }): Route => {
+    .map(({ version }): VersionRoute => {
       const at = classAt(log, lineage, version)
       const base = { version, chainId: chainIdPrefix(log, version) ?? '', className: at.className }
       const phase = state.versions.get(version)?.phase

@@ -7,7 +7,7 @@ import {
   messageOf,
   type OwnRun,
   type Run,
-  type Standing
+  type CopyStanding
 } from '@instar/core'
 import type { Logger } from 'pino'
 import type { Store } from '../store/store.js'
@@ -53,7 +53,7 @@ export class RunRecord {
     return this.#own.id
   }
 
-  get standing(): Standing {
+  get standing(): CopyStanding {
     return this.#own.standing
   }
 
@@ -133,7 +133,7 @@ export class RunRecord {
 
 const choice = 'Stop one of the two for good, then run `instar resume --local` at the other one.'
 
-const problems: Readonly<Record<Standing, string | undefined>> = {
+const problems: Readonly<Record<CopyStanding, string | undefined>> = {
   alone: undefined,
   first: `A copy of this peer runs, with the same identity and its own state. This peer started first, so it accepts calls that change the state; the copy refuses them. ${choice}`,
   second: `This peer is a copy of another running peer, with the same identity and its own state. It started later, so it takes no commands. ${choice}`,

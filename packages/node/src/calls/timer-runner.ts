@@ -1,4 +1,4 @@
-import { CallError, contractIdOf, messageOf, type Route } from '@instar/core'
+import { CallError, contractIdOf, messageOf, type VersionRoute } from '@instar/core'
 import type { HostManager } from '@instar/host'
 import { encodeValue } from '@instar/simulator-runtime/codec'
 import { anyRevision, timerLimits, type TimerInfo } from '@instar/simulator-runtime/host'
@@ -109,7 +109,7 @@ export class TimerRunner {
 export function routeOf(
   engine: Pick<Engine, 'routes'> & { readonly state: Pick<Engine['state'], 'log' | 'running'> },
   revision: number
-): Route | undefined {
+): VersionRoute | undefined {
   const { entries } = engine.routes()
   const { log, running } = engine.state
   const served = entries.filter(each => each.state === 'served')

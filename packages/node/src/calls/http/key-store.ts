@@ -16,7 +16,7 @@ export interface KeyRecord {
 }
 
 /** `running` is the running version. `backs` lists the versions that this peer has rolled back to, oldest first. */
-interface History {
+interface RollbackRecord {
   readonly running: number
   readonly backs: readonly number[]
 }
@@ -32,14 +32,14 @@ export class KeyStore {
   readonly #running: () => number
   readonly #nextSlots = new Map<string, number>()
   readonly #db: ReopeningDatabase
-  #history: History
-  #savedHistory: History
+  #history: RollbackRecord
+  #savedHistory: RollbackRecord
 
   private constructor(db: ReopeningDatabase, keysMax: number, running: () => number) {
     this.#running = running
     this.#db = db
     this.#keysMax = keysMax
-    this.#history = (this.#read('history') as History | undefined) ?? { running: 0, backs: [] }
+    this.#history = (this.#read('history') as RollbackRecord | undefined) ?? { running: 0, backs: [] }
     this.#savedHistory = this.#history
   }
 
@@ -110,7 +110,7 @@ export class KeyStore {
     await this.#db.close()
   }
 
-  #historyNow(): History {
+  #historyNow(): RollbackRecord {
     const { running: before, backs } = this.#history
     const running = this.#running()
     if (running !== before && running !== 0)

@@ -6,7 +6,7 @@ import {
   createThrottle,
   defined,
   type CallErrorDetail,
-  type Route,
+  type VersionRoute,
   type Token,
   type CallerIdentity
 } from '@instar/core'
@@ -141,7 +141,7 @@ export function routeCall(header: CallHeader, routes: Routes, retryAfterMs: numb
   return byState(route, routes, retryAfterMs)
 }
 
-function byState(route: Route, routes: Routes, retryAfterMs: number): Routing {
+function byState(route: VersionRoute, routes: Routes, retryAfterMs: number): Routing {
   const { version, className } = route
   switch (route.state) {
     case 'served':
@@ -188,7 +188,7 @@ function unknown(version: number, routes: Routes, retryAfterMs: number): Routing
   }
   // A version older than every entry in the routing table went out of service before this peer joined.
   const message = `version ${version} is not served here: ${servedText(routes)}`
-  const code = version < (routes.entries[0] as Route).version ? 'Retired' : 'UnknownVersion'
+  const code = version < (routes.entries[0] as VersionRoute).version ? 'Retired' : 'UnknownVersion'
   return { refusal: new CallError(code, describe(routes, message)), news: false }
 }
 

@@ -10,7 +10,7 @@ import { answer, toErrorAnswer, type ErrorAnswer } from './error-answer.js'
 import { streamEvents, type EventStream } from './event-stream.js'
 import { toOpenApi } from './openapi.js'
 import type { PeerControl } from './peer-control.js'
-import type { Route } from './route.js'
+import type { ControlRoute } from './route.js'
 import { routes } from './routes/table.js'
 import { components } from '../schema/components.js'
 
@@ -83,7 +83,7 @@ async function refuseLargeBody({ raw }: FastifyRequest): Promise<ErrorAnswer> {
 
 function register(
   app: FastifyInstance,
-  route: Route,
+  route: ControlRoute,
   control: PeerControl,
   untilEnded: OpenAnswers['untilEnded']
 ): void {
@@ -111,7 +111,7 @@ function register(
   })
 }
 
-function bodyOf(route: Route, request: FastifyRequest): unknown {
+function bodyOf(route: ControlRoute, request: FastifyRequest): unknown {
   if (route.body === undefined) return undefined
   if (route.body !== 'bytes') return parse(components[route.body], request.body, 'body')
   if (request.headers['content-type'] === 'application/octet-stream') return request.body

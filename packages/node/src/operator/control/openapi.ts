@@ -1,10 +1,10 @@
 import { defined } from '@instar/core'
 import * as z from 'zod'
-import type { Route } from './route.js'
+import type { ControlRoute } from './route.js'
 import { components, type ComponentName } from '../schema/components.js'
 
 /** Creates the OpenAPI 3.1 document of the control API from its routes. */
-export function toOpenApi(routes: readonly Route[], release: string): object {
+export function toOpenApi(routes: readonly ControlRoute[], release: string): object {
   const paths: Record<string, Record<string, object>> = {}
   for (const route of routes) {
     const operations = (paths[route.path] ??= {})
@@ -27,7 +27,7 @@ export function toOpenApi(routes: readonly Route[], release: string): object {
   }
 }
 
-function operationOf(route: Route): object {
+function operationOf(route: ControlRoute): object {
   const parameters = [...parametersOf('path', route.params), ...parametersOf('query', route.query)]
   return {
     operationId: route.name,

@@ -4,7 +4,7 @@ import type { PeerControl } from './peer-control.js'
 import type { Component, ComponentName } from '../schema/components.js'
 
 /** One operation of the control API. The server and the OpenAPI document are both created from these routes, so they always agree. */
-export interface Route {
+export interface ControlRoute {
   readonly method: 'GET' | 'POST' | 'PUT'
   readonly path: string
   readonly name: string
@@ -38,7 +38,7 @@ interface TypedRoute<
   Params extends z.ZodObject,
   Query extends z.ZodObject,
   Body extends ComponentName | 'bytes' | undefined
-> extends Omit<Route, 'handle'> {
+> extends Omit<ControlRoute, 'handle'> {
   readonly params?: Params
   readonly query?: Query
   readonly body?: Body
@@ -55,6 +55,6 @@ export function defineRoute<
   Params extends z.ZodObject,
   Query extends z.ZodObject,
   Body extends ComponentName | 'bytes' | undefined = undefined
->(route: TypedRoute<Answer, Params, Query, Body>): Route {
-  return route as unknown as Route
+>(route: TypedRoute<Answer, Params, Query, Body>): ControlRoute {
+  return route as unknown as ControlRoute
 }

@@ -55,7 +55,7 @@ interface Release {
 }
 
 /** Where a version stands at one peer. */
-export interface Standing {
+export interface VersionAtPeer {
   readonly state: VersionState
   readonly kind: StepKind
   /** Undefined if the peer no longer announces why the version has failed. */
@@ -63,7 +63,7 @@ export interface Standing {
 }
 
 /** Reads from an announcement where a version stands at its peer. */
-export function standingIn(log: VersionLog, announced: AnnouncementContent, version: number): Standing {
+export function standingIn(log: VersionLog, announced: AnnouncementContent, version: number): VersionAtPeer {
   const { floor, running, versions } = announced
   const progress = announcedProgress(announced, version)
   const listed = versions.find(each => each.version === version)
@@ -90,7 +90,7 @@ export interface HistoryInit {
 }
 
 /** Records the steps of this peer and of all members through the newest releases, and keeps them across restarts. */
-export class History {
+export class RollOutHistory {
   readonly #init: HistoryInit
   #releases: Release[] = []
   #log: VersionLog = []

@@ -1,9 +1,9 @@
-import type { Route, Routes } from '@instar/core'
+import type { VersionRoute, Routes } from '@instar/core'
 import { describe, expect, it } from 'vitest'
 import { routeCall } from '../../../src/calls/rpc/router.js'
 
 const chainId = (version: number): string => `${version}`.padStart(16, 'c')
-const route = (version: number, rest: Partial<Route>): Route => ({
+const route = (version: number, rest: Partial<VersionRoute>): VersionRoute => ({
   version,
   chainId: chainId(version),
   className: version < 6 ? 'int-set' : 'colour-set',

@@ -1,11 +1,11 @@
 import * as z from 'zod'
-import { defineRoute, type Route } from '../route.js'
+import { defineRoute, type ControlRoute } from '../route.js'
 import { contractQuerySchema } from '../../schema/requests.js'
 
 const version = z.coerce.number().int().min(1)
 
 /** The routes that only read the state of the peer. */
-export const observeRoutes: readonly Route[] = [
+export const observeRoutes: readonly ControlRoute[] = [
   defineRoute({
     method: 'GET',
     path: '/v1/status',

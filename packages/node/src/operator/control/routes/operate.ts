@@ -1,11 +1,11 @@
 import * as z from 'zod'
 import { fromBase64 } from '../../schema/base64.js'
-import { defineRoute, type Route } from '../route.js'
+import { defineRoute, type ControlRoute } from '../route.js'
 
 const done = { done: true } as const
 
 /** The routes for this peer's operator. The operator can override an upgrade's schedule, but not halts or limits. */
-export const operateRoutes: readonly Route[] = [
+export const operateRoutes: readonly ControlRoute[] = [
   defineRoute({
     method: 'POST',
     path: '/v1/approve',

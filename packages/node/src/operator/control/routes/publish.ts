@@ -2,12 +2,12 @@ import type { Readable } from 'node:stream'
 import { bundlePathLengthMax, InstarError, manifestBytesMax } from '@instar/core'
 import * as z from 'zod'
 import { fromBase64, toBase64 } from '../../schema/base64.js'
-import { defineRoute, type Route } from '../route.js'
+import { defineRoute, type ControlRoute } from '../route.js'
 
 const bundleParams = z.object({ id: z.string().regex(/^[0-9a-f]{64}$/, 'a bundle id is 64 hexadecimal digits') })
 
 /** The routes that an author uses to publish an upgrade through this peer. */
-export const publishRoutes: readonly Route[] = [
+export const publishRoutes: readonly ControlRoute[] = [
   defineRoute({
     method: 'GET',
     path: '/v1/trust',

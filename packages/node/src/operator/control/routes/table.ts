@@ -1,7 +1,7 @@
-import type { Route } from '../route.js'
+import type { ControlRoute } from '../route.js'
 import { observeRoutes } from './observe.js'
 import { operateRoutes } from './operate.js'
 import { publishRoutes } from './publish.js'
 
 /** All operations that answer with one JSON object. `/v1/events`, `/metrics` and `/openapi.json` are defined in `control-app.ts`. */
-export const routes: readonly Route[] = [...observeRoutes, ...operateRoutes, ...publishRoutes]
+export const routes: readonly ControlRoute[] = [...observeRoutes, ...operateRoutes, ...publishRoutes]
