@@ -109,7 +109,7 @@ export {
   type CodeRef,
   type SimulationModel
 } from './descriptor/fields.js'
-export { flawOfHealth, readyCheckMs, readyProbeMethod, healthPolicyOf, type Health } from './descriptor/health.js'
+export { flawOfHealth, readyCheckMs, readyProbeMethod, healthPolicyOf, type Health } from './health/policy.js'
 export {
   functionsOf,
   partsOf,
@@ -222,20 +222,14 @@ export {
   type PolicyOverrides
 } from './config.js'
 export { effectivePolicy, trialPolicy } from './state/policy.js'
-export { crashLoopOf, crashLoopWords } from './hosting/supervise.js'
+export { crashLoopOf, crashLoopWords } from './health/crashes.js'
 export type { Effect } from './state/effect.js'
 export { isErrorStatus, rehearsalDoubts, slowCallMs, type AnswerFigures, type RehearsalDoubt } from './health/doubt.js'
 export { doubtOf, doubtWords } from './hosting/in-doubt.js'
-export type { CallFigures, FailedOutgoingCall } from './state/error-rate.js'
-export type {
-  MemberOutcome,
-  Fact,
-  FailedCall,
-  FoundState,
-  Outcome,
-  ProbeOutcome,
-  RehearsalOutcome
-} from './state/input.js'
+export type { CallFigures, FailedOutgoingCall } from './health/error-rate.js'
+export type { MemberOutcome, Fact, FoundState, Outcome, RehearsalOutcome } from './state/input.js'
+export type { FailedCall } from './health/error-rate.js'
+export type { ProbeOutcome } from './health/probes.js'
 export type { Now } from './now.js'
 export {
   hasWaves,

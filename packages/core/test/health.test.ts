@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest'
-import { healthPolicyOf } from '../src/descriptor/health.js'
-import { createTrialWatch, judgeHealth, missingEvidence, type TrialWatch } from '../src/state/health.js'
+import { healthPolicyOf } from '../src/health/policy.js'
+import { createTrialWatch, judgeHealth, missingEvidence, type TrialWatch } from '../src/health/judge.js'
 import { Simulation } from './simulation.js'
 
 const policy = healthPolicyOf(undefined)

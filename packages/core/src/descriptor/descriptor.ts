@@ -13,7 +13,7 @@ import {
   versionNumber
 } from './fields.js'
 import { accept, reject, type Verdict } from '../verdict.js'
-import { healthSchema } from './health.js'
+import { healthSchema } from '../health/policy.js'
 import { needsSchema } from './needs.js'
 import { flawOfReplicated, programSchema } from './program.js'
 import { runtimePattern } from './runtime.js'

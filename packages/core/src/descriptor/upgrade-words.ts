@@ -1,6 +1,6 @@
 import type { SimulationModel } from './fields.js'
 import type { ClassUpgrade } from './descriptor.js'
-import { healthWords } from './health.js'
+import { healthWords } from '../health/policy.js'
 import { keepsSnapshot } from './program.js'
 
 /** Describes a class upgrade to callers and operators. Each field is one sentence without a full stop. */

@@ -1,5 +1,6 @@
 import { toClause } from '../words.js'
 import { isFailurePhase, type Phase, phaseWords } from '../phase.js'
+import { hasFailedWidely } from '../health/judge.js'
 import type { Now } from '../now.js'
 import { newestKnown, type PeerState } from '../state/state.js'
 import type { CountedPeer } from '../roster/counted-peer.js'
@@ -10,9 +11,6 @@ import { byId, type RosterQuery } from '../roster/tally.js'
 import { trialPolicy } from '../state/policy.js'
 import { supersederOf, upgradeAt, type VersionLog } from '../version-log/version-log.js'
 import { closed, namePeers, open, type GateState } from '../state/gate.js'
-
-/** How many other peers must fail before the health gate closes. A single failure must never stop the whole network. */
-const abortCountMin = 2
 
 const untried: ReadonlySet<Phase> = new Set<Phase>([
   'known',
@@ -64,11 +62,10 @@ export function healthGate(state: PeerState, version: number, now: Now): GateSta
 
 /** Looks for a class in which enough peers object to close the health gate, and returns those peers. */
 function tooMany(state: PeerState, now: Now, objections: RosterQuery<string>) {
-  const { abortPercent } = trialPolicy(state, objections.version)
+  const policy = trialPolicy(state, objections.version)
   for (const [key, peers] of stoppingClasses(state, now, objections)) {
-    if (peers.length < abortCountMin) continue
     const tried = countPeers(state, now, whoTried(state.log, objections)).get(key)?.length ?? 0
-    if (peers.length >= (abortPercent / 100) * tried) return { peers, tried }
+    if (hasFailedWidely(peers.length, tried, policy)) return { peers, tried }
   }
   return undefined
 }

@@ -1,7 +1,7 @@
-import type { FailedCall } from '../state/input.js'
+import type { FailedCall } from '../health/error-rate.js'
 import { isInHost, isSwitching } from '../phase.js'
 import type { PeerState, VersionProgress } from '../state/state.js'
-import { crashesMax, judgeHealth } from '../state/health.js'
+import { crashesMax, judgeHealth } from '../health/judge.js'
 import { trialPolicy } from '../state/policy.js'
 import { setPhase, type Turn } from '../state/turn.js'
 

@@ -10,7 +10,7 @@ import { limitedGroups, type Member, type SlotView } from '../roster/slots.js'
 import type { PeerState } from '../state/state.js'
 import { classAt, upgradeAt } from '../version-log/version-log.js'
 import { currentAndPendingUpgrades } from './programs.js'
-import { crashLoopOf } from './supervise.js'
+import { crashLoopOf } from '../health/crashes.js'
 
 /** Returns what this peer knows about its groups, or undefined if it is in no group. */
 export function slotViewOf(state: Readonly<PeerState>, now: Now): SlotView | undefined {

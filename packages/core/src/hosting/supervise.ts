@@ -2,17 +2,8 @@ import { desiredGoal } from './goal.js'
 import type { Goal } from '../state/host-state.js'
 import { isSwitching, type Phase } from '../phase.js'
 import type { PeerState } from '../state/state.js'
-import { keepsCrashing } from '../state/health.js'
+import { lastCrashIsOver, loopFrom, restartLoopOf } from '../health/crashes.js'
 import { setPhase, wakeAtMono, type Turn } from '../state/turn.js'
-
-/** After this many failed starts or exits outside any call, the host counts as unable to stay up. */
-const loopFrom = 5
-
-/** Describes a running version that keeps crashing. */
-export interface CrashLoop {
-  readonly crashes: number
-  readonly cause: string
-}
 
 /** Resets the crash count after the host has run long enough without a crash. */
 export function watchCrashLoop(turn: Turn): void {
@@ -21,28 +12,6 @@ export function watchCrashLoop(turn: Turn): void {
   if (host.status !== 'up' || host.loopCrashes === 0) return
   if (lastCrashIsOver(host, config.timing.retryMaxMs, now.monoMs)) host.loopCrashes = 0
   else wakeAtMono(turn, host.upMonoMs + config.timing.retryMaxMs + 1)
-}
-
-/** Returns the current crash loop of this peer, or undefined if its host does not keep crashing (R18). */
-export function crashLoopOf(state: Readonly<PeerState>, monoMs: number): CrashLoop | undefined {
-  const recent = recentCrashes(state, monoMs)
-  const last = recent[keepsCrashing.times - 1]
-  return restartLoopOf(state, monoMs) ?? (last && { crashes: recent.length, cause: last.cause })
-}
-
-export function recordObjectCrash({ state: { host }, now }: Turn, cause: string): void {
-  host.objectCrashes = [...host.objectCrashes, { monoMs: now.monoMs, cause }].slice(-keepsCrashing.times)
-}
-
-/** Returns the recent crashes of the running code, oldest first. At most `keepsCrashing.times` are kept. */
-export function recentCrashes({ host }: Readonly<PeerState>, monoMs: number): PeerState['host']['objectCrashes'] {
-  return host.objectCrashes.filter(each => each.monoMs >= monoMs - keepsCrashing.withinMs)
-}
-
-function restartLoopOf({ host, config }: Readonly<PeerState>, monoMs: number): CrashLoop | undefined {
-  const { loopCrashes: crashes, lastError } = host
-  if (crashes < loopFrom || lastCrashIsOver(host, config.timing.retryMaxMs, monoMs)) return undefined
-  return { crashes, cause: host.loopCause ?? lastError ?? 'unknown' }
 }
 
 /**
@@ -58,15 +27,6 @@ export function isLooping({ state, now }: Turn): boolean {
 export function goalNow(turn: Turn): Goal | undefined {
   const goal = desiredGoal(turn.state)
   return goal === undefined || !isLooping(turn) ? goal : { ...goal, high: Math.max(goal.object, turn.state.running) }
-}
-
-/** Describes a crash loop in words, for people. */
-export function crashLoopWords({ cause }: CrashLoop): string {
-  return `its host process keeps crashing: ${cause}`
-}
-
-function lastCrashIsOver(host: PeerState['host'], runsWellAfterMs: number, monoMs: number): boolean {
-  return host.status === 'up' && monoMs - host.upMonoMs > runsWellAfterMs
 }
 
 /** Counts a crash or a failed start of the host towards a crash loop. Nothing is counted during a trial, because the peer can roll back. */

@@ -16,7 +16,7 @@ import { resumeMarksOf } from '../gates/failures.js'
 import type { Phase } from '../phase.js'
 import { servedRange } from '../hosting/routes.js'
 import type { PeerState } from '../state/state.js'
-import { crashLoopOf, crashLoopWords } from '../hosting/supervise.js'
+import { crashLoopOf, crashLoopWords } from '../health/crashes.js'
 import type { Turn } from '../state/turn.js'
 import { doubtOf } from '../hosting/in-doubt.js'
 

@@ -1,3 +1,4 @@
+import type { CrashCounts } from '../health/crashes.js'
 import type { HostPlan, SwitchStage } from '../host-plan/host-plan.js'
 
 /**
@@ -15,7 +16,7 @@ export interface Goal {
 export type SwitchPurpose = 'start' | 'introduce' | 'withdraw' | 'upgrade' | 'rollBack' | 'commit' | 'retire' | 'renew'
 
 /** What the core knows about the host process. */
-export interface HostState {
+export interface HostState extends CrashCounts {
   /** The host is `down` if it was never started, has crashed, or was not restored after a failed switch. */
   status: 'down' | 'up'
   /** Whether the object has ever had a stored state. */
@@ -58,12 +59,6 @@ export interface HostState {
   startingMonoMs: number | undefined
   /** Crashes since the start of the peer. */
   crashes: number
-  /** The last few crashes of the running code, oldest first. */
-  objectCrashes: ReadonlyArray<{ readonly monoMs: number; readonly cause: string }>
-  /** The number of failed starts and of exits outside any call, in a row; see `isLooping`. */
-  loopCrashes: number
-  /** The cause of the last of these crashes. */
-  loopCause: string | undefined
   retryMonoMs: number
   lastError: string | undefined
 }

@@ -1,5 +1,4 @@
 import type { Announcement, VersionRef } from '../announcement/announcement.js'
-import type { CallErrorCode } from '../call/call-error.js'
 import type { Descriptor } from '../descriptor/descriptor.js'
 import type { ScheduleDecision } from './schedule-inputs.js'
 import type { SwitchStage } from '../host-plan/host-plan.js'
@@ -9,7 +8,8 @@ import type { Admission } from '../roster/admission.js'
 import type { Group } from '../roster/slots.js'
 import type { RehearsedState } from './rehearsed-state.js'
 import type { PolicyField, PolicyOverrides } from '../config.js'
-import type { CallReport, FailedOutgoingCall } from './error-rate.js'
+import type { CallReport, FailedCall, FailedOutgoingCall } from '../health/error-rate.js'
+import type { ProbeOutcome } from '../health/probes.js'
 import type { Now } from '../now.js'
 import type { AnswerFigures } from '../health/doubt.js'
 
@@ -18,14 +18,6 @@ import type { AnswerFigures } from '../health/doubt.js'
  * last version for which the state was fully converted (§14).
  */
 export type FoundState = VersionRef & { readonly walkedTo?: number }
-
-/** The call in which code has failed. Messages name its caller, but no verdict depends on the caller. */
-export interface FailedCall {
-  readonly caller: string
-  readonly method: string
-  /** The contract revision at which the call was made. */
-  readonly revision: number
-}
 
 /** An event that is fed into the core. The calling code must already have verified any data from other peers. */
 export type Fact =
@@ -240,16 +232,6 @@ export type RehearsalOutcome =
 export type ScheduleOutcome =
   | { readonly of: 'evaluateSchedule'; readonly ok: true; readonly decision: ScheduleDecision }
   | { readonly of: 'evaluateSchedule'; readonly ok: false; readonly cause: string }
-
-/** The result of one call to the health probe (§15). */
-export type ProbeOutcome =
-  | { readonly of: 'probe'; readonly ok: true }
-  | {
-      readonly of: 'probe'
-      readonly ok: false
-      readonly code: CallErrorCode
-      readonly cause: string
-    }
 
 /** The result of a program's checks: `ready` has failed (`unready`), `caughtUp` has failed (`behind`), or the peer could not check. */
 export type MemberOutcome =

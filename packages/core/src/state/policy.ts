@@ -1,7 +1,7 @@
 import { defaultPolicy, type LocalPolicy, type PolicyField, type PolicyOverrides } from '../config.js'
 import type { PeerState } from './state.js'
 import type { Turn } from './turn.js'
-import { healthPolicyOf, type HealthPolicy } from '../descriptor/health.js'
+import { healthPolicyOf, type HealthPolicy } from '../health/policy.js'
 import { upgradeAt } from '../version-log/version-log.js'
 
 /** Returns the policy that applies now. Each setting made at run time replaces the one in the configuration file. */

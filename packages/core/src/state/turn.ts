@@ -6,7 +6,7 @@ import type { Effect } from './effect.js'
 import type { Now } from '../now.js'
 import { isFailurePhase, isIntroduced, occupiesLimit, type PastFailure, type Phase } from '../phase.js'
 import type { PeerState, StateRehearsal, VersionProgress, Waited } from './state.js'
-import { createHealthSignals } from './health.js'
+import { createHealthSignals } from '../health/judge.js'
 import { defined } from '../primitives/defined.js'
 
 /**

@@ -2,7 +2,8 @@ import { backoffMs } from '../../config.js'
 import type { HostExited } from '../../state/input.js'
 import { simulationCrashed } from '../../hosting/probation.js'
 import { pastCrashed } from './simulation-failed.js'
-import { countHostCrash, recordObjectCrash } from '../../hosting/supervise.js'
+import { countHostCrash } from '../../hosting/supervise.js'
+import { recordObjectCrash } from '../../health/crashes.js'
 import { crashedOnTrial, restartStablePeriod } from '../trial/trial.js'
 import type { Turn } from '../../state/turn.js'
 
@@ -41,7 +42,7 @@ export function hostExited(turn: Turn, fact: HostExited): void {
     if (progress?.phase === 'introduceFailed') progress.isSuspected = suspect === undefined
     return
   }
-  recordObjectCrash(turn, cause)
+  recordObjectCrash(turn.state.host, turn.now.monoMs, cause)
   if (by === undefined) countHostCrash(turn, cause)
   crashedOnTrial(turn, cause, by)
 }

@@ -6,7 +6,7 @@ import { retireBelow } from '../retire/retire.js'
 import { isSkipped } from '../../state/history.js'
 import { isIntroduced, isSwitching } from '../../phase.js'
 import type { PeerState } from '../../state/state.js'
-import { recordObjectCrash } from '../../hosting/supervise.js'
+import { recordObjectCrash } from '../../health/crashes.js'
 import { crashedOnTrial, rollBack } from '../trial/trial.js'
 import { setPhase, type Turn } from '../../state/turn.js'
 
@@ -49,7 +49,7 @@ export function pastCrashed(turn: Turn, revision: number, { cause, by }: HostExi
   crashedOnTrial(turn, cause, by)
   if (isOnTrialWithRollback(state, lineage)) return
   // Retiring is final, so a call to the old version itself must not cause it.
-  if (by !== undefined && by.revision <= revision) return recordObjectCrash(turn, cause)
+  if (by !== undefined && by.revision <= revision) return recordObjectCrash(turn.state.host, turn.now.monoMs, cause)
   const times = host.suspect?.revision === revision && host.failures > 1 ? host.suspect.times + 1 : 1
   host.suspect = { revision, times }
   if (times >= blamedAfter) pastFailed(turn, lineage, revision, cause)

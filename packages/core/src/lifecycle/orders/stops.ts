@@ -1,7 +1,7 @@
 import { chainIdPrefix } from '../../version-log/version-log.js'
 import type { JournalEntry } from '../../state/journal-entries.js'
 import { resumeMarksOf } from '../../gates/failures.js'
-import { crashLoopOf } from '../../hosting/supervise.js'
+import { crashLoopOf } from '../../health/crashes.js'
 import type { Now } from '../../now.js'
 import { conflictAt, divergedAt, startAgain, stopWork } from '../../state/history.js'
 import { isFailurePhase, isStopped, isSwitching, type Phase } from '../../phase.js'

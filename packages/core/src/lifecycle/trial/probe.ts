@@ -1,8 +1,7 @@
-import type { CallErrorCode } from '../../call/call-error.js'
 import { classAt, upgradeAt } from '../../version-log/version-log.js'
-import { healthPolicyOf, readyProbeMethod } from '../../descriptor/health.js'
+import { healthPolicyOf, readyProbeMethod } from '../../health/policy.js'
 import { nextVersion } from '../../hosting/goal.js'
-import type { ProbeOutcome } from '../../state/input.js'
+import { countProbe, isEvidence, type ProbeOutcome } from '../../health/probes.js'
 import type { PeerState, VersionProgress } from '../../state/state.js'
 import { nextEffectId, progressOf, wakeAtMono, type Turn } from '../../state/turn.js'
 import { trialPolicy } from '../../state/policy.js'
@@ -60,11 +59,6 @@ function probesSimulation(state: PeerState, { version, phase, probe }: VersionPr
   return phase === 'probation' && probe.before !== undefined && isLoaded
 }
 
-/** These errors come from the peer rather than the object, so they do not count as missed probes. */
-const saysNothing: ReadonlySet<CallErrorCode> = new Set(['Upgrading', 'Busy', 'NotYet', 'Unreachable'])
-/** Before the upgrade, these errors are no fault. The old version may lack the probe's method, and a simulation object may disallow it. */
-const notComparable: ReadonlySet<CallErrorCode> = new Set(['UnknownMethod', 'InvalidInput', 'Disallowed'])
-
 /**
  * Whether the upgrade must wait for a probe of the running version. Without that baseline, a probe that fails in both versions would roll
  * back a harmless version. Any outcome ends the wait.
@@ -87,15 +81,9 @@ export function probeAnswered({ state }: Turn, progress: VersionProgress, outcom
   probe.effect = undefined
   const signals = trial ?? (probesSimulation(state, progress) ? probation : undefined)
   if (signals === undefined) probe.before ??= 'unknown'
-  if (!outcome.ok && (saysNothing.has(outcome.code) || (trial === undefined && notComparable.has(outcome.code)))) return
+  if (!isEvidence(outcome, trial !== undefined)) return
   if (signals === undefined) {
     probe.before = outcome.ok ? 'answered' : 'missed'
     probation.missedBefore = !outcome.ok
-  } else if (outcome.ok) {
-    signals.probes.missed = 0
-    signals.probes.answered++
-  } else {
-    signals.probes.missed++
-    signals.probes.cause = outcome.cause
-  }
+  } else countProbe(signals.probes, outcome)
 }

@@ -1,6 +1,6 @@
 import { judgeAnswers, longDoubtMs } from '../../health/doubt.js'
 import { effectiveBack } from '../../hosting/goal.js'
-import type { TrialWatch } from '../../state/health.js'
+import type { TrialWatch } from '../../health/judge.js'
 import type { Fact } from '../../state/input.js'
 import { trialPolicy } from '../../state/policy.js'
 import type { PeerState } from '../../state/state.js'

@@ -1,6 +1,6 @@
 import { upgradeAt } from '../../version-log/version-log.js'
-import { errorPercentOf, type CallFigures, type FailedOutgoingCall } from '../../state/error-rate.js'
-import { keptCrashingBefore, type TrialWatch } from '../../state/health.js'
+import { errorPercentOf, type CallFigures, type FailedOutgoingCall } from '../../health/error-rate.js'
+import { keptCrashingBefore, type TrialWatch } from '../../health/judge.js'
 import type { PeerState } from '../../state/state.js'
 import { trialPolicy } from '../../state/policy.js'
 import { defined } from '../../primitives/defined.js'

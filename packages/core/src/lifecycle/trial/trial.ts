@@ -1,9 +1,9 @@
 import { durationWords, toClause } from '../../words.js'
-import { healthPolicyOf } from '../../descriptor/health.js'
+import { healthPolicyOf } from '../../health/policy.js'
 import { healthGate } from '../../gates/health-gate.js'
 import { trustGate } from '../../gates/trust-gate.js'
 import { chainIdPrefix, upgradeAt } from '../../version-log/version-log.js'
-import { noCalls, type CallReport } from '../../state/error-rate.js'
+import { noCalls, type CallReport } from '../../health/error-rate.js'
 import {
   isSuspect,
   judgeHealth,
@@ -11,10 +11,11 @@ import {
   missingEvidence,
   type CallSignals,
   type TrialWatch
-} from '../../state/health.js'
+} from '../../health/judge.js'
 import { isRollbackRefused } from '../../hosting/goal.js'
 import { resetCrashCounts } from '../../hosting/supervise.js'
-import type { Fact, FailedCall } from '../../state/input.js'
+import type { Fact } from '../../state/input.js'
+import type { FailedCall } from '../../health/error-rate.js'
 import { isSwitching } from '../../phase.js'
 import type { PeerState, VersionProgress } from '../../state/state.js'
 import { stopOf } from '../../state/stop.js'

@@ -16,7 +16,7 @@ import { recordUpgradeTo, leave } from './record-upgrade.js'
 import { stopOf } from '../../state/stop.js'
 import { needsRefusedProgram } from '../../hosting/programs.js'
 import { rehearsePendingAgain, countHostCrash, goalNow } from '../../hosting/supervise.js'
-import { crashesMax } from '../../state/health.js'
+import { crashesMax } from '../../health/judge.js'
 import {
   failTrial,
   restartStablePeriod,

@@ -1,4 +1,4 @@
-import type { HealthPolicy } from '../descriptor/health.js'
+import type { HealthPolicy } from './policy.js'
 
 /** The results of one version's recent incoming or outgoing calls. Only successes and errors are counted (§15). */
 export interface CallFigures {
@@ -6,6 +6,14 @@ export interface CallFigures {
   readonly calls: number
   /** The number of calls that ended with an unexpected error. */
   readonly errors: number
+}
+
+/** The call in which code has failed. Messages name its caller, but no verdict depends on the caller. */
+export interface FailedCall {
+  readonly caller: string
+  readonly method: string
+  /** The contract revision at which the call was made. */
+  readonly revision: number
 }
 
 /** An outgoing call that has ended with an error. */

@@ -2,10 +2,9 @@ import * as z from 'zod'
 import { maybeParseJson } from '../codec/json.js'
 import { defined } from '../primitives/defined.js'
 import { durationWords } from '../words.js'
-import { durationUpTo } from './fields.js'
-import type { Program } from './program.js'
 
-const milliseconds = durationUpTo(366)
+const yearMs = 366 * 86_400_000
+const milliseconds = z.int().min(0).max(yearMs)
 const percent = z.int().min(1).max(100)
 
 /** A probe's arguments are stored as text, because they can contain non-integer numbers, which canonical JSON forbids. */
@@ -94,7 +93,7 @@ const readyProbe = Object.freeze({ ...probeDefaults, method: readyProbeMethod, t
 
 interface JudgedUpgrade {
   readonly health?: Health | undefined
-  readonly program?: Pick<Program, 'replicated'> | undefined
+  readonly program?: { readonly replicated?: boolean | undefined } | undefined
 }
 
 /** Returns the health policy of a class upgrade, with defaults for absent fields. */

@@ -1,10 +1,18 @@
 import { shownCaller } from '../caller-name.js'
 import { durationWords, shortPeer } from '../words.js'
-import type { HealthPolicy } from '../descriptor/health.js'
-import type { FailedCall } from './input.js'
+import type { HealthPolicy } from './policy.js'
+import { keepsCrashing } from './crashes.js'
+import type { ProbeCounts } from './probes.js'
 import type { Now } from '../now.js'
-import { errorPercentOf, errorsMin, hasRisen, type CallFigures, type FailedOutgoingCall } from './error-rate.js'
-import type { AnswerFigures, TrialDoubt } from '../health/doubt.js'
+import {
+  errorPercentOf,
+  errorsMin,
+  hasRisen,
+  type CallFigures,
+  type FailedCall,
+  type FailedOutgoingCall
+} from './error-rate.js'
+import type { AnswerFigures, TrialDoubt } from './doubt.js'
 
 // Judges a version that is not committed yet (docs/concepts/health.md). The same judge watches a simulation object before the upgrade, and
 // the object on trial. It reads crashes, probes, and the error rates of incoming and of outgoing calls. Each signal is compared with the
@@ -31,8 +39,7 @@ export interface HealthSignals extends CallSignals<FailedCall> {
   lastCrash: { readonly cause: string; readonly call: FailedCall | undefined } | undefined
   /** How often the previous version had crashed recently. */
   crashesBefore: number
-  /** The number of probes missed in a row, the number of all answered probes, and the last error. */
-  readonly probes: { missed: number; answered: number; cause: string | undefined }
+  readonly probes: ProbeCounts
   /** Whether the previous version missed the probe too. */
   missedBefore: boolean
   readonly outgoing: CallSignals<FailedOutgoingCall>
@@ -99,9 +106,6 @@ export function createTrialWatch({ wallMs, monoMs }: Now): TrialWatch {
 
 /** A version fails at this crash. A single crash might be unrelated to the version. */
 export const crashesMax = 2
-
-/** A version "keeps crashing" if it has crashed this often within this time. */
-export const keepsCrashing = { times: 3, withinMs: 10 * 60_000 } as const
 
 /** Returns why the version has failed, or undefined if it has not. */
 export function judgeHealth(signals: HealthSignals, policy: HealthPolicy): string | undefined {
@@ -184,4 +188,12 @@ function missingCalls(watch: TrialWatch, policy: HealthPolicy, elapsedMs: number
   if (awaitsVerdict(watch.outgoing, policy, elapsedMs)) return `outgoing ${tooFew}`
   if (watch.answered >= policy.minCalls || elapsedMs >= policy.idleCommitMs) return undefined
   return `fewer than ${policy.minCalls} calls have succeeded; it can be committed anyway ${durationWords(policy.idleCommitMs)} after the switch`
+}
+
+/** How many other peers must fail before the health gate closes. A single failure must never stop the whole network. */
+const abortCountMin = 2
+
+/** Whether a version has failed at so many of the peers that tried it that no further peer may install it. */
+export function hasFailedWidely(failed: number, tried: number, { abortPercent }: HealthPolicy): boolean {
+  return failed >= abortCountMin && failed >= (abortPercent / 100) * tried
 }

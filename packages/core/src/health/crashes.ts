@@ -1,0 +1,65 @@
+/** A version "keeps crashing" if it has crashed this often within this time. */
+export const keepsCrashing = { times: 3, withinMs: 10 * 60_000 } as const
+
+/** After this many failed starts or exits outside any call, the host counts as unable to stay up. */
+export const loopFrom = 5
+
+/** Describes a running version that keeps crashing. */
+export interface CrashLoop {
+  readonly crashes: number
+  readonly cause: string
+}
+
+/** The crashes that a peer remembers, whether or not a version is on trial. */
+export interface CrashCounts {
+  /** The last few crashes of the running code, oldest first. */
+  objectCrashes: ReadonlyArray<{ readonly monoMs: number; readonly cause: string }>
+  /** The number of failed starts and of exits outside any call, in a row; see `isLooping`. */
+  loopCrashes: number
+  /** The cause of the last of these crashes. */
+  loopCause: string | undefined
+}
+
+/** The part of a peer's state that the rules for crashes read. */
+interface Watched {
+  readonly host: CrashCounts & {
+    readonly status: string
+    readonly upMonoMs: number
+    readonly lastError: string | undefined
+  }
+  readonly config: { readonly timing: { readonly retryMaxMs: number } }
+}
+
+/** Returns the current crash loop of this peer, or undefined if its host does not keep crashing (R18). */
+export function crashLoopOf(state: Watched, monoMs: number): CrashLoop | undefined {
+  const recent = recentCrashes(state, monoMs)
+  const last = recent[keepsCrashing.times - 1]
+  return restartLoopOf(state, monoMs) ?? (last && { crashes: recent.length, cause: last.cause })
+}
+
+/** Counts a crash of the running code. */
+export function recordObjectCrash(host: CrashCounts, monoMs: number, cause: string): void {
+  host.objectCrashes = [...host.objectCrashes, { monoMs, cause }].slice(-keepsCrashing.times)
+}
+
+/** Returns the recent crashes of the running code, oldest first. At most `keepsCrashing.times` are kept. */
+export function recentCrashes({ host }: Watched, monoMs: number): CrashCounts['objectCrashes'] {
+  return host.objectCrashes.filter(each => each.monoMs >= monoMs - keepsCrashing.withinMs)
+}
+
+/** Returns the crash loop of a host that cannot even stay up between calls. */
+export function restartLoopOf({ host, config }: Watched, monoMs: number): CrashLoop | undefined {
+  const { loopCrashes: crashes, lastError } = host
+  if (crashes < loopFrom || lastCrashIsOver(host, config.timing.retryMaxMs, monoMs)) return undefined
+  return { crashes, cause: host.loopCause ?? lastError ?? 'unknown' }
+}
+
+/** Describes a crash loop in words, for people. */
+export function crashLoopWords({ cause }: CrashLoop): string {
+  return `its host process keeps crashing: ${cause}`
+}
+
+/** Whether the host has run long enough since its last crash. */
+export function lastCrashIsOver(host: Watched['host'], runsWellAfterMs: number, monoMs: number): boolean {
+  return host.status === 'up' && monoMs - host.upMonoMs > runsWellAfterMs
+}
