@@ -200,9 +200,13 @@ function assertNoShadows(map: unknown, past: SimulationDefinition | undefined): 
     )
 }
 
-function classFacts({ contract, implementation, config }: Partial<ClassDefinition>): ContractFacts {
+function classFacts({ contract, implementation, config, onMembersChanged }: Partial<ClassDefinition>): ContractFacts {
   if (contract === undefined) throw new TypeError('the class has no contract')
   assertImplements(contract, implementation, {})
+  if (onMembersChanged !== undefined && (contract.methods[onMembersChanged]?.kind ?? 'query') === 'query')
+    throw new TypeError(
+      `its \`onMembersChanged\` must name a command or flow of ${contract.name}, not ${onMembersChanged}`
+    )
   if (config !== undefined) assertConfigValidator(config)
   return contractFacts(contract)
 }

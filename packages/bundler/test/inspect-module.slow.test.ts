@@ -98,6 +98,11 @@ describe('inspecting a module', () => {
     ['loops', 'while (true);', /not loaded within/],
     ['lacks a method', 'export default defineClass(colours, IntSet)', /lacks the method insertColor/],
     [
+      'names no method for members',
+      `export default defineClass(set, IntSet, { onMembersChanged: 'none' })`,
+      /command or flow of IntSet, not none/
+    ],
+    [
       'lacks a shadow',
       `export default defineUpgrade({ from: set, to: defineClass(colours, ColorSet), future: { model: 'shadowed', implementation: ColorSet } })`,
       /lacks the shadow \$insert for IntSet.insert/
