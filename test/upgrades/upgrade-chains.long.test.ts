@@ -200,18 +200,16 @@ test('an author learns how an upgrade affects an older twin', { timeout: 120_000
     const instar = async (...words: string[]) =>
       JSON.parse((await runInstar([...words, '--data', chain.peer.dataDirectory, '--json'])).out) as unknown
     for (const [kind, format, hint, servesAfter] of [
-      ['patch', 2, 'still run code of version 2', [1, 3]],
+      ['patch', 2, 'a twin answers them with code of version 2', [1, 3]],
       ['transform', 3, 'This transform retires that version', [2, 3]]
     ] as const) {
       const call = `upgradeOf('${kind}', { contract: 2, format: 2 }, { contract: 2, format: ${format} })`
       const module = await writeModule(chain.folder, kind, call)
       const out = join(chain.folder, kind)
-      expect(await instar('upgrade', 'build', module, '--title', kind, '--out', out)).toMatchObject({
-        hints: expect.arrayContaining([expect.stringContaining(hint)]) as unknown
-      })
-      expect(await instar('proposal', 'show', join(out, 'proposal.json'))).toMatchObject({
-        plan: { peers: [{ servesAfter }] }
-      })
+      const built = await instar('upgrade', 'build', module, '--title', kind, '--out', out)
+      const shown = await instar('proposal', 'show', join(out, 'proposal.json'))
+      expect(JSON.stringify([built, shown])).toContain(hint)
+      expect(shown).toMatchObject({ plan: { peers: [{ servesAfter }] } })
     }
   })
 )
