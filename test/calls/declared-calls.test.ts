@@ -7,7 +7,7 @@ import {
   type ServingPeer
 } from '../../packages/cli/src/authoring/affected-callers.js'
 import type { BuiltClass } from '../../packages/cli/src/authoring/build-class.js'
-import { contractHash, linkContracts } from '../../packages/cli/src/authoring/link-contracts.js'
+import { assertNotRepeated, contractHash, linkContracts } from '../../packages/cli/src/authoring/link-contracts.js'
 import { classUpgrade, gateway, logOf, patchOf2, twinUpgrade } from '../../packages/core/test/descriptors.js'
 
 const contractWith = (method: string): ContractFacts => ({
@@ -52,6 +52,16 @@ describe('the build', () => {
     expect(() => link(later, { calls: [{ contract: a }] })).toThrow('versions 1 and 2 look the same')
     expect(link(later, { calls: [{ contract: a, version: 3 }] }).calls).toMatchObject([{ version: 2 }])
     expect(() => link(later, { calls: [{ contract: a, version: 9 }] })).toThrow('version 9 does not have')
+  })
+
+  test('refuses to convert the state again with an upgrade whose two contracts look the same', () => {
+    const twin = twinTo(2, a)
+    const facts = { ...names, oldContract: a, contract: a, past: 'twin', transform: 'mapping' }
+    const build = (entry: string, start: number) => () =>
+      assertNotRepeated(logOf(genesis, [twin], [patchOf2(3, names)]), { facts, built: { entry } } as BuiltClass, start)
+    expect(build(twin.entry, 3)).toThrow('looks like the upgrade to version 2')
+    expect(build('further.mjs', 3)).not.toThrow()
+    expect(build(twin.entry, 1)).not.toThrow()
   })
 
   test('replaces the served simulation objects that have the contracts and the model of a mended upgrade', () => {

@@ -52,7 +52,8 @@ async function catchUp(
       signal.throwIfAborted()
       progress(`publishing version ${version} of ${last}`)
       const module = fixture(`store-${shape}`)
-      await network.upgrade(ahead, { modules: [module], probation: '0s', stable: '0s', retireAfter: '0s' })
+      const from = { [version - 1]: module }
+      await network.upgrade(ahead, { modules: [module], from, probation: '0s', stable: '0s', retireAfter: '0s' })
       await ahead.until(`has committed version ${version}`, ({ floor }) => floor === version, patienceMs)
     }
     progress('starting the peer that was away')

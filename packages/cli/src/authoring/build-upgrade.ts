@@ -20,7 +20,7 @@ import { assertCallsServed, lowestServedOf } from './affected-callers.js'
 import { withoutUpgrade, type PublishedClasses } from './build-class.js'
 import { type BuiltSchedule, flawOfSchedule } from './build-schedule.js'
 import { changeOf, healthOf, patchOf, type ClassChange } from './class-change.js'
-import { contractHash, linkContracts } from './link-contracts.js'
+import { assertNotRepeated, contractHash, linkContracts } from './link-contracts.js'
 import { routelessBundle, routelessClass } from './program-folder.js'
 import { rollbackModeOf } from './rollback.js'
 import {
@@ -177,6 +177,7 @@ async function changeAt(module: StartModule, start: number, init: UpgradeInit): 
     const hint = `Version ${start} already has the contract to which ${module.source} leads. So its peers get the module as a patch, and no transform runs.`
     return { ...change, hints: [hint, ...change.hints] }
   }
+  if (module.from === undefined) assertNotRepeated(log, module, start)
   return changeOf(module, known, start === log.length ? undefined : start)
 }
 

@@ -1,5 +1,6 @@
 import type { CallFacts, ContractFacts, ModuleFacts } from '@instar/bundler'
 import {
+  classesAt,
   contractIdAt,
   contractIdOf,
   defined,
@@ -68,6 +69,24 @@ export function linkContracts(
       simulations: simulations.length === 0 ? undefined : simulations
     })
   }
+}
+
+/**
+ * Refuses an upgrade that seems to be released again although its two contracts look the same. The build would take it for a further
+ * upgrade, whose transform would convert the state a second time. Only the module's name tells the two cases apart.
+ *
+ * @throws InstarError BadInput
+ */
+export function assertNotRepeated(log: VersionLog, { facts, built, source }: BuiltClass, start: number): void {
+  if (facts.transform === 'none') return
+  const version = upgradesLike(log, facts.oldClass, start, facts).find(
+    each => supersederOf(log, each) === undefined && classesAt(log, each).get(facts.newClass)?.entry === built.entry
+  )
+  if (version === undefined) return
+  throw new InstarError(
+    'BadInput',
+    `${source} looks like the upgrade to version ${version}, and would convert the state a second time. To mend that upgrade, list it in the \`simulations\` of a patch. If it is a further upgrade, add --from ${start}=${source}.`
+  )
 }
 
 /** Returns the error for a module that calls a contract which no version has. */
