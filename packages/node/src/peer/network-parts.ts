@@ -13,7 +13,7 @@ import {
   UnreadableData
 } from '@instar/network'
 import { monoMs, readNow, wallMs } from '../clock.js'
-import { RollOutHistory } from '../operator/roll-out/history.js'
+import { HistoryRecorder } from '../operator/roll-out/history.js'
 import type { Foundation } from './foundation.js'
 
 export type NetworkParts = Awaited<ReturnType<typeof createNetworkParts>>
@@ -141,7 +141,7 @@ export async function createNetworkParts(foundation: Foundation) {
   })
   const headTopic = new HeadTopic({ overlay, network, trust, pullFrom, log })
 
-  const history = new RollOutHistory({
+  const history = new HistoryRecorder({
     path: directory.paths.history,
     state: () => engine.state,
     signersOf(version) {

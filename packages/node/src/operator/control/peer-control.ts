@@ -55,7 +55,7 @@ import type { ConfigChange, ConfigReport } from '../schema/service-config.js'
 import type { PeerPage, PeerStatus } from '../schema/status.js'
 import type { QueuedCallTarget, ShownQueuedCall } from '../schema/outbox.js'
 import type { ShownTimer, TimerTarget } from '../schema/timers.js'
-import type { RollOutHistory } from '../roll-out/history.js'
+import type { HistoryRecorder } from '../roll-out/history.js'
 import { overviewOf, pausedVersions, rollOutOf, type Knowledge } from '../roll-out/roll-out.js'
 import type { Overview, RollOut, RollOutHistory } from '../schema/roll-out.js'
 import type { Why } from '../schema/why.js'
@@ -65,7 +65,7 @@ export interface PeerControllerInit extends ConfigControlInit {
   readonly config: PeerConfiguration
   readonly logPath: string
   readonly reporter: StatusReporter
-  readonly history: RollOutHistory
+  readonly history: HistoryRecorder
   readonly trust: TrustService
   readonly admission: AdmissionService
   readonly overlay: Overlay

@@ -90,7 +90,7 @@ export interface HistoryInit {
 }
 
 /** Records the steps of this peer and of all members through the newest releases, and keeps them across restarts. */
-export class RollOutHistory {
+export class HistoryRecorder {
   readonly #init: HistoryInit
   #releases: Release[] = []
   #log: VersionLog = []

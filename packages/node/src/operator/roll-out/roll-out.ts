@@ -20,7 +20,7 @@ import type { Overview, RollOut, RollOutPeer } from '../schema/roll-out.js'
 import type { PeerStatus } from '../schema/status.js'
 import { silentSinceMs } from '../status/silent-peers.js'
 import { reachWords, supersededWords, versionWords } from '../status/status-words.js'
-import { standingIn, type RollOutHistory } from './history.js'
+import { standingIn, type HistoryRecorder } from './history.js'
 import { actionsFor, commandsFor } from './next-steps.js'
 import { wavesOf, type Participant } from './waves.js'
 
@@ -30,7 +30,7 @@ export interface Knowledge {
   readonly now: Now
   readonly contacts: Contacts
   readonly status: PeerStatus
-  readonly history: RollOutHistory
+  readonly history: HistoryRecorder
 }
 
 type Member = Pick<Participant, 'peer' | 'announced' | 'reachable'>

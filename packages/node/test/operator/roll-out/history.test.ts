@@ -5,7 +5,7 @@ import { createPeerState, defaultPolicy, defaultTiming, findLineage, type Phase 
 import { expect, onTestFinished, test } from 'vitest'
 import { certificate, claim, stranger } from '../../../../core/test/claims.js'
 import { versions } from '../../../../core/test/descriptors.js'
-import { RollOutHistory } from '../../../src/operator/roll-out/history.js'
+import { HistoryRecorder } from '../../../src/operator/roll-out/history.js'
 
 const releasedMs = Date.parse(versions(2)[1]!.descriptor.createdAt)
 
@@ -26,7 +26,7 @@ async function observer(newest = 2) {
     signersOf: () => [],
     log: { warn() {} }
   }
-  const history = new RollOutHistory(init)
+  const history = new HistoryRecorder(init)
   await history.start()
   history.changed()
   onTestFinished(() => history.stop().then(() => rm(folder, { recursive: true })))
@@ -80,7 +80,7 @@ test('keeps the newest 20 releases', async () => {
 test('survives a restart, and starts empty after its file was damaged', async () => {
   const { hear, history, init } = await observer()
   const afterRestart = async () => {
-    const next = new RollOutHistory(init)
+    const next = new HistoryRecorder(init)
     await next.start()
     return next.of(2, ['other']).steps['other']
   }
