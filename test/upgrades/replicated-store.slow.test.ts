@@ -13,15 +13,15 @@ import { fixtureModule } from '../fixtures/modules.js'
 const quiet = () => undefined
 const page = 'concepts/model.md'
 let service: StoreNetwork
-let hasFailed = false
+const failed = new AbortController()
 
 beforeAll(async () => {
-  service = new StoreNetwork(await createLocalNetwork({ classes: storeClasses }), new AbortController().signal)
+  service = new StoreNetwork(await createLocalNetwork({ classes: storeClasses }), failed.signal)
   await startService(service, quiet)
 })
-beforeEach(({ skip, onTestFailed }) => {
-  skip(hasFailed, 'an earlier step has failed')
-  onTestFailed(() => void (hasFailed = true))
+beforeEach(({ onTestFailed }) => {
+  failed.signal.throwIfAborted()
+  onTestFailed(() => failed.abort(new Error('an earlier step has failed')))
 })
 afterEach(() => service.signal.throwIfAborted())
 afterAll(async () => {
