@@ -9,6 +9,7 @@ import {
   namePeers,
   supersederOf,
   firstClosed,
+  haltOrForkOf,
   healthGate,
   isFailurePhase,
   isStopped,
@@ -67,6 +68,8 @@ export function stuckPeerProblems(state: Readonly<PeerState>, now: Now, waits: r
 }
 
 function inDoubt(state: Readonly<PeerState>, progress: VersionProgress): string[] {
+  // No answer of the operator would let a halted version go on.
+  if (progress.phase !== 'trial' && haltOrForkOf(state, progress.version) !== undefined) return []
   const words = doubtWords(state, progress)
   return words === undefined ? [] : [`Version ${progress.version} is ${words}.`]
 }
