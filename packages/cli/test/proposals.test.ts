@@ -16,7 +16,7 @@ import {
   type Keystore,
   type TrustState
 } from '@instar/signer'
-import { afterEach, beforeEach, describe, expect, it } from 'vitest'
+import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest'
 import { runCaptured } from '../src/run.js'
 import { startFakePeer, type FakePeer } from './fake-peer.js'
 import { instarHere } from './in-process.js'
@@ -305,6 +305,18 @@ describe('instar network', () => {
     expect(err).toContain('the targets document, the halt document, the admission document')
     expect(code).toBe(5)
     expect(await readdir(folder)).toContain('renewal-halt.json')
+  })
+
+  it('renew with only the online keys succeeds until something else is due', async () => {
+    for (const name of await readdir(join(folder, 'own')))
+      if (/^(root|targets|halt|admission)-/.test(name)) await rm(join(folder, 'own', name))
+    vi.setSystemTime(Date.now() + 500 * 86_400_000)
+    onTestFinished(() => void vi.useRealTimers())
+    const renew = () => runCaptured('network renew --keys own'.split(' '), { cwd: folder, now: Date.now })
+    expect(await renew()).toMatchObject({ code: 0, out: expect.stringContaining('needs renewal too') as string })
+    const expires = new Date().toISOString()
+    peer.changes.expiries = [{ kind: 'document', name: 'halt', what: '', renew: '', expires, isDue: true }]
+    expect((await renew()).code).toBe(5)
   })
 
   it('rotate accepts keys by file or by id prefix, and refuses a rotation that changes nothing or changes two documents', async () => {

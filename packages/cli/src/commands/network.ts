@@ -89,7 +89,7 @@ function addNetworkRenew(network: Command): void {
     .command('renew')
     .summary('renew everything that expires')
     .description(
-      'Renews the timestamp, and all trust documents, tokens and memberships that expire within 400 days. Run it when instar status asks for it. The command signs what the keystore can sign, and writes a proposal if more signatures are needed. It exits with 5 if anything is left for other signers. Tokens that have expired, or have a shorter life than the default, need `instar service token renew`.\n\nWith --role, the command only writes a proposal that renews one trust document. Use this when a key rotation invalidates a document. To keep the document valid throughout a rotation, prepare the renewal before you publish the rotation. Pass the rotation proposal to --after, then publish the two proposals together.'
+      'Renews the timestamp, and all trust documents, tokens and memberships that expire within 400 days. Run it when instar status asks for it. The command signs what the keystore can sign, and writes a proposal if more signatures are needed. It exits with 5 if anything is left for other signers; with only the online keys, not before that is due. Tokens that have expired, or have a shorter life than the default, need `instar service token renew`.\n\nWith --role, the command only writes a proposal that renews one trust document. Use this when a key rotation invalidates a document. To keep the document valid throughout a rotation, prepare the renewal before you publish the rotation. Pass the rotation proposal to --after, then publish the two proposals together.'
     )
     .keys('the keystore to sign with')
     .option('--role <role>', `the document to renew: ${roles.join(', ')}`, parseRenewedRole)

@@ -29,9 +29,9 @@ export async function renewEverything(given: SignAndPublishOptions, io: Io): Pro
   const status = await withPeer(options, io, client => client.wholeStatus())
   const members = membersWith(status, each => isRenewed(each.expires, io.now()))
   const roles = renewedRoles.filter(role => needsRenewal(role, trusted, io.now()))
+  const hasOnlineKeys = (await maybeOnlineKeysOf(keystore, trusted)) !== undefined
   // The timestamp comes first, because it needs no confirmation. A script without --yes still renews it.
-  if (roles.length + members.length === 0 || (await maybeOnlineKeysOf(keystore, trusted)) !== undefined)
-    await renewTimestamp(trusted, options, io)
+  if (roles.length + members.length === 0 || hasOnlineKeys) await renewTimestamp(trusted, options, io)
   const left: string[] = []
   if (members.length > 0 && !(await renewMembers(members, options, io))) left.push('the memberships')
   for (const role of roles) {
@@ -47,6 +47,9 @@ export async function renewEverything(given: SignAndPublishOptions, io: Io): Pro
       left.push(`the ${role} document`)
     })
   }
+  // A job with only the online keys has done its part. It must not fail for the year before the status asks for the rest.
+  const isOnlineJob = keystore.keys.every(({ role }) => role === 'snapshot' || role === 'timestamp') && hasOnlineKeys
+  if (isOnlineJob && !status.expiries.some(({ kind, isDue }) => isDue && kind !== 'timestamp')) return
   if (left.length > 0 && options.dryRun !== true)
     throw new SignaturesNeeded(`The holders of other keys must still sign the renewal of ${left.join(', ')}.`)
 }
