@@ -12,7 +12,7 @@ import { constants, existsSync, opendirSync, readdirSync, readFileSync, statSync
 import { mkdir, open, realpath, rename, rm, writeFile } from 'node:fs/promises'
 import { dirname, join, resolve } from 'node:path'
 import { closing, InstarError, maybeParseJson } from '@instar/core'
-import { removeDirectory, replaceFile, syncPath } from '@instar/disk'
+import { removeDirectory, replaceFile, syncPath, writeSynced } from '@instar/disk'
 import { claimName, dataFolderOf, isOfService } from './directories.js'
 
 /** What the peer sees of its data folder. */
@@ -102,11 +102,9 @@ export async function writeClaim(folder: string, owner: string, count: number): 
   const bytes = Buffer.from(`${owner}\n${count}\n`)
   // The service can write here, and must not redirect the peer with a link.
   const flags = constants.O_WRONLY | constants.O_CREAT | constants.O_NOFOLLOW
-  await closing(await open(join(folder, claimName), flags), async file => {
-    await file.writeFile(bytes)
-    await file.truncate(bytes.length)
-    await file.sync()
-  })
+  await closing(await open(join(folder, claimName), flags), file =>
+    writeSynced(file, () => file.writeFile(bytes).then(() => file.truncate(bytes.length)))
+  )
   await syncPath(folder)
 }
 
