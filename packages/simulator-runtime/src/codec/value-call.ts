@@ -7,15 +7,17 @@ import { contractMethod } from './served-contract.js'
  *
  * @param method the name of the method, for messages
  * @param send sends the encoded arguments and returns the encoded answer
- * @throws CallError InvalidInput for arguments that are too large or cannot be encoded, OutOfContract for an answer that cannot be decoded, and all errors
- * of `send`
+ * @param bytesMax the limit for the encoded arguments
+ * @throws CallError InvalidInput for arguments that are too large or cannot be encoded, OutOfContract for an answer that cannot be decoded,
+ * and all errors of `send`
  */
 export async function callWithValues(
   method: string,
   args: readonly unknown[],
-  send: (args: Uint8Array) => Promise<Uint8Array>
+  send: (args: Uint8Array) => Promise<Uint8Array>,
+  bytesMax = messageBytesMax
 ): Promise<unknown> {
-  const answer = await send(encodeArguments(method, args))
+  const answer = await send(encodeArguments(method, args, bytesMax))
   try {
     return decodeValue(answer)
   } catch (thrown) {
@@ -24,11 +26,11 @@ export async function callWithValues(
   }
 }
 
-function encodeArguments(method: string, args: readonly unknown[]): Uint8Array {
+function encodeArguments(method: string, args: readonly unknown[], bytesMax: number): Uint8Array {
   try {
     const bytes = encodeValue(args)
-    if (bytes.byteLength <= messageBytesMax) return bytes
-    throw new RangeError(`they have ${bytes.byteLength} bytes, but a call can carry at most ${messageBytesMax}`)
+    if (bytes.byteLength <= bytesMax) return bytes
+    throw new RangeError(`they have ${bytes.byteLength} bytes, but a call can carry at most ${bytesMax}`)
   } catch (thrown) {
     throw new CallError('InvalidInput', { message: `the arguments of ${method}: ${messageOf(thrown)}` })
   }

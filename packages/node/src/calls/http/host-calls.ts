@@ -41,12 +41,14 @@ export async function callHost(
     remainingMs: header.remainingMs
   }
   let head: Omit<HostResult, 'value'> = { status: undefined, headers: [] }
-  const value = await callWithValues(header.method, args, async bytes => {
+  const send = async (bytes: Uint8Array) => {
     const answer = await router(exchange.caller, header, toEnvelope(verb, sent, bytes), call)
     const [status, headers, result] = fromEnvelope(answer)
     head = { status, headers }
     return result
-  })
+  }
+  // The listener has limited the body already. Its encoded form can be slightly larger.
+  const value = await callWithValues(header.method, args, send, Infinity)
   return { value, ...head }
 }
 
