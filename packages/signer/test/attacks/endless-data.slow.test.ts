@@ -56,8 +56,8 @@ describe('endless data', () => {
   it('refuses deep nesting and many keys before JSON.parse', () => {
     expect(outcome(net.state, Buffer.from('['.repeat(60_000)))).toBe('reject TooDeep')
     expect(outcome(net.state, Buffer.from(`[${'0,'.repeat(60_000)}0]`))).toBe('reject TooManyItems')
-    expect(costMs(Buffer.from('['.repeat(60_000)))).toBeLessThan(5)
-    expect(costMs(Buffer.from(`{${'"":0,'.repeat(10_000)}"":0}`))).toBeLessThan(5)
+    // This object is not closed, so JSON.parse would give another verdict.
+    expect(outcome(net.state, Buffer.from(`{${'"":0,'.repeat(40_000)}`))).toBe('reject TooManyItems')
   })
 
   it('spends less time on a forged document of 64 KiB than on parsing it 30 times', () => {
