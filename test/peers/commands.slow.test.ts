@@ -168,7 +168,11 @@ const rows: readonly Row[] = [
   },
   { line: 'resume 2 --local --json', code: 1, effect: prints(/still held/) },
   { line: 'resume --local', effect: inStatus(/"held":false/) },
-  { line: 'peer approve 2', effect: prints(/Approved/) },
+  {
+    line: 'peer approve 2',
+    before: async () => expect((await run('peer approve 1')).err).toContain('needs no approval'),
+    effect: prints(/Approved/)
+  },
   { line: 'network export all.instar', before: reach('trial'), effect: writes('all.instar'), refuses: [timeout] },
   { line: 'revert', kind: 'order', effect: isHalted },
 

@@ -26,7 +26,14 @@ function addPeerApprove(peer: Command): void {
     .examples('instar peer approve 2 --data ./one', 'instar peer approve 2 --now --data ./one')
     .run(async (io, version: number, options: PeerOptions & WriteOptions & { readonly now?: boolean }) => {
       const { dryRun: isDry = false, now = false } = options
-      await withPeer(options, io, async client => (isDry ? client.rollOut(version) : client.approve(version, { now })))
+      await withPeer(options, io, async client => {
+        const { floor } = await client.status()
+        if (version <= floor)
+          throw new CheckFailed(
+            `This peer has committed v${floor}, so v${version} needs no approval: name a later version.`
+          )
+        await (isDry ? client.rollOut(version) : client.approve(version, { now }))
+      })
       const what = `v${version} at this peer${now ? ', without waiting for the schedule' : ''}`
       io.result({ approved: version, now, dryRun: isDry }, () => `${isDry ? 'Would approve' : 'Approved'} ${what}.`)
     })
