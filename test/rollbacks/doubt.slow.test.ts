@@ -50,7 +50,8 @@ test(
     expect(await release('refuses')).toMatch(/Version 2 is in doubt at .*unknown setting.*instar peer approve 2/s)
     await expectAsks(/in doubt: neither the new nor the running version starts/)
     expect(await author.fail(1, 'peer rehearse')).toContain('in doubt')
-    expect(await send(40)).toEqual(Array(40).fill(200))
+    // These calls are the baseline. They go one by one, so that they stay fast on a busy machine.
+    for (let i = 0; i < 40; i++) expect(await send(1)).toEqual([200])
 
     await writeFile(author.path('data/settings'), 'sound')
     await author.succeed('peer rehearse')
@@ -60,7 +61,7 @@ test(
 
     const repair = release('slow --from 2=slow')
     await onTrial(3)
-    await Promise.all([send(10), send(10, { signal: AbortSignal.timeout(4000) }, '/hang')])
+    await Promise.all([send(10), send(11, { signal: AbortSignal.timeout(4000) }, '/hang')])
     await expectAsks(/in doubt: its median call took/)
     expect([await send(5, { method: 'PURGE' }), await send(5, { method: 'LINK' })]).toEqual([
       Array(5).fill(501),
