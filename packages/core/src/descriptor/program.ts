@@ -16,6 +16,28 @@ const command = z
 const readyForms = 'must be an HTTP path such as /healthz, the word port, or a command as a list of words'
 const caughtUpForms = 'must be an HTTP path such as /readyz, or a command as a list of words'
 const timeLimitMs = z.int().min(1).max(3_600_000)
+const port = z.int().min(1).max(65535)
+const ready = z.union([z.string().regex(/^(port|\/[!-~]{0,500})$/, readyForms), command], readyForms)
+
+/** Volumes or endpoints by name. Each name is also a placeholder in commands. */
+function named<T extends z.ZodType>(entry: T) {
+  const names = 'must be a name in lower case such as media, and not data, node or previous'
+  return z
+    .record(z.string().regex(/^(?!(data|node|previous)$)[a-z][a-z0-9_]{0,31}$/), entry, names)
+    .refine(entries => Object.keys(entries).length <= 16, 'name at most 16')
+}
+
+const volume = z.discriminatedUnion('kind', [
+  z.strictObject({ kind: z.literal('folder'), kept: z.boolean().optional() }),
+  z.strictObject({ kind: z.literal('postgresql') }),
+  z.strictObject({ kind: z.literal('database'), save: command, restore: command })
+])
+
+const endpoint = z.strictObject({
+  kind: z.enum(['http', 'tcp', 'direct']),
+  port: port.optional(),
+  ready: ready.optional()
+})
 
 /** The part of a class upgrade that describes a program. It is signed, so a peer runs only commands that the signers have seen. */
 export const programSchema = z.strictObject({
@@ -30,11 +52,13 @@ export const programSchema = z.strictObject({
   /** The command that starts the program. */
   run: command,
   /** The health check: an HTTP path that answers with a success status, `port` for an open port, or a command that exits with 0. */
-  ready: z.union([z.string().regex(/^(port|\/[!-~]{0,500})$/, readyForms), command], readyForms),
+  ready,
   /** The names of the configuration values that the program receives. */
   config: z.array(z.string().regex(/^[A-Za-z_]\w{0,127}$/, 'must be a name such as SMTP_URL')).max(100),
   /** The port of a program that always listens on the same port. */
-  port: z.int().min(1).max(65535).optional(),
+  port: port.optional(),
+  /** The ports on which the program listens. Default: one endpoint with the name `port`. */
+  endpoints: named(endpoint).optional(),
   /**
    * Whether the dry run before an upgrade (the rehearsal) starts the program. A command instead of `true` is used to start the program in
    * the rehearsal. Default: true.
@@ -50,6 +74,10 @@ export const programSchema = z.strictObject({
   stopMs: timeLimitMs.optional(),
   /** How long the program may take to become ready. */
   readyMs: timeLimitMs.optional(),
+  /** The folders and databases in which the program keeps data, besides `{data}`. */
+  volumes: named(volume).optional(),
+  /** The command that runs after the data was restored, before the program starts. */
+  afterRestore: command.optional(),
   /** The command that converts the previous version's directory. */
   migrate: command.optional(),
   /** The command that converts this version's directory back to the previous version's format. */

@@ -1,3 +1,5 @@
+import type { Program } from '@instar/core'
+
 /**
  * Describes a program that listens on a port and keeps its state in a directory. Commands run without a shell, in the folder with the program's
  * files. In a command, the peer replaces `{data}` by the directory, `{port}` by the port, `{node}` by its own Node.js, and `{NAME}` by a
@@ -17,6 +19,8 @@ export interface ProgramOptions {
   readonly config?: readonly string[]
   /** The port of a program that always listens on the same port. Default: the peer chooses a free port at each start. */
   readonly port?: number
+  /** The ports on which the program listens, by name. Default: one endpoint with the name `port`. */
+  readonly endpoints?: Program['endpoints']
   /**
    * Whether a rehearsal (a dry run of the upgrade) starts the program on a copy of the data, while the real program keeps running. Pass a
    * command to start the copy with that command instead of `run`. The copy runs in isolation, without a network. `false` also
@@ -39,6 +43,10 @@ export interface ProgramOptions {
   readonly stopMs?: number
   /** How long the program may take to become ready. Default: 60 seconds. */
   readonly readyMs?: number
+  /** The folders and databases in which the program keeps data besides `{data}`, by name. Each operator binds them. */
+  readonly volumes?: Program['volumes']
+  /** A command that runs after the data was restored, before the program starts. */
+  readonly afterRestore?: readonly string[]
 }
 
 /** A program, as the build reads it from a module. The key `any` of `files` covers all platforms. */
