@@ -89,8 +89,8 @@ export async function startListener({ settings, holdMs = 60_000, refusal, progra
     const body = JSON.parse((await text(answer)) || 'null') as unknown
     return { status: answer.statusCode, headers: answer.headers, body }
   }
-  function raw(bytes: string): Socket {
-    const socket = connect(at).on('error', () => socket.destroy())
+  function raw(bytes: string, localAddress = '127.0.0.1'): Socket {
+    const socket = connect({ ...at, localAddress }).on('error', () => socket.destroy())
     socket.write(bytes)
     return socket
   }

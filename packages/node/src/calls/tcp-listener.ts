@@ -10,6 +10,7 @@ import { InstarError } from '@instar/core'
 import type { ProgramGate, ProgramLease } from '@instar/host'
 import type { Logger } from 'pino'
 import * as z from 'zod'
+import { boundConnections, type BoundConnections } from './http/bound-connections.js'
 import { isLoopbackHost, listenAt, parseListenAddress } from './http/listen-address.js'
 
 /** The field `tcp` of `config.json`. */
@@ -40,6 +41,8 @@ export interface TcpListenerInit {
   /** Returns the reason why the peer must not pass connections on, if there is one. */
   readonly refusal: () => string | undefined
   readonly log: Pick<Logger, 'warn'>
+  /** The maximum number of open connections. Default: 8,192. */
+  readonly connectionsMax?: number
 }
 
 const connectionsMax = 8192
@@ -56,6 +59,7 @@ const socketOptions = { allowHalfOpen: true, noDelay: true, keepAlive: true, kee
 export class TcpListener {
   readonly #init: TcpListenerInit
   readonly #server: Server
+  readonly #bound: BoundConnections
   readonly #callers = new Set<Socket>()
   #lastRefusal: string | undefined
   /** The address as `tcp://host:port`, once the listener has started. */
@@ -64,7 +68,7 @@ export class TcpListener {
   constructor(init: TcpListenerInit) {
     this.#init = init
     this.#server = createServer(socketOptions, caller => void this.#accept(caller))
-    this.#server.maxConnections = connectionsMax
+    this.#bound = boundConnections(this.#server, init.connectionsMax ?? connectionsMax)
   }
 
   /** @throws InstarError PortInUse, BadConfig */
@@ -98,7 +102,8 @@ export class TcpListener {
     if (refusal !== undefined && refusal !== this.#lastRefusal)
       this.#init.log.warn(`closing TCP connections: ${refusal}`)
     this.#lastRefusal = refusal
-    if (refusal !== undefined) caller.destroy()
+    if (refusal === undefined) caller.on('data', () => this.#bound.use(caller))
+    else caller.destroy()
   }
 
   /** Connects the caller with the program. Returns the reason if that has failed. */

@@ -26,7 +26,8 @@ async function start(init: Partial<TcpListenerInit> = {}) {
     gate.open({ revision: 1, port: (server.address() as AddressInfo).port })
     return server
   }
-  return { gate, warn, run, call: () => connect(Number(new URL(listener.url!).port), '127.0.0.1') }
+  const at = { host: '127.0.0.1', port: Number(new URL(listener.url!).port) }
+  return { gate, warn, run, call: (localAddress = '127.0.0.1') => connect({ ...at, localAddress }) }
 }
 
 const echo = (socket: Socket) => socket.pipe(socket)
@@ -76,6 +77,20 @@ test.for([
   gate.hold()
   expect([await text(call()), await text(call())]).toEqual(['', ''])
   expect(warn.mock.calls).toEqual([[`closing TCP connections: ${reason}`]])
+})
+
+test('an address that fills the port loses its idle connections to other callers', async () => {
+  const { run, call } = await start({ connectionsMax: 3 })
+  await run(echo)
+  async function used(socket: Socket) {
+    socket.write('x')
+    await once(socket, 'data')
+    return socket
+  }
+  const [early, busy, idle] = [await used(call()), await used(call('127.0.0.2')), await used(call('127.0.0.2'))]
+  await used(busy)
+  const [late] = await Promise.all([used(call('127.0.0.3')), once(idle, 'close')])
+  for (const socket of [early, busy, late]) expect(await text(socket.end('open'))).toBe('open')
 })
 
 test('an address beyond loopback needs --tcp-public', () => {

@@ -1,18 +1,79 @@
-import type { Server, Socket } from 'node:net'
+import { readFileSync } from 'node:fs'
+import { isIP, isIPv6, type Server, type Socket } from 'node:net'
+import { isLoopback } from './listen-address.js'
+
+/** The connections that count towards a limit. */
+export interface BoundConnections {
+  /** Records that the connection is in use. With `account`, it counts under that name from now on. */
+  use(socket: Socket, account?: string): void
+  /** Exempts the connection from the limit. */
+  delete(socket: Socket): void
+}
 
 /**
- * Limits a server to `max` open connections by closing the oldest. A program that opens many connections therefore cannot exhaust the
- * peer's file descriptors or lock out other callers.
- *
- * @returns the connections that count towards the limit. Delete a connection from this set to exempt it.
+ * Limits a server to `max` open connections. Above the limit, the address with the most connections loses the one that was idle longest
+ * (decision 16). So one caller can neither exhaust the peer's file descriptors nor lock out the others.
  */
-export function boundConnections(server: Server, max: number): Set<Socket> {
-  const counted = new Set<Socket>()
+export function boundConnections(server: Server, max: number): BoundConnections {
+  // A connection can need a second descriptor towards the program, and half of all descriptors remain for the rest of the peer.
+  const limit = Math.min(max, openFilesMax() / 4)
+  const accounts = new Map<Socket, string>()
+  /** Each set begins with the connection that was idle longest. */
+  const sockets = new Map<string, Set<Socket>>()
+
+  function add(socket: Socket, account: string): void {
+    accounts.set(socket, account)
+    sockets.set(account, (sockets.get(account) ?? new Set<Socket>()).add(socket))
+  }
+
+  function remove(socket: Socket): string | undefined {
+    const account = accounts.get(socket)
+    if (account === undefined) return undefined
+    accounts.delete(socket)
+    const own = sockets.get(account)
+    own?.delete(socket)
+    if (own?.size === 0) sockets.delete(account)
+    return account
+  }
+
   server.on('connection', socket => {
-    counted.add(socket)
-    socket.once('close', () => counted.delete(socket))
-    const [oldest] = counted
-    if (counted.size > max) oldest?.destroy()
+    add(socket, accountOf(socket.remoteAddress))
+    socket.once('close', () => remove(socket))
+    if (accounts.size <= limit) return
+    const [idlest = socket] = [...sockets.values()].reduce((most, each) => (each.size > most.size ? each : most))
+    remove(idlest)
+    idlest.destroy()
   })
-  return counted
+  return {
+    use(socket, account) {
+      const before = remove(socket)
+      if (before !== undefined) add(socket, account ?? before)
+    },
+    delete: remove
+  }
+}
+
+/**
+ * Returns the name under which limits count a caller without a token: its IPv4 address, or its IPv6 network of 64 bits.
+ *
+ * @param forwardedFor - the header X-Forwarded-For. Only a local proxy is believed, and only the last entry, which that proxy has added.
+ */
+export function accountOf(remoteAddress = '', forwardedFor = ''): string {
+  const forwarded = forwardedFor.slice(forwardedFor.lastIndexOf(',') + 1).trim()
+  const believed = isLoopback(remoteAddress) && isIP(forwarded) !== 0 ? forwarded : remoteAddress
+  const address = believed.replace(/^::ffff:(?=\d+\.)/i, '')
+  if (!isIPv6(address)) return address
+  // One machine can use all addresses of its network.
+  const [head = [], tail = []] = address.split('::').map(half => half.split(':').filter(group => group !== ''))
+  const groups = [...head, ...Array.from({ length: 8 - head.length - tail.length }, () => '0'), ...tail]
+  return `${groups.slice(0, 4).join(':')}::/64`
+}
+
+function openFilesMax(): number {
+  try {
+    return Number(/^Max open files +(\d+)/m.exec(readFileSync('/proc/self/limits', 'utf8'))?.[1] ?? Infinity)
+  } catch {
+    // Only Linux has this file. Elsewhere, the server's own limit applies.
+    return Infinity
+  }
 }

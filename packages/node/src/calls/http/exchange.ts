@@ -1,6 +1,7 @@
 import type { IncomingHttpHeaders, IncomingMessage, ServerResponse } from 'node:http'
 import { CallError, shownCaller, type Token, toCallerName } from '@instar/core'
 import type { Cancellation } from '@instar/rpc'
+import { accountOf } from './bound-connections.js'
 import { isLoopback } from './listen-address.js'
 import { Refusal, type Answer } from './problem.js'
 import type { Quota } from './quota.js'
@@ -50,7 +51,9 @@ export class Exchange implements Cancellation {
     this.isPublic = init.token === undefined && init.settings.public === true
     const listener = this.isPublic ? 'public' : 'local'
     this.caller = toCallerName(init.token ? { kind: 'http', token: init.token.name } : { kind: 'http', listener })
-    this.account = this.isPublic ? (this.request.socket.remoteAddress ?? this.caller) : this.caller
+    this.account = this.isPublic
+      ? accountOf(this.request.socket.remoteAddress, init.head.headers['x-forwarded-for']?.toString())
+      : this.caller
     this.isWebSocket = init.isWebSocket
     if (this.announcedBytes === 0 || init.isWebSocket) this.body = noBytes
   }

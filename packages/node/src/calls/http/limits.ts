@@ -10,9 +10,9 @@ export const defaultHttpLimits = {
   memoryBytesMax: 256 * mebibyte,
   /** The maximum number of open requests, including streams. One caller can use at most half. */
   requestsMax: 8192,
-  /** The maximum number of open connections. */
+  /** The maximum number of open connections. Above the limit, the caller with the most loses the one that was idle longest. */
   connectionsMax: 16_384,
-  /** The maximum number of connections that have not sent an authorized request yet. Above the limit, the oldest is closed. */
+  /** The maximum number of connections that have not sent an authorized request yet. */
   unknownConnectionsMax: 1024,
   /** The maximum number of pipelined requests on one connection. */
   pipelinedMax: 32,

@@ -1,7 +1,7 @@
 import { createServer, ServerResponse, type IncomingMessage, type Server } from 'node:http'
 import type { Socket } from 'node:net'
 import { CallError, InFlightMap, messageOf, type Token, toCallerName } from '@instar/core'
-import { boundConnections } from './bound-connections.js'
+import { boundConnections, type BoundConnections } from './bound-connections.js'
 import { listenAt, parseListenAddress } from './listen-address.js'
 import { allowedOrigin, authenticate } from './access.js'
 import { Dispatcher, type DispatcherInit } from './dispatcher.js'
@@ -31,7 +31,8 @@ export class Listener {
   readonly #server: Server
   readonly #dispatcher: Dispatcher
   readonly #connections = new InFlightMap<Socket, Connection>()
-  readonly #unauthorized: Set<Socket>
+  readonly #bound: BoundConnections
+  readonly #unauthorized: BoundConnections
   readonly #requests: Quota
   readonly #memory: Quota
   #unrevoked: ReadonlyMap<string, Token>
@@ -52,7 +53,7 @@ export class Listener {
       // Allow only the WebSocket protocol upgrade. Others, such as h2c, could tunnel further requests that bypass the token's scope.
       shouldUpgradeCallback: ({ method, headers }) => method === 'GET' && headers.upgrade?.toLowerCase() === 'websocket'
     }))
-    server.maxConnections = limits.connectionsMax
+    this.#bound = boundConnections(server, limits.connectionsMax)
     this.#unauthorized = boundConnections(server, limits.unknownConnectionsMax)
     server.on('connection', socket => {
       this.#connections.set(socket, { exchange: undefined, pipelined: 0 })
@@ -125,6 +126,7 @@ export class Listener {
     if (exchange === undefined) return
     const { account, request } = exchange
     connection.exchange = exchange
+    this.#bound.use(request.socket, account)
     this.#requests.add(account, 1)
     try {
       const refusal = this.#requests.refusal(account) ?? this.#memory.refusal(account)

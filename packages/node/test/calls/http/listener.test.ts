@@ -6,6 +6,7 @@ import { Readable } from 'node:stream'
 import { text } from 'node:stream/consumers'
 import { CallError } from '@instar/core'
 import { expect, test } from 'vitest'
+import { accountOf } from '../../../src/calls/http/bound-connections.js'
 import { startListener } from '../../http-listener.js'
 
 const mirror: RequestListener = (request, response) => void request.pipe(response)
@@ -111,6 +112,56 @@ test('neither a busy caller nor idle connections lock out another caller', async
   expect(await ask('PUT /a', other, 'x'.repeat(50))).toMatchObject({ status: 200 })
   stream.destroy()
   await expect.poll(() => ask('GET /a'), { timeout: 10_000 }).toMatchObject({ status: 200 })
+})
+
+test.for(['directly', 'through a local proxy'])(
+  'an address that fills a public port %s makes room for others',
+  async way => {
+    const { raw } = await startListener({ settings: { public: true }, connectionsMax: 3, program: mirror })
+    async function idle(address: string) {
+      const socket =
+        way === 'directly' ? raw(head('GET /'), address) : raw(head('GET /', `X-Forwarded-For: ${address}\r\n`))
+      await once(socket, 'data')
+      return socket
+    }
+    const [early, first, second] = [await idle('127.0.0.2'), await idle('127.0.0.3'), await idle('127.0.0.3')]
+    const [late] = await Promise.all([idle('127.0.0.4'), closed(first)])
+    for (const socket of [early, second, late]) {
+      socket.write(head('GET /', 'Connection: close\r\n'))
+      expect(await text(socket)).toContain('200 OK')
+    }
+  }
+)
+
+test('silent connections of one address do not displace a slow caller', async () => {
+  const { raw } = await startListener({ settings: { public: true }, unknownConnectionsMax: 2 })
+  const slow = raw('')
+  await once(slow, 'connect')
+  await Promise.race([closed(raw('', '127.0.0.2')), closed(raw('', '127.0.0.2'))])
+  slow.write(head('GET /', 'Connection: close\r\n'))
+  expect(await text(slow)).toContain('200 OK')
+})
+
+test('the open requests of one caller behind a local proxy do not lock out the others', async () => {
+  const { ask, begin } = await startListener({
+    ...{ settings: { public: true }, requestsMax: 2 },
+    program: ({ url }, response) => (url === '/stream' ? response.flushHeaders() : response.end())
+  })
+  const stream = await begin('GET /stream', { 'x-forwarded-for': '192.0.2.1' })
+  expect(await ask('GET /a', { 'x-forwarded-for': '192.0.2.9, 192.0.2.1' })).toMatchObject({ status: 503 })
+  await expect
+    .poll(() => ask('GET /a', { 'x-forwarded-for': '192.0.2.2' }), { timeout: 10_000 })
+    .toMatchObject({ status: 200 })
+  stream.destroy()
+})
+
+test.for([
+  ['::ffff:192.0.2.1', '192.0.2.2', '192.0.2.1'],
+  ['127.0.0.1', 'unknown', '127.0.0.1'],
+  ['::1', '2001:db8::1', '2001:db8:0:0::/64'],
+  ['2001:db8::7:1:2:3:4', '', '2001:db8:0:7::/64']
+])('a connection from %s that is forwarded for "%s" counts as %s', ([address, forwardedFor, account]) => {
+  expect(accountOf(address, forwardedFor)).toBe(account)
 })
 
 test('answers pipelined requests in order, and closes a connection with too many', async () => {
