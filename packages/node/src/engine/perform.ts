@@ -172,6 +172,8 @@ export class Performer {
   }
 
   async #rehearse(id: number, plans: readonly HostPlan[], cancelled: AbortSignal): Promise<void> {
+    // The operator may have mended the problem by the time that the rehearsal has failed of it.
+    const problem = this.#init.machineProblem()
     const result = await this.#init.rehearse(plans, AbortSignal.any([this.#init.signal, cancelled]))
     if (cancelled.aborted) return
     if (result.ok) {
@@ -179,7 +181,7 @@ export class Performer {
       return
     }
     const { error } = result
-    this.#done(id, { of: 'rehearse', ok: false, ...failureOf(error, this.#init.machineProblem()) })
+    this.#done(id, { of: 'rehearse', ok: false, ...failureOf(error, this.#init.machineProblem() ?? problem) })
   }
 
   async #rehearseState(
@@ -199,6 +201,7 @@ export class Performer {
     cancelled: AbortSignal
   ): Promise<void> {
     const { host, onStage, onPause, signal, input, log } = this.#init
+    const problem = this.#init.machineProblem()
     const result = await host.switchHost(plan, {
       // A stopping peer does not cancel the switch here, because `HostManager.stop` does so.
       signal: cancelled,
@@ -225,7 +228,7 @@ export class Performer {
       stage,
       restored,
       stateVersion,
-      ...failureOf(error, this.#init.machineProblem())
+      ...failureOf(error, this.#init.machineProblem() ?? problem)
     })
   }
 

@@ -87,6 +87,7 @@ export class StateRehearsals {
 
   #begin(version: number, plans: Plans): UnderWay {
     const cancel = new AbortController()
+    const problemBefore = this.#init.machineProblem()
     const result = this.#init
       .rehearse(plans, cancel.signal, progress => {
         begun.progress = progress
@@ -94,7 +95,7 @@ export class StateRehearsals {
       })
       .then(outcome => {
         // A pass on the wrong data proves nothing either.
-        const problem = this.#init.machineProblem()
+        const problem = this.#init.machineProblem() ?? problemBefore
         return problem === undefined ? outcome : notNow(problem)
       })
       .finally(() => {
