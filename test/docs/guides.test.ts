@@ -1,5 +1,6 @@
 // These tests compare the pages for authors and operators with the code that they quote.
 
+import { spawnSync } from 'node:child_process'
 import { globSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { defaultTiming } from '@instar/core'
@@ -24,6 +25,14 @@ test('the code in the guides compiles: each excerpt is in the file that it names
     for (const part of withoutDocstrings(code).split(/^\s*\/\/ …\n/m))
       expect(withoutDocstrings(read(path))).toContain(part.trim())
   }
+})
+
+test('the templates and the files that the guides quote run under plain Node', () => {
+  const quoted = guides.flatMap(page => read(page).match(/(?<=^```ts\n\/\/ )(packages|test)\/\S+/gm) ?? [])
+  const files = [...quoted, ...globSync('packages/cli/src/skeleton/*.ts', { cwd: root })]
+  const script = files.map(file => `await import('./${file}')`).join('\n')
+  const ran = spawnSync(process.execPath, ['--input-type=module', '-e', script], { cwd: root, encoding: 'utf8' })
+  expect(ran).toMatchObject({ status: 0, stderr: '' })
 })
 
 test('the README shows the commands of the Gitea recipe', () => {

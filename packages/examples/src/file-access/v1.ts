@@ -1,5 +1,5 @@
 import { defineClass, Failed, type ObjectContext, type ObjectOf } from '@instar/simulator-runtime'
-import { defaultMode, filePermissions, type Mode } from './contracts.js'
+import { defaultMode, filePermissions, type Mode } from './contracts.ts'
 
 interface File {
   readonly owner: string
@@ -8,7 +8,11 @@ interface File {
 
 /** Version 1 of the file permissions. The state has one entry per file, with the owner and the permission bits. */
 export class FilePermissions implements ObjectOf<typeof filePermissions> {
-  constructor(private readonly ctx: ObjectContext) {}
+  private readonly ctx: ObjectContext
+
+  constructor(ctx: ObjectContext) {
+    this.ctx = ctx
+  }
 
   async create(file: string, owner: string): Promise<void> {
     if (!(await this.ctx.state.has(file))) await this.ctx.state.put(file, { owner, mode: defaultMode })

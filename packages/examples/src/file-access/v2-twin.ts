@@ -1,7 +1,7 @@
 import { callsOf, defineUpgrade, type Shadowed } from '@instar/simulator-runtime'
-import { fileAccess, filePermissions, type Mode } from './contracts.js'
-import oldClass, { FilePermissions } from './v1.js'
-import shadowed, { FileAccess, toAcl, toMode } from './v2.js'
+import { fileAccess, filePermissions, type Mode } from './contracts.ts'
+import oldClass, { FilePermissions } from './v1.ts'
+import shadowed, { FileAccess, toAcl, toMode } from './v2.ts'
 
 const v1 = callsOf(filePermissions)
 const v2 = callsOf(fileAccess)

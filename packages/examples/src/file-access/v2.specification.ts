@@ -1,7 +1,7 @@
 import { defineSpecification, type Lens } from '@instar/check'
-import { everyone, noAccess, type Access, type Acl, type Mode } from './contracts.js'
-import { toAcl, toMode } from './v2.js'
-import upgrade from './v2.js'
+import { everyone, noAccess, type Access, type Acl, type Mode } from './contracts.ts'
+import { toAcl, toMode } from './v2.ts'
+import upgrade from './v2.ts'
 
 type Modes = Readonly<Record<string, { readonly owner: string; readonly mode: Mode }>>
 type Acls = Readonly<Record<string, { readonly owner: string; readonly acl: Acl }>>

@@ -17,7 +17,7 @@ import {
   type Access,
   type Acl,
   type Mode
-} from './contracts.js'
+} from './contracts.ts'
 
 interface File {
   readonly owner: string
@@ -42,7 +42,11 @@ function allows({ acl }: File, user: string, what: keyof Access): boolean {
 
 /** Version 2 of the file permissions. The state has one entry per file, with the owner and the access control list. */
 export class FileAccess implements ObjectOf<typeof fileAccess> {
-  constructor(private readonly ctx: ObjectContext) {}
+  private readonly ctx: ObjectContext
+
+  constructor(ctx: ObjectContext) {
+    this.ctx = ctx
+  }
 
   async create(file: string, owner: string): Promise<void> {
     if (await this.ctx.state.has(file)) return
@@ -91,7 +95,11 @@ const v2 = callsOf(fileAccess)
  * this simulation object stores the entries of all other users in its own state, by file.
  */
 class FutureFileAccess implements ObjectOf<typeof fileAccess> {
-  constructor(private readonly ctx: SimulationContext<typeof filePermissions>) {}
+  private readonly ctx: SimulationContext<typeof filePermissions>
+
+  constructor(ctx: SimulationContext<typeof filePermissions>) {
+    this.ctx = ctx
+  }
 
   create(file: string, owner: string): Promise<void> {
     return this.ctx.delegate.create(file, owner)
@@ -157,7 +165,11 @@ class FutureFileAccess implements ObjectOf<typeof fileAccess> {
  * the reference example). It stores nothing, because the object of version 2 has all the data.
  */
 class PastFilePermissions implements ObjectOf<typeof filePermissions> {
-  constructor(private readonly ctx: SimulationContext<typeof fileAccess>) {}
+  private readonly ctx: SimulationContext<typeof fileAccess>
+
+  constructor(ctx: SimulationContext<typeof fileAccess>) {
+    this.ctx = ctx
+  }
 
   create(file: string, owner: string): Promise<void> {
     return this.ctx.delegate.create(file, owner)

@@ -1,9 +1,13 @@
 import { defineClass, type ObjectContext, type ObjectOf } from '@instar/simulator-runtime'
-import { intSet } from './contracts.js'
+import { intSet } from './contracts.ts'
 
 /** Version 1: a set of integers. The state has an entry `!items!<element>` for each element, and the number of elements in `size`. */
 export class IntSet implements ObjectOf<typeof intSet> {
-  constructor(private readonly ctx: ObjectContext) {}
+  private readonly ctx: ObjectContext
+
+  constructor(ctx: ObjectContext) {
+    this.ctx = ctx
+  }
 
   async insert(x: number): Promise<void> {
     if (await this.contains(x)) return

@@ -1,14 +1,18 @@
 import { defineUpgrade, Failed, type ObjectOf, type SimulationContext } from '@instar/simulator-runtime'
-import type { colorSet } from './contracts.js'
-import { intSet, type Colour } from './contracts.js'
-import shadowed from './v2-shadowed.js'
+import type { colorSet } from './contracts.ts'
+import { intSet, type Colour } from './contracts.ts'
+import shadowed from './v2-shadowed.ts'
 
 /**
  * Serves version 2 while the peer runs version 1. This simulation object is an interceptor, so calls to version 1 also pass through it. Its
  * state stores the colours of the elements, with blue as the default.
  */
 class FutureColorSet implements ObjectOf<typeof colorSet> {
-  constructor(private readonly ctx: SimulationContext<typeof intSet>) {}
+  private readonly ctx: SimulationContext<typeof intSet>
+
+  constructor(ctx: SimulationContext<typeof intSet>) {
+    this.ctx = ctx
+  }
 
   async insertColor(x: number, color: Colour): Promise<void> {
     await this.ctx.delegate.insert(x)
@@ -32,7 +36,11 @@ class FutureColorSet implements ObjectOf<typeof colorSet> {
 
 /** Handles calls to version 1 until the upgrade. If a call deletes an element, this class also removes the element's colour. */
 class IntSetMeanwhile implements ObjectOf<typeof intSet> {
-  constructor(private readonly ctx: SimulationContext<typeof intSet>) {}
+  private readonly ctx: SimulationContext<typeof intSet>
+
+  constructor(ctx: SimulationContext<typeof intSet>) {
+    this.ctx = ctx
+  }
 
   insert(x: number): Promise<void> {
     return this.ctx.delegate.insert(x)
@@ -54,7 +62,11 @@ class IntSetMeanwhile implements ObjectOf<typeof intSet> {
 
 /** Serves version 1 after the upgrade. This class stores the number of elements, because version 2 does not count them. */
 class PastIntSet implements ObjectOf<typeof intSet> {
-  constructor(private readonly ctx: SimulationContext<typeof colorSet>) {}
+  private readonly ctx: SimulationContext<typeof colorSet>
+
+  constructor(ctx: SimulationContext<typeof colorSet>) {
+    this.ctx = ctx
+  }
 
   async insert(x: number): Promise<void> {
     if (await this.contains(x)) return
@@ -79,7 +91,11 @@ class PastIntSet implements ObjectOf<typeof intSet> {
 
 /** Handles calls to version 2 after the upgrade, until version 1 is retired. It maintains the element count that version 1 needs. */
 class ColorSetMeanwhile implements ObjectOf<typeof colorSet> {
-  constructor(private readonly ctx: SimulationContext<typeof colorSet>) {}
+  private readonly ctx: SimulationContext<typeof colorSet>
+
+  constructor(ctx: SimulationContext<typeof colorSet>) {
+    this.ctx = ctx
+  }
 
   async insertColor(x: number, color: Colour): Promise<void> {
     if (!(await this.contains(x))) await count(this.ctx, 1)

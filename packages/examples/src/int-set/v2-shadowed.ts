@@ -6,8 +6,8 @@ import {
   type Shadowed,
   type SimulationContext
 } from '@instar/simulator-runtime'
-import { colorSet, intSet, type Colour } from './contracts.js'
-import direct from './v2.js'
+import { colorSet, intSet, type Colour } from './contracts.ts'
+import direct from './v2.ts'
 
 const v1 = callsOf(intSet)
 const v2 = callsOf(colorSet)
@@ -18,7 +18,11 @@ const v2 = callsOf(colorSet)
  * correct, and it never has to refuse a call.
  */
 class FutureColorSet implements ObjectOf<typeof colorSet> {
-  constructor(private readonly ctx: SimulationContext<typeof intSet>) {}
+  private readonly ctx: SimulationContext<typeof intSet>
+
+  constructor(ctx: SimulationContext<typeof intSet>) {
+    this.ctx = ctx
+  }
 
   async insertColor(x: number, color: Colour): Promise<void> {
     await this.ctx.delegate.insert(x)
@@ -52,7 +56,11 @@ class FutureColorSet implements ObjectOf<typeof colorSet> {
 
 /** Serves version 1 after the upgrade. Version 2 has no method for the number of elements, so this class counts them in its own state. */
 class PastIntSet implements ObjectOf<typeof intSet> {
-  constructor(private readonly ctx: SimulationContext<typeof colorSet>) {}
+  private readonly ctx: SimulationContext<typeof colorSet>
+
+  constructor(ctx: SimulationContext<typeof colorSet>) {
+    this.ctx = ctx
+  }
 
   async insert(x: number): Promise<void> {
     if (await this.contains(x)) return

@@ -1,7 +1,7 @@
 import { callsOf, defineUpgrade, type Shadowed } from '@instar/simulator-runtime'
-import { colorSet, intSet } from './contracts.js'
-import oldClass, { IntSet } from './v1.js'
-import direct, { ColorSet } from './v2.js'
+import { colorSet, intSet } from './contracts.ts'
+import oldClass, { IntSet } from './v1.ts'
+import direct, { ColorSet } from './v2.ts'
 
 const v1 = callsOf(intSet)
 const v2 = callsOf(colorSet)

@@ -1,6 +1,6 @@
 import { defineSpecification, type Lens, type SpecificationInit } from '@instar/check'
-import { colours, type colorSet, type Colour, type intSet } from './contracts.js'
-import upgrade from './v2.js'
+import { colours, type colorSet, type Colour, type intSet } from './contracts.ts'
+import upgrade from './v2.ts'
 
 /** The elements of a set, each with its colour. */
 export type Colours = Readonly<Record<string, Colour>>

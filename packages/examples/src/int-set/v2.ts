@@ -7,11 +7,15 @@ import {
   type ObjectOf,
   type SimulationContext
 } from '@instar/simulator-runtime'
-import { colorSet, intSet, type Colour } from './contracts.js'
+import { colorSet, intSet, type Colour } from './contracts.ts'
 
 /** Version 2: a set of integers with colours. The state has an entry `!items!<element>` with the colour of each element. */
 export class ColorSet implements ObjectOf<typeof colorSet> {
-  constructor(protected readonly ctx: ObjectContext) {}
+  protected readonly ctx: ObjectContext
+
+  constructor(ctx: ObjectContext) {
+    this.ctx = ctx
+  }
 
   insertColor(x: number, color: Colour): Promise<void> {
     return this.#items().put(String(x), color)
@@ -45,7 +49,11 @@ export class ColorSet implements ObjectOf<typeof colorSet> {
  * because the upgrade would copy the wrong colour to the new object (R10).
  */
 class FutureColorSet implements ObjectOf<typeof colorSet> {
-  constructor(private readonly ctx: SimulationContext<typeof intSet>) {}
+  private readonly ctx: SimulationContext<typeof intSet>
+
+  constructor(ctx: SimulationContext<typeof intSet>) {
+    this.ctx = ctx
+  }
 
   insertColor(x: number, color: Colour): Promise<void> {
     if (color !== 'blue') {
@@ -72,7 +80,11 @@ class FutureColorSet implements ObjectOf<typeof colorSet> {
 
 /** Serves version 1 after the upgrade. It stores nothing, because the object of version 2 has all the data. */
 class PastIntSet {
-  constructor(private readonly ctx: SimulationContext<typeof colorSet>) {}
+  private readonly ctx: SimulationContext<typeof colorSet>
+
+  constructor(ctx: SimulationContext<typeof colorSet>) {
+    this.ctx = ctx
+  }
 
   async insert(x: number): Promise<void> {
     // An element that is already in the set keeps its colour.

@@ -1,13 +1,17 @@
 import { callsOf, defineUpgrade, type ObjectOf, type Shadowed, type SimulationContext } from '@instar/simulator-runtime'
-import { colorSet, countingColorSet, type Colour } from './contracts.js'
-import direct from './v3.js'
+import { colorSet, countingColorSet, type Colour } from './contracts.ts'
+import direct from './v3.ts'
 
 /**
  * A stateless base class that forwards all calls to the other version. Its subclasses still need `$…` methods, although they have no state
  * to update. These methods pass each command on to any third version that the peer serves.
  */
 class Forwarding implements ObjectOf<typeof colorSet> {
-  constructor(private readonly ctx: SimulationContext<typeof colorSet>) {}
+  private readonly ctx: SimulationContext<typeof colorSet>
+
+  constructor(ctx: SimulationContext<typeof colorSet>) {
+    this.ctx = ctx
+  }
 
   insertColor(x: number, color: Colour): Promise<void> {
     return this.ctx.delegate.insertColor(x, color)

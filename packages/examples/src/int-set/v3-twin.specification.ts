@@ -1,6 +1,6 @@
 import { defineSpecification } from '@instar/check'
-import { coloursView } from './v2.specification.js'
-import upgrade from './v3-twin.js'
-import { init } from './v3.specification.js'
+import { coloursView } from './v2.specification.ts'
+import upgrade from './v3-twin.ts'
+import { init } from './v3.specification.ts'
 
 export default defineSpecification(upgrade, { ...init, views: { old: coloursView, new: coloursView } })

@@ -1,7 +1,7 @@
 import { callsOf, defineClass, defineUpgrade, type Shadowed } from '@instar/simulator-runtime'
-import { colorSet, countingColorSet, type Colour } from './contracts.js'
-import twin from './v2-twin.js'
-import { ColorSet } from './v2.js'
+import { colorSet, countingColorSet, type Colour } from './contracts.ts'
+import twin from './v2-twin.ts'
+import { ColorSet } from './v2.ts'
 
 /**
  * The variant of version 3 in which both versions keep a complete state (a twin). It adds `countByColor`, which reads all elements. The

@@ -1,7 +1,7 @@
 import { defineSpecification, type Lens, type SpecificationInit } from '@instar/check'
-import type { colorSet, Colour, countingColorSet } from './contracts.js'
-import { coloursView, init as initV2, type Colours } from './v2.specification.js'
-import upgrade from './v3.js'
+import type { colorSet, Colour, countingColorSet } from './contracts.ts'
+import { coloursView, init as initV2, type Colours } from './v2.specification.ts'
+import upgrade from './v3.ts'
 
 const countedView: Lens<Colours> = {
   read: coloursView.read,

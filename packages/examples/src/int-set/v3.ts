@@ -7,7 +7,7 @@ import {
   type SimulationContext,
   type StateView
 } from '@instar/simulator-runtime'
-import { colorSet, countingColorSet, type Colour } from './contracts.js'
+import { colorSet, countingColorSet, type Colour } from './contracts.ts'
 
 /**
  * Version 3: the set also counts its elements by colour. The state has an entry `!items!<element>` with the colour of each element, and an
@@ -59,7 +59,11 @@ export class CountingColorSet implements ObjectOf<typeof countingColorSet> {
 
 /** Implements the methods that both versions share by forwarding them to the other version. */
 class Forwarding implements ObjectOf<typeof colorSet> {
-  constructor(private readonly ctx: SimulationContext<typeof colorSet>) {}
+  private readonly ctx: SimulationContext<typeof colorSet>
+
+  constructor(ctx: SimulationContext<typeof colorSet>) {
+    this.ctx = ctx
+  }
 
   insertColor(x: number, color: Colour): Promise<void> {
     return this.ctx.delegate.insertColor(x, color)

@@ -1,6 +1,6 @@
 import { defineClass, defineUpgrade } from '@instar/simulator-runtime'
-import { countingColorSet } from './contracts.js'
-import { CountingColorSet } from './v3.js'
+import { countingColorSet } from './contracts.ts'
+import { CountingColorSet } from './v3.ts'
 
 /**
  * A patch: the contract and the state stay the same, and only the code changes. So one object can serve both

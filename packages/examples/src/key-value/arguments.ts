@@ -1,5 +1,5 @@
 import type fc from 'fast-check'
-import type { Value } from './contracts.js'
+import type { Value } from './contracts.ts'
 
 // Argument generators for `instar upgrade check`; this code is not shipped to peers. The generators produce few distinct values, so that
 // calls often use the same key.

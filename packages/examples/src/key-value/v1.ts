@@ -1,9 +1,13 @@
 import { defineClass, type ObjectContext, type ObjectOf } from '@instar/simulator-runtime'
-import { keyValue } from './contracts.js'
+import { keyValue } from './contracts.ts'
 
 /** Version 1 of the key-value store. The state maps each key to a string. */
 export class KeyValue implements ObjectOf<typeof keyValue> {
-  constructor(protected readonly ctx: ObjectContext) {}
+  protected readonly ctx: ObjectContext
+
+  constructor(ctx: ObjectContext) {
+    this.ctx = ctx
+  }
 
   put(key: string, text: string): Promise<void> {
     return this.ctx.state.put(key, text)

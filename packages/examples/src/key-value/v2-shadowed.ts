@@ -1,6 +1,6 @@
 import { callsOf, defineUpgrade, Disallowed, type Shadowed, type SimulationContext } from '@instar/simulator-runtime'
-import { keyValue, typedKeyValue, type Entry, type Lifetime, type Value } from './contracts.js'
-import twin, { TypedKeyValue, type Stored } from './v2.js'
+import { keyValue, typedKeyValue, type Entry, type Lifetime, type Value } from './contracts.ts'
+import twin, { TypedKeyValue, type Stored } from './v2.ts'
 
 const v1 = callsOf(keyValue)
 const v2 = callsOf(typedKeyValue)
@@ -61,7 +61,11 @@ class FutureTypedKeyValue extends TypedKeyValue {
 
 /** Serves version 1 after the upgrade. It stores nothing, because the object of version 2 has all the data. */
 class PastKeyValue {
-  constructor(private readonly ctx: SimulationContext<typeof typedKeyValue>) {}
+  private readonly ctx: SimulationContext<typeof typedKeyValue>
+
+  constructor(ctx: SimulationContext<typeof typedKeyValue>) {
+    this.ctx = ctx
+  }
 
   put(key: string, text: string): Promise<void> {
     return this.ctx.delegate.put(key, text, {})

@@ -1,6 +1,6 @@
 import { defineSpecification, type Lens } from '@instar/check'
-import { keys, lifetimes, limits, texts, values } from './arguments.js'
-import upgrade, { expiryKey, type Stored } from './v2.js'
+import { keys, lifetimes, limits, texts, values } from './arguments.ts'
+import upgrade, { expiryKey, type Stored } from './v2.ts'
 
 type Texts = Readonly<Record<string, string>>
 export type Entries = Readonly<Record<string, Stored>>

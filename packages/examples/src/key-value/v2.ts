@@ -7,8 +7,8 @@ import {
   type Shadowed,
   type StateView
 } from '@instar/simulator-runtime'
-import { keyValue, typedKeyValue, type Entry, type Lifetime, type Value } from './contracts.js'
-import v1Class, { KeyValue, startingWith } from './v1.js'
+import { keyValue, typedKeyValue, type Entry, type Lifetime, type Value } from './contracts.ts'
+import v1Class, { KeyValue, startingWith } from './v1.ts'
 
 /** A stored value. Without `expiresAt`, it never expires. */
 export interface Stored {
@@ -25,7 +25,10 @@ export class TypedKeyValue implements ObjectOf<typeof typedKeyValue> {
   readonly #entries: StateView<string, Stored>
   readonly #expiry: StateView<string, string>
 
-  constructor(protected readonly ctx: ObjectContext) {
+  protected readonly ctx: ObjectContext
+
+  constructor(ctx: ObjectContext) {
+    this.ctx = ctx
     this.#entries = ctx.state.sublevel<string, Stored>('entries')
     this.#expiry = ctx.state.sublevel<string, string>('expiry')
   }

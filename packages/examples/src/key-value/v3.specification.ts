@@ -1,9 +1,9 @@
 import { defined } from '@instar/core'
 import { defineSpecification, type Lens } from '@instar/check'
-import { contexts, keys, lifetimes, limits, values, versions } from './arguments.js'
-import { entriesView, without, type Entries } from './v2.specification.js'
-import { expiryKey, type Stored } from './v2.js'
-import upgrade, { versionOfOld, type Write } from './v3.js'
+import { contexts, keys, lifetimes, limits, values, versions } from './arguments.ts'
+import { entriesView, without, type Entries } from './v2.specification.ts'
+import { expiryKey, type Stored } from './v2.ts'
+import upgrade, { versionOfOld, type Write } from './v3.ts'
 
 export interface Writes {
   /** The sequence number of the last write to the store. */

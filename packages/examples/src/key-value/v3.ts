@@ -8,9 +8,9 @@ import {
   type Shadowed,
   type StateView
 } from '@instar/simulator-runtime'
-import { causalKeyValue, siblingsMax, typedKeyValue, type Lifetime, type Sibling, type Value } from './contracts.js'
-import { startingWith } from './v1.js'
-import v2Upgrade, { expiryKey, hasExpired, timeKey, TypedKeyValue, type Stored } from './v2.js'
+import { causalKeyValue, siblingsMax, typedKeyValue, type Lifetime, type Sibling, type Value } from './contracts.ts'
+import { startingWith } from './v1.ts'
+import v2Upgrade, { expiryKey, hasExpired, timeKey, TypedKeyValue, type Stored } from './v2.ts'
 
 /** One value of a key, or a deletion marker if `value` is absent. Markers are kept only while the key also has other values. */
 export interface Write extends Partial<Stored> {
@@ -27,7 +27,10 @@ export class CausalKeyValue implements ObjectOf<typeof causalKeyValue> {
   readonly #writes: StateView<string, readonly Write[]>
   readonly #expiry: StateView<string, { key: string; version: number }>
 
-  constructor(protected readonly ctx: ObjectContext) {
+  protected readonly ctx: ObjectContext
+
+  constructor(ctx: ObjectContext) {
+    this.ctx = ctx
     this.#writes = ctx.state.sublevel<string, readonly Write[]>('writes')
     this.#expiry = ctx.state.sublevel<string, { key: string; version: number }>('expiry')
   }

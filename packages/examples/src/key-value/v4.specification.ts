@@ -1,9 +1,9 @@
 import { defineSpecification, type Lens } from '@instar/check'
-import { contexts, keys, lifetimes, limits, values, versions } from './arguments.js'
-import { indexExpiry, writesView, type Writes } from './v3.specification.js'
-import { timeKey, type Stored } from './v2.js'
-import type { Write } from './v3.js'
-import upgrade from './v4.js'
+import { contexts, keys, lifetimes, limits, values, versions } from './arguments.ts'
+import { indexExpiry, writesView, type Writes } from './v3.specification.ts'
+import { timeKey, type Stored } from './v2.ts'
+import type { Write } from './v3.ts'
+import upgrade from './v4.ts'
 
 const apartView: Lens<Writes> = {
   read: async state => {

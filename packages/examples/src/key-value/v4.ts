@@ -7,10 +7,10 @@ import {
   type Shadowed,
   type StateView
 } from '@instar/simulator-runtime'
-import { causalKeyValue, reviewedKeyValue } from './contracts.js'
-import { startingWith } from './v1.js'
-import { timeKey, type Stored } from './v2.js'
-import v3Upgrade, { CausalKeyValue, type Write } from './v3.js'
+import { causalKeyValue, reviewedKeyValue } from './contracts.ts'
+import { startingWith } from './v1.ts'
+import { timeKey, type Stored } from './v2.ts'
+import v3Upgrade, { CausalKeyValue, type Write } from './v3.ts'
 
 type Value = Partial<Stored>
 

@@ -1,4 +1,4 @@
 import { defineProgram } from '@instar/simulator-runtime'
-import { api, member } from './member.js'
+import { api, member } from './member.ts'
 
 export default defineProgram(api, { ...member, files: '../../../../.cache/nats/2.10' })

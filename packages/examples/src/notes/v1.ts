@@ -1,5 +1,5 @@
 import { defineProgram } from '@instar/simulator-runtime'
-import { v1 } from './api.js'
+import { v1 } from './api.ts'
 
 export default defineProgram(v1, {
   files: 'v1',

@@ -1,5 +1,5 @@
 import { defineProgram, defineUpgrade, Disallowed, migrate, translate } from '@instar/simulator-runtime'
-import { v1, v2, type Note, type OldNote } from './api.js'
+import { v1, v2, type Note, type OldNote } from './api.ts'
 
 const toNew = ({ done, ...note }: OldNote): Note => ({ ...note, status: done ? 'done' : 'open' })
 const toOld = ({ status, ...note }: Note): OldNote => ({ ...note, done: status === 'done' })
