@@ -1,4 +1,4 @@
-import { existsSync } from 'node:fs'
+import { existsSync, realpathSync } from 'node:fs'
 import { isBuiltin } from 'node:module'
 import { basename, dirname, extname, resolve } from 'node:path'
 import { build, type BuildFailure, type BuildOptions, type BuildResult } from 'esbuild'
@@ -6,12 +6,15 @@ import { bundleBytesMax, encodeManifest, InstarError } from '@instar/core'
 import { writeBundle, type Bundle } from './bundle-files.js'
 import { manifestOf, sha256 } from './manifest-of.js'
 import { onlyProjectFiles, ownPackages } from './project-files.js'
+import { toSourceMapComment, withoutInputMaps } from './source-map.js'
 
 export interface BuildBundleInit {
   /** The author's module, in TypeScript or JavaScript. Its default export is a class or an upgrade. */
   readonly entry: string
   /** If given, the bundle is also written to this folder, as `manifest.json` and `files/`. */
   readonly outDir?: string
+  /** Whether the source map contains the author's folder and the text of the files. Such a bundle is not meant to be published. */
+  readonly forDebugger?: boolean
 }
 
 export interface BuiltBundle extends Bundle {
@@ -28,7 +31,11 @@ export interface BuiltBundle extends Bundle {
 export async function buildBundle(init: BuildBundleInit): Promise<BuiltBundle> {
   const source = resolve(init.entry)
   const built = await compileModule(source)
-  const bytes = built.outputFiles[0]?.contents ?? new Uint8Array()
+  const textOf = (ending: string): string => built.outputFiles.find(({ path }) => path.endsWith(ending))?.text ?? ''
+  const debuggedFolder = init.forDebugger === true ? realpathSync(dirname(source)) : undefined
+  const bytes = new TextEncoder().encode(
+    textOf('.mjs') + toSourceMapComment(textOf('.map'), built.metafile, debuggedFolder)
+  )
   if (bytes.byteLength > bundleBytesMax)
     throw new InstarError(
       'BundleBuildFailed',
@@ -51,10 +58,11 @@ type Compiled = BuildResult<{ write: false; metafile: true }>
 
 /** Compiles the module at the absolute path `source`. @throws InstarError BundleBuildFailed */
 async function compileModule(source: string): Promise<Compiled> {
-  let built = await compile(source, {})
+  const mapped: BuildOptions = { sourcemap: 'external', sourcesContent: false, plugins: [withoutInputMaps] }
+  let built = await compile(source, mapped)
   // CommonJS packages load built-in modules with `require`, which ES modules lack. So define `require` in the bundle.
   if (importsOf(built).some(each => each.kind === 'require-call'))
-    built = await compile(source, { banner: { js: requireBanner } })
+    built = await compile(source, { ...mapped, banner: { js: requireBanner } })
   refuseNative(source, built)
   refuseExternal(source, built)
   return built
@@ -94,7 +102,7 @@ export async function compile(source: string, options: BuildOptions): Promise<Co
       // Short lines make the positions in stack traces useful.
       lineLimit: 160,
       ...options,
-      plugins: [onlyProjectFiles(source)],
+      plugins: [onlyProjectFiles(source), ...(options.plugins ?? [])],
       outfile: 'bundle.mjs',
       write: false,
       metafile: true

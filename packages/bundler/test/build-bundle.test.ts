@@ -1,4 +1,5 @@
 import { chmod, mkdir, mkdtemp, readFile, rm, symlink, writeFile } from 'node:fs/promises'
+import { SourceMap, type SourceMapPayload } from 'node:module'
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
 import { pathToFileURL } from 'node:url'
@@ -58,6 +59,24 @@ describe('building a bundle', () => {
     expect(new module.default().say()).toBe('colour/')
     expect(module.default.name).toBe('Thing')
     expect((await readBundle(join(folder, 'out'))).bundle).toBe(built.bundle)
+  })
+
+  it("maps only the author's files, by relative paths and without their text", async () => {
+    const foreignMap = btoa(JSON.stringify({ version: 3, sources: ['/home/ada/word.ts'], mappings: 'AAAA' }))
+    await write({
+      'upgrade.ts': source['upgrade.ts'],
+      'word.js': `export const word = 'colour'\n//# sourceMappingURL=data:application/json;base64,${foreignMap}\n`,
+      ...below('node_modules/old-style', dependency)
+    })
+    const { files } = await buildBundle({ entry: join(folder, 'upgrade.ts') })
+    const map = JSON.parse(
+      atob(Buffer.from(files.get('upgrade.mjs')!).toString().split(',').at(-1)!)
+    ) as SourceMapPayload
+    expect(map).toEqual({ version: 3, sources: ['upgrade.ts', 'word.js'], names: [], mappings: map.mappings })
+    const lines = Buffer.from(files.get('upgrade.mjs')!).toString().split('\n')
+    const line = lines.findIndex(each => each.includes('"colour"'))
+    const entry = new SourceMap(map).findEntry(line, lines[line]!.indexOf('"colour"'))
+    expect(entry).toMatchObject({ originalSource: 'word.js', originalColumn: 20 })
   })
 
   it('gives another id for changed code', async () => {

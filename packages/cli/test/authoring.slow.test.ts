@@ -134,7 +134,7 @@ describe('publishing an upgrade', () => {
       await cp(join(folder, 'counter-with-history.ts'), join(folder, 'renamed.ts'))
       const { code, out } = await verify('out/proposal.json', './renamed.ts')
       expect(code).toBe(1)
-      expect(out).toContain('the code matches renamed.ts, but the file name differs')
+      expect(out).toContain('does NOT match renamed.ts. The file name counts too')
     })
 
     it('also compares the classes of version 1 with their source', async () => {

@@ -54,3 +54,4 @@ export {
   unsentCalls,
   type BackedUpFolder
 } from './open/state-backup.js'
+export { exceptions } from './code/failures.js'

@@ -22,7 +22,7 @@ export interface VerifiedClass extends Pick<ClassUpgrade, 'newClass' | 'bundle'>
   readonly same: boolean
   /** The source module of the class. Absent if none of the given modules belongs to it. */
   readonly module?: string
-  /** The module's file name in the bundle. Present only if the bundle differs from the source in nothing but this name. */
+  /** The module's file name in the bundle. Present only if the source has another name. */
   readonly renamed?: string
 }
 
@@ -69,7 +69,7 @@ export async function verifyBundles(
     const { newClass, bundle } = upgrade
     const source = sourceOf(upgrade, sources, descriptor.classes)
     if (source !== undefined) compared.add(source)
-    const found = source === undefined ? { same: false } : await compare(upgrade, source)
+    const found = source === undefined ? { same: false } : compare(upgrade, source)
     verified.push({ newClass, bundle, ...found })
   }
   const unused = sources.find(each => !compared.has(each))
@@ -106,14 +106,12 @@ function sourceOf(
   )
 }
 
-async function compare(
+function compare(
   { bundle, entry }: ClassUpgrade,
   { module, built }: Source
-): Promise<Omit<VerifiedClass, 'newClass' | 'bundle'>> {
+): Omit<VerifiedClass, 'newClass' | 'bundle'> {
   if (built.bundle === bundle) return { same: true, module }
-  const { bundleOf } = await import('@instar/bundler')
-  const isRenamed = bundleOf(entry, built.files.get(built.entry) ?? new Uint8Array()).bundle === bundle
-  return { same: false, module, ...(isRenamed && { renamed: entry }) }
+  return { same: false, module, ...(built.entry !== entry && { renamed: entry }) }
 }
 
 /** Whether a program's bundle for one platform matches a folder, and what differs. */
@@ -191,7 +189,7 @@ export function verifiedText(
     ...classes.flatMap(each => classLines(each, cwd, output)),
     ...functions.flatMap(each => functionLines(each, cwd, output))
   ]
-  return [...classes, ...functions].some(each => !each.same && each.module !== undefined && !('renamed' in each))
+  return [...classes, ...functions].some(each => !each.same && each.module !== undefined)
     ? [...lines, '', causes]
     : lines
 }
@@ -232,7 +230,7 @@ function classLines(each: VerifiedClass, cwd: string, output: Output): readonly 
   const module = relative(cwd, each.module)
   if (same) return [say(`matches ${module}.`)]
   if (renamed !== undefined)
-    return [warn(`the code matches ${module}, but the file name differs: rename the module to ${renamed}.`)]
+    return [warn(`does NOT match ${module}. The file name counts too, and the bundle has ${renamed}.`)]
   return [warn(`does NOT match ${module}.`)]
 }
 

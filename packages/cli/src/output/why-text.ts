@@ -22,7 +22,15 @@ export function whyText(why: Why, output: Output, nowMs: number): Lines {
   }
   if (why.faults.length > 0)
     lines.push('', 'failures at this peer:', ...why.faults.map(each => `  ${faultLine(each, nowMs)}`))
-  return [...lines, ...outputLines(why, nowMs)]
+  return [...lines, ...exceptionLines(why, nowMs), ...outputLines(why, nowMs)]
+}
+
+function exceptionLines({ exceptions = [] }: Why, nowMs: number): readonly string[] {
+  return exceptions.flatMap(({ version, message, stack, at }) => [
+    '',
+    `the code of v${version} threw ${durationWords(Math.max(0, nowMs - Date.parse(at)))} ago: ${message}`,
+    ...stack.map(frame => `  at ${frame}`)
+  ])
 }
 
 function outputLines({ output }: Why, nowMs: number): readonly string[] {

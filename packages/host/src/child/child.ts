@@ -10,10 +10,11 @@ import {
   isHttpCaller
 } from '@instar/core'
 import { Channel, SocketTransport, type CallHandler } from '@instar/rpc/channel'
-import { refuseNetwork } from '@instar/simulator-runtime/confinement'
+import { refuseNetwork, traceSources } from '@instar/simulator-runtime/confinement'
 import {
   type CopiedState,
   type CopyProgress,
+  exceptions,
   type FacadeDescription,
   type HostRuntime,
   isErrorOfIgnoredCall,
@@ -250,9 +251,26 @@ function served<T>(part: T | undefined): T {
   return part
 }
 
+/** The folder of a bundle is named after its id. */
+function bundleOf(url: string): string | undefined {
+  return /\/([0-9a-f]{64})\/files\//.exec(url)?.[1]
+}
+
+const traceOf = traceSources(url => bundleOf(url) !== undefined)
+exceptions.subscribe(reportException)
+
+/** Tells the peer where the author's code has thrown. Errors that only Instar's code has created are left out. */
+function reportException(thrown: unknown): void {
+  const trace = traceOf(thrown)
+  if (trace === undefined) return
+  const { url, message, stack } = trace
+  send({ event: 'exception', value: { bundle: bundleOf(url), message, stack } })
+}
+
 function reportCrash(thrown: unknown): void {
   watch.ending()
-  const message = thrown instanceof Error ? (thrown.stack ?? thrown.message) : messageOf(thrown)
+  reportException(thrown)
+  const message = thrown instanceof Error ? `${thrown.name}: ${thrown.message}` : messageOf(thrown)
   send({ event: 'crashed', value: message.slice(0, 2000) }, () => process.exit(crashExitCode))
   // End the process even if the peer does not read the message.
   setTimeout(() => process.exit(crashExitCode), 500)
@@ -323,7 +341,8 @@ process.on(
         process.exit(0)
       }
     },
-    send
+    send,
+    reportException
   )
 )
 send({ event: 'started', value: true })

@@ -104,7 +104,9 @@ export interface HostEvents {
   timers: readonly number[]
   /** Asks the peer to start, stop or migrate the program. */
   program: ProgramAsked
-  /** An uncaught error. The process ends right after this event. */
+  /** The code of this bundle has thrown an unexpected error. The frames name the author's files. */
+  exception: { readonly bundle?: string | undefined; readonly message: string; readonly stack: readonly string[] }
+  /** An uncaught error, without its stack. The process ends right after this event. */
   crashed: string
 }
 

@@ -135,7 +135,11 @@ type HostHandlers = {
 }
 
 /** Creates the host's end of the request channel. The returned function handles messages from the peer. */
-export function createHostEnd(handlers: HostHandlers, send: (message: FromHost) => void): (message: ToHost) => void {
+export function createHostEnd(
+  handlers: HostHandlers,
+  send: (message: FromHost) => void,
+  onFailed?: (thrown: unknown) => void
+): (message: ToHost) => void {
   const running = new Map<number, AbortController>()
 
   async function answer({ id, ask, argument }: Ask): Promise<void> {
@@ -145,6 +149,7 @@ export function createHostEnd(handlers: HostHandlers, send: (message: FromHost) 
     try {
       send({ id, answer: await handlers[ask](argument as never, { signal: cancel.signal, report }) })
     } catch (thrown) {
+      onFailed?.(thrown)
       send({ id, failure: toFailure(thrown) })
     } finally {
       running.delete(id)

@@ -7,7 +7,10 @@ import type { HostProcessInit } from '../supervisor/host-child.js'
 import { moduleKey } from '../protocol/host-protocol.js'
 import { HostProcess } from '../supervisor/host-process.js'
 
-export interface RehearsalInit extends Pick<HostProcessInit, 'modulePath' | 'network' | 'log' | 'record' | 'locked'> {
+export interface RehearsalInit extends Pick<
+  HostProcessInit,
+  'modulePath' | 'network' | 'log' | 'onException' | 'record' | 'locked'
+> {
   /**
    * The code and versions to run in each rehearsal step. For example, step 1 runs the future simulation object, and step 2 runs the
    * upgraded object. All steps share one state, which starts empty.

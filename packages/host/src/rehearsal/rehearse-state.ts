@@ -40,7 +40,7 @@ import { startRehearsalHost } from './rehearsal.js'
 
 export interface StateRehearsalInit extends Pick<
   HostProcessInit,
-  'modulePath' | 'network' | 'programs' | 'log' | 'watch' | 'record' | 'locked'
+  'modulePath' | 'network' | 'programs' | 'log' | 'onException' | 'watch' | 'record' | 'locked'
 > {
   /** The code and versions that the host will serve after the upgrade. */
   readonly plan: HostPlan

@@ -36,6 +36,8 @@ export interface HostProcessInit {
   /** Runs the service's programs, with their data in `stateDirectory`. Without this runner, no program or migration is started. */
   readonly programs?: ProgramRunner | undefined
   readonly onCall?: CallHandler
+  /** Gets the event `exception` without secrets. Its shape is unchecked. */
+  readonly onException?: ((report: unknown, plan: HostPlan) => void) | undefined
   readonly onBroken?: (error: InstarError) => void
   readonly onSimulationFailed?: (failed: SimulationFailed) => void
   readonly onUnreadable?: (cause: string) => void

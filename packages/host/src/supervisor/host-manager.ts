@@ -68,6 +68,7 @@ export interface HostManagerInit {
   readonly onSimulationFailed?: (plan: HostPlan, failed: SimulationFailed) => void
   /** Runs when the version on trial has written an entry that the old class cannot read; see `HostRuntimeInit`. */
   readonly onUnreadable?: (plan: HostPlan, cause: string) => void
+  readonly onException?: (report: unknown, plan: HostPlan) => void
   /** Runs when a method has violated its contract or crashed the host. */
   readonly onFault?: (fault: Omit<Fault, 'count' | 'lastWallMs'>) => void
   /** How long a host's event loop may be blocked, and how much memory the process may use. Default: 10 s and 1.5 GiB. */
@@ -422,6 +423,7 @@ export class HostManager implements HostPort {
         if (failed.machine === undefined) this.#faults.withdrawn(host, failed)
         this.#init.onSimulationFailed?.(host.plan, failed)
       },
+      onException: this.#init.onException,
       onUnreadable: cause => this.#init.onUnreadable?.(host.plan, cause),
       onCallsEnded: tally => this.#init.health?.callsEnded(host.plan.plan, tally),
       onTimers: revisions => this.#init.onTimers?.(revisions),

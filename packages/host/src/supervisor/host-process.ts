@@ -366,6 +366,7 @@ export class HostProcess {
             .then(done => this.#control.ask('programDone', done, { task: 'take a reply', timeoutMs: anyMs }))
             // A host that has ended needs no reply.
             .catch(() => undefined),
+        exception: report => init.onException?.(redact(report), this.#plan),
         crashed: message => {
           child.crashMessage = redact(message)
         }

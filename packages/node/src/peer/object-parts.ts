@@ -5,6 +5,7 @@ import {
   isAdmittedPeer,
   readyProbeMethod,
   type CodeRef,
+  type HostPlan,
   invariant
 } from '@instar/core'
 import { isDiskFull, ScratchFolder } from '@instar/disk'
@@ -32,6 +33,7 @@ import { isAuthorPass } from '@instar/signer'
 import { Cleaner } from '../storage/cleaner.js'
 import { DataWatch } from '../storage/data-watch.js'
 import { installationProblem } from '../installation.js'
+import { Exceptions } from '../operator/status/exceptions.js'
 import { GarbageCollection } from '../operator/control/collect-garbage.js'
 import { PeerMetrics } from '../operator/metrics/peer-metrics.js'
 import { Rpc } from '../calls/rpc/rpc.js'
@@ -93,6 +95,8 @@ function createHostParts(foundation: Foundation, { run, trust, admission }: Netw
     now: monoMs
   })
   events.on('stateChanged', () => health.changed())
+  const exceptions = new Exceptions(log, wallMs)
+  const onException = (report: unknown, plan: HostPlan): void => exceptions.add(report, plan, engine.state.log)
   const faultRecord = new FaultRecord(wallMs)
   events.on('fault', fault => faultRecord.add(fault))
   const hostRecord = new HostRecord(paths.hosts, log)
@@ -139,6 +143,7 @@ function createHostParts(foundation: Foundation, { run, trust, admission }: Netw
     isCommitted: revision => floorOf(engine.state) === engine.state.running && revision <= engine.state.running,
     refuseCommands: () => run.refusal(),
     isAdmitted,
+    onException,
     onFault: fault => events.emit('fault', fault),
     watch: config.timing,
     queue: config.queue,
@@ -177,6 +182,7 @@ function createHostParts(foundation: Foundation, { run, trust, admission }: Netw
 
   return {
     ...{ bundles, exchange, modulePath, stateTables, stateSize, scratch, dataWatch },
+    ...{ exceptions, onException },
     ...{ health, faultRecord, hostRecord, launcher, programs, watchdog, outgoing, host, spentHost }
   }
 }
@@ -299,6 +305,7 @@ function createEffectParts(foundation: Foundation, { announcements, history }: N
     rehearse: (plans, signal, onProgress) =>
       rehearseState({
         ...plans,
+        onException: hostParts.onException,
         running: engine.state.host.plan,
         ...{ modulePath, network, scratch, signal, onProgress, programs },
         config: serviceConfig.values,
@@ -326,6 +333,7 @@ function createEffectParts(foundation: Foundation, { announcements, history }: N
     measure: () => measureMachine({ directory: paths.root, stateSize, log }),
     rehearse: (plans, signal) =>
       rehearse({
+        onException: hostParts.onException,
         ...{ plans, modulePath, network, scratch, log, signal },
         config: serviceConfig.values,
         now: monoMs,

@@ -3,6 +3,7 @@ import { BackgroundBuild } from './background-build.js'
 import type { PreparationInit } from './preparation.js'
 import { twinMapping } from './state-mapping.js'
 import { nameOf, type FacadeCode } from '../code/facade.js'
+import { exceptions } from '../code/failures.js'
 import type { SimulationFailed } from '../host-types.js'
 import { unbuildable, machineFaultIn } from '../state/database.js'
 import { initialState } from '../state/initial-state.js'
@@ -73,6 +74,7 @@ export class TwinBuilds {
         await this.#build(each)
       } catch (error) {
         if (this.#stopping.signal.aborted) return
+        exceptions.publish(error)
         onFailed(this.#failureOf(each, error))
         return
       }

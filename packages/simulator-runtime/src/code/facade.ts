@@ -135,7 +135,7 @@ export function createFacade(code: FacadeCode, id: number, space: string, delega
 }
 
 export function nameOf(facade: FacadeCode): string {
-  const name = `${facade.className} (version ${facade.revision})`
+  const name = `${facade.className} (version ${facade.role === 'object' ? facade.version : facade.revision})`
   return facade.role === 'object' ? name : `the ${facade.role} simulation object of ${name}`
 }
 

@@ -1,3 +1,4 @@
+import { channel } from 'node:diagnostics_channel'
 import {
   defined,
   CallError,
@@ -11,6 +12,9 @@ import type { Contract } from '../contract/contract.js'
 import { nameOf, type FacadeCode } from './facade.js'
 import { HttpFailed } from '../definition/call-refusal.js'
 
+/** Carries each unexpected error of the author's code as it was thrown. The host logs its stack, which a caller never gets. */
+export const exceptions = channel('instar:exception')
+
 /** Thrown when the author's code uses `ctx` or a part of it after the request has ended. */
 export class RequestOver extends Error {
   override readonly name = 'RequestOver'
@@ -22,7 +26,10 @@ export class RequestOver extends Error {
  * fields rather than by `instanceof`, because each bundle has its own copy of these classes.
  */
 export function toCallError(thrown: unknown, facade: FacadeCode, method: string): CallError {
-  if (isCallError(thrown)) return thrown
+  if (isCallError(thrown)) {
+    if (isFault(thrown)) exceptions.publish(thrown)
+    return thrown
+  }
   const kind = fieldOf(thrown, 'instar')
   const reason = reasonOf(thrown)
   if (kind === 'disallowed') return disallowed(facade, method, reason)
@@ -32,7 +39,11 @@ export function toCallError(thrown: unknown, facade: FacadeCode, method: string)
       reason,
       ...defined({ http: httpAnswerOf(thrown) })
     })
-  return new CallError('OutOfContract', { message: `${nameOf(facade)} threw in ${method}: ${messageOf(thrown)}` })
+  exceptions.publish(thrown)
+  const orDelegate = facade.role === 'object' || facade.model === 'twin' ? '' : ', or a version that it called,'
+  return new CallError('OutOfContract', {
+    message: `${nameOf(facade)}${orDelegate} threw in ${method}: ${messageOf(thrown)}`
+  })
 }
 
 export function disallowed(facade: FacadeCode, method: string, reason: string): CallError {

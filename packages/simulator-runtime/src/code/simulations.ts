@@ -6,7 +6,7 @@ import { markUnique } from '../state/set-aside.js'
 import { Layer } from '../state/layer.js'
 import type { Store } from '../state/store.js'
 import { chainOf, withDependents, type Chain } from './chain.js'
-import { isCallError } from './failures.js'
+import { exceptions, isCallError } from './failures.js'
 import { nameOf, type Facade, type FacadeCode } from './facade.js'
 
 export interface SimulationsInit {
@@ -174,6 +174,7 @@ export class AttemptFailed extends Error {
 }
 
 export function failureOf(facade: FacadeCode, what: string, thrown: unknown, needsRerun = false): SimulationFailure {
+  exceptions.publish(thrown)
   const why = isCallError(thrown) ? thrown.detail.message : messageOf(thrown)
   return {
     facade,

@@ -26,6 +26,7 @@ import { ConfigControl, type ConfigControlInit } from '../settings/config-contro
 import { pageOfPeers, shownNames } from '../status/known-peers.js'
 import type { StatusReporter } from '../status/status-reporter.js'
 import { whyOf } from '../status/why.js'
+import type { Exceptions } from '../status/exceptions.js'
 import { toShownQueuedCall } from '../status/outbox-status.js'
 import { toShownTimer } from '../status/timer-status.js'
 import { BundleUpload } from './bundle-upload.js'
@@ -78,6 +79,7 @@ export interface PeerControllerInit extends ConfigControlInit {
   readonly copyPeer: (signal: AbortSignal) => Promise<PeerCopy>
   readonly garbage: GarbageCollection
   readonly faultRecord: FaultRecord
+  readonly exceptions: Exceptions
   readonly metrics: PeerMetrics
 }
 
@@ -140,6 +142,7 @@ export class PeerController {
     const why = whyOf(engine.state, now, faultRecord.list(), admission.ownAdmission(), { peer, limit })
     for (const each of why.self ? this.#init.exchange.progress().values() : [])
       why.summary += ` It is ${downloadWords(each)}${each.reason === undefined ? '' : `, but ${each.reason}`}.`
+    if (why.self) why.exceptions = this.#init.exceptions.list()
     const { output } = faultRecord
     return why.self && output !== undefined && output.version >= engine.state.running ? { ...why, output } : why
   }

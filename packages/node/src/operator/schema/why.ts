@@ -97,6 +97,13 @@ const faultReasonSchema = z.object({
   caller: z.string().optional().describe('The last caller whose call crashed the host process, if known.')
 })
 
+const exceptionSchema = z.object({
+  version: z.int().min(1).describe('The version that brought the code which threw.'),
+  message: z.string(),
+  stack: z.array(z.string()).describe("The frames in the author's files, innermost first."),
+  at: z.iso.datetime()
+})
+
 const programOutputSchema = z.object({
   version: z.int().min(1),
   source: z.enum(['program', 'migration']),
@@ -120,6 +127,10 @@ export const whySchema = z.object({
   faults: z
     .array(faultReasonSchema)
     .describe('Failures of methods at this peer, the newest first. Empty for other peers.'),
+  exceptions: z
+    .array(exceptionSchema)
+    .optional()
+    .describe("The last unexpected errors of the authors' code, the newest first. Absent for other peers."),
   output: programOutputSchema
     .optional()
     .describe('The last lines of the program or migration that failed last. Absent for other peers.')

@@ -1,0 +1,54 @@
+// A bundle ends in a source map (ECMA-426) of the author's own files. Installed packages are left out: their paths and their own maps
+// differ between machines, and their map would be larger than the bundle.
+
+import { readFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { pathToFileURL } from 'node:url'
+import { decode, encode, type SourceMapSegment } from '@jridgewell/sourcemap-codec'
+import type { Metafile, Plugin } from 'esbuild'
+
+/**
+ * Turns the compiler's map into the last line of a bundle. Its paths are relative to the author's module.
+ *
+ * @param debuggedFolder the folder of that module. If given, the map contains this path and the text of the files
+ */
+export function toSourceMapComment(compiled: string, metafile: Metafile, debuggedFolder?: string): string {
+  const whole = JSON.parse(compiled) as { sources: string[]; mappings: string }
+  const sources = ownFiles(metafile)
+  const indexes = whole.sources.map(path => sources.indexOf(path))
+  let wasOwn = false
+  const keepOwn = ([at, source = -1, line = 0, column = 0]: SourceMapSegment): SourceMapSegment[] => {
+    const index = indexes[source] ?? -1
+    const isEnd = wasOwn
+    wasOwn = index >= 0
+    if (wasOwn) return [[at, index, line, column]]
+    return isEnd ? [[at]] : []
+  }
+  // Node misreads a segment without a source at the very end, so an empty line follows.
+  const mappings = encode([...decode(whole.mappings).map(line => line.flatMap(keepOwn)), []])
+  const forDebugger = debuggedFolder !== undefined && {
+    sourceRoot: `${pathToFileURL(debuggedFolder).href}/`,
+    sourcesContent: sources.map(path => readFileSync(join(debuggedFolder, path), 'utf8'))
+  }
+  const map = JSON.stringify({ version: 3, sources, names: [], mappings, ...forDebugger })
+  return `//# sourceMappingURL=data:application/json;base64,${Buffer.from(map).toString('base64')}\n`
+}
+
+/** Keeps the compiler from following the maps of compiled files, which another copy of the project may lack. */
+export const withoutInputMaps: Plugin = {
+  name: 'without-input-maps',
+  setup: build =>
+    build.onLoad({ filter: /\.[cm]?js$/, namespace: 'file' }, ({ path, with: attributes }) => {
+      if (path.includes('node_modules') || 'type' in attributes) return undefined
+      return { contents: readFileSync(path, 'utf8').replace(/\n\/\/# sourceMappingURL=\S+\s*$/, '\n'), loader: 'js' }
+    })
+}
+
+/** Lists the module, and the files that it reaches without importing a package. */
+function ownFiles({ inputs, outputs }: Metafile): string[] {
+  const files = new Set(Object.values(outputs).flatMap(each => each.entryPoint ?? []))
+  for (const file of files)
+    for (const { path, original = '', with: attributes } of inputs[file]?.imports ?? [])
+      if (/^[.#]/.test(original) && attributes === undefined && !path.includes('node_modules')) files.add(path)
+  return [...files]
+}

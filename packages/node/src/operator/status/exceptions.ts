@@ -1,0 +1,50 @@
+import { codeOfUpgrade, createThrottle, setNewest, type HostPlan, type PeerState } from '@instar/core'
+import type { Logger } from 'pino'
+import * as z from 'zod'
+import type { Why } from '../schema/why.js'
+
+type Exception = NonNullable<Why['exceptions']>[number]
+
+/** The service's code can send such a report itself, so the peer checks its shape and its size. */
+const reportSchema = z.object({
+  bundle: z.string().optional(),
+  message: z.string().transform(text => text.slice(0, 1000)),
+  stack: z.array(z.string().transform(text => text.slice(0, 300))).transform(frames => frames.slice(0, 10))
+})
+
+const placesMax = 5
+
+/** Logs the unexpected errors of the authors' code, and keeps the last ones for `instar why`. They never leave this peer. */
+export class Exceptions {
+  readonly #log: Pick<Logger, 'error'>
+  readonly #wallMs: () => number
+  readonly #isDue: (place: string) => boolean
+  readonly #byPlace = new Map<string, Exception>()
+
+  constructor(log: Pick<Logger, 'error'>, wallMs: () => number) {
+    this.#log = log
+    this.#wallMs = wallMs
+    this.#isDue = createThrottle({ spanMs: 1000, now: wallMs })
+  }
+
+  /** Takes the report of a host. Each place in the code is logged at most once a second. */
+  add(report: unknown, { className, object }: HostPlan, versions: PeerState['log']): void {
+    const parsed = reportSchema.safeParse(report)
+    if (!parsed.success) return
+    const { bundle = object.bundle, message, stack } = parsed.data
+    // A past simulation object serves an old version, but its code came with a later one.
+    const brought = versions.findLast(({ descriptor }) =>
+      descriptor.classes.flatMap(codeOfUpgrade).some(code => code.bundle === bundle)
+    )
+    const { version } = bundle === object.bundle || brought === undefined ? object : brought
+    const place = `${version} ${stack[0] ?? ''}`
+    const at = new Date(this.#wallMs()).toISOString()
+    setNewest(this.#byPlace, place, { version, message, stack, at }, placesMax)
+    if (this.#isDue(place)) this.#log.error({ version, stack }, `${className} version ${version} threw ${message}`)
+  }
+
+  /** Returns the last error of each place, the newest first. */
+  list(): Exception[] {
+    return [...this.#byPlace.values()].reverse()
+  }
+}

@@ -1,0 +1,78 @@
+import { readFileSync } from 'node:fs'
+import { SourceMap, type SourceMapping, type SourceMapPayload } from 'node:module'
+import { messageOf } from '@instar/core'
+
+/** The place in an author's code at which an error was created. */
+export interface SourceTrace {
+  /** The type and the message of the error. */
+  readonly message: string
+  /** The URL of the innermost bundle on the stack. */
+  readonly url: string
+  /** The frames in the author's own files, innermost first, such as `put (store.ts:12:5)`. */
+  readonly stack: readonly string[]
+}
+
+/** The default of 10 often ends inside a library, before the author's first frame. */
+const framesMax = 30
+const causesMax = 5
+
+/**
+ * Makes the stack traces of this process name the author's files and lines. Node's own support of source maps would parse every map at
+ * the start, and would hide which bundle a frame belongs to.
+ *
+ * @param isBundle gets the URL of a module
+ * @returns a function that traces an error, or else its causes. It returns undefined if no bundle was on the stack, and never throws
+ */
+export function traceSources(isBundle: (url: string) => boolean): (thrown: unknown) => SourceTrace | undefined {
+  const maps = new Map<string, SourceMap | undefined>()
+  const traces = new WeakMap<object, Omit<SourceTrace, 'message'>>()
+
+  function toFrame(site: NodeJS.CallSite): string | undefined {
+    const url = site.getFileName() ?? ''
+    if (!isBundle(url)) return undefined
+    if (!maps.has(url)) maps.set(url, sourceMapOf(url))
+    const entry = maps.get(url)?.findEntry((site.getLineNumber() ?? 1) - 1, (site.getColumnNumber() ?? 1) - 1)
+    const { originalSource, originalLine = 0, originalColumn = 0 }: Partial<SourceMapping> = entry ?? {}
+    if (originalSource === undefined) return undefined
+    const place = `${originalSource}:${originalLine + 1}:${originalColumn + 1}`
+    const name = site.getFunctionName()
+    return name ? `${name} (${place})` : place
+  }
+
+  const format = Error.prepareStackTrace.bind(Error) as (error: Error, frames: readonly unknown[]) => unknown
+  Error.stackTraceLimit = framesMax
+  Error.prepareStackTrace = (error, sites) => {
+    const frames = sites.map(toFrame)
+    const url = sites.map(site => site.getFileName() ?? '').find(isBundle)
+    if (url !== undefined) traces.set(error, { url, stack: frames.filter(frame => frame !== undefined) })
+    return format(
+      error,
+      sites.map((site, i) => frames[i] ?? site)
+    )
+  }
+
+  return thrown => {
+    try {
+      for (let [error, depth] = [thrown, 0]; error instanceof Error && depth < causesMax; depth++) {
+        // V8 calls `prepareStackTrace` when the stack is read for the first time.
+        const trace = error.stack === undefined ? undefined : traces.get(error)
+        if (trace !== undefined) return { ...trace, message: `${error.name}: ${messageOf(error)}` }
+        error = error.cause
+      }
+    } catch {
+      // The author's code can throw a value that throws when it is read. Such a value has no trace.
+    }
+    return undefined
+  }
+}
+
+function sourceMapOf(url: string): SourceMap | undefined {
+  try {
+    const code = readFileSync(new URL(url), 'latin1')
+    const encoded = code.slice(code.lastIndexOf(',') + 1)
+    return new SourceMap(JSON.parse(Buffer.from(encoded, 'base64').toString()) as SourceMapPayload)
+  } catch {
+    // Without a valid map in the last line, the frames keep their positions in the bundle.
+    return undefined
+  }
+}
