@@ -28,7 +28,10 @@ export async function routelessBundle(): Promise<BuiltBundle> {
  */
 export async function buildFolder(folder: string, given: ProgramSettings, previous?: BuiltClass): Promise<BuiltClass> {
   const defaults = { run: [], ready: 'port', config: [], files: { any: '0'.repeat(64) } } satisfies Program
-  const program: Program = { ...defaults, ...previous?.builtProgram?.program, ...given }
+  const earlier = previous?.builtProgram?.program
+  // A new volume must not silently take an earlier one out of rollbacks and backups.
+  const volumes = given.volumes && { volumes: { ...earlier?.volumes, ...given.volumes } }
+  const program: Program = { ...defaults, ...earlier, ...given, ...volumes }
   const flaw = flawOfProgram(program) ?? flawOfFolder(program)
   if (flaw !== undefined) throw new InstarError('BadInput', `The program in ${folder} cannot be built: ${flaw}.`)
   const builtProgram = await buildProgramFolder(program, folder)

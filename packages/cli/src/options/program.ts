@@ -1,6 +1,7 @@
 import { resolve } from 'node:path'
 import { defined, type Program } from '@instar/core'
 import { stateFolderOf } from '@instar/node/control'
+import { InvalidArgumentError } from 'commander'
 import type { Command } from '../command.js'
 import type { Io } from '../io.js'
 import { parseDuration, collect } from './values.js'
@@ -8,6 +9,7 @@ import { parseDuration, collect } from './values.js'
 export interface ProgramOptions extends Pick<ProgramSettings, 'ready' | 'config'> {
   readonly startTimeout?: number
   readonly stopTimeout?: number
+  readonly volume?: Program['volumes']
 }
 
 /** Adds the options for a program that is given as a folder. @param readyDefault the default of `--ready`, in words */
@@ -24,6 +26,11 @@ export function addProgramOptions(command: Command, readyDefault: string): Comma
       collect
     )
     .option(
+      '--volume <name:kind>',
+      "for a program's folder: data besides {data}; the kind is folder, kept (a folder that is never copied) or postgresql; may be repeated, and adds to the earlier volumes",
+      collectVolume
+    )
+    .option(
       '--start-timeout <duration>',
       "for a program's folder: how long it may take to become ready (default: as before, or 60s)",
       parseDuration
@@ -37,16 +44,24 @@ export function addProgramOptions(command: Command, readyDefault: string): Comma
 
 /** Returns the settings that the command line gives. @param run the words after `--` */
 export function programSettingsOf(
-  { ready, config, startTimeout, stopTimeout }: ProgramOptions,
+  { ready, config, startTimeout, stopTimeout, volume }: ProgramOptions,
   run: readonly string[]
 ): ProgramSettings {
   return defined({
     ready,
     config,
+    volumes: volume,
     readyMs: startTimeout,
     stopMs: stopTimeout,
     run: run.length === 0 ? undefined : [...run]
   })
+}
+
+function collectVolume(text: string, earlier: Program['volumes']): Program['volumes'] {
+  const [, name = '', kind] = /^([^:]+):(.*)$/.exec(text) ?? []
+  if (kind === 'kept') return { ...earlier, [name]: { kind: 'folder', kept: true } }
+  if (kind === 'folder' || kind === 'postgresql') return { ...earlier, [name]: { kind } }
+  throw new InvalidArgumentError('A volume has the form uploads:folder, media:kept or db:postgresql.')
 }
 
 /** Splits a command at spaces. A word in single or double quotes stays whole. */
@@ -81,4 +96,4 @@ export async function maybeAdopt(
 }
 
 /** The settings of a program that the command line can give. */
-export type ProgramSettings = Partial<Pick<Program, 'run' | 'ready' | 'config' | 'readyMs' | 'stopMs'>>
+export type ProgramSettings = Partial<Pick<Program, 'run' | 'ready' | 'config' | 'readyMs' | 'stopMs' | 'volumes'>>
