@@ -32,7 +32,7 @@ export async function buildProgram({ folders, ...commands }: ProgramFacts, modul
 /** Replaces the files of a program that has one platform with a folder. @throws InstarError `BundleBuildFailed` */
 export async function buildProgramFolder(program: Program, folder: string): Promise<BuiltProgram> {
   const read = await readPublicFiles(folder)
-  for (const command of [program.run, program.ready, program.rehearse])
+  for (const command of [program.run, program.ready, program.migrate, program.rehearse])
     if (Array.isArray(command)) assertRunnable(command[0], read, 'The program')
   const [platform = 'any'] = Object.keys(program.files)
   return {

@@ -79,7 +79,7 @@ export async function patchOf(
       oldClass: newClass,
       newClass,
       compatible: true,
-      transform: 'none',
+      transform: builtProgram?.program.migrate === undefined ? 'none' : 'whole',
       state: facts.state,
       ...defined({ program: builtProgram?.program })
     },

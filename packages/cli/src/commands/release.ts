@@ -1,9 +1,10 @@
 import { parse, resolve } from 'node:path'
+import { defined } from '@instar/core'
 import { buildNext, readNetwork, writeUpgrade } from '../authoring/write-upgrade.js'
 import type { Command } from '../command.js'
 import { isFolder } from '../files.js'
 import type { Io } from '../io.js'
-import { addProgramOptions, programSettingsOf, type ProgramOptions } from '../options/program.js'
+import { addProgramOptions, programSettingsOf, splitCommand, type ProgramOptions } from '../options/program.js'
 import {
   addReleaseOptions,
   type ReleaseOptions,
@@ -17,6 +18,7 @@ import { addTicketOption, maybeVisit, type TicketOptions } from '../signing/visi
 
 interface SourceOptions extends RepairOptions, ProgramOptions {
   readonly title?: string
+  readonly migrate?: string[]
 }
 
 type Words = readonly [string, ...string[]]
@@ -72,6 +74,11 @@ function addSources(command: Command): Command {
       "one module for each class that changes; or a program's folder, followed by -- and its command if the command changes"
     )
     .option('--title <text>', 'the title that operators see (default: the name of the module or folder)')
+    .option(
+      '--migrate <command>',
+      "for a program's folder: a command in quotes that converts the data before the new release starts; later releases do not repeat it",
+      splitCommand
+    )
   return addRepairOptions(addProgramOptions(command, 'as before'))
 }
 
@@ -80,5 +87,6 @@ function sourcesOf([first, ...rest]: Words, options: SourceOptions, io: Io) {
   const [modules, run, name] = isFolder(path)
     ? [[first], rest, parse(path).base]
     : [[first, ...rest], [], parse(path).name]
-  return { modules, title: options.title ?? name, program: programSettingsOf(options, run) }
+  const program = { ...programSettingsOf(options, run), ...defined({ migrate: options.migrate }) }
+  return { modules, title: options.title ?? name, program }
 }

@@ -64,9 +64,13 @@ function collectVolume(text: string, earlier: Program['volumes']): Program['volu
   throw new InvalidArgumentError('A volume has the form uploads:folder, media:kept or db:postgresql.')
 }
 
-/** Splits a command at spaces. A word in single or double quotes stays whole. */
 function parseReady(text: string): Program['ready'] {
   if (text === 'port' || /^\/\S*$/.test(text)) return text
+  return splitCommand(text)
+}
+
+/** Splits a command at spaces. A word in single or double quotes stays whole. */
+export function splitCommand(text: string): string[] {
   return (text.match(/(?:"[^"]*"|'[^']*'|\S)+/g) ?? []).map(word => word.replace(/"([^"]*)"|'([^']*)'/g, '$1$2'))
 }
 
@@ -96,4 +100,6 @@ export async function maybeAdopt(
 }
 
 /** The settings of a program that the command line can give. */
-export type ProgramSettings = Partial<Pick<Program, 'run' | 'ready' | 'config' | 'readyMs' | 'stopMs' | 'volumes'>>
+export type ProgramSettings = Partial<
+  Pick<Program, 'run' | 'migrate' | 'ready' | 'config' | 'readyMs' | 'stopMs' | 'volumes'>
+>

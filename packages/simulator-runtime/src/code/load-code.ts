@@ -1,5 +1,14 @@
-import { canExtendChain, InstarError, messageOf, type CodeRef, type HostPlan, type UpgradeStep } from '@instar/core'
+import {
+  canExtendChain,
+  InstarError,
+  isSameJson,
+  messageOf,
+  type CodeRef,
+  type HostPlan,
+  type UpgradeStep
+} from '@instar/core'
 import type { Initialize, ReadEntry } from '../definition/define-class.js'
+import type { Migration } from '../definition/define-program.js'
 import type { Transform, Verify } from '../definition/define-upgrade.js'
 import type { EntriesTransform } from '../definition/entries.js'
 import type { ReverseDefinition } from '../definition/reverse.js'
@@ -170,8 +179,14 @@ function assertNoShadows(simulations: readonly FacadeCode[], plan: HostPlan): vo
 }
 
 function stepCode(definition: Definition, step: UpgradeStep): StepCode {
-  // This upgrade is a patch: the contract stays the same, and the new class uses the old state unchanged.
-  if (definition.instar === 'class' && step.transform === 'none' && step.fromRevision === step.toRevision)
+  // This upgrade is a patch: the contract stays the same, and the new class uses the old state unchanged. Or it is a program's folder
+  // with a migration, whose command is in the descriptor.
+  const command = step.program?.migrate
+  if (
+    definition.instar === 'class' &&
+    (step.transform === 'none' || command !== undefined) &&
+    step.fromRevision === step.toRevision
+  )
     return { ...carriedOver, className: definition.contract.name, ownsFiles: definition.directory !== undefined }
   const { transform, entries, map, to, past, verify } = upgradeOf(definition)
   const code: StepCode = {
@@ -191,6 +206,9 @@ function stepCode(definition: Definition, step: UpgradeStep): StepCode {
     case 'mapping':
       return { ...code, map: mappingOf(definition) }
     case 'whole':
+      // A folder with a migration of its own also reuses an earlier module.
+      if (command !== undefined && !isSameJson(command, (transform as Migration | undefined)?.command))
+        return { ...code, verify: undefined }
       if (typeof transform === 'function') return { ...code, transform }
       throw new TypeError('the descriptor names a transform, but the upgrade has none')
     case 'entries':
