@@ -31,7 +31,7 @@ test('killed backups and restores never mix old and new files in an adopted fold
   await backUp(peer)
   const backedUp = await readdir(adopt)
   await writeFile(join(adopt, 'newer'), '')
-  await killAt(join(peer.dataDirectory, 'scratch'), /^backup/, peer, 'backup', backupFile())
+  await killAt(peer.dataDirectory, /^backup/, peer, 'backup', backupFile())
   await add(peer, 'new')
   await killAt(network.directory, /\.new$/, peer, 'backup', backupFile())
   await peer.stop()

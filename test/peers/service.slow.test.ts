@@ -161,7 +161,9 @@ test('the unit allows an adopted folder and a low port, and quotes its paths', a
   await mkdir(join(data, 'state'), { recursive: true })
   await expect(unitOf(data)).rejects.toThrow('No peer has run')
   await writeFile(join(data, 'config.json'), JSON.stringify({ http: { address: '0.0.0.0:80' } }))
-  await symlink('/usr', join(data, 'state/data'))
+  await writeFile(join(data, 'state.binding'), JSON.stringify({ folder: '/usr' }))
+  // A class could have made this link.
+  await symlink('/etc', join(data, 'state/data'))
   const unit = await unitOf(data, '--', '--online-keys', '/keys')
   expect(unit).toContain(`peer start --online-keys /keys --data "${network.directory}/100%% $$mine"\n`)
   expect(unit).toContain(`ReadWritePaths="${network.directory}/100%% $mine" /usr\n`)

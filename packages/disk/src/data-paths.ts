@@ -1,9 +1,12 @@
-import { join } from 'node:path'
+import { existsSync, realpathSync } from 'node:fs'
+import { basename, dirname, join, resolve } from 'node:path'
 
 /** The paths inside the data directory of a peer. */
 export type DataPaths = Readonly<ReturnType<typeof dataPaths>>
 
-export function dataPaths(root: string) {
+/** Resolves the links in `directory`, because the peer follows none on the way to a service's files. */
+export function dataPaths(directory: string) {
+  const root = realPathOf(resolve(directory))
   return {
     root,
     identityKey: join(root, 'identity.key'),
@@ -16,6 +19,10 @@ export function dataPaths(root: string) {
     journal: join(root, 'journal'),
     bundles: join(root, 'bundles'),
     state: join(root, 'state'),
+    /** Names the data folder if it was adopted in place. */
+    stateBinding: join(root, 'state.binding'),
+    /** The folder volumes of a program. */
+    volumes: join(root, 'volumes'),
     /** The Idempotency-Keys of HTTP callers, with their answers. */
     httpKeys: join(root, 'http-keys'),
     /** The steps of all members through the newest releases. */
@@ -49,4 +56,8 @@ export function bundlesFolderOf(dataDirectory: string): string {
 /** The folder of the object's state. */
 export function stateFolderOf(dataDirectory: string): string {
   return dataPaths(dataDirectory).state
+}
+
+function realPathOf(path: string): string {
+  return existsSync(path) ? realpathSync.native(path) : join(realPathOf(dirname(path)), basename(path))
 }

@@ -1,6 +1,6 @@
 // Only this file syncs files to disk. A test checks that.
 import { execFile } from 'node:child_process'
-import { open, readdir, rename, rm, type FileHandle } from 'node:fs/promises'
+import { constants, open, readdir, rename, rm, type FileHandle } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { promisify } from 'node:util'
 import { closing } from '@instar/core'
@@ -60,7 +60,9 @@ export async function replaceFile(
   mode: number,
   temporary = `${path}.new`
 ): Promise<void> {
-  const file = await open(temporary, 'w', mode)
+  const { O_WRONLY, O_CREAT, O_TRUNC, O_NOFOLLOW, O_NONBLOCK } = constants
+  // A service may have put a link or a pipe at the temporary name.
+  const file = await open(temporary, O_WRONLY | O_CREAT | O_TRUNC | O_NOFOLLOW | O_NONBLOCK, mode)
   try {
     await closing(file, () => writeSynced(file, content))
     await rename(temporary, path)

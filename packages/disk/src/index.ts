@@ -5,4 +5,5 @@ export { syncPath, syncTree, replaceFile, writeFileSynced, writeSynced } from '.
 export { sizeOfFolder, sizeWithin } from './folder-size.js'
 export { spareBytes, FreeSpaceWatch, type FreeSpace, freeBytes, isDiskFull } from './free-space.js'
 export { isThere, assertNotRootIn, toPathError } from './path-errors.js'
-export { removeDirectory, ScratchFolder } from './scratch-folder.js'
+export { noLinks, removeDirectory } from './no-links.js'
+export { ScratchFolder, scratchSuffix } from './scratch-folder.js'

@@ -31,6 +31,7 @@ export {
   isOccupant,
   occupy,
   prepareSnapshot,
+  sizeOfData,
   takeSnapshot,
   takesSnapshot
 } from './directory/data-folder.js'
@@ -42,7 +43,7 @@ export {
   isStampCurrent,
   writeStamp
 } from './directory/stamp.js'
-export { claimName, dataFolderOf, syncTree } from './directory/directories.js'
+export { claimName, syncTree } from './directory/directories.js'
 export { listSetAside } from './state/set-aside.js'
 export { extendedAttributesOf, setExtendedAttributes } from './directory/attributes.js'
 export { DirectoryCopy } from './directory/copy-directory.js'
@@ -55,3 +56,4 @@ export {
   type BackedUpFolder
 } from './open/state-backup.js'
 export { exceptions } from './code/failures.js'
+export { bindingFileOf, boundFolders, dataFolderOf, findBinding, snapshotsName, storeOf } from './directory/binding.js'

@@ -1,7 +1,7 @@
 import { readdir, rm, writeFile } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
 import { InstarError, defined } from '@instar/core'
-import { isThere, stateFolderOf } from '@instar/node/control'
+import { dataPaths, isThere } from '@instar/node/control'
 import { buildClass } from '../authoring/build-class.js'
 import { buildGenesis, type Genesis, type GenesisInit } from '../authoring/build-genesis.js'
 import { assertOutside, buildFolder } from '../authoring/program-folder.js'
@@ -120,7 +120,9 @@ async function create(run: readonly string[], options: Options, io: Io): Promise
     .then(() => genesis.write(directory, resolve(io.cwd, options.keys), protection))
     .catch(async (thrown: unknown) => {
       // Remove the data that `--adopt` copied, because the next attempt needs an empty folder.
-      if (options.adopt !== undefined) await rm(stateFolderOf(directory), { recursive: true, force: true })
+      if (options.adopt !== undefined)
+        for (const name of ['state', 'stateBinding'] as const)
+          await rm(dataPaths(directory)[name], { recursive: true, force: true })
       throw thrown
     })
   await maybeHideFromGit(options.keys, io)

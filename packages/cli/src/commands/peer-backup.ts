@@ -2,6 +2,7 @@ import { existsSync } from 'node:fs'
 import { access, constants, lstat, stat } from 'node:fs/promises'
 import { dirname, join, resolve } from 'node:path'
 import { durationWords, InstarError, sizeWords, unlessMissing } from '@instar/core'
+import { dataPaths } from '@instar/node/control'
 import type { Command } from '../command.js'
 import { withPeer } from '../control/connect.js'
 import { isFolder } from '../files.js'
@@ -85,7 +86,7 @@ export async function restoreFile(io: Io, name: string, options: RestoreOptions)
     ...{ file, dataDirectory, now: io.now },
     queuedCalls: options.queuedCalls,
     async confirm({ made, peer, dataFolder }) {
-      if (dataFolder?.isAdopted === false && !dataFolder.path.startsWith(join(dataDirectory, '/')))
+      if (dataFolder?.isAdopted === false && !dataFolder.path.startsWith(join(dataPaths(dataDirectory).root, '/')))
         io.line(
           `Warning: the files were in ${dataFolder.path}. A service that has stored this path needs the old --data.`
         )

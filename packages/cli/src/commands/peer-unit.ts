@@ -62,12 +62,12 @@ async function findInstalled(directory: string): Promise<Installed> {
       `No peer has run in ${directory} yet: run instar join or instar peer start once, or name another directory with --data.`
     )
   const data = await realpath(directory)
-  const files = await realpath(join(stateFolderOf(data), 'data')).catch(unlessMissing)
+  const { boundFolders } = await import('@instar/simulator-runtime/host')
   const { uid } = await stat(data)
   return {
     user: uid === process.getuid?.() ? userInfo().username : String(uid),
     data,
-    writable: files === undefined || files.startsWith(`${data}/`) ? [data] : [data, files],
+    writable: [data, ...boundFolders(stateFolderOf(data))],
     // A listening address ends with its port. The addresses of other peers end with their id.
     hasLowPort: [...config.matchAll(/(?:\/tcp\/|"(?:address|metrics)": ?"(?:[^"]*:)?)([1-9]\d*)"/g)].some(
       ([, port]) => Number(port) < 1024

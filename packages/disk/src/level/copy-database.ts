@@ -1,6 +1,8 @@
-import { copyFile, link, mkdir, readdir, readFile, rm } from 'node:fs/promises'
-import { join } from 'node:path'
+import { copyFile, link, mkdir, readdir, rm } from 'node:fs/promises'
+import { basename, join } from 'node:path'
 import { InstarError, unlessMissing } from '@instar/core'
+import { pin } from '../no-links.js'
+import { contentOf } from './manifest.js'
 
 const attemptsMax = 20
 
@@ -18,7 +20,7 @@ export async function copyDatabase(from: string, to: string): Promise<void> {
     for (const name of await filesIn(to)) await rm(join(to, name))
     for (const name of await filesIn(from)) {
       const [source, target] = [join(from, name), join(to, name)]
-      const copy = () => copyFile(source, target)
+      const copy = async () => pin(source, file => copyFile(file, target))
       // LevelDB deletes a file only after the manifest has stopped naming it. Some file systems have no hard links.
       await (name.endsWith('.ldb') ? link(source, target).catch(copy) : copy()).catch(unlessMissing)
     }
@@ -33,6 +35,7 @@ async function filesIn(directory: string): Promise<string[]> {
 }
 
 async function manifestOf(directory: string): Promise<string | undefined> {
-  const name = await readFile(join(directory, 'CURRENT'), 'latin1').catch(unlessMissing)
-  return name === undefined ? undefined : name + (await readFile(join(directory, name.trim()), 'latin1'))
+  const name = (await contentOf(join(directory, 'CURRENT')).catch(unlessMissing))?.toString()
+  if (name === undefined) return undefined
+  return name + (await contentOf(join(directory, basename(name.trim())))).toString('latin1')
 }

@@ -2,6 +2,7 @@ import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { unlessMissing, type InstarError } from '@instar/core'
 import { ByteReader, readLogRecords } from './log.js'
+import { pin } from '../no-links.js'
 
 export interface Manifest {
   /**
@@ -80,7 +81,7 @@ export async function readManifest(directory: string, damaged: Damaged): Promise
     const name = /^(MANIFEST-[0-9]+)\n$/.exec(named)?.[1]
     if (name === undefined) throw damaged(current, 'it names no manifest')
     const path = join(directory, name)
-    const bytes = await readFile(path).catch(unlessMissing)
+    const bytes = await contentOf(path).catch(unlessMissing)
     if (bytes !== undefined) {
       const manifest = parseManifest(bytes)
       if (manifest?.damagedAt !== undefined) throw damaged(path, `it is damaged at byte ${manifest.damagedAt}`)
@@ -94,6 +95,11 @@ export async function readManifest(directory: string, damaged: Damaged): Promise
   return undefined
 }
 
-function textOf(path: string): Promise<string | undefined> {
-  return readFile(path, 'latin1').catch(unlessMissing)
+/** Returns the bytes of a database's file. Refuses a link or a pipe, which a class can put into its state. */
+export async function contentOf(path: string): Promise<Buffer> {
+  return pin(path, file => readFile(file))
+}
+
+async function textOf(path: string): Promise<string | undefined> {
+  return (await contentOf(path).catch(unlessMissing))?.toString('latin1')
 }

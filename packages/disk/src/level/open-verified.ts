@@ -35,6 +35,7 @@ const lockedMs = { first: 1, most: 20 }
  */
 export async function openVerified<K, V>(init: OpenVerifiedInit<K, V>): Promise<Level<K, V>> {
   const { directory, damaged, tables, patience } = init
+  await assertOrdinaryFiles(directory, damaged)
   // Check the tables before LevelDB opens them. LevelDB may compact them immediately, which would hide any damage.
   await tables?.look({ directory, damaged })
   const until = performance.now() + (patience?.ms ?? 0)
@@ -46,6 +47,15 @@ export async function openVerified<K, V>(init: OpenVerifiedInit<K, V>): Promise<
     }
     await wait(pauseMs)
   }
+}
+
+/** LevelDB would write through a link that a class has left. The peer opens a state only while no class runs, so one check is enough. */
+async function assertOrdinaryFiles(directory: string, damaged: Damaged): Promise<void> {
+  const entries = await readdir(directory, { withFileTypes: true }).catch(unlessMissing)
+  const odd = entries?.find(
+    each => /^(CURRENT|LOCK|LOG|MANIFEST-|\d+\.)/i.test(each.name) && !each.isFile() && !each.isDirectory()
+  )
+  if (odd !== undefined) throw damaged(join(directory, odd.name), 'it is a link or a special file')
 }
 
 /** Reads LevelDB's log and then opens the database. Each attempt reads the log again, because another process may have written to it. */

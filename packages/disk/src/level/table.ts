@@ -1,9 +1,9 @@
-import { readFile, stat } from 'node:fs/promises'
+import { stat } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { setImmediate } from 'node:timers/promises'
 import { unlessMissing, crc32c } from '@instar/core'
 import { snappyUncompressor } from 'hysnappy'
-import { readManifest, type Damaged } from './manifest.js'
+import { contentOf, readManifest, type Damaged } from './manifest.js'
 import { ByteReader, unmask } from './log.js'
 
 // This module verifies the checksums of LevelDB's tables before the database is opened. Tables never change after they are written, so each
@@ -49,7 +49,7 @@ export class TableVerifier {
       const same = found && `${found.ino} ${found.size} ${found.mtimeNs}`
       seen.add(path)
       if (same !== undefined && this.#whole.get(path) === same) continue
-      const bytes = await readFile(path).catch(unlessMissing)
+      const bytes = await contentOf(path).catch(unlessMissing)
       if (bytes === undefined || same === undefined) {
         // Skip a missing table if the manifest no longer lists it, because a compaction has replaced it.
         if (!(await liveTables(directory, damaged)).has(number)) continue
@@ -79,7 +79,7 @@ function tablePath(directory: string, number: number): string {
 
 /** Returns the number of the newest operation in a table. Undefined if the table is gone or damaged. */
 export async function lastSequenceOf(directory: string, table: number): Promise<number | undefined> {
-  const bytes = await readFile(tablePath(directory, table)).catch(unlessMissing)
+  const bytes = await contentOf(tablePath(directory, table)).catch(unlessMissing)
   if (bytes === undefined || judgeTable(bytes) !== undefined) return undefined
   let last = 0
   for (const block of handlesIn(bytes, footerOf(bytes).index)) {

@@ -144,7 +144,7 @@ export async function runMigration(
     await syncTree(dataFolderOf(stateDirectory), signal, sinceMs)
   } catch (thrown) {
     // Do not leave this to the next host, which cannot open its database if the migration has filled the disk.
-    if (await isOccupant(stateDirectory, spaces.to))
+    if (isOccupant(stateDirectory, spaces.to))
       await occupy(stateDirectory, { space: spaces.from, keep: [] }, new AbortController().signal)
     throw stateError(thrown, stateDirectory)
   }

@@ -166,7 +166,7 @@ export class ProgramRunner {
   async #occupy(occupation: Parameters<typeof occupy>[1], signal: AbortSignal): Promise<void> {
     const { stateDirectory } = this.#place
     try {
-      if (await isOccupant(stateDirectory, occupation.space)) return
+      if (isOccupant(stateDirectory, occupation.space)) return
       await this.#stop()
       await occupy(stateDirectory, occupation, signal)
     } catch (thrown) {

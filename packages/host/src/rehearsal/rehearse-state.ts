@@ -14,19 +14,13 @@ import {
   type RehearsalDoubt,
   type RehearsedState
 } from '@instar/core'
-import {
-  sizeOfFolder,
-  spareBytes,
-  FreeSpaceWatch,
-  type FreeSpace,
-  type ScratchFolder,
-  removeDirectory
-} from '@instar/disk'
+import { FreeSpaceWatch, noLinks, ScratchFolder, sizeOfFolder, spareBytes, type FreeSpace } from '@instar/disk'
 import type { ConfigValues } from '@instar/simulator-runtime'
 import {
-  dataFolderOf,
+  findBinding,
   occupy,
   prepareSnapshot,
+  sizeOfData,
   takesSnapshot,
   type CopiedState,
   type RehearsalRun
@@ -53,7 +47,7 @@ export interface StateRehearsalInit extends Pick<
   readonly config?: ConfigValues
   /** The directory of the real state. The rehearsal only measures its size. */
   readonly stateDirectory: string
-  /** The folder for the temporary files. It must be on the same disk as the state. */
+  /** The folder for the temporary files. If the snapshots are on another disk, the rehearsal uses that disk instead. */
   readonly scratch: ScratchFolder
   readonly copyState: (to: string, options: CopyOptions) => Promise<CopiedState>
   /** Returns monotonic milliseconds. */
@@ -86,14 +80,21 @@ export type StateRehearsalResult =
  */
 export async function rehearseState(init: StateRehearsalInit): Promise<StateRehearsalResult> {
   let scratch: string | undefined
+  let folders = init.scratch
   try {
-    scratch = await init.scratch.make('copy-')
+    const store = findBinding(init.stateDirectory)?.store
+    if (store !== undefined) {
+      folders = new ScratchFolder(join(store, 'scratch'))
+      // A killed peer may have left a copy there.
+      await noLinks.remove(folders.directory)
+    }
+    scratch = await folders.make('copy-')
     return { ok: true, report: await rehearseIn(init, scratch) }
   } catch (thrown) {
     return failureOf(thrown, init.signal)
   } finally {
     if (scratch !== undefined)
-      await init.scratch
+      await folders
         .remove(scratch)
         .catch((thrown: unknown) =>
           init.log.warn({ err: thrown }, 'could not delete the files of a rehearsal; the next cleanup deletes them')
@@ -113,7 +114,7 @@ async function rehearseIn(init: StateRehearsalInit, scratch: string): Promise<St
     onShort: error => isShort.abort(error)
   })
   try {
-    const bytes = (await sizeOfFolder(dataFolderOf(init.stateDirectory))) || (await sizeOfFolder(init.stateDirectory))
+    const bytes = (await sizeOfData(init.stateDirectory)) || (await sizeOfFolder(init.stateDirectory))
     await space.assertRoomFor(bytes, 'a rehearsal on a copy of the state')
     const copied = await copy(init, join(scratch, 'state'), signal)
     const copyMs = now() - begun
@@ -206,7 +207,7 @@ async function roundTripIn(init: StateRehearsalInit, plans: RoundTripPlans, scra
   const { signal } = init
   const state = join(scratch, 'state')
   // Make a fresh copy, because the new version has already run on the first one.
-  await removeDirectory(state)
+  await noLinks.remove(state)
   const copied = await copy(init, state, signal)
   init.onProgress({ stage: 'rehearsing old → new → old' })
   const withHost: WithHost = async (plan, work) => {

@@ -3,7 +3,7 @@ import { createRequire } from 'node:module'
 import { basename, dirname, join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { dependenciesAbove } from '@instar/simulator-runtime/confinement'
-import { adoptedFolders } from './state-size.js'
+import { boundFolders } from '@instar/simulator-runtime/host'
 import { memoryReport } from '../watchdog/own-memory.js'
 
 /**
@@ -54,5 +54,5 @@ export function confinedTo(
 ): readonly string[] {
   const inBoth = (path: string): string[] =>
     [...new Set([dirname(path), realpathSync(dirname(path))])].map(folder => join(folder, `${basename(path)}*`))
-  return confinement([bundles], [...inBoth(stateDirectory), ...inBoth(copies), ...adoptedFolders(stateDirectory)])
+  return confinement([bundles], [...inBoth(stateDirectory), ...inBoth(copies), ...boundFolders(stateDirectory)])
 }

@@ -143,7 +143,7 @@ export async function runSwitch(init: SwitchInit): Promise<SwitchResult> {
     await copyFilesInAdvance(init)
     await awaitRequests(init)
     await settle()
-    const mustEnd = await holdsFiles(init)
+    const mustEnd = holdsFiles(init)
     if (signal.aborted) throw new InstarError('Stopped', 'The switch was cancelled before calls were held.')
 
     hold()
@@ -290,7 +290,7 @@ async function awaitRequests({ plan, programs, serving, whileClosed, signal }: S
  * Whether the serving process must end before another version or a backup gets the data folder. A class may keep its files open. If the process served
  * again after a failed switch, it would write to files that the snapshot has replaced.
  */
-async function holdsFiles({ plan, stateDirectory, serving, whileClosed }: SwitchInit): Promise<boolean> {
+function holdsFiles({ plan, stateDirectory, serving, whileClosed }: SwitchInit): boolean {
   const old = serving()
   if (old === undefined || old.host.plan.object.program !== undefined) return false
   if (old.meta.current === plan.object.version && whileClosed === undefined) return false

@@ -1,7 +1,6 @@
-import { resolve } from 'node:path'
 import { sizeWithin } from '@instar/disk'
-import { dataFolderOf } from '@instar/simulator-runtime/host'
 import type { Logger } from 'pino'
+import { boundFolders } from '@instar/simulator-runtime/host'
 
 export interface StateSizeInit {
   readonly directory: string
@@ -49,7 +48,7 @@ export class StateSize {
     const { directory } = this.#init
     const budget = { left: this.#filesMax }
     let bytes = 0
-    for (const path of [directory, ...adoptedFolders(directory)]) bytes += (await sizeWithin(path, budget)) ?? 0
+    for (const path of [directory, ...boundFolders(directory)]) bytes += (await sizeWithin(path, budget)) ?? 0
     return budget.left < 0 ? undefined : bytes
   }
 
@@ -63,10 +62,4 @@ export class StateSize {
     this.#measuredAt = this.#init.now()
     this.#measuring = undefined
   }
-}
-
-/** Lists the data folder if it was adopted in place, and so lies outside the state directory. */
-export function adoptedFolders(stateDirectory: string): string[] {
-  const data = dataFolderOf(stateDirectory)
-  return data === resolve(stateDirectory, 'data') ? [] : [data]
 }

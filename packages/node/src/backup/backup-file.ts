@@ -33,7 +33,7 @@ export async function writeBackup(folder: string, file: string, signal: AbortSig
     // A damaged database must not replace the last good backup.
     await readStateMeta(dataPaths(folder).state)
     await closing(await Store.open(dataPaths(folder).store), store => store.readTrust())
-    await packFolder(folder, file, signal)
+    await packFolder(dataPaths(folder).root, file, signal)
   } finally {
     await removeDirectory(folder)
   }
@@ -156,7 +156,7 @@ async function keepNewer(old: DataDirectory, restored: DataDirectory): Promise<v
 }
 
 const replaced = [
-  ...(['state', 'httpKeys', 'journal', 'bundles', 'genesis', 'release', 'history'] as const),
+  ...(['stateBinding', 'state', 'httpKeys', 'journal', 'bundles', 'genesis', 'release', 'history'] as const),
   ...(['serviceConfig', 'config', 'audit', 'store', 'identityKey'] as const)
 ]
 

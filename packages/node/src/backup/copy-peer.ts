@@ -3,10 +3,11 @@
 // the service has stopped cleanly.
 
 import { existsSync } from 'node:fs'
-import { copyFile, mkdir, rename, writeFile } from 'node:fs/promises'
-import { basename, join } from 'node:path'
+import { copyFile, mkdir, realpath, writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { randomBytes } from 'node:crypto'
 import { classAt, defined, InstarError, toIsoTime, unlessMissing, type PeerState } from '@instar/core'
-import { dataPaths, onDisk, removeDirectory, type DataPaths, type ScratchFolder } from '@instar/disk'
+import { dataPaths, onDisk, removeDirectory, type DataPaths } from '@instar/disk'
 import { copyDatabase } from '@instar/disk/level'
 import type { HostManager } from '@instar/host'
 import type { DataDirectory } from '@instar/network/store'
@@ -39,15 +40,16 @@ export interface CopyPeerInit {
   readonly directory: DataDirectory
   readonly engine: { readonly state: Readonly<PeerState> }
   readonly host: Pick<HostManager, 'whileClosed'>
-  readonly scratch: ScratchFolder
 }
 
 /** Copies all that a restore needs. Calls wait only for the last changes. @throws InstarError BadInput, DiskFull, Stopped */
 export async function copyPeer(init: CopyPeerInit, signal: AbortSignal): Promise<PeerCopy> {
-  const { config, directory, engine, host, scratch } = init
+  const { config, directory, engine, host } = init
   assertNotReplicated(engine.state)
   const from = directory.paths
-  const to = dataPaths(await scratch.make('backup-'))
+  // The copy contains the peer's key, so it must not lie in the scratch folder, which a class can read.
+  const folder = `backup-${randomBytes(6).toString('hex')}.new`
+  const to = dataPaths(join(from.root, folder))
   const copy = async (): Promise<PeerCopy> => {
     const finishState = await beginStateBackup(from.state, to.state, signal)
     const { result: index, pauseMs } = await host.whileClosed(async (): Promise<BackupIndex> => {
@@ -62,11 +64,12 @@ export async function copyPeer(init: CopyPeerInit, signal: AbortSignal): Promise
     await copyStore(directory, to, signal)
     for (const name of ['genesis', 'bundles'] as const) await copyFolder(from[name], to[name], signal)
     await writeFile(join(to.root, indexName), JSON.stringify(index))
-    const folder = `${basename(to.root)}.new`
-    await rename(to.root, join(from.root, folder))
     return { folder, version: index.version, pauseMs }
   }
-  return onDisk(to.root, copy).finally(() => scratch.remove(to.root))
+  return onDisk(to.root, copy).catch(async (thrown: unknown) => {
+    await removeDirectory(to.root)
+    throw thrown
+  })
 }
 
 function assertNotReplicated({ log, lineage, running }: Readonly<PeerState>): void {
@@ -90,5 +93,5 @@ async function copyFolder(from: string, to: string, signal: AbortSignal): Promis
   if (!existsSync(from)) return
   await removeDirectory(to)
   await mkdir(to, 0o700)
-  await new DirectoryCopy({ from, to, signal }).catchUp()
+  await new DirectoryCopy({ from: await realpath(from), to, signal }).catchUp()
 }

@@ -2,15 +2,17 @@ import { readFile } from 'node:fs/promises'
 import { freemem } from 'node:os'
 import { dirname, join } from 'node:path'
 import { defined, errorCodeOf, type MachineFacts } from '@instar/core'
-import { freeBytes } from '@instar/disk'
+import { freeBytes, spareBytes } from '@instar/disk'
 import type { StateSize } from '@instar/host'
 import type { Logger } from 'pino'
+import { storeOf } from '@instar/simulator-runtime/host'
 import { isInstarReplaced } from '../installation.js'
 
 /** The operating system and processor of this machine, for example `linux-x64`. */
 export const thisPlatform = `${process.platform}-${process.arch}`
 
 export interface MachineInit {
+  /** The state directory. */
   readonly directory: string
   readonly stateSize: Pick<StateSize, 'measureNow'>
   readonly log: Pick<Logger, 'warn'>
@@ -30,7 +32,7 @@ export async function measureMachine({ directory, stateSize, log }: MachineInit)
     }
   }
   const [freeDiskBytes, stateBytes, freeMemoryBytes] = await Promise.all([
-    known('the free disk space', () => freeBytes(directory)),
+    known('the free disk space', () => freeForStates(directory)),
     known('the size of the state', () => stateSize.measureNow()),
     known('the free memory', async () => Math.min(freemem(), await freeInGroup()))
   ])
@@ -40,6 +42,12 @@ export async function measureMachine({ directory, stateSize, log }: MachineInit)
     isInstarReplaced: isInstarReplaced(),
     ...defined({ freeDiskBytes, stateBytes, freeMemoryBytes })
   }
+}
+
+/** Returns the free space on the disk that gets the snapshots. If the peer's own disk is nearly full, that disk counts instead. */
+async function freeForStates(directory: string): Promise<number> {
+  const own = await freeBytes(directory)
+  return own < (await spareBytes(directory)) ? own : freeBytes(storeOf(directory))
 }
 
 /**

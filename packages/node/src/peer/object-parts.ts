@@ -330,7 +330,7 @@ function createEffectParts(foundation: Foundation, { announcements, history }: N
     searchProviders(bundle) {
       if (!isStillSpreading(engine.state, [...overlay.neighbours()], bundle, readNow())) overlay.search()
     },
-    measure: () => measureMachine({ directory: paths.root, stateSize, log }),
+    measure: () => measureMachine({ directory: paths.state, stateSize, log }),
     rehearse: (plans, signal) =>
       rehearse({
         onException: hostParts.onException,

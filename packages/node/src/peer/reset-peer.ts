@@ -1,9 +1,10 @@
-import { mkdir, readlink, rename } from 'node:fs/promises'
+import { mkdir, rename } from 'node:fs/promises'
 import { basename, join } from 'node:path'
 import { closing, errorCodeOf, InstarError } from '@instar/core'
 import { dataPaths, onDisk, syncPath, isThere } from '@instar/disk'
 import { openDataDirectory } from '@instar/network/store'
 import { peerIdFromPrivateKey } from '@libp2p/peer-id'
+import { findBinding } from '@instar/simulator-runtime/host'
 import { toRecord } from '../engine/engine.js'
 import { closePublicAccess } from '../operator/settings/options.js'
 import { Journal } from '../storage/journal.js'
@@ -45,8 +46,7 @@ export async function resetPeer({ dataDirectory, now = Date.now }: ResetInit): P
   return closing(await openDataDirectory(dataDirectory, { now }), async ({ paths, store, audit, identity }) => {
     // The service's logins are part of its state. Without them, the first visitor could take the service over.
     const closed = await closePublicAccess(paths.config)
-    // Only an adopted folder has a link.
-    const adopted = await readlink(join(paths.state, 'data')).catch(() => undefined)
+    const adopted = findBinding(paths.state)?.folder
     const at = new Date(now())
     const aside = join(paths.aside, at.toISOString().replaceAll(':', '-'))
     const moved: string[] = []
@@ -54,7 +54,7 @@ export async function resetPeer({ dataDirectory, now = Date.now }: ResetInit): P
       await mkdir(aside, { recursive: true, mode: 0o700 })
       // Move the state before the journal. A crash in between leaves a journal without a state. That is safe, because the peer then refuses
       // to start.
-      for (const path of [paths.state, paths.httpKeys, paths.journal])
+      for (const path of [paths.state, paths.stateBinding, paths.volumes, paths.httpKeys, paths.journal])
         if (await moveInto(aside, path)) moved.push(basename(path))
       await syncPath(aside)
       await syncPath(paths.root)

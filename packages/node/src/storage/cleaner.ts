@@ -1,7 +1,7 @@
-import { lstat, readdir, rm, readFile } from 'node:fs/promises'
+import { lstat, readdir, readFile } from 'node:fs/promises'
 import { basename, join, relative } from 'node:path'
 import { messageOf, unlessMissing, type OldState, maybeParseJson } from '@instar/core'
-import { sizeWithin, type DataPaths, type ScratchFolder, replaceFile } from '@instar/disk'
+import { removeDirectory, replaceFile, sizeWithin, type DataPaths, type ScratchFolder } from '@instar/disk'
 import type { HostManager } from '@instar/host'
 import type { BundleStore } from '@instar/network/store'
 import type { Logger } from 'pino'
@@ -171,7 +171,7 @@ export class Cleaner {
         if (this.#neededAgain.has(name)) return 'it is needed again'
         await bundles.remove(name)
       }
-      if (kind === 'file') await rm(join(paths.root, name), { recursive: true, force: true })
+      if (kind === 'file') await removeDirectory(join(paths.root, name))
       return undefined
     } catch (thrown) {
       log.warn({ kind, name }, `an unneeded ${kind} could not be removed: ${messageOf(thrown)}`)

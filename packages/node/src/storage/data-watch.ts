@@ -1,7 +1,7 @@
 import { closeSync, existsSync, fstatSync, openSync, statSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { InstarError, messageOf } from '@instar/core'
-import { assertNotRootIn, dataPaths, onDisk } from '@instar/disk'
+import { assertNotRootIn, dataPaths, noLinks, onDisk } from '@instar/disk'
 import {
   assertNotMixed,
   dataFolderOf,
@@ -87,7 +87,7 @@ export class DataWatch {
     this.#closeFolder()
     if (problem !== undefined) return onProblem(problem)
     const folder = dataFolderOf(stateDirectory)
-    if (existsSync(folder)) this.#descriptor = openSync(folder, 'r')
+    if (existsSync(folder)) this.#descriptor = noLinks.on(folder, pinned => openSync(pinned, 'r'))
     if (now() >= this.#stampDueMs || !isStampCurrent(stateDirectory)) await this.#stamp('running')
   }
 

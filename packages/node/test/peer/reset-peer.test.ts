@@ -1,4 +1,4 @@
-import { mkdir, mkdtemp, readdir, readFile, rm, symlink, writeFile } from 'node:fs/promises'
+import { mkdir, mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { openDataDirectory } from '@instar/network/store'
@@ -56,7 +56,7 @@ it('closes public access, because the logins were part of the state, and names a
   const [config, adopted] = [join(dataDirectory, 'config.json'), join(root, 'adopted')]
   const [http, tcp] = [{ address: '0.0.0.0:3000' }, { address: '0.0.0.0:6379', public: true }]
   await writeFile(config, JSON.stringify({ name: 'oslo', public: true, http: { ...http, public: true }, tcp }))
-  await symlink(adopted, join(dataDirectory, 'state', 'data'))
+  await writeFile(join(dataDirectory, 'state.binding'), JSON.stringify({ folder: adopted }))
   const closed = ['--public', '--http-public', '--tcp-public']
   expect(await resetPeer({ dataDirectory, now })).toMatchObject({ adopted, closed })
   expect(JSON.parse(await readFile(config, 'utf8'))).toEqual({ name: 'oslo', http })

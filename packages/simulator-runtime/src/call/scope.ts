@@ -1,6 +1,5 @@
 import type { HttpRoute } from '../contract/route-url.js'
 import type { Configs } from '../code/configs.js'
-import { dataFolderOf } from '../directory/directories.js'
 import type { MemberList } from '../members.js'
 import { stagePrefixOf, type StagedSends } from '../outbox/send.js'
 import type { ProgramClient } from './program-client.js'
@@ -16,6 +15,7 @@ import { disallowed, isContractual, outOfContract, RequestOver } from '../code/f
 import { ExternalCalls, type ExternalCallsInit } from './external-calls.js'
 import { runShadows, isolated } from './shadows.js'
 import { failureOf, AttemptFailed, type SimulationFailure } from '../code/simulations.js'
+import { dataFolderOf } from '../directory/binding.js'
 
 export interface ScopeInit extends ExternalCallsInit {
   readonly access: RequestAccess

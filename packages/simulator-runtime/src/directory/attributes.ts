@@ -7,6 +7,7 @@ import { chmod, lchown, utimes } from 'node:fs/promises'
 import { createRequire } from 'node:module'
 import { errorCodeOf, InstarError, messageOf } from '@instar/core'
 import type * as Xattr from '@napi-rs/xattr'
+import { noLinks } from '@instar/disk'
 
 /** Other attributes belong to the machine's security policy or to one kind of file system. */
 const copiedNames = /^(user\.|trusted\.|system\.posix_acl_)/
@@ -17,44 +18,51 @@ if (process.platform === 'linux' && process.execArgv.includes('--allow-addons'))
 
 /** Gives `target` the owner, mode, extended attributes and modification time of `source`, which `wanted` describes. */
 export async function copyAttributes(source: Buffer, wanted: Stats, target: Buffer): Promise<void> {
-  const { uid, gid, mode, mtimeMs } = lstatSync(target)
+  const { uid, gid, mode, mtimeMs } = noLinks.at(target, entry => lstatSync(entry))
   const hasOtherOwner = uid !== wanted.uid || gid !== wanted.gid
   if (hasOtherOwner)
-    await lchown(target, wanted.uid, wanted.gid).catch((error: unknown) => {
-      // Only root can give files away. The service runs as this process's user, so it can use the copy anyway.
-      if (!['EPERM', 'EINVAL'].includes(errorCodeOf(error))) throw error
-    })
+    await noLinks
+      .at(target, entry => lchown(entry, wanted.uid, wanted.gid))
+      .catch((error: unknown) => {
+        // Only root can give files away. The service runs as this process's user, so it can use the copy anyway.
+        if (!['EPERM', 'EINVAL'].includes(errorCodeOf(error))) throw error
+      })
   if (wanted.isSymbolicLink()) return
   // A directory stays writable until the last round has filled it.
   if ((await copyExtendedAttributes(source, target)) || hasOtherOwner || mode !== wanted.mode)
-    await chmod(target, (wanted.mode & 0o7777) | (wanted.isFile() ? 0 : 0o700))
+    await noLinks.on(target, pinned => chmod(pinned, (wanted.mode & 0o7777) | (wanted.isFile() ? 0 : 0o700)))
   if (wanted.isFile() && Math.abs(mtimeMs - wanted.mtimeMs) > 0.002)
-    await utimes(target, wanted.atimeMs / 1000, wanted.mtimeMs / 1000)
+    await noLinks.on(target, pinned => utimes(pinned, wanted.atimeMs / 1000, wanted.mtimeMs / 1000))
 }
 
 /** Returns the values in hexadecimal, with ACLs last. Finds attributes only on Linux, and only if the path is valid UTF-8. */
 export function extendedAttributesOf(path: Buffer): Map<string, string> {
   if (process.platform !== 'linux' || !isUtf8(path)) return new Map()
   const { listAttributesSync, getAttributeSync } = xattr()
-  const file = path.toString()
   try {
-    const names = listAttributesSync(file).filter(name => copiedNames.test(name))
-    return new Map(
-      names
-        .sort()
-        .reverse()
-        .map(name => [name, getAttributeSync(file, name)?.toString('hex') ?? ''])
-    )
+    // The library does not follow a link at the end of a path.
+    return noLinks.at(path, entry => {
+      const file = entry.toString()
+      const names = listAttributesSync(file).filter(name => copiedNames.test(name))
+      return new Map(
+        names
+          .sort()
+          .reverse()
+          .map(name => [name, getAttributeSync(file, name)?.toString('hex') ?? ''])
+      )
+    })
   } catch (error) {
-    // The running service has just deleted the entry (ENOENT, ENOTDIR), or the file system has no attributes (ENOTSUP).
-    if (/os error (2|20|95)\)/.test(messageOf(error))) return new Map()
+    // The running service has just deleted or replaced the entry, or the file system has no attributes (ENOTSUP).
+    if (['ENOENT', 'ENOTDIR', 'ELOOP'].includes(errorCodeOf(error)) || /os error (2|20|95)\)/.test(messageOf(error)))
+      return new Map()
     throw error
   }
 }
 
 /** Sets attributes that {@link extendedAttributesOf} has returned. */
 export function setExtendedAttributes(path: Buffer, attributes: Iterable<readonly [string, string]>): void {
-  for (const [name, value] of attributes) xattr().setAttributeSync(path.toString(), name, Buffer.from(value, 'hex'))
+  for (const [name, value] of attributes)
+    noLinks.at(path, entry => xattr().setAttributeSync(entry.toString(), name, Buffer.from(value, 'hex')))
 }
 
 /** Says why a rollback could not put back an entry of the folder `root`, and what to do. Returns `undefined` if it could. */
@@ -77,9 +85,9 @@ async function copyExtendedAttributes(source: Buffer, target: Buffer): Promise<b
   const [wanted, present] = [extendedAttributesOf(source), extendedAttributesOf(target)]
   if ([...wanted].join() === [...present].join()) return false
   // Only a writable entry accepts attributes. An ACL can take that right away, which is why ACLs come last.
-  await chmod(target, 0o700)
+  await noLinks.on(target, pinned => chmod(pinned, 0o700))
   try {
-    for (const name of present.keys()) xattr().removeAttributeSync(target.toString(), name)
+    for (const name of present.keys()) noLinks.at(target, entry => xattr().removeAttributeSync(entry.toString(), name))
     setExtendedAttributes(target, wanted)
   } catch (cause) {
     const what = `The extended attributes of ${source.toString()} cannot be copied (${messageOf(cause)})`

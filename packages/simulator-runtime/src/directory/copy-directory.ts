@@ -7,15 +7,17 @@
 // - That works only on some file systems. On all others, each round compares the contents of all files.
 // - The time is coarse, and a long write sets it only at its start. So the next round compares the contents of a recently changed file.
 //
+// The service can replace any entry by a link at any time, and a class can do so in the copy too. So all access goes through `noLinks`.
+//
 // Paths are strings with one character per byte here, because file names need not be valid UTF-8.
 
 import { randomBytes } from 'node:crypto'
 import { lstatSync, readdirSync, readlinkSync, statSync, type Stats } from 'node:fs'
-import { chmod, constants, copyFile, link, mkdir, open, rename, rm, statfs, symlink } from 'node:fs/promises'
-import { dirname } from 'node:path'
+import { chmod, constants, copyFile, link, mkdir, open, rename, statfs, symlink } from 'node:fs/promises'
+import { dirname, resolve } from 'node:path'
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { closing, errorCodeOf, InstarError } from '@instar/core'
-import { removeDirectory, syncPath } from '@instar/disk'
+import { noLinks, syncPath } from '@instar/disk'
 import { copyAttributes, extendedAttributesOf, whyNotRestorable } from './attributes.js'
 import { isOfService } from './directories.js'
 
@@ -71,8 +73,8 @@ export class DirectoryCopy {
   constructor(init: DirectoryCopyInit) {
     this.#init = init
     this.marks = new Map(init.marks)
-    this.#from = Buffer.from(init.from).toString('latin1')
-    this.#to = Buffer.from(init.to).toString('latin1')
+    this.#from = Buffer.from(resolve(init.from)).toString('latin1')
+    this.#to = Buffer.from(resolve(init.to)).toString('latin1')
   }
 
   /** Copies while the service runs, until the rounds stop getting shorter. Returns the expected duration of `finish` in milliseconds. */
@@ -99,7 +101,7 @@ export class DirectoryCopy {
     const touched = new Set<string>()
     for (const [path, mark] of [...this.marks].reverse()) {
       if (found.get(path)?.mark[0] === mark[0]) continue
-      await rm(this.#target(path), { recursive: true, force: true })
+      await noLinks.remove(this.#target(path))
       this.marks.delete(path)
       touched.add(dirname(path))
     }
@@ -124,9 +126,10 @@ export class DirectoryCopy {
       if (await this.#link(entry)) touched.add(dirname(entry.path))
     })
     for (const { path, stats } of this.#isLast ? entries : [])
-      if (stats.isDirectory() && (stats.mode & 0o700) !== 0o700) await chmod(this.#target(path), stats.mode & 0o7777)
+      if (stats.isDirectory() && (stats.mode & 0o700) !== 0o700)
+        await noLinks.on(this.#target(path), folder => chmod(folder, stats.mode & 0o7777))
     const unsynced = [...touched].filter(path => path === '/' || this.marks.has(path))
-    if (this.#init.isDurable === true) await this.#each(unsynced, filesAtOnce, path => syncPath(this.#target(path)))
+    if (this.#init.isDurable === true) await this.#each(unsynced, filesAtOnce, path => noLinks.sync(this.#target(path)))
     const files = entries.filter(({ stats }) => !stats.isDirectory())
     this.size.files = files.length
     this.size.bytes = files.reduce((sum, { stats }) => sum + stats.size, 0)
@@ -141,34 +144,41 @@ export class DirectoryCopy {
     const found = new Map<string, Entry>()
     const firstNames = new Map<string, string>()
     const root = statSync(from)
-    const names = readdirSync(from, 'latin1').filter(isOfService)
-    const paths = names.map(name => `/${name}`)
-    for (const [i, path] of paths.entries()) {
-      if (i % 500 === 499) await this.#rest()
-      try {
-        const source = this.#source(path)
-        const stats = followsLinks === true ? statSync(source) : lstatSync(source)
-        const { dev, ino, size, ctimeMs, mode, uid, gid } = stats
-        if (stats.isDirectory()) {
-          const flaw = isLive === true ? whyNotRestorable(source, stats, root) : undefined
-          if (flaw !== undefined)
-            throw new InstarError('AccessDenied', `A rollback could not restore the data: ${flaw}.`)
-          for (const name of readdirSync(source, 'latin1')) paths.push(`${path}/${name}`)
-          found.set(path, { path, stats, mark: `d${mode} ${uid} ${gid} ${[...extendedAttributesOf(source)].join()}` })
-        } else if (stats.isSymbolicLink()) found.set(path, { path, stats, mark: `l${readlinkSync(source, 'latin1')}` })
-        else if (stats.isFile()) {
-          const isRecent = isLive === true && Math.abs(Date.now() - ctimeMs) < recentMs
-          const inode = `${dev} ${ino} ${size} ${ctimeMs}`
-          const first = firstNames.get(inode)
-          // Larger inode numbers are rounded, so different files could seem to be one.
-          if (first === undefined && stats.nlink > 1 && Number.isSafeInteger(ino)) firstNames.set(inode, path)
-          const mark = hasGoodTimes && !isRecent ? `f${inode}` : unsure
-          found.set(path, { path, stats, mark: first === undefined ? mark : `h${first}` })
-        }
-      } catch (error) {
-        this.#assertReplaced(error)
+    const entryOf = (path: string, source: Buffer): Entry | undefined => {
+      const stats = followsLinks === true ? statSync(source) : lstatSync(source)
+      const { dev, ino, size, ctimeMs, mode, uid, gid } = stats
+      if (stats.isSymbolicLink()) return { path, stats, mark: `l${readlinkSync(source, 'latin1')}` }
+      if (stats.isDirectory()) {
+        const flaw = isLive === true ? whyNotRestorable(this.#source(path), stats, root) : undefined
+        if (flaw !== undefined) throw new InstarError('AccessDenied', `A rollback could not restore the data: ${flaw}.`)
+        return { path, stats, mark: `d${mode} ${uid} ${gid} ${[...extendedAttributesOf(this.#source(path))].join()}` }
       }
+      if (!stats.isFile()) return undefined
+      const isRecent = isLive === true && Math.abs(Date.now() - ctimeMs) < recentMs
+      const inode = `${dev} ${ino} ${size} ${ctimeMs}`
+      const first = firstNames.get(inode)
+      // Larger inode numbers are rounded, so different files could seem to be one.
+      if (first === undefined && stats.nlink > 1 && Number.isSafeInteger(ino)) firstNames.set(inode, path)
+      const mark = hasGoodTimes && !isRecent ? `f${inode}` : unsure
+      return { path, stats, mark: first === undefined ? mark : `h${first}` }
     }
+    const scanFolder = async (parent: string): Promise<void> =>
+      noLinks.on(this.#source(parent), async pinned => {
+        const folder = pinned.toString('latin1')
+        for (const name of readdirSync(pinned, 'latin1').filter(each => parent !== '' || isOfService(each))) {
+          if (found.size % 500 === 499) await this.#rest()
+          try {
+            const entry = entryOf(`${parent}/${name}`, toBytes(`${folder}/${name}`))
+            if (entry !== undefined) found.set(entry.path, entry)
+          } catch (error) {
+            this.#assertReplaced(error)
+          }
+        }
+      })
+    await scanFolder('')
+    // The loop also visits the entries that it adds.
+    for (const { path, stats } of found.values())
+      if (stats.isDirectory()) await scanFolder(path).catch((error: unknown) => this.#assertReplaced(error))
     return found
   }
 
@@ -179,14 +189,15 @@ export class DirectoryCopy {
     const isNew = !this.marks.has(path)
     let isWritten = true
     try {
-      if (stats.isFile()) isWritten = await this.#copyFile(entry, isNew)
+      if (stats.isFile())
+        isWritten = await noLinks.on(this.#source(path), source => this.#copyFile(source, entry, isNew))
       else if (stats.isSymbolicLink()) {
-        await rm(target, { force: true })
-        await symlink(toBytes(mark.slice(1)), target)
-      } else if (isNew) await mkdir(target, 0o700)
+        await noLinks.remove(target)
+        await noLinks.at(target, name => symlink(toBytes(mark.slice(1)), name))
+      } else if (isNew) await noLinks.at(target, name => mkdir(name, 0o700))
     } catch (error) {
       this.#assertReplaced(error)
-      await rm(target, { force: true })
+      await noLinks.remove(target)
       this.marks.delete(path)
       return false
     }
@@ -202,23 +213,24 @@ export class DirectoryCopy {
     const [wanted, present] = [first, target].map(each => lstatSync(each, { bigint: true, throwIfNoEntry: false })?.ino)
     // The first name is missing if the running service has just deleted it. The next round notices that change.
     if (wanted === undefined || wanted === present) return false
-    await rm(target, { force: true })
-    await link(first, target)
+    await noLinks.remove(target)
+    await noLinks.at(first, existing => noLinks.at(target, name => link(existing, name)))
     this.marks.set(path, mark)
     return true
   }
 
-  async #copyFile({ path, stats, mark }: Entry, isNew: boolean): Promise<boolean> {
-    const [source, target] = [this.#source(path), this.#target(path)]
+  async #copyFile(source: Buffer, { path, stats, mark }: Entry, isNew: boolean): Promise<boolean> {
+    const target = this.#target(path)
     // Flush the file if a later round relies on its mark.
     if (this.#init.isLive === true && !this.#isLast && mark !== unsure) await syncPath(source)
     if (isNew && stats.size <= chunkBytes) {
-      await copyFile(source, target, constants.COPYFILE_FICLONE)
+      await noLinks.at(target, name => copyFile(source, name, constants.COPYFILE_FICLONE | constants.COPYFILE_EXCL))
       return true
     }
-    if (!isNew && (lstatSync(target).mode & 0o200) === 0) await chmod(target, 0o600)
-    if (stats.size > chunkBytes && (await isCloned(source, target))) return true
-    return (await this.#writeDifferences(source, target, stats.size)) || isNew
+    if (!isNew && (lstatSync(target).mode & 0o200) === 0) await noLinks.on(target, file => chmod(file, 0o600))
+    if (stats.size > chunkBytes && (await noLinks.at(target, name => isCloned(source, name)))) return true
+    if (isNew) await noLinks.create(target)
+    return (await noLinks.on(target, file => this.#writeDifferences(source, file, stats.size))) || isNew
   }
 
   /** Writes only the blocks that differ. That leaves little to sync for a large database, and keeps the holes of a sparse file. */
@@ -226,8 +238,8 @@ export class DirectoryCopy {
     const length = Math.min(size, chunkBytes)
     const [wanted, present] = [Buffer.allocUnsafe(length), Buffer.allocUnsafe(length)]
     return closing(await open(source, 'r'), async from =>
-      closing(await open(target, constants.O_RDWR | constants.O_CREAT, 0o600), async to => {
-        let isWritten = lstatSync(target).size !== size
+      closing(await open(target, 'r+'), async to => {
+        let isWritten = statSync(target).size !== size
         if (isWritten) await to.truncate(size)
         for (let at = 0; at < size;) {
           if (at > 0) await this.#rest()
@@ -249,7 +261,7 @@ export class DirectoryCopy {
 
   /** Rethrows an error, unless the running service has just deleted or replaced the entry. The next round notices that change. */
   #assertReplaced(error: unknown): void {
-    if (this.#isLast || !['ENOENT', 'ENOTDIR', 'EISDIR', 'EINVAL'].includes(errorCodeOf(error))) throw error
+    if (this.#isLast || !['ENOENT', 'ENOTDIR', 'EISDIR', 'EINVAL', 'ELOOP'].includes(errorCodeOf(error))) throw error
   }
 
   async #each<T>(items: readonly T[], atOnce: number, work: (item: T) => Promise<void>): Promise<void> {
@@ -277,7 +289,7 @@ export class DirectoryCopy {
   }
 
   #target(path: string): Buffer {
-    return toBytes(this.#to + path)
+    return toBytes(path === '/' ? this.#to : this.#to + path)
   }
 }
 
@@ -289,7 +301,7 @@ function isHardLink({ mark }: Entry): boolean {
 async function isCloned(source: Buffer, target: Buffer): Promise<boolean> {
   const clone = toBytes(`${dirname(target.toString('latin1'))}/.clone${randomBytes(8).toString('hex')}`)
   try {
-    await copyFile(source, clone, constants.COPYFILE_FICLONE_FORCE)
+    await copyFile(source, clone, constants.COPYFILE_FICLONE_FORCE | constants.COPYFILE_EXCL)
   } catch {
     // Most file systems cannot clone files. Any other problem shows when the file is read.
     return false
@@ -316,7 +328,7 @@ export async function withCopyOf(
     await new DirectoryCopy({ from: path, to: copy, signal, followsLinks: 'permission' in process }).finish()
     await work(copy)
   } finally {
-    await removeDirectory(copy)
+    await noLinks.remove(copy)
   }
 }
 

@@ -6,15 +6,13 @@
 // into the data folder. Except during `prepareSnapshot`, no service may run while these functions work.
 
 import { randomBytes } from 'node:crypto'
-import { existsSync } from 'node:fs'
-import { chmod, lstat, mkdir, readdir, readFile, rename, rm, writeFile } from 'node:fs/promises'
+import { existsSync, lstatSync } from 'node:fs'
+import { chmod, lstat, readdir, readFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { deserialize, serialize } from 'node:v8'
 import { errorCodeOf, InstarError, invariant, unlessMissing, type HostPlan } from '@instar/core'
-import { removeDirectory, syncPath } from '@instar/disk'
-import { DirectoryCopy, type Marks } from './copy-directory.js'
+import { noLinks, sizeOfFolder } from '@instar/disk'
+import { DirectoryCopy } from './copy-directory.js'
 import {
-  dataFolderOf,
   directoryOf,
   entriesOf,
   findDirectory,
@@ -25,6 +23,7 @@ import {
   setOccupant,
   type Occupant
 } from './directories.js'
+import { dataFolderOf, isInside, storeOf } from './binding.js'
 
 /** Names the state that the data folder must hold. */
 export interface Occupation {
@@ -34,36 +33,36 @@ export interface Occupation {
 }
 
 interface Prepared {
-  readonly marks: Marks
+  readonly marks: Array<[path: string, mark: string]>
   readonly isLive: boolean
 }
 
 /** Whether all files of a state are in the data folder. */
-export async function isOccupant(stateDirectory: string, space: string): Promise<boolean> {
-  const occupant = await findOccupant(stateDirectory)
+export function isOccupant(stateDirectory: string, space: string): boolean {
+  const occupant = findOccupant(stateDirectory)
   return occupant?.phase === 'at' && occupant.space === space
 }
 
 /** Brings a state's files into the data folder. If the state has no files, the folder becomes empty. @throws InstarError StateDamaged */
 export async function occupy(stateDirectory: string, { space, keep }: Occupation, signal: AbortSignal): Promise<void> {
-  const interrupted = await findOccupant(stateDirectory)
+  const interrupted = findOccupant(stateDirectory)
   if (interrupted !== undefined && interrupted.phase !== 'at') await move(stateDirectory, interrupted, signal)
-  const before = (await findOccupant(stateDirectory))?.space
+  const before = findOccupant(stateDirectory)?.space
   // A crash can leave an outdated directory under the occupant's name.
-  if (before !== undefined) await removeDirectory(directoryOf(stateDirectory, before))
+  if (before !== undefined) await noLinks.remove(directoryOf(stateDirectory, before))
   if (before === space) return
   const data = dataFolderOf(stateDirectory)
   const hasFiles = (await findDirectory(stateDirectory, space)) !== undefined
   if (before !== undefined && hasFiles && keep?.includes(before) === false) {
     // Delete first, because a failed migration may have filled the disk.
-    for (const name of await entriesOf(data)) await removeDirectory(inside(data, name))
-    await syncPath(data)
+    for (const name of await entriesOf(data)) await noLinks.remove(inside(data, name))
+    await noLinks.sync(data)
   } else if (before !== undefined) {
     await makeDirectory(stateDirectory, before)
     await move(stateDirectory, { phase: 'out', space: before }, signal)
   }
   if (!hasFiles) return
-  await mkdir(data, { recursive: true, mode: 0o700 })
+  await noLinks.makeFolder(data)
   if ((await entriesOf(data)).length > 0)
     throw new InstarError('StateDamaged', `The folder ${data} contains files that belong to no state: move them away.`)
   await move(stateDirectory, { phase: 'in', space }, signal)
@@ -91,10 +90,10 @@ export async function prepareSnapshot(
   signal: AbortSignal,
   onProgress?: (bytes: number) => void
 ): Promise<void> {
-  if ((await findOccupant(stateDirectory)) === undefined) return
+  if (findOccupant(stateDirectory) === undefined) return
   const { files, record } = snapshotPaths(stateDirectory)
   await discardSnapshot(stateDirectory)
-  await mkdir(files, { recursive: true, mode: 0o700 })
+  await noLinks.makeFolder(files)
   const copy = new DirectoryCopy({
     from: dataFolderOf(stateDirectory),
     to: files,
@@ -104,14 +103,21 @@ export async function prepareSnapshot(
     onProgress
   })
   await copy.catchUp()
-  await writeFile(record, serialize({ marks: copy.marks, isLive } satisfies Prepared))
+  await noLinks.create(record, JSON.stringify({ marks: [...copy.marks], isLive } satisfies Prepared))
+}
+
+/** Returns the size in bytes that a snapshot would have. */
+export async function sizeOfData(stateDirectory: string): Promise<number> {
+  const data = dataFolderOf(stateDirectory)
+  const store = storeOf(stateDirectory)
+  return (await sizeOfFolder(data)) - (isInside(data, store) ? await sizeOfFolder(dirname(store)) : 0)
 }
 
 /** Deletes an unfinished snapshot. Call it after a crash, because a power loss can change a file without changing its times. */
 export async function discardSnapshot(stateDirectory: string): Promise<void> {
   const { record } = snapshotPaths(stateDirectory)
-  await rm(record, { force: true })
-  await removeDirectory(dirname(record))
+  if (lstatSync(dirname(record), { throwIfNoEntry: false })?.isDirectory() === true) await noLinks.remove(record)
+  await noLinks.remove(dirname(record))
 }
 
 /** Keeps the occupant `from` as a snapshot. The files in the data folder then belong to the new state `to`. */
@@ -120,23 +126,25 @@ export async function takeSnapshot(
   { from, to }: { readonly from: string; readonly to: string },
   signal: AbortSignal
 ): Promise<void> {
-  invariant(await isOccupant(stateDirectory, from), 'only the state in the data folder gets a snapshot')
+  invariant(isOccupant(stateDirectory, from), 'only the state in the data folder gets a snapshot')
   const { files, record } = snapshotPaths(stateDirectory)
   const kept = directoryOf(stateDirectory, from)
   try {
-    const bytes = await readFile(record).catch(unlessMissing)
-    await (bytes === undefined ? discardSnapshot(stateDirectory) : rm(record))
-    for (const path of [files, dirname(kept)]) await mkdir(path, { recursive: true, mode: 0o700 })
-    const prepared = bytes === undefined ? { isLive: true } : (deserialize(bytes) as Prepared)
+    const text = existsSync(record) ? await noLinks.on(record, file => readFile(file, 'utf8')) : undefined
+    await (text === undefined ? discardSnapshot(stateDirectory) : noLinks.remove(record))
+    for (const path of [files, dirname(kept)]) await noLinks.makeFolder(path)
+    // A class can forge the record. It can then spoil only its own snapshot.
+    const { marks, isLive } = text === undefined ? { marks: [], isLive: true } : (JSON.parse(text) as Prepared)
     await new DirectoryCopy({
-      ...prepared,
+      marks: new Map(marks),
+      isLive,
       from: dataFolderOf(stateDirectory),
       to: files,
       signal,
       isDurable: true
     }).finish()
-    await rename(files, kept)
-    for (const path of [dirname(kept), stateDirectory]) await syncPath(path)
+    await noLinks.rename(files, kept)
+    for (const path of [dirname(kept), storeOf(stateDirectory)]) await noLinks.sync(path)
     await setOccupant(stateDirectory, { phase: 'at', space: to })
   } finally {
     await discardSnapshot(stateDirectory)
@@ -158,33 +166,35 @@ export async function addedPaths(folder: string, snapshot: string, depth = 3): P
 }
 
 function snapshotPaths(stateDirectory: string): { readonly files: string; readonly record: string } {
-  return { files: join(stateDirectory, 'snapshot', 'files'), record: join(stateDirectory, 'snapshot', 'marks') }
+  const folder = join(storeOf(stateDirectory), 'snapshot')
+  return { files: join(folder, 'files'), record: join(folder, 'marks') }
 }
 
 /** Moves all entries of a state into or out of the data folder. It continues an interrupted move. */
-async function move(stateDirectory: string, { phase, space }: Occupant, signal: AbortSignal): Promise<void> {
+async function move(stateDirectory: string, occupant: Occupant, signal: AbortSignal): Promise<void> {
+  const { phase, space, move: id = randomBytes(8).toString('hex') } = occupant
   const [data, own] = [dataFolderOf(stateDirectory), directoryOf(stateDirectory, space)]
   const [from, to] = phase === 'in' ? [own, data] : [data, own]
-  for (const path of [dirname(own), stateDirectory]) await syncPath(path)
-  await setOccupant(stateDirectory, { phase, space })
+  for (const path of [dirname(own), storeOf(stateDirectory)]) await noLinks.sync(path)
+  await setOccupant(stateDirectory, { phase, space, move: id })
   // Between file systems, the entries are copied. The copy gets its second name once it is complete.
-  const [unfinished, complete] = [join(to, '.instar-moving'), join(to, '.instar-moved')]
-  await removeDirectory(unfinished)
+  const [unfinished, complete] = [join(to, `.instar-moving-${id}`), join(to, `.instar-moved-${id}`)]
+  await noLinks.remove(unfinished)
   if (!existsSync(complete) && !(await renameEntries(from, to, phase))) {
-    await mkdir(unfinished, 0o700)
+    await noLinks.makeFolder(unfinished)
     await new DirectoryCopy({ from, to: unfinished, signal, isDurable: true }).finish()
-    await rename(unfinished, complete)
+    await noLinks.rename(unfinished, complete)
   }
   if (existsSync(complete)) {
-    await syncPath(to)
-    for (const name of await entriesOf(complete)) await removeDirectory(inside(from, name))
-    await syncPath(from)
+    await noLinks.sync(to)
+    for (const name of await entriesOf(complete)) await noLinks.remove(inside(from, name))
+    await noLinks.sync(from)
     invariant(await renameEntries(complete, to, phase), 'a folder is on the file system of its parent')
-    await removeDirectory(complete)
+    await noLinks.remove(complete)
   }
-  for (const path of [to, from]) await syncPath(path)
+  for (const path of [to, from]) await noLinks.sync(path)
   await setOccupant(stateDirectory, { phase: phase === 'in' ? 'at' : 'gone', space })
-  if (phase === 'in') await removeDirectory(own)
+  if (phase === 'in') await noLinks.remove(own)
 }
 
 /**
@@ -197,7 +207,7 @@ async function renameEntries(from: string, to: string, phase: Occupant['phase'])
     let target = inside(to, name)
     if ((await lstat(target).catch(unlessMissing)) !== undefined) {
       const stray = Buffer.concat([target, Buffer.from(`.stray-${randomBytes(4).toString('hex')}`)])
-      if (phase === 'in') await rename(target, stray)
+      if (phase === 'in') await noLinks.rename(target, stray)
       else target = stray
     }
     if (!(await isRenamed(inside(from, name), target))) isComplete = false
@@ -210,14 +220,14 @@ async function isRenamed(source: Buffer, target: Buffer): Promise<boolean> {
   const found = await lstat(source)
   // Linux moves a directory to another parent only if the directory is writable.
   const isProtected = found.isDirectory() && (found.mode & 0o200) === 0
-  if (isProtected) await chmod(source, found.mode | 0o200)
+  if (isProtected) await noLinks.on(source, folder => chmod(folder, found.mode | 0o200))
   let path = source
   try {
-    await rename(source, target)
+    await noLinks.rename(source, target)
     path = target
   } catch (error) {
     if (errorCodeOf(error) !== 'EXDEV') throw error
   }
-  if (isProtected) await chmod(path, found.mode)
+  if (isProtected) await noLinks.on(path, folder => chmod(folder, found.mode))
   return path === target
 }

@@ -1,11 +1,12 @@
 // Says where the files of each state are (§8). One state, the *occupant*, has its files in the data folder, whose path never changes. Every
-// other state has the directory `files/<name of the state>`. Directories that the record `meta` does not mention are deleted.
+// other state has the directory `files/<name of the state>` in the store. Directories that the record `meta` does not mention are deleted.
 
-import { lstatSync, readlinkSync } from 'node:fs'
-import { lstat, mkdir, readdir, rename, writeFile } from 'node:fs/promises'
-import { basename, isAbsolute, join, resolve } from 'node:path'
+import { lstatSync } from 'node:fs'
+import { lstat, mkdir, readdir } from 'node:fs/promises'
+import { basename, dirname, join } from 'node:path'
 import { InstarError, invariant, unlessMissing } from '@instar/core'
-import { syncPath, removeDirectory } from '@instar/disk'
+import { noLinks } from '@instar/disk'
+import { dataFolderOf, snapshotsName, storeOf } from './binding.js'
 
 const folder = 'files'
 const ownerOnly = 0o700
@@ -18,59 +19,53 @@ export const claimName = '.instar-peer'
 export interface Occupant {
   readonly phase: 'in' | 'at' | 'out' | 'gone'
   readonly space: string
-}
-
-/** Returns the path that a program gets as `{data}`, and a class as `ctx.directory`. A link leads to a folder that was adopted in place. */
-export function dataFolderOf(stateDirectory: string): string {
-  const path = resolve(stateDirectory, 'data')
-  if (lstatSync(path, { throwIfNoEntry: false })?.isSymbolicLink() !== true) return path
-  const target = readlinkSync(path)
-  // A confined class cannot create a link, but it could move a relative one here from its files, and so reach other folders.
-  if (!isAbsolute(target))
-    throw new InstarError('StateDamaged', `The link ${path} must name an absolute path: correct it.`)
-  return target
+  /** Names the temporary folders of a move. It is random, so the service's files cannot have these names. */
+  readonly move?: string | undefined
 }
 
 /** Whether an entry at the top of the data folder belongs to the service. Other entries are never copied, moved or deleted. */
 export function isOfService(name: string): boolean {
-  return name !== 'lost+found' && name !== claimName
+  return name !== 'lost+found' && name !== claimName && name !== snapshotsName
 }
 
 /** Returns the occupant of the data folder, or `undefined` if there is none. */
-export async function findOccupant(stateDirectory: string): Promise<Occupant | undefined> {
-  const names = await readdir(join(stateDirectory, occupantFolder)).catch(unlessMissing)
-  const [, phase, space] = /^(in|at|out)\.(.+)$/.exec(names?.[0] ?? '') ?? []
-  return space === undefined ? undefined : { phase: phase as Occupant['phase'], space }
+export function findOccupant(stateDirectory: string): Occupant | undefined {
+  const [name = ''] = noLinks.list(join(stateDirectory, occupantFolder))
+  const [, phase, space, move] = /^(in|at|out)\.([0-9a-z]+(?:\.[0-9a-z]+)*)(?:-([0-9a-f]+))?$/.exec(name) ?? []
+  return space === undefined ? undefined : { phase: phase as Occupant['phase'], space, move }
 }
 
 /** Records the occupant durably, as the name of an empty file. Renaming that file is atomic, and works on a full disk. */
-export async function setOccupant(stateDirectory: string, { phase, space }: Occupant): Promise<void> {
+export async function setOccupant(stateDirectory: string, { phase, space, move }: Occupant): Promise<void> {
   const record = join(stateDirectory, occupantFolder)
-  const path = join(record, `${phase}.${basename(directoryOf(stateDirectory, space))}`)
-  await mkdir(record, { recursive: true, mode: ownerOnly })
-  const [before] = await readdir(record)
-  await (before === undefined ? writeFile(path, '') : rename(join(record, before), path))
-  await syncPath(record)
-  if (before === undefined) await syncPath(stateDirectory)
+  const path = join(
+    record,
+    `${phase}.${basename(directoryOf(stateDirectory, space))}${move === undefined ? '' : `-${move}`}`
+  )
+  await noLinks.makeFolder(record)
+  const [before] = noLinks.list(record)
+  await (before === undefined ? noLinks.create(path) : noLinks.rename(join(record, before), path))
+  await noLinks.sync(record)
+  if (before === undefined) await noLinks.sync(stateDirectory)
 }
 
 /** Returns the path of a state's files while it is not the occupant. Validates the state's name to prevent path traversal. */
 export function directoryOf(stateDirectory: string, space: string): string {
   invariant(/^[0-9a-z]+(\.[0-9a-z]+)*$/.test(space), `the space name ${space} is not a valid directory name`)
-  return join(stateDirectory, folder, space)
+  return join(storeOf(stateDirectory), folder, space)
 }
 
 /** Creates an empty state directory with owner-only access, and returns its path. Throws if the directory exists. */
 export async function makeDirectory(stateDirectory: string, space: string): Promise<string> {
   const path = directoryOf(stateDirectory, space)
-  await mkdir(join(stateDirectory, folder), { recursive: true, mode: ownerOnly })
-  await mkdir(path, { mode: ownerOnly })
+  await noLinks.makeFolder(dirname(path))
+  await noLinks.at(path, entry => mkdir(entry, ownerOnly))
   return path
 }
 
 /** Returns the directory of a state, or `undefined` if it has none. */
 export async function findDirectory(stateDirectory: string, space: string): Promise<string | undefined> {
-  const isOccupant = (await findOccupant(stateDirectory))?.space === space
+  const isOccupant = findOccupant(stateDirectory)?.space === space
   const path = isOccupant ? dataFolderOf(stateDirectory) : directoryOf(stateDirectory, space)
   // Ignore a symbolic link, which could give the class access to files outside its directory.
   return (await lstat(path).catch(unlessMissing))?.isDirectory() === true ? path : undefined
@@ -97,12 +92,12 @@ export async function syncTree(path: string | Buffer, signal: AbortSignal, since
   signal.throwIfAborted()
   const found = lstatSync(path)
   if (found.isDirectory()) for (const name of await entriesOf(path)) await syncTree(inside(path, name), signal, sinceMs)
-  if ((found.isDirectory() || found.isFile()) && found.ctimeMs >= sinceMs) await syncPath(path)
+  if ((found.isDirectory() || found.isFile()) && found.ctimeMs >= sinceMs) await noLinks.sync(path)
 }
 
 /** Lists the service's entries in a directory. The names are bytes, because they need not be valid UTF-8. */
 export async function entriesOf(path: string | Buffer): Promise<Buffer[]> {
-  return (await readdir(path, 'buffer')).filter(name => isOfService(name.toString()))
+  return (await noLinks.on(path, pinned => readdir(pinned, 'buffer'))).filter(name => isOfService(name.toString()))
 }
 
 /** Returns the path of an entry of a directory. */
@@ -116,9 +111,9 @@ export async function deleteOtherDirectories(
   isNamed: (space: string) => boolean,
   signal: AbortSignal
 ): Promise<void> {
-  for (const space of (await readdir(join(stateDirectory, folder)).catch(unlessMissing)) ?? []) {
+  for (const space of noLinks.list(join(storeOf(stateDirectory), folder))) {
     if (signal.aborted) return
     if (isNamed(space)) continue
-    await removeDirectory(join(stateDirectory, folder, space))
+    await noLinks.remove(join(storeOf(stateDirectory), folder, space))
   }
 }

@@ -8,12 +8,13 @@
 //
 // A crash can leave each place one number ahead of the next. Data that is moved or copied as a whole keeps matching numbers.
 
-import { constants, existsSync, opendirSync, readdirSync, readFileSync, statSync, type Stats } from 'node:fs'
-import { mkdir, open, realpath, rename, rm, writeFile } from 'node:fs/promises'
-import { dirname, join, resolve } from 'node:path'
+import { lstatSync, opendirSync, statSync, type Stats } from 'node:fs'
+import { open, realpath, writeFile } from 'node:fs/promises'
+import { dirname, join } from 'node:path'
 import { closing, InstarError, maybeParseJson } from '@instar/core'
-import { removeDirectory, replaceFile, syncPath, writeSynced } from '@instar/disk'
-import { claimName, dataFolderOf, isOfService } from './directories.js'
+import { noLinks, replaceFile, writeSynced } from '@instar/disk'
+import { claimName, isOfService } from './directories.js'
+import { dataFolderOf, findBinding, storeOf } from './binding.js'
 
 /** What the peer sees of its data folder. */
 interface Sight {
@@ -28,7 +29,7 @@ interface Stamp extends Sight {
 
 /** Returns the last stamp. Undefined if there is none, or if it is damaged. */
 export function findStamp(stateDirectory: string): Stamp | undefined {
-  const stamp = maybeParseJson(textOf(join(stateDirectory, 'stamp', 'last')) ?? '') as Stamp | undefined
+  const stamp = maybeParseJson(noLinks.text(join(stateDirectory, 'stamp', 'last')) ?? '') as Stamp | undefined
   return Number.isSafeInteger(stamp?.count) ? stamp : undefined
 }
 
@@ -38,20 +39,19 @@ export async function writeStamp(stateDirectory: string, service: 'running' | 's
   const count = (findStamp(stateDirectory)?.count ?? 0) + 1
   const { identity, hasFiles } = sightOf(data)
   if (isAdopted(stateDirectory)) await writeClaim(data, await realpath(stateDirectory), count)
-  if (!existsSync(folder)) await mkdir(folder, 0o700)
+  // The store is missing if the operator has accepted a new disk.
+  for (const each of [folder, storeOf(stateDirectory)]) await noLinks.makeFolder(each)
   const stamp: Stamp = { count, hasFiles, identity: service === 'running' ? identity : undefined }
-  await replaceFile(join(folder, 'last'), JSON.stringify(stamp), 0o600)
+  await noLinks.at(join(folder, 'last'), file => replaceFile(file.toString(), JSON.stringify(stamp), 0o600))
   const [name, ...others] = namesOf(stateDirectory).map(each => join(folder, `${each}`))
-  for (const other of others) await rm(other)
-  await (name === undefined
-    ? writeFile(join(folder, `${count}`), '', { mode: 0o600 })
-    : rename(name, join(folder, `${count}`)))
-  await syncPath(folder)
+  for (const other of others) await noLinks.remove(other)
+  await (name === undefined ? noLinks.create(join(folder, `${count}`)) : noLinks.rename(name, join(folder, `${count}`)))
+  await noLinks.sync(folder)
 }
 
 /** Forgets all stamps, because the peer gets other data. */
 export function removeStamps(stateDirectory: string): Promise<void> {
-  return removeDirectory(join(stateDirectory, 'stamp'))
+  return noLinks.remove(join(stateDirectory, 'stamp'))
 }
 
 /** Whether the last stamp still describes the data folder of a running service. */
@@ -92,7 +92,7 @@ export function dataFolderProblem(stateDirectory: string, isInUse = false): stri
 
 /** Returns the state directory and the stamp that an adopted folder names. */
 export function findClaim(folder: string): { readonly owner: string; readonly count?: number } | undefined {
-  const [owner, count = ''] = textOf(join(folder, claimName))?.split('\n') ?? []
+  const [owner, count = ''] = noLinks.text(join(folder, claimName))?.split('\n') ?? []
   if (owner === undefined) return undefined
   return /^\d+$/.test(count) ? { owner, count: Number(count) } : { owner }
 }
@@ -100,12 +100,16 @@ export function findClaim(folder: string): { readonly owner: string; readonly co
 /** Overwrites the claim in place, because a temporary file would look like a file of the service. */
 export async function writeClaim(folder: string, owner: string, count: number): Promise<void> {
   const bytes = Buffer.from(`${owner}\n${count}\n`)
-  // The service can write here, and must not redirect the peer with a link.
-  const flags = constants.O_WRONLY | constants.O_CREAT | constants.O_NOFOLLOW
-  await closing(await open(join(folder, claimName), flags), file =>
+  const path = join(folder, claimName)
+  // The service may have put a link, a pipe or a folder there.
+  if (noLinks.text(path) === undefined) {
+    await noLinks.remove(path)
+    await noLinks.at(path, name => writeFile(name, bytes, { flag: 'wx' }))
+  }
+  await closing(await noLinks.on(path, pinned => open(pinned, 'r+')), file =>
     writeSynced(file, () => file.writeFile(bytes).then(() => file.truncate(bytes.length)))
   )
-  await syncPath(folder)
+  await noLinks.sync(folder)
 }
 
 /** Identifies a folder across reboots, which can change the number of its device. */
@@ -116,7 +120,7 @@ export function identityOf({ ino, birthtimeMs }: Stats): string {
 function sightOf(folder: string): Sight {
   const found = statSync(folder, { throwIfNoEntry: false })
   if (found?.isDirectory() !== true) return { hasFiles: false }
-  const entries = opendirSync(folder)
+  const entries = noLinks.on(folder, pinned => opendirSync(pinned))
   try {
     let entry = entries.readSync()
     while (entry !== null && !isOfService(entry.name)) entry = entries.readSync()
@@ -127,14 +131,12 @@ function sightOf(folder: string): Sight {
 }
 
 function isAdopted(stateDirectory: string): boolean {
-  return dataFolderOf(stateDirectory) !== resolve(stateDirectory, 'data')
+  return findBinding(stateDirectory) !== undefined
 }
 
 function namesOf(stateDirectory: string): number[] {
   const folder = join(stateDirectory, 'stamp')
-  return existsSync(folder) ? readdirSync(folder).map(Number).filter(Number.isSafeInteger) : []
-}
-
-function textOf(path: string): string | undefined {
-  return statSync(path, { throwIfNoEntry: false })?.isFile() === true ? readFileSync(path, 'utf8') : undefined
+  return lstatSync(folder, { throwIfNoEntry: false })?.isDirectory() === true
+    ? noLinks.list(folder).map(Number).filter(Number.isSafeInteger)
+    : []
 }

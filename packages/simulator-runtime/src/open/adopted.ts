@@ -2,15 +2,16 @@
 // object's state.
 
 import { createReadStream, existsSync } from 'node:fs'
-import { lstat, mkdir, readdir, readlink, realpath, stat, symlink } from 'node:fs/promises'
+import { lstat, mkdir, readdir, readlink, realpath, stat } from 'node:fs/promises'
 import { isAbsolute, join, relative, resolve, sep } from 'node:path'
 import { InstarError, messageOf, type HostPlan } from '@instar/core'
 import { removeDirectory, syncPath } from '@instar/disk'
 import { readStateMeta } from '../state/meta.js'
 import { whyNotRestorable } from '../directory/attributes.js'
 import { DirectoryCopy } from '../directory/copy-directory.js'
-import { dataFolderOf, findOccupant, isOfService, setOccupant } from '../directory/directories.js'
+import { findOccupant, isOfService, setOccupant } from '../directory/directories.js'
 import { findClaim, removeStamps, writeClaim } from '../directory/stamp.js'
+import { bind, bindingFileOf, findBinding, isInside } from '../directory/binding.js'
 
 const prefix = 'adopted.'
 const unfinished = 'adopting'
@@ -41,9 +42,9 @@ export async function adoptDirectory(
     await (how.copies ? assertMovable([...before.keys()], [source, root]) : claim(root, state))
     const data = join(state, 'data')
     await setOccupant(state, { phase: 'at', space: unfinished })
-    await removeDirectory(data)
+    for (const path of [data, bindingFileOf(state)]) await removeDirectory(path)
     await removeStamps(state)
-    await (how.copies ? mkdir(data, 0o700) : symlink(root, data))
+    await (how.copies ? mkdir(data, 0o700) : bind(state, root))
     const { signal } = new AbortController()
     if (how.copies) await new DirectoryCopy({ from: root, to: data, signal, isDurable: true }).finish()
     if ([...before].join() !== [...(await listFiles(root, how.copies))].join())
@@ -56,12 +57,8 @@ export async function adoptDirectory(
 }
 
 /** Returns the name of the adopted state, if there is one. @throws InstarError HostFailed if the object cannot use that state */
-export async function findAdopted(
-  stateDirectory: string,
-  plan: HostPlan,
-  ownsFiles: boolean
-): Promise<string | undefined> {
-  const space = (await findOccupant(stateDirectory))?.space ?? ''
+export function findAdopted(stateDirectory: string, plan: HostPlan, ownsFiles: boolean): string | undefined {
+  const space = findOccupant(stateDirectory)?.space ?? ''
   if (space !== unfinished && !space.startsWith(prefix)) return undefined
   const { version } = plan.object
   if (ownsFiles && space === `${prefix}${version}`) return space
@@ -76,7 +73,7 @@ export async function findAdopted(
 /** Writes the peer's path into the folder, so that no second peer adopts it. */
 export async function claim(root: string, stateDirectory: string): Promise<void> {
   const other = findClaim(root)?.owner
-  if (other !== undefined && other !== stateDirectory && dataFolderOf(other) === root)
+  if (other !== undefined && other !== stateDirectory && findBinding(other)?.folder === root)
     throw new Error(`the peer with the state ${other} uses it, so name another folder or add --copy`)
   await writeClaim(root, stateDirectory, 0)
 }
@@ -127,8 +124,4 @@ async function listFiles(root: string, copies: boolean): Promise<Map<string, str
     for (const name of await readdir(path)) paths.push(join(path, name))
   }
   return files
-}
-
-function isInside(folder: string, path: string): boolean {
-  return relative(folder, path).split(sep)[0] !== '..'
 }

@@ -4,7 +4,6 @@ import { undoneAnswers } from '../sessions/session-records.js'
 import { findAdopted } from './adopted.js'
 import { addedPaths } from '../directory/data-folder.js'
 import {
-  dataFolderOf,
   deleteOtherDirectories,
   findDirectory,
   makeDirectory,
@@ -38,6 +37,7 @@ import { runReverseStep } from './reverse-step.js'
 import { undoneWork } from './undone-work.js'
 import { runUpgradeStep } from './upgrade-step.js'
 import { markUnique } from '../state/set-aside.js'
+import { dataFolderOf } from '../directory/binding.js'
 
 /**
  * Changes the stored state to match the plan, which lists the versions that the host will serve. Returns the `meta` record that describes
@@ -84,7 +84,7 @@ async function beginState(init: ApplyPlanInit): Promise<StoredMeta> {
   const name = spaceNamer(1, init.random)
   const future = code.future.filter(each => each.model !== 'twin')
   const { directory } = code.object
-  const adopted = await findAdopted(init.directory, plan, directory !== undefined)
+  const adopted = findAdopted(init.directory, plan, directory !== undefined)
   const meta: StateMeta = {
     format: 1,
     network: init.network,

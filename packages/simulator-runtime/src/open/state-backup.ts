@@ -2,20 +2,21 @@
 // in `files/`, like those of old states. A restore then moves them in as a rollback does, which also works for an adopted folder.
 
 import { existsSync } from 'node:fs'
-import { mkdir, realpath, rename, symlink } from 'node:fs/promises'
+import { mkdir, realpath, rename } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
 import { closing, InstarError, messageOf, unlessMissing } from '@instar/core'
 import { removeDirectory } from '@instar/disk'
 import { copyDatabase } from '@instar/disk/level'
 import { DirectoryCopy } from '../directory/copy-directory.js'
 import { occupy } from '../directory/data-folder.js'
-import { dataFolderOf, directoryOf, entriesOf, findOccupant } from '../directory/directories.js'
+import { directoryOf, entriesOf, findOccupant } from '../directory/directories.js'
 import { findClaim } from '../directory/stamp.js'
 import { decodeSend, outboxSpace } from '../outbox/send.js'
 import { openDatabase } from '../state/database.js'
 import { toBytes } from '../state/layer.js'
 import { markDirectory } from '../state/meta.js'
 import { assertUnused, claim } from './adopted.js'
+import { bind, dataFolderOf, findBinding, storeOf } from '../directory/binding.js'
 
 /** The data folder at the time of a backup, and the state that was in it. */
 export interface BackedUpFolder {
@@ -35,7 +36,7 @@ export async function beginStateBackup(
   signal: AbortSignal
 ): Promise<() => Promise<BackedUpFolder | undefined>> {
   const path = dataFolderOf(from)
-  const copies = Object.entries({ data: path, files: join(from, 'files') }).map(([name, source]) => {
+  const copies = Object.entries({ data: path, files: join(storeOf(from), 'files') }).map(([name, source]) => {
     const init = { from: source, to: join(to, name), signal, isLive: true }
     return { ...init, copy: new DirectoryCopy(init) }
   })
@@ -47,7 +48,7 @@ export async function beginStateBackup(
   return async () => {
     await copyDatabase(from, to)
     for (const each of copies) if (existsSync(each.from)) await each.copy.finish()
-    const occupant = await findOccupant(from)
+    const occupant = findOccupant(from)
     if (occupant === undefined) return undefined
     const { phase, space } = occupant
     if (phase !== 'at' || !existsSync(path))
@@ -101,12 +102,25 @@ export async function emptyAdoptedFolder(
 export async function fillDataFolder(directory: string, folder: BackedUpFolder, signal: AbortSignal): Promise<void> {
   if (folder.isAdopted) {
     await mkdir(folder.path, { recursive: true, mode: 0o700 })
-    await claim(folder.path, await realpath(directory))
-    await symlink(folder.path, join(directory, 'data'))
+    const path = await realpath(folder.path)
+    await claim(path, await realpath(directory))
+    await bindRestored(directory, path, signal)
   }
   await occupy(directory, { space: folder.space }, signal)
 }
 
+/** Binds a restored directory, and moves its snapshots to the disk of the folder. */
+async function bindRestored(directory: string, folder: string, signal: AbortSignal): Promise<void> {
+  const [files, from] = [join(directory, 'files'), join(directory, 'unpacked')]
+  await rename(files, from)
+  await bind(directory, folder)
+  const to = join(storeOf(directory), 'files')
+  if (to === files) return rename(from, to)
+  await mkdir(to, 0o700)
+  await new DirectoryCopy({ from, to, signal, isDurable: true }).finish()
+  await removeDirectory(from)
+}
+
 async function owns(directory: string, adopted: string): Promise<boolean> {
-  return dataFolderOf(directory) === adopted && findClaim(adopted)?.owner === (await realpath(directory))
+  return findBinding(directory)?.folder === adopted && findClaim(adopted)?.owner === (await realpath(directory))
 }

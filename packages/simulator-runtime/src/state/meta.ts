@@ -1,4 +1,4 @@
-import { readFile, stat } from 'node:fs/promises'
+import { lstat, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { closing, InstarError, sha256Hex, unlessMissing, type StateMeta } from '@instar/core'
 import { writeFileSynced } from '@instar/disk'
@@ -44,7 +44,7 @@ export async function markDirectory(directory: string): Promise<void> {
 }
 
 async function isMarked(directory: string): Promise<boolean> {
-  return (await readFile(join(directory, markName)).catch(unlessMissing)) !== undefined
+  return (await lstat(join(directory, markName)).catch(unlessMissing)) !== undefined
 }
 
 function parseMeta(bytes: Buffer, directory: string): StoredMeta {

@@ -3,18 +3,18 @@
 // on disk, so a crash only repeats the move.
 
 import { isUtf8 } from 'node:buffer'
-import { existsSync, readdirSync } from 'node:fs'
-import { mkdir, open, rename, statfs, type FileHandle } from 'node:fs/promises'
-import { dirname, join, resolve } from 'node:path'
+import { open, statfs, type FileHandle } from 'node:fs/promises'
+import { dirname, join } from 'node:path'
 import { closing, InstarError, invariant, type StateMeta } from '@instar/core'
-import { syncPath, writeSynced } from '@instar/disk'
+import { noLinks, syncPath, writeSynced } from '@instar/disk'
 import { rest, restFactor } from './rest.js'
-import { dataFolderOf, findDirectory } from '../directory/directories.js'
+import { findDirectory } from '../directory/directories.js'
 import type { Place } from './database.js'
 import { toBytes } from './layer.js'
 import { partsOf, storedEntries } from './merged-entries.js'
 import { prefixRange } from './view.js'
 import { prefixOf, spacesOf, withinSpace } from './spaces.js'
+import { dataFolderOf, storeOf } from '../directory/binding.js'
 
 /** Data of a version that the peer has rolled back or unloaded. */
 export interface SetAside {
@@ -55,22 +55,22 @@ export async function setAside(place: Place, space: string, version: number, sig
   const { lower, upper } = prefixRange(prefixOf(space))
   const hasEntries = (await db.keys({ gte: toBytes(lower), lt: toBytes(upper), limit: 1 }).all()).length > 0
   if (files === undefined && !hasEntries) return
-  const path = join(directory, folder, `version-${version}.${space}`)
-  await mkdir(dirname(path), { recursive: true, mode: 0o700 })
-  await syncPath(directory)
-  if (files !== undefined) await rename(files, path)
+  const path = join(storeOf(directory), folder, `version-${version}.${space}`)
+  await noLinks.makeFolder(dirname(path))
+  await syncPath(storeOf(directory))
+  if (files !== undefined) await noLinks.rename(files, path)
   if (hasEntries) {
     await closing(await open(`${path}.jsonl${partial}`, 'w', 0o600), file => writeEntries(place, space, file, signal))
-    await rename(`${path}.jsonl${partial}`, `${path}.jsonl`)
+    await noLinks.rename(`${path}.jsonl${partial}`, `${path}.jsonl`)
   }
   await syncPath(dirname(path))
 }
 
 /** Lists the data that is set aside in a state directory. It needs no host. */
 export function listSetAside(stateDirectory: string): SetAside[] {
-  const aside = resolve(stateDirectory, folder)
-  return (existsSync(aside) ? readdirSync(aside) : []).flatMap(name => {
-    const version = /^version-([1-9]\d*)\./.exec(name)?.[1]
+  const aside = join(storeOf(stateDirectory), folder)
+  return noLinks.list(aside).flatMap(name => {
+    const version = /^version-([1-9]\d{0,8})\.[\w.-]+$/.exec(name)?.[1]
     const path = join(aside, name.replace(partial, ''))
     return version === undefined ? [] : { version: Number(version), path, isComplete: !name.endsWith(partial) }
   })
@@ -87,7 +87,7 @@ async function writeEntries({ db, directory }: Place, space: string, file: FileH
           .map(entry => `${JSON.stringify(entry)}\n`)
           .join('')
         await rest(performance.now() - begunMs, restFactor)
-        const { bavail, bsize } = await statfs(directory)
+        const { bavail, bsize } = await statfs(storeOf(directory))
         if (bavail * bsize < lines.length + spareBytes)
           throw new InstarError('DiskFull', `The disk that holds ${directory} has no room for the data to set aside.`)
         await file.appendFile(lines)

@@ -1,5 +1,6 @@
 import { cp, readdir, rm } from 'node:fs/promises'
 import { join } from 'node:path'
+import { existsSync, realpathSync } from 'node:fs'
 import { assertNodeVersion, CallError, defined, errorCodeOf, type Rollback, type StateMeta } from '@instar/core'
 import { committedMethod, decodeValue, encodeValue, openSessionMethod, parseSessionName } from '../codec/index.js'
 import type { Contract, StubOf } from '../contract/contract.js'
@@ -103,7 +104,7 @@ export class TestObject {
   #host!: HostRuntime
 
   private constructor(init: TestObjectInit) {
-    this.#init = init
+    this.#init = { ...init, directory: existsSync(init.directory) ? realpathSync(init.directory) : init.directory }
     this.id = init.overrides?.peer ?? standInId
     this.#members = [onlyMember(this.id)]
     this.#plans = new TestPlans({
@@ -121,7 +122,7 @@ export class TestObject {
       onTrial: false,
       before: first
     }
-    this.#directory = join(init.directory, 'state-1')
+    this.#directory = join(this.#init.directory, 'state-1')
   }
 
   /** Use {@link createTestObject}. @hidden */

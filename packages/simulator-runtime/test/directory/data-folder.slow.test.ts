@@ -1,6 +1,6 @@
 import { execFileSync, spawn } from 'node:child_process'
 import { once } from 'node:events'
-import fs, { existsSync, mkdirSync, mkdtempSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs'
+import fs, { existsSync, mkdirSync, mkdtempSync, readFileSync, writeFileSync } from 'node:fs'
 import { syncBuiltinESMExports } from 'node:module'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -10,6 +10,7 @@ import { findDirectory, makeDirectory, setOccupant } from '../../src/directory/d
 import { adoptDirectory, dataFolderOf, occupy, prepareSnapshot, takeSnapshot } from '../../src/host.js'
 import { removeDirectory } from '@instar/disk'
 import { needs } from '../../../../test/fixtures/needs.js'
+import { writeBinding } from '../../src/directory/binding.js'
 
 const { signal } = new AbortController()
 const shell = (cwd: string, script: string) => execFileSync('sh', ['-ec', script], { cwd, encoding: 'latin1' })
@@ -35,7 +36,7 @@ function skipAhead(): void {
 async function crashAt(step: number, work: () => Promise<void>): Promise<boolean> {
   const crashed = Promise.withResolvers<boolean>()
   let count = 0
-  for (const name of ['rename', 'rm', 'mkdir'] as const) {
+  for (const name of ['rename', 'unlink', 'rmdir', 'mkdir'] as const) {
     const real = fs.promises[name] as (...args: unknown[]) => Promise<undefined>
     vi.spyOn(fs.promises, name).mockImplementation((...args: unknown[]) =>
       ++count < step ? real(...args) : new Promise<undefined>(() => crashed.resolve(true))
@@ -56,8 +57,8 @@ describe.each([tmpdir(), '/dev/shm'].filter(each => existsSync(each)))(
   needs('Linux'),
   parent => {
     async function create(script: string) {
-      const state = temporary(tmpdir())
-      symlinkSync(temporary(parent), join(state, 'data'))
+      const state = join(temporary(tmpdir()), 'state')
+      await writeBinding(state, temporary(parent))
       await makeDirectory(state, 'old')
       await occupy(state, { space: 'old' }, signal)
       const data = dataFolderOf(state)
@@ -146,7 +147,7 @@ describe.each([tmpdir(), '/dev/shm'].filter(each => existsSync(each)))(
 )
 
 async function adopt(data: string): Promise<string> {
-  const state = temporary(tmpdir())
+  const state = join(temporary(tmpdir()), 'state')
   await adoptDirectory(data, state, { version: 1, copies: false })
   return state
 }
@@ -179,7 +180,7 @@ it('a rollback restores extended attributes and ACLs', needs('Linux'), async () 
 it('adoption and snapshots refuse a folder that a rollback could not empty', needs('Linux', 'root'), async () => {
   const data = temporary(tmpdir())
   const state = await adopt(data)
-  shell(data, `chown -R 1234 . ${state}; mkdir -m 755 conf`)
+  shell(data, `chown -R 1234 . ${state}/..; mkdir -m 755 conf`)
   const script = `const host = await import('@instar/simulator-runtime/host')
     process.setuid(1234)
     const report = error => console.log(error.message)

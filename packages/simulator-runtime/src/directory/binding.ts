@@ -1,0 +1,98 @@
+// Says where the files of a state directory are. By default they are inside it. If the operator has named a folder, the file
+// `<directory>.binding` records that. The record lies beside the directory, because a class can change everything inside.
+
+import { randomBytes } from 'node:crypto'
+import { existsSync, lstatSync, statSync } from 'node:fs'
+import { dirname, join, relative, resolve, sep } from 'node:path'
+import { errorCodeOf, InstarError, maybeParseJson } from '@instar/core'
+import { noLinks, replaceFile, scratchSuffix } from '@instar/disk'
+
+/** A folder that the operator has named. Its paths contain no link. */
+export interface Binding {
+  readonly folder: string
+  /** Where the folder's disk was mounted when it was bound. */
+  readonly mountPoint: string
+  /** The folder for snapshots, if `folder` is on another disk than the peer. */
+  readonly store?: string | undefined
+}
+
+/** The name of the folder for snapshots inside a bound folder, and the end of that name beside one. */
+export const snapshotsName = '.instar-snapshots'
+
+/** Returns the path of the record. No service may be able to write it. */
+export function bindingFileOf(directory: string): string {
+  return `${resolve(directory)}.binding`
+}
+
+/** Returns undefined if the files are inside the directory. @throws InstarError StateDamaged */
+export function findBinding(directory: string): Binding | undefined {
+  const path = bindingFileOf(directory)
+  // The copy of a rehearsal is never bound. A class could forge its record.
+  if (dirname(path).endsWith(scratchSuffix) || !existsSync(path)) return undefined
+  const binding = maybeParseJson(noLinks.text(path) ?? '') as Binding | undefined
+  if (typeof binding?.folder === 'string') return binding
+  throw new InstarError('StateDamaged', `The file ${path} names no folder: restore it from a copy.`)
+}
+
+/** Makes `folder` the data folder of an existing directory. Moves no files, so snapshots that exist keep their place. */
+export async function bind(directory: string, folder: string): Promise<void> {
+  const hasSnapshots = ['files', 'aside'].some(name => noLinks.list(join(storeOf(directory), name)).length > 0)
+  const isOnOtherDisk = statSync(folder).dev !== statSync(directory).dev
+  const store = hasSnapshots ? findBinding(directory)?.store : isOnOtherDisk ? await makeStore(folder) : undefined
+  await writeBinding(directory, folder, store)
+}
+
+/** Records a binding durably. */
+export function writeBinding(directory: string, folder: string, store?: string): Promise<void> {
+  const binding: Binding = { folder, mountPoint: mountPointOf(folder), store }
+  return replaceFile(bindingFileOf(directory), `${JSON.stringify(binding)}\n`, 0o600)
+}
+
+/** Returns the path that a program gets as `{data}`, and a class as `ctx.directory`. @throws InstarError StateDamaged */
+export function dataFolderOf(directory: string): string {
+  const path = findBinding(directory)?.folder ?? resolve(directory, 'data')
+  if (lstatSync(path, { throwIfNoEntry: false })?.isSymbolicLink() !== true) return path
+  throw new InstarError(
+    'StateDamaged',
+    `The data folder ${path} is a link, which the peer does not follow: if the link is yours, move or mount the folder there instead.`
+  )
+}
+
+/** Returns the folder that holds the snapshots, and the data that is set aside. */
+export function storeOf(directory: string): string {
+  return findBinding(directory)?.store ?? resolve(directory)
+}
+
+/** Lists the folders outside a directory that hold its files. None of them lies inside another. */
+export function boundFolders(directory: string): string[] {
+  const { folder, store } = findBinding(directory) ?? {}
+  if (folder === undefined) return []
+  return store === undefined || isInside(folder, store) || !existsSync(store) ? [folder] : [folder, store]
+}
+
+/** Returns the top folder of the file system that holds `path`. */
+export function mountPointOf(path: string): string {
+  const parent = dirname(path)
+  return parent === path || statSync(parent).dev !== statSync(path).dev ? path : mountPointOf(parent)
+}
+
+/** Whether `path` is `folder`, or lies below it. */
+export function isInside(folder: string, path: string): boolean {
+  return relative(folder, path).split(sep)[0] !== '..'
+}
+
+/** Creates a store on a folder's disk, beside the folder if possible. Its name is new, so the snapshots of a replaced peer stay untouched. */
+async function makeStore(folder: string): Promise<string> {
+  const makeIn = async (parent: string): Promise<string> => {
+    const store = join(parent, randomBytes(4).toString('hex'))
+    await noLinks.makeFolder(store)
+    for (const path of [parent, dirname(parent)]) await noLinks.sync(path)
+    return store
+  }
+  try {
+    if (mountPointOf(folder) !== folder) return await makeIn(folder + snapshotsName)
+  } catch (error) {
+    if (!['EACCES', 'EPERM', 'EROFS'].includes(errorCodeOf(error))) throw error
+  }
+  return makeIn(join(folder, snapshotsName))
+}
