@@ -4,7 +4,7 @@ import { cp, mkdtemp, readFile, rm, symlink, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
-import { freePort } from '../../packages/host/src/program/readiness.js'
+import { freePort } from '../fixtures/free-port.js'
 import { commandsOf, Terminal } from '../fixtures/terminal.js'
 
 const clone = join(import.meta.dirname, '../..')

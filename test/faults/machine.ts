@@ -222,7 +222,8 @@ export class Machine {
     const machine = new Machine(author, portOf(spare), server, setting.ownInstar ? await install() : clone)
     for (const version of [1, 2]) {
       const run = ['{node}', `${version}.mjs`, '{data}', '{port}', author.path('tries')]
-      const options = { files: `v${version}`, run, ready: '/', port: machine.port, readyMs: setting.readyMs }
+      const endpoints = { port: { kind: 'http', port: machine.port } }
+      const options = { files: `v${version}`, run, ready: '/', endpoints, readyMs: setting.readyMs }
       await writeFile(
         author.path(`v${version}.ts`),
         `import { defineContract, defineProgram } from '@instar/simulator-runtime'

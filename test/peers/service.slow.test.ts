@@ -171,6 +171,9 @@ test('the unit allows an adopted folder and a low port, and quotes its paths', a
   await expect(unitOf(data, '--', '--nonsense')).rejects.toThrow('has no option --nonsense')
   expect(unit).toContain('CAP_NET_BIND_SERVICE')
   expect(await unitOf(service.dataDirectory)).not.toContain('CAP_NET_BIND_SERVICE')
+  await writeFile(join(data, 'config.json'), '{}')
+  await writeFile(join(data, 'service-config.json'), JSON.stringify({ 'endpoint.ssh': 'public:[::]:22' }))
+  expect(await unitOf(data)).toContain('CAP_NET_BIND_SERVICE')
 })
 
 test('a peer that npx has started stops together with npx, which does not forward SIGTERM', async () => {

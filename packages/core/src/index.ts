@@ -93,6 +93,10 @@ export {
 export { createNamer, downloadWords, durationWords, plural, shortPeer, sizeWords, toClause } from './words.js'
 export {
   caughtUpMsOf,
+  type Endpoint,
+  endpointsOf,
+  isDirect,
+  mainEndpoint,
   flawOfProgram,
   flawOfReplicated,
   keepsSnapshot,

@@ -15,6 +15,8 @@ export function dataPaths(directory: string) {
     config: join(root, 'config.json'),
     /** The values of `instar service config --set`, which can be secrets. */
     serviceConfig: join(root, 'service-config.json'),
+    /** The ports that the peer has chosen for the endpoints of its programs. */
+    ports: join(root, 'ports.json'),
     store: join(root, 'store'),
     journal: join(root, 'journal'),
     bundles: join(root, 'bundles'),

@@ -52,7 +52,7 @@ export async function startListener({ settings, holdMs = 60_000, refusal, progra
   const server = createServer(program).listen(0, '127.0.0.1')
   await once(server, 'listening')
   const gate = new ProgramGate()
-  const open = () => gate.open({ revision: 1, port: (server.address() as AddressInfo).port })
+  const open = () => gate.open({ revision: 1, ports: new Map([['port', (server.address() as AddressInfo).port]]) })
   open()
   const outcomes: string[] = []
   const listener = new Listener({

@@ -314,5 +314,5 @@ export type ProgramRequest =
   | ({ readonly action: 'occupy' } & Occupation)
   | { readonly action: 'stop' | 'suspend' | 'resume' }
 
-/** Sends a request to the peer. `start` resolves with the program's port. */
+/** Sends a request to the peer. `start` resolves with the port of the program's main endpoint, if it has one. */
 export type ProgramControl = (request: ProgramRequest) => Promise<number | undefined>

@@ -1,6 +1,6 @@
 import { posix } from 'node:path'
 import type { ProgramFacts, ProgramFiles } from '@instar/bundler'
-import { InstarError, type Program } from '@instar/core'
+import { endpointsOf, InstarError, type Program } from '@instar/core'
 
 /** The descriptor entry for an external program, and the bundles that contain the program's files. */
 export interface BuiltProgram {
@@ -32,7 +32,13 @@ export async function buildProgram({ folders, ...commands }: ProgramFacts, modul
 /** Replaces the files of a program that has one platform with a folder. @throws InstarError `BundleBuildFailed` */
 export async function buildProgramFolder(program: Program, folder: string): Promise<BuiltProgram> {
   const read = await readPublicFiles(folder)
-  for (const command of [program.run, program.ready, program.migrate, program.rehearse])
+  for (const command of [
+    program.run,
+    program.ready,
+    ...endpointsOf(program).map(each => each.ready),
+    program.migrate,
+    program.rehearse
+  ])
     if (Array.isArray(command)) assertRunnable(command[0], read, 'The program')
   const [platform = 'any'] = Object.keys(program.files)
   return {

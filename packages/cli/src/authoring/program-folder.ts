@@ -39,13 +39,13 @@ export async function buildFolder(folder: string, given: ProgramSettings, previo
   return { built, facts, builtProgram, source: folder, hints: builtProgram.hints }
 }
 
-function flawOfFolder({ files, run, ready, migrate = [], config }: Program): string | undefined {
+function flawOfFolder({ files, run, ready, migrate, config, endpoints = {} }: Program): string | undefined {
   const platforms = Object.keys(files)
   if (platforms.length > 1)
     return `it needs one folder for each of ${platforms.join(', ')}, so release a module that lists them (defineProgram)`
-  const names = [run, ready, migrate]
+  const names = [run, ready, migrate, ...Object.values(endpoints).map(each => each.ready)]
     .flat()
-    .flatMap(word => word.match(/(?<=(?<![$%{])\{)[A-Z][A-Z0-9_]+(?=\})/g) ?? [])
+    .flatMap(word => word?.match(/(?<=(?<![$%{])\{)[A-Z][A-Z0-9_]+(?=\})/g) ?? [])
   const missing = names.find(name => !config.includes(name))
   return missing === undefined ? undefined : `its command uses {${missing}}, so add --config ${missing}`
 }

@@ -1,4 +1,12 @@
-import { classesAt, sizeWords, startOf, type ClassUpgrade, type Descriptor, type VersionLog } from '@instar/core'
+import {
+  classesAt,
+  endpointsOf,
+  sizeWords,
+  startOf,
+  type ClassUpgrade,
+  type Descriptor,
+  type VersionLog
+} from '@instar/core'
 
 /** Lists what an upgrade requires of each peer, beyond the requirements of the version from which it starts. */
 export function newRequirements(log: VersionLog, { classes, version, runtime }: Descriptor): string[] {
@@ -14,6 +22,7 @@ function requirementsOf({ needs = {}, program }: ClassUpgrade): string[] {
   const { config = [], diskBytes, memoryMiB, node, platforms = Object.keys(program?.files ?? { any: '' }) } = needs
   return [
     ...[...config, ...(program?.config ?? [])].map(name => `the value ${name} (instar service config --set ${name})`),
+    ...endpointsOf(program ?? {}).map(({ port }) => (port === undefined ? undefined : `the free port ${port}`)),
     program && 'permission to run programs (--allow-programs)',
     platforms.includes('any') ? undefined : `the platform ${platforms.join(' or ')}`,
     node && `Node ${node}`,

@@ -91,7 +91,7 @@ export async function buildNext(
     else if (version === undefined && Object.keys(program).length > 0)
       throw new InstarError(
         'BadInput',
-        `--ready, --config and the timeouts for start and stop work only with a program's folder: set them in ${entry}.`
+        `--ready, --endpoint, --config and the timeouts for start and stop work only with a program's folder: set them in ${entry}.`
       )
     const module = isFolder(path)
       ? await buildFolder(path, program, await onlyProgram(view, lowest, entry))

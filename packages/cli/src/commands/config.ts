@@ -15,6 +15,9 @@ interface Options extends PeerOptions, WriteOptions {
   readonly remove?: string[]
 }
 
+/** A binding of a folder or an endpoint is no secret, so it may stand on the command line. */
+const inlinePattern = /^((?:folder|endpoint|port)\.\w+)=(.+)$/s
+
 export function addServiceConfig(service: Command): void {
   const command = service
     .command('config')
@@ -22,7 +25,11 @@ export function addServiceConfig(service: Command): void {
     .description(
       'Lists the names of the values that the service reads from ctx.config at this peer, or changes the values. The values themselves are never printed. A running peer refuses a change that the service considers invalid. To apply a change, the peer restarts the service, which briefly delays calls. A stopped peer checks the values at its next start. To see which values a version still needs, run instar status.'
     )
-    .option('--set <name>', 'set this value from a hidden prompt, standard input or --file, without a final line break')
+    .option(
+      '--set <name>',
+      'set this value from a hidden prompt, standard input or --file, without a final line break; bind a folder or an endpoint with name=value',
+      onlyOnce
+    )
     .option('--file <path>', 'without --set: set all values of this .env file together; - is standard input')
     .addOption(new Option('--remove <names...>', 'remove these values').conflicts(['set', 'file']))
     // Handle extra arguments ourselves: Commander's error message would print them, and they may be secrets.
@@ -31,11 +38,12 @@ export function addServiceConfig(service: Command): void {
       'instar service config',
       'instar service config --set SMTP_URL',
       'instar service config --set TLS_KEY --file ./key.pem',
+      'instar service config --set endpoint.s3=0.0.0.0:8333',
       'instar service config --file ./production.env',
       'instar service config --remove SMTP_URL'
     )
   addDryRunOption(command).run(async (io, options: Options) => {
-    if (command.args.length > 0 || options.set?.includes('=') === true)
+    if (command.args.length > 0 || (options.set?.includes('=') === true && !inlinePattern.test(options.set)))
       throw new InstarError(
         'BadInput',
         'Other users of this machine can read command lines: give only --set <name>, and pass the value on standard input or with --file.'
@@ -47,8 +55,17 @@ export function addServiceConfig(service: Command): void {
   })
 }
 
+function onlyOnce(text: string, earlier: string | undefined): string {
+  if (earlier === undefined) return text
+  throw new InstarError('BadInput', '--set takes one value: repeat the command, or set several values with --file.')
+}
+
 async function changeOf({ set: name, file, remove }: Options, io: Io): Promise<ConfigChange | undefined> {
-  assertNames([name ?? remove ?? []].flat())
+  const [, bound, target = ''] = inlinePattern.exec(name ?? '') ?? []
+  assertNames([bound ?? name ?? remove ?? []].flat())
+  if (bound !== undefined && file !== undefined)
+    throw new InstarError('BadInput', `${bound} has two values: leave out --file, or the text after the name.`)
+  if (bound !== undefined) return { set: { [bound]: target } }
   if (remove !== undefined) return { unset: remove }
   if (name !== undefined) {
     const text = await (file === undefined && io.canAsk ? io.askSecret(`${name}: `) : readText(io, file ?? '-'))
@@ -123,7 +140,7 @@ async function readText(io: Io, file: string): Promise<string> {
 
 /** Matches an empty line, a comment or NAME=value. A quoted value can span several lines. */
 const entryPattern =
-  /[ \t]*(?:(?:export )?(\w+)[ \t]*=[ \t]*(?:(?:"[^"]*"|'[^']*'|`[^`]*`)[ \t]*|[^\s"'`#][^\n#]*)?)?(?:#[^\n]*)?\n/gy
+  /[ \t]*(?:(?:export )?([\w.]+)[ \t]*=[ \t]*(?:(?:"[^"]*"|'[^']*'|`[^`]*`)[ \t]*|[^\s"'`#][^\n#]*)?)?(?:#[^\n]*)?\n/gy
 
 /**
  * Parses a .env file. Checks each entry first, because Node's `parseEnv` silently skips malformed lines.

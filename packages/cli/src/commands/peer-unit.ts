@@ -63,15 +63,17 @@ async function findInstalled(directory: string): Promise<Installed> {
     )
   const data = await realpath(directory)
   const { boundFolders } = await import('@instar/simulator-runtime/host')
+  const bindings = (await readFile(join(data, 'service-config.json'), 'utf8').catch(unlessMissing)) ?? ''
   const { uid } = await stat(data)
   return {
     user: uid === process.getuid?.() ? userInfo().username : String(uid),
     data,
     writable: [data, ...boundFolders(stateFolderOf(data))],
     // A listening address ends with its port. The addresses of other peers end with their id.
-    hasLowPort: [...config.matchAll(/(?:\/tcp\/|"(?:address|metrics)": ?"(?:[^"]*:)?)([1-9]\d*)"/g)].some(
-      ([, port]) => Number(port) < 1024
-    )
+    hasLowPort: [
+      ...config.matchAll(/(?:\/tcp\/|"(?:address|metrics)": ?"(?:[^"]*:)?)([1-9]\d*)"/g),
+      ...bindings.matchAll(/"endpoint\.\w+": ?"(?:[^"]*:)?([1-9]\d*)"/g)
+    ].some(([, port]) => Number(port) < 1024)
   }
 }
 

@@ -6,7 +6,10 @@ import type { Command } from '../command.js'
 import type { Io } from '../io.js'
 import { parseDuration, collect } from './values.js'
 
+type Endpoints = NonNullable<Program['endpoints']>
+
 export interface ProgramOptions extends Pick<ProgramSettings, 'ready' | 'config'> {
+  readonly endpoint?: Endpoints
   readonly startTimeout?: number
   readonly stopTimeout?: number
   readonly volume?: Program['volumes']
@@ -19,6 +22,11 @@ export function addProgramOptions(command: Command, readyDefault: string): Comma
       '--ready <check>',
       `for a program's folder: its health check; an HTTP path such as /healthz, "port" for an open port, or a command in quotes (default: ${readyDefault})`,
       parseReady
+    )
+    .option(
+      '--endpoint <name:kind>',
+      `for a program's folder: a port, as name:kind[:port][:check] with the kind http, tcp, direct or udp; repeat it for all ports, or give "none" (default: as before, or port:http)`,
+      collectEndpoint
     )
     .option(
       '--config <name>',
@@ -44,11 +52,12 @@ export function addProgramOptions(command: Command, readyDefault: string): Comma
 
 /** Returns the settings that the command line gives. @param run the words after `--` */
 export function programSettingsOf(
-  { ready, config, startTimeout, stopTimeout, volume }: ProgramOptions,
+  { ready, endpoint, config, startTimeout, stopTimeout, volume }: ProgramOptions,
   run: readonly string[]
 ): ProgramSettings {
   return defined({
     ready,
+    endpoints: endpoint,
     config,
     volumes: volume,
     readyMs: startTimeout,
@@ -62,6 +71,18 @@ function collectVolume(text: string, earlier: Program['volumes']): Program['volu
   if (kind === 'kept') return { ...earlier, [name]: { kind: 'folder', kept: true } }
   if (kind === 'folder' || kind === 'postgresql') return { ...earlier, [name]: { kind } }
   throw new InvalidArgumentError('A volume has the form uploads:folder, media:kept or db:postgresql.')
+}
+
+function collectEndpoint(text: string, earlier: Endpoints | undefined): Endpoints {
+  if (text === 'none') return earlier ?? {}
+  const [, name, kind, port, check] = /^([^:]+):(http|tcp|direct|udp)(?::(\d+))?(?::(.+))?$/s.exec(text) ?? []
+  if (name === undefined)
+    throw new InvalidArgumentError(
+      'Give a name and one of the kinds http, tcp, direct and udp, as in s3:http, sync:direct:22000 or admin:http:/healthz.'
+    )
+  if (Object.hasOwn(earlier ?? {}, name)) throw new InvalidArgumentError(`Give the endpoint ${name} only once.`)
+  const rest = defined({ port: port === undefined ? undefined : Number(port), ready: check && parseReady(check) })
+  return { ...earlier, [name]: { kind: kind as Endpoints[string]['kind'], ...rest } }
 }
 
 function parseReady(text: string): Program['ready'] {
@@ -101,5 +122,5 @@ export async function maybeAdopt(
 
 /** The settings of a program that the command line can give. */
 export type ProgramSettings = Partial<
-  Pick<Program, 'run' | 'migrate' | 'ready' | 'config' | 'readyMs' | 'stopMs' | 'volumes'>
+  Pick<Program, 'run' | 'migrate' | 'ready' | 'config' | 'readyMs' | 'stopMs' | 'volumes' | 'endpoints'>
 >

@@ -81,7 +81,7 @@ const headings: Readonly<Record<string, readonly string[]>> = {
   'Roll-out:': ['deadline', 'deadline-spread', 'before-last', 'needs'],
   'Health and data:': ['health', 'probation', 'durability', 'irreversible'],
   'Older versions:': ['supersedes', 'from', 'retire-after', 'retire-by'],
-  'Programs:': ['migrate', 'ready', 'config', 'volume', 'start-timeout', 'stop-timeout'],
+  'Programs:': ['migrate', 'ready', 'config', 'volume', 'endpoint', 'start-timeout', 'stop-timeout'],
   'Signing and publishing:': ['ticket', 'passphrase-file', 'trust-clock', 'out']
 }
 

@@ -1,5 +1,7 @@
 import {
   durationWords,
+  isDirect,
+  mainEndpoint,
   type Phase,
   setNewest,
   sizeWords,
@@ -93,6 +95,7 @@ function peerLines(status: PeerStatus, output: Output, historyMax: number): Line
     `network  ${status.network.slice(0, 16)}…  newest v${status.newest}  trust ${freshness}`,
     `runs     ${status.joined ? `v${status.running.version}  serves ${served(status.served)}` : 'nothing yet'}  instar ${status.instar}`,
     `host     ${host.pid === undefined ? output.style('red', 'not running') : `pid ${host.pid}, up ${durationWords(host.uptimeMs)}`}, plan ${host.plan}, ${host.restarts} restarts, ${host.heldCalls} calls queued${host.stateBytes === undefined ? '' : `, state ${sizeWords(host.stateBytes)}`}`,
+    ...(status.endpoints ?? []).map(endpointLine),
     `calls    ${shortened(calls.toReversed(), historyMax, '').join('; ') || 'none yet'}`,
     ...shortened(status.needed.filter(({ callers }) => callers.length > 0).map(keptLine), historyMax),
     `peers    ${countsText(status.peerCounts, output)}`,
@@ -111,6 +114,14 @@ function peerLines(status: PeerStatus, output: Output, historyMax: number): Line
     ...((host.timers ?? 0) === 0 ? [] : [`timers   ${host.timers} set`]),
     ...admissionLines(status, output)
   ]
+}
+
+function endpointLine({ name, kind, host, port, listeners }: NonNullable<PeerStatus['endpoints']>[number]): string {
+  const inner = host === undefined ? `port ${port}` : `port ${port} of ${host}`
+  if (isDirect({ kind })) return `endpoint ${name}: ${kind}, ${inner}`
+  if (listeners.length > 0) return `endpoint ${name}: ${listeners.join(' and ')} → ${inner}`
+  const command = name === mainEndpoint ? `peer start --${kind} ` : `service config --set endpoint.${name}=`
+  return `endpoint ${name}: ${inner}, no listener yet (instar ${command}<address>)`
 }
 
 /** Says how others reach this peer. A peer without a connection also lists the addresses that it has tried. */

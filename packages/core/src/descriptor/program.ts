@@ -34,13 +34,12 @@ const volume = z.discriminatedUnion('kind', [
 ])
 
 const endpoint = z.strictObject({
-  kind: z.enum(['http', 'tcp', 'direct']),
+  kind: z.enum(['http', 'tcp', 'direct', 'udp']),
   port: port.optional(),
   ready: ready.optional()
 })
 
-/** The part of a class upgrade that describes a program. It is signed, so a peer runs only commands that the signers have seen. */
-export const programSchema = z.strictObject({
+const programFields = z.strictObject({
   /** The id of the bundle with the program's files, for each platform such as `linux-x64`. The key `any` covers all other platforms. */
   files: z
     .record(
@@ -51,12 +50,10 @@ export const programSchema = z.strictObject({
     .refine(files => Object.keys(files).length > 0 && Object.keys(files).length <= 16, 'name 1 to 16 platforms'),
   /** The command that starts the program. */
   run: command,
-  /** The health check: an HTTP path that answers with a success status, `port` for an open port, or a command that exits with 0. */
-  ready,
+  /** The health check besides those of the endpoints: an HTTP path of the main endpoint, or a command. `port` adds no check. */
+  ready: ready.optional(),
   /** The names of the configuration values that the program receives. */
   config: z.array(z.string().regex(/^[A-Za-z_]\w{0,127}$/, 'must be a name such as SMTP_URL')).max(100),
-  /** The port of a program that always listens on the same port. */
-  port: port.optional(),
   /** The ports on which the program listens. Default: one endpoint with the name `port`. */
   endpoints: named(endpoint).optional(),
   /**
@@ -84,11 +81,55 @@ export const programSchema = z.strictObject({
   reverse: command.optional()
 })
 
+/** The part of a class upgrade that describes a program. It is signed, so a peer runs only commands that the signers have seen. */
+export const programSchema = programFields.superRefine((program, context) => {
+  const message = flawOfEndpoints(program)
+  if (message !== undefined) context.addIssue({ code: 'custom', message })
+})
+
 /** The files and commands of a program, as the authors have signed them. */
-export type Program = Readonly<z.infer<typeof programSchema>>
+export type Program = Readonly<z.infer<typeof programFields>>
 
 /** A program as one peer runs it. `bundle` contains the files for this peer's platform. */
 export type ProgramPlan = Omit<Program, 'files'> & { readonly bundle: string }
+
+/** A port on which a program listens. */
+export type Endpoint = Readonly<z.infer<typeof endpoint> & { name: string }>
+
+/** The name of the endpoint that gets the routes of the contract, and the callers of `--http` and `--tcp`. */
+export const mainEndpoint = 'port'
+
+/** Returns the endpoints of a program. A worker has none. */
+export function endpointsOf({
+  endpoints = { [mainEndpoint]: { kind: 'http' } }
+}: Pick<Program, 'endpoints'>): Endpoint[] {
+  return Object.entries(endpoints).map(([name, each]) => ({ ...each, name }))
+}
+
+/** Whether callers reach the program itself at this endpoint, instead of the peer. */
+export function isDirect({ kind }: Pick<Endpoint, 'kind'>): boolean {
+  return kind === 'direct' || kind === 'udp'
+}
+
+function flawOfEndpoints(program: Program): string | undefined {
+  const endpoints = endpointsOf(program)
+  for (const { name, kind, ready: check } of endpoints) {
+    if (Object.hasOwn(program.volumes ?? {}, name))
+      return `${name} is both a volume and an endpoint, so rename one of them`
+    if (name === mainEndpoint && isDirect({ kind }))
+      return `the endpoint with the name ${name} passes through the peer, so give a ${kind} endpoint another name`
+    if (kind === 'udp' && typeof check === 'string')
+      return `the endpoint ${name} has only UDP, so its check must be a command`
+  }
+  if (endpoints.some(each => each.name === mainEndpoint)) return undefined
+  const checks = [program.ready, program.caughtUp]
+  const path = checks.find(each => typeof each === 'string' && each !== 'port')
+  if (path !== undefined)
+    return `the check ${String(path)} needs an endpoint with the name port, so declare one, or change the check to a command or the word port`
+  return [program.run, ...checks].flat().some(word => /(?<!\$)\{port\}/.test(word ?? ''))
+    ? 'a command uses {port}, so declare an endpoint with the name port too'
+    : undefined
+}
 
 /** Returns the id of the bundle that a platform runs, or undefined if the program has no files for the platform. */
 export function bundleForPlatform({ files }: Program, platform: string): string | undefined {
@@ -103,6 +144,8 @@ export function caughtUpMsOf({ caughtUpMs, replicated }: Omit<Program, 'files'>)
 /** Says what is wrong with the description of a program. Returns undefined if the description is valid. */
 export function flawOfProgram(program: unknown): string | undefined {
   const [issue] = programSchema.safeParse(program).error?.issues ?? []
+  if (issue?.code === 'unrecognized_keys' && issue.path.length === 0 && issue.keys.includes('port'))
+    return "a port belongs to an endpoint, as in `endpoints: { port: { kind: 'http', port: 8080 } }`"
   return issue && (issue.path.length === 0 ? issue.message : `\`${issue.path.join('.')}\`: ${issue.message}`)
 }
 

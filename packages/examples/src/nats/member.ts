@@ -15,7 +15,7 @@ export const member = {
     '--cluster=nats://0.0.0.0:6222',
     '--routes={NATS_ROUTES}'
   ],
-  port: 8222,
+  endpoints: { port: { kind: 'http', port: 8222 } } as const,
   ready: '/healthz',
   caughtUp: ['{node}', 'caught-up.mjs', '{port}'],
   config: ['NATS_NAME', 'NATS_ROUTES']

@@ -111,6 +111,16 @@ export class HealthWatch {
     this.#hasChanged = true
   }
 
+  /** Returns a function that counts a new TCP connection. The peer does not know the protocol, so a refusal is never an error. */
+  connected(): (elapsedMs: number, isAnswered: boolean) => void {
+    const window = this.#runningAfterWait()?.incoming
+    return (elapsedMs, isAnswered) => {
+      window?.count(1)
+      window?.countAnswer(elapsedMs, isAnswered)
+      this.#hasChanged = true
+    }
+  }
+
   /** Counts the time of a slow call whose caller gave up. Otherwise a version that is too slow for all callers would look idle. */
   abandoned(window: CallWindow | undefined, elapsedMs: number): void {
     if (elapsedMs <= slowCallMs) return

@@ -1,11 +1,11 @@
-import { defined, type ProgramPlan } from '@instar/core'
+import { defined, mainEndpoint, type ProgramPlan } from '@instar/core'
 import type { ConfigValues } from '@instar/simulator-runtime'
 import type { Command } from '../process/launcher.js'
+import type { BoundEndpoint } from './ports.js'
 
 interface Values {
   readonly data: string
-  /** Absent for a migration. */
-  readonly port?: number | undefined
+  readonly endpoints: readonly BoundEndpoint[]
   readonly config: ConfigValues
   readonly isRehearsal: boolean
 }
@@ -24,14 +24,14 @@ export function configOf({ config: names }: Pick<ProgramPlan, 'config'>, values:
  */
 export function toCommandLine(words: readonly string[], values: Values): Pick<Command, 'argv' | 'env'> {
   const { data, config, isRehearsal } = values
-  const port = values.port?.toString()
-  const known = new Map(Object.entries({ ...config, data, port, node: process.execPath }))
+  const known = new Map(Object.entries({ ...config, data, node: process.execPath }))
+  for (const { name, host, port } of values.endpoints) known.set(name, String(port)).set(`${name}.host`, host)
   return {
-    argv: words.map(word => word.replace(/(?<!\$)\{(\w+)\}/g, (text, name: string) => known.get(name) ?? text)),
+    argv: words.map(word => word.replace(/(?<!\$)\{([\w.]+)\}/g, (text, name: string) => known.get(name) ?? text)),
     env: {
       ...Object.fromEntries(inherited.map(name => [name, process.env[name]])),
       ...config,
-      ...defined({ PORT: port, INSTAR_REHEARSAL: isRehearsal ? '1' : undefined })
+      ...defined({ PORT: known.get(mainEndpoint), INSTAR_REHEARSAL: isRehearsal ? '1' : undefined })
     }
   }
 }

@@ -3,13 +3,10 @@
 // accidents, not against a malicious program, which would get all rights with the real upgrade anyway.
 
 import { spawnSync } from 'node:child_process'
-import { once } from 'node:events'
 import { existsSync, realpathSync } from 'node:fs'
-import { mkdtemp, rm } from 'node:fs/promises'
-import { connect, createServer, type Socket } from 'node:net'
 import { homedir, tmpdir } from 'node:os'
 import { delimiter, dirname, isAbsolute, join } from 'node:path'
-import { errorCodeOf, InstarError, messageOf } from '@instar/core'
+import { errorCodeOf } from '@instar/core'
 import { dataFolderOf } from '@instar/simulator-runtime/host'
 import { readProc } from '../process/process-table.js'
 
@@ -79,82 +76,9 @@ function realPaths(paths: readonly string[]): string[] {
   return [...new Set(paths.filter(path => isAbsolute(path) && existsSync(path)).map(path => realpathSync(path)))]
 }
 
-/**
- * The inner half of a bridge, which runs as a child of the program. It tells the peer when the program's port is open, and stops the
- * program if the peer dies.
- */
-const relay = `
-const { connect, createServer } = require('node:net')
-const [folder, port] = process.argv.slice(1)
-const peer = connect(folder + '/peer').resume().on('error', () => {}).on('close', () => process.kill(0))
-const server = createServer(outer => {
-  const inner = connect(Number(port), '127.0.0.1').on('error', () => outer.destroy())
-  outer.on('error', () => inner.destroy()).pipe(inner).pipe(outer)
-})
-const wait = () => {
-  const probe = connect(Number(port), '127.0.0.1').on('error', () => setTimeout(wait, 20))
-  probe.on('connect', () => probe.destroy() && server.listen(folder + '/program', () => peer.write('open')))
-}
-wait()`
-
-/** Runs a `ready` command, and offers it the isolated program at the program's own port. */
-const checkRelay = `
-const { connect, createServer } = require('node:net')
-const [folder, port, command, ...words] = process.argv.slice(1)
-createServer(check => {
-  const program = connect(folder + '/program').on('error', () => check.destroy())
-  check.on('error', () => program.destroy()).pipe(program).pipe(check)
-}).listen(Number(port), '127.0.0.1', () =>
-  require('node:child_process').spawn(command, words, { stdio: 'inherit' }).on('exit', code => process.exit(code ?? 1))
-)`
-
 /** The part of a bridge that runs in the isolation of one command. */
-interface BridgeEnd {
+export interface BridgeEnd {
   readonly folder: string
   /** The words before the command that start this part. */
   readonly prefix: readonly string[]
-}
-
-/** Connects a port of this machine, and isolated `ready` commands, to the port of an isolated program through a Unix socket. */
-export interface PortBridge {
-  readonly program: BridgeEnd
-  readonly check: BridgeEnd
-  /** Rejects with ProcessNotStarted if the outer port cannot be opened. Never resolves. */
-  readonly failed: Promise<never>
-  close(): Promise<void>
-}
-
-/** Creates a bridge. The outer port opens only once the program listens, because an open port can be the program's `ready` check. */
-export async function createPortBridge(ports: { readonly outer: number; readonly inner: number }): Promise<PortBridge> {
-  // The path of a Unix socket must be short, so the folder is not in the data directory.
-  const folder = realpathSync(await mkdtemp(join(tmpdir(), 'instar-port-')))
-  const sockets = new Set<Socket>()
-  const follow = (socket: Socket): Socket => {
-    sockets.add(socket)
-    return socket.on('error', () => socket.destroy()).on('close', () => sockets.delete(socket))
-  }
-  const outer = createServer(caller => {
-    const program = follow(connect(join(folder, 'program'))).on('error', () => caller.destroy())
-    follow(caller).pipe(program).pipe(caller)
-  })
-  const { promise: failed, reject } = Promise.withResolvers<never>()
-  // The caller stops listening for a failure once the program is ready.
-  failed.catch(() => undefined)
-  outer.on('error', cause =>
-    reject(new InstarError('ProcessNotStarted', `The rehearsal cannot get its port: ${messageOf(cause)}.`, { cause }))
-  )
-  const control = createServer(socket => follow(socket).once('data', () => outer.listen(ports.outer, '127.0.0.1')))
-  await once(control.listen(join(folder, 'peer')), 'listening')
-  const script = 'NODE_OPTIONS= "$0" -e "$1" "$2" "$3" & shift 3; exec "$@"'
-  return {
-    failed,
-    program: { folder, prefix: ['sh', '-c', script, process.execPath, relay, folder, String(ports.inner)] },
-    check: { folder, prefix: [process.execPath, '-e', checkRelay, folder, String(ports.inner)] },
-    async close() {
-      for (const socket of sockets) socket.destroy()
-      for (const server of [outer, control]) server.close()
-      // A leftover empty folder does no harm.
-      await rm(folder, { recursive: true, force: true }).catch(() => undefined)
-    }
-  }
 }

@@ -1,15 +1,24 @@
 import { realpath } from 'node:fs/promises'
 import { resolve } from 'node:path'
-import { InstarError, invariant, readyMsDefault, rehearsalCommandOf, type ProgramPlan } from '@instar/core'
+import {
+  InstarError,
+  invariant,
+  mainEndpoint,
+  readyMsDefault,
+  rehearsalCommandOf,
+  type ProgramPlan
+} from '@instar/core'
 import type { ConfigValues } from '@instar/simulator-runtime'
 import { dataFolderOf, isOccupant, occupy, stateError, syncTree, takeSnapshot } from '@instar/simulator-runtime/host'
 import { describeProcessExit, type ProcessExit } from '../protocol/watch-report.js'
 import { createRedaction } from '../protocol/redaction.js'
 import { toCommandLine } from './command-line.js'
-import { createPortBridge, isolate, type Isolation } from './isolation.js'
+import { isolate, type Isolation } from './isolation.js'
 import type { Command, Launcher } from '../process/launcher.js'
 import type { RunningCommand } from '../process/running-command.js'
-import { freePort, untilReady, type ReadyCheck } from './readiness.js'
+import { createPortBridge, type PortBridge } from './port-bridge.js'
+import { assertFree, type BoundEndpoint } from './ports.js'
+import { untilReady, type ReadyCheck } from './readiness.js'
 
 /** The last lines of a program or migration that failed. */
 export interface ProgramOutput {
@@ -38,19 +47,17 @@ export interface ProgramJob extends ProgramPlace {
   readonly program: ProgramPlan
   readonly version: number
   readonly config: ConfigValues
+  /** Returns the program's endpoints with their addresses at this peer. */
+  readonly endpoints: () => Promise<readonly BoundEndpoint[]>
   /** Aborting this signal kills a running migration, or a program that is not ready yet. */
   readonly signal: AbortSignal
 }
 
 export interface ReadyProgram {
   readonly command: RunningCommand
-  readonly port: number
+  /** The port at which the host process reaches the main endpoint. */
+  readonly port: number | undefined
   readonly check: ReadyCheck
-}
-
-/** The value of a command's `{port}`, and in a rehearsal the bridge behind that port. */
-interface Network extends Pick<Isolation, 'bridge'> {
-  readonly port?: number
 }
 
 export const stopMsDefault = 10_000
@@ -62,22 +69,18 @@ export const stopMsDefault = 10_000
  */
 export async function runProgram(job: ProgramJob): Promise<ReadyProgram> {
   const { program, copyOf } = job
+  const endpoints = await job.endpoints()
   if (copyOf === undefined) {
-    const port = await freePort(program.port)
-    return awaitReady(job, await launch(job, program.run, { source: 'program', port }), port)
+    await assertFree(endpoints)
+    return awaitReady(job, await launch(job, program.run, { source: 'program' }), endpoints)
   }
   const words = rehearsalCommandOf(program)
   invariant(words !== undefined, 'a rehearsal skips a program that it may not start')
-  const outer = await freePort()
-  const inner = program.port ?? outer
-  const bridge = await createPortBridge({ outer, inner })
+  const bridge = await createPortBridge(endpoints)
   let command: RunningCommand | undefined
   try {
-    command = await launch(job, words, { source: 'program', port: inner, bridge: bridge.program })
-    const ready = await Promise.race([
-      awaitReady(job, command, outer, { port: inner, bridge: bridge.check }),
-      bridge.failed
-    ])
+    command = await launch(job, words, { source: 'program', bridge: bridge.program })
+    const ready = await awaitReady(job, command, endpoints, bridge)
     void command.exited.then(() => bridge.close())
     return ready
   } catch (thrown) {
@@ -90,15 +93,16 @@ export async function runProgram(job: ProgramJob): Promise<ReadyProgram> {
 async function awaitReady(
   job: ProgramJob,
   command: RunningCommand,
-  port: number,
-  ofCheck: Network = { port }
+  endpoints: readonly BoundEndpoint[],
+  bridge?: PortBridge
 ): Promise<ReadyProgram> {
   const { program, signal } = job
   const { ready, readyMs = readyMsDefault } = program
+  const port = bridge?.mainPort ?? endpoints.find(each => each.name === mainEndpoint)?.port
   const check: ReadyCheck = {
     ready,
-    port,
-    launch: words => launch(job, words, { source: 'check', ...ofCheck })
+    endpoints: endpoints.map(each => ({ ...each, socketPath: () => bridge?.socketOf(each.port) })),
+    launch: words => launch(job, words, { source: 'check', bridge: bridge?.check })
   }
   const over = new AbortController()
   const timer = setTimeout(() => over.abort('late'), readyMs)
@@ -174,7 +178,7 @@ async function untilSuccess(job: ProgramJob, command: RunningCommand): Promise<v
 async function launch(
   job: ProgramJob,
   words: readonly string[],
-  { source, port, bridge }: Network & Pick<Command, 'source'>
+  { source, bridge }: Pick<Isolation, 'bridge'> & Pick<Command, 'source'>
 ): Promise<RunningCommand> {
   const { version, config, copyOf, stateDirectory } = job
   const isRehearsal = copyOf !== undefined
@@ -186,7 +190,7 @@ async function launch(
     )
   const cwd = await job.folderOf(job.program.bundle)
   const data = await realpath(dataFolderOf(copyOf ?? stateDirectory))
-  const { argv, env } = toCommandLine(words, { data, port, config, isRehearsal })
+  const { argv, env } = toCommandLine(words, { data, endpoints: await job.endpoints(), config, isRehearsal })
   return job.launcher.start({
     argv: isRehearsal ? isolate(argv, { real: resolve(copyOf), copy: stateDirectory, cwd, bridge }) : argv,
     env,

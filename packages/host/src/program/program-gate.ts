@@ -1,3 +1,5 @@
+import { mainEndpoint } from '@instar/core'
+
 /** The right to send one request straight to the running program. */
 export interface ProgramLease {
   /** The program listens on this port of 127.0.0.1. */
@@ -13,18 +15,21 @@ export interface ProgramLease {
 /** The running program that receives requests, and the revision of its contract. */
 interface Target {
   readonly revision: number
-  readonly port: number
+  /** The ports of the endpoints that accept leases, by name. */
+  readonly ports: ReadonlyMap<string, number>
 }
 
-/** How the gate treats a request when the program must stop. */
-interface Ending {
+/** Where a request goes, and how the gate treats it when the program must stop. */
+interface Entry {
+  /** Default: the main endpoint. */
+  readonly endpoint?: string | undefined
   /** Marks a GET or HEAD. The peer can send it again, so it does not keep other callers waiting for long. */
   readonly isRead?: boolean
   /** Asks a connection to end, because it would never end by itself. */
   readonly onDrain?: () => void
 }
 
-interface Request extends Ending {
+interface Request extends Entry {
   readonly onCut: () => void
   isStream: boolean
 }
@@ -52,14 +57,16 @@ export class ProgramGate {
    *
    * @param onCut called if the program must stop before the lease is released
    */
-  enter(revision: number | 'any', onCut: () => void, ending?: Ending): ProgramLease | 'wait' | undefined {
+  enter(revision: number | 'any', onCut: () => void, entry?: Entry): ProgramLease | 'wait' | undefined {
     const state = this.#state
     if (state === 'holding') return 'wait'
     if (state === undefined || (revision !== 'any' && revision !== state.revision)) return undefined
-    const request = { onCut, ...ending, isStream: false }
+    const port = state.ports.get(entry?.endpoint ?? mainEndpoint)
+    if (port === undefined) return undefined
+    const request = { onCut, ...entry, isStream: false }
     this.#running.add(request)
     return {
-      port: state.port,
+      port,
       streaming: () => {
         request.isStream = true
         if (this.#state === 'holding') this.#cut(request)

@@ -7,6 +7,7 @@
 import {
   CallError,
   InstarError,
+  mainEndpoint,
   programsOfPlan,
   readyCheckMs,
   readyMsDefault,
@@ -26,6 +27,7 @@ import {
   type ProgramPlace,
   type ReadyProgram
 } from './program-commands.js'
+import { assertFree, loopback, Ports, type BoundEndpoint } from './ports.js'
 import { ProgramGate } from './program-gate.js'
 import { checkReady, type Unready } from './readiness.js'
 import type { Watchdog } from './program-watchdog.js'
@@ -60,6 +62,9 @@ interface Current extends ReadyProgram {
 /** Runs the programs and migrations of one state directory: either the real directory or a rehearsal's copy. */
 export class ProgramRunner {
   readonly gate = new ProgramGate()
+  /** Runs before a program starts or gets a new host, so that the peer's listeners can follow. Gets no program if a class serves. */
+  onEndpoints: ((program: ProgramPlan | undefined, endpoints: readonly BoundEndpoint[]) => Promise<void>) | undefined
+  readonly #ports: Ports
   readonly #place: ProgramPlace
   /** The bundle folders that `prepare` has verified. They are not verified again during a switch, which would keep calls waiting. */
   readonly #folders = new Map<string, string>()
@@ -67,14 +72,19 @@ export class ProgramRunner {
   #current: Current | undefined
   #queue: Promise<unknown> = Promise.resolve()
 
-  constructor(place: ProgramPlace, watchdog?: Watchdog) {
+  constructor(place: ProgramPlace, watchdog?: Watchdog, ports = new Ports()) {
+    this.#ports = ports
     this.#watchdog = watchdog
     this.#place = place
   }
 
   /** Returns a runner for a copy of the state. Close it before the copy is deleted. */
   forRehearsal(stateDirectory: string, overrides: Pick<ProgramPlace, 'onFailed'> = {}): ProgramRunner {
-    return new ProgramRunner({ ...this.#place, ...overrides, stateDirectory, copyOf: this.#place.stateDirectory })
+    return new ProgramRunner(
+      { ...this.#place, ...overrides, stateDirectory, copyOf: this.#place.stateDirectory },
+      undefined,
+      this.#ports
+    )
   }
 
   /**
@@ -85,6 +95,14 @@ export class ProgramRunner {
     if (this.#current === undefined && programs.length === 0) return false
     for (const { bundle } of programs) this.#folders.set(bundle, await this.#place.folderOf(bundle))
     return true
+  }
+
+  /** Checks the ports of a plan's new endpoints while the running program still serves. @throws InstarError ProcessNotStarted, DiskFull */
+  async preparePorts({ object: { program } }: HostPlan, config: ConfigValues): Promise<void> {
+    const running = this.#current?.check.endpoints
+    if (program === undefined || running === undefined || this.#place.copyOf !== undefined) return
+    const own = running.flatMap(({ port, binding }) => [port, binding?.port])
+    await assertFree((await this.#ports.bind(program, config)).filter(each => !own.includes(each.port)))
   }
 
   /** Returns the extra time that a host may need to open its state, because programs must be stopped, copied and started. */
@@ -119,6 +137,7 @@ export class ProgramRunner {
    */
   serve(host: ServingHost): void {
     const current = this.#current
+    if (host.plan.object.program === undefined) void this.onEndpoints?.(undefined, [])
     if (current === undefined) return this.gate.open()
     // Stop the running program, because this host does not use one. That happens if an upgrade from a class to a program fails after the
     // program has started up.
@@ -128,7 +147,8 @@ export class ProgramRunner {
     const { object, past, future } = host.plan
     // If a simulation object intercepts calls, it must see all of them. Send every request through the host process in that case.
     const isIntercepted = [...past, ...future].some(each => each.model === 'interceptor')
-    this.gate.open(isIntercepted ? undefined : { revision: object.revision, port: current.port })
+    const passed = current.check.endpoints.filter(({ name }) => !isIntercepted || name !== mainEndpoint)
+    this.gate.open({ revision: object.revision, ports: new Map(passed.map(({ name, port }) => [name, port])) })
   }
 
   /**
@@ -140,7 +160,7 @@ export class ProgramRunner {
     const current = this.#current
     if (current !== undefined && isRunning(current)) {
       const ready = current.job.program[name]
-      if (ready === undefined) return undefined
+      if (ready === undefined && name === 'caughtUp') return undefined
       const unready = await checkReady({ ...current.check, ready, name }, timeoutMs, current.over.signal)
       if (isRunning(current)) return unready
     }
@@ -179,7 +199,10 @@ export class ProgramRunner {
     requester: Requester
   ): Promise<number | undefined> {
     const job = this.#jobOf(version, requester)
-    const key = JSON.stringify([version, space, job.program.config.map(name => job.config[name])])
+    const endpoints = await job.endpoints()
+    await this.onEndpoints?.(job.program, endpoints)
+    const addresses = endpoints.map(({ host, port }) => [host, port])
+    const key = JSON.stringify([version, space, addresses, job.program.config.map(name => job.config[name])])
     if (this.#current?.key === key && this.#current.ending === undefined) return this.#current.port
     this.gate.hold()
     await this.#stop()
@@ -231,7 +254,12 @@ export class ProgramRunner {
       throw new InstarError('HostFailed', `The host asked for a program of version ${version}, but its plan has none.`)
     const folderOf = async (bundle: string): Promise<string> =>
       this.#folders.get(bundle) ?? this.#place.folderOf(bundle)
-    return { ...this.#place, program, folderOf, version, signal, config: configOf(program, config) }
+    const endpoints = async (): Promise<readonly BoundEndpoint[]> => {
+      const bound = await this.#ports.bind(program, config)
+      // The network of a rehearsal has no other address.
+      return this.#place.copyOf === undefined ? bound : bound.map(each => ({ ...each, host: loopback }))
+    }
+    return { ...this.#place, program, endpoints, folderOf, version, signal, config: configOf(program, config) }
   }
 
   #inTurn<T>(work: () => Promise<T>): Promise<T> {

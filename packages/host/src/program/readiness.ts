@@ -1,18 +1,24 @@
-// The one health check of a program. The start, the trial's default probe and the watchdog all use it.
+// The health check of a program and its endpoints. The start, the rehearsal, the trial's default probe and the watchdog all use it.
 
 import { addAbortListener, once } from 'node:events'
 import { get, type IncomingMessage } from 'node:http'
-import { connect, createServer, type AddressInfo } from 'node:net'
+import { connect } from 'node:net'
 import { setTimeout as delay } from 'node:timers/promises'
-import { errorCodeOf, InstarError, messageOf, readyCheckMs, type ProgramPlan } from '@instar/core'
+import { errorCodeOf, InstarError, mainEndpoint, messageOf, readyCheckMs, type ProgramPlan } from '@instar/core'
 import { describeProcessExit } from '../protocol/watch-report.js'
 import type { RunningCommand } from '../process/running-command.js'
+import { loopback, type BoundEndpoint } from './ports.js'
+
+interface Checked extends BoundEndpoint {
+  /** In a rehearsal, returns the Unix socket that leads to the port. */
+  readonly socketPath: () => string | undefined
+}
 
 /** The `ready` check of one running program. */
 export interface ReadyCheck extends Pick<ProgramPlan, 'ready'> {
   /** The name of the check in messages. Default: `ready`. */
   readonly name?: string
-  readonly port: number
+  readonly endpoints: readonly Checked[]
   /** Starts a command with the program's folder, placeholders and environment. */
   readonly launch: (words: readonly string[]) => Promise<RunningCommand>
 }
@@ -24,32 +30,11 @@ export interface Unready {
   readonly isSilent: boolean
 }
 
-const host = '127.0.0.1'
+const loopbackOf: Readonly<Record<string, string>> = { '0.0.0.0': loopback, '::': '::1' }
 const machineFaults = new Set<unknown>(['EMFILE', 'ENFILE', 'ENOMEM', 'ENOBUFS', 'EADDRNOTAVAIL'])
 
 /**
- * Returns a free port. If the port is fixed, checks that it is free, so that another server cannot be mistaken for the program.
- *
- * @throws InstarError ProcessNotStarted
- */
-export async function freePort(fixed = 0): Promise<number> {
-  const server = createServer(socket => socket.destroy())
-  try {
-    await once(server.listen(fixed, host), 'listening')
-    const { port } = server.address() as AddressInfo
-    await once(server.close(), 'close')
-    return port
-  } catch (cause) {
-    const remedy =
-      errorCodeOf(cause) === 'EADDRINUSE' ? ' Stop the process that has it; the peer then goes on by itself.' : ''
-    throw new InstarError('ProcessNotStarted', `The program cannot get its port: ${messageOf(cause)}.${remedy}`, {
-      cause
-    })
-  }
-}
-
-/**
- * Runs a program's `ready` check once. Returns undefined if the program is ready. After `timeoutMs`, or if `signal` aborts, the check counts as unanswered.
+ * Runs the checks of a program once, and returns the first failure. A check counts as unanswered after `timeoutMs`, or if `signal` aborts.
  *
  * @throws InstarError ProcessNotStarted if the peer could not run the check, for example because it has too many open files
  */
@@ -58,25 +43,38 @@ export async function checkReady(
   timeoutMs: number,
   signal: AbortSignal
 ): Promise<Unready | undefined> {
-  const over = new AbortController()
-  const timer = setTimeout(() => over.abort(), timeoutMs)
-  const following = addAbortListener(signal, () => over.abort())
-  try {
-    return await checkUntil(check, over.signal)
-  } finally {
-    clearTimeout(timer)
-    following[Symbol.dispose]()
+  for (const step of stepsOf(check)) {
+    const over = new AbortController()
+    const timer = setTimeout(() => over.abort(), timeoutMs)
+    const following = addAbortListener(signal, () => over.abort())
+    try {
+      const unready = await step(over.signal)
+      if (unready !== undefined) return unready
+    } finally {
+      clearTimeout(timer)
+      following[Symbol.dispose]()
+    }
   }
+  return undefined
 }
 
-async function checkUntil(
-  { ready, port, launch, name = 'ready' }: ReadyCheck,
-  signal: AbortSignal
-): Promise<Unready | undefined> {
-  if (typeof ready === 'string' && ready !== 'port') return checkPath(port, ready, signal)
-  // A command runs only once the port is open. Otherwise its failure would look like an answer of the program.
-  const closed = await checkPort(port, signal)
-  return closed ?? (ready === 'port' ? undefined : checkCommand(name, await launch(ready), signal))
+function* stepsOf({
+  ready,
+  endpoints,
+  launch,
+  name = 'ready'
+}: ReadyCheck): Generator<(signal: AbortSignal) => Promise<Unready | undefined>> {
+  for (const endpoint of endpoints) {
+    const checks = endpoint.name === mainEndpoint ? [endpoint.ready, ready] : [endpoint.ready]
+    const paths = checks.filter(each => typeof each === 'string').filter(each => each !== 'port')
+    for (const path of paths) yield signal => checkPath(endpoint, path, signal)
+    if (paths.length === 0 && endpoint.kind !== 'udp') yield signal => checkPort(endpoint, signal)
+  }
+  // Commands run only once the ports are open. Otherwise their failure would look like an answer of the program.
+  for (const { ready: words, name: owner } of endpoints)
+    if (Array.isArray(words))
+      yield async signal => checkCommand(`the check of its endpoint ${owner}`, await launch(words), signal)
+  if (Array.isArray(ready)) yield async signal => checkCommand(`its \`${name}\` command`, await launch(ready), signal)
 }
 
 /** Repeats the check until it passes, and then returns undefined. If `signal` aborts first, describes the last result. */
@@ -94,39 +92,54 @@ export async function untilReady(check: ReadyCheck, signal: AbortSignal): Promis
   return last.words
 }
 
-async function checkPath(port: number, path: string, signal: AbortSignal): Promise<Unready | undefined> {
+async function checkPath(endpoint: Checked, path: string, signal: AbortSignal): Promise<Unready | undefined> {
+  const { host, port, socketPath } = endpoint
+  const what = `GET ${path} on ${portWords(endpoint)}`
   // `once` reports errors before the response. Later errors do not change its status.
-  const request = get({ host, port, path, signal, agent: false }).on('error', () => undefined)
+  const request = get({
+    host: loopbackOf[host] ?? host,
+    port,
+    socketPath: socketPath(),
+    path,
+    signal,
+    agent: false
+  }).on('error', () => undefined)
   try {
     const [response] = (await once(request, 'response', { signal })) as [IncomingMessage]
     const { statusCode = 0 } = response.resume()
     request.setTimeout(readyCheckMs, () => request.destroy())
-    return statusCode < 300 ? undefined : { words: `GET ${path} gave the status ${statusCode}`, isSilent: false }
+    return statusCode < 300 ? undefined : { words: `${what} gave the status ${statusCode}`, isSilent: false }
   } catch (thrown) {
-    return silence(`GET ${path} on port ${port} gave no answer`, thrown)
+    return silence(`${what} gave no answer`, thrown)
   }
 }
 
-async function checkPort(port: number, signal: AbortSignal): Promise<Unready | undefined> {
-  const socket = connect({ host, port })
+async function checkPort(endpoint: Checked, signal: AbortSignal): Promise<Unready | undefined> {
+  const { host, port, socketPath } = endpoint
+  const path = socketPath()
+  const socket = path === undefined ? connect(port, loopbackOf[host] ?? host) : connect(path)
   try {
     await once(socket, 'connect', { signal })
     return undefined
   } catch (thrown) {
-    return silence(`port ${port} accepted no connection`, thrown)
+    return silence(`${portWords(endpoint)} accepted no connection`, thrown)
   } finally {
     socket.destroy()
   }
 }
 
-async function checkCommand(name: string, command: RunningCommand, signal: AbortSignal): Promise<Unready | undefined> {
+async function checkCommand(what: string, command: RunningCommand, signal: AbortSignal): Promise<Unready | undefined> {
   const killing = addAbortListener(signal, () => void command.kill())
   const exit = await command.exited
   killing[Symbol.dispose]()
   if (exit.code === 0) return undefined
   return signal.aborted
-    ? { words: `its \`${name}\` command gave no answer`, isSilent: true }
-    : { words: `its \`${name}\` command failed with ${describeProcessExit(exit)}`, isSilent: false }
+    ? { words: `${what} gave no answer`, isSilent: true }
+    : { words: `${what} failed with ${describeProcessExit(exit)}`, isSilent: false }
+}
+
+function portWords({ name, port }: Checked): string {
+  return name === mainEndpoint ? `port ${port}` : `port ${port} (${name})`
 }
 
 function silence(words: string, cause: unknown): Unready {

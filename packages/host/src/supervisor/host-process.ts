@@ -138,6 +138,7 @@ export class HostProcess {
     const { network, peer, stateDirectory, scratch, programs, locked, confined, dieAfterCommand } = this.#init
     const modules: Record<string, string> = {}
     for (const ref of this.#plans.flatMap(codeOfPlan)) modules[moduleKey(ref)] ??= await this.#init.modulePath(ref)
+    await programs?.preparePorts(this.#plan, this.#config)
     const request = {
       plan: this.#plan,
       network,

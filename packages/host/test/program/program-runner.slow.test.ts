@@ -200,7 +200,7 @@ it(
     try {
       const bridged = await rehearsal.perform(
         start,
-        hostWith({ port, ready: 'port', rehearse: ['{node}', '-e', harm, '{data}'] })
+        hostWith({ ready: 'port', rehearse: ['{node}', '-e', harm, '{data}'] })
       )
       expect(await (await fetch(`http://127.0.0.1:${bridged}`)).json()).toMatchObject({
         argv: [join(folder, 'data')],
@@ -235,7 +235,7 @@ it('lets a rehearsed `ready` command reach the copy, and never the live program'
   const rehearsal = runner.forRehearsal(join(folder, 'copy'))
   const ask = `fetch('http://127.0.0.1:${port}').then(answer => answer.text())
     .then(text => require('node:fs').writeFileSync('{data}/answer', text))`
-  const host = hostWith({ port, rehearse: run, ready: ['{node}', '-e', ask] })
+  const host = hostWith({ rehearse: run, ready: ['{node}', '-e', ask] })
   await rehearsal.perform(start, host).finally(() => rehearsal.close())
   expect(await readFile(join(folder, 'copy/data/answer'), 'utf8')).toContain('INSTAR_REHEARSAL')
 })
@@ -247,4 +247,38 @@ it('gives a program its time to save after a crash of the peer, even if it was s
   await runner.perform({ action: 'suspend' }, host)
   await new Launcher({ directory: join(folder, 'commands'), log: pino({ level: 'silent' }) }).endLeftOvers(0)
   expect(await readFile(join(folder, 'data/data'), 'utf8')).toBe('saved')
+})
+
+it('checks each endpoint in a rehearsal, also over UDP', needs('bubblewrap'), async () => {
+  await started(hostWith())
+  await mkdir(join(folder, 'copy/files/old'), { recursive: true })
+  const rehearsal = runner.forRehearsal(join(folder, 'copy'))
+  const socket = `const udp = require('node:dgram').createSocket('udp4'); udp.on('message', (text, from) =>`
+  const both = ['{node}', '-e', `${socket} udp.send(text, from.port)).bind({dns}); ${server}`]
+  const ready = ['{node}', '-e', `${socket} udp.close()).send('?', {dns})`]
+  try {
+    const closed = hostWith({
+      ready: 'port',
+      endpoints: { s3: { kind: 'direct' } },
+      run: ['sleep', '600'],
+      readyMs: 50
+    })
+    await expect(rehearsal.perform(start, closed)).rejects.toThrow('(s3) accepted no connection')
+    const endpoints = { port: { kind: 'http' }, dns: { kind: 'udp', ready } } as const
+    await rehearsal.perform(start, hostWith({ run: both, endpoints, caughtUp: ['sh', '-c', 'echo behind; exit 3'] }))
+    expect((await rehearsal.check(60_000, 'caughtUp'))?.words).toContain('exit code 3, behind')
+  } finally {
+    await rehearsal.close()
+  }
+})
+
+it('notices that the port of a new endpoint is taken while the running program still serves', async () => {
+  await started(hostWith())
+  const other = createServer().listen(0, '127.0.0.1')
+  onTestFinished(() => void other.close())
+  await once(other, 'listening')
+  const { plan } = hostWith({ endpoints: { port: { kind: 'http' }, sync: { kind: 'direct' } } })
+  await runner.preparePorts(plan, {})
+  const taken = { 'endpoint.sync': String((other.address() as { port: number }).port) }
+  await expect(runner.preparePorts(plan, taken)).rejects.toThrow('--set endpoint.sync=')
 })

@@ -7,7 +7,7 @@ import { once } from 'node:events'
 import { connect, createServer, type Server, type Socket } from 'node:net'
 import { setTimeout as pause } from 'node:timers/promises'
 import { InstarError } from '@instar/core'
-import type { ProgramGate, ProgramLease } from '@instar/host'
+import type { HealthWatch, ProgramGate, ProgramLease } from '@instar/host'
 import type { Logger } from 'pino'
 import * as z from 'zod'
 import { boundConnections, type BoundConnections } from './http/bound-connections.js'
@@ -35,6 +35,9 @@ export function assertTcp(settings: TcpSettings): void {
 
 export interface TcpListenerInit {
   readonly settings: TcpSettings
+  /** Default: the program's main endpoint. */
+  readonly endpoint?: string | undefined
+  readonly health: Pick<HealthWatch, 'connected'>
   readonly gate: Pick<ProgramGate, 'enter' | 'opened'>
   /** How long a new connection may wait for the program. */
   readonly holdMs: number
@@ -71,10 +74,16 @@ export class TcpListener {
     this.#bound = boundConnections(this.#server, init.connectionsMax ?? connectionsMax)
   }
 
-  /** @throws InstarError PortInUse, BadConfig */
-  async start(): Promise<void> {
-    this.url = await listenAt(this.#server, parseListenAddress(this.#init.settings.address, 'tcp'), 'tcp')
+  /** Returns the URL of the listener. @throws InstarError PortInUse, BadConfig */
+  async start(): Promise<string> {
+    this.url = await listenAt(
+      this.#server,
+      parseListenAddress(this.#init.settings.address, 'tcp'),
+      'tcp',
+      this.#init.endpoint
+    )
     this.#server.on('error', error => this.#init.log.warn(`a TCP connection was not accepted: ${error.message}`))
+    return this.url
   }
 
   /** Gives open connections a short time to end, and then closes them. */
@@ -108,12 +117,12 @@ export class TcpListener {
 
   /** Connects the caller with the program. Returns the reason if that has failed. */
   async #passOn(caller: Socket, signal: AbortSignal): Promise<string | undefined> {
-    const { gate, holdMs } = this.#init
+    const { gate, holdMs, endpoint, health } = this.#init
     while (!signal.aborted) {
       const refusal = this.#init.refusal()
       if (refusal !== undefined) return refusal
-      const relay = new Relay(caller)
-      const lease = gate.enter('any', () => relay.cut(), { onDrain: () => relay.closeWhenQuiet() })
+      const relay = new Relay(caller, health.connected())
+      const lease = gate.enter('any', () => relay.cut(), { endpoint, onDrain: () => relay.closeWhenQuiet() })
       if (lease === 'wait') await gate.opened(signal)
       else if (lease !== undefined && (await relay.open(lease, signal))) return undefined
       // The program has not started yet, or has just ended. No byte has been sent, so another attempt is safe.
@@ -123,6 +132,8 @@ export class TcpListener {
   }
 }
 
+type Count = ReturnType<HealthWatch['connected']>
+
 /** One connection to the program on behalf of a caller. Backpressure and half-closing work in both directions. */
 class Relay {
   readonly #caller: Socket
@@ -130,8 +141,12 @@ class Relay {
   /** When the program last sent bytes. Infinity if the caller has sent bytes since then, and may be waiting for an answer. */
   #quietSinceMs = performance.now()
   #closing: NodeJS.Timeout | undefined
+  /** Counts the connection for the trial. Undefined once that is done. */
+  #count: Count | undefined
+  #askedMs = performance.now()
 
-  constructor(caller: Socket) {
+  constructor(caller: Socket, count: Count) {
+    this.#count = count
     this.#caller = caller
   }
 
@@ -152,10 +167,16 @@ class Relay {
       return false
     }
     caller.pipe(program).pipe(caller)
-    caller.on('data', () => (this.#quietSinceMs = Infinity))
+    caller.on('data', () => {
+      this.#quietSinceMs = Infinity
+      this.#askedMs = performance.now()
+    })
+    // The program refuses a caller if it ends the connection first, and has sent nothing.
+    for (const event of ['end', 'error']) program.on(event, () => caller.readable && this.#settle(false))
     program.on('data', () => {
       this.#quietSinceMs = performance.now()
       lease.answered()
+      this.#settle(true)
     })
     // After an orderly end, the caller's last bytes must still reach the program.
     caller.on('close', () =>
@@ -173,6 +194,12 @@ class Relay {
   }
 
   cut(): void {
+    this.#count = undefined
     this.#program?.destroy(new Error('the program is being stopped'))
+  }
+
+  #settle(isAnswered: boolean): void {
+    this.#count?.(performance.now() - this.#askedMs, isAnswered)
+    this.#count = undefined
   }
 }

@@ -1,32 +1,46 @@
 import { messageOf } from '@instar/core'
 import { onDisk } from '@instar/disk'
+import type { RunningListener } from '../calls/endpoint-listeners.js'
 import { KeyStore } from '../calls/http/key-store.js'
 import { defaultHttpLimits as limits } from '../calls/http/limits.js'
-import { Listener } from '../calls/http/listener.js'
+import { Listener, type ListenerInit } from '../calls/http/listener.js'
 import type { HttpSettings } from '../calls/http/settings.js'
 import { monoMs } from '../clock.js'
 import type { Foundation } from './foundation.js'
 import type { NetworkParts } from './network-parts.js'
 import type { ObjectParts } from './object-parts.js'
 
-export interface RunningHttp {
-  readonly url: string
-  stop(): Promise<void>
-}
-
-type Parts = Foundation & NetworkParts & ObjectParts & { readonly isProgram: () => boolean }
+type Parts = Foundation & NetworkParts & ObjectParts & Required<Pick<ListenerInit, 'isProgram' | 'whyNoEndpoint'>>
 
 /** Connects the HTTP listener with the other parts of the peer, and starts it. @throws InstarError PortInUse, BadConfig */
-export async function startHttp(settings: HttpSettings, parts: Parts): Promise<RunningHttp> {
-  const { config, directory, engine, events, host, run, programs, rpc, health, access, log } = parts
+export async function startHttp(settings: HttpSettings, parts: Parts): Promise<RunningListener> {
+  const { directory, events, host, log, whyNoEndpoint } = parts
   const { httpKeys } = directory.paths
   const running = (): number => host.lastServed()?.plan.object.version ?? 0
   const keys = await onDisk(httpKeys, () => KeyStore.open(httpKeys, limits.keysMax, running))
   events.on('stateChanged', () => {
     keys.saveHistory().catch((thrown: unknown) => log.warn(`${httpKeys} cannot be written: ${messageOf(thrown)}`))
   })
-  const listener = new Listener({
-    ...{ settings, limits, rpc, health, access, keys, log },
+  const listener = new Listener({ ...listenerInit(parts), settings, keys, whyNoEndpoint })
+  try {
+    return { url: await listener.start(), stop: () => listener.stop().finally(() => keys.close()) }
+  } catch (thrown) {
+    await keys.close()
+    throw thrown
+  }
+}
+
+/** Starts the listener for an HTTP endpoint other than the main one. @throws InstarError PortInUse, BadConfig */
+export async function startEndpoint(endpoint: string, own: HttpSettings, parts: Parts): Promise<RunningListener> {
+  // The operator's rules for tokens and web pages hold for all endpoints.
+  const listener = new Listener({ ...listenerInit(parts), endpoint, settings: { ...parts.config.http, ...own } })
+  return { url: await listener.start(), stop: () => listener.stop() }
+}
+
+function listenerInit(parts: Parts): Omit<ListenerInit, 'settings'> {
+  const { config, engine, host, run, programs, rpc, health, access, log, isProgram } = parts
+  return {
+    ...{ limits, rpc, health, access, log, isProgram },
     programGate: programs.gate,
     holdMs: config.queue.ageMaxMs,
     served: () => ({
@@ -34,14 +48,7 @@ export async function startHttp(settings: HttpSettings, parts: Parts): Promise<R
       facades: host.lastServed()?.facades ?? [],
       running: engine.state.running
     }),
-    isProgram: parts.isProgram,
     refuseCommands: () => run.refusal(),
     now: monoMs
-  })
-  try {
-    return { url: await listener.start(), stop: () => listener.stop().finally(() => keys.close()) }
-  } catch (thrown) {
-    await keys.close()
-    throw thrown
   }
 }

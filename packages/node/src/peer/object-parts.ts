@@ -23,6 +23,7 @@ import {
   FullDiskRecovery,
   StateTables,
   Launcher,
+  Ports,
   ProgramRunner,
   Watchdog,
   StateSize
@@ -109,12 +110,14 @@ function createHostParts(foundation: Foundation, { run, trust, admission }: Netw
       events.emit('statusChanged')
     }
   })
+  const ports = new Ports(paths.ports)
   const programs = new ProgramRunner(
     {
       ...{ launcher, folderOf, stateDirectory: paths.state },
       onFailed: output => (faultRecord.output = { ...output, at: new Date(wallMs()).toISOString() })
     },
-    watchdog
+    watchdog,
+    ports
   )
   const outgoing = new OutgoingCalls()
   const members = watchMembers(foundation, admission, () => host.membersChanged())
@@ -183,7 +186,7 @@ function createHostParts(foundation: Foundation, { run, trust, admission }: Netw
   return {
     ...{ bundles, exchange, modulePath, stateTables, stateSize, scratch, dataWatch },
     ...{ exceptions, onException },
-    ...{ health, faultRecord, hostRecord, launcher, programs, watchdog, outgoing, host, spentHost }
+    ...{ health, faultRecord, hostRecord, launcher, programs, ports, watchdog, outgoing, host, spentHost }
   }
 }
 

@@ -1,10 +1,11 @@
-import { instarVersion } from '@instar/core'
+import { endpointsOf, instarVersion, mainEndpoint } from '@instar/core'
 import { copyPeer } from '../backup/copy-peer.js'
 import { ControlServer } from '../operator/control/control-server.js'
 import { PeerController } from '../operator/control/peer-control.js'
 import { MetricsServer } from '../operator/metrics/metrics-server.js'
 import { StatusReporter } from '../operator/status/status-reporter.js'
-import { TcpListener } from '../calls/tcp-listener.js'
+import { EndpointListeners } from '../calls/endpoint-listeners.js'
+import { TcpListener, type TcpSettings } from '../calls/tcp-listener.js'
 import { wallMs } from '../clock.js'
 import type { Foundation } from './foundation.js'
 import type { NetworkParts } from './network-parts.js'
@@ -15,7 +16,8 @@ export function createOperatorParts(foundation: Foundation, network: NetworkPart
   const { config, directory, log, signer, events } = foundation
   const { paths, audit } = directory
   const { renewal } = network
-  const parts = { ...foundation, ...network, ...object }
+  const listeners = createListeners({ ...foundation, ...network, ...object })
+  const parts = { ...foundation, ...network, ...object, ...listeners }
 
   const reporter = new StatusReporter({
     ...parts,
@@ -39,22 +41,42 @@ export function createOperatorParts(foundation: Foundation, network: NetworkPart
   const server = new ControlServer({ dataDirectory: paths.root, control, instar: instarVersion, log, now: wallMs })
   const metricsServer =
     config.metrics && new MetricsServer({ address: config.metrics, metrics: () => control.metrics(), log })
-  const plan = () => (object.host.lastServed() ?? foundation.engine.state.host).plan
+  return { reporter, server, metricsServer, ...listeners }
+}
+
+function createListeners(parts: Foundation & NetworkParts & ObjectParts) {
+  const { config, engine, events, host, programs, ports, health, run, log } = parts
+  const plan = () => (host.lastServed() ?? engine.state.host).plan
   const isProgram = (): boolean => plan()?.object.program !== undefined
-  const tcpListener =
-    config.tcp &&
+  const whyNoEndpoint = (): string | undefined =>
+    endpointsOf(plan()?.object.program ?? {}).some(each => each.name === mainEndpoint)
+      ? undefined
+      : `the program has no endpoint with the name ${mainEndpoint}`
+  const whyNoTcp = (): string | undefined =>
+    plan() === undefined || isProgram() ? whyNoEndpoint() : 'the service is not a program, so use --http'
+  const createTcp = (settings: TcpSettings, endpoint?: string): TcpListener =>
     new TcpListener({
-      settings: config.tcp,
-      gate: object.programs.gate,
+      ...{ settings, endpoint, health, log },
+      gate: programs.gate,
       holdMs: config.queue.ageMaxMs,
-      refusal: () =>
-        plan() === undefined || isProgram()
-          ? network.run.refusal()?.message
-          : 'the service is not a program, so use --http',
-      log
+      refusal: () => (endpoint === undefined ? whyNoTcp() : undefined) ?? run.refusal()?.message
     })
-  // Most peers have no listener, so its code is loaded only when it is needed.
-  const startHttp = async () =>
-    config.http && (await import('./http-parts.js')).startHttp(config.http, { ...parts, isProgram })
-  return { reporter, server, metricsServer, startHttp, tcpListener }
+  // Most peers have no HTTP listener, so its code is loaded only when it is needed.
+  const loadHttp = () => import('./http-parts.js')
+  const httpParts = { ...parts, isProgram, whyNoEndpoint }
+  const endpoints = new EndpointListeners({
+    ports,
+    async listen({ name, kind }, settings) {
+      if (kind === 'http') return (await loadHttp()).startEndpoint(name, settings, httpParts)
+      const listener = createTcp(settings, name)
+      return { url: await listener.start(), stop: () => listener.stop() }
+    },
+    onChange: () => events.emit('statusChanged')
+  })
+  programs.onEndpoints = (program, bound) => endpoints.follow(program, bound)
+  return {
+    endpoints,
+    tcpListener: config.tcp && createTcp(config.tcp),
+    startHttp: async () => config.http && (await loadHttp()).startHttp(config.http, httpParts)
+  }
 }

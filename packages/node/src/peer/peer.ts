@@ -11,7 +11,7 @@ import { readGenesisSeed, type GenesisSeed } from '../storage/genesis-seed.js'
 import { Journal } from '../storage/journal.js'
 import { openLog } from '../operator/control/log.js'
 import { settleConfig, type PeerOptions } from '../operator/settings/options.js'
-import type { RunningHttp } from './http-parts.js'
+import type { RunningListener } from '../calls/endpoint-listeners.js'
 import { createParts, type Parts } from './parts.js'
 import { assertSameClass } from './same-class.js'
 
@@ -76,7 +76,7 @@ export class Peer {
   readonly #stopped = Promise.withResolvers<undefined>()
   /** Resolves when the peer has stopped for any reason. Rejects if it stopped because of an error. */
   readonly stopped: Promise<void> = this.#stopped.promise
-  #http: RunningHttp | undefined
+  #http: RunningListener | undefined
   #starting: Promise<void> | undefined
   #ending: Promise<void> | undefined
 
@@ -136,10 +136,11 @@ export class Peer {
 
   /** Returns a warning for each listener that is public, also if the setting comes from an earlier start. */
   warnings(): string[] {
-    const { config } = this.#parts
+    const { config, serviceConfig } = this.#parts
     return [
       ...(config.public ? ['--public'] : config.http?.public === true ? ['--http-public'] : []),
-      ...(config.tcp?.public === true ? ['--tcp-public'] : [])
+      ...(config.tcp?.public === true ? ['--tcp-public'] : []),
+      ...serviceConfig.endpointBindings().flatMap(({ name, isPublic }) => (isPublic ? `${name}=public:…` : []))
     ].map(
       name =>
         `With ${name}, anyone who reaches the port can call the service, and the service sees every caller as local (127.0.0.1). Make sure that it asks local callers for a password.`
@@ -153,6 +154,7 @@ export class Peer {
     const { network } = config
     // First kill host processes left over from an earlier run, because they may hold the lock on the state.
     await endOrphans(paths.hosts, isHostCommand, log)
+    await parts.ports.start()
     await parts.launcher.endLeftOvers()
     await mkdir(paths.state, { recursive: true, mode: 0o700 })
     await removeDirectory(paths.scratch)
@@ -192,6 +194,7 @@ export class Peer {
     if (config.bootstrap.length === 0 && overlay.knownPeers(1).length === 0) renewal?.caughtUp()
     this.#http = await parts.startHttp()
     await parts.tcpListener?.start()
+    parts.endpoints.mainUrls = [this.httpUrl(), this.tcpUrl()].filter(url => url !== undefined)
     for (const warning of this.warnings()) log.warn(warning)
     await parts.server.start()
     await parts.metricsServer?.start()
@@ -254,7 +257,7 @@ export class Peer {
     this.#stopping.abort()
     // Wait for `start` to finish, so that it cannot start more components. Any error from `start` goes to the caller of `start`.
     await this.#starting?.catch(() => undefined)
-    await Promise.all([parts.rpc.stop(), this.#http?.stop(), parts.tcpListener?.stop()])
+    await Promise.all([parts.rpc.stop(), this.#http?.stop(), parts.tcpListener?.stop(), parts.endpoints.stop()])
     parts.health.stop()
     parts.load.stop()
     await parts.stateRehearsals.stop()
@@ -262,6 +265,7 @@ export class Peer {
     await parts.host.stop()
     await parts.programs.close()
     await parts.launcher.killAll()
+    parts.ports.stop()
     await parts.dataWatch.stop()
     await parts.engine.stop()
     await parts.server.stop()

@@ -5,7 +5,9 @@ import { dataPaths, onDisk, syncPath, isThere } from '@instar/disk'
 import { openDataDirectory } from '@instar/network/store'
 import { peerIdFromPrivateKey } from '@libp2p/peer-id'
 import { findBinding } from '@instar/simulator-runtime/host'
+import { isLoopbackHost } from '../calls/http/listen-address.js'
 import { toRecord } from '../engine/engine.js'
+import { ConfigFile } from '../operator/settings/config-file.js'
 import { closePublicAccess } from '../operator/settings/options.js'
 import { Journal } from '../storage/journal.js'
 
@@ -45,7 +47,7 @@ export async function resetPeer({ dataDirectory, now = Date.now }: ResetInit): P
 
   return closing(await openDataDirectory(dataDirectory, { now }), async ({ paths, store, audit, identity }) => {
     // The service's logins are part of its state. Without them, the first visitor could take the service over.
-    const closed = await closePublicAccess(paths.config)
+    const closed = [...(await closePublicAccess(paths.config)), ...(await closeEndpoints(paths.serviceConfig))]
     const adopted = findBinding(paths.state)?.folder
     const at = new Date(now())
     const aside = join(paths.aside, at.toISOString().replaceAll(':', '-'))
@@ -65,6 +67,16 @@ export async function resetPeer({ dataDirectory, now = Date.now }: ResetInit): P
     await audit.append({ event: 'reset', aside, moved })
     return { peer: peerIdFromPrivateKey(identity).toString(), aside, moved, adopted, closed, joinsAsNewcomer }
   })
+}
+
+/** Removes the bindings through which other machines can reach an endpoint, and returns their names. */
+async function closeEndpoints(path: string): Promise<string[]> {
+  const file = await ConfigFile.open(path)
+  const unset = file
+    .endpointBindings()
+    .flatMap(({ name, host, isPublic }) => (isPublic || !isLoopbackHost(host) ? name : []))
+  if (unset.length > 0) await file.write(file.after({ unset }))
+  return unset
 }
 
 /** @returns false if the path does not exist */

@@ -12,6 +12,7 @@ async function start(init: Partial<TcpListenerInit> = {}) {
   const listener = new TcpListener({
     settings: { address: '0' },
     gate,
+    health: { connected: () => () => undefined },
     holdMs: 60_000,
     refusal: () => undefined,
     log: { warn },
@@ -23,7 +24,7 @@ async function start(init: Partial<TcpListenerInit> = {}) {
     const server = createServer({ allowHalfOpen: true }, socket => void program(socket.on('error', () => undefined)))
     await once(server.listen(0, '127.0.0.1'), 'listening')
     onTestFinished(() => void server.close())
-    gate.open({ revision: 1, port: (server.address() as AddressInfo).port })
+    gate.open({ revision: 1, ports: new Map([['port', (server.address() as AddressInfo).port]]) })
     return server
   }
   const at = { host: '127.0.0.1', port: Number(new URL(listener.url!).port) }
@@ -99,4 +100,15 @@ test('an address beyond loopback needs --tcp-public', () => {
     expect(() => assertTcp({ address })).toThrow('--tcp-public')
     expect(() => assertTcp({ address, public: true })).not.toThrow()
   }
+})
+
+test('a trial counts a connection that the program answers or refuses, but not one that its caller ends', async () => {
+  const counted: boolean[] = []
+  const { run, call } = await start({ health: { connected: () => (_, isAnswered) => void counted.push(isAnswered) } })
+  await run(echo)
+  await text(call().end('question'))
+  await text(call().end())
+  await run(socket => socket.end())
+  await text(call())
+  expect(counted).toEqual([true, false])
 })

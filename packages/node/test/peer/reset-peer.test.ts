@@ -57,9 +57,12 @@ it('closes public access, because the logins were part of the state, and names a
   const [http, tcp] = [{ address: '0.0.0.0:3000' }, { address: '0.0.0.0:6379', public: true }]
   await writeFile(config, JSON.stringify({ name: 'oslo', public: true, http: { ...http, public: true }, tcp }))
   await writeFile(join(dataDirectory, 'state.binding'), JSON.stringify({ folder: adopted }))
-  const closed = ['--public', '--http-public', '--tcp-public']
+  const values = { 'endpoint.a': 'public:1', 'endpoint.b': '0.0.0.0:2', 'endpoint.c': '3' }
+  await writeFile(join(dataDirectory, 'service-config.json'), JSON.stringify(values))
+  const closed = ['--public', '--http-public', '--tcp-public', 'endpoint.a', 'endpoint.b']
   expect(await resetPeer({ dataDirectory, now })).toMatchObject({ adopted, closed })
   expect(JSON.parse(await readFile(config, 'utf8'))).toEqual({ name: 'oslo', http })
+  expect(JSON.parse(await readFile(join(dataDirectory, 'service-config.json'), 'utf8'))).toEqual({ 'endpoint.c': '3' })
 })
 
 it('a peer that knows no other peer starts again with version 1', async () => {

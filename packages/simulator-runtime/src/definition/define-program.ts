@@ -23,7 +23,11 @@ export interface Migration {
  */
 export function defineProgram<C extends Contract>(contract: C, options: ProgramOptions): ClassDefinition<C> {
   assertConsistent(contract.name, options)
-  const { files, config = [] } = options
+  const { files, config = [], endpoints } = options
+  if (endpoints !== undefined && !('port' in endpoints) && Object.keys(contract.methods).length > 0)
+    throw new TypeError(
+      `The routes of the program ${contract.name} need an endpoint with the name port: add it to \`endpoints\`.`
+    )
   return {
     instar: 'class',
     format: 1,
@@ -50,9 +54,9 @@ export function migrate(command: readonly string[]): Migration {
 
 function assertConsistent(
   name: string,
-  { run, ready, config = [], rehearse = false, replicated, caughtUp }: ProgramOptions
+  { run, ready, config = [], rehearse = false, replicated, caughtUp, endpoints = {} }: ProgramOptions
 ): void {
-  for (const [placeholder, value = ''] of [run, ready, caughtUp]
+  for (const [placeholder, value = ''] of [run, ready, caughtUp, ...Object.values(endpoints).map(each => each.ready)]
     .flat()
     .join(' ')
     .matchAll(/(?<![$%{])\{([A-Z][A-Z0-9_]+)\}/g))

@@ -1,25 +1,26 @@
 import type { Program } from '@instar/core'
 
 /**
- * Describes a program that listens on a port and keeps its state in a directory. Commands run without a shell, in the folder with the program's
- * files. In a command, the peer replaces `{data}` by the directory, `{port}` by the port, `{node}` by its own Node.js, and `{NAME}` by a
+ * Describes a program that keeps its state in a directory. Commands run without a shell, in the folder with the program's
+ * files. In a command, the peer replaces `{data}` by the directory, the name of an endpoint by its port, `{node}` by its own Node.js, and `{NAME}` by a
  * value that `config` lists.
  */
 export interface ProgramOptions {
   /** The folder with the program's files, relative to the module being built. Can also be one folder per platform (`linux-x64`, …). */
   readonly files: string | Readonly<Record<string, string>>
-  /** The command that starts the program. The program must stay in the foreground, and listen on `127.0.0.1:{port}`. */
+  /** The command that starts the program. The program must stay in the foreground, and listen on its endpoints: by default `127.0.0.1:{port}`. */
   readonly run: readonly string[]
   /**
    * The health check for the start, the trial and the watchdog. It is a path that answers GET with a 2xx status, or a command that exits
-   * with 0. `'port'` only checks that the port is open, and cannot detect a frozen program.
+   * with 0. The default `'port'` only runs the checks of the endpoints. An open port alone cannot detect a frozen program.
    */
-  readonly ready: string | readonly string[]
+  readonly ready?: string | readonly string[]
   /** The names of the values that the operator must set with `instar service config --set`. The program also gets them as environment variables. */
   readonly config?: readonly string[]
-  /** The port of a program that always listens on the same port. Default: the peer chooses a free port at each start. */
-  readonly port?: number
-  /** The ports on which the program listens, by name. Default: one endpoint with the name `port`. */
+  /**
+   * The ports on which the program listens, by name; see docs/authoring/endpoints.md. A worker has none: `{}`. Default: one HTTP endpoint
+   * with the name `port`.
+   */
   readonly endpoints?: Program['endpoints']
   /**
    * Whether a rehearsal (a dry run of the upgrade) starts the program on a copy of the data, while the real program keeps running. Pass a

@@ -15,9 +15,10 @@ export interface RoutedMethod extends DescribedMethod {
 /** The HTTP routes of one contract. A method without a declared route gets `POST /name`. A query also gets `GET /name`. */
 export class ContractRoutes {
   static readonly #known = new WeakMap<FacadeDescription, ContractRoutes>()
+  static readonly none = new ContractRoutes({ methods: [] })
   readonly methods: readonly RoutedMethod[]
 
-  private constructor(facade: FacadeDescription) {
+  private constructor(facade: Pick<FacadeDescription, 'methods'>) {
     this.methods = facade.methods.map(toRouted).sort((a, b) => vagueness(a).localeCompare(vagueness(b)))
   }
 

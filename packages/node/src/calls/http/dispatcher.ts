@@ -20,21 +20,34 @@ import type { HttpLimits } from './limits.js'
 import { toOpenApi, openApiPath } from './openapi.js'
 import { Pipe } from './pipe.js'
 import { Refusal, type Answer } from './problem.js'
-import { callHeader, chooseVersion, noRoute, routeRequest, type Served, type Target } from './route-request.js'
+import {
+  callHeader,
+  chooseVersion,
+  noRoute,
+  routeRequest,
+  runningTarget,
+  type Served,
+  type Target
+} from './route-request.js'
 import type { HttpSettings } from './settings.js'
 
 export interface DispatcherInit {
   readonly settings: HttpSettings
+  /** Set for a program's endpoint other than the main one. All its requests go to the running program, whatever the contract says. */
+  readonly endpoint?: string
   readonly limits: HttpLimits
   /** How long a request may wait while the service is being replaced or restarted. */
   readonly holdMs: number
   readonly served: () => Served
   readonly isProgram: () => boolean
+  /** Says why requests cannot reach the program, if it lacks the listener's endpoint. */
+  readonly whyNoEndpoint?: () => string | undefined
   readonly programGate: Pick<ProgramGate, 'enter' | 'opened'>
   readonly rpc: Pick<Rpc, 'router'> & { readonly received: Pick<Rpc['received'], 'add'> }
   readonly health: Pick<HealthWatch, 'windowOf' | 'answered' | 'abandoned'>
   readonly refuseCommands: () => CallError | undefined
-  readonly keys: KeyStore
+  /** Without it, the header Idempotency-Key is left to the program. */
+  readonly keys?: KeyStore
   /** Returns monotonic milliseconds. */
   readonly now: () => number
   readonly log: Pick<Logger, 'warn'>
@@ -51,21 +64,22 @@ const repeatableVerbs = new Set([...safeVerbs, 'PUT', 'DELETE'])
  */
 export class Dispatcher {
   readonly #init: DispatcherInit
-  readonly #idempotency: Idempotency
+  readonly #idempotency: Idempotency | undefined
   /** Closes idle connections sooner than most servers do, so that a POST is not sent on a connection just as the program closes it. */
   readonly #agent = new Agent({ keepAlive: true, timeout: 1000 })
 
   constructor(init: DispatcherInit) {
     this.#init = init
-    this.#idempotency = new Idempotency(init.keys, init.limits, init.log)
+    this.#idempotency = init.keys && new Idempotency(init.keys, init.limits, init.log)
   }
 
   /** @throws CallError, Refusal */
   async answer(exchange: Exchange): Promise<void> {
     const { verb, path, headers } = exchange.head
-    if (path === openApiPath && safeVerbs.has(verb)) return this.#describe(exchange)
+    if (path === openApiPath && safeVerbs.has(verb) && this.#init.endpoint === undefined)
+      return this.#describe(exchange)
     const key = safeVerbs.has(verb) ? undefined : headers['idempotency-key']?.toString()
-    if (key !== undefined && !this.#leavesKeyToProgram(exchange))
+    if (key !== undefined && this.#idempotency !== undefined && !this.#leavesKeyToProgram(exchange))
       return this.#idempotency.answer(exchange, key, {
         openSession: () => this.#openSession(exchange),
         send: keyed => this.#send(exchange, keyed)
@@ -123,7 +137,10 @@ export class Dispatcher {
     if (keyed?.session !== undefined) return this.#callHost(exchange, target, keyed)
     let pipe: Pipe | undefined
     const isRead = exchange.head.verb === 'GET' || exchange.head.verb === 'HEAD'
-    const lease = this.#init.programGate.enter(target.revision, () => pipe?.cut(), { isRead })
+    const lease = this.#init.programGate.enter(target.revision, () => pipe?.cut(), {
+      isRead,
+      endpoint: this.#init.endpoint
+    })
     if (lease === 'wait') return lease
     if (lease === undefined) return this.#callHost(exchange, target, keyed)
     try {
@@ -136,9 +153,9 @@ export class Dispatcher {
   }
 
   #route({ head, token, caller, isWebSocket }: Exchange): Target {
-    const { served, settings, rpc } = this.#init
+    const { served, settings, rpc, endpoint } = this.#init
     try {
-      const target = routeRequest(head, served(), settings.version)
+      const target = endpoint === undefined ? routeRequest(head, served(), settings.version) : runningTarget(served())
       if (token !== undefined) assertRequestInScope(token, head, target, isWebSocket)
       return target
     } catch (thrown) {
@@ -189,6 +206,9 @@ export class Dispatcher {
   async #callHost(exchange: Exchange, target: Target, keyed: Keyed | undefined): Promise<Answer> {
     const { rpc, limits, isProgram } = this.#init
     const { method, version } = target
+    const message = this.#init.whyNoEndpoint?.()
+    if (message !== undefined)
+      throw new CallError('UnknownMethod', { message: `The request has no target, because ${message}.` })
     if (method === undefined) throw isProgram() ? notRunning() : noRoute(exchange.head, target)
     if (exchange.isWebSocket)
       throw new CallError('Disallowed', { message: 'Only the running version of a program can open a WebSocket.' })

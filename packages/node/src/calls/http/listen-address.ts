@@ -31,21 +31,28 @@ export function parseListenAddress(text: string, option: keyof typeof servers = 
 }
 
 /** Starts a server, and returns its URL. @throws InstarError PortInUse, BadConfig */
-export async function listenAt(server: Server, at: ListenAddress, option: keyof typeof servers): Promise<string> {
+export async function listenAt(
+  server: Server,
+  at: ListenAddress,
+  option: keyof typeof servers,
+  endpoint?: string
+): Promise<string> {
   try {
     server.listen(at)
     await once(server, 'listening')
   } catch (cause) {
-    const address = toText(at)
+    const address = toAddressText(at)
+    const flag =
+      endpoint === undefined ? servers[option].flag : `\`instar service config --set endpoint.${endpoint}=<address>\``
     const failure = `The peer cannot serve ${servers[option].object} at ${address}`
     const isInUse = errorCodeOf(cause) === 'EADDRINUSE'
     const message = isInUse
-      ? `${failure}, because another program uses this port: stop that program, or give another port with ${servers[option].flag}.`
-      : `${failure}: ${messageOf(cause)}. Give another address with ${servers[option].flag}.`
+      ? `${failure}, because another program uses this port: stop that program, or give another port with ${flag}.`
+      : `${failure}: ${messageOf(cause)}. Give another address with ${flag}.`
     throw new InstarError(isInUse ? 'PortInUse' : 'BadConfig', message, { detail: { address }, cause })
   }
   const { address: host, port } = server.address() as AddressInfo
-  return `${option === 'tcp' ? 'tcp' : 'http'}://${toText({ host, port })}`
+  return `${option === 'tcp' ? 'tcp' : 'http'}://${toAddressText({ host, port })}`
 }
 
 /** Whether an IP address can only belong to this machine. */
@@ -58,6 +65,7 @@ export function isLoopbackHost(host: string): boolean {
   return host === 'localhost' || (isIP(host) !== 0 && isLoopback(host))
 }
 
-function toText({ host, port }: ListenAddress): string {
+/** Returns `host:port`, with brackets around an IPv6 address. */
+export function toAddressText({ host, port }: ListenAddress): string {
   return host.includes(':') ? `[${host}]:${port}` : `${host}:${port}`
 }

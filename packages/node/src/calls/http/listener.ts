@@ -67,7 +67,12 @@ export class Listener {
 
   /** Returns the URL of the listener. @throws InstarError PortInUse, BadConfig */
   async start(): Promise<string> {
-    const url = await listenAt(this.#server, parseListenAddress(this.#init.settings.address, 'http'), 'http')
+    const url = await listenAt(
+      this.#server,
+      parseListenAddress(this.#init.settings.address, 'http'),
+      'http',
+      this.#init.endpoint
+    )
     this.#server.on('error', error => this.#init.log.warn(`an HTTP connection was not accepted: ${error.message}`))
     this.#checking = setInterval(() => this.#checkTokens(), checkTokensEveryMs).unref()
     return url
@@ -194,7 +199,7 @@ export class Listener {
     for (const name of before.keys())
       if (!this.#unrevoked.has(name))
         keys
-          .forget(toCallerName({ kind: 'http', token: name }))
+          ?.forget(toCallerName({ kind: 'http', token: name }))
           .catch((thrown: unknown) =>
             log.warn(`the stored answers of token ${name} were not deleted: ${messageOf(thrown)}`)
           )

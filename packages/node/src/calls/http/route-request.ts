@@ -53,6 +53,11 @@ export function routeRequest(head: RequestHead, served: Served, byDefault: numbe
   return toTarget(other, other.contract.find(verb, path))
 }
 
+/** Returns the target of a request that no contract describes. @throws CallError if the running version is not served */
+export function runningTarget(served: Served): Target {
+  return { ...servedAt(served, Math.max(served.running, 1)), contract: ContractRoutes.none, method: undefined }
+}
+
 /** Returns the given version, or else the oldest served one. @throws CallError if it is not served */
 export function chooseVersion(served: Served, version: number | undefined): ServedVersion {
   return servedAt(served, version ?? onePerContract(served)[0] ?? Math.max(served.running, 1))

@@ -1,7 +1,7 @@
 import * as z from 'zod'
 
 /** The name of a configuration value. With a prefix, the value binds a volume or an endpoint of a program. */
-export const configNamePattern = /^(?:(?:folder|database|endpoint)\.)?[A-Za-z]\w{0,63}$/
+export const configNamePattern = /^(?:(?:folder|database|endpoint|port)\.)?[A-Za-z]\w{0,63}$/
 /** The maximum length of a configuration value, large enough for a certificate chain. */
 export const configCharactersMax = 64 * 1024
 

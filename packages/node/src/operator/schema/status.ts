@@ -160,6 +160,17 @@ const hostStatusSchema = z.object({
   lastError: z.string().optional()
 })
 
+const endpointSchema = z.object({
+  name: z.string(),
+  kind: z.enum(['http', 'tcp', 'direct', 'udp']),
+  port: count.describe('The port on which the program listens.'),
+  host: z
+    .string()
+    .optional()
+    .describe('The IP address at which it listens. Absent if the program chooses that itself.'),
+  listeners: z.array(z.string()).describe('The URLs at which the peer accepts callers for this endpoint.')
+})
+
 const expirySchema = z.object({
   kind: z.enum(['document', 'timestamp', 'token', 'member']),
   name: z.string().describe('The role of the document, the name of the token, or the id of the member.'),
@@ -338,6 +349,7 @@ export const peerStatusSchema = z.object({
     .array(neededVersionSchema)
     .describe('Older versions that are still served, and which peers and callers need them; ascending.'),
   host: hostStatusSchema,
+  endpoints: z.array(endpointSchema).optional().describe('The endpoints of the program. Absent for a class.'),
   programLimits: programLimitsSchema.optional(),
   setAside: z
     .array(

@@ -1,9 +1,10 @@
 import { once } from 'node:events'
 import { isDeepStrictEqual } from 'node:util'
 import { defined, InstarError, limitGate, type PeerState } from '@instar/core'
-import type { HostManager } from '@instar/host'
+import { endpointBoundBy, type HostManager } from '@instar/host'
 import type { Logger } from 'pino'
 import type { ConfigChange, ConfigReport } from '../schema/service-config.js'
+import type { EndpointListeners } from '../../calls/endpoint-listeners.js'
 import { readNow } from '../../clock.js'
 import type { Engine } from '../../engine/engine.js'
 import type { PeerEvents } from '../../engine/peer-events.js'
@@ -13,6 +14,7 @@ export interface ConfigControlInit {
   readonly serviceConfig: ConfigFile
   readonly engine: Engine
   readonly host: HostManager
+  readonly endpoints: Pick<EndpointListeners, 'assertBindable' | 'status'>
   readonly events: PeerEvents
   readonly log: Logger
   /** Aborted when the peer stops. */
@@ -49,7 +51,7 @@ export class ConfigControl {
 
   /** Validates and stores a configuration change. Returns the names of any newly set values that the running code does not read. */
   async #store(change: ConfigChange): Promise<string[]> {
-    const { serviceConfig, host, log, engine } = this.#init
+    const { serviceConfig, host, log, engine, endpoints } = this.#init
     const values = serviceConfig.after(change)
     const flaw = await host.checkConfig(values)
     if (flaw !== undefined)
@@ -57,7 +59,11 @@ export class ConfigControl {
         'BadInput',
         `Nothing was changed, because with this change ${flaw}. Set values that the \`config\` validator of that class accepts: see its source, or ask its author. The validator's own message is hidden, because it can quote a secret.`
       )
-    const unread = (await host.unreadConfig(values)).filter(name => Object.hasOwn(change.set ?? {}, name))
+    await endpoints.assertBindable(values)
+    const declared = endpoints.status() ?? []
+    const unread = (await host.unreadConfig(values))
+      .filter(name => !declared.some(each => each.name === endpointBoundBy(name)))
+      .filter(name => Object.hasOwn(change.set ?? {}, name))
     if (change.dryRun === true || isDeepStrictEqual(values, serviceConfig.values)) return unread
     await serviceConfig.write(values)
     log.info({ set: Object.keys(change.set ?? {}), unset: change.unset }, 'the operator has changed the configuration')

@@ -1,6 +1,7 @@
 import { readFile } from 'node:fs/promises'
 import { InstarError } from '@instar/core'
 import { onDisk, replaceFile, isThere } from '@instar/disk'
+import { choicesFor, endpointBoundBy } from '@instar/host'
 import type { ConfigValues } from '@instar/simulator-runtime'
 import { configValuesSchema, type ConfigChange } from '../schema/service-config.js'
 
@@ -19,6 +20,7 @@ export class ConfigFile {
   /** Reads the file. A missing file contains no values. @throws InstarError BadConfig */
   static async open(path: string): Promise<ConfigFile> {
     const values = (await isThere(path)) ? toValues(await onDisk(path, () => readFile(path, 'utf8')), path) : {}
+    bindingsIn(values)
     return new ConfigFile(path, values)
   }
 
@@ -31,6 +33,11 @@ export class ConfigFile {
     return Object.keys(this.#values).sort()
   }
 
+  /** Returns the addresses of the endpoints, each with the name of its value. */
+  endpointBindings(): ReturnType<typeof bindingsIn> {
+    return bindingsIn(this.#values)
+  }
+
   /** Returns the values after a change, without storing them. @throws InstarError BadInput */
   after({ set = {}, unset = [] }: ConfigChange): ConfigValues {
     const unknown = unset.find(name => !Object.hasOwn(this.#values, name))
@@ -39,6 +46,7 @@ export class ConfigFile {
         'BadInput',
         `${unknown} is not set at this peer: \`instar service config\` shows the names.`
       )
+    bindingsIn(set)
     const entries = Object.entries({ ...this.#values, ...set }).filter(([name]) => !unset.includes(name))
     if (entries.length > valuesMax)
       throw new InstarError(
@@ -54,6 +62,14 @@ export class ConfigFile {
     await onDisk(this.#path, () => replaceFile(this.#path, bytes, 0o600))
     this.#values = values
   }
+}
+
+/** @throws InstarError BadInput if a value for an endpoint is malformed */
+function bindingsIn(values: ConfigValues) {
+  return [...new Set(Object.keys(values).flatMap(name => endpointBoundBy(name) ?? []))].flatMap(endpoint => {
+    const { binding } = choicesFor(endpoint, values)
+    return binding === undefined ? [] : { ...binding, name: `endpoint.${endpoint}` }
+  })
 }
 
 function toValues(text: string, path: string): ConfigValues {

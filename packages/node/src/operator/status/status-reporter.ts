@@ -37,6 +37,7 @@ import { expiriesOf, expiryProblems, unsignedProblems } from './expiries.js'
 import { HostStatsCache } from './host-stats-cache.js'
 import { outboxProblems } from './outbox-status.js'
 import { statusOf } from './status.js'
+import type { EndpointListeners } from '../../calls/endpoint-listeners.js'
 import { trustStatus, type RenewalSource } from './trust-status.js'
 import { upgradeWarnings } from './upgrade-warnings.js'
 
@@ -55,6 +56,7 @@ export interface StatusReporterInit {
   readonly host: HostManager
   readonly launcher: Launcher
   readonly watchdog: Pick<Watchdog, 'problem'>
+  readonly endpoints: Pick<EndpointListeners, 'status' | 'problems'>
   readonly rpc: Rpc
   readonly performer: Performer
   readonly stateRehearsals: StateRehearsals
@@ -112,6 +114,7 @@ export class StatusReporter {
         heldCalls: hostStats?.held.calls ?? 0,
         ...defined({ stateBytes, unready: init.watchdog.problem, lastError: hostState.lastError })
       },
+      endpoints: init.endpoints.status(),
       programLimits: config.allowPrograms ? init.launcher.status() : undefined,
       warnings: warnings.length === 0 ? undefined : warnings,
       setAside: this.#setAside(),
@@ -125,6 +128,7 @@ export class StatusReporter {
         init.run.problem(),
         installationProblem() ?? init.unreadable.problem(),
         init.watchdog.problem,
+        ...init.endpoints.problems,
         ...outboxProblems(hostStats?.outbox),
         ...expiryProblems(expiries, wallMs()),
         ...unsignedProblems(trust.state(), engine.state),

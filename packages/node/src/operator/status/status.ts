@@ -67,6 +67,7 @@ export interface StatusSources {
   readonly expiries: PeerStatus['expiries']
   readonly audit: AuditHead
   readonly host: Omit<HostStatus, 'plan' | 'restarts'>
+  readonly endpoints?: PeerStatus['endpoints']
   readonly programLimits?: PeerStatus['programLimits']
   readonly warnings?: PeerStatus['warnings']
   readonly setAside?: PeerStatus['setAside']
@@ -123,6 +124,7 @@ export function statusOf(state: Readonly<PeerState>, from: StatusSources): PeerS
     needed,
     ...defined({ keeps: keptForMember(state) }),
     host: { ...from.host, plan: state.host.plan?.plan ?? 0, restarts: state.host.crashes, ...crashLoopStatus(state) },
+    ...defined({ endpoints: from.endpoints }),
     ...defined({ programLimits: from.programLimits, setAside: from.setAside, warnings: from.warnings }),
     ...others,
     problems: [

@@ -1,6 +1,9 @@
 import {
   bundleBytes,
   bundleId,
+  type Endpoint,
+  endpointsOf,
+  isDirect,
   isIntroducedInWaves,
   startOf,
   stateWords,
@@ -73,12 +76,23 @@ function describeLastMember({ schedule: { beforeLast } }: ClassUpgrade): readonl
 }
 
 /** Lists every field of a program. Values are shown as JSON, so that the signer sees where each argument begins and ends. */
-function describeProgram({ files, run, ...others }: Program): readonly string[] {
+function describeProgram({ files, run, endpoints, ...others }: Program): readonly string[] {
   return [
     '  PROGRAM: its commands run with all rights of the user that runs the peer',
     ...Object.entries({ run, ...others }).map(([name, value]) => `    ${name}: ${JSON.stringify(value)}`),
+    ...(endpoints === undefined ? [] : describeEndpoints(endpointsOf({ endpoints }))),
     ...Object.entries(files).map(([platform, bundle]) => `    files (${platform}): bundle ${bundle}`)
   ]
+}
+
+function describeEndpoints(endpoints: readonly Endpoint[]): readonly string[] {
+  if (endpoints.length === 0) return ['    endpoints: none']
+  return endpoints.map(({ name, kind, port, ready = 'port' }) => {
+    const byDefault = kind === 'udp' ? 'NOT checked' : 'must be open'
+    const check = ready === 'port' ? byDefault : `check ${JSON.stringify(ready)}`
+    const callers = isDirect({ kind }) ? 'callers FAIL during a switch' : 'callers wait during a switch'
+    return `    endpoint ${name}: ${kind}${port === undefined ? '' : ` on port ${port}`}, ${check}; ${callers}`
+  })
 }
 
 function costs(upgrade: ClassUpgrade, { version }: Descriptor): readonly string[] {

@@ -1,0 +1,189 @@
+// Programs store their ports, so an endpoint keeps the port that the peer has chosen for it. The port must stay free while the program is
+// down:
+//
+// - The kernel must not give it to an outgoing connection, so it lies outside the ephemeral range.
+// - Another peer must not choose it, so a running peer claims it with an abstract Unix socket. Like a port, such a socket is unique in its
+//   network namespace, and ends with its process. Only Linux has abstract sockets.
+// - A stopped peer has no claims. So the search for a port starts at a number that advances with the clock, away from recent choices.
+
+import { createSocket } from 'node:dgram'
+import { once } from 'node:events'
+import { readFile } from 'node:fs/promises'
+import { createServer, isIPv6, type Server } from 'node:net'
+import {
+  endpointsOf,
+  errorCodeOf,
+  InstarError,
+  isDirect,
+  messageOf,
+  unlessMissing,
+  type Endpoint,
+  type Program
+} from '@instar/core'
+import { onDisk, replaceFile } from '@instar/disk'
+import type { ConfigValues } from '@instar/simulator-runtime'
+import * as z from 'zod'
+import { readProc } from '../process/process-table.js'
+import { choicesFor, type EndpointBinding } from './endpoint-binding.js'
+
+/** An endpoint at this peer. The program listens at `host` and `port`. */
+export interface BoundEndpoint extends Endpoint {
+  readonly host: string
+  readonly port: number
+  readonly binding?: EndpointBinding | undefined
+}
+
+/** The address at which a program listens, unless its operator binds a direct endpoint. */
+export const loopback = '127.0.0.1'
+/** These ports lie below the usual ephemeral ranges, and below the node ports of Kubernetes. */
+const [portFirst, portsCount] = [20_000, 10_000]
+const msPerPort = 250
+const fileSchema = z.record(z.string(), z.int().min(1).max(65_535))
+
+/** Gives each endpoint of a peer's programs its port. */
+export class Ports {
+  readonly #path: string | undefined
+  readonly #now: () => number
+  readonly #claims: Server[] = []
+  #chosen = new Map<string, number>()
+  #queue: Promise<unknown> = Promise.resolve()
+
+  /** @param path the file with the chosen ports. Without it, they last only as long as this object */
+  constructor(path?: string, now = Date.now) {
+    this.#path = path
+    this.#now = now
+  }
+
+  /** Reads the ports of earlier runs, and claims them. @throws InstarError BadConfig */
+  async start(): Promise<void> {
+    const path = this.#path
+    const text = path && (await onDisk(path, () => readFile(path, 'utf8').catch(unlessMissing)))
+    try {
+      this.#chosen = new Map(Object.entries(fileSchema.parse(JSON.parse(text ?? '{}'))))
+    } catch (cause) {
+      throw new InstarError(
+        'BadConfig',
+        `${path} is not a JSON object of names and ports: correct the file, or delete it to get new ports.`,
+        { cause }
+      )
+    }
+    // If another peer has taken a port in the meantime, the start of the program reports that.
+    for (const port of this.#chosen.values()) await this.#claim(port)
+  }
+
+  /** Ends the claims. */
+  stop(): void {
+    for (const claim of this.#claims.splice(0)) claim.close()
+  }
+
+  /**
+   * Returns a program's endpoints with their addresses. The operator's port comes first, then the author's, then the peer's own.
+   *
+   * @throws InstarError ProcessNotStarted, DiskFull
+   */
+  bind(program: Pick<Program, 'endpoints'>, values: ConfigValues): Promise<readonly BoundEndpoint[]> {
+    const done = this.#queue.then(async () => {
+      const wanted = endpointsOf(program).map(endpoint => {
+        const { binding, port = endpoint.port } = choicesFor(endpoint.name, values)
+        const own = isDirect(endpoint) ? binding : undefined
+        return {
+          ...endpoint,
+          binding,
+          host: own?.host ?? loopback,
+          port: own === undefined || own.port === 0 ? port : own.port
+        }
+      })
+      const given = wanted.flatMap(({ port, binding }) => [port, binding?.port])
+      const bound: BoundEndpoint[] = []
+      for (const each of wanted)
+        bound.push({
+          ...each,
+          port: each.port ?? this.#chosen.get(each.name) ?? (await this.#choose(each.name, given))
+        })
+      return bound
+    })
+    // The caller gets the error through `done`.
+    this.#queue = done.catch(() => undefined)
+    return done
+  }
+
+  async #choose(name: string, given: ReadonlyArray<number | undefined>): Promise<number> {
+    const used = new Set([...given, ...this.#chosen.values()])
+    for (const port of candidatesAt(this.#now())) {
+      // Claim first, because even a short test of another peer's port could make its program fail.
+      if (used.has(port) || !(await this.#claim(port))) continue
+      const obstacle = (await tryTcp(loopback, port)) ?? (await tryUdp(loopback, port))
+      try {
+        if (obstacle === undefined) await this.#store(new Map(this.#chosen).set(name, port))
+      } finally {
+        if (!this.#chosen.has(name)) this.#claims.pop()?.close()
+      }
+      if (obstacle === undefined) return port
+    }
+    throw new InstarError(
+      'ProcessNotStarted',
+      `The peer finds no free port for {${name}}: choose one with \`instar service config --set port.${name}=<port>\`.`
+    )
+  }
+
+  async #store(chosen: Map<string, number>): Promise<void> {
+    const path = this.#path
+    const bytes = Buffer.from(`${JSON.stringify(Object.fromEntries(chosen))}\n`)
+    if (path !== undefined) await onDisk(path, () => replaceFile(path, bytes, 0o600))
+    this.#chosen = chosen
+  }
+
+  async #claim(port: number): Promise<boolean> {
+    if (process.platform !== 'linux') return true
+    // `once` reports an error of `listen`. Later errors concern connections, which a claim does not need.
+    const claim = createServer(socket => socket.destroy()).on('error', () => undefined)
+    const isOwn = await once(claim.unref().listen(`\0instar-port-${port}`), 'listening').then(
+      () => true,
+      () => false
+    )
+    if (isOwn) this.#claims.push(claim)
+    return isOwn
+  }
+}
+
+/** Checks that these ports are free, so that another server cannot be mistaken for the program. @throws InstarError ProcessNotStarted */
+export async function assertFree(endpoints: readonly BoundEndpoint[]): Promise<void> {
+  for (const endpoint of endpoints) {
+    const cause = await whyNotFree(endpoint)
+    if (cause === undefined) continue
+    const change = `\`instar service config --set ${isDirect(endpoint) ? 'endpoint' : 'port'}.${endpoint.name}=<port>\``
+    const remedy =
+      errorCodeOf(cause) === 'EADDRINUSE' ? `Stop the process that has it, or run ${change}` : `Run ${change}`
+    throw new InstarError('ProcessNotStarted', `The program cannot get its port: ${messageOf(cause)}. ${remedy}.`, {
+      cause
+    })
+  }
+}
+
+/** Returns the error that a server would get at this address, or undefined if the address is free. */
+export function whyNotFree({ kind, host, port }: Pick<BoundEndpoint, 'kind' | 'host' | 'port'>): Promise<unknown> {
+  return kind === 'udp' ? tryUdp(host, port) : tryTcp(host, port)
+}
+
+function tryTcp(host: string, port: number): Promise<unknown> {
+  const server = createServer(socket => socket.destroy())
+  return new Promise(resolve => server.on('error', resolve).listen(port, host, () => server.close(resolve)))
+}
+
+function tryUdp(host: string, port: number): Promise<unknown> {
+  const socket = createSocket(isIPv6(host) ? 'udp6' : 'udp4')
+  return new Promise(resolve => {
+    const end = (error?: Error): void => void socket.close(() => resolve(error))
+    socket.on('error', end).bind(port, host, end)
+  })
+}
+
+/** Returns the ports to try, in order. If this machine's ephemeral range covers the usual ports, others come first. */
+function candidatesAt(nowMs: number): number[] {
+  const [low = 0, high = 0] = readProc('sys/net/ipv4/ip_local_port_range').split(/\s+/).map(Number)
+  const turned = (first: number, count: number): number[] =>
+    Array.from({ length: count }, (_, i) => first + ((Math.floor(nowMs / msPerPort) + i) % count))
+  const usual = turned(portFirst, portsCount)
+  const all = [...usual, ...turned(high + 1, 65_535 - high), ...turned(1024, low - 1024)]
+  return [...all.filter(port => port < low || port > high), ...usual]
+}

@@ -1,0 +1,144 @@
+import { isDeepStrictEqual } from 'node:util'
+import { defined, InstarError, isDirect, mainEndpoint, messageOf, type ProgramPlan } from '@instar/core'
+import { whyNotFree, type BoundEndpoint, type Ports } from '@instar/host'
+import type { ConfigValues } from '@instar/simulator-runtime'
+import { isLoopbackHost, toAddressText } from './http/listen-address.js'
+import type { TcpSettings } from './tcp-listener.js'
+
+/** An HTTP or TCP listener that has started. */
+export interface RunningListener {
+  readonly url: string
+  /** Frees the port at once, and resolves when the last connection has ended. */
+  stop(): Promise<void>
+}
+
+export interface EndpointListenersInit {
+  readonly ports: Pick<Ports, 'bind'>
+  readonly listen: (endpoint: BoundEndpoint, settings: TcpSettings) => Promise<RunningListener>
+  /** Runs when the status or the problems may have changed. */
+  readonly onChange: () => void
+}
+
+const retryMs = 5000
+const hostsWithLoopback = ['0.0.0.0', '::', '127.0.0.1']
+
+/**
+ * Keeps a listener open for each endpoint that passes through the peer, at the operator's address. A listener outlasts switches and
+ * restarts of the program, so that its callers can wait.
+ */
+export class EndpointListeners {
+  /** The URLs of `--http` and `--tcp`, which lead to the main endpoint. */
+  mainUrls: readonly string[] = []
+  readonly #init: EndpointListenersInit
+  readonly #open = new Map<string, { readonly endpoint: BoundEndpoint; readonly listener: RunningListener }>()
+  #program: ProgramPlan | undefined
+  #endpoints: readonly BoundEndpoint[] = []
+  #problems: readonly string[] = []
+  #queue = Promise.resolve()
+  #retry: NodeJS.Timeout | undefined
+  #isStopped = false
+
+  constructor(init: EndpointListenersInit) {
+    this.#init = init
+  }
+
+  /** One sentence for each binding at which the peer does not listen. */
+  get problems(): readonly string[] {
+    return this.#problems
+  }
+
+  /** Opens and closes listeners to suit the program that starts next. Never rejects. */
+  follow(program: ProgramPlan | undefined, endpoints: readonly BoundEndpoint[]): Promise<void> {
+    this.#program = program
+    this.#endpoints = endpoints
+    return (this.#queue = this.#queue.then(() => this.#update()))
+  }
+
+  /** Describes the endpoints for the status. Returns undefined if no program runs. */
+  status() {
+    const run = this.#program?.run.join(' ')
+    if (run === undefined) return undefined
+    return this.#endpoints.map(({ name, kind, host, port }) => ({
+      ...{ name, kind, port },
+      // Without the placeholder, the program chooses its own address.
+      ...defined({ host: run.includes(`{${name}.host}`) ? host : undefined }),
+      listeners: name === mainEndpoint ? [...this.mainUrls] : [this.#open.get(name)?.listener.url ?? []].flat()
+    }))
+  }
+
+  /** Refuses values with which the running program would lose an endpoint. @throws InstarError BadInput */
+  async assertBindable(values: ConfigValues): Promise<void> {
+    if (this.#program === undefined) return
+    const endpoints = await this.#init.ports.bind(this.#program, values)
+    for (const endpoint of endpoints) {
+      const before = this.#endpoints.find(each => each.name === endpoint.name)
+      if (isDeepStrictEqual(endpoint, before)) continue
+      const flaw = flawOfBinding(endpoint, endpoints) ?? (await whyNotMovable(endpoint, before))
+      if (flaw !== undefined) throw new InstarError('BadInput', `Nothing was changed, because ${flaw}.`)
+    }
+  }
+
+  async stop(): Promise<void> {
+    this.#isStopped = true
+    await this.#queue
+    clearTimeout(this.#retry)
+    await Promise.all([...this.#open.values()].map(({ listener }) => listener.stop()))
+  }
+
+  async #update(): Promise<void> {
+    if (this.#isStopped) return
+    const endpoints = this.#endpoints
+    for (const [name, { endpoint, listener }] of this.#open) {
+      const next = endpoints.find(each => each.name === name)
+      if (next?.kind === endpoint.kind && isDeepStrictEqual(next.binding, endpoint.binding)) continue
+      this.#open.delete(name)
+      void listener.stop()
+    }
+    const problems = []
+    for (const endpoint of endpoints) problems.push(await this.#maybeListen(endpoint))
+    this.#problems = problems.filter(each => each !== undefined)
+    clearTimeout(this.#retry)
+    if (this.#problems.length > 0)
+      this.#retry = setTimeout(() => void this.follow(this.#program, this.#endpoints), retryMs)
+    this.#init.onChange()
+  }
+
+  /** Returns the problem if the listener cannot start. */
+  async #maybeListen(endpoint: BoundEndpoint): Promise<string | undefined> {
+    const { name, binding } = endpoint
+    if (binding === undefined || isDirect(endpoint) || this.#open.has(name)) return undefined
+    const flaw = flawOfBinding(endpoint, this.#endpoints)
+    if (flaw !== undefined) return `The peer does not listen at endpoint.${name}, because ${flaw}.`
+    try {
+      const listener = await this.#init.listen(endpoint, { address: toAddressText(binding), public: binding.isPublic })
+      this.#open.set(name, { endpoint, listener })
+      return undefined
+    } catch (thrown) {
+      return messageOf(thrown)
+    }
+  }
+}
+
+function flawOfBinding(endpoint: BoundEndpoint, all: readonly BoundEndpoint[]): string | undefined {
+  const { name, kind, binding } = endpoint
+  if (binding === undefined || isDirect(endpoint)) return undefined
+  if (name === mainEndpoint) return `the main endpoint has an option of its own: use \`instar peer start --${kind}\``
+  if (kind === 'tcp' && !binding.isPublic && !isLoopbackHost(binding.host))
+    return `other machines would reach ${name} without a token: set a password in the service, then set endpoint.${name}=public:${toAddressText(binding)}`
+  const owner = all.find(each => each.kind !== 'udp' && each.port === binding.port)
+  return owner !== undefined && hostsWithLoopback.includes(binding.host)
+    ? `the program itself listens on port ${binding.port}: choose another port, or set port.${owner.name}`
+    : undefined
+}
+
+async function whyNotMovable(endpoint: BoundEndpoint, before: BoundEndpoint | undefined): Promise<string | undefined> {
+  const { name, kind, binding = endpoint } = endpoint
+  for (const { host, port } of [endpoint, binding]) {
+    // If the endpoint has this port already, test only the host.
+    const isOwn = port === before?.port || port === before?.binding?.port
+    const obstacle = await whyNotFree({ kind, host, port: isOwn ? 0 : port })
+    if (obstacle !== undefined)
+      return `the endpoint ${name} cannot get this address (${messageOf(obstacle)}): choose another one`
+  }
+  return undefined
+}
