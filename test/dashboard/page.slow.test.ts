@@ -142,9 +142,8 @@ async function badRelease(page: Page, author: Author, home: LocalPeer) {
   await author.succeed(`release bad.ts --schedule canary:${canary.id} --no-wait ${quickly} ${health}`)
   await go(page, 'Overview')
   await sees(page, 'h1', 'Version 4 has failed at peer-2, so its roll-out is paused.')
-  await sees(page, '.waves > :first-child', hostile)
+  await sees(page, '.waves > :first-child', /it missed 3 probes/)
   await sees(page, '[aria-label=Problems] code', 'instar revert')
-  expect(await page.locator('main img, code:has-text("peer reset")').count()).toBe(0)
   await expectAgreement(page, home)
   await expectAccessible(page)
   await press(page, 'Copy instar revert')
@@ -154,9 +153,13 @@ async function badRelease(page: Page, author: Author, home: LocalPeer) {
   await go(page, 'Timeline and notes')
   await page.getByRole('combobox').selectOption('failed')
   await page.locator('details:only-of-type summary').click()
-  await sees(page, '.steps', hostile)
+  await sees(page, '.steps', /it missed 3 probes/)
   await press(page, 'Upgrade anyway…', 'Upgrade anyway')
   await sees(page, '.legend', '2 failed')
+  // Only the failure of the page's own peer comes with the service's words.
+  await go(page, 'Overview')
+  await sees(page, '.waves', hostile)
+  expect(await page.locator('main img, .waves code:has-text("peer reset")').count()).toBe(0)
 }
 
 const patiently = { timeout: 60_000 }

@@ -71,7 +71,7 @@ test(
   async () => {
     const { lab, server } = await startServer()
     const homes = [await startHome(lab, 'keeping'), await startHome(lab, 'random')] as const
-    for (const peer of homes) await instarAt(peer, 'halt', '--local', '--yes')
+    for (const peer of homes) await instarAt(peer, 'peer', 'policy', 'hold', 'on')
     await network.upgrade(server, { modules: [fixtureModule('branch-v2')] })
     await untilRunning(server, 2)
     await Promise.all(

@@ -163,7 +163,7 @@ const rows: readonly Row[] = [
   { line: 'resume 2', kind: 'order', effect: inStatus(/"halts":\[\]/) },
   {
     line: 'halt --local',
-    effect: inStatus(/"held":true/),
+    effect: inStatus(/keeps its code out.*"held":true/),
     refuses: ['--wait 1s', '--number 9', '--reason x', '--keys keys']
   },
   { line: 'resume 2 --local --json', code: 1, effect: prints(/still held/) },

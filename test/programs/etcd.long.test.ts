@@ -70,7 +70,7 @@ const overdue = ['--schedule', 'eager', '--deadline', '1s', '--deadline-spread',
 
 /** Lets the release reach all members before a fault begins. */
 async function releaseOnHold(peers: readonly Member[]): Promise<void> {
-  for (const peer of peers) await instarAt(peer, 'halt', '--local')
+  for (const peer of peers) await instarAt(peer, 'peer', 'policy', 'hold', 'on')
   await release(peers[0]!, 'etcd/v2', ...overdue)
   for (const peer of peers)
     await peer.until('is ready', ({ versions }) => versions.some(({ phase }) => phase === 'waiting'), patiently.timeout)

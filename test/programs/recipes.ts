@@ -62,7 +62,7 @@ async function releaseUnstartable(servers: Servers, software: Software): Promise
   const main = join(nextFolder(servers, software), software.main)
   await machine.run(`cp ${main} intact`)
   await writeFile(main, '#!/usr/bin/env node\nconsole.log("a setting is unknown\\ngiving up"); process.exitCode = 1')
-  await expect(release(servers, '3s')).rejects.toThrow('giving up')
+  await expect(release(servers, '3s')).rejects.toThrow('ended before it was ready')
   const explanations = await Promise.all(servers.map(server => server.machine.run('instar why')))
   expect(explanations.join()).toContain('  a setting is unknown\n  giving up')
   await machine.run(`cp intact ${main}`)
@@ -77,7 +77,7 @@ async function failTrial(servers: Servers, software: Software): Promise<void> {
   const first = servers[(await running()).indexOf(4)]!
   await first.user.write('written-on-trial')
   await first.freeze()
-  expect(await outcome).toMatch(/ended with code.*gave no answer/s)
+  expect(await outcome).toMatch(/ended with code.*it missed \d+ probes/s)
   await expect.poll(running, patiently).toEqual([2, 2])
   await expect
     .poll(async () => (await first.status()).setAside, patiently)

@@ -65,7 +65,7 @@ const reach = (peer: LocalPeer, version: number, phase: string) =>
 test('a failed release names the peer and its error, and the next release supersedes it', { timeout }, async () => {
   const { author, read } = await startTotals(2)
   expect(await author.fail(1, `release move-throws.ts --back copy ${quickly}`)).toMatch(
-    /Version 2 failed at peer peer-\d: .*no luck.*instar release.*instar revert/
+    /Version 2 failed at peer peer-\d: (.*no luck|it could not convert the state.*instar why at that peer).*instar release.*instar revert/
   )
   expect(await author.fail(2, `release fixed.ts --supersedes none ${quickly}`)).toContain('would wait behind it')
 
@@ -86,7 +86,7 @@ test('a failed release names the peer and its error, and the next release supers
   expect(await author.succeed('status 4')).toContain(
     '2 stopped\nVersion 4 is reverted by version 5, and no peer runs it.'
   )
-  expect(await author.succeed('status 2')).toMatch(/peer-\d .* failed .*no luck/)
+  expect(await author.succeed('status 2')).toMatch(/peer-\d .* failed .*(no luck|it could not convert the state)/)
   expect(await author.fail(2, `revert ${quickly}`)).toContain('already a revert')
 })
 

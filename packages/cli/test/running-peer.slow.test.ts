@@ -129,7 +129,7 @@ describe('commands that change a running peer', () => {
     [['peer', 'approve', '2'], ['approve 2']],
     [['peer', 'approve', '2', '--now'], ['approve 2 now']],
     [['peer', 'approve', 'v2', '--dry-run'], []],
-    [['halt', '--local'], ['hold all']],
+    [['halt', '--local'], ['policy {"set":{"hold":"unload"}}']],
     [['halt', '--local', '2'], ['hold 2']],
     [['resume', '--local'], ['resume all']],
     [['peer', 'gc'], ['gc']],
@@ -244,7 +244,7 @@ describe('a wrong command line is explained in one sentence:', () => {
       ['peer', 'policy', 'windows', 'mun 1-2'],
       /"mun 1-2" is not a valid value of windows\. Expected: one or more like/
     ],
-    [['peer', 'policy', 'hold', 'maybe'], /is not a valid value of hold\. Expected: on \| off\./],
+    [['peer', 'policy', 'hold', 'maybe'], /is not a valid value of hold\. Expected: on \| unload \| off\./],
     [['status', '--timeout', '5'], /A duration has the form 500ms/],
     [['network', 'create'], /either --class <module>, or --program/],
     [

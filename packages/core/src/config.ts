@@ -115,8 +115,8 @@ export function isFinalFailure(
  * begun, and never prevents a rollback.
  */
 export interface LocalPolicy {
-  /** If true, the peer starts no upgrades. */
-  readonly hold: boolean
+  /** If true, the peer starts no upgrades. With `unload`, it also runs no code of a newer version, whatever `keepOut` says. */
+  readonly hold: boolean | 'unload'
   /** Whether the operator approves every version in advance. Schedules such as `manual` wait for an approval. */
   readonly approve: boolean
   /** Whether the peer upgrades without waiting for schedules. `highestVersion` and `windows` still apply. */

@@ -19,6 +19,7 @@ export {
   type VersionRef,
   waitKinds
 } from './announcement/announcement.js'
+export { toPublicContent, withoutQuotation } from './announcement/public-words.js'
 export { flawOfLabels, flawOfPeerName, toPeerName, type Labels } from './descriptor/labels.js'
 export {
   chooseRun,

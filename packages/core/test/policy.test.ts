@@ -9,7 +9,7 @@ import {
   type PolicyField,
   type PolicyOverrides
 } from '../src/index.js'
-import { classUpgrade, versions } from './descriptors.js'
+import { classUpgrade, repair, versions } from './descriptors.js'
 import { phaseOf } from './one-peer.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
 
@@ -151,6 +151,28 @@ describe('keep-out', () => {
     expect(loaded).toEqual(['rehearses 2', 'serves 2'])
     say(peer, { keepOut: true })
     simulation.run(() => phaseOf(peer, 2) === 'halted' && peer.state.host.plan?.future.length === 0)
+  })
+
+  it('is part of the hold `unload`: no newer code runs, even after a restart, a repair or a plain hold', () => {
+    const [simulation, peer] = onePeer()
+    const ran: string[] = []
+    peer.killAt = (_, effect) => {
+      const loads = effect.effect === 'switchHost' && (effect.plan.future.length > 0 || effect.plan.object.version > 1)
+      if (loads || ['rehearse', 'rehearseState', 'evaluateSchedule'].includes(effect.effect)) ran.push(effect.effect)
+      return false
+    }
+    say(peer, { hold: 'unload', goNow: true, approve: true })
+    simulation.run(() => peer.state.host.plan?.future.length === 0)
+    peer.input({ fact: 'operator', word: 'hold' })
+    simulation.publish(repair(peer.state.log, 1))
+    wait(simulation, minuteMs)
+    peer.kill()
+    peer.boot()
+    wait(simulation, 10 * minuteMs)
+    expect([phaseOf(peer, 3), ran]).toEqual(['halted', []])
+    peer.input({ fact: 'operator', word: 'resume' })
+    simulation.run(() => peer.state.running === 3)
+    expect(ran).toContain('rehearse')
   })
 
   it('does not delay other peers', () => {

@@ -42,7 +42,7 @@ describe('a simulation object that fails', () => {
       simulation.run(() => peer.state.host.building.size > 0)
       expect(phaseOf(peer, 2)).toBe('introducing')
       peer.input({ fact: 'simulationFailed', plan: planOf(peer), revision: 2, cause, transient: true })
-      expect(peer.state.versions.get(2)).toMatchObject({ phase: 'rehearsing', reason: cause })
+      expect(peer.state.versions.get(2)).toMatchObject({ phase: 'rehearsing', reason: `an attempt failed: ${cause}` })
       expect(peer.state.host.switching).toBeUndefined()
       expect(peer.served()).toEqual([1, 1])
       const since = simulation.nowMs

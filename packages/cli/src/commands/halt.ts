@@ -19,7 +19,7 @@ interface Options extends SignAndPublishOptions {
 export function addHalt(program: Command): void {
   addOrder(program, 'halt', haltHere)
     .description(
-      'Stops a bad version in the whole network. Peers no longer load the version or upgrade to it. A peer rolls back if it still runs the version on trial. A peer that has already committed the version keeps running it: see instar revert. The halt takes effect within seconds, even if the trust documents have expired. If your keystore has too few halt keys, the command writes a proposal for the other signers, and exits with 5.\n\nWith --local, only this peer stays away from the version, even after a deadline or a restart. If the version is on trial here, the peer rolls back; the command asks first if that loses writes. Without a version, --local holds all upgrades that have not begun.'
+      'Stops a bad version in the whole network. Peers no longer load the version or upgrade to it. A peer rolls back if it still runs the version on trial. A peer that has already committed the version keeps running it: see instar revert. The halt takes effect within seconds, even if the trust documents have expired. If your keystore has too few halt keys, the command writes a proposal for the other signers, and exits with 5.\n\nWith --local, only this peer stays away from the version, even after a deadline or a restart. If the version is on trial here, the peer rolls back; the command asks first if that loses writes. Without a version, --local holds all upgrades, and the peer runs no code of any newer version. Use that if keys are stolen.'
     )
     .option(
       '--unload',
@@ -75,7 +75,10 @@ async function haltHere(target: HoldTarget, options: Options, io: Io): Promise<v
     io.result({ back: target, dryRun }, () => `This peer ${dryRun ? 'would go' : 'goes'} back from v${target}.`)
     return
   }
-  if (!dryRun) await withPeer(options, io, client => client.hold(target))
+  if (!dryRun)
+    await withPeer<unknown>(options, io, client =>
+      target === 'all' ? client.changePolicy({ set: { hold: 'unload' } }) : client.hold(target)
+    )
   // Look only now, because an upgrade can begin until the hold is in force.
   const { versions, running: after } = await withPeer(options, io, client => client.status())
   const warnings = versions

@@ -155,6 +155,7 @@ Settings, with examples (an empty value, as in --set metrics=, restores the defa
   http.requireToken=true          require a token even from callers on this machine
   public=false                    undo --public; also allowPrograms, http.public and tcp.public
   archive=true                    keep the code of all versions
+  shareOutput=true                let members read the output of a failed version
   timing.heapMiB=1024             see docs/reference/configuration.md for timing, queue and policy`
 
 /** Checks the options of a start before a command writes anything. @throws InstarError BadInput, BadConfig */

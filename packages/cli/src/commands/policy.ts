@@ -37,7 +37,7 @@ ${Object.entries(policyRules)
   .join('\n')}
 
 What each rule does:
-  hold                blocks all upgrades
+  hold                blocks all upgrades; with "unload", no code of a newer version runs
   approve             approves every upgrade that has the schedule "manual"
   go-now              skips all schedules; maintenance windows still apply
   highest-version     blocks all versions above the given version
@@ -108,7 +108,12 @@ const isOn = (words: readonly string[]): boolean => one(words, { on: true, off: 
 const onOff = (value: Json): string => (value === true ? 'on' : 'off')
 
 const policyRules: Readonly<Record<string, RuleWords>> = {
-  hold: { rule: 'hold', form: 'on | off', parse: words => ({ hold: isOn(words) }), show: onOff },
+  hold: {
+    rule: 'hold',
+    form: 'on | unload | off',
+    parse: words => ({ hold: one(words, { on: true, unload: 'unload', off: false } as const) }),
+    show: value => (value === 'unload' ? value : onOff(value))
+  },
   approve: { rule: 'approve', form: 'on | off', parse: words => ({ approve: isOn(words) }), show: onOff },
   'go-now': { rule: 'goNow', form: 'on | off', parse: words => ({ goNow: isOn(words) }), show: onOff },
   'highest-version': {

@@ -68,6 +68,8 @@ export async function maybeVisit<Options extends KeystoreOptions & TicketOptions
       const trusted = await awaitMember(options, io)
       const opened = await withKeystore(options, io)
       pass = await passFor(peer.peerId, trusted, opened.keystore)
+      // Members send the descriptors of a program only now that the visitor has a pass.
+      await withPeer(options, io, client => client.catchUp())
       await operation(opened)
     } finally {
       await Promise.all([peer.stop(), peer.stopped])

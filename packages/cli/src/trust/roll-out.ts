@@ -181,7 +181,7 @@ async function awaitEnd(log: VersionLog, progress: RollOutProgress, options: Pee
     const obstacle = obstacleOf(log, status, pending)
     if (obstacle === undefined) unhinderedAtMs = io.now()
     else if (obstacle.isSettled || io.now() - unhinderedAtMs > options.timeout) {
-      const { peer, error, next } = obstacle
+      const { peer, error, next } = await withWholeError(obstacle, status, options, io)
       const words = `${counts.committed} of ${peers.length} peers have committed version ${version}.`
       progress.close()
       io.result({ ...counts, done: false, peer, error, next }, () => words)
@@ -203,10 +203,24 @@ async function awaitEnd(log: VersionLog, progress: RollOutProgress, options: Pee
 
 interface Obstacle {
   readonly peer?: string
+  /** The version that has failed or is in doubt at that peer. */
+  readonly version?: number
   readonly error: string
   readonly next: string
   /** False while the peer may still change its version. The command then waits up to `--timeout`, so that the next command sees the result. */
   readonly isSettled: boolean
+}
+
+/** Another peer announces only the kind of its failure. Puts in the whole error if that peer shares it, or says where to read it. */
+async function withWholeError(obstacle: Obstacle, status: PeerStatus, options: PeerOptions, io: Io): Promise<Obstacle> {
+  const { peer, version, error, next } = obstacle
+  if (version === undefined || peer === status.peer) return obstacle
+  // The failure must be reported even if this question fails.
+  const why = await withPeer(options, io, client => client.why(peer)).catch(() => undefined)
+  const whole = why?.sharesOutput === true ? why.versions.find(each => each.version === version) : undefined
+  if (whole !== undefined) return { ...obstacle, error: error.replace(/: .*/s, () => `: ${toClause(whole.summary)}`) }
+  const where = 'For the whole error, run instar why at that peer, or start it with --set shareOutput=true.'
+  return { ...obstacle, next: `${where} ${next}` }
 }
 
 function obstacleOf(log: VersionLog, status: PeerStatus, pending: readonly PeerProgress[]): Obstacle | undefined {
@@ -227,8 +241,9 @@ function obstacleOf(log: VersionLog, status: PeerStatus, pending: readonly PeerP
     const { peer, running, floor } = at
     const back = at.versions.find(each => each.phase === 'rollingBack')
     for (const each of needed.filter(above => above > floor || above === version)) {
-      const error = haltOf(status, each) ?? failureAt(at, each)
-      if (error !== undefined) return { peer, error, next, isSettled: back === undefined }
+      const [halt, error, isSettled] = [haltOf(status, each), failureAt(at, each), back === undefined]
+      if (halt !== undefined) return { peer, error: halt, next, isSettled }
+      if (error !== undefined) return { peer, version: each, error, next, isSettled }
     }
     // A revert's reverse transform can take long, so only a failed attempt counts.
     if (isWithoutUpgrade(log, at) && !isRollingBack(at))
@@ -251,5 +266,5 @@ function doubtObstacle(at: PeerProgress, version: number, repair: string): Obsta
     ? `${repair} If the version is sound, ${approve}.`
     : `Remove the cause and run instar peer rehearse at that peer. If only the isolation is the cause, ${approve}.`
   // A trial can recover soon, for example when its caches are warm.
-  return { peer: at.peer, error, next, isSettled: !isTrial }
+  return { peer: at.peer, version, error, next, isSettled: !isTrial }
 }

@@ -30,8 +30,8 @@ export function floorOf(state: PeerState): number {
 }
 
 /**
- * Announces the state of this peer if it has changed. The calling code adds the sequence number, limits the rate and repeats the
- * announcement (§13).
+ * Announces the state of this peer if it has changed. The calling code removes the service's output, adds the sequence number, limits the
+ * rate and repeats the announcement (§13).
  */
 export function announce(turn: Turn): void {
   const { state } = turn
@@ -148,8 +148,8 @@ function unsettled(state: PeerState, now: Now): Announcement['versions'] {
       .slice(0, versionsMax)
       .map(({ version, phase, reason, cause, wait, trial, rehearsal }) => {
         const doubt = doubtOf({ phase, trial, rehearsal })?.slice(0, reasonCharactersMax)
-        const text = reason ?? cause
         const hasFailed = trial?.failure !== undefined || undefined
+        const text = reason ?? (reportsFailure({ phase, hasFailed }) ? cause : cause && `an attempt failed: ${cause}`)
         // A peer that waits for a slot to restart cannot load a version meanwhile.
         const isBlocked =
           isBlockedHere(state, version, now) ||

@@ -25,6 +25,7 @@ export function changePolicy(turn: Turn, set: PolicyOverrides, unset: readonly P
 
 /** Holds or resumes all upgrades. Handles the `hold` and `resume` commands when no version is given. */
 export function holdAll(turn: Turn, isHeld: boolean): void {
+  if (isHeld && effectivePolicy(turn.state).hold === 'unload') return
   if (isHeld || turn.state.config.policy.hold) changePolicy(turn, { hold: isHeld })
   else changePolicy(turn, {}, ['hold'])
 }

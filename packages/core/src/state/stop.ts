@@ -29,15 +29,17 @@ export function isLeftBehind({ log, lineage, running }: Readonly<PeerState>, rep
   return lineage !== undefined && repair <= log.length && lacksUpgrade(log, lineage, running, repair)
 }
 
-/** The message shown if the operator's `keepOut` policy forbids loading a version's code. */
+/** The message shown if the operator's policy forbids loading a version's code. */
 export const keptOutReason =
-  'the policy of this peer does not load held versions; `instar peer policy keep-out off` allows it'
+  'the operator keeps its code out of this peer; `instar resume --local` ends a hold, and `instar peer policy` shows other rules'
 
-/** Whether the operator forbids this peer to load any code of the version, even for a rehearsal (policy `keepOut`). */
+/** Whether the operator forbids this peer to load any code of the version, even for a rehearsal. */
 export function isKeptOut(state: Readonly<PeerState>, version: number): boolean {
   const { keepOut, hold, highestVersion = Infinity } = effectivePolicy(state)
-  if (!keepOut || version <= state.running) return false
-  return hold || version > highestVersion || state.versions.get(version)?.held === true
+  if (version <= state.running) return false
+  return (
+    hold === 'unload' || (keepOut && (hold || version > highestVersion || state.versions.get(version)?.held === true))
+  )
 }
 
 /** Returns the fork or halt that stops this version, or undefined (R20, §6, §4). */

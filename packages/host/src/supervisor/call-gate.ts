@@ -1,4 +1,4 @@
-import { CallError, defined, toCallError } from '@instar/core'
+import { CallError, defined, toCallError, withoutQuotation } from '@instar/core'
 import type { Cancellation, Channel } from '@instar/rpc'
 import type { HealthWatch } from '../health/health-watch.js'
 import { CallQueue, type HoldLimits, type PendingCall } from './call-queue.js'
@@ -263,7 +263,7 @@ export class CallGate {
       return
     }
     const { className, method } = call.header
-    const message = `${className}.${method} crashed its host process: ${ending.cause}`
+    const message = `${className}.${method} crashed its host process: ${withoutQuotation(ending.cause)}`
     call.reject(new CallError('OutOfContract', { message, executed: 'unknown' }))
   }
 

@@ -1,4 +1,12 @@
-import { type HostPlan, CallError, originalCaller, setNewest, type FailedCall, isAnonymousCaller } from '@instar/core'
+import {
+  type HostPlan,
+  CallError,
+  originalCaller,
+  setNewest,
+  type FailedCall,
+  isAnonymousCaller,
+  withoutQuotation
+} from '@instar/core'
 import type { CallGate } from './call-gate.js'
 import type { FaultReporter } from './fault-record.js'
 import { didCrashHost, judge, type HostEnding } from './host-ending.js'
@@ -93,7 +101,7 @@ export class MethodBans {
     if (ban === undefined || !this.#init.isCommitted(call.revision)) return undefined
     const retryAfterMs = Math.ceil(ban.until - this.#init.now())
     if (retryAfterMs <= 0) return undefined
-    const message = `${call.method} is banned for this caller for ${Math.ceil(retryAfterMs / 1000)} s, because its last call ended the host process: ${ban.cause}`
+    const message = `${call.method} is banned for this caller for ${Math.ceil(retryAfterMs / 1000)} s, because its last call ended the host process: ${withoutQuotation(ban.cause)}`
     return new CallError('MethodBanned', { message, retryAfterMs })
   }
 

@@ -5,6 +5,7 @@ import {
   ignore,
   comparePhases,
   messageOf,
+  toPublicContent,
   type Phase,
   type Announcement,
   type AnnouncementContent,
@@ -97,7 +98,7 @@ export class AnnouncementPublisher {
   }
 
   announce(content: AnnouncementContent): void {
-    this.#content = content
+    this.#content = toPublicContent(content)
     this.#plan()
   }
 

@@ -8,6 +8,7 @@ import {
   type TrustedDocument,
   type TrustState
 } from '@instar/signer'
+import { isForMembersOnly } from '../trust/members-only.js'
 import { encodeContainer, type Container } from './container.js'
 
 export const headMessageBytesMax = 16 * 1024
@@ -31,7 +32,7 @@ export interface HeadMessage {
  * Halts and evidence of forks come first, because receivers must be able to act on them without further requests (P1, R20). The remaining
  * space holds the largest of these sets that fits:
  *
- * - the newest descriptor, with targets, snapshot and timestamp
+ * - the newest descriptor, with targets, snapshot and timestamp; but gossip reaches strangers, so never the descriptor of a program
  * - targets, snapshot and timestamp
  * - the timestamp
  * - nothing
@@ -45,7 +46,7 @@ export function composeHeadMessage(state: TrustState): Uint8Array {
   const urgent = new Set(urgentOf(documents))
   const usual = documents.filter(({ info }) => info.as === 'trusted' && usualRoles.has(info.role))
   const tries = [
-    usual.filter(({ info }) => info.role !== 'descriptor' || info.hash === newest),
+    usual.filter(({ info, bytes }) => info.role !== 'descriptor' || (info.hash === newest && !isForMembersOnly(bytes))),
     usual.filter(({ info }) => info.role !== 'descriptor'),
     usual.filter(({ info }) => info.role === 'timestamp')
   ]

@@ -80,9 +80,15 @@ export class HeadTopic {
     const message = readHeadMessage(container.value)
     if (message.verdict !== 'accept') return message
     let verdict = await this.#submit(message.value, from)
+    const { trust, overlay } = this.#init
     if (verdict.verdict === 'ignore' && verdict.code === 'NeedsNewerTrust')
       verdict = await this.#hold(message.value, data.length, from)
-    const { trust, overlay } = this.#init
+    // Fetch a descriptor that the message leaves out before relaying the message, because the next peers will ask this one for it.
+    else if (
+      verdict.verdict !== 'reject' &&
+      trust.missingDescriptors().some(each => each.version <= message.value.heads.descriptors)
+    )
+      await this.#hold(message.value, data.length, from)
     if (verdict.verdict !== 'reject' && overlay.neighbours().has(from) && trust.isBehind(message.value.heads)) {
       // The sender has further documents that did not fit into the message.
       this.#pullSoon(from)

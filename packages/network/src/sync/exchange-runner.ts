@@ -5,9 +5,9 @@ import type { Logger } from 'pino'
 import { syncLimits } from '../overlay/limits.js'
 import type { Refusals } from '../overlay/refusals.js'
 import { FalseClaimBackoff } from './false-claim-backoff.js'
-import { pull, serve, type ExchangeInit, type Pulled } from './exchange.js'
+import { askOutput, pull, serve, type ExchangeInit, type Pulled } from './exchange.js'
 import { Frames, PeerIsNewer, PeerLied, PeerStalled } from './frames.js'
-import { syncProtocol } from './messages.js'
+import { syncProtocol, type SharedOutput } from './messages.js'
 import { Serving } from './serving.js'
 
 export interface ExchangeRunnerInit extends Omit<ExchangeInit, 'pulledBytesMax' | 'onAhead'> {
@@ -22,6 +22,9 @@ export interface ExchangeRunnerInit extends Omit<ExchangeInit, 'pulledBytesMax' 
   /** Runs when a peer has no more documents for this peer. See `Pulled.isNewcomer`. */
   onComplete(peer: string, isNewcomer: boolean): void
 }
+
+/** An operator waits for this answer. */
+const outputTimeoutMs = 4000
 
 /** The number of running exchanges, and the exchanges that wait for a slot. */
 interface Slots {
@@ -125,6 +128,19 @@ export class ExchangeRunner {
       .openStreams(peer, syncProtocol, { signal: limit })
       .then(streams => Promise.all(streams.map(exchange)))
       .catch((thrown: unknown) => this.#init.log.debug({ peer, cause: messageOf(thrown) }, 'an exchange failed'))
+  }
+
+  /** Returns the output that a peer shares with members, if any. Rejects if the peer does not answer soon. */
+  async askForOutput(peer: string): Promise<SharedOutput | undefined> {
+    const signal = AbortSignal.any([this.#stopped.signal, AbortSignal.timeout(outputTimeoutMs)])
+    const stream = await this.#init.overlay.openStream(peer, syncProtocol, { signal })
+    const frames = new Frames(stream, this.#messageTimeoutMs, signal)
+    const shared = await askOutput(this.#exchange, frames).catch((thrown: unknown) => {
+      stream.abort(thrown as Error)
+      throw thrown
+    })
+    frames.close()
+    return shared
   }
 
   /** Returns a random neighbour that meets the condition, and has not made false claims recently. */

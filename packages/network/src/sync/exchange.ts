@@ -3,6 +3,7 @@ import type { Heads } from '@instar/signer'
 import type { Announcements } from '../overlay/announcements.js'
 import { syncLimits } from '../overlay/limits.js'
 import type { Overlay } from '../overlay/overlay.js'
+import { isForMembersOnly } from '../trust/members-only.js'
 import type { TrustService } from '../trust/trust-service.js'
 import { PeerLied, type Frames } from './frames.js'
 import {
@@ -10,7 +11,9 @@ import {
   firstPage,
   knownStampsMax,
   pageBytesMax,
+  type Credential,
   type Hello,
+  type SharedOutput,
   type Stamp,
   type SyncMessage
 } from './messages.js'
@@ -29,6 +32,13 @@ export interface ExchangeInit {
     offer(bytes: Uint8Array): Promise<Verdict<unknown>>
     confirm(bytes: Uint8Array): Promise<Uint8Array | undefined>
   }
+  /** Decides who gets command lines and output. Without it, every other peer counts as a stranger. */
+  readonly members?: {
+    ownCredential(): Credential
+    accepts(peer: string, credential: Credential): boolean
+  }
+  /** Returns the output of this peer's failures, if the operator shares it with members. */
+  sharedOutput?(): SharedOutput | undefined
   onClock?(peer: string, theirMs: number): void
   /** Runs if the other peer seems to have documents that are missing here. */
   onAhead(peer: string): void
@@ -75,7 +85,7 @@ async function pullDocuments(
     if (pages >= syncLimits.pagesMax || (pages > 0 && frames.receivedBytes >= pulledBytesMax))
       return { heads: hello.heads, outcome: 'more' }
     const heads = trust.heads()
-    await frames.send({ type: 'pull', heads })
+    await frames.send({ type: 'pull', heads, credential: init.members?.ownCredential() ?? {} })
     const { documents } = expectType(await frames.receive(), 'documents')
     let news = false
     for (const document of documents) {
@@ -92,14 +102,27 @@ async function pullDocuments(
   return { heads: hello.heads, outcome: taken || !trust.isBehind(hello.heads) ? 'all' : 'nothing' }
 }
 
+/** Asks the other peer for the output of its failures. Returns undefined if that peer does not share it with this one. */
+export async function askOutput(init: ExchangeInit, frames: Frames): Promise<SharedOutput | undefined> {
+  await frames.send({ type: 'askOutput', credential: init.members?.ownCredential() ?? {} })
+  return expectType(await frames.receive(), 'output').shared
+}
+
 /** Runs the responding side of a sync exchange, until the initiator ends the exchange. */
 export async function serve(init: ExchangeInit, frames: Frames, peer: string): Promise<void> {
   for (let messages = 0; messages <= syncLimits.pagesMax; messages++) {
     const message = await frames.receive()
     if (message === undefined) return
     if (message.type === 'documents') throw new PeerLied('it sent documents that were not requested')
-    if (message.type === 'pull') {
-      await frames.send({ type: 'documents', documents: firstPage(init.trust.documentsMissingFrom(message.heads)) })
+    if (message.type === 'output') throw new PeerLied('it sent output that was not requested')
+    if (message.type !== 'hello') {
+      const isMember = init.members?.accepts(peer, message.credential ?? {}) === true
+      if (message.type === 'askOutput')
+        return frames.send({ type: 'output', shared: isMember ? init.sharedOutput?.() : undefined })
+      const documents = init.trust
+        .documentsMissingFrom(message.heads)
+        .filter(each => isMember || !isForMembersOnly(each))
+      await frames.send({ type: 'documents', documents: firstPage(documents) })
       continue
     }
     // A hello costs much work, and only whole exchanges are rate-limited.

@@ -46,6 +46,19 @@ export interface Hello {
 interface Pull {
   readonly type: 'pull'
   readonly heads: Heads
+  readonly credential?: Credential
+}
+
+/** A request for the output of the receiver's failures. */
+interface AskOutput {
+  readonly type: 'askOutput'
+  readonly credential: Credential
+}
+
+interface Output {
+  readonly type: 'output'
+  /** Absent if the sender does not share its output with the asking peer. */
+  readonly shared?: SharedOutput | undefined
 }
 
 interface Documents {
@@ -53,7 +66,29 @@ interface Documents {
   readonly documents: readonly Uint8Array[]
 }
 
-export type SyncMessage = Hello | Pull | Documents
+export type SyncMessage = Hello | Pull | Documents | AskOutput | Output
+
+const certificateSchema = z.base64().max(Math.ceil(certificateBytesMax / 3) * 4)
+const credentialSchema = z.object({ certificate: certificateSchema.optional(), pass: z.string().max(512).optional() })
+
+/** A member's certificate, or the pass of an author's temporary peer. Both are valid only for the peer that they name. */
+export type Credential = z.infer<typeof credentialSchema>
+
+const sharedOutputSchema = z.object({
+  reasons: z.array(z.object({ version: z.int().min(1), text: z.string().max(300) })).max(16),
+  output: z
+    .object({
+      version: z.int().min(1),
+      source: z.enum(['program', 'migration']),
+      rehearsal: z.boolean(),
+      at: z.iso.datetime(),
+      lines: z.array(z.string()).max(100)
+    })
+    .optional()
+})
+
+/** The part of a peer's failures that its announcements leave out: the whole reasons, and the last lines of its program. */
+export type SharedOutput = z.infer<typeof sharedOutputSchema>
 
 const peerSchema = z.object({
   peer: z.string().max(128),
@@ -75,16 +110,15 @@ const helloSchema = z.object({
     .array(z.int().min(0))
     .max(knownStampsMax + 1)
     .default([]),
-  certificates: z
-    .array(z.base64().max(Math.ceil(certificateBytesMax / 3) * 4))
-    .max(certificatesMax)
-    .default([])
+  certificates: z.array(certificateSchema).max(certificatesMax).default([])
 })
 
 /** Unknown fields are ignored, because later releases can add some. */
 const headerSchema = z.discriminatedUnion('type', [
   helloSchema,
-  z.object({ type: z.literal('pull'), heads: z.unknown() }),
+  z.object({ type: z.literal('pull'), heads: z.unknown(), credential: credentialSchema.exactOptional() }),
+  z.object({ type: z.literal('askOutput'), credential: credentialSchema }),
+  z.object({ type: z.literal('output'), shared: sharedOutputSchema.optional() }),
   z.object({ type: z.literal('documents') })
 ])
 
@@ -104,7 +138,9 @@ export function encodeMessage(message: SyncMessage): Uint8Array {
       )
     }
     case 'pull':
-      return encodeContainer({ type: 'pull', heads: toJson(message.heads) }, [])
+    case 'askOutput':
+    case 'output':
+      return encodeContainer(toJson(message) as Record<string, Json>, [])
     case 'documents':
       return encodeContainer({ type: 'documents' }, message.documents)
   }
@@ -123,9 +159,10 @@ export function decodeMessage(bytes: Uint8Array): Verdict<SyncMessage> {
   if (!parsed.success) return reject('NotASyncMessage', z.prettifyError(parsed.error).replace(/\n/g, ' ').slice(0, 300))
   const message = parsed.data
   if (message.type === 'documents') return accept({ type: 'documents', documents: parts })
+  if (message.type === 'askOutput' || message.type === 'output') return accept(message)
   const heads = parseHeads(message.heads)
   if (heads.verdict !== 'accept') return heads
-  if (message.type === 'pull') return accept({ type: 'pull', heads: heads.value })
+  if (message.type === 'pull') return accept({ ...message, heads: heads.value })
   const certificates = message.certificates.map(each => new Uint8Array(Buffer.from(each, 'base64')))
   return accept({ ...message, heads: heads.value, announcements: parts, certificates })
 }

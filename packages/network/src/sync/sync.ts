@@ -1,8 +1,9 @@
 import { setNewest, type Admission, type Announcement } from '@instar/core'
 import type { Heads } from '@instar/signer'
 import { ExchangeRunner, type ExchangeRunnerInit } from './exchange-runner.js'
+import type { SharedOutput } from './messages.js'
 
-export interface SyncInit extends Omit<ExchangeRunnerInit, 'onComplete'> {
+export interface SyncInit extends Omit<ExchangeRunnerInit, 'onComplete' | 'sharedOutput'> {
   /** The average time between exchanges with a random neighbour. Default 60 s. */
   readonly everyMs?: number
 }
@@ -26,6 +27,7 @@ export class Sync {
   /** The peers of the ticket that had not joined yet at the last sync with them. */
   readonly #notJoined = new Set<string>()
   readonly #listeners = new Set<(peer: string, isNewcomer: boolean) => void>()
+  #sharedOutput: (() => SharedOutput) | undefined
   #hasSynced = false
   #isStopped = false
   #hurriesUntilMs = 0
@@ -33,7 +35,11 @@ export class Sync {
 
   constructor(init: SyncInit) {
     this.#init = init
-    this.#runner = new ExchangeRunner({ ...init, onComplete: (peer, isNewcomer) => this.#onComplete(peer, isNewcomer) })
+    this.#runner = new ExchangeRunner({
+      ...init,
+      sharedOutput: () => this.#sharedOutput?.(),
+      onComplete: (peer, isNewcomer) => this.#onComplete(peer, isNewcomer)
+    })
   }
 
   /** Call it before the overlay starts. */
@@ -63,6 +69,16 @@ export class Sync {
   /** See {@link ExchangeRunner.pullOnClaim}. */
   pullOnClaim(peer: string): Promise<Heads> {
     return this.#runner.pullOnClaim(peer)
+  }
+
+  /** See {@link ExchangeRunner.askForOutput}. */
+  askForOutput(peer: string): Promise<SharedOutput | undefined> {
+    return this.#runner.askForOutput(peer)
+  }
+
+  /** From now on, members that ask get the output of this peer's failures. */
+  shareOutput(output: () => SharedOutput): void {
+    this.#sharedOutput = output
   }
 
   /** Syncs every two seconds for the next two minutes, so that two running copies of this peer discover each other quickly (§13). */

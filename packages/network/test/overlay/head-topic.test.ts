@@ -2,7 +2,7 @@ import { afterEach, expect, test } from 'vitest'
 import type { Json, Verdict } from '@instar/core'
 import { documentsOf, forksOf, haltsOf, headsOf } from '@instar/signer'
 import { pino } from 'pino'
-import { makeNetwork, type TestNetwork } from '../authors.js'
+import { descriptorOf, makeNetwork, type TestNetwork } from '../authors.js'
 import { haltOf, twinOf } from '../orders.js'
 import { startPeer, stopPeers, until, type TestPeer } from '../peers.js'
 import { decodeContainer, encodeContainer } from '../../src/overlay/container.js'
@@ -128,5 +128,31 @@ test('limits how many messages of one neighbour can wait for documents, to leave
   expect(verdicts.filter(each => each.verdict === 'ignore' && each.code === 'TooManyHeld')).toHaveLength(2)
   expect(verdicts.some(each => each.verdict === 'accept')).toBe(true)
   expect(await ofAnother).not.toMatchObject({ code: 'TooManyHeld' })
+  heads.stop()
+})
+
+test('gossip leaves out the descriptor of a program, and a peer fetches it before it relays the message', async () => {
+  const upgrade = descriptorOf('', 1, '').classes[0]!
+  const program = { files: { any: upgrade.bundle }, run: ['./serve', '--private-word'], ready: 'port', config: [] }
+  const network = await makeNetwork({ classes: [{ ...upgrade, state: 'directory', program }] })
+  const message = composeHeadMessage(network.state())
+  expect(Buffer.from(message).toString()).not.toContain('--private-word')
+
+  const { trust } = await startPeer({ network: network.network, documents: network.documents.slice(0, -1) })
+  let validate: (() => Promise<Verdict<unknown>>) | undefined
+  const heads = new HeadTopic({
+    overlay: {
+      topic(init) {
+        validate = () => init.validate(message, 'a member')
+        return { publish: async () => 0, subscribers: () => [] }
+      },
+      neighbours: () => new Set<string>()
+    },
+    network: network.network,
+    trust,
+    pullFrom: async peer => void (await trust.submit(network.documents.at(-1)!, peer)),
+    log: pino({ level: 'silent' })
+  })
+  expect([(await validate!()).verdict, trust.newest().version]).toEqual(['accept', 1])
   heads.stop()
 })

@@ -3,6 +3,7 @@ import { defined, isAdmittedPeer, isReachable, type RosterEntry } from '@instar/
 import {
   AdmissionService,
   Announcements,
+  catchUp,
   HeadTopic,
   RunRecord,
   NeighbourClocks,
@@ -10,8 +11,10 @@ import {
   Renewal,
   TrustService,
   HistoryWatch,
-  UnreadableData
+  UnreadableData,
+  type Credential
 } from '@instar/network'
+import { isAuthorPass } from '@instar/signer'
 import { monoMs, readNow, wallMs } from '../clock.js'
 import { HistoryRecorder } from '../operator/roll-out/history.js'
 import type { Foundation } from './foundation.js'
@@ -108,6 +111,7 @@ export async function createNetworkParts(foundation: Foundation) {
     trust,
     announcements,
     certificates: admission,
+    members: membersOf(foundation, trust, admission),
     onClock: (peer, theirMs) => clocks.heard(peer, theirMs),
     refusals,
     log
@@ -121,6 +125,8 @@ export async function createNetworkParts(foundation: Foundation) {
     onOwnChange: () => {
       announcements.certificateChanged()
       events.emit('certificateChanged')
+      // The neighbours have withheld the descriptors of programs so far. This fails only if the peer stops.
+      if (trust.missingDescriptors().length > 0) catchUp({ overlay, sync }, foundation.signal).catch(() => undefined)
     },
     reach: async peer => {
       await sync.pullFrom(peer)
@@ -166,5 +172,18 @@ export async function createNetworkParts(foundation: Foundation) {
     histories,
     headTopic,
     unreadable
+  }
+}
+
+/** A newcomer needs descriptors before it can announce its certificate, so each request of a sync carries a credential. */
+function membersOf({ options }: Foundation, trust: TrustService, admission: AdmissionService) {
+  return {
+    ownCredential: (): Credential => ({ certificate: admission.own()?.text, pass: options.visitor?.pass() }),
+    accepts(peer: string, { certificate, pass }: Credential): boolean {
+      if (pass !== undefined) return isAuthorPass(trust.state(), peer, pass)
+      // As for calls, neither a clock that is behind nor `member gone` locks a member out.
+      const judged = admission.judge({ peer, epoch: Infinity, certificate })
+      return judged.by === 'certificate' && wallMs() < judged.untilMs
+    }
   }
 }

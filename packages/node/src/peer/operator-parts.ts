@@ -3,6 +3,7 @@ import { copyPeer } from '../backup/copy-peer.js'
 import { ControlServer } from '../operator/control/control-server.js'
 import { PeerController } from '../operator/control/peer-control.js'
 import { MetricsServer } from '../operator/metrics/metrics-server.js'
+import { sharedOutputOf } from '../operator/status/shared-output.js'
 import { StatusReporter } from '../operator/status/status-reporter.js'
 import { EndpointListeners } from '../calls/endpoint-listeners.js'
 import { TcpListener, type TcpSettings } from '../calls/tcp-listener.js'
@@ -32,6 +33,7 @@ export function createOperatorParts(foundation: Foundation, network: NetworkPart
   events.on('pause', (version, pauseMs) => reporter.pause(version, pauseMs))
   events.on('rehearsing', (version, progress) => reporter.rehearsing(version, progress))
 
+  if (config.shareOutput) parts.sync.shareOutput(() => sharedOutputOf(parts.engine.state, parts.faultRecord.output))
   const control = new PeerController({
     ...parts,
     reporter,

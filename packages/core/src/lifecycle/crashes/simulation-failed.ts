@@ -70,7 +70,7 @@ function postpone(turn: Turn, version: number, cause: string): void {
   progress.isRehearsed = true
   // Discard the measurement of free resources, because it was taken before the failed attempt.
   state.machine.facts = undefined
-  setPhase(turn, version, 'rehearsing', { cause, reason: cause })
+  setPhase(turn, version, 'rehearsing', { cause, reason: `an attempt failed: ${cause}` })
   if (host.plan === undefined || host.goal === undefined) return
   host.plan = { ...host.plan, future: host.plan.future.filter(each => each.revision < version) }
   host.goal = { ...host.goal, high: Math.min(host.goal.high, version - 1) }

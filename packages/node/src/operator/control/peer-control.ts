@@ -59,6 +59,7 @@ import type { ShownTimer, TimerTarget } from '../schema/timers.js'
 import type { HistoryRecorder } from '../roll-out/history.js'
 import { overviewOf, pausedVersions, rollOutOf, type Knowledge } from '../roll-out/roll-out.js'
 import type { Overview, RollOut, RollOutHistory } from '../schema/roll-out.js'
+import { withSharedOutput } from '../status/shared-output.js'
 import type { Why } from '../schema/why.js'
 import { submitAll, trustDocumentsOf } from './trust-documents.js'
 
@@ -136,15 +137,16 @@ export class PeerController {
   }
 
   /** Explains what this peer or another one is waiting for. @throws InstarError `BadInput` for an unknown peer */
-  why(peer: string | undefined, limit: number): Why {
+  why(peer: string | undefined, limit: number): Why | Promise<Why> {
     const { engine, faultRecord, admission } = this.#init
     const now = readNow()
     const why = whyOf(engine.state, now, faultRecord.list(), admission.ownAdmission(), { peer, limit })
-    for (const each of why.self ? this.#init.exchange.progress().values() : [])
+    if (!why.self) return withSharedOutput(why, engine.state, this.#init.sync)
+    for (const each of this.#init.exchange.progress().values())
       why.summary += ` It is ${downloadWords(each)}${each.reason === undefined ? '' : `, but ${each.reason}`}.`
     if (why.self) why.exceptions = this.#init.exceptions.list()
     const { output } = faultRecord
-    return why.self && output !== undefined && output.version >= engine.state.running ? { ...why, output } : why
+    return output !== undefined && output.version >= engine.state.running ? { ...why, output } : why
   }
 
   /**

@@ -22,7 +22,9 @@ const windowSchema = z.strictObject({
 })
 
 const fields = {
-  hold: z.boolean().describe('The peer upgrades to no new version.'),
+  hold: z
+    .literal([true, false, 'unload'])
+    .describe('The peer upgrades to no new version. With `unload`, it runs none of their code.'),
   approve: z.boolean().describe('Every version counts as approved, for schedules that wait for an approval.'),
   goNow: z.boolean().describe('The peer does not wait for the schedule of a version.'),
   highestVersion: z.int().min(1).describe('The peer upgrades to no version above this one.'),

@@ -112,9 +112,10 @@ const programOutputSchema = z.object({
   lines: z.array(z.string())
 })
 
-/** Explains the state of a peer and its versions (R18). An explanation of another peer is based only on that peer's announcements. */
+/** Explains the state of a peer and its versions (R18). An explanation of another peer is based on what that peer announces or shares. */
 export const whySchema = z.object({
   peer: z.string(),
+  sharesOutput: z.boolean().optional().describe('True if another peer has sent the whole text of its failures.'),
   self: z.boolean(),
   lastHeardMs: z.number().optional().describe('The age of the last announcement. Absent for this peer itself.'),
   summary: z.string(),
@@ -133,7 +134,7 @@ export const whySchema = z.object({
     .describe("The last unexpected errors of the authors' code, the newest first. Absent for other peers."),
   output: programOutputSchema
     .optional()
-    .describe('The last lines of the program or migration that failed last. Absent for other peers.')
+    .describe('The last lines of the program or migration that failed last. Another peer may withhold them.')
 })
 
 export type GateName = (typeof gateNames)[number]

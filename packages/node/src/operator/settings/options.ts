@@ -90,6 +90,7 @@ export interface PeerConfiguration {
   readonly queue: HoldLimits
   readonly policy: NonNullable<StoredConfig['policy']>
   readonly archive: boolean
+  readonly shareOutput: boolean
   readonly bundleMbits: NonNullable<StoredConfig['bundleMbits']>
   readonly isVisitor: boolean
   readonly confineHosts: boolean
@@ -182,6 +183,7 @@ export async function settleConfig(options: PeerOptions, seed: string | undefine
     invitation: invited?.bearer,
     policy: next.policy ?? {},
     archive: next.archive ?? false,
+    shareOutput: next.shareOutput ?? false,
     ...{ bundleMbits: next.bundleMbits ?? {}, isVisitor: options.visitor !== undefined },
     confineHosts: next.confineHosts ?? false,
     programLimits: next.programLimits ?? {},

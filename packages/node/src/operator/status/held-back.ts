@@ -89,7 +89,7 @@ function failedElsewhere(state: Readonly<PeerState>, version: number, now: Now):
   if (first === undefined) return []
   const announced = state.roster.get(first)?.announcement.versions.find(each => each.version === version)
   return [
-    `Version ${version} has failed at ${namePeers(peers)}: ${announcedClause(announced?.reason)}. Release a repair, run \`instar revert\`, or go on with \`instar resume ${version}\`. If the reports are false, ${revokeCommand(version, [...peers])} excludes all of them.`
+    `Version ${version} has failed at ${namePeers(peers)}: ${announcedClause(announced?.reason)}. \`instar why\` there shows the whole error. Release a repair, run \`instar revert\`, or go on with \`instar resume ${version}\`. If the reports are false, ${revokeCommand(version, [...peers])} excludes all of them.`
   ]
 }
 

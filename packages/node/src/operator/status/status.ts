@@ -165,7 +165,7 @@ function versionStatus(
     phase,
     ...defined({ reason, doubt: doubtOf(progress) }),
     since: new Date(progress.sinceWallMs).toISOString(),
-    held: progress.held || effectivePolicy(state).hold,
+    held: progress.held || effectivePolicy(state).hold !== false,
     ...defined({ progress: shown, trial: trial && toTrialStatus(trial), lastPauseMs: pause }),
     spread,
     ...defined({ rehearsed: passed === undefined || version <= state.running ? undefined : rehearsedShown(passed) })
@@ -290,6 +290,8 @@ function problemsOf(state: Readonly<PeerState>, from: StatusSources): string[] {
 }
 
 function whyNotJoined(state: Readonly<PeerState>): string {
+  if (state.log.length === 0 && state.synced)
+    return `It has no version yet, and only members get the versions of a program. Unless its ticket has admitted it, a holder of an admission key must run \`instar member admit ${state.config.peer} --keys <dir>\`.`
   if (state.log.length === 0) return 'It has no trust documents yet: it waits for a neighbour to send them.'
   if (!isAlone(state) && !state.synced)
     return 'It has not joined yet: it waits for the first complete exchange with a neighbour.'

@@ -1,0 +1,15 @@
+import { parseDescriptor } from '@instar/core'
+
+/** Whether a trust document is the descriptor of a program. It contains command lines, which strangers must not get. */
+export function isForMembersOnly(document: Uint8Array): boolean {
+  let isPrivate = known.get(document)
+  if (isPrivate === undefined) {
+    const parsed = parseDescriptor(document)
+    isPrivate = parsed.verdict === 'accept' && parsed.value.classes.some(each => each.program !== undefined)
+    known.set(document, isPrivate)
+  }
+  return isPrivate
+}
+
+/** Without this cache, each request of a stranger would make the peer parse all descriptors. */
+const known = new WeakMap<Uint8Array, boolean>()
