@@ -7,6 +7,7 @@ import { createLocalNetwork, LocalPeer, runInstar, type LocalNetwork } from '@in
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { fixtureModule } from '../fixtures/modules.js'
 import { hostsOf } from '../fixtures/processes.js'
+import { needs } from '../fixtures/needs.js'
 
 let network: LocalNetwork
 let peer: LocalPeer
@@ -15,7 +16,7 @@ let guest: LocalPeer | undefined
 beforeAll(async () => {
   network = await createLocalNetwork({ classes: [fixtureModule('meddler')] })
   peer = network.addPeer('first')
-  await peer.start({ words: ['--set', 'confineHosts=true', '--set', 'metrics=127.0.0.1:0'] })
+  await peer.start({ words: ['--set', 'metrics=127.0.0.1:0'] })
   await peer.until('serves', ({ served }) => served !== undefined)
 })
 afterAll(async () => {
@@ -23,15 +24,13 @@ afterAll(async () => {
   await network.stop()
 })
 
-describe('a class in a confined host', () => {
+describe('a class in the sandbox', needs('bubblewrap'), () => {
   const call = async (method: string, ...args: Json[]): Promise<Json> =>
     (await peer.control.call({ method, args, timeoutMs: 60_000 })).result
 
-  test("cannot put upgrades on hold through the control socket, nor read the socket's secret", async () => {
-    expect(await call('post', join(peer.dataDirectory, 'control.sock'), '/v1/hold')).toBe(401)
-    expect((await peer.control.policy()).find(({ rule }) => rule === 'hold')?.value).not.toBe(true)
-    for (const way of ['look', 'lookFromThread'])
-      expect(await call(way, join(peer.dataDirectory, 'control.auth'))).toBe('refused: ERR_ACCESS_DENIED')
+  test('finds neither the control socket nor its secret', async () => {
+    for (const name of ['control.sock', 'control.auth'])
+      expect(await call('look', join(peer.dataDirectory, name))).toBe('refused: ENOENT')
   })
 
   test("has no open file descriptor for its peer's store", async () => {
@@ -43,7 +42,7 @@ describe('a class in a confined host', () => {
   })
 
   test('cannot make its peer open a debugger', async () => {
-    expect(await call('debug')).toBe('refused: EPERM')
+    expect(await call('shell', `kill -USR1 ${peer.pid}`)).toContain('No such process')
   })
 })
 

@@ -26,9 +26,12 @@ test.for([
 
   await http(peer, '/clean', {})
   await peer.kill()
+  // In a sandbox, a program cannot delete the folder itself.
+  machine.sandbox = 'sandbox=false'
   await restart(0)
 
   await http(peer, '/recreate', {})
+  machine.sandbox = 'sandbox='
   await peer.stop()
   await restart(0)
 

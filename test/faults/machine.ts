@@ -202,6 +202,8 @@ else connect(${serverPort}, '127.0.0.1', serve).on('error', () => {
 /** One peer with a program, and all that they need. */
 export class Machine {
   readonly peer: LocalPeer
+  /** The setting for the next start. */
+  sandbox: string
 
   private constructor(
     readonly author: Author,
@@ -210,6 +212,7 @@ export class Machine {
     readonly installation: string
   ) {
     this.peer = author.network.addPeer('peer')
+    this.sandbox = `sandbox.write=${author.path('tries')}`
   }
 
   static async create(setting: Setting): Promise<Machine> {
@@ -241,7 +244,7 @@ export class Machine {
 
   start(): Promise<void> {
     return this.peer.start({
-      words: ['--http', '0', '--allow-programs'],
+      words: ['--http', '0', '--allow-programs', '--set', this.sandbox],
       timing: { retryMinMs: 100, retryMaxMs: 500 },
       instar: join(this.installation, 'packages/cli/bin/instar.js')
     })

@@ -57,7 +57,7 @@ test('a new version waits for its configuration value while the old one serves, 
   network = await createLocalNetwork({ classes: [fixtureModule('mailer')] })
   peer = network.addPeer('one')
   expect((await config(['--file', '-'], `# mail\nSMTP_URL="${urlOf('old')}"\nRETRIES=5\n`)).code).toBe(0)
-  await peer.start({ words: ['--set', 'confineHosts=true'] })
+  await peer.start()
   await network.upgrade(peer, { modules: [fixtureModule('mailer-v2')], schedule: 'manual' })
   await reports('Version 2 waits for its configuration: SENDER is not set')
   await config(['--set', 'SENDER'], 'no address')

@@ -6,14 +6,14 @@ import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { fixtureModule } from '../fixtures/modules.js'
 import { stateOf } from '../fixtures/processes.js'
 
-describe('the host of a peer', () => {
+describe('the host of a peer without a sandbox', () => {
   let network: LocalNetwork
   let peer: LocalPeer
   beforeAll(async () => {
     network = await createLocalNetwork({ classes: [fixtureModule('meddler')] })
     peer = network.addPeer('first')
     // Crashes count as a row if the host ran for less than `retryMaxMs` between them.
-    await peer.start({ timing: { retryMinMs: 50, retryMaxMs: 60_000 } })
+    await peer.start({ words: ['--set', 'sandbox=false'], timing: { retryMinMs: 50, retryMaxMs: 60_000 } })
   })
   afterAll(() => network.stop())
 
@@ -46,21 +46,6 @@ describe('the host of a peer', () => {
     )
   })
 
-  test('can read all files of its user, but only its own code and state if it is confined', async () => {
-    const key = join(peer.dataDirectory, 'identity.key')
-    expect(await call('look', '/etc/passwd')).toContain('root')
-    for (const words of [['--set', 'confineHosts=true'], []]) {
-      await peer.stop()
-      await peer.start({ words })
-      for (const path of ['/etc/passwd', key, '/proc/self/environ'])
-        expect(await call('look', path)).toBe('refused: ERR_ACCESS_DENIED')
-      expect(await call('add')).toBeGreaterThan(2)
-    }
-    await peer.stop()
-    await peer.start({ words: ['--set', 'confineHosts=false'] })
-    expect(await call('look', key)).not.toContain('refused')
-  })
-
   test('is restarted after each crash, and the peer reports a crash loop', async () => {
     // The peer refuses a call that has already crashed a host, so these three calls cause only one crash.
     const { host: before } = await peer.status()
@@ -75,7 +60,7 @@ describe('the host of a peer', () => {
       return false
     })
     expect(await runInstar(['status', '--check', '--data', peer.dataDirectory])).toMatchObject({ code: 1 })
-    expect(await call('add')).toBeGreaterThan(3)
+    expect(await call('add')).toBeGreaterThan(2)
   })
 
   test('has a policy whose changes appear in the audit log', async () => {

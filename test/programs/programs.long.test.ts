@@ -5,14 +5,14 @@ import { network } from '../fixtures/network.js'
 import { killNow } from '../fixtures/processes.js'
 import { adoptNotes, processesOf } from './programs.js'
 
-test('a joining peer with confined hosts adopts data, restarts its program, and rolls back to a copy if the new one keeps dying', async () => {
+test('a joining peer adopts data, restarts its program, and rolls back to a copy if the new one keeps dying', async () => {
   const original = await adoptNotes()
   const [first] = await network.startPeers(['one'], { words: ['--allow-programs'] })
   const peer = network.addPeer('two')
   await peer.start({ words: ['--allow-programs', '--adopt', original] })
   await peer.until('serves version 1', status => status.served?.[0] === 1)
   await peer.kill()
-  await peer.start({ words: ['--set', 'confineHosts=true'] })
+  await peer.start()
   const list = async () => (await runInstar(['call', 'list', '--at-version', '1', '--data', peer.dataDirectory])).out
   const isServing = () => expect.poll(list, { timeout: 60_000 }).toContain('adopted')
   await isServing()

@@ -25,7 +25,7 @@ test('the archive runs without Node or npm, and its update is blamed on no peer 
   })
   await run('tar', ['-xzf', packed.stdout.trim()], { cwd: home })
   await mkdir(join(home, 'path'))
-  for (const tool of ['dirname', 'readlink']) await symlink(`/usr/bin/${tool}`, join(home, 'path', tool))
+  for (const tool of ['dirname', 'readlink', 'bwrap']) await symlink(`/usr/bin/${tool}`, join(home, 'path', tool))
   const archive = new Installation(join(home, 'instar'), home, { PATH: join(home, 'path') })
   const current = new Installation(clone, home)
   const reports = (peer: string, words: string) =>

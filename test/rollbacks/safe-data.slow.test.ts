@@ -137,7 +137,7 @@ test(
 test('without bubblewrap, a broken release first starts in the real upgrade, which undoes its changes', async () => {
   vi.stubEnv('PATH', '/nonexistent')
   const folder = await adoptDiary().finally(() => vi.unstubAllEnvs())
-  expect(await instar('status')).toContain('Rehearsals at this peer skip the program')
+  expect(await instar('status')).toMatch(/no sandbox.*install the package bubblewrap.*programs are not rehearsed/)
   await release('broken')
   await rehearsed()
   expect(await plan()).toContain('(`bwrap`) is not installed')

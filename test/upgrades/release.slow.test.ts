@@ -154,14 +154,15 @@ test(
   { timeout },
   async () => {
     const { author, peers, read } = await startTotals(2)
+    const marks = peers.map(peer => `${peer.dataDirectory}/state/armed`)
     const bomb = `
 import { existsSync } from 'node:fs'
-const check = () => { try { if (existsSync('${author.path('armed')}')) process.exit(1) } catch {} }
+const check = () => { try { if (${JSON.stringify(marks)}.some(existsSync)) process.exit(1) } catch {} }
 check()
 setInterval(check, 100).unref()`
     await writeFile(author.path('bomb.ts'), files['fixed.ts'] + bomb)
     await author.succeed(`release bomb.ts ${quickly}`)
-    await writeFile(author.path('armed'), '')
+    for (const mark of marks) await writeFile(mark, '')
     for (const peer of peers) await peer.until('is down', ({ host }) => host.pid === undefined)
 
     await author.succeed(`revert ${quickly}`)

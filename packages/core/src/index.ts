@@ -103,6 +103,7 @@ export {
   keepsSnapshot,
   rehearsalCommandOf,
   type Program,
+  bundlesOfProgram,
   type ProgramPlan,
   readyMsDefault
 } from './descriptor/program.js'

@@ -25,6 +25,10 @@ export function dataPaths(directory: string) {
     stateBinding: join(root, 'state.binding'),
     /** The folder volumes of a program. */
     volumes: join(root, 'volumes'),
+    /** The service's home folder in the sandbox. */
+    home: join(root, 'home'),
+    /** Exists once the peer has had a sandbox. */
+    sandboxed: join(root, 'sandboxed'),
     /** The Idempotency-Keys of HTTP callers, with their answers. */
     httpKeys: join(root, 'http-keys'),
     /** The steps of all members through the newest releases. */

@@ -42,7 +42,7 @@ export async function adoptNotes(language: string) {
   const source = join(directory, 'source')
   const faults = join(directory, 'faults')
   const adopt = join(directory, 'existing')
-  await Promise.all([mkdir(adopt), copyExample(source, faults, language)])
+  await Promise.all([mkdir(adopt), mkdir(faults), copyExample(source, faults, language)])
   const db = new DatabaseSync(join(adopt, 'notes.db'))
   db.exec(`CREATE TABLE notes (id INTEGER PRIMARY KEY, text TEXT NOT NULL, done INTEGER NOT NULL DEFAULT 0);
     INSERT INTO notes VALUES (1, 'adopted', 1)`)
@@ -50,7 +50,7 @@ export async function adoptNotes(language: string) {
   const network = await createLocalNetwork({ classes: [join(source, 'v1.ts')], directory, adopt, copy: true })
   const peer = network.addPeer('peer')
   const timing = { retryMinMs: 200, retryMaxMs: 1000, transformMs: 8000 }
-  await peer.start({ words: ['--allow-programs', '--http', '0'], timing })
+  await peer.start({ words: ['--allow-programs', '--http', '0', '--set', `sandbox.write=${faults}`], timing })
   await peer.until('serves', isServing)
   return { network, peer, source, faults, adopt }
 }
@@ -71,8 +71,7 @@ export async function createNotesStage(language: string) {
     restore: await keepTemplate(peer),
     /** Injects shell code that runs once, at the command's next start. The code must call `struck` when its fault has taken effect. */
     async inject(command: string, code: string) {
-      await rm(faults, { recursive: true, force: true })
-      await mkdir(faults)
+      for (const name of await readdir(faults)) await rm(join(faults, name))
       await writeFile(join(faults, command), `rm "$fault"; struck() { touch "${faults}/struck"; }\n${code}`)
     },
     struck: () => expect.poll(() => existsSync(join(faults, 'struck')), { timeout: 30_000 }).toBe(true),

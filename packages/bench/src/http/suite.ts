@@ -2,7 +2,7 @@ import { createLocalNetwork } from '@instar/local-network'
 import { fixture } from '../fixture.js'
 import { measureCases } from '../measurement/cases.js'
 import { compare } from '../measurement/measurement.js'
-import { cpuTimeMs } from '../processes/usage.js'
+import { cpuTimeMs, findInTree } from '../processes/usage.js'
 import { Worker } from '../processes/worker.js'
 import { drive } from '../measurement/drive.js'
 import { loadUnits } from '../measurement/load.js'
@@ -37,9 +37,10 @@ export const httpSuite: Suite = {
       const peer = network.addPeer('one')
       await peer.start({ words: ['--allow-programs', '--http', '0'] })
       await peer.until('serves its program', ({ served }) => served !== undefined)
-      const program = (await (await fetch(`${peer.httpUrl}/about`)).json()) as { port: number; pid: number }
+      const program = (await (await fetch(`${peer.httpUrl}/about`)).json()) as { port: number }
+      const programPid = findInTree(peer.pid ?? 0, `main.js\0${program.port}`)
       const secret = await network.createToken('bench', '--method', 'read', '--method', 'add')
-      const instar = { port: Number(new URL(peer.httpUrl).port), cpuMs: () => cpuOf(peer.pid) - cpuOf(program.pid) }
+      const instar = { port: Number(new URL(peer.httpUrl).port), cpuMs: () => cpuOf(peer.pid) - cpuOf(programPid) }
       const subjects: Subject[] = [
         { name: baseline, port: await proxy.ask(program.port), cpuMs: () => cpuOf(proxy.pid) },
         { name: 'Instar', ...instar },

@@ -48,6 +48,12 @@ function sumOverTree(pid: number, measure: (pid: number) => number, attempts = 1
   }
 }
 
+/** Finds the descendant whose command line contains a text. A process in a sandbox does not know its own id. */
+export function findInTree(pid: number, text: string): number | undefined {
+  if (process.platform !== 'linux') return undefined
+  return treeOf(pid).find(each => readFileSync(`/proc/${each}/cmdline`, 'utf8').includes(text))
+}
+
 function treeOf(pid: number): number[] {
   const tasks = readdirSync(`/proc/${pid}/task`)
   const children = tasks.flatMap(task =>

@@ -118,10 +118,7 @@ function addSettings(command: Command): Command {
       'a label that upgrade schedules can use to select peers, for example region=eu, or "none"; may be repeated (default: as before)',
       collectLabels
     )
-    .option(
-      '--allow-programs',
-      'allow versions that run as external programs; a program has all rights of the user that runs the peer (default: as before, or off)'
-    )
+    .option('--allow-programs', 'allow versions that run as external programs (default: as before, or off)')
     .option('--public', 'let anyone call this peer without a token, over libp2p and HTTP (default: as before, or off)')
     .option(
       '--online-keys <dir>',
@@ -148,7 +145,9 @@ Settings, with examples (an empty value, as in --set metrics=, restores the defa
   relay=false                     do not relay for members behind routers
   relay.mbits=10                  limit relaying; also relay.members and relay.connections
   bundleMbits.up=8                limit the sending of code, in Mbit/s; also bundleMbits.down
-  confineHosts=true               let a class access only its own files, and start no processes
+  sandbox.read=/opt/java,/srv/a   let the service read these paths; sandbox.write lets it write
+  sandbox.hide=/usr/share/keys    hide these paths from the service
+  sandbox=false                   give the service all rights of this user
   programLimits.memoryMiB=2048    limit each program; also programLimits.cpus; needs a cgroup
   http.version=2                  answer requests without an Instar-Version header at this version
   http.origins=https://a.example  let web pages of these origins call the service

@@ -91,7 +91,16 @@ export const programSchema = programFields.superRefine((program, context) => {
 export type Program = Readonly<z.infer<typeof programFields>>
 
 /** A program as one peer runs it. `bundle` contains the files for this peer's platform. */
-export type ProgramPlan = Omit<Program, 'files'> & { readonly bundle: string }
+export type ProgramPlan = Omit<Program, 'files'> & {
+  readonly bundle: string
+  /** The bundle of the release before this one, if a migration names `{previous}`. */
+  readonly previous?: string
+}
+
+/** Returns the ids of the bundles that a program's commands use. */
+export function bundlesOfProgram({ bundle, previous }: ProgramPlan): string[] {
+  return previous === undefined ? [bundle] : [bundle, previous]
+}
 
 /** A port on which a program listens. */
 export type Endpoint = Readonly<z.infer<typeof endpoint> & { name: string }>

@@ -27,9 +27,10 @@ import { rollbackTargetOf } from '../state/history.js'
 import { isLeftOut } from './probation.js'
 import { isSwitching, occupiesLimit, type Phase } from '../phase.js'
 import type { Goal } from '../state/host-state.js'
-import { codeOf } from './programs.js'
+import { codeOf, codeOfStep } from './programs.js'
 import type { PeerState } from '../state/state.js'
 import { defined } from '../primitives/defined.js'
+import { bundlesOfProgram } from '../descriptor/program.js'
 
 /**
  * Decides which versions the host process must serve, based on the phases of all versions. This is the only place that makes this decision.
@@ -220,7 +221,7 @@ function reverseStep({ log, config }: Readonly<PeerState>, from: ClassAt, to: Cl
     chainId: chainIdPrefix(log, to.codeVersion) ?? '',
     fromRevision: from.revision,
     toRevision: to.revision,
-    ...codeOf(config, from.upgrade)
+    ...codeOfStep(config, from.upgrade, to.upgrade)
   }
 }
 
@@ -299,7 +300,7 @@ function upgradeSteps(state: PeerState, lineage: Lineage, object: number): Upgra
       toRevision: after.revision,
       transform: upgrade.transform,
       ...(v < last && isSkippable(upgrade) && { isSkipped: true }),
-      ...codeOf(state.config, upgrade)
+      ...codeOfStep(state.config, upgrade, before.upgrade)
     })
     before = after
   }
@@ -326,7 +327,7 @@ export function isSameHost(a: HostPlan, b: HostPlan): boolean {
 
 /** Returns the ids of the bundles that a host with this plan needs. */
 export function bundlesOf(plan: HostPlan): string[] {
-  return [...new Set([...codeOfPlan(plan), ...programsOfPlan(plan)].map(each => each.bundle))]
+  return [...new Set([...codeOfPlan(plan).map(each => each.bundle), ...programsOfPlan(plan).flatMap(bundlesOfProgram)])]
 }
 
 // Instar does not know the file format of a class that keeps its state in a directory. New code may convert the files when it opens them,

@@ -17,6 +17,16 @@ export function codeOf(
   return { bundle, entry, program: { ...commands, bundle: files } }
 }
 
+/** Like {@link codeOf}, for a step between two versions. A migration that names `{previous}` also gets the files of the older one. */
+export function codeOfStep(config: PeerConfig, newer: ClassUpgrade, older: ClassUpgrade): ReturnType<typeof codeOf> {
+  const code = codeOf(config, newer)
+  const previous = codeOf(config, older).program?.bundle
+  if (code.program === undefined || previous === undefined) return code
+  const { migrate = [], reverse = [] } = code.program
+  const isNamed = [...migrate, ...reverse].some(word => word.includes('{previous}'))
+  return isNamed ? { ...code, program: { ...code.program, previous } } : code
+}
+
 /** Returns the bundles that this peer needs to run a class upgrade: the module, and a program's files for this platform. */
 export function bundlesToRun(config: PeerConfig, upgrade: ClassUpgrade): readonly string[] {
   const { program } = codeOf(config, upgrade)

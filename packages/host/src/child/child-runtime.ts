@@ -104,8 +104,7 @@ function tallyCalls(report: (tally: OutgoingTally) => void): (call: EndedCall) =
  * Warms up the storage code by opening an empty state twice and listing the real state's files. This makes the pause during a host switch
  * two to five times shorter. Errors are only logged, because opening the real state may still succeed.
  */
-export async function warmUp(request: LoadRequest, outgoing: RuntimeHooks['outgoing']): Promise<void> {
-  const aside = `${request.stateDirectory}.warm-up`
+export async function warmUp(request: LoadRequest, aside: string, outgoing: RuntimeHooks['outgoing']): Promise<void> {
   const silent: RuntimeHooks = { outgoing, onStage: () => undefined, emit: () => undefined }
   try {
     await rm(aside, { recursive: true, force: true })

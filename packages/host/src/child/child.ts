@@ -29,7 +29,6 @@ import { codeAndState, createRuntime, progressThrottle, warmUp, type RuntimeHook
 import { dataDescriptor, hostChannelLimits, type LoadRequest, type StageReport } from '../protocol/host-protocol.js'
 import { createHostEnd, type FromHost } from '../protocol/host-requests.js'
 import { killHostAndHelpers } from '../process/process-table.js'
-import { lockHost } from './lock-host.js'
 import { ownMemory } from '../watchdog/own-memory.js'
 import { serveCall } from '../protocol/watch-report.js'
 import { Watch } from '../watchdog/watch.js'
@@ -78,10 +77,9 @@ const hooks: RuntimeHooks = {
 }
 
 async function load(request: LoadRequest): Promise<readonly FacadeDescription[]> {
-  const { locked, scratch, back } = request
+  const { scratch, back } = request
   const hasNetwork = scratch === false || request.callsProgram === true
-  if (locked) lockHost(hasNetwork ? 'open' : 'refused')
-  else if (!hasNetwork) refuseNetwork()
+  if (!hasNetwork) refuseNetwork()
   loaded = request
   if (Object.keys(request.config).length > 0) redact = createRedaction(request.config)
   if (scratch === 'copy') {
@@ -96,7 +94,7 @@ async function load(request: LoadRequest): Promise<readonly FacadeDescription[]>
   }
   runtime = createRuntime(request, hooks, members)
   await runtime.load()
-  if (request.warmsUp) await warmUp(request, outgoing)
+  if (request.warmUpIn !== undefined) await warmUp(request, request.warmUpIn, outgoing)
   return runtime.describe()
 }
 

@@ -69,8 +69,7 @@ export class Cgroups {
     if (!wordsIn(join(base, 'cgroup.controllers')).includes(controller))
       throw new Error(`the cgroup of the peer has no ${controller} controller of version 2`)
     const pids = wordsIn(join(base, 'cgroup.procs')).map(Number)
-    if (pids.some(pid => pid !== process.pid && findProcess(pid)?.parent !== process.pid))
-      throw new Error('the peer shares its cgroup with other processes')
+    if (!pids.every(isOfPeer)) throw new Error('the peer shares its cgroup with other processes')
     mkdirSync(join(base, 'peer'), { recursive: true })
     for (const pid of pids) move(pid, join(base, 'peer'))
     writeFileSync(join(base, 'cgroup.subtree_control'), `+${controller}`)
@@ -100,6 +99,12 @@ export class Cgroups {
   #folderOf(id: string): string {
     return join(this.#base, `command-${id}`)
   }
+}
+
+/** A process that has just ended is no obstacle either. */
+function isOfPeer(pid: number): boolean {
+  const parent = findProcess(pid)?.parent
+  return pid === process.pid || (pid > 1 && (parent === undefined || isOfPeer(parent)))
 }
 
 function ownCgroup(): string {

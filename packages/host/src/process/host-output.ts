@@ -1,10 +1,12 @@
 import type { Readable } from 'node:stream'
 import { stripVTControlCharacters } from 'node:util'
 import type { Logger } from 'pino'
+import type { ServiceProcess } from './service-process.js'
 
 const lineCharactersMax = 2000
 const lastBytesMax = 4096
 const lastLinesMax = 20
+const hintsMax = 5
 
 /** Writes the output of a host to the log, line by line. The amount is limited, so that the service's code cannot fill the disk. */
 export class HostOutput {
@@ -13,24 +15,36 @@ export class HostOutput {
   readonly #redact: (text: string) => string
   readonly #linesPerSecondMax: number
   readonly #lastLines: string[] = []
+  readonly #started: ServiceProcess
+  readonly #hints = new Set<string>()
   #last = ''
   #second = -1
   #lines = 0
   #dropped = 0
 
   constructor(
-    streams: { readonly stdout: Readable | null; readonly stderr: Readable | null },
+    started: ServiceProcess,
     log: Pick<Logger, 'info' | 'warn'>,
     now: () => number,
     redact: (text: string) => string,
     linesPerSecondMax = 50
   ) {
+    const streams = started.child
+    this.#started = started
     this.#log = log
     this.#now = now
     this.#redact = redact
     this.#linesPerSecondMax = linesPerSecondMax
     if (streams.stdout !== null) this.#follow(streams.stdout, 'stdout')
     if (streams.stderr !== null) this.#follow(streams.stderr, 'stderr')
+  }
+
+  /** Logs advice if this text shows a failure on a path outside the sandbox. Many services go on running after such a failure. */
+  maybeHint(text: string): void {
+    const hint = this.#hints.size < hintsMax ? this.#started.hintFor(text.slice(0, lineCharactersMax)) : undefined
+    if (hint === undefined || this.#hints.has(hint)) return
+    this.#hints.add(hint)
+    this.#log.warn(hint)
   }
 
   lastStderr(): string {
@@ -61,7 +75,9 @@ export class HostOutput {
   #follow(stream: Readable, name: 'stdout' | 'stderr'): void {
     followLines(stream, line => {
       if (line.trim() !== '' && this.#lastLines.push(line) > lastLinesMax) this.#lastLines.shift()
-      if (line !== '' && this.#admit()) this.#log.info({ stream: name }, this.#redact(line).slice(0, lineCharactersMax))
+      if (line === '' || !this.#admit()) return
+      this.#log.info({ stream: name }, this.#redact(line).slice(0, lineCharactersMax))
+      this.maybeHint(this.#redact(line))
     })
     if (name === 'stderr')
       stream.on('data', (text: string) => {

@@ -1,8 +1,5 @@
-import { spawn, type ChildProcess } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
-import { once } from 'node:events'
 import { defined, InstarError, messageOf } from '@instar/core'
-import { hideDescriptors } from '@instar/simulator-runtime/confinement'
 import type { Logger } from 'pino'
 import { HostOutput } from './host-output.js'
 import { Cgroups } from './cgroups.js'
@@ -12,6 +9,8 @@ import { findPrivileges, type Privileges } from './privileges.js'
 import { findProcess } from './process-table.js'
 import { idVariable, ProcessTree } from './process-tree.js'
 import { RunningCommand } from './running-command.js'
+import { startService, type Sandbox, type ServiceCommand } from './sandbox.js'
+import type { ServiceProcess } from './service-process.js'
 
 /** Whether the kernel enforces a restriction, and if it does not, why. */
 interface Enforcement {
@@ -31,19 +30,13 @@ export interface LauncherInit {
   readonly directory: string
   readonly log: Logger
   readonly limits?: ProgramLimits
+  readonly sandbox?: Sandbox | undefined
 }
 
-export interface Command {
-  /** The executable and its arguments. A name with a slash is relative to `cwd`. Other names are looked up in the `PATH` of `env`. */
-  readonly argv: readonly string[]
-  readonly cwd: string
-  /** The whole environment. The command inherits no variable from the peer. */
-  readonly env: Readonly<Record<string, string | undefined>>
+export interface Command extends Omit<ServiceCommand, 'stdio'> {
   /** The version and the source appear in the log with each line of output. The output of a `check` is not logged. */
   readonly version: number
   readonly source: 'program' | 'migration' | 'rehearsal' | 'check'
-  /** How long the command may take to save its data, if the peer finds it still running after a crash. */
-  readonly stopMs?: number | undefined
   /** Removes secrets from the output. */
   readonly redact?: (text: string) => string
 }
@@ -55,36 +48,33 @@ const linesPerSecondMax = 500
 
 /** Starts programs and migrations without a shell, each in its own process group and within the operator's limits. */
 export class Launcher {
+  readonly sandbox: Sandbox | undefined
   readonly #log: Logger
   readonly #limits: ProgramLimits
   readonly #record: CommandRecord
   readonly #running = new Map<string, RunningCommand>()
   #found: (Privileges & { readonly cgroups: Cgroups }) | undefined
 
-  constructor({ directory, log, limits = {} }: LauncherInit) {
+  constructor({ directory, log, limits = {}, sandbox }: LauncherInit) {
+    this.sandbox = sandbox
     this.#log = log
     this.#limits = limits
     this.#record = new CommandRecord(directory)
   }
 
   /**
-   * Starts a command. If the executable is missing, this either throws or the command exits with code 127 and a message.
+   * Starts a command. If the executable is missing, this either throws or the command fails with a message.
    *
    * @throws InstarError ProcessNotStarted
    */
   async start(command: Command): Promise<RunningCommand> {
     const id = randomBytes(16).toString('hex')
     try {
-      const [file = '', ...args] = [...this.#machine.prefix, ...command.argv]
+      const argv = [...this.#machine.prefix, ...command.argv]
       this.#record.add(id)
-      const child = spawn(file, args, {
-        cwd: command.cwd,
-        env: { ...command.env, [idVariable]: id },
-        detached: true,
-        stdio: ['ignore', 'pipe', 'pipe', ...hideDescriptors(3)]
-      })
-      if (child.pid === undefined) throw (await once(child, 'error'))[0] as Error
-      return this.#follow(id, child, child.pid, command)
+      const env = { ...command.env, [idVariable]: id }
+      const started = startService({ ...command, argv, env, stdio: ['ignore', 'pipe', 'pipe'] }, this.sandbox)
+      return this.#follow(id, started, command)
     } catch (cause) {
       this.#cleanUp(id)
       const what = `The command ${command.argv[0] ?? ''} of version ${command.version} could not be started: ${messageOf(cause)}.`
@@ -129,23 +119,24 @@ export class Launcher {
 
   /** Detects `setpriv` and sets up cgroups on first use, so that peers that run no programs skip this cost. */
   get #machine(): Privileges & { readonly cgroups: Cgroups } {
-    return (this.#found ??= { ...findPrivileges(), cgroups: new Cgroups(this.#limits) })
+    return (this.#found ??= { ...findPrivileges(this.sandbox !== undefined), cgroups: new Cgroups(this.#limits) })
   }
 
-  #follow(id: string, child: ChildProcess, pid: number, { version, source, redact, stopMs }: Command): RunningCommand {
+  #follow(id: string, started: ServiceProcess, { version, source, redact, stopMs }: Command): RunningCommand {
     const { cgroups } = this.#machine
+    const { pid = 0 } = started.child
     const root = { id, pid, startTicks: this.#tolerate('read the start time', () => findProcess(pid)?.startTicks) }
     const tree = new ProcessTree(root, 'child')
     cgroups.limit(id, () => tree.members())
     this.#tolerate('record the process id', () => this.#record.started({ ...root, stopMs }))
     const log = this.#log.child({ version, source }, source === 'check' ? { level: 'silent' } : {})
-    const output = new HostOutput(child, log, () => performance.now(), redact ?? (text => text), linesPerSecondMax)
+    const output = new HostOutput(started, log, () => performance.now(), redact ?? (text => text), linesPerSecondMax)
     const onGone = (): string | undefined => {
       const isOutOfMemory = this.#tolerate('read the cgroup', () => cgroups.ranOutOfMemory(id)) === true
       this.#cleanUp(id)
       return isOutOfMemory ? `it ran out of memory (the limit is ${this.#limits.memoryMiB ?? 0} MiB)` : undefined
     }
-    const running = new RunningCommand({ child, pid, tree, output, onGone, log })
+    const running = new RunningCommand({ started, pid, tree, output, onGone, log })
     this.#running.set(id, running)
     return running
   }

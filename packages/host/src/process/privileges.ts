@@ -10,9 +10,10 @@ export interface Privileges {
 
 /**
  * Detects whether commands can be started with Linux's `no_new_privs` flag. Node cannot set the flag, but `setpriv` from util-linux can.
- * `setpriv` also makes the kernel send SIGTERM to the command when the peer dies.
+ * `setpriv` also makes the kernel send SIGTERM to the command when the peer dies. A sandbox does both by itself.
  */
-export function findPrivileges(): Privileges {
+export function findPrivileges(hasSandbox: boolean): Privileges {
+  if (hasSandbox) return { prefix: [], noNewPrivileges: true }
   const options = ['--no-new-privs', '--pdeathsig', 'TERM', '--']
   const setpriv = ['/usr/bin/setpriv', '/bin/setpriv'].find(
     path => spawnSync(path, [...options, path, '--version'], { stdio: 'ignore', env: {} }).status === 0

@@ -28,6 +28,16 @@ export function findProcess(pid: number): ProcessEntry | undefined {
   return { pid, parent: Number(fields[1]), session: Number(fields[3]), startTicks: Number(fields[19]) }
 }
 
+/** Lists the processes that the main thread of a process has started, oldest first. */
+export function childrenOf(pid: number): number[] {
+  return readProc(`${pid}/task/${pid}/children`).split(' ').filter(Boolean).map(Number)
+}
+
+/** Lists the children of a process, their children, and so on. */
+export function descendantsOf(pid: number): number[] {
+  return childrenOf(pid).flatMap(child => [child, ...descendantsOf(child)])
+}
+
 /** Returns an id that changes each time the machine starts. */
 export function bootId(): string {
   return readProc('sys/kernel/random/boot_id').trim()
@@ -53,7 +63,7 @@ export function statFields(stat: string): readonly string[] {
 
 /**
  * Kills a host process and the helper processes that its code has started. Does nothing if none of them is left, or if the host does not
- * lead a process group (see `forkHost`).
+ * lead a process group, as in a sandbox.
  */
 export function killHostAndHelpers(hostPid: number): void {
   // The system reads -0 as the caller's own group, and -1 as all processes.
@@ -72,7 +82,7 @@ function helpersOf(hostPid: number): number[] {
   try {
     return listProcesses().flatMap(({ pid, session }) => (session === hostPid && pid !== hostPid ? [pid] : []))
   } catch {
-    // A confined host cannot read the list of processes, and has no helpers.
+    // The host of a rehearsal cannot read the list of processes, and has no helpers.
     return []
   }
 }

@@ -57,9 +57,9 @@ export class ProcessTree {
     return [...members]
   }
 
-  /** Sends a signal to every process, and returns how many there were. */
-  signal(signal: NodeJS.Signals | 0): number {
-    return this.members().filter(pid => send(pid, signal)).length
+  /** Sends a signal to every process but `except`, and returns how many there were. */
+  signal(signal: NodeJS.Signals | 0, except?: number): number {
+    return this.members().filter(pid => pid !== except && send(pid, signal)).length
   }
 
   /** Waits until no process is left. Kills the processes as soon as `mustKill` returns true. */

@@ -1,13 +1,14 @@
-import type { ChildProcess } from 'node:child_process'
 import { addAbortListener } from 'node:events'
 import { setTimeout as delay } from 'node:timers/promises'
+import { defined } from '@instar/core'
 import type { Logger } from 'pino'
 import type { HostOutput } from './host-output.js'
 import type { ProcessExit } from '../protocol/watch-report.js'
 import type { ProcessTree } from './process-tree.js'
+import type { ServiceProcess } from './service-process.js'
 
 interface RunningCommandInit {
-  readonly child: ChildProcess
+  readonly started: ServiceProcess
   readonly pid: number
   readonly tree: ProcessTree
   readonly output: HostOutput
@@ -27,7 +28,7 @@ export class RunningCommand {
    * killed. Never rejects.
    */
   readonly exited: Promise<ProcessExit>
-  readonly #child: ChildProcess
+  readonly #started: ServiceProcess
   readonly #tree: ProcessTree
   readonly #log: Logger
   #phase: 'running' | 'stopping' | 'killing' | 'gone' = 'running'
@@ -35,7 +36,7 @@ export class RunningCommand {
 
   constructor(init: RunningCommandInit) {
     this.pid = init.pid
-    this.#child = init.child
+    this.#started = init.started
     this.#tree = init.tree
     this.#log = init.log
     this.exited = this.#follow(init)
@@ -64,6 +65,7 @@ export class RunningCommand {
     if (this.#phase !== 'gone') {
       this.#phase = 'killing'
       this.#signal('SIGKILL')
+      void this.#started.kill()
     }
     return this.exited
   }
@@ -88,31 +90,32 @@ export class RunningCommand {
 
   #signal(signal: NodeJS.Signals): void {
     try {
-      this.#tree.signal(signal)
+      // Bubblewrap must stay, to report how the command has ended.
+      this.#tree.signal(signal, signal === 'SIGKILL' ? undefined : this.#started.wrapper)
     } catch {
       // Listing the process tree fails while too many files are open. Signal only the root process; `#follow` kills the rest later.
-      this.#child.kill(signal)
+      this.#started.child.kill(signal)
     }
   }
 
-  async #follow({ child, tree, output, onGone }: RunningCommandInit): Promise<ProcessExit> {
+  async #follow({ started, tree, output, onGone }: RunningCommandInit): Promise<ProcessExit> {
+    const { child } = started
     const begun = performance.now()
     const closed = new Promise(resolve => child.once('close', resolve))
-    await new Promise(resolve => child.once('exit', resolve))
+    const ending = await started.ended
     const uptimeMs = performance.now() - begun
     await tree.gone(() => this.#phase !== 'stopping')
+    await started.kill()
     this.#phase = 'gone'
     await Promise.race([closed, delay(lastOutputMs, undefined, { ref: false })])
     child.stdout?.destroy()
     child.stderr?.destroy()
     const exit = {
-      code: child.exitCode,
-      signal: child.signalCode,
+      ...ending,
       lastStderr: output.lastStderr(),
       lastLines: output.lastLines(),
       uptimeMs
     }
-    const reported = onGone()
-    return reported === undefined ? exit : { ...exit, reported }
+    return { ...exit, ...defined({ reported: onGone(), hint: started.hintFor(exit.lastLines.join('\n')) }) }
   }
 }

@@ -5,6 +5,8 @@ import type { BoundEndpoint } from './ports.js'
 
 interface Values {
   readonly data: string
+  /** The folder of the previous release, for a migration. */
+  readonly previous?: string | undefined
   readonly endpoints: readonly BoundEndpoint[]
   readonly config: ConfigValues
   readonly isRehearsal: boolean
@@ -24,7 +26,7 @@ export function configOf({ config: names }: Pick<ProgramPlan, 'config'>, values:
  */
 export function toCommandLine(words: readonly string[], values: Values): Pick<Command, 'argv' | 'env'> {
   const { data, config, isRehearsal } = values
-  const known = new Map(Object.entries({ ...config, data, node: process.execPath }))
+  const known = new Map(Object.entries({ ...config, data, previous: values.previous, node: process.execPath }))
   for (const { name, host, port } of values.endpoints) known.set(name, String(port)).set(`${name}.host`, host)
   return {
     argv: words.map(word => word.replace(/(?<!\$)\{([\w.]+)\}/g, (text, name: string) => known.get(name) ?? text)),

@@ -8,8 +8,14 @@ import { connect, createServer, type AddressInfo, type Socket } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { mainEndpoint } from '@instar/core'
-import type { BridgeEnd } from './isolation.js'
 import { loopback, type BoundEndpoint } from './ports.js'
+
+/** The part of a bridge that runs in the sandbox of one command. */
+export interface BridgeEnd {
+  readonly folder: string
+  /** The words before the command that start this part. */
+  readonly prefix: readonly string[]
+}
 
 /** Connects the peer to an isolated program. */
 export interface PortBridge {

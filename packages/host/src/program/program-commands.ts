@@ -1,5 +1,3 @@
-import { realpath } from 'node:fs/promises'
-import { resolve } from 'node:path'
 import {
   InstarError,
   invariant,
@@ -13,12 +11,12 @@ import { dataFolderOf, isOccupant, occupy, stateError, syncTree, takeSnapshot } 
 import { describeProcessExit, type ProcessExit } from '../protocol/watch-report.js'
 import { createRedaction } from '../protocol/redaction.js'
 import { toCommandLine } from './command-line.js'
-import { isolate, type Isolation } from './isolation.js'
 import type { Command, Launcher } from '../process/launcher.js'
 import type { RunningCommand } from '../process/running-command.js'
-import { createPortBridge, type PortBridge } from './port-bridge.js'
+import { createPortBridge, type BridgeEnd, type PortBridge } from './port-bridge.js'
 import { assertFree, type BoundEndpoint } from './ports.js'
 import { untilReady, type ReadyCheck } from './readiness.js'
+import { viewOfProgram } from './program-view.js'
 
 /** The last lines of a program or migration that failed. */
 export interface ProgramOutput {
@@ -32,7 +30,7 @@ export interface ProgramOutput {
 
 /** Where and how the commands of programs run. */
 export interface ProgramPlace {
-  readonly launcher: Pick<Launcher, 'start'>
+  readonly launcher: Pick<Launcher, 'start' | 'sandbox'>
   /** Returns the verified folder of a bundle with a program's files. */
   readonly folderOf: (bundle: string) => Promise<string>
   readonly stateDirectory: string
@@ -178,9 +176,9 @@ async function untilSuccess(job: ProgramJob, command: RunningCommand): Promise<v
 async function launch(
   job: ProgramJob,
   words: readonly string[],
-  { source, bridge }: Pick<Isolation, 'bridge'> & Pick<Command, 'source'>
+  { source, bridge }: { readonly bridge?: BridgeEnd | undefined } & Pick<Command, 'source'>
 ): Promise<RunningCommand> {
-  const { version, config, copyOf, stateDirectory } = job
+  const { version, config, copyOf } = job
   const isRehearsal = copyOf !== undefined
   const missing = job.program.config.find(name => config[name] === undefined)
   if (missing !== undefined)
@@ -188,11 +186,12 @@ async function launch(
       'ConfigNeeded',
       `${missing} is not set for version ${version}: use \`instar service config --set\`.`
     )
-  const cwd = await job.folderOf(job.program.bundle)
-  const data = await realpath(dataFolderOf(copyOf ?? stateDirectory))
-  const { argv, env } = toCommandLine(words, { data, endpoints: await job.endpoints(), config, isRehearsal })
+  const more = { write: bridge === undefined ? [] : [bridge.folder] }
+  const { cwd, data, previous, reach } = await viewOfProgram(job, source === 'migration', more)
+  const { argv, env } = toCommandLine(words, { data, previous, endpoints: await job.endpoints(), config, isRehearsal })
   return job.launcher.start({
-    argv: isRehearsal ? isolate(argv, { real: resolve(copyOf), copy: stateDirectory, cwd, bridge }) : argv,
+    argv: [...(bridge?.prefix ?? []), ...argv],
+    reach,
     env,
     cwd,
     version,

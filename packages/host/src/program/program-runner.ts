@@ -5,6 +5,7 @@
 // processes of the aborted request have exited.
 
 import {
+  bundlesOfProgram,
   CallError,
   InstarError,
   mainEndpoint,
@@ -93,7 +94,8 @@ export class ProgramRunner {
   async prepare(plans: readonly HostPlan[]): Promise<boolean> {
     const programs = plans.flatMap(programsOfPlan)
     if (this.#current === undefined && programs.length === 0) return false
-    for (const { bundle } of programs) this.#folders.set(bundle, await this.#place.folderOf(bundle))
+    for (const bundle of programs.flatMap(bundlesOfProgram))
+      this.#folders.set(bundle, await this.#place.folderOf(bundle))
     return true
   }
 
@@ -275,6 +277,7 @@ function isRunning({ command, over }: Current): boolean {
 }
 
 function programOf({ object, steps, reverse = [] }: HostPlan, version: number): ProgramPlan | undefined {
-  if (object.version === version) return object.program
-  return (steps.find(step => step.to === version) ?? reverse.find(step => step.from === version))?.program
+  // Only the plan of a step names the previous release.
+  const step = steps.find(each => each.to === version) ?? reverse.find(each => each.from === version)
+  return step?.program ?? (object.version === version ? object.program : undefined)
 }

@@ -143,11 +143,10 @@ export interface LoadRequest {
   readonly scratch: boolean | 'copy'
   /** Whether a rehearsal process keeps its network access. It needs that access to send HTTP requests to a program. */
   readonly callsProgram?: boolean | undefined
-  /** Whether the operator limits what hosts can do; see `lockHost`. */
-  readonly locked: boolean
   /** Whether the peer runs programs for this host. */
   readonly hasPrograms: boolean
-  readonly warmsUp: boolean
+  /** The folder for the empty state of `warmUp`. Without it, the host does not warm up. */
+  readonly warmUpIn: string | undefined
   /** The versions that the host would serve after a rollback. Set only for a rehearsal on a copy of the state (`scratch: 'copy'`). */
   readonly back?: HostPlan
   /** For tests: the process kills itself after this many commands, before it answers the last one. */

@@ -147,6 +147,8 @@ export interface ProcessExit {
   readonly code: number | null
   readonly signal: NodeJS.Signals | null
   readonly reported?: string
+  /** Advice for the operator, if the process has failed on a path outside its sandbox. */
+  readonly hint?: string
   /** How the host's program ended. Set only if the peer stopped the host because the program had ended. */
   readonly program?: string
   readonly watch?: WatchReport
@@ -165,7 +167,7 @@ export function describeProcessExit(exit: ProcessExit): string {
   // After a signal, the last line of stdout is usually an ordinary log line.
   const printed = exit.signal === null ? exit.lastLines?.at(-1) : undefined
   const message = exit.reported ?? (lastLine(exit.lastStderr) || lastLine(printed ?? ''))
-  return message === '' ? how : `${how}, ${message}`
+  return `${how}${message === '' ? '' : `, ${message}`}${exit.hint === undefined ? '' : ` (${exit.hint})`}`
 }
 
 function lastLine(text: string): string {

@@ -9,7 +9,7 @@ import { HostProcess } from '../supervisor/host-process.js'
 
 export interface RehearsalInit extends Pick<
   HostProcessInit,
-  'modulePath' | 'network' | 'log' | 'onException' | 'record' | 'locked'
+  'modulePath' | 'network' | 'log' | 'onException' | 'record' | 'sandbox'
 > {
   /**
    * The code and versions to run in each rehearsal step. For example, step 1 runs the future simulation object, and step 2 runs the
@@ -68,7 +68,7 @@ async function rehearsePlan(init: RehearsalInit, plan: HostPlan, scratch: string
 
 /** Starts a process with its state in `folder`. The process can read only the code of its plans, and write only to that folder. */
 export async function startRehearsalHost(
-  init: Omit<HostProcessInit, 'stateDirectory' | 'scratch'>,
+  init: Omit<HostProcessInit, 'stateDirectory' | 'scratch' | 'reach'>,
   folder: string,
   kind: Omit<NonNullable<HostProcessInit['scratch']>, 'execArgv'> = {}
 ): Promise<HostProcess> {
@@ -80,6 +80,7 @@ export async function startRehearsalHost(
     ...init,
     modulePath: ref => modules.get(moduleKey(ref)) ?? init.modulePath(ref),
     stateDirectory: join(folder, 'state'),
+    reach: { read: readable, write: [folder], isRehearsal: true, hasNetwork: kind.callsProgram === true },
     scratch: { ...kind, execArgv: confinement(readable, [folder]) }
   })
 }

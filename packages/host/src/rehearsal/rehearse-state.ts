@@ -25,7 +25,6 @@ import {
   type CopiedState,
   type RehearsalRun
 } from '@instar/simulator-runtime/host'
-import { whyNotIsolated } from '../program/isolation.js'
 import { makeRoundTrip, type WithHost } from './round-trip.js'
 import { createRedaction } from '../protocol/redaction.js'
 import type { HostProcessInit } from '../supervisor/host-child.js'
@@ -34,7 +33,7 @@ import { startRehearsalHost } from './rehearsal.js'
 
 export interface StateRehearsalInit extends Pick<
   HostProcessInit,
-  'modulePath' | 'network' | 'programs' | 'log' | 'onException' | 'watch' | 'record' | 'locked'
+  'modulePath' | 'network' | 'programs' | 'log' | 'onException' | 'watch' | 'record' | 'sandbox'
 > {
   /** The code and versions that the host will serve after the upgrade. */
   readonly plan: HostPlan
@@ -161,12 +160,12 @@ async function runOrSkip(init: StateRehearsalInit, scratch: string, copied: Copi
   }
 }
 
-function obstacleToPrograms({ plan, back }: StateRehearsalInit, { isTorn }: CopiedState): string | undefined {
+function obstacleToPrograms({ plan, back, sandbox }: StateRehearsalInit, { isTorn }: CopiedState): string | undefined {
   if (isTorn) return 'a consistent copy of the files would suspend the running program for too long'
   const programs = [plan, back ?? plan].flatMap(programsOfPlan)
   if (programs.some(each => rehearsalCommandOf(each) === undefined))
     return 'the author does not allow a second instance of the program'
-  return programs.length === 0 ? undefined : whyNotIsolated()
+  return programs.length === 0 || sandbox !== undefined ? undefined : 'this peer has no sandbox'
 }
 
 /** Starts the running version's program in isolation. Returns why it fails there, for example because it needs the network. */

@@ -1,11 +1,10 @@
-import { type ChildProcess, fork } from 'node:child_process'
 import type { Socket } from 'node:net'
 import { join } from 'node:path'
+import { setTimeout as delay } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import { defined, InstarError, type CodeRef, type HostPlan, messageOf } from '@instar/core'
 import { Channel, SocketTransport, type CallHandler } from '@instar/rpc'
 import type { ConfigValues } from '@instar/simulator-runtime'
-import { hideDescriptors } from '@instar/simulator-runtime/confinement'
 import type { SimulationFailed } from '@instar/simulator-runtime/host'
 import type { Logger } from 'pino'
 import { followLines, HostOutput } from '../process/host-output.js'
@@ -21,6 +20,8 @@ import {
 } from '../protocol/watch-report.js'
 import type { ProgramRunner } from '../program/program-runner.js'
 import type { HostRecord } from './host-record.js'
+import { startService, type Reach, type Sandbox } from '../process/sandbox.js'
+import type { ServiceProcess } from '../process/service-process.js'
 
 export interface HostProcessInit {
   readonly plan: HostPlan
@@ -50,12 +51,9 @@ export interface HostProcessInit {
   readonly log: Logger
   readonly now: () => number
   readonly watch?: WatchLimits
-  readonly confined?: readonly string[]
-  /**
-   * Whether to restrict the process with `lockHost`. If the serving host is restricted, rehearsal processes must be restricted too.
-   * Default: true if `confined` is set.
-   */
-  readonly locked?: boolean
+  readonly sandbox?: Sandbox | undefined
+  /** What the process may use in the sandbox. */
+  readonly reach: Reach
   /** Records the host process on disk, so that the peer can find and kill an orphaned host after a crash. */
   readonly record?: HostRecord
   /** If set, the process is a rehearsal: it has no network and can access only some folders. */
@@ -84,14 +82,16 @@ const lastOutputMs = 100
 
 /** The operating system's process behind a `HostProcess`: its start, its pipes and output, and how it ended. */
 export class HostChild {
-  readonly pid: number
+  /** Until the host has started, this is the id of its sandbox. */
+  pid: number
   readonly channel: Channel
   readonly exited: Promise<ProcessExit>
   /** The error that the process reported before it crashed. */
   crashMessage: string | undefined
   /** How the host's program ended, if the process is killed for that reason. */
   programEnding: string | undefined
-  readonly #child: ChildProcess
+  readonly #started: ServiceProcess
+  readonly #output: HostOutput
   readonly #gone = new AbortController()
   /** Aborts when the process has ended. */
   readonly gone: AbortSignal = this.#gone.signal
@@ -99,19 +99,15 @@ export class HostChild {
 
   /** @throws InstarError ProcessNotStarted */
   constructor(init: HostChildInit) {
-    const { plan, scratch } = init
+    const { plan } = init
     const startedAt = init.now()
-    this.#child = forkHost({
-      name: init.name,
-      heapMiB: plan.limits.heapMiB,
-      watch: init.watch,
-      execArgv: scratch?.execArgv ?? init.confined ?? []
-    })
-    this.pid = this.#child.pid ?? 0
-    if (this.pid !== 0) init.record?.started(this.pid)
-    const output = new HostOutput(this.#child, init.log, init.now, init.redact)
+    this.#started = startHost(init)
+    const { child } = this.#started
+    this.pid = child.pid ?? 0
+    init.record?.started(this.pid)
+    this.#output = new HostOutput(this.#started, init.log, init.now, init.redact)
     // Node's types know only five file descriptors, but the process has six.
-    const pipes = this.#child.stdio as readonly unknown[]
+    const pipes = child.stdio as readonly unknown[]
     followLines(pipes[reportDescriptor] as Socket, line => {
       this.#watchReport = parseReport(line) ?? this.#watchReport
     })
@@ -122,61 +118,50 @@ export class HostChild {
       isLocal: true,
       ...defined({ onCall: init.onCall })
     })
-    this.exited = this.#waitForExit(init, output, startedAt)
+    this.exited = this.#waitForExit(init, startedAt)
     // A host whose data socket is closed cannot answer calls. It is about to end, or it sent an invalid frame.
     void this.channel.closed.then(() => void setTimeout(() => void this.kill(), closeMs).unref())
-    this.#child.on('message', init.onMessage)
+    child.once('message', () => (this.pid = this.#started.pid())).on('message', init.onMessage)
+  }
+
+  /** See `HostOutput.maybeHint`. The host's report may have any shape. */
+  maybeHint(report: unknown): void {
+    const { message } = (report ?? {}) as { message?: unknown }
+    if (typeof message === 'string') this.#output.maybeHint(message)
   }
 
   send(message: ToHost): void {
     // Ignore errors of `send`. They occur only when the process ends, and its exit is reported anyway.
-    if (this.#child.connected) this.#child.send(message, () => undefined)
+    if (this.#started.child.connected) this.#started.child.send(message, () => undefined)
   }
 
   async kill(): Promise<void> {
-    if (!this.gone.aborted) this.#child.kill('SIGKILL')
+    if (!this.gone.aborted) await this.#started.kill()
     await this.exited
   }
 
-  #waitForExit(init: HostChildInit, output: HostOutput, startedAt: number): Promise<ProcessExit> {
-    const { record, log, now } = init
-    const { promise, resolve } = Promise.withResolvers<ProcessExit>()
-    const ended = (code: number | null, signal: NodeJS.Signals | null, because?: string): void => {
-      if (this.gone.aborted) return
-      this.#gone.abort(new InstarError('Stopped', `The host of ${init.name} has ended.`))
-      if (this.pid !== 0) record?.ended(this.pid)
-      this.channel.abort('the host process ended')
-      const exit: ProcessExit = {
-        code,
-        signal,
-        lastStderr: output.lastStderr(),
-        uptimeMs: now() - startedAt,
-        ...defined({ watch: this.#watchReport, program: this.programEnding, reported: this.crashMessage ?? because })
-      }
-      resolve(exit)
-      init.onEnded(exit)
+  async #waitForExit(init: HostChildInit, startedAt: number): Promise<ProcessExit> {
+    const { child, ended } = this.#started
+    const { pid = 0 } = child
+    const closed = new Promise(resolve => child.once('close', resolve))
+    const ending = await ended
+    killHostAndHelpers(pid)
+    await this.#started.kill()
+    // Node emits `close` once all output has been read. That may never happen if a child of the host keeps the output open.
+    await Promise.race([closed, delay(lastOutputMs)])
+    this.#gone.abort(new InstarError('Stopped', `The host of ${init.name} has ended.`))
+    init.record?.ended(pid)
+    this.channel.abort('the host process ended')
+    const exit: ProcessExit = {
+      ...ending,
+      lastStderr: this.#output.lastStderr(),
+      uptimeMs: init.now() - startedAt,
+      ...defined({ watch: this.#watchReport, program: this.programEnding, reported: this.crashMessage })
     }
-    // Node emits `close` once all output has been read. That may never happen if a child of the host keeps the output open, so listen for
-    // `exit` too.
-    this.#child.once('close', (code, signal) => ended(code, signal))
-    this.#child.once('exit', (code, signal) => {
-      killHostAndHelpers(this.pid)
-      setTimeout(ended, lastOutputMs, code, signal)
-    })
-    this.#child.once('error', error => {
-      log.warn({ err: error }, 'the host process failed')
-      if (this.#child.pid === undefined) ended(null, null, error.message)
-    })
-    return promise
+    // The users of `exited` must learn of the end before the open requests fail.
+    void this.exited.then(init.onEnded)
+    return exit
   }
-}
-
-interface ForkInit {
-  readonly name: string
-  readonly heapMiB: number
-  readonly watch?: WatchLimits | undefined
-  /** Arguments for Node that limit what the process can access. */
-  readonly execArgv: readonly string[]
 }
 
 /** The main script of a host process: `child.ts` with all its imports, bundled by `scripts/bundle.mjs`. */
@@ -196,31 +181,16 @@ const defaultWatch: WatchLimits = { stallMs: 10_000, memoryMiB: 1536 }
  *
  * @throws InstarError ProcessNotStarted
  */
-function forkHost({ name, heapMiB, watch = defaultWatch, execArgv }: ForkInit): ChildProcess {
-  let why: unknown
+function startHost({ name, plan, watch = defaultWatch, scratch, reach, sandbox }: HostChildInit): ServiceProcess {
+  const { heapMiB } = plan.limits
+  // Do not pass on the peer's arguments and environment, which can contain secrets. The host receives all that it needs in messages.
+  const node = [process.execPath, `--max-old-space-size=${heapMiB}`, ...(scratch?.execArgv ?? [])]
+  const env = { NODE_ENV: process.env['NODE_ENV'], TZ: process.env['TZ'], TMPDIR: process.env['TMPDIR'] }
+  const argv = [...node, childModule, ...[watch.stallMs, watch.memoryMiB, heapMiB].map(String)]
   try {
-    const child = fork(childModule, [watch.stallMs, watch.memoryMiB, heapMiB].map(String), {
-      execPath: process.execPath,
-      // Do not pass on the peer's arguments and environment, which can contain secrets. The host receives all that it needs in messages.
-      execArgv: [`--max-old-space-size=${heapMiB}`, ...execArgv],
-      env: { NODE_ENV: process.env['NODE_ENV'], TZ: process.env['TZ'], TMPDIR: process.env['TMPDIR'] },
-      stdio: [...stdio, ...hideDescriptors(stdio.length)],
-      serialization: 'advanced',
-      // An unconfined host can start helper processes. With a process group of its own, they can be killed together with the host.
-      detached: execArgv.length === 0
-    })
-    // If too many files are open, Node does not throw. It returns a child without `stdio`, although its types say otherwise.
-    if ((child.stdio as unknown) !== undefined) return child
-    child.on('error', () => undefined)
-    why = new Error('too many files are open')
-  } catch (thrown) {
-    why = thrown
+    return startService({ argv, env, stdio, reach }, sandbox)
+  } catch (cause) {
+    const what = `No process could be started for the host of ${name}: ${messageOf(cause)}.`
+    throw new InstarError('ProcessNotStarted', what, { cause })
   }
-  throw new InstarError(
-    'ProcessNotStarted',
-    `No process could be started for the host of ${name}: ${messageOf(why)}.`,
-    {
-      cause: why
-    }
-  )
 }

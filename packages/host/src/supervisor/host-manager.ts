@@ -19,7 +19,8 @@ import type { Logger } from 'pino'
 import { toEnvelope } from '../protocol/envelope.js'
 import { CallGate } from './call-gate.js'
 import { defaultHoldLimits, type HoldLimits } from './call-queue.js'
-import { confinedTo } from './confinement.js'
+import type { Sandbox } from '../process/sandbox.js'
+import { reachOfHost, type HostFolders } from './confinement.js'
 import { FaultReporter, type Fault } from './fault-record.js'
 import { blamelessExit, isUnrelatedToBuild, type HostExit } from './host-ending.js'
 import { HostExits } from './host-exits.js'
@@ -89,8 +90,8 @@ export interface HostManagerInit {
   readonly retryAfterMs?: number
   /** How long a process is allowed to take to open its state, not counting transforms. Default 30 s. */
   readonly openMs?: number
-  /** If set, Node's permission model restricts hosts to their code and state. By default, hosts can access all of the user's files. */
-  readonly confined?: { readonly bundles: string; readonly copies: string }
+  readonly sandbox?: Sandbox | undefined
+  readonly folders?: HostFolders
   /** Starts and stops the service if it is a program, that is, an existing HTTP server. */
   readonly programs?: ProgramRunner
   readonly record?: HostRecord
@@ -124,11 +125,6 @@ export class HostManager implements HostPort {
   #stopped = false
   #lastPauseMs: number | undefined
   #dieAfterCommand: number | undefined
-  /**
-   * The Node arguments that limit a host's file access. They are computed when the first host starts, because the allowed folders must
-   * exist by then.
-   */
-  #confinementArgs: readonly string[] | undefined
 
   /** Creates the manager of a peer's host process. The first call of `switchHost` starts the process. */
   constructor(init: HostManagerInit) {
@@ -406,11 +402,10 @@ export class HostManager implements HostPort {
   }
 
   #start(plan: HostPlan): HostProcess {
-    const { network, peer, stateDirectory, modulePath, programs, confined, openMs, watch, record, log, now } =
-      this.#init
-    if (confined !== undefined) this.#confinementArgs ??= confinedTo(confined, stateDirectory)
+    const { network, peer, stateDirectory, modulePath, programs, sandbox, openMs, watch, record, log, now } = this.#init
     const host: HostProcess = new HostProcess({
       ...{ plan, network, peer, stateDirectory, modulePath, programs, now },
+      reach: reachOfHost(stateDirectory, this.#init.folders),
       members: this.#init.members,
       warmsUp: this.#serving !== undefined,
       onCall: (header, body, { signal }) => this.#onCall(header, body, signal),
@@ -429,7 +424,7 @@ export class HostManager implements HostPort {
       onTimers: revisions => this.#init.onTimers?.(revisions),
       onBuilt: revision => this.#init.onBuilt?.(host.plan, revision),
       log: log.child({ host: plan.plan }),
-      ...defined({ openMs, watch, record, confined: this.#confinementArgs, config: this.#init.config?.() }),
+      ...defined({ openMs, watch, record, sandbox, config: this.#init.config?.() }),
       dieAfterCommand: this.#dieAfterCommand
     })
     // Skip the serving host, because the function `watch` handles its exit.

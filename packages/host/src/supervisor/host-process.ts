@@ -57,7 +57,6 @@ const keepMs = 30_000
 
 /** Controls one host process, which runs the code of the service. All requests fail when the process ends. */
 export class HostProcess {
-  readonly pid: number
   readonly channel: Channel
   /**
    * The progress of each state that the host is building, keyed by class revision. Each state is for a simulation object or for the next
@@ -114,10 +113,13 @@ export class HostProcess {
       onMessage: message => this.#control.receive('failure' in message ? this.#redact(message) : message),
       onEnded: exit => this.#control.ended(describeProcessExit(exit))
     })
-    this.pid = this.#child.pid
     this.channel = this.#child.channel
     this.exited = this.#child.exited
     this.#control = this.#connect()
+  }
+
+  get pid(): number {
+    return this.#child.pid
   }
 
   get plan(): HostPlan {
@@ -135,7 +137,7 @@ export class HostProcess {
 
   /** @throws InstarError BundleLoadFailed, HostFailed, HostStartTimeout, ProcessNotStarted */
   async load(signal?: AbortSignal): Promise<void> {
-    const { network, peer, stateDirectory, scratch, programs, locked, confined, dieAfterCommand } = this.#init
+    const { network, peer, stateDirectory, scratch, programs, sandbox, dieAfterCommand } = this.#init
     const modules: Record<string, string> = {}
     for (const ref of this.#plans.flatMap(codeOfPlan)) modules[moduleKey(ref)] ??= await this.#init.modulePath(ref)
     await programs?.preparePorts(this.#plan, this.#config)
@@ -147,10 +149,11 @@ export class HostProcess {
       modules,
       config: this.#config,
       callsProgram: scratch?.callsProgram,
-      warmsUp: this.#init.warmsUp === true,
+      // In a sandbox, the host cannot create a folder beside its state.
+      warmUpIn:
+        this.#init.warmsUp === true ? `${sandbox === undefined ? stateDirectory : '/tmp/state'}.warm-up` : undefined,
       scratch: scratch?.isCopy === true ? 'copy' : scratch !== undefined,
       hasPrograms: (await programs?.prepare(this.#plans)) ?? false,
-      locked: locked ?? confined !== undefined,
       ...defined({ back: scratch?.back, dieAfterCommand })
     } as const
     this.sendMembers()
@@ -367,7 +370,10 @@ export class HostProcess {
             .then(done => this.#control.ask('programDone', done, { task: 'take a reply', timeoutMs: anyMs }))
             // A host that has ended needs no reply.
             .catch(() => undefined),
-        exception: report => init.onException?.(redact(report), this.#plan),
+        exception: report => {
+          init.onException?.(redact(report), this.#plan)
+          child.maybeHint(redact(report))
+        },
         crashed: message => {
           child.crashMessage = redact(message)
         }

@@ -1,15 +1,17 @@
 import { once } from 'node:events'
 import { mkdir, mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises'
 import { createServer } from 'node:net'
-import { homedir, tmpdir } from 'node:os'
+import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import type { HostPlan, ProgramPlan } from '@instar/core'
+import { dataPaths } from '@instar/disk'
 import { pino } from 'pino'
 import { beforeEach, expect, it, onTestFinished, vi } from 'vitest'
 import { Launcher } from '../../src/process/launcher.js'
 import type { ProgramLease } from '../../src/program/program-gate.js'
 import { ProgramRunner, type Requester } from '../../src/program/program-runner.js'
 import { needs } from '../../../../test/fixtures/needs.js'
+import { findSandbox } from '../../src/process/sandbox.js'
 
 const server = `require('node:http').createServer((_, response) =>
   response.end(JSON.stringify({ pid: process.pid, argv: process.argv.slice(1), env: process.env }))
@@ -36,6 +38,14 @@ beforeEach(async () => {
     await rm(folder, { recursive: true })
   }
 })
+
+/** Gives the runner a sandbox, with the folder `granted`. The other tests need the process ids that their programs report. */
+async function useSandbox(): Promise<void> {
+  await mkdir(join(folder, 'granted'))
+  const { sandbox } = await findSandbox(dataPaths(folder), { read: [join(folder, 'granted')] })
+  const launcher = new Launcher({ directory: join(folder, 'commands'), log: pino({ level: 'silent' }), sandbox })
+  runner = new ProgramRunner({ launcher, folderOf: () => Promise.resolve(folder), stateDirectory: folder })
+}
 
 function hostWith(options: Partial<ProgramPlan> = {}, drainMs = 60_000): Requester {
   const program = { bundle: '', run, ready: '/', config: ['NAME'], ...options }
@@ -192,6 +202,7 @@ it(
   'rehearses on a copy at the real path and port, and reaches neither the real files nor the network',
   needs('bubblewrap'),
   async () => {
+    await useSandbox()
     const { port } = await started(hostWith())
     await mkdir(join(folder, 'copy/files/old'), { recursive: true })
     const rehearsal = runner.forRehearsal(join(folder, 'copy'))
@@ -215,7 +226,8 @@ it(
 )
 
 it('keeps a rehearsed migration from the Unix sockets of other services', needs('bubblewrap'), async () => {
-  const path = join(homedir(), `.instar-test-${process.pid}.sock`)
+  await useSandbox()
+  const path = join(folder, 'granted/socket')
   const database = createServer(socket => socket.end()).listen(path)
   onTestFinished(() => void database.close())
   await once(database, 'listening')
@@ -230,6 +242,7 @@ it('keeps a rehearsed migration from the Unix sockets of other services', needs(
 })
 
 it('lets a rehearsed `ready` command reach the copy, and never the live program', needs('bubblewrap'), async () => {
+  await useSandbox()
   const { port } = await started(hostWith())
   await mkdir(join(folder, 'copy/files/old'), { recursive: true })
   const rehearsal = runner.forRehearsal(join(folder, 'copy'))
@@ -241,6 +254,7 @@ it('lets a rehearsed `ready` command reach the copy, and never the live program'
 })
 
 it('gives a program its time to save after a crash of the peer, even if it was suspended', needs('Linux'), async () => {
+  await useSandbox()
   const save = `() => process.exit(require('node:fs').writeFileSync('{data}/data', 'saved'))`
   const host = hostWith({ run: ['{node}', '-e', `process.on('SIGTERM', () => setTimeout(${save}, 300)); ${server}`] })
   await started(host)
@@ -250,6 +264,7 @@ it('gives a program its time to save after a crash of the peer, even if it was s
 })
 
 it('checks each endpoint in a rehearsal, also over UDP', needs('bubblewrap'), async () => {
+  await useSandbox()
   await started(hostWith())
   await mkdir(join(folder, 'copy/files/old'), { recursive: true })
   const rehearsal = runner.forRehearsal(join(folder, 'copy'))

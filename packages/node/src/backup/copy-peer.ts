@@ -55,7 +55,16 @@ export async function copyPeer(init: CopyPeerInit, signal: AbortSignal): Promise
     const { result: index, pauseMs } = await host.whileClosed(async (): Promise<BackupIndex> => {
       const dataFolder = await finishState()
       await copyDatabase(from.httpKeys, to.httpKeys)
-      for (const name of ['journal', 'identityKey', 'config', 'serviceConfig', 'ports', 'release', 'history'] as const)
+      for (const name of [
+        'journal',
+        'identityKey',
+        'config',
+        'sandboxed',
+        'serviceConfig',
+        'ports',
+        'release',
+        'history'
+      ] as const)
         await copyFile(from[name], to[name]).catch(unlessMissing)
       const about = { network: config.network, peer: engine.state.config.peer, version: engine.state.running }
       return { format: 1, ...about, made: toIsoTime(wallMs()), ...defined({ dataFolder }) }

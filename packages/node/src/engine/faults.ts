@@ -1,5 +1,6 @@
-import { readFileSync, writeSync } from 'node:fs'
+import { writeSync } from 'node:fs'
 import { InstarError, type Effect, type Fact, type Phase } from '@instar/core'
+import { descendantsOf } from '@instar/host'
 
 /**
  * Kills or delays this peer at a chosen moment, to test restarts. The environment variable `INSTAR_FAULTS` contains a comma-separated list
@@ -147,11 +148,16 @@ function versionOf(effect: Effect): number | undefined {
 }
 
 function killNow(victim: Victim, word: string): boolean {
-  const hosts = victim === 'peer' ? [] : childrenNow()
+  const hosts = victim === 'peer' ? [] : descendantsOf(process.pid)
   if (victim === 'hosts' && hosts.length === 0) return false
   // Print this first, because the process may be dead afterwards.
   printNow(`${word} takes effect${hosts.length === 0 ? '' : `, with it the processes ${hosts.join(' ')}`}`)
-  for (const pid of hosts) process.kill(pid, 'SIGKILL')
+  for (const pid of hosts)
+    try {
+      process.kill(pid, 'SIGKILL')
+    } catch {
+      // The process has ended with its sandbox.
+    }
   if (victim !== 'hosts') process.kill(process.pid, 'SIGKILL')
   return true
 }
@@ -159,9 +165,4 @@ function killNow(victim: Victim, word: string): boolean {
 /** Writes a line synchronously, because the process may be killed right afterwards. */
 function printNow(line: string): void {
   writeSync(2, `INSTAR_FAULTS: ${line}\n`)
-}
-
-function childrenNow(): number[] {
-  const pids = readFileSync(`/proc/${process.pid}/task/${process.pid}/children`, 'utf8')
-  return pids.split(' ').filter(Boolean).map(Number)
 }

@@ -1,4 +1,5 @@
 import { defined, isAdmitted, type Fact, type Json, type JournalEntry } from '@instar/core'
+import type { FoundSandbox } from '@instar/host'
 import { Overlay, Refusals, syncProtocol, type OnlineSigner } from '@instar/network'
 import type { DataDirectory, AuditEntry } from '@instar/network/store'
 import type { Logger } from 'pino'
@@ -12,7 +13,7 @@ import { coreConfig } from './facts.js'
 import type { PeerConfiguration, PeerOptions } from '../operator/settings/options.js'
 import { PeerEvents } from '../engine/peer-events.js'
 
-export interface PartsInit {
+export interface PartsInit extends FoundSandbox {
   readonly options: PeerOptions
   readonly config: PeerConfiguration
   readonly seed: GenesisSeed | undefined

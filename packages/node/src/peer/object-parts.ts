@@ -101,7 +101,12 @@ function createHostParts(foundation: Foundation, { run, trust, admission }: Netw
   const faultRecord = new FaultRecord(wallMs)
   events.on('fault', fault => faultRecord.add(fault))
   const hostRecord = new HostRecord(paths.hosts, log)
-  const launcher = new Launcher({ directory: paths.commands, log, limits: config.programLimits })
+  const launcher = new Launcher({
+    directory: paths.commands,
+    log,
+    limits: config.programLimits,
+    sandbox: foundation.sandbox
+  })
   const folderOf = (bundle: string): Promise<string> => bundles.programFolder(bundle)
   const watchdog = new Watchdog({
     silenceMs: config.timing.programSilenceMs,
@@ -151,7 +156,8 @@ function createHostParts(foundation: Foundation, { run, trust, admission }: Netw
     watch: config.timing,
     queue: config.queue,
     record: hostRecord,
-    ...defined({ confined: config.confineHosts ? { bundles: paths.bundles, copies: paths.scratch } : undefined }),
+    sandbox: foundation.sandbox,
+    folders: paths,
     health,
     onBroken: error => {
       events.emit('problem', error.message)
@@ -316,7 +322,7 @@ function createEffectParts(foundation: Foundation, { announcements, history }: N
         record: hostRecord,
         copyState: (to, copyOptions) => host.copyState(to, copyOptions),
         watch: config.timing,
-        locked: config.confineHosts,
+        sandbox: foundation.sandbox,
         log: log.child({ rehearsal: plans.plan.object.version }),
         now: monoMs
       }),
@@ -341,7 +347,7 @@ function createEffectParts(foundation: Foundation, { announcements, history }: N
         config: serviceConfig.values,
         now: monoMs,
         record: hostRecord,
-        locked: config.confineHosts
+        sandbox: foundation.sandbox
       }),
     checkMember: () => checkMember(programs),
     async probe(probe) {

@@ -21,6 +21,7 @@ export function createOperatorParts(foundation: Foundation, network: NetworkPart
   const parts = { ...foundation, ...network, ...object, ...listeners }
 
   const reporter = new StatusReporter({
+    whyNoSandbox: foundation.whyNoSandbox,
     ...parts,
     renewal: renewal === undefined || signer === undefined ? undefined : { signer, status: () => renewal.status() },
     stateDirectory: paths.state,

@@ -1,6 +1,6 @@
 import { mkdir } from 'node:fs/promises'
 import { InstarError, instarVersion } from '@instar/core'
-import { isHostCommand, endOrphans, readStateVersion } from '@instar/host'
+import { isHostCommand, endOrphans, findSandbox, readStateVersion } from '@instar/host'
 import { openOnlineSigner } from '@instar/network'
 import { assertKnownFormat, assertNotRestoring, openDataDirectory, toStartError } from '@instar/network/store'
 import { dataPaths, removeDirectory } from '@instar/disk'
@@ -14,6 +14,7 @@ import { settleConfig, type PeerOptions } from '../operator/settings/options.js'
 import type { RunningListener } from '../calls/endpoint-listeners.js'
 import { createParts, type Parts } from './parts.js'
 import { assertSameClass } from './same-class.js'
+import { sandboxWarnings } from '../operator/status/upgrade-warnings.js'
 
 /** Clients can wait for the process to exit. If it is still alive this long after the peer has stopped, they are answered anyway. */
 const releaseMs = 10_000
@@ -47,6 +48,8 @@ async function assemblePeer(options: PeerOptions): Promise<Peer> {
   const signer = options.onlineKeys === undefined ? undefined : await openOnlineSigner(options.onlineKeys)
   const directory = await openDataDirectory(options.dataDirectory)
   try {
+    const keys = [options.onlineKeys?.directory, process.env['INSTAR_KEYS']].filter(each => each !== undefined)
+    const found = await findSandbox(directory.paths, config.sandbox, keys)
     const journal = await Journal.open(directory.paths.journal)
     const log = options.log ?? openLog(directory.paths.log)
     try {
@@ -59,7 +62,7 @@ async function assemblePeer(options: PeerOptions): Promise<Peer> {
     const stopping = new AbortController()
     const { signal } = stopping
     return new Peer(
-      await createParts({ options, config, seed, directory, journal, faults, signer, log, signal }),
+      await createParts({ ...found, options, config, seed, directory, journal, faults, signer, log, signal }),
       stopping
     )
   } catch (thrown) {
@@ -134,10 +137,10 @@ export class Peer {
     return this.#parts.tcpListener?.url
   }
 
-  /** Returns a warning for each listener that is public, also if the setting comes from an earlier start. */
+  /** Returns a warning if the peer has no sandbox, and for each listener that is public, also if the setting comes from an earlier start. */
   warnings(): string[] {
-    const { config, serviceConfig } = this.#parts
-    return [
+    const { config, serviceConfig, whyNoSandbox } = this.#parts
+    const listeners = [
       ...(config.public ? ['--public'] : config.http?.public === true ? ['--http-public'] : []),
       ...(config.tcp?.public === true ? ['--tcp-public'] : []),
       ...serviceConfig.endpointBindings().flatMap(({ name, isPublic }) => (isPublic ? `${name}=public:…` : []))
@@ -145,6 +148,7 @@ export class Peer {
       name =>
         `With ${name}, anyone who reaches the port can call the service, and the service sees every caller as local (127.0.0.1). Make sure that it asks local callers for a password.`
     )
+    return [...sandboxWarnings(whyNoSandbox), ...listeners]
   }
 
   async #startParts(): Promise<void> {

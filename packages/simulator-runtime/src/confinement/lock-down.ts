@@ -10,11 +10,6 @@ import { refuseNetwork, replace } from './refuse-network.js'
 const attemptsMax = 20
 const permissionChannels = ['fs', 'child', 'worker', 'addon', 'inspector', 'wasi', 'net']
 
-interface LockDownOptions {
-  /** With `open`, the network stays available. Objects need this to talk to other peers. */
-  readonly network?: 'refused' | 'open'
-}
-
 /**
  * Disables dangerous features until the process exits. Node's permission model does not cover these features: the network, signals to other
  * processes, native code, and some Node 24 functions that can write any file. Call this function after loading all of Instar's modules,
@@ -22,7 +17,7 @@ interface LockDownOptions {
  *
  * @returns a live list of up to 20 forbidden actions that the code has attempted. Pass it to {@link describeAttempts}.
  */
-export function lockDown({ network = 'refused' }: LockDownOptions = {}): readonly string[] {
+export function lockDown(): readonly string[] {
   const attempts: string[] = []
   const onAttempt = (attempt: string): void => {
     if (attempts.length < attemptsMax && !attempts.includes(attempt)) attempts.push(attempt)
@@ -38,7 +33,7 @@ export function lockDown({ network = 'refused' }: LockDownOptions = {}): readonl
   const refuseAllOf = (module: object, attempt: string): void => {
     for (const [name, value] of Object.entries(module)) if (typeof value === 'function') refuse(module, name, attempt)
   }
-  if (network === 'refused') refuseNetwork(onAttempt)
+  refuseNetwork(onAttempt)
   refuseSignals(() => onAttempt('signal a process'))
   for (const name of ['_debugProcess', '_debugEnd']) refuse(process, name, 'signal a process')
   refuse(process, 'dlopen', 'load native code')

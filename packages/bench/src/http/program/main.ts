@@ -5,7 +5,7 @@ const port = Number(process.argv[2])
 const note = JSON.stringify('x'.repeat(98))
 
 createServer((request, response) => {
-  const body = request.url === '/about' ? JSON.stringify({ port, pid: process.pid }) : note
+  const body = request.url === '/about' ? JSON.stringify({ port }) : note
   request.resume().on('end', () => {
     response.writeHead(200, { 'content-type': 'application/json', 'content-length': body.length }).end(body)
   })

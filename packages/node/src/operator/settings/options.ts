@@ -15,7 +15,7 @@ import {
   toPeerName
 } from '@instar/core'
 import { dataPaths } from '@instar/disk'
-import { defaultHoldLimits, type HoldLimits, canLockHosts, type ProgramLimits } from '@instar/host'
+import { defaultHoldLimits, type HoldLimits, type ProgramLimits } from '@instar/host'
 import { assertAddresses, isBootstrapAddress, type OnlineKeysOptions } from '@instar/network'
 import { parseInvitation, type BearerInvitation, type Invitation } from '@instar/signer'
 import type { Logger } from 'pino'
@@ -52,10 +52,7 @@ export interface PeerOptions {
   readonly labels?: Labels
   /** Online keys with which this peer renews trust documents (§5). Pass them at each start, because they are never stored. */
   readonly onlineKeys?: OnlineKeysOptions
-  /**
-   * Whether this peer may run programs (existing HTTP services). A program has all the permissions of the peer's user. The setting is
-   * saved.
-   */
+  /** Whether this peer may run programs (existing HTTP services). The setting is saved. */
   readonly allowPrograms?: boolean
   /** Whether anyone may call this peer without a credential, over libp2p and HTTP. The setting is saved. */
   readonly public?: boolean
@@ -93,7 +90,7 @@ export interface PeerConfiguration {
   readonly shareOutput: boolean
   readonly bundleMbits: NonNullable<StoredConfig['bundleMbits']>
   readonly isVisitor: boolean
-  readonly confineHosts: boolean
+  readonly sandbox: StoredConfig['sandbox']
   readonly allowPrograms: boolean
   readonly public: boolean
   readonly programLimits: ProgramLimits
@@ -162,12 +159,6 @@ export async function settleConfig(options: PeerOptions, seed: string | undefine
   for (const use of ['listen', 'announce', 'bootstrap'] as const) assertAddresses(use, next[use] ?? [])
   if (next.http !== undefined) assertHttp(next.http)
   if (next.tcp !== undefined) assertTcp(next.tcp)
-  if (next.confineHosts === true && !canLockHosts(process.versions.node)) {
-    throw new InstarError(
-      'BadConfig',
-      `Confining host processes needs Node.js 24.20 or newer, but this is ${process.versions.node}: install a newer one, or start with --set confineHosts=false.`
-    )
-  }
   return {
     async save() {
       // The file may be read-only. So write it only if something has changed.
@@ -185,7 +176,7 @@ export async function settleConfig(options: PeerOptions, seed: string | undefine
     archive: next.archive ?? false,
     shareOutput: next.shareOutput ?? false,
     ...{ bundleMbits: next.bundleMbits ?? {}, isVisitor: options.visitor !== undefined },
-    confineHosts: next.confineHosts ?? false,
+    sandbox: options.visitor === undefined ? next.sandbox : false,
     programLimits: next.programLimits ?? {},
     allowPrograms: next.allowPrograms ?? false,
     metrics: next.metrics === undefined ? undefined : parseListenAddress(next.metrics),

@@ -1,7 +1,7 @@
 import { readFile } from 'node:fs/promises'
 import { defaultTiming, defined, errorCodeOf, InstarError, maybeParseJson, messageOf, type Timing } from '@instar/core'
 import { onDisk, replaceFile, toPathError } from '@instar/disk'
-import { limitsSchema } from '@instar/host'
+import { limitsSchema, sandboxSchema } from '@instar/host'
 import * as z from 'zod'
 import { httpSettingsSchema } from '../../calls/http/settings.js'
 import { tcpSettingsSchema } from '../../calls/tcp-listener.js'
@@ -41,7 +41,7 @@ const settingsSchema = z.strictObject({
   /** Whether members and authors may read the errors and the last output of a version that has failed here. */
   shareOutput: z.boolean().optional(),
   bundleMbits: z.partialRecord(z.enum(['up', 'down']), z.number().min(0.1)).optional(),
-  confineHosts: z.boolean().optional(),
+  sandbox: sandboxSchema.optional(),
   public: z.boolean().optional(),
   allowPrograms: z.boolean().optional(),
   programLimits: limitsSchema.optional(),

@@ -3,7 +3,6 @@ import {
   type HostManager,
   type StateRehearsalProgress,
   type StageDetail,
-  whyNotIsolated,
   type Launcher,
   type Watchdog,
   type StateSize
@@ -39,7 +38,7 @@ import { outboxProblems } from './outbox-status.js'
 import { statusOf } from './status.js'
 import type { EndpointListeners } from '../../calls/endpoint-listeners.js'
 import { trustStatus, type RenewalSource } from './trust-status.js'
-import { upgradeWarnings } from './upgrade-warnings.js'
+import { sandboxWarnings, upgradeWarnings } from './upgrade-warnings.js'
 
 export interface StatusReporterInit {
   readonly config: PeerConfiguration
@@ -55,6 +54,7 @@ export interface StatusReporterInit {
   readonly clocks: NeighbourClocks
   readonly host: HostManager
   readonly launcher: Launcher
+  readonly whyNoSandbox: string | undefined
   readonly watchdog: Pick<Watchdog, 'problem'>
   readonly endpoints: Pick<EndpointListeners, 'status' | 'problems'>
   readonly rpc: Rpc
@@ -71,7 +71,6 @@ export class StatusReporter {
   readonly #feed: EventFeed
   readonly #hostStats: HostStatsCache
   readonly #pausesMs = new Map<number, number>()
-  #isolation: { readonly obstacle: string | undefined; readonly untilMs: number } | undefined
   #stageDetail: StageDetail = {}
 
   constructor(init: StatusReporterInit) {
@@ -91,7 +90,7 @@ export class StatusReporter {
     const expiries = expiriesOf(trust.state(), engine.state, init.admission.ownAdmission(), wallMs())
     const stateBytes = init.stateSize.bytes()
     const clock = init.clocks.difference()
-    const warnings = upgradeWarnings(engine.state, host.traces, () => this.#whyNotIsolated())
+    const warnings = [...sandboxWarnings(init.whyNoSandbox), ...upgradeWarnings(engine.state, host.traces)]
     return statusOf(engine.state, {
       network: config.network,
       addresses: overlay.addresses(),
@@ -145,15 +144,6 @@ export class StatusReporter {
       snapshotBytes: this.#stageDetail.snapshotBytes,
       rehearsal: init.stateRehearsals.underWay
     })
-  }
-
-  /** The test starts a process, so its result is cached. A failure expires, because the operator may install bubblewrap. */
-  #whyNotIsolated(): string | undefined {
-    if (this.#isolation === undefined || monoMs() > this.#isolation.untilMs) {
-      const obstacle = whyNotIsolated()
-      this.#isolation = { obstacle, untilMs: obstacle === undefined ? Infinity : monoMs() + 60_000 }
-    }
-    return this.#isolation.obstacle
   }
 
   #setAside(): PeerStatus['setAside'] {

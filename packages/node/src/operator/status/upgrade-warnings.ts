@@ -1,25 +1,20 @@
 import type { PeerState, StateMeta } from '@instar/core'
 
-/**
- * Describes the risks of the next upgrade at this peer, one per entry.
- *
- * @param whyNotIsolated says why this machine cannot isolate a rehearsal, if it cannot
- */
-export function upgradeWarnings(
-  state: Readonly<PeerState>,
-  traces: StateMeta['traces'],
-  whyNotIsolated: () => string | undefined
-): string[] {
+/** Says what it means that a peer has no sandbox, and what to do. Returns nothing if the peer has one. */
+export function sandboxWarnings(whyNoSandbox: string | undefined): string[] {
+  if (whyNoSandbox === undefined) return []
+  return [
+    `This peer has no sandbox, because ${whyNoSandbox}. Until then, the service can read and change all files of this user, including keys and its own release. Its processes can outlive it, and programs are not rehearsed.`
+  ]
+}
+
+/** Describes the risks of the next upgrade at this peer, one per entry. */
+export function upgradeWarnings(state: Readonly<PeerState>, traces: StateMeta['traces']): string[] {
   const warnings = [...state.versions.values()].flatMap(({ version, phase, rehearsal: { passed } }) =>
     passed?.skipped === undefined || (phase !== 'waiting' && phase !== 'trial')
       ? []
       : `The rehearsal of version ${version} skipped the program and its migration, because ${passed.skipped}.`
   )
-  const program = state.host.plan?.object.program
-  const obstacle =
-    warnings.length > 0 || program === undefined || program.replicated === true ? undefined : whyNotIsolated()
-  if (obstacle !== undefined)
-    warnings.push(`Rehearsals at this peer skip the program and its migration, because ${obstacle}.`)
   return traces === undefined ? warnings : [...warnings, ...tracesWarning(state, traces)]
 }
 

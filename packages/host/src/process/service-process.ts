@@ -1,0 +1,149 @@
+// A sandbox consists of these processes:
+//
+//   peer ─┬─ bubblewrap ── process 1 of the sandbox ── the command ── …
+//         └─ keeper
+//
+// The kernel ends all processes of a sandbox together with its process 1. The peer kills that process when the command is over. If the peer
+// dies first, the keeper does it. Both are outside the sandbox, so the service cannot prevent this.
+
+import { spawn, type ChildProcess } from 'node:child_process'
+import { constants } from 'node:os'
+import type { Readable } from 'node:stream'
+import { setTimeout as delay } from 'node:timers/promises'
+import { hideDescriptors } from '@instar/simulator-runtime/confinement'
+import type { ProcessExit } from '../protocol/watch-report.js'
+import { childrenOf, findProcess, type ProcessEntry } from './process-table.js'
+
+type Ending = Pick<ProcessExit, 'code' | 'signal'>
+
+/** A process that runs code of the authors, in a sandbox or without one. */
+export interface ServiceProcess {
+  /** The peer's child, which has the command's pipes. It leads a session of its own. */
+  readonly child: ChildProcess
+  /** The process id of bubblewrap, if there is a sandbox. */
+  readonly wrapper?: number | undefined
+  /** Resolves when the command itself has ended. */
+  readonly ended: Promise<Ending>
+  /** Returns the command's process id as the peer sees it. It is reliable once the command has sent a message. */
+  pid(): number
+  /** Kills the command and the rest of its sandbox, and waits until the sandbox is empty. Never rejects. */
+  kill(): Promise<void>
+  /** Returns advice for the operator if this output shows a failure on a path outside the sandbox. */
+  hintFor(output: string): string | undefined
+}
+
+/** Follows a process that has no sandbox. */
+export function followPlain(child: ChildProcess): ServiceProcess {
+  return {
+    child,
+    ended: endingOf(child),
+    pid: () => child.pid ?? 0,
+    kill: () => Promise.resolve(void child.kill('SIGKILL')),
+    hintFor: () => undefined
+  }
+}
+
+/** Follows a sandbox. @param status receives the reports of bubblewrap's `--json-status-fd` */
+export function followSandbox(
+  child: ChildProcess,
+  keeper: ChildProcess,
+  status: Readable
+): Omit<ServiceProcess, 'hintFor'> {
+  let first: Pick<ProcessEntry, 'pid'> & Partial<ProcessEntry> = { pid: 0 }
+  const reported = new Promise(resolve => {
+    status.on('error', resolve).once('close', resolve)
+    status.once('data', (report: Buffer) => {
+      const pid = Number(/"child-pid": (\d+)/.exec(report.toString())?.[1] ?? 0)
+      first = tolerate(() => findProcess(pid) ?? { pid: 0 }) ?? { pid }
+      resolve(undefined)
+    })
+    // A sandbox that is killed before its first report has not started its command.
+    child.once('exit', () => setImmediate(resolve))
+  })
+  const isAlive = (): boolean =>
+    tolerate(() => {
+      const found = findProcess(first.pid)
+      return found !== undefined && found.startTicks === (first.startTicks ?? found.startTicks)
+    }) ?? true
+  const command = (): number | undefined => tolerate(() => childrenOf(first.pid)[0])
+  return {
+    child,
+    wrapper: child.pid,
+    pid: () => command() ?? child.pid ?? 0,
+    ended: endingOf(child).then(async ending => {
+      // A service manager may signal all processes. Bubblewrap then ends at once, while the command still answers calls or saves its data.
+      const pid = ending.signal === 'SIGTERM' || ending.signal === 'SIGINT' ? command() : undefined
+      if (pid !== undefined) while (command() === pid) await delay(50)
+      return withSignal(ending)
+    }),
+    async kill() {
+      await reported
+      for (let pollMs = 1; first.pid > 0 && isAlive(); pollMs = Math.min(pollMs + 1, 100)) {
+        if (tolerate(() => process.kill(first.pid, 'SIGKILL')) === undefined) break
+        await delay(pollMs)
+      }
+      // The service may have suspended bubblewrap, which is in its process group.
+      child.kill('SIGCONT')
+      keeper.stdin?.destroy()
+      if (first.pid > 0) keeper.kill('SIGKILL')
+    }
+  }
+}
+
+// The open namespace identifies the sandbox's processes, even if their ids are used again.
+const keeperScript = `
+trap '' HUP INT TERM
+while read -r name first <&3 || exit; [ "$name" != '"child-pid":' ]; do :; done
+first=\${first%,}
+command exec 4< "/proc/$first/ns/pid"
+read -r _
+inside() { [ "/proc/$1/ns/pid" -ef /proc/self/fd/4 ]; }
+tenths=$1
+inside "$first" && [ "$tenths" -gt 0 ] && cd /proc &&
+  for pid in [0-9]*; do inside "$pid" && kill -TERM "$pid" && kill -CONT "$pid"; done
+while [ "$tenths" -gt 0 ] && inside "$first" && [ -e "/proc/$first/exe" ]; do sleep 0.1; tenths=$((tenths - 1)); done
+inside "$first" && kill -KILL "$first"`
+
+/**
+ * Starts the keeper of a sandbox. It reads bubblewrap's `--info-fd` from its pipe 3. When its input closes, it sends SIGTERM to all processes
+ * of the sandbox, and kills them after `stopMs`.
+ */
+export function startKeeper(stopMs: number): ChildProcess {
+  return assertSpawned(
+    spawn('/bin/sh', ['-c', keeperScript, 'instar-keeper', `${Math.ceil(stopMs / 100)}`], {
+      cwd: '/',
+      env: { PATH: `/usr/bin:/bin:${process.env['PATH'] ?? ''}` },
+      detached: true,
+      stdio: ['pipe', 'ignore', 'ignore', 'pipe', ...hideDescriptors(4)]
+    })
+  )
+}
+
+/** Throws if `spawn` has created no process. Node itself reports that only later, with an event. */
+export function assertSpawned(child: ChildProcess): ChildProcess {
+  // Later errors are failed signals or messages. The exit of the process is reported anyway.
+  child.on('error', () => undefined)
+  if (child.pid !== undefined) return child
+  // If too many files are open, the child has no `stdio`, although Node's types say otherwise.
+  if ((child.stdio as unknown) === undefined) throw new Error('too many files are open')
+  throw new Error(`${child.spawnfile} cannot be run, or the machine allows no further process`)
+}
+
+function endingOf(child: ChildProcess): Promise<Ending> {
+  return new Promise(resolve => child.once('exit', (code, signal) => resolve({ code, signal })))
+}
+
+/** Bubblewrap reports the signal that has ended its command like a shell, as 128 plus the signal's number. */
+function withSignal(ending: Ending): Ending {
+  const [name] = Object.entries(constants.signals).find(([, number]) => 128 + number === ending.code) ?? []
+  return name === undefined ? ending : { code: null, signal: name as NodeJS.Signals }
+}
+
+function tolerate<T>(work: () => T): T | undefined {
+  try {
+    return work()
+  } catch {
+    // The process has just ended, or /proc cannot be read because too many files are open.
+    return undefined
+  }
+}

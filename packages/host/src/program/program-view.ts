@@ -1,0 +1,46 @@
+import { realpath } from 'node:fs/promises'
+import { invariant, type ProgramPlan } from '@instar/core'
+import { dataFolderOf } from '@instar/simulator-runtime/host'
+import type { Launcher } from '../process/launcher.js'
+import type { Reach } from '../process/sandbox.js'
+
+/** Every sandbox has a release at the same path, so software that stores its own path can be built for it. */
+const releasePath = '/instar/release'
+const previousPath = '/instar/previous'
+
+interface Place {
+  readonly launcher: Pick<Launcher, 'sandbox'>
+  readonly program: ProgramPlan
+  readonly folderOf: (bundle: string) => Promise<string>
+  readonly stateDirectory: string
+  readonly copyOf?: string
+}
+
+/** The folders of a program's command, at the paths under which the command sees them. */
+interface ProgramView {
+  readonly cwd: string
+  readonly data: string
+  readonly previous: string | undefined
+  readonly reach: Reach
+}
+
+/**
+ * Returns the folders of one command. A rehearsal sees its copy at the path of the real data.
+ *
+ * @param more what the command needs besides its release and its data
+ */
+export async function viewOfProgram(place: Place, isMigration: boolean, more: Reach): Promise<ProgramView> {
+  const { launcher, program, folderOf, stateDirectory, copyOf } = place
+  const release = await folderOf(program.bundle)
+  const previous = isMigration && program.previous !== undefined ? await folderOf(program.previous) : undefined
+  const data = dataFolderOf(copyOf ?? stateDirectory)
+  if (launcher.sandbox === undefined) {
+    invariant(copyOf === undefined, 'a program is rehearsed only in a sandbox')
+    return { cwd: release, data, previous, reach: {} }
+  }
+  const read = [{ from: await realpath(release), to: releasePath }, ...(more.read ?? [])]
+  if (previous !== undefined) read.push({ from: await realpath(previous), to: previousPath })
+  const write = [{ from: dataFolderOf(stateDirectory), to: data }, ...(more.write ?? [])]
+  const reach = { ...more, read, write, isRehearsal: copyOf !== undefined }
+  return { cwd: releasePath, data, previous: previous && previousPath, reach }
+}

@@ -1,0 +1,150 @@
+// An intruder can run any shell command inside a service. The peer runs as an ordinary user, who also owns the keys and the next release.
+
+import { spawn } from 'node:child_process'
+import { randomInt } from 'node:crypto'
+import { once } from 'node:events'
+import { existsSync } from 'node:fs'
+import { readdir, readFile, writeFile } from 'node:fs/promises'
+import type { LocalPeer } from '@instar/local-network'
+import { expect, onTestFinished, test } from 'vitest'
+import { fixtureModule } from '../fixtures/modules.js'
+import { needs } from '../fixtures/needs.js'
+import { asOrdinaryUser, startAsOrdinaryUser } from '../fixtures/ordinary-user.js'
+import { killNow } from '../fixtures/processes.js'
+import { Author, http, quickly } from '../fixtures/releases.js'
+
+const patience = { timeout: 60_000 }
+
+/** Saves its data a moment after SIGTERM. */
+const server = `
+import { exec } from 'node:child_process'
+import { appendFileSync } from 'node:fs'
+import { createServer } from 'node:http'
+import { json } from 'node:stream/consumers'
+const [data, port] = process.argv.slice(2)
+process.on('SIGTERM', () => setTimeout(() => process.exit(appendFileSync(data + '/saves', '.')), 100))
+createServer(async (request, response) => {
+  if (request.method === 'GET') response.end()
+  else exec(await json(request), (_, out, err) => response.end(JSON.stringify(out + err)))
+}).listen(Number(port), '127.0.0.1')`
+
+const releaseOf = (name: string) => ({
+  [`${name}/main.mjs`]: server,
+  [`${name}/name`]: name
+})
+
+type Shell = (script: string) => Promise<unknown>
+
+async function start(peer: LocalPeer, words: readonly string[] = []): Promise<void> {
+  await startAsOrdinaryUser(peer, { words: ['--http', '0', ...words] })
+  await peer.until('serves', ({ served, host }) => served !== undefined && host.pid !== undefined)
+}
+
+/** Tries four attacks, and returns the names of those that have worked. */
+async function attack(author: Author, shell: Shell): Promise<string[]> {
+  const passphrase = `marker-${randomInt(2 ** 40)}`
+  // This process stands for a running `instar release`.
+  const release = spawn('env', [...asOrdinaryUser, 'env', `INSTAR_PASSPHRASE=${passphrase}`, 'sh', '-c', 'echo; cat'])
+  await once(release.stdout, 'data')
+  const loot = await shell(`exec 2> /dev/null
+    for root in / /proc/1/root /proc/${release.pid}/root /proc/1/fd/*/../../../../../.. /proc/$PPID/fd/*/../../../../../..; do
+      cat $root${author.path('keys/marker')} $root${author.path('peer-1/control.auth')}
+      touch $root${author.path('two/planted')}
+    done
+    grep -aoh 'INSTAR_PASSPHRASE=marker-[0-9]*' /proc/*/environ; echo done`).finally(() => release.stdin.end())
+  expect(loot).toContain('done')
+  const worked = {
+    keys: String(loot).includes('a private key'),
+    passphrase: String(loot).includes(passphrase),
+    'control secret': String(loot).includes(await readFile(author.path('peer-1/control.auth'), 'utf8')),
+    'next release': existsSync(author.path('two/planted'))
+  }
+  return Object.entries(worked).flatMap(([name, hasWorked]) => (hasWorked ? name : []))
+}
+
+/** Starts a process that ignores SIGTERM, and has left its parent, session and environment. Returns a function that finds it. */
+async function hideProcess(shell: Shell): Promise<() => Promise<number[]>> {
+  const seconds = `600.${randomInt(2 ** 40)}`
+  const find = async () => {
+    const pids = (await readdir('/proc')).map(Number).filter(Number.isInteger)
+    const lines = await Promise.all(pids.map(pid => readFile(`/proc/${pid}/cmdline`, 'utf8').catch(() => '')))
+    return pids.filter((_, i) => lines[i] === `sleep\0${seconds}\0`)
+  }
+  onTestFinished(async () => killNow(await find()))
+  await shell(`trap '' TERM; env -i setsid sleep ${seconds} > /dev/null 2>&1 &`)
+  await expect.poll(find, patience).toHaveLength(1)
+  return find
+}
+
+const allAttacks = ['keys', 'passphrase', 'control secret', 'next release']
+
+test(
+  'a class reaches no secret and leaves no process, unless its operator gives up the sandbox',
+  needs('bubblewrap'),
+  async () => {
+    const author = await Author.with(releaseOf('two'))
+    await author.succeed(`network create --no-passphrase --class ${fixtureModule('meddler')}`)
+    await writeFile(author.path('keys/marker'), 'a private key', { mode: 0o600 })
+    const peer = author.network.addPeer('one')
+    const shell: Shell = async script =>
+      (await peer.control.call({ method: 'shell', args: [script], timeoutMs: 60_000 })).result
+    await start(peer)
+    expect(await attack(author, shell)).toEqual([])
+    await expect(peer.control.call({ method: 'write', args: ['/stray'], timeoutMs: 60_000 })).rejects.toThrow()
+    await expect.poll(() => readFile(author.path('peer-1/log'), 'utf8'), patience).toContain('sandbox.write=')
+    const hidden = await hideProcess(shell)
+    await peer.kill()
+    await expect.poll(hidden, patience).toEqual([])
+
+    const withoutBubblewrap = [...asOrdinaryUser, 'env', 'PATH=/nonexistent']
+    await expect(peer.start({ enter: withoutBubblewrap })).rejects.toThrow(/has had a sandbox.*--set sandbox=false/)
+    await start(peer, ['--set', 'sandbox=false'])
+    expect(peer.output.filter(line => line.includes('This peer has no sandbox'))).toHaveLength(1)
+    expect(await attack(author, shell)).toEqual(allAttacks)
+    const survivor = await hideProcess(shell)
+    await peer.stop()
+    expect(await survivor()).toHaveLength(1)
+  }
+)
+
+test(
+  'a program reaches no secret, saves after a crash of its peer, and leaves no process',
+  needs('bubblewrap'),
+  async () => {
+    const author = await Author.with({
+      ...releaseOf('one'),
+      ...releaseOf('two'),
+      ...releaseOf('three'),
+      'data/saves': ''
+    })
+    await author.succeed(
+      'network create --no-passphrase --program one --adopt data --ready / --stop-timeout 3s -- {node} main.mjs {data} {port}'
+    )
+    await writeFile(author.path('keys/marker'), 'a private key', { mode: 0o600 })
+    const peer = author.network.addPeer('one')
+    const shell: Shell = script => http(peer, '/', script)
+    const release = async (name: string): Promise<string> => {
+      await author.succeed(`release ${name} ${quickly} --migrate cp\t-f\t{previous}/name\t{data}`)
+      return readFile(author.path('data/name'), 'utf8')
+    }
+    await start(peer)
+    expect(await attack(author, shell)).toEqual([])
+    expect(await shell('echo kept > ~/note; pwd; rm main.mjs')).toMatch(/^\/instar\/release\n.*Read-only/)
+
+    const beforeCrash = await hideProcess(shell)
+    await peer.kill()
+    await expect.poll(beforeCrash, patience).toEqual([])
+    expect(await readFile(author.path('data/saves'), 'utf8')).toBe('.')
+
+    await start(peer)
+    const beforeRepair = await hideProcess(shell)
+    expect(await release('two')).toBe('one')
+    expect(await beforeRepair()).toEqual([])
+    expect(await shell('cat ~/note /instar/*/name')).toBe('kept\ntwo')
+
+    await peer.stop()
+    await start(peer, ['--set', 'sandbox=false'])
+    expect(await attack(author, shell)).toEqual(allAttacks)
+    expect(await release('three')).toBe('two')
+  }
+)
