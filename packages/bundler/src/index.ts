@@ -1,3 +1,4 @@
+export { withReleaseFolder } from './archive.js'
 export { buildBundle, bundleOf, type BuiltBundle } from './build-bundle.js'
 export { buildScheduleBundle, scheduleEntryOf } from './build-schedule.js'
 export { buildSpecification } from './build-specification.js'

@@ -12,7 +12,10 @@ export function manifestOf(path: string, bytes: Uint8Array): Manifest {
 }
 
 /** Returns the size and the hashes of a file. Keeps only one chunk in memory. */
-export async function hashFile(path: string): Promise<Pick<ManifestFile, 'bytes' | 'sha256' | 'chunks'>> {
+export async function hashFile(
+  path: string,
+  onChunk?: (chunk: Buffer) => void
+): Promise<Pick<ManifestFile, 'bytes' | 'sha256' | 'chunks'>> {
   // Synchronous calls are much faster for thousands of small files. The pause after each chunk lets the process react to Ctrl-C.
   const file = openSync(path, 'r')
   try {
@@ -26,6 +29,7 @@ export async function hashFile(path: string): Promise<Pick<ManifestFile, 'bytes'
       if (bytesRead < chunk.byteLength) throw new Error(`${path} changed while it was read`)
       if (size > chunkBytes) whole.update(chunk)
       chunks.push(sha256(chunk))
+      onChunk?.(chunk)
       await setImmediate()
     }
     return { bytes: size, sha256: (size > chunkBytes ? undefined : chunks[0]) ?? whole.digest('hex'), chunks }

@@ -11,13 +11,20 @@ import {
   parseManifest,
   type Manifest
 } from '@instar/core'
+import { withReleaseFolder } from './archive.js'
+import { BuildFolderSearch } from './build-folder-search.js'
 import type { Bundle } from './bundle-files.js'
 import { hashFile, sha256 } from './manifest-of.js'
-import { isWithin, projectFileCheck } from './project-files.js'
+import { isReadByOthers, isWithin, projectFileCheck } from './project-files.js'
 
-/** The bundle with a program's files for one platform. The files stay in `folder`, because they can be too large for memory. */
+/** The bundle with a program's files for one platform. The files stay in `source`, because they can be too large for memory. */
 export interface ProgramFiles extends Omit<Bundle, 'files'> {
-  readonly folder: string
+  /** The path of the folder or the `.tar.gz`. */
+  readonly source: string
+  /** The paths that probably hold secrets: `.env` files, and files that only their owner can read while others can read the rest. */
+  readonly privatePaths: readonly string[]
+  /** Maps each file that names the folder in which it was built to that folder. */
+  readonly buildFolders: ReadonlyMap<string, string>
 }
 
 /**
@@ -26,23 +33,39 @@ export interface ProgramFiles extends Omit<Bundle, 'files'> {
  */
 const skippedNames = new Set(['.git', '__pycache__'])
 
+/** Matches `.env` and its variants such as `.env.local`, except templates and the files of installed packages. */
+const environmentFile = /^(?!(.*\/)?node_modules\/)(.*\/)?\.env(\.[^/]+)?(?<!\.(example|sample|template|dist))$/
+
 /**
- * Bundles all files in a folder. The bundle id depends only on names, contents, executable bits and links.
+ * Bundles all files in a folder or a `.tar.gz`. The bundle id depends only on names, contents, executable bits and links.
  *
- * @param module absolute path of the author's module. If given, private files and files outside the module's project are rejected
+ * @param module absolute path of the author's module. If given, files outside the module's project are rejected
  * @throws InstarError BundleBuildFailed
  */
 export async function readProgramFiles(named: string, module?: string): Promise<ProgramFiles> {
   const path = module === undefined ? named : resolve(dirname(module), named)
   try {
-    if ((await stat(path).catch(() => undefined))?.isDirectory() !== true)
-      throw new Error('there is no such folder; build the program first, or correct the path')
-    const folder = await realpath(path)
-    const manifest = await manifestOfFolder(folder, module === undefined ? () => undefined : projectFileCheck(module))
+    const found = await stat(path).catch(() => undefined)
+    if (found === undefined)
+      throw new Error('there is no such folder or archive; build the program first, or correct the path')
+    const source = await realpath(path)
+    const isFolder = found.isDirectory()
+    const flawOf = module === undefined ? undefined : projectFileCheck(module, !isFolder && isReadByOthers(module))
+    const flaw = isFolder ? undefined : flawOf?.(source)
+    if (flaw !== undefined) throw new Error(flaw)
+    const search = new BuildFolderSearch(isFolder ? [resolve(path), source] : [])
+    const { manifest, ownerOnly } = await withReleaseFolder(source, folder =>
+      scanFolder(folder, search, isFolder ? flawOf : undefined)
+    )
     const manifestBytes = encodeManifest(manifest)
     const parsed = parseManifest(manifestBytes)
     if (parsed.verdict !== 'accept') throw new Error(parsed.detail)
-    return { bundle: sha256(manifestBytes), manifest, manifestBytes, folder }
+    const paths = [...manifest.files, ...(manifest.links ?? [])].map(each => each.path)
+    // Under a strict umask, all files are owner-only, and their modes say nothing.
+    const isOpen = ownerOnly.size < manifest.files.length || (module !== undefined && isReadByOthers(module))
+    const privatePaths = paths.filter(each => environmentFile.test(each) || (isOpen && ownerOnly.has(each)))
+    const buildFolders = search.result(new Set(paths))
+    return { bundle: sha256(manifestBytes), manifest, manifestBytes, source, privatePaths, buildFolders }
   } catch (cause) {
     const message = `The program's files in ${path} cannot be bundled: ${messageOf(cause)}.`
     throw new InstarError('BundleBuildFailed', message, { cause })
@@ -50,27 +73,35 @@ export async function readProgramFiles(named: string, module?: string): Promise<
 }
 
 /**
- * Writes `manifest.json` and `files/…` to a folder. Symlinks are only listed in the manifest; a peer creates them when it stores the
- * bundle.
+ * Writes `manifest.json` and `files/…` to a folder. Links and empty folders are only listed in the manifest; a peer creates them when it
+ * stores the bundle.
  */
-export async function writeProgramFiles(dir: string, { manifest, manifestBytes, folder }: ProgramFiles): Promise<void> {
+export async function writeProgramFiles(dir: string, { manifest, manifestBytes, source }: ProgramFiles): Promise<void> {
   // An earlier build may have left read-only files, which cannot be overwritten.
   await rm(join(dir, 'files'), { recursive: true, force: true })
   for (const parent of new Set(manifest.files.map(({ path }) => dirname(path))))
     mkdirSync(join(dir, 'files', parent), { recursive: true })
-  for (const { path } of manifest.files)
-    copyFileSync(join(folder, path), join(dir, 'files', path), constants.COPYFILE_FICLONE)
+  await withReleaseFolder(source, async folder => {
+    for (const { path } of manifest.files)
+      copyFileSync(join(folder, path), join(dir, 'files', path), constants.COPYFILE_FICLONE)
+  })
   await writeFile(join(dir, 'manifest.json'), manifestBytes)
 }
 
-async function manifestOfFolder(folder: string, flawOfFile: (path: string) => string | undefined): Promise<Manifest> {
+async function scanFolder(
+  folder: string,
+  search: BuildFolderSearch,
+  flawOfFile?: (path: string) => string | undefined
+): Promise<{ readonly manifest: Manifest; readonly ownerOnly: ReadonlySet<string> }> {
+  const ownerOnly = new Set<string>()
+  const folders: string[] = []
   const files: Manifest['files'] = []
   const links: NonNullable<Manifest['links']> = []
   const nameOf = (path: string): string => relative(folder, path).replaceAll(sep, '/')
   let bytes = 0
   for await (const { at, isLink } of entriesBelow(folder)) {
     const path = nameOf(at)
-    if (files.length + links.length >= bundleFilesMax)
+    if (files.length + links.length + folders.length >= bundleFilesMax)
       throw new Error(`there are more than ${bundleFilesMax} files; leave out those that the program does not need`)
     if (isLink) {
       const target = await realpath(at).catch(() => undefined)
@@ -82,23 +113,31 @@ async function manifestOfFolder(folder: string, flawOfFile: (path: string) => st
       continue
     }
     const found = statSync(at)
-    const flaw = found.isFile() ? flawOfFile(at) : `${path} is not a file, a folder or a link; remove it`
+    if (found.isDirectory()) {
+      folders.push(path)
+      continue
+    }
+    const flaw = found.isFile() ? flawOfFile?.(at) : `${path} is not a file, a folder or a link; remove it`
     if (flaw !== undefined) throw new Error(flaw)
     bytes += found.size
     if (bytes > bundleBytesMax) throw new Error(`they have more than ${bundleBytesMax / 1024 ** 3} GiB together`)
-    files.push({ path, ...(await hashFile(at)), ...((found.mode & 0o100) === 0 ? {} : { executable: true }) })
+    if (!isReadByOthers(at)) ownerOnly.add(path)
+    const hashes = await hashFile(at, search.inFile(path))
+    files.push({ path, ...hashes, ...((found.mode & 0o100) === 0 ? {} : { executable: true }) })
   }
   if (files.length === 0) throw new Error('the folder has no files; build the program first')
-  return {
-    format: 2,
-    files: files.sort(byPath),
-    ...defined({ links: links.length === 0 ? undefined : links.sort(byPath) })
-  }
+  const others = defined({
+    links: links.length === 0 ? undefined : links.sort(byPath),
+    folders: folders.length === 0 ? undefined : folders.sort()
+  })
+  return { manifest: { format: 2, files: files.sort(byPath), ...others }, ownerOnly }
 }
 
+/** Yields all files, links and empty folders. */
 async function* entriesBelow(folder: string): AsyncGenerator<{ readonly at: string; readonly isLink: boolean }> {
-  for (const entry of await readdir(folder, { withFileTypes: true })) {
-    if (skippedNames.has(entry.name)) continue
+  const entries = (await readdir(folder, { withFileTypes: true })).filter(each => !skippedNames.has(each.name))
+  if (entries.length === 0) yield { at: folder, isLink: false }
+  for (const entry of entries) {
     const at = join(folder, entry.name)
     if (entry.isDirectory()) yield* entriesBelow(at)
     else yield { at, isLink: entry.isSymbolicLink() }

@@ -33,12 +33,18 @@ export function onlyProjectFiles(source: string): Plugin {
   }
 }
 
-/** Returns a function that explains why a file may not be bundled with `source`, or returns undefined if the file is allowed. */
-export function projectFileCheck(source: string): (path: string) => string | undefined {
+/**
+ * Returns a function that explains why a file may not be bundled with `source`, or returns undefined if the file is allowed.
+ *
+ * @param isOpen whether to refuse a file that only its owner can read
+ */
+export function projectFileCheck(
+  source: string,
+  isOpen = isReadByOthers(source)
+): (path: string) => string | undefined {
   // If the module is a symlink, use the folder of the link, not the folder of its target.
   const folder = realpathSync(dirname(source))
   const project = projectOf(folder)
-  const isOpen = isReadByOthers(source)
   const isLinked = linkCheck([...foldersFrom(folder).map(each => join(each, 'node_modules')), ...ownPackages()])
 
   return path => {
@@ -63,7 +69,8 @@ function projectOf(folder: string): string {
   return marked('.git') ?? marked('package.json') ?? folder
 }
 
-function isReadByOthers(path: string): boolean {
+/** Whether the group or all users may read a file. */
+export function isReadByOthers(path: string): boolean {
   return (statSync(path).mode & 0o044) !== 0
 }
 

@@ -9,7 +9,15 @@ export async function writeAtomically(path: string, bytes: Uint8Array | string):
   await rename(`${path}.new`, path)
 }
 
-/** Whether a path names a program's folder rather than a module. */
+/** Matches the end of an archive's name. */
+export const archiveSuffix = /\.(tar\.gz|tgz)$/
+
+/** Whether a path names the files of a program rather than a module. */
+export function isFolderOrArchive(path: string): boolean {
+  return archiveSuffix.test(path) || isFolder(path)
+}
+
+/** Whether a folder exists at this path. */
 export function isFolder(path: string): boolean {
   return statSync(path, { throwIfNoEntry: false })?.isDirectory() === true
 }

@@ -1,3 +1,5 @@
+import { execFileSync } from 'node:child_process'
+import { existsSync } from 'node:fs'
 import { chmod, cp, mkdir, mkdtemp, rm, symlink, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -5,6 +7,7 @@ import type { Descriptor } from '@instar/core'
 import { readGenesisSeed } from '@instar/node/control'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { buildProgram } from '../src/authoring/build-program.js'
+import { fileChangesText } from '../src/authoring/file-changes.js'
 import { rollbackModeOf } from '../src/authoring/rollback.js'
 import { startFakePeer, type FakePeer } from './fake-peer.js'
 import { instarHere } from './in-process.js'
@@ -13,6 +16,8 @@ const head = `import { defineContract, defineProgram, defineUpgrade, get, json, 
 const api = defineContract('Notes', { list: get('/notes', json()) })
 const program = defineProgram(api, { files: { 'linux-x64': 'x64', 'linux-arm64': 'arm64' }, run: ['./serve', 'a b'], ready: '/' })`
 const instar = (words: string) => instarHere(folder, words.split(' '))
+const shell = (script: string, cwd = folder) =>
+  execFileSync('sh', ['-ec', `umask 022; ${script}`], { cwd, stdio: 'pipe' })
 
 let folder: string
 let peer: FakePeer
@@ -109,8 +114,7 @@ describe('building the files of a program', () => {
     ['a missing folder', copy => rm(copy, { recursive: true }), 'there is no such folder'],
     ['an empty folder', copy => rm(join(copy, 'serve')), 'the folder has no files'],
     ['a command that is not executable', copy => chmod(join(copy, 'serve'), 0o644), 'run chmod +x'],
-    ['a link out of the folder', copy => symlink('../v1.ts', join(copy, 'out')), 'the link out does not lead'],
-    ['a private file', copy => writeFile(join(copy, 'secret'), '', { mode: 0o600 }), 'a bundle is public']
+    ['a link out of the folder', copy => symlink('../v1.ts', join(copy, 'out')), 'the link out does not lead']
   ])('refuses %s', async (_what, change, text) => {
     await expect(buildChanged(change)).rejects.toThrow(text)
   })
@@ -128,5 +132,122 @@ describe('building the files of a program', () => {
   it('refuses a folder outside the project, and a platform that no peer reports', async () => {
     await expect(build({ any: join(import.meta.dirname, '../../../docs') })).rejects.toThrow('outside of the project')
     await expect(build({ 'linux-amd64': 'x64' })).rejects.toThrow('unknown platform linux-amd64')
+  })
+})
+
+describe('a folder or an archive', () => {
+  /** Runs a script beside the folder `app-1`, and then tries to create a network from `source`. */
+  async function create(script: string, source = 'app-1') {
+    const cwd = await mkdtemp(join(folder, 'case-'))
+    shell(`mkdir app-1; echo > app-1/serve; chmod +x app-1/serve; ${script}`, cwd)
+    return {
+      cwd,
+      ...(await instarHere(cwd, `network create --dry-run --program ${source} -- ./serve {data}`.split(' ')))
+    }
+  }
+
+  it.each([
+    ['.env', 'touch app-1/.env'],
+    ['a/.env.local', 'mkdir app-1/a; touch app-1/a/.env.local'],
+    ['key', 'touch app-1/key; chmod 600 app-1/key']
+  ])('is refused with the private file %s, unless the author names it', async (path, script) => {
+    for (const source of ['app-1', 'app.tgz']) {
+      const packed = `${script}; tar czf app.tgz app-1`
+      expect((await create(packed, `${source} --public ke`)).err).toContain(`add --public ${path}`)
+      expect((await create(packed, `${source} --public ./${path}`)).out).toContain(`added   ${path}`)
+    }
+  })
+
+  it.each([
+    'mkdir app-1/node_modules; touch app-1/node_modules/.env',
+    'touch app-1/.env.example',
+    'touch app-1/a; chmod -R go= app-1'
+  ])('has no private file after `%s`', async script => expect(await create(script)).toMatchObject({ code: 0 }))
+
+  it.each(['-C full .', 'full'])('gives the same bundle after `tar czf full.tar.gz %s`', async words => {
+    shell(
+      `rm -rf full; mkdir -p full/bin/empty; cd full/bin; cp ../../x64/serve .; ln serve hard; ln -s empty soft; touch ${'n'.repeat(150)}`
+    )
+    shell(`tar czf full.tar.gz ${words}`)
+    const folders = { any: 'full', 'linux-x64': 'full.tar.gz' }
+    const { bundles } = await buildProgram(
+      { folders, run: ['bin/serve'], ready: '/', config: [] },
+      join(folder, 'v1.ts')
+    )
+    expect(bundles.map(each => each.manifest.folders)).toEqual([['bin/empty']])
+  })
+
+  it.each([
+    [
+      'dots',
+      'touch out; tar czPf a.tgz -C app-1 "../../../../../../../..$PWD/out"; rm out',
+      'lies outside the release'
+    ],
+    ['an absolute path', 'touch out; tar czPf a.tgz "$PWD/out"; rm out', 'lies outside the release'],
+    ['a file below a link', 'touch out; ln -s "$PWD" up; tar czf a.tgz up up/out; rm out', 'through the link up'],
+    ['a link below a link', 'ln -s app-1 out; ln -s "$PWD" up; tar czf a.tgz up up/out; rm out', 'through the link up'],
+    [
+      'a hard link to the outside',
+      'touch a; ln a b; tar czPf a.tgz --transform "s,^a,$PWD/a,R" a b',
+      'lies outside the release'
+    ],
+    ['a link to the outside', 'ln -s /etc app-1/etc; tar czf a.tgz app-1', 'the link etc does not lead'],
+    ['a pipe', 'mkfifo app-1/pipe; tar czf a.tgz app-1', 'is not a plain file'],
+    ['a missing end', 'seq 99999 > app-1/n; tar czf b.tgz app-1; head -c 90000 b.tgz > a.tgz', 'not a complete .tar.gz']
+  ])('is refused as an archive with %s', async (_, script, text) => {
+    const { err, cwd } = await create(script, 'a.tgz')
+    expect(err).toContain(text)
+    expect(existsSync(join(cwd, 'out'))).toBe(false)
+  })
+
+  it('gets a warning of files that name their build folder, also across two chunks', async () => {
+    const { out } = await create(
+      '(head -c 262140 /dev/zero; echo "$PWD/app-1/lib") > app-1/a; echo "$PWD/app-10" > app-1/b'
+    )
+    expect(out).toMatch(/The build folder \S+\/app-1 is named in a\. /)
+  })
+
+  it('gets that warning for a script that names its bundled interpreter at another place', async () => {
+    const scripts = ['/build/env', '/usr', '/instar/release'].map((at, i) => `echo '#!${at}/bin/python' > app-1/${i}`)
+    const { out } = await create(
+      `mkdir app-1/bin; touch app-1/bin/python; ${scripts.join(';')}; tar czf a.tgz app-1`,
+      'a.tgz'
+    )
+    expect(out.match(/The build folder .*?\. /g)).toEqual(['The build folder /build/env is named in 0. '])
+  })
+})
+
+describe('the list of files for signers', () => {
+  it('comes from the signed manifests, for the author and for a second signer', async () => {
+    shell(
+      'mkdir next; cp -r v2.ts x64 arm64 next; echo > next/x64/planted; echo > next/x64/serve; chmod 600 next/x64/planted'
+    )
+    expect((await instar('release next/v2.ts --keys keys --dry-run')).err).toContain('add --public planted')
+    const list =
+      'Files of Notes for linux-x64 since version 1: 1 added, 1 changed\n  added   planted\n  changed serve\n'
+    const sign = 'proposal sign out/proposal.json --keys keys --dry-run'
+    for (const line of ['upgrade build next/v2.ts -o out --public planted', 'proposal show out/proposal.json', sign])
+      expect((await instar(line)).out).toContain(list)
+
+    shell('sed -i s/planted/harmless/ out/bundles/*/manifest.json')
+    expect((await instar('proposal show out/proposal.json')).out).toContain('linux-x64: NOT shown')
+    shell('rm -r out/bundles')
+    expect((await instar(sign)).out).toContain('linux-x64: NOT shown')
+  })
+
+  it('sums up large folders, and still names a stray file', () => {
+    const many = (prefix: string) => Array.from({ length: 100 }, (_, i) => `${prefix}${i}`)
+    const changes = {
+      className: 'A',
+      platform: 'any',
+      added: [...many('lib/big/'), 'lib/a/b/stray'],
+      removed: many('')
+    }
+    expect(fileChangesText([changes], { style: (_, text) => text })).toEqual([
+      'Files of A: 101 added, 100 removed (--json lists all)',
+      '  added   lib/a/b/stray',
+      '  added   lib/big/ (100 files)',
+      '  removed ./ (100 files)'
+    ])
   })
 })

@@ -93,6 +93,7 @@ export {
 } from './descriptor/descriptor.js'
 export { createNamer, downloadWords, durationWords, plural, shortPeer, sizeWords, toClause } from './words.js'
 export {
+  bundleForPlatform,
   caughtUpMsOf,
   type Endpoint,
   endpointsOf,
@@ -217,6 +218,7 @@ export { downtimeGate, evaluatingReason, lacksApproval } from './gates/schedule-
 export { guides, hasSyncedWithMember, waitsForTicketPeer, waitsForUnknownVersion, isAlone } from './lifecycle/join.js'
 export { compactEntries } from './lifecycle/start/compact.js'
 export { divergedAt } from './state/history.js'
+export { snapshotRevertOf } from './state/snapshot-revert.js'
 export { haltOrForkOf, divergedWords, isLeftBehind } from './state/stop.js'
 export {
   defaultTiming,
@@ -304,7 +306,7 @@ export { previewCleanUp, whyNotCleaned, type Staying } from './lifecycle/retire/
 export { keptForMember } from './lifecycle/retire/needed.js'
 export { whyNotRestored } from './lifecycle/retire/old-states.js'
 export { refusedProgram } from './hosting/programs.js'
-export { isRevertible, lacksUpgrade, layoutOf } from './version-log/layout.js'
+export { isRevertible, isRevertibleToSnapshot, lacksUpgrade, layoutOf } from './version-log/layout.js'
 export { createThrottle } from './primitives/throttle.js'
 export { TokenBuckets, TokenBucket } from './primitives/token-bucket.js'
 export { stepOf } from './lifecycle/schedule/peer-rows.js'

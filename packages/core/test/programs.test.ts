@@ -7,7 +7,7 @@ import {
   type ClassUpgrade,
   type PeerConfig
 } from '../src/index.js'
-import { classUpgrade, descriptor, versions } from './descriptors.js'
+import { classUpgrade, descriptor, repair, versions } from './descriptors.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
 
 const filesOf = (version: number, platform: string): string => sha256Hex(`${version} ${platform}`)
@@ -147,5 +147,52 @@ describe('a replicated program', () => {
   ] as const)('is rejected in a descriptor with %j', (fields, words) => {
     const [, second] = versions(2, version => ({ classes: [version === 1 ? program(1) : member(fields)] }))
     expect(JSON.stringify(parseDescriptor(encodeDescriptor(second!.descriptor)))).toContain(words)
+  })
+})
+
+describe('a revert to the snapshot', () => {
+  /** Returns a peer that has committed version 2 and knows its revert, and the modes of the rollbacks that it starts. */
+  function reverted(upgrade: Partial<ClassUpgrade>, hasSnapshot = true) {
+    const peer = peerWith(() => onArm, program(1), { ...program(2), ...upgrade })
+    const modes = new Set<string | undefined>()
+    peer.killAt = (_, effect) => {
+      if (effect.effect === 'switchHost' && effect.purpose === 'rollBack') modes.add(effect.plan.rollBack)
+      return false
+    }
+    peer.input({ fact: 'oldStates', states: hasSnapshot ? peer.disk.old : [] })
+    const whole = repair(peer.state.log, 1)
+    peer.simulation.publish({ ...whole, classes: whole.classes.slice(1), withoutUpgradeFrom: [2], reverts: 'snapshot' })
+    passMinute(peer)
+    return { peer, modes }
+  }
+  const approval = { fact: 'operator', word: 'approve', version: 3 } as const
+
+  it.each([{ back: 'copy' }, { back: 'transform', loses: 'nothing' }] as const)(
+    'waits for the approval of its own version whatever the policy, and then survives a kill (%j)',
+    upgrade => {
+      const { peer, modes } = reverted(upgrade)
+      peer.state.policy = { approve: true, goNow: true }
+      peer.input({ ...approval, version: 2 })
+      passMinute(peer)
+      expect(peer.state.running).toBe(2)
+      peer.input(approval)
+      peer.simulation.run(() => modes.size > 0)
+      restart(peer)
+      expect([peer.isCommittedAt(3), ...modes]).toEqual([true, 'copy'])
+    }
+  )
+
+  it.each([
+    ['has no snapshot', { back: 'copy' }, false],
+    [
+      'is a member of a cluster',
+      { back: 'none', transform: 'none', program: { ...program(2).program!, replicated: true } },
+      true
+    ]
+  ] as const)('does not disturb a program that %s', (_, upgrade, hasSnapshot) => {
+    const { peer, modes } = reverted(upgrade, hasSnapshot)
+    peer.input(approval)
+    passMinute(peer)
+    expect([peer.isCommittedAt(2), modes.size]).toEqual([true, 0])
   })
 })

@@ -16,10 +16,12 @@ import type { NewProtection } from '@instar/signer'
 import { admissionLedgerFile, signCertificate } from '../trust/keystore.js'
 import type { BuiltClass } from './build-class.js'
 import { contractHash, unknownContract } from './link-contracts.js'
-import type { BuiltProgram } from './build-program.js'
+import { assertNoSecrets, type BuiltProgram } from './build-program.js'
+import { changedPaths, type FileChanges } from './file-changes.js'
 
 export interface GenesisInit {
   readonly modules: ReadonlyArray<{ readonly name: string | undefined; readonly module: BuiltClass }>
+  readonly public?: readonly string[]
   readonly title: string
   readonly durability: 'os' | 'disk'
   readonly nowMs: number
@@ -29,6 +31,7 @@ export interface GenesisInit {
 export interface Genesis {
   readonly classes: readonly string[]
   readonly hasPrograms: boolean
+  readonly files: readonly FileChanges[]
   readonly hints: readonly string[]
   /** Creates the keys, the trust documents, and the data directory of the first peer with its certificate. Returns the network id. */
   readonly write: (dataDirectory: string, keysDirectory: string, protection: NewProtection) => Promise<string>
@@ -64,6 +67,7 @@ export function buildGenesis(init: GenesisInit): Genesis {
       if (!isKnown || (call.version ?? 1) !== 1) throw unknownContract(entry, call)
       return { className: call.contract.name, version: 1 }
     })
+    assertNoSecrets(builtProgram, init.public)
     classes.push({
       built,
       contract: contractHash(facts.contract),
@@ -78,9 +82,11 @@ export function buildGenesis(init: GenesisInit): Genesis {
   return {
     classes: classes.map(each => each.className),
     hasPrograms: classes.some(each => each.builtProgram !== undefined),
+    files: classes.flatMap(filesOf),
     hints,
     async write(dataDirectory, keysDirectory, protection) {
       const { createKeystore, createNetwork, openAdmissionLedger } = await import('@instar/signer')
+      const { withReleaseFolder } = await import('@instar/bundler')
       const descriptor = (network: string): Descriptor => ({
         format: 1,
         network,
@@ -97,7 +103,7 @@ export function buildGenesis(init: GenesisInit): Genesis {
       // impossible.
       await mkdir(dataDirectory, { recursive: true, mode: 0o700 })
       for (const files of classes.flatMap(each => each.builtProgram?.bundles ?? []))
-        await storeProgramFiles(dataDirectory, files)
+        await withReleaseFolder(files.source, folder => storeProgramFiles(dataDirectory, { ...files, folder }))
       const keystore = await createKeystore(keysDirectory, protection)
       const { nowMs } = init
       const created = await createNetwork({ keystore, descriptor, nowMs, token: init.token })
@@ -127,6 +133,13 @@ export function buildGenesis(init: GenesisInit): Genesis {
       return network
     }
   }
+}
+
+function filesOf({ className, builtProgram }: GenesisClass): FileChanges[] {
+  return Object.entries(builtProgram?.program.files ?? {}).flatMap(([platform, id]) => {
+    const manifest = builtProgram?.bundles.find(each => each.bundle === id)?.manifest
+    return manifest === undefined ? [] : { className, platform, ...changedPaths(undefined, manifest) }
+  })
 }
 
 function genesisClass(

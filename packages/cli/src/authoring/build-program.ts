@@ -1,6 +1,6 @@
 import { posix } from 'node:path'
 import type { ProgramFacts, ProgramFiles } from '@instar/bundler'
-import { endpointsOf, InstarError, type Program } from '@instar/core'
+import { endpointsOf, InstarError, plural, type Program } from '@instar/core'
 
 /** The descriptor entry for an external program, and the bundles that contain the program's files. */
 export interface BuiltProgram {
@@ -26,7 +26,8 @@ export async function buildProgram({ folders, ...commands }: ProgramFacts, modul
     files[platform] = read.bundle
     bundles.set(read.bundle, read)
   }
-  return { program: { ...commands, files }, bundles: [...bundles.values()], hints: dataHints(commands.run, module) }
+  const hints = [...dataHints(commands.run, module), ...[...bundles.values()].flatMap(buildFolderHints)]
+  return { program: { ...commands, files }, bundles: [...bundles.values()], hints }
 }
 
 /** Replaces the files of a program that has one platform with a folder. @throws InstarError `BundleBuildFailed` */
@@ -44,7 +45,7 @@ export async function buildProgramFolder(program: Program, folder: string): Prom
   return {
     program: { ...program, files: { [platform]: read.bundle } },
     bundles: [read],
-    hints: [...dataHints(program.run, folder), ...readyHints(program)]
+    hints: [...dataHints(program.run, folder), ...readyHints(program), ...buildFolderHints(read)]
   }
 }
 
@@ -57,8 +58,39 @@ async function readPublicFiles(folder: string, module?: string): Promise<Program
   if (claim === undefined) return read
   throw new InstarError(
     'BadInput',
-    `All files in ${read.folder} would be published, including the adopted data in ${posix.join(read.folder, claim.path, '..')}: release a folder without it.`
+    `All files in ${read.source} would be published, including the adopted data in ${posix.join(read.source, claim.path, '..')}: release a folder without it.`
   )
+}
+
+/**
+ * Refuses files that probably hold secrets. Only the command line can allow them, because a module may come from another person.
+ *
+ * @param allowed the values of `--public`: files or folders, relative to the release
+ * @throws InstarError BadInput
+ */
+export function assertNoSecrets(built: BuiltProgram | undefined, allowed: readonly string[] = []): void {
+  for (const { source, privatePaths } of built?.bundles ?? []) {
+    const paths = privatePaths.filter(path => !allowed.some(each => `${path}/`.startsWith(posix.join(each, '/'))))
+    const [first] = paths
+    if (first !== undefined)
+      throw new InstarError(
+        'BadInput',
+        `All files in ${source} would be published, including ${someOf(paths)}. A .env file, or a file that only its owner can read, may hold secrets: remove it, or add --public ${first}.`
+      )
+  }
+}
+
+function buildFolderHints({ buildFolders }: ProgramFiles): string[] {
+  return [...Map.groupBy(buildFolders, ([, folder]) => folder)]
+    .filter(([folder]) => folder !== '/instar/release')
+    .map(
+      ([folder, files]) =>
+        `The build folder ${folder} is named in ${someOf(files.map(([path]) => path).sort())}. Peers do not have that folder, and its files are not signed. If the program uses the path, build it for /instar/release, where the sandbox puts each release.`
+    )
+}
+
+function someOf(paths: readonly string[]): string {
+  return paths.slice(0, 3).join(', ') + (paths.length > 3 ? ` and ${plural(paths.length - 3, 'more file')}` : '')
 }
 
 /** A path without its first slash looks like a command. */
@@ -98,7 +130,11 @@ function assertPlatform(platform: string, module: string): void {
  * Checks that a bundled executable such as `./server` can run. Skips system executables such as `python3`, which the peer's machine
  * provides.
  */
-function assertRunnable(executable: string | undefined, { manifest, folder }: ProgramFiles, module: string): void {
+function assertRunnable(
+  executable: string | undefined,
+  { manifest, source: folder }: ProgramFiles,
+  module: string
+): void {
   if (
     executable !== undefined &&
     /^(\{node\}|[\w.-]+) /.test(executable) &&

@@ -46,7 +46,7 @@ export interface UpgradeInit extends UpgradeTerms, NetworkView {
   readonly schedule: BuiltSchedule
   readonly nowMs: number
   /** Whether the new version only brings back earlier code. */
-  readonly reverts?: true
+  readonly reverts?: Descriptor['reverts']
   readonly modules: readonly StartModule[]
   /** The lowest version from which peers upgrade. The new version supersedes all later ones (§4). */
   readonly lowest: number

@@ -11,6 +11,7 @@ import {
   futureChain,
   InstarError,
   keepsSnapshot,
+  classesAt,
   lacksUpgrade,
   limitedGroups,
   lowestServable,
@@ -188,8 +189,13 @@ function planPeer(peer: Known, log: VersionLog, { version, runtime, supersedes, 
   const { peer: id, class: className, running } = peer
   const place = { peer: id, class: className, running }
   if (lineage !== undefined && lacksUpgrade(log, lineage, running, version)) {
-    const servesAfter = [low, reverts ? version : running] as const
-    return { ...place, will: reverts ? 'revert' : 'stay', servesBefore: [low, running], servesAfter, blockers }
+    const servesAfter = [low, reverts === undefined ? running : version] as const
+    const will = reverts === undefined ? 'stay' : 'revert'
+    const approval =
+      reverts === 'snapshot' && classesAt(log, running).get(peer.class)?.program !== undefined
+        ? ["its operator's approval"]
+        : []
+    return { ...place, will, servesBefore: [low, running], servesAfter, blockers: [...approval, ...blockers] }
   }
   if (lineage === undefined || upgrade === undefined)
     return { ...place, will: 'renumber', servesBefore: [low, version], servesAfter: [low, version], blockers }

@@ -8,6 +8,8 @@ import type { ClassChange } from './class-change.js'
 /** A built module. `from` is the version that the author has named for it with `--from`. */
 export interface StartModule extends BuiltClass {
   readonly from?: number | undefined
+  /** The starts that get no upgrade from this module, even if it fits their layout. */
+  readonly notFrom?: readonly number[]
 }
 
 /** The upgrade of one class from one start. */
@@ -75,7 +77,8 @@ export async function assignStarts(
     .flatMap(start => names.flatMap(name => cover(name, start) ?? []).map(each => ({ ...each, start })))
 }
 
-function fits(log: VersionLog, { start, change: { fields } }: BuiltStart, other: number): boolean {
+function fits(log: VersionLog, { start, module, change: { fields } }: BuiltStart, other: number): boolean {
+  if (module.notFrom?.includes(other) === true) return false
   const name = fields.oldClass ?? fields.newClass
   return layoutOf(log, name, other) === layoutOf(log, name, start)
 }

@@ -1,12 +1,13 @@
 import { existsSync } from 'node:fs'
 import { dirname, join, resolve, relative } from 'node:path'
 import type { BuiltBundle, ProgramFiles } from '@instar/bundler'
-import { codeOfUpgrade, InstarError, type ClassUpgrade, type Descriptor, defined, type Manifest } from '@instar/core'
+import { codeOfUpgrade, InstarError, type ClassUpgrade, type Descriptor, defined } from '@instar/core'
 import { bundleFolderOf } from '@instar/node/control'
 import { withPeer } from '../control/connect.js'
 import type { Io, Output } from '../io.js'
 import { type PeerOptions, dataDirectoryOf } from '../options/global.js'
 import { readProposal, readTrust } from '../trust/read-trust.js'
+import { changedPaths } from './file-changes.js'
 import { routelessBundle } from './program-folder.js'
 import type { VerifiedFunction } from './schedule-code.js'
 import { verifyNamedBundle } from './upload-bundles.js'
@@ -153,29 +154,14 @@ async function compareFiles(
   sources: readonly ProgramFiles[]
 ): Promise<Pick<VerifiedProgram, 'same' | 'folder' | 'changed'>> {
   const match = sources.find(each => each.bundle === bundle)
-  if (match !== undefined) return { same: true, folder: match.folder }
+  if (match !== undefined) return { same: true, folder: match.source }
   if (sources.length === 0 || !existsSync(bundleFolder))
-    return { same: false, ...defined({ folder: sources[0]?.folder }) }
+    return { same: false, ...defined({ folder: sources[0]?.source }) }
   const { manifest } = await verifyNamedBundle(bundle, bundleFolder)
   const [nearest] = sources
-    .map(source => ({ folder: source.folder, changed: changedPaths(manifest, source.manifest) }))
+    .map(each => ({ folder: each.source, changed: Object.values(changedPaths(manifest, each.manifest)).flat().sort() }))
     .sort((a, b) => a.changed.length - b.changed.length)
   return { same: false, ...nearest }
-}
-
-function changedPaths(signed: Manifest, reviewed: Manifest): readonly string[] {
-  const a = contentsOf(signed)
-  const b = contentsOf(reviewed)
-  return [...new Set([...a.keys(), ...b.keys()])].filter(path => a.get(path) !== b.get(path)).sort()
-}
-
-function contentsOf({ files, links = [] }: Manifest): ReadonlyMap<string, string> {
-  return new Map([
-    ...files.map(
-      ({ path, sha256, executable }) => [path, `${executable === true ? 'executable' : 'file'} ${sha256}`] as const
-    ),
-    ...links.map(({ path, target }) => [path, `link ${target}`] as const)
-  ])
 }
 
 /** Says for each class and scheduling function whether its bundle matches the source. If one differs, the text also lists common causes. */

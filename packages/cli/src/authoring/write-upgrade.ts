@@ -11,7 +11,7 @@ import {
 } from '@instar/core'
 import { maybeFetchBundle } from '../control/bundle-copies.js'
 import { withPeer } from '../control/connect.js'
-import { isFolder, writeAtomically } from '../files.js'
+import { isFolderOrArchive, writeAtomically } from '../files.js'
 import { type Io, keysDirectoryOf } from '../io.js'
 import { dataDirectoryOf, type PeerOptions } from '../options/global.js'
 import type { ProgramSettings } from '../options/program.js'
@@ -19,8 +19,10 @@ import type { RepairOptions, UpgradeOptions } from '../options/upgrade.js'
 import { writeProposal, readTrust } from '../trust/read-trust.js'
 import { badVersionsOf } from '../trust/roll-out.js'
 import { buildClass, type BuiltClass, PublishedClasses } from './build-class.js'
+import { assertNoSecrets } from './build-program.js'
 import { buildSchedule } from './build-schedule.js'
 import { buildUpgrade, type BuiltUpgrade, type NetworkView } from './build-upgrade.js'
+import { fileChangesOf, fileChangesText } from './file-changes.js'
 import { assertOutside, buildFolder } from './program-folder.js'
 import { functionsIn } from './schedule-code.js'
 import { lowestStartOf, type StartModule } from './superseding.js'
@@ -28,6 +30,7 @@ import { lowestStartOf, type StartModule } from './superseding.js'
 export interface BuildOptions extends UpgradeOptions, RepairOptions {
   readonly title: string
   readonly keys?: string
+  readonly public?: readonly string[]
   readonly program?: ProgramSettings
 }
 
@@ -43,10 +46,12 @@ export async function writeUpgrade(modules: readonly string[], options: BuildOpt
   const { descriptor, hints } = built
   const functions = functionsIn(descriptor)
   const bundles = [...descriptor.classes, ...functions, ...built.programFiles].map(each => each.bundle)
-  io.result({ dryRun: isDry, version: descriptor.version, out, bundles, descriptor, hints }, () => [
+  const files = await fileChangesOf(built, options, io)
+  io.result({ dryRun: isDry, version: descriptor.version, out, bundles, files, descriptor, hints }, () => [
     `Version ${descriptor.version}, ${descriptor.title}:`,
     ...descriptor.classes.flatMap(each => [`  ${classWords(each)}`, ...programLines(each, built)]),
     ...functions.map(({ entry, bundle }) => `  scheduling function ${entry}, bundle ${bundle.slice(0, 16)}`),
+    ...fileChangesText(files, io),
     ...hints.map(hint => io.style('yellow', `Note: ${hint}`)),
     '',
     isDry ? `Would write the upgrade to ${options.out}.` : `Wrote the upgrade to ${options.out}. To sign it:`,
@@ -87,15 +92,16 @@ export async function buildNext(
         `No peer upgrades from version ${start}, because this release starts from ${lowest === log.length ? `version ${lowest}` : `the versions ${lowest} to ${log.length}`}: correct --from or --supersedes.`
       )
     const path = resolve(io.cwd, entry)
-    if (isFolder(path)) assertOutside(path, privateFolders)
+    if (isFolderOrArchive(path)) assertOutside(path, privateFolders)
     else if (version === undefined && Object.keys(program).length > 0)
       throw new InstarError(
         'BadInput',
-        `--ready, --endpoint, --config and the timeouts for start and stop work only with a program's folder: set them in ${entry}.`
+        `Options such as --ready, --config and --migrate work only with a program's folder: set them in ${entry}.`
       )
-    const module = isFolder(path)
+    const module = isFolderOrArchive(path)
       ? await buildFolder(path, program, await onlyProgram(view, lowest, entry))
       : await buildClass(path)
+    assertNoSecrets(module.builtProgram, options.public)
     modules.push({ ...module, from: version })
   }
   const schedule = await buildSchedule(options.schedule, io)
@@ -108,7 +114,7 @@ function onlyProgram({ log, published }: NetworkView, version: number, folder: s
   if (first !== undefined && others.length === 0) return published.at(first.newClass, version)
   throw new InstarError(
     'BadInput',
-    `${folder} is a folder, but the network has ${first === undefined ? 'no program' : 'several programs'}: name a module instead.`
+    `${folder} is not a module, but the network has ${first === undefined ? 'no program' : 'several programs'}: name a module instead.`
   )
 }
 

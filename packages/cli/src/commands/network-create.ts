@@ -4,6 +4,7 @@ import { InstarError, defined } from '@instar/core'
 import { dataPaths, isThere } from '@instar/node/control'
 import { buildClass } from '../authoring/build-class.js'
 import { buildGenesis, type Genesis, type GenesisInit } from '../authoring/build-genesis.js'
+import { fileChangesText } from '../authoring/file-changes.js'
 import { assertOutside, buildFolder } from '../authoring/program-folder.js'
 import type { Command } from '../command.js'
 import type { Io } from '../io.js'
@@ -56,7 +57,7 @@ export function addNetworkCreate(network: Command): void {
       'Creates the keys and the trust documents of a new network, builds the classes of version 1, and prepares the data directory of the first peer. Start that peer with instar peer start. The first peer is already admitted; admit other peers with a ticket or with instar member admit. Keep the keys safe, because anyone who has them can publish upgrades for all peers. The keys are encrypted with a passphrase.'
     )
     .option('--class <[name=]module>', 'the module that defines a class of version 1; may be repeated', collect)
-    .option('--program <dir>', 'instead of --class: the folder of an existing program, which runs unchanged')
+    .option('--program <dir>', 'instead of --class: the folder or .tar.gz of an existing program, which runs unchanged')
   addProgramOptions(addNameOption(command), 'port')
     .keys('folder for the new private keys')
     .option('--adopt <dir>', adoptHelp)
@@ -110,9 +111,16 @@ async function create(run: readonly string[], options: Options, io: Io): Promise
     modules: await buildModules(run, options, io),
     nowMs: io.now()
   })
+  for (const line of fileChangesText(genesis.files, io)) io.line(line)
   for (const hint of genesis.hints) io.line(io.style('yellow', `Note: ${hint}`))
   if (options.dryRun === true) {
-    const record = { dryRun: true, classes: genesis.classes, data: directory, keys: resolve(io.cwd, options.keys) }
+    const record = {
+      dryRun: true,
+      classes: genesis.classes,
+      files: genesis.files,
+      data: directory,
+      keys: resolve(io.cwd, options.keys)
+    }
     io.result(record, () => `Would create a network with ${genesis.classes.join(', ')} in ${directory}.`)
     return
   }
@@ -130,7 +138,13 @@ async function create(run: readonly string[], options: Options, io: Io): Promise
   const config = defined({ name: options.name, allowPrograms: options.program !== undefined || undefined })
   if (Object.keys(config).length > 0)
     await writeFile(join(directory, 'config.json'), `${JSON.stringify(config)}\n`, { mode: 0o600 })
-  const record = { network, classes: genesis.classes, data: directory, keys: resolve(io.cwd, options.keys) }
+  const record = {
+    network,
+    classes: genesis.classes,
+    files: genesis.files,
+    data: directory,
+    keys: resolve(io.cwd, options.keys)
+  }
   io.result({ ...record, ...defined({ secret: first?.secret }) }, () => [
     `Created the network ${network}.`,
     `Its private keys are in ${options.keys}. Keep them safe: their holder decides which code all peers run.`,

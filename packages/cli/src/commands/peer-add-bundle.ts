@@ -7,7 +7,7 @@ import { buildClass } from '../authoring/build-class.js'
 import { uploadBundles } from '../authoring/upload-bundles.js'
 import type { Command } from '../command.js'
 import { withPeer } from '../control/connect.js'
-import { isFolder } from '../files.js'
+import { isFolder, isFolderOrArchive } from '../files.js'
 import type { Io } from '../io.js'
 import { addDryRunOption, type PeerOptions, type WriteOptions } from '../options/global.js'
 import { readTrust } from '../trust/read-trust.js'
@@ -15,7 +15,7 @@ import { readTrust } from '../trust/read-trust.js'
 export function addPeerAddBundle(peer: Command): void {
   const command = peer
     .command('add-bundle')
-    .argument('<path>', "a module, a program's folder, or the folder --out of a release")
+    .argument('<path>', "a module, a program's folder or .tar.gz, or the folder --out of a release")
     .summary('give a peer the code of a published version')
     .description(
       'Use this if a peer needs the code of an old version that no other peer has any more. The peer accepts only code that a signed version names, so you need no keys. Other peers can then fetch the code from this one. A module must have the same file name, source and dependencies as at its release, and needs the same release of Instar. The folder --out of instar release keeps the built modules, but not the files of programs.'
@@ -56,7 +56,7 @@ async function addBundle(io: Io, path: string, options: PeerOptions & WriteOptio
 async function bundlesIn(path: string, scratch: string): Promise<string> {
   if (existsSync(join(path, 'descriptor.json')) && isFolder(join(path, 'bundles'))) return join(path, 'bundles')
   const { readProgramFiles, writeBundle, writeProgramFiles } = await import('@instar/bundler')
-  const module = isFolder(path) ? undefined : await buildClass(path)
+  const module = isFolderOrArchive(path) ? undefined : await buildClass(path)
   if (module !== undefined) await writeBundle(join(scratch, module.built.bundle), module.built)
   const programs = module === undefined ? [await readProgramFiles(path)] : (module.builtProgram?.bundles ?? [])
   for (const files of programs) await writeProgramFiles(join(scratch, files.bundle), files)

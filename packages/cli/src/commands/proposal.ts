@@ -1,6 +1,7 @@
 import { resolve } from 'node:path'
 import { InstarError } from '@instar/core'
 import type { UpgradeChange } from '@instar/signer'
+import { fileChangesText, proposedFileChanges } from '../authoring/file-changes.js'
 import { planUpgrade, planText, type UpgradePlan } from '../authoring/plan-upgrade.js'
 import {
   scheduleCodeOf,
@@ -19,7 +20,7 @@ import {
 import type { Command } from '../command.js'
 import { withPeer } from '../control/connect.js'
 import { CheckFailed } from '../exit-code.js'
-import { isFolder } from '../files.js'
+import { isFolderOrArchive } from '../files.js'
 import type { Io } from '../io.js'
 import { addDryRunOption, type PeerOptions } from '../options/global.js'
 import { addKeystoreOptions } from '../options/keystore.js'
@@ -166,9 +167,12 @@ async function show(file: string, options: ShowOptions, io: Io): Promise<void> {
   }
   const words = [...describeProposal(read, trusted), ...(await scheduleCodeOf(read, path))]
   const plan = read.kind === 'upgrade' ? await maybePlan(read.change, path, options, io) : undefined
-  io.result({ kind: read.kind, words, complete: isComplete(read, trusted), plan }, () =>
-    plan === undefined ? words : [words, '', planText(plan, io)]
-  )
+  const files = await proposedFileChanges(read, path, options, io)
+  io.result({ kind: read.kind, words, files, complete: isComplete(read, trusted), plan }, () => [
+    words,
+    fileChangesText(files, io),
+    plan === undefined ? [] : ['', planText(plan, io)]
+  ])
 }
 
 /** An outdated proposal has no plan, but its signers must still be able to read it. */
@@ -196,7 +200,7 @@ async function maybePlan(
 async function compareSources(named: string, sources: readonly string[], options: PeerOptions, io: Io): Promise<void> {
   const found = await findVersion(named, options, io)
   const paths = sources.map(source => resolve(io.cwd, source))
-  let entries = paths.filter(path => !isFolder(path))
+  let entries = paths.filter(path => !isFolderOrArchive(path))
   const functions: VerifiedFunction[] = []
   // Search from the end: scheduling functions come last in the module list, and an earlier module may have the same file name.
   for (const code of functionsIn(found.descriptor).toReversed()) {
@@ -205,7 +209,7 @@ async function compareSources(named: string, sources: readonly string[], options
     entries = entries.filter(each => each !== verified.module)
   }
   const classes = await verifyBundles(found, entries)
-  const programs = await verifyPrograms(found, paths.filter(isFolder))
+  const programs = await verifyPrograms(found, paths.filter(isFolderOrArchive))
   const same = [...classes, ...programs, ...functions].every(each => each.same)
   const { version } = found.descriptor
   io.result({ version, same, classes, functions, programs }, () => [

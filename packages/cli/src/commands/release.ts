@@ -2,7 +2,7 @@ import { parse, resolve } from 'node:path'
 import { defined } from '@instar/core'
 import { buildNext, readNetwork, writeUpgrade } from '../authoring/write-upgrade.js'
 import type { Command } from '../command.js'
-import { isFolder } from '../files.js'
+import { archiveSuffix, isFolderOrArchive } from '../files.js'
 import type { Io } from '../io.js'
 import { addProgramOptions, programSettingsOf, splitCommand, type ProgramOptions } from '../options/program.js'
 import {
@@ -71,7 +71,7 @@ function addSources(command: Command): Command {
   command
     .argument(
       '<modules...>',
-      "one module for each class that changes; or a program's folder, followed by -- and its command if the command changes"
+      "one module for each class that changes; or a program's folder or .tar.gz, followed by -- and its command if the command changes"
     )
     .option('--title <text>', 'the title that operators see (default: the name of the module or folder)')
     .option(
@@ -84,8 +84,8 @@ function addSources(command: Command): Command {
 
 function sourcesOf([first, ...rest]: Words, options: SourceOptions, io: Io) {
   const path = resolve(io.cwd, first)
-  const [modules, run, name] = isFolder(path)
-    ? [[first], rest, parse(path).base]
+  const [modules, run, name] = isFolderOrArchive(path)
+    ? [[first], rest, parse(path).base.replace(archiveSuffix, '')]
     : [[first, ...rest], [], parse(path).name]
   const program = { ...programSettingsOf(options, run), ...defined({ migrate: options.migrate }) }
   return { modules, title: options.title ?? name, program }

@@ -5,6 +5,8 @@ import {
   entryOf,
   InstarError,
   isRevertible,
+  isRevertibleToSnapshot,
+  isSameJson,
   layoutOf,
   occupiesLimit,
   type VersionLog,
@@ -12,9 +14,10 @@ import {
   shortPeer
 } from '@instar/core'
 import type { PeerStatus } from '@instar/node/control'
+import { Option } from 'commander'
 import { buildSchedule } from '../authoring/build-schedule.js'
 import { buildUpgrade, type NetworkView } from '../authoring/build-upgrade.js'
-import { lowestStartOf, versionsAbove } from '../authoring/superseding.js'
+import { lowestStartOf, versionsAbove, type StartModule } from '../authoring/superseding.js'
 import { readNetwork } from '../authoring/write-upgrade.js'
 import type { Command } from '../command.js'
 import { CheckFailed, SignaturesNeeded } from '../exit-code.js'
@@ -33,57 +36,115 @@ import {
   pollStatus
 } from '../trust/roll-out.js'
 
-type Options = OpenedOptions & { readonly reason: string }
+/** The data on which the old release of a program can run, and what each choice means. */
+const ways = {
+  current: 'runs the old release on the current data, which it may refuse or misread',
+  snapshot:
+    'returns to the data from before the upgrade and sets all newer writes aside, at each peer whose operator approves'
+}
+type Way = keyof typeof ways
+
+type Options = OpenedOptions & { readonly reason: string; readonly on?: Way }
 
 export function addRevert(program: Command): void {
   const command = program
     .command('revert')
     .description(
-      "Halts the newest release, so that peers on trial roll back. If a peer has committed the release, the command also publishes the previous code as a repair, and follows its roll-out. It takes that code from your peer, so you need no old source. If the release has changed the layout of the state, committed peers go back by its reverse transform or its twin. Without either, they stay as they are, and the command says what to write. A program's layout counts as changed unless it was released with --back exact."
+      "Halts the newest release, so that peers on trial roll back. If a peer has committed the release, the command also publishes the previous code as a repair, and follows its roll-out. It takes that code from your peer, so you need no old source. If the release has changed the layout of the state, committed peers go back by its reverse transform or its twin. Without either, a program needs --on, and for a class the command says what to write. A program's layout counts as changed unless it was released with --back exact."
     )
     .option('--reason <text>', 'your reason, shown to all operators', 'reverted by its authors')
+    .addOption(
+      new Option(
+        '--on <data>',
+        `for a program that peers have committed: "current" ${ways.current}; "snapshot" ${ways.snapshot}`
+      ).choices(Object.keys(ways))
+    )
   addReleaseOptions(command)
-    .examples('instar revert --keys ./keys', 'instar revert --reason "loses orders" --schedule eager --yes')
-    .run(async (io, options: ReleaseOptions & Pick<Options, 'reason'>) => revert(await withKeystore(options, io), io))
+    .examples(
+      'instar revert --keys ./keys',
+      'instar revert --on snapshot',
+      'instar revert --reason "loses orders" --schedule eager --yes'
+    )
+    .run(async (io, options: ReleaseOptions & Pick<Options, 'reason' | 'on'>) =>
+      revert(await withKeystore(options, io), io)
+    )
 }
 
 async function revert(options: Options, io: Io): Promise<void> {
   const { log, status } = await readNetwork(options, io)
   const version = log.length
-  if (version === 1 || entryOf(log, version).descriptor.reverts)
+  const { on } = options
+  const lowest = version === 1 ? 1 : lowestStartOf(log, badVersionsOf(log, status)[0]?.version ?? version)
+  // One way back can fail at a peer, and the authors then try the other.
+  const isSecondTry =
+    on !== undefined && admittedPeersOf(status).some(each => isBadCode(log, each.class, each.running, lowest))
+  if (version === 1 || (entryOf(log, version).descriptor.reverts !== undefined && !isSecondTry))
     throw new InstarError(
       'BadInput',
       `There is nothing to revert, because version ${version} is ${version === 1 ? 'the first version' : 'already a revert'}: publish other code with instar release.`
     )
-  const lowest = lowestStartOf(log, badVersionsOf(log, status)[0]?.version ?? version)
+  if (on !== undefined) assertPossible(on, log, lowest)
   if (haltOf(status, version) === undefined) await halt(log, options, io)
   if (options.dryRun !== true) await awaitRollbacks(version, options, io)
 
   const view = await readNetwork(options, io)
   if (view.log.length !== version)
     throw new InstarError('ProposalOutdated', `Version ${view.log.length} was published meanwhile: see instar status.`)
-  const good = classesAt(log, lowest)
-  const kept = admittedPeersOf(view.status)
-    .filter(each => !isRollingBack(each))
-    .filter(
-      ({ running, class: name }) =>
-        running > lowest && running <= version && classesAt(log, running).get(name) !== good.get(name)
-    )
+  const kept = admittedPeersOf(view.status).filter(
+    each => !isRollingBack(each) && isBadCode(log, each.class, each.running, lowest)
+  )
   const [first] = kept
   if (first === undefined) {
     const words = `No known peer has committed version ${version}, so the halt is enough. The next release supersedes it.`
     io.result({ reverted: version, done: true }, () => words)
     return
   }
-  if (kept.some(each => canGoBack(log, each, lowest))) return publishPrevious(view, lowest, options, io)
+  if (on !== undefined || kept.some(each => canGoBack(log, each, lowest)))
+    return publishPrevious(view, lowest, options, io)
   const { peer, running } = first
-  const error = `Version ${running} stays at ${plural(kept.length, 'peer')}, such as ${shortPeer(peer)}: its state may have another layout, and it has no reverse transform and no twin that is still served`
-  const next = `Write an upgrade (defineUpgrade) from version ${running} to the old class, with a transform that converts the state back. Then run instar release <old code> --from ${running}=<upgrade>. If the old code reads the new state as it is, name the old code in --from too.`
+  const lacks =
+    classesAt(log, running).get(first.class)?.program === undefined
+      ? 'reverse transform and no twin that is still served'
+      : 'reverse migration'
+  const error = `Version ${running} stays at ${plural(kept.length, 'peer')}, such as ${shortPeer(peer)}: its state may have another layout, and it has no ${lacks}`
+  const offers = waysFrom(log, first.class, running, lowest).map(way => `instar revert --on ${way} ${ways[way]}.`)
+  const next =
+    offers.join(' ') ||
+    `Write an upgrade (defineUpgrade) from version ${running} to the old class, with a transform that converts the state back. Then run instar release <old code> --from ${running}=<upgrade>. If the old code reads the new state as it is, name the old code in --from too.`
   io.result(
     { reverted: version, done: false, peer, error, next },
     () => `No other peer will upgrade to version ${version}.`
   )
   throw new CheckFailed(`${error}. ${next}`)
+}
+
+/** Whether a class has code at `version` that a revert to `lowest` must replace. An earlier revert has the old code already. */
+function isBadCode(log: VersionLog, name: string, version: number, lowest: number): boolean {
+  if (version <= lowest || version > log.length) return false
+  const [good, now] = [lowest, version].map(each => classesAt(log, each).get(name))
+  const isOldCode = isSameJson([now?.bundle, now?.program?.files], [good?.bundle, good?.program?.files])
+  return now !== good && !(entryOf(log, version).descriptor.reverts !== undefined && isOldCode)
+}
+
+/** Returns the values of `--on` that work for the peers that run a class at `version`. */
+function waysFrom(log: VersionLog, name: string, version: number, lowest: number): Way[] {
+  const [good, now] = [lowest, version].map(each => classesAt(log, each).get(name))
+  if (now?.program === undefined || !isBadCode(log, name, version, lowest)) return []
+  const works = {
+    current: good?.program !== undefined && good.contract === now.contract,
+    snapshot: isRevertibleToSnapshot(now)
+  }
+  return (['current', 'snapshot'] as const).filter(way => works[way])
+}
+
+function assertPossible(on: Way, log: VersionLog, lowest: number): void {
+  for (const version of versionsAbove(log, lowest))
+    for (const name of classesAt(log, version).keys()) if (waysFrom(log, name, version, lowest).includes(on)) return
+  const which =
+    on === 'current'
+      ? 'whose contract has not changed'
+      : 'that is not replicated, and was not released with --back none'
+  throw new InstarError('BadInput', `--on ${on} works only for a program ${which}: run instar revert without --on.`)
 }
 
 async function halt(log: VersionLog, options: Options, io: Io): Promise<void> {
@@ -120,30 +181,52 @@ function canGoBack(log: VersionLog, { class: name, running, served }: PeerProgre
   return upgrade !== undefined && isRevertible(upgrade) && (upgrade.past !== 'twin' || served?.[0] !== running)
 }
 
+/** Returns the code of version `lowest` for each class that has changed since, with the starts that `--on` adds or removes. */
+async function previousModules(
+  { log, published }: NetworkView,
+  lowest: number,
+  on: Way | undefined
+): Promise<StartModule[]> {
+  const modules: StartModule[] = []
+  for (const [name, good] of classesAt(log, lowest)) {
+    const changed = versionsAbove(log, lowest).filter(version => classesAt(log, version).get(name) !== good)
+    if (changed.length === 0) continue
+    const chosen = changed.filter(version => on !== undefined && waysFrom(log, name, version, lowest).includes(on))
+    const module = { ...(await published.at(name, lowest)), notFrom: on === 'snapshot' ? chosen : [] }
+    const reverted = changed.filter(version => !isBadCode(log, name, version, lowest))
+    const starts = [lowest, ...reverted, ...(on === 'current' ? chosen : [])]
+    modules.push(...starts.map(from => ({ ...module, from })))
+  }
+  return modules
+}
+
 async function publishPrevious(view: NetworkView, lowest: number, options: Options, io: Io): Promise<void> {
-  const { log, published } = view
-  const changed = [...classesAt(log, lowest)].filter(([name, upgrade]) =>
-    versionsAbove(log, lowest).some(version => classesAt(log, version).get(name) !== upgrade)
-  )
+  const { log } = view
+  const { on } = options
   const built = await buildUpgrade({
-    // The repair runs only on states with its own layout, so even a program rolls back exactly.
-    back: 'exact',
+    // On a state with its own layout, even a program rolls back exactly. On newer data, it needs a snapshot.
+    back: on === 'current' ? undefined : 'exact',
     ...options,
     ...view,
-    reverts: true,
+    reverts: on === 'snapshot' ? on : true,
     title: `Revert to version ${lowest}`,
     lowest,
-    modules: await Promise.all(changed.map(([name]) => published.at(name, lowest))),
+    modules: await previousModules(view, lowest, on),
     schedule: await buildSchedule(options.schedule, io),
     nowMs: io.now()
   })
   const hints = (built.descriptor.withoutUpgradeFrom ?? []).flatMap(version =>
     [...classesAt(log, version).values()]
       .filter(each => isRevertible(each) && entryOf(log, version).descriptor.classes.includes(each))
+      .filter(each => on !== 'snapshot' || !isRevertibleToSnapshot(each))
       .map(
         ({ loses = 'the data that only this version can store.' }) =>
           `Going back from version ${version} LOSES: ${loses}`
       )
   )
+  if (on !== undefined)
+    hints.push(
+      `This revert ${ways[on]}${on === 'snapshot' ? ` with instar peer approve ${built.descriptor.version}` : ''}.`
+    )
   await releaseUpgrade({ ...built, hints }, view, options, io)
 }

@@ -10,6 +10,7 @@ type Endpoints = NonNullable<Program['endpoints']>
 
 export interface ProgramOptions extends Pick<ProgramSettings, 'ready' | 'config'> {
   readonly endpoint?: Endpoints
+  readonly public?: readonly string[]
   readonly startTimeout?: number
   readonly stopTimeout?: number
   readonly volume?: Program['volumes']
@@ -37,6 +38,11 @@ export function addProgramOptions(command: Command, readyDefault: string): Comma
       '--volume <name:kind>',
       "for a program's folder: data besides {data}; the kind is folder, kept (a folder that is never copied) or postgresql; may be repeated, and adds to the earlier volumes",
       collectVolume
+    )
+    .option(
+      '--public <path>',
+      'publish this file or folder of a program, although it is a .env file or only its owner can read it; may be repeated',
+      collect
     )
     .option(
       '--start-timeout <duration>',

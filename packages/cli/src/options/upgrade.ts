@@ -79,10 +79,10 @@ export function addUpgradeOptions(command: Command): Command {
 /** The rarer options of a release, under their headings in the help. The common options come first, under "Options:". */
 const headings: Readonly<Record<string, readonly string[]>> = {
   'Roll-out:': ['deadline', 'deadline-spread', 'before-last', 'needs'],
-  'Health and data:': ['health', 'probation', 'durability', 'irreversible'],
+  'Health and data:': ['on', 'health', 'probation', 'durability', 'irreversible'],
   'Older versions:': ['supersedes', 'from', 'retire-after', 'retire-by'],
   'Programs:': ['migrate', 'ready', 'config', 'volume', 'endpoint', 'start-timeout', 'stop-timeout'],
-  'Signing and publishing:': ['ticket', 'passphrase-file', 'trust-clock', 'out']
+  'Signing and publishing:': ['public', 'ticket', 'passphrase-file', 'trust-clock', 'out']
 }
 
 function groupOptions(command: Command): Command {

@@ -3,6 +3,7 @@ import { join, resolve } from 'node:path'
 import { isOnSameState, type CodeRef } from '@instar/core'
 import type { BuiltUpgrade, NetworkView } from '../authoring/build-upgrade.js'
 import { checksOf } from '../authoring/check-record.js'
+import { fileChangesOf, fileChangesText } from '../authoring/file-changes.js'
 import { peerPlanText, planUpgrade } from '../authoring/plan-upgrade.js'
 import { askIfIrreversible } from '../authoring/rollback.js'
 import { writeBuilt } from '../authoring/write-upgrade.js'
@@ -35,7 +36,7 @@ export async function releaseUpgrade(
   const { descriptor, log } = built
   const { version } = descriptor
   const out = resolve(io.cwd, options.out)
-  await showPlan(built, view, out, io)
+  await showPlan(built, view, options, io)
   if (options.dryRun === true) {
     io.result({ dryRun: true, version }, () => 'Dry run: nothing was signed.')
     return
@@ -83,7 +84,12 @@ export async function releaseUpgrade(
   else io.line(`To see its progress: instar status ${version}`)
 }
 
-async function showPlan(built: BuiltUpgrade, { trust, status }: NetworkView, out: string, io: Io): Promise<void> {
+async function showPlan(
+  built: BuiltUpgrade,
+  { trust, status }: NetworkView,
+  options: OpenedOptions,
+  io: Io
+): Promise<void> {
   const { describeProposal } = await import('@instar/signer')
   const { descriptor, bundles, proposal } = built
   const known = trust.upgrades.map(each => each.descriptor)
@@ -92,10 +98,12 @@ async function showPlan(built: BuiltUpgrade, { trust, status }: NetworkView, out
   const plan = await planUpgrade({ descriptor, manifests: bundles.map(each => each.manifest) }, basis)
   // `instar upgrade check` has nothing to test in a patch, and cannot test a program.
   const classes = descriptor.classes.filter(each => each.program === undefined && !isOnSameState(each))
-  const checks = await checksOf({ ...descriptor, classes }, out)
+  const checks = await checksOf({ ...descriptor, classes }, resolve(io.cwd, options.out))
+  const files = await fileChangesOf(built, options, io)
   const hints = [...new Set([...built.hints, ...checks.map(each => each.text)])]
-  io.result({ version: descriptor.version, descriptor, plan, hints }, () => [
+  io.result({ version: descriptor.version, descriptor, plan, files, hints }, () => [
     describeProposal(proposal, trust.trusted.state),
+    fileChangesText(files, io),
     '',
     // The problems of a superseded version end with this release.
     peerPlanText(

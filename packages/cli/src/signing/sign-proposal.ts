@@ -3,6 +3,7 @@ import { dirname, join, resolve } from 'node:path'
 import { appendVersion, defined, InstarError, type Descriptor, descriptorHash, plural } from '@instar/core'
 import type { Keystore, Ledger, Proposal, Signer, TrustState, DiscardedProposal, LedgerEntry } from '@instar/signer'
 import { checksOf } from '../authoring/check-record.js'
+import { fileChangesText, proposedFileChanges } from '../authoring/file-changes.js'
 import { askIfIrreversible } from '../authoring/rollback.js'
 import { scheduleCodeOf } from '../authoring/schedule-code.js'
 import { newBundlesOf, verifyNamedBundle } from '../authoring/upload-bundles.js'
@@ -44,7 +45,8 @@ export async function signProposalFile(file: string, options: SignProposalOption
     )
   if (proposal.kind === 'upgrade') await assertInstallable(proposal.change.descriptor, path, options, io)
   const words = [...describeProposal(proposal, trusted), ...(await scheduleCodeOf(proposal, path))]
-  io.line(words)
+  const files = await proposedFileChanges(proposal, path, options, io)
+  io.line([words, fileChangesText(files, io)])
   io.line()
   const checks = proposal.kind === 'upgrade' ? await checksOf(proposal.change.descriptor, dirname(path)) : []
   for (const missed of missedStarts(proposal, io.now())) io.line(io.style('yellow', `Warning: ${missed}.`))
@@ -53,7 +55,7 @@ export async function signProposalFile(file: string, options: SignProposalOption
     io.line([`To compare its code with the source that you reviewed: instar proposal show ${file} <modules...>`, ''])
   if (options.dryRun === true) {
     io.result(
-      { dryRun: true, words, checks },
+      { dryRun: true, words, files, checks },
       () => `Would sign the proposal with ${plural(signers.length, 'key')} of ${options.keys}.`
     )
     return

@@ -4,9 +4,11 @@ import {
   entryOf,
   findLineage,
   InstarError,
+  isRevertibleToSnapshot,
   lacksUpgrade,
   reportsFailure,
   supersederOf,
+  type Descriptor,
   type VersionLog,
   comparePhases,
   plural,
@@ -118,7 +120,7 @@ export function assertNotBlocked(log: VersionLog, status: PeerStatus): void {
       `${cause}. Version ${next} would wait behind it: build again with --supersedes ${version}, or first finish the roll-out with instar ${goOn} ${version}.`
     )
   }
-  const left = reverts ? undefined : peers.find(each => isWithoutUpgrade(log, each))
+  const left = reverts === undefined ? peers.find(each => isWithoutUpgrade(log, each)) : undefined
   if (left === undefined) return
   const before = next - supersedes.length - 1
   throw new InstarError(
@@ -234,8 +236,8 @@ function obstacleOf(log: VersionLog, status: PeerStatus, pending: readonly PeerP
       next: 'See instar status newest.',
       isSettled: true
     }
-  const revert = log.at(-1)?.descriptor.reverts ? '' : ', or take the version back with instar revert'
-  const next = `Release a fix with instar release${revert}.`
+  const { descriptor } = entryOf(log, version)
+  const next = `Release a fix with instar release${otherWayBack(descriptor)}.`
   const needed = log.map(each => each.version).filter(each => supersederOf(log, each) === undefined)
   for (const at of pending) {
     const { peer, running, floor } = at
@@ -244,6 +246,12 @@ function obstacleOf(log: VersionLog, status: PeerStatus, pending: readonly PeerP
       const [halt, error, isSettled] = [haltOf(status, each), failureAt(at, each), back === undefined]
       if (halt !== undefined) return { peer, error: halt, next, isSettled }
       if (error !== undefined) return { peer, version: each, error, next, isSettled }
+    }
+    if (descriptor.reverts === 'snapshot' && isWithoutUpgrade(log, at) && !isRollingBack(at)) {
+      const { reason = 'it has not answered' } = back ?? at.versions.find(each => each.version === version) ?? {}
+      // An operator may take any time to approve, as with a manual schedule.
+      if (reason.includes('instar peer approve')) continue
+      return { peer, error: `Peer ${shortPeer(peer)} stays at version ${running}: ${reason}`, next, isSettled: false }
     }
     // A revert's reverse transform can take long, so only a failed attempt counts.
     if (isWithoutUpgrade(log, at) && !isRollingBack(at))
@@ -255,6 +263,12 @@ function obstacleOf(log: VersionLog, status: PeerStatus, pending: readonly PeerP
       }
   }
   return pending.flatMap(at => needed.flatMap(each => doubtObstacle(at, each, next) ?? []))[0]
+}
+
+function otherWayBack({ reverts, classes }: Descriptor): string {
+  if (reverts === undefined) return ', or take the version back with instar revert'
+  if (!classes.some(isRevertibleToSnapshot)) return ''
+  return `, or try instar revert --on ${reverts === 'snapshot' ? 'current' : 'snapshot'}`
 }
 
 function doubtObstacle(at: PeerProgress, version: number, repair: string): Obstacle | undefined {

@@ -39,7 +39,9 @@ const manifestSchema = z.strictObject({
   links: z
     .array(z.strictObject({ path: bundlePath, target: bundlePath }))
     .max(bundleFilesMax)
-    .exactOptional()
+    .exactOptional(),
+  /** Empty folders. */
+  folders: z.array(bundlePath).max(bundleFilesMax).exactOptional()
 })
 
 /** The list of all files in a bundle with their hashes, sorted by path. The hash of the manifest is the id of the bundle. */
@@ -91,10 +93,10 @@ function flawOf(manifest: Manifest): string | undefined {
 /** Windows reserves some names for devices, with any extension, and removes a dot at the end of a name. */
 const unportableName = /^(con|prn|aux|nul|com\d|lpt\d)(\.|$)|\.$|[^\w.-]/i
 
-function flawOfModules({ format, files, links }: Manifest): string | undefined {
+function flawOfModules({ format, files, links, folders }: Manifest): string | undefined {
   if (format !== 1) return undefined
-  if (links !== undefined || files.some(file => file.executable === true))
-    return 'only the files of a program can be links or executables'
+  if (links !== undefined || folders !== undefined || files.some(file => file.executable === true))
+    return 'only a program can have empty folders, links or executables'
   const unportable = files.find(
     ({ path }) => path.length > 200 || path.split('/').some(name => unportableName.test(name))
   )
@@ -108,9 +110,9 @@ const unsafePath = /(^|\/)\.{0,2}(\/|$)|^[A-Za-z]:|[\\\p{Cc}\p{Cs}]/u
  * Checks that all paths are safe, and that no path is used twice, for example as both a file and a folder. The paths of modules must also
  * stay distinct on case-insensitive file systems.
  */
-function flawOfNames({ format, files, links = [] }: Manifest): string | undefined {
+function flawOfNames({ format, files, links = [], folders = [] }: Manifest): string | undefined {
   const known = new Map<string, { readonly name: string; readonly isFolder: boolean }>()
-  for (const { path } of [...files, ...links]) {
+  for (const path of [...files, ...links].map(each => each.path).concat(folders)) {
     if (unsafePath.test(path)) return `the path ${JSON.stringify(path)} is not allowed in a bundle`
     for (let end = path.length; end > 0; end = path.lastIndexOf('/', end - 1)) {
       const name = path.slice(0, end)
@@ -125,5 +127,5 @@ function flawOfNames({ format, files, links = [] }: Manifest): string | undefine
   }
   for (const { path } of links) known.delete(path)
   const broken = links.find(({ target }) => !known.has(target))
-  return broken && `the link ${broken.path} leads neither to a file of the bundle nor to a folder with files`
+  return broken && `the link ${broken.path} leads neither to a file of the bundle nor to one of its folders`
 }

@@ -133,8 +133,11 @@ const descriptorSchema = z.strictObject({
   supersedes: z.array(versionNumber).max(64),
   /** The superseded versions from which some class has no upgrade. A peer that has committed such a version stays there (§4). */
   withoutUpgradeFrom: z.array(versionNumber).min(1).max(64).optional(),
-  /** Set by `instar revert`. A peer without an upgrade then rolls back even a committed version, by its reverse transform or its twin. */
-  reverts: z.literal(true).optional(),
+  /**
+   * Set by `instar revert`. A peer without an upgrade then rolls back even a committed version, by its reverse transform or its twin. With
+   * `snapshot`, a program returns to its snapshot instead, once its operator has approved.
+   */
+  reverts: z.literal([true, 'snapshot']).optional(),
   classes: z.array(classUpgradeSchema).min(1).max(64)
 })
 

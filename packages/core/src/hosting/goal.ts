@@ -24,6 +24,7 @@ import {
   type Lineage
 } from '../version-log/version-log.js'
 import { rollbackTargetOf } from '../state/history.js'
+import { snapshotRevertOf } from '../state/snapshot-revert.js'
 import { isLeftOut } from './probation.js'
 import { isSwitching, occupiesLimit, type Phase } from '../phase.js'
 import type { Goal } from '../state/host-state.js'
@@ -346,13 +347,16 @@ export function needsRoundTrip({ back, state, program }: Pick<ClassUpgrade, 'bac
 
 /**
  * Returns the rollback mode that this peer uses for the upgrade to `version`. This is the descriptor's `back`, except that `exact` becomes
- * `copy` if a required rollback test has not passed.
+ * `copy` if a required rollback test has not passed. An approved revert to the snapshot also makes it `copy`.
  */
 export function effectiveBack(
   state: Readonly<PeerState>,
   version: number,
   upgrade: ClassUpgrade
 ): ClassUpgrade['back'] {
+  if (version === state.running)
+    for (const repair of versionsAbove(state, version))
+      if (snapshotRevertOf(state, repair)?.isApproved === true) return 'copy'
   if (!needsRoundTrip(upgrade) || state.lineage === undefined) return upgrade.back
   const passed = state.versions.get(version)?.rehearsal.passed
   const before = classAt(state.log, state.lineage, rollbackTargetOf(state, version))

@@ -2,6 +2,7 @@ import { toClause } from '../words.js'
 import { supersederOf } from '../version-log/version-log.js'
 import { conflictAt } from './history.js'
 import { effectivePolicy } from './policy.js'
+import { snapshotRevertOf } from './snapshot-revert.js'
 import type { PeerState } from './state.js'
 import { lacksUpgrade } from '../version-log/layout.js'
 
@@ -21,7 +22,9 @@ export function stopOf(state: Readonly<PeerState>, version: number): Stop | unde
   if (by !== undefined) return { phase: 'superseded', rule: '§4', reason: `version ${by} supersedes it` }
   if (isKeptOut(state, version)) return { phase: 'halted', rule: '§1', reason: keptOutReason }
   if (!isLeftBehind(state, version)) return haltOrForkOf(state, version)
-  return { phase: 'halted', rule: '§4', reason: `it has no upgrade from version ${state.running}, which runs here` }
+  const reason =
+    snapshotRevertOf(state, version)?.reason ?? `it has no upgrade from version ${state.running}, which runs here`
+  return { phase: 'halted', rule: '§4', reason }
 }
 
 /** Whether a repair has no upgrade from the version that this peer runs (§4). */

@@ -35,3 +35,8 @@ export function lacksUpgrade(log: VersionLog, lineage: Lineage, running: number,
 export function isRevertible({ back, past }: ClassUpgrade): boolean {
   return back === 'transform' || (back === 'exact' && past === 'twin')
 }
+
+/** Whether a revert can return to the snapshot from before this upgrade. A member of a cluster must never get older files. */
+export function isRevertibleToSnapshot({ program, back }: ClassUpgrade): boolean {
+  return program !== undefined && program.replicated !== true && back !== 'none'
+}

@@ -143,6 +143,8 @@ export async function firstFlawOfProgram(
   manifest: Manifest,
   verified: VerifiedFiles
 ): Promise<string | undefined> {
+  for (const path of manifest.folders ?? [])
+    if ((await statOf(pathInside(folder, path)))?.isDirectory() !== true) return `the folder ${path} is missing`
   for (const link of manifest.links ?? []) {
     const text = await readlink(pathInside(folder, link.path)).catch(() => undefined)
     if (text !== linkText(link)) return `the link ${link.path} is missing or has changed`

@@ -47,8 +47,9 @@ export async function assertRoom(folder: string, manifest: Manifest): Promise<vo
 
 /** Creates the folders and links of a download, and the files that need no download. Keeps the correct chunks that are already there, and returns the missing ones. */
 export async function layOutFiles(folder: string, manifest: Manifest, copies: LocalCopies): Promise<MissingChunks> {
-  const { files, links = [] } = manifest
-  for (const parent of new Set([...files, ...links].map(({ path }) => dirname(pathInside(folder, path))))) {
+  const { files, links = [], folders = [] } = manifest
+  const parents = [...files, ...links].map(({ path }) => dirname(pathInside(folder, path)))
+  for (const parent of new Set([...parents, ...folders.map(path => pathInside(folder, path))])) {
     await maybeYield()
     mkdirSync(parent, { recursive: true, mode: 0o700 })
   }

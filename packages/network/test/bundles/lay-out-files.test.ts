@@ -1,7 +1,7 @@
 import { chmod, mkdir, mkdtemp, readFile, rm, stat, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { encodeManifest, sha256Hex } from '@instar/core'
+import { encodeManifest, sha256Hex, type Manifest } from '@instar/core'
 import { beforeEach, describe, expect, it } from 'vitest'
 import { BundleStore } from '../../src/bundles/bundle-store.js'
 
@@ -34,6 +34,12 @@ describe('the files of a program', () => {
   it('have their executable bits and links', async () => {
     expect((await stat(join(folder, '.bin/serve'))).mode & 0o777).toBe(0o700)
     expect((await stat(join(folder, '@lib/__init__.py'))).mode & 0o777).toBe(0o600)
+  })
+
+  it.each(['../out', '/out', '.bin/serve/out', 'serve'])('cannot have the empty folder %s', async path => {
+    const manifest = JSON.parse(Buffer.from(first[0]).toString()) as Manifest
+    await store.put(encodeManifest({ ...manifest, folders: ['empty'] }), first[1])
+    await expect(store.put(encodeManifest({ ...manifest, folders: [path] }), first[1])).rejects.toThrow(path)
   })
 
   it('are copied from another version, and changing the copy does not affect that version', async () => {

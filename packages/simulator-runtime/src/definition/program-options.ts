@@ -6,7 +6,7 @@ import type { Program } from '@instar/core'
  * value that `config` lists.
  */
 export interface ProgramOptions {
-  /** The folder with the program's files, relative to the module being built. Can also be one folder per platform (`linux-x64`, …). */
+  /** The folder or `.tar.gz` with the program's files, relative to the module being built. Can also be one per platform (`linux-x64`, …). */
   readonly files: string | Readonly<Record<string, string>>
   /** The command that starts the program. The program must stay in the foreground, and listen on its endpoints: by default `127.0.0.1:{port}`. */
   readonly run: readonly string[]

@@ -29,6 +29,7 @@ import {
   retainTwinStates,
   dormantStates,
   futureBundlesOf,
+  withCopyFor,
   withoutStatesOfOtherCode
 } from './kept-states.js'
 import { markDirectory, readMeta, type StoredMeta } from '../state/meta.js'
@@ -117,7 +118,7 @@ async function beginState(init: ApplyPlanInit): Promise<StoredMeta> {
 
 async function rollBack(init: ApplyPlanInit, stored: StoredMeta): Promise<StoredMeta> {
   const { plan } = init
-  const { before, ...meta } = stored.meta
+  const { before, ...meta } = plan.rollBack === 'copy' ? withCopyFor(stored.meta, plan.object) : stored.meta
   // Nothing to do if an earlier process completed the rollback before it was killed.
   if (meta.current === plan.object.version) return stored
   const kept = plan.rollBack === 'exact' ? rolledBack(meta, plan.object) : undefined

@@ -17,6 +17,17 @@ export function keep(
   return { ...meta, kept: [...(meta.kept ?? []), state].slice(-keptMax) }
 }
 
+/** Makes the newest retained state of a version the copy for a rollback again. A revert needs this, because the commit has released the copy. */
+export function withCopyFor(meta: StateMeta, { chainId }: HostPlan['object']): StateMeta {
+  const { kept = [] } = meta
+  const found = kept.findLast(each => each.chainId === chainId)
+  if (meta.before !== undefined || found === undefined) return meta
+  // Only an upgrade with the rollback mode `copy` has copied the states of its simulation objects.
+  const spaces = { ...found.spaces, past: { ...meta.spaces.past, ...found.spaces.past } }
+  const before = { current: found.current, chainId, revision: found.revision, spaces }
+  return { ...meta, before, kept: kept.filter(each => each !== found) }
+}
+
 /** Retains an object's old state after an upgrade, unless that state is still used to serve a version. */
 export function keepObject(meta: StateMeta, left: ReplacedState, sinceMs: number): StateMeta {
   return listSpaces(meta.spaces).includes(left.spaces.object)

@@ -1,6 +1,7 @@
 import { lacksApproval, policyGate } from '../../gates/schedule-gate.js'
 import { askForSlot } from '../../gates/limit-gate.js'
 import { trustGate } from '../../gates/trust-gate.js'
+import { crashLoopOf } from '../../health/crashes.js'
 import { lowestServable } from '../../host-plan/servable.js'
 import { isRevertible } from '../../version-log/layout.js'
 import { entryOf, upgradeAt } from '../../version-log/version-log.js'
@@ -10,11 +11,12 @@ import { retireBelow } from '../retire/retire.js'
 import { rollBack } from '../trial/trial.js'
 import { newProgress, progressOf, setPhase, type Turn } from '../../state/turn.js'
 import { rollbackTargetOf } from '../../state/history.js'
+import { snapshotRevertOf } from '../../state/snapshot-revert.js'
 import { isLeftBehind } from '../../state/stop.js'
 
 /**
  * Rolls back the running version if its repair has no upgrade from it (§4). The peer then installs the repair from the version before.
- * A committed version rolls back only if the authors have signed a revert, and only in a way that keeps the current data.
+ * A committed version rolls back only if the authors have signed a revert. It keeps the current data, unless the operator agrees.
  */
 export function maybeRollBackForRepair(turn: Turn): void {
   const { state, now } = turn
@@ -22,7 +24,11 @@ export function maybeRollBackForRepair(turn: Turn): void {
   if (repair === undefined || !isLeftBehind(state, repair) || !trustGate(state, repair, now).open) return
   const phase = state.versions.get(state.running)?.phase
   if (phase === 'trial') rollBack(turn, state.running, `version ${repair} supersedes it, and has no upgrade from it`)
-  else if (phase === 'committed' && entryOf(state.log, repair).descriptor.reverts && !isHeld(turn, repair))
+  else if (
+    phase === 'committed' &&
+    entryOf(state.log, repair).descriptor.reverts !== undefined &&
+    !isHeld(turn, repair)
+  )
     maybeRevert(turn, repair)
 }
 
@@ -40,8 +46,13 @@ function maybeRevert(turn: Turn, repair: number): void {
   if (lineage === undefined || running === state.joinedAt) return
   const upgrade = upgradeAt(log, lineage, running)
   const target = rollbackTargetOf(state, running)
+  const toSnapshot = snapshotRevertOf(state, repair)
+  if (toSnapshot !== undefined) {
+    // A program that never starts has no host that lists its snapshots. The rollback itself then looks for the snapshot.
+    if (!toSnapshot.isApproved || !(toSnapshot.hasSnapshot ?? crashLoopOf(state, now.monoMs) !== undefined)) return
+  } else if (upgrade === undefined || !isRevertible(upgrade)) return
   // A retired twin has missed commands.
-  if (upgrade === undefined || !isRevertible(upgrade) || (upgrade.past === 'twin' && target < state.lowest)) return
+  if (upgrade?.past === 'twin' && target < state.lowest) return
   const limit = askForSlot(turn, 'restart')
   if (!limit.open) {
     progressOf(state, repair).reason = `version ${running} is rolled back first, but ${limit.reason}`

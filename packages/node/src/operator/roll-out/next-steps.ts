@@ -8,6 +8,7 @@ import {
   isPaused,
   isRollbackRefused,
   lacksApproval,
+  snapshotRevertOf,
   stateOf,
   supersederOf,
   upgradeAt,
@@ -42,6 +43,9 @@ export function actionsFor(state: Readonly<PeerState>, version: number, now: Now
   if (version <= state.running || supersederOf(state.log, version) !== undefined || hold) return actions
 
   const isStopped = haltOrForkOf(state, version) !== undefined
+  const revert = snapshotRevertOf(state, version)
+  if (revert?.isApproved === false && revert.hasSnapshot !== false && !isStopped)
+    offer('Approve', 'approve', 'This peer returns to its snapshot, and sets all newer writes aside.', risky)
   if (isFailurePhase(progress.phase)) {
     if (!isStopped) offer('Try again', 'resume', 'This peer tries the version once more.')
   } else if (progress.held) offer('Resume', 'resume', 'This peer ends the hold, and follows the schedule again.')
@@ -73,7 +77,7 @@ export function commandsFor(
 ): SuggestedCommand[] {
   if (version === 1 || supersederOf(log, version) !== undefined) return []
   if (forked.has(version)) return [{ purpose: 'See how to resolve the fork', command: 'instar network resolve --help' }]
-  const canRevert = version === log.length && !entryOf(log, version).descriptor.reverts
+  const canRevert = version === log.length && entryOf(log, version).descriptor.reverts === undefined
   const revert = canRevert ? [{ purpose: 'Take the release back', command: 'instar revert' }] : []
   if (outcome === 'underWay')
     return [{ purpose: 'Stop the roll-out', command: `instar halt ${version} --reason <text>` }, ...revert]

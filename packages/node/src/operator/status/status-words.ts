@@ -41,7 +41,7 @@ export function detailOf({
 export function supersededWords(log: VersionLog, version: number): string | undefined {
   const by = supersederOf(log, version)
   if (by === undefined) return undefined
-  return `${entryOf(log, by).descriptor.reverts ? 'reverted' : 'superseded'} by version ${by}`
+  return `${entryOf(log, by).descriptor.reverts === undefined ? 'superseded' : 'reverted'} by version ${by}`
 }
 
 function progressWords(progress: VersionStatus['progress']): string | undefined {

@@ -3,6 +3,7 @@ import {
   divergedWords,
   flawInHistory,
   isLeftBehind,
+  snapshotRevertOf,
   supersederOf,
   type PeerState,
   toClause
@@ -64,10 +65,14 @@ function missingUpgrades(state: Readonly<PeerState>): string[] {
   const { log, running } = state
   return log
     .filter(({ version }) => isLeftBehind(state, version) && supersederOf(log, version) === undefined)
-    .map(
-      ({ version }) =>
-        `Version ${version} has no upgrade from version ${running}, which runs here. If this peer cannot roll back, ask the authors for a release with \`--supersedes ${running} --from ${running}=<module>\`.`
-    )
+    .map(({ version }) => {
+      const revert = snapshotRevertOf(state, version)
+      if (revert === undefined)
+        return `Version ${version} has no upgrade from version ${running}, which runs here. If this peer cannot roll back, ask the authors for a release with \`--supersedes ${running} --from ${running}=<module>\`.`
+      const help =
+        revert.hasSnapshot === false ? ' Ask the authors for `instar revert --on current`, or for a repair.' : ''
+      return `Version ${version} reverts version ${running}: ${revert.reason}.${help}`
+    })
 }
 
 function forkProblem(version: number, { forkSides }: Stops): string {

@@ -115,6 +115,8 @@ function describeSuperseding({ version, supersedes }: Descriptor): string {
 }
 
 function describeMissingStart(start: number, { reverts }: Descriptor): string {
+  if (reverts === 'snapshot')
+    return `REVERTS version ${start}: a program that has committed it returns to its SNAPSHOT once its operator approves, and then LACKS all newer writes, which are set aside; other classes roll back by their reverse transform or twin`
   return reverts
     ? `REVERTS version ${start}: peers that have committed it roll back as soon as their groups allow, by its reverse transform or its twin, and LOSE what such a rollback loses`
     : `has NO upgrade from version ${start}: a peer that has committed it stays there until a later repair has one`

@@ -1,0 +1,87 @@
+import { chmodSync, createReadStream, linkSync, mkdirSync, readdirSync, rmSync, symlinkSync } from 'node:fs'
+import { mkdtemp, realpath, rm, stat, writeFile } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { dirname, isAbsolute, join, resolve } from 'node:path'
+import { pipeline } from 'node:stream/promises'
+import { createGunzip } from 'node:zlib'
+import { bundleBytesMax, bundleFilesMax, errorCodeOf } from '@instar/core'
+import { extract, type Header } from 'tar-stream'
+import { isWithin } from './project-files.js'
+
+/** Calls `use` with the real path of a release's folder. A `.tar.gz` is unpacked into a folder that exists only during the call. */
+export async function withReleaseFolder<T>(source: string, use: (folder: string) => Promise<T>): Promise<T> {
+  if ((await stat(source)).isDirectory()) return use(await realpath(source))
+  const scratch = await realpath(await mkdtemp(join(tmpdir(), 'instar-archive-')))
+  try {
+    return await use(await unpack(source, scratch))
+  } catch (cause) {
+    if (errorCodeOf(cause)?.startsWith('Z_') !== true) throw cause
+    throw new Error('it is not a complete .tar.gz; download or pack it again', { cause })
+  } finally {
+    await rm(scratch, { recursive: true, force: true })
+  }
+}
+
+/** Unpacks an archive into an empty folder, and returns the folder of the release. */
+async function unpack(file: string, root: string): Promise<string> {
+  const archive = extract()
+  const reading = pipeline(createReadStream(file), createGunzip(), archive)
+  // The loop below gets the same error.
+  reading.catch(() => undefined)
+  const links = new Map<string, Header>()
+  let [count, bytes, listsRoot] = [0, 0, false]
+  for await (const content of archive) {
+    const { header } = content
+    bytes += header.size
+    if (++count > 3 * bundleFilesMax || bytes > bundleBytesMax)
+      throw new Error(`it has more than ${bundleFilesMax} files or ${bundleBytesMax / 1024 ** 3} GiB`)
+    if (pathInside(root, header.name) === root) listsRoot = true
+    else await create(root, header, content as AsyncIterable<Buffer>, links)
+    content.resume()
+  }
+  await reading
+  // Links come last, so that nothing is written through one. An entry below a link has already made a folder in the link's place.
+  for (const [at, { name, linkname }] of links) {
+    try {
+      symlinkSync(linkname, at)
+    } catch (cause) {
+      if (errorCodeOf(cause) !== 'EEXIST') throw cause
+      throw new Error(`an entry would be written through the link ${name}; use another archive`, { cause })
+    }
+  }
+  // Most archives wrap their files in a folder whose name changes with each release. Commands and deltas need paths that stay.
+  const [only, ...others] = readdirSync(root, { withFileTypes: true })
+  return !listsRoot && only?.isDirectory() === true && others.length === 0 ? join(root, only.name) : root
+}
+
+/** Creates the folder or file of an entry. A symbolic link is only added to `links`. */
+async function create(
+  root: string,
+  header: Header,
+  content: AsyncIterable<Buffer>,
+  links: Map<string, Header>
+): Promise<void> {
+  const { name, type, mode, linkname, pax } = header as Header & { pax?: object | null }
+  const at = pathInside(root, name)
+  mkdirSync(type === 'directory' ? at : dirname(at), { recursive: true })
+  if (type === 'symlink') links.set(at, header)
+  else if (type === 'link') {
+    const first = pathInside(root, linkname)
+    const link = links.get(first)
+    if (link !== undefined) links.set(at, { ...link, name })
+    else if (first !== at) linkSync(first, at)
+  } else if (type === 'file' && !Object.keys(pax ?? {}).some(key => key.startsWith('GNU.sparse.'))) {
+    // As in tar, a later entry replaces an earlier one.
+    rmSync(at, { force: true })
+    await writeFile(at, content)
+    chmodSync(at, (mode & 0o755) | 0o600)
+  } else if (type !== 'directory')
+    throw new Error(`${name} is not a plain file, a folder or a link; unpack the archive, and release its folder`)
+}
+
+function pathInside(root: string, name: string): string {
+  const path = resolve(root, name)
+  if (isAbsolute(name) || !isWithin(root, path))
+    throw new Error(`its entry ${name} lies outside the release; use another archive`)
+  return path
+}

@@ -1,0 +1,179 @@
+// Shows signers which files of a program a version adds, changes and removes. The list comes from manifests whose hashes are in the
+// descriptors, so the author of a proposal cannot hide a file.
+
+import { readFile } from 'node:fs/promises'
+import { dirname, join } from 'node:path'
+import {
+  bundleForPlatform,
+  classesAt,
+  parseManifest,
+  plural,
+  startOf,
+  unlessMissing,
+  type Descriptor,
+  type Manifest,
+  type VersionLog
+} from '@instar/core'
+import { bundleFolderOf } from '@instar/node/control'
+import type { Proposal } from '@instar/signer'
+import { maybeFetchBundle } from '../control/bundle-copies.js'
+import { withPeer } from '../control/connect.js'
+import type { Io, Output } from '../io.js'
+import { dataDirectoryOf, type PeerOptions } from '../options/global.js'
+import { readAnyTrust } from '../trust/read-trust.js'
+
+const kinds = ['added', 'changed', 'removed'] as const
+
+/** The sorted paths in which two bundles differ. The path of an empty folder ends with a slash. */
+type ChangedPaths = Readonly<Record<(typeof kinds)[number], readonly string[]>>
+
+/** What a version changes in the files of one program on one platform. */
+export interface FileChanges extends Partial<ChangedPaths> {
+  readonly className: string
+  readonly platform: string
+  /** The version with which the files are compared. Absent if all files count as added. */
+  readonly since?: number | undefined
+  readonly warning?: string | undefined
+}
+
+/** Compares the contents, executable bits, links and empty folders of two bundles. */
+export function changedPaths(old: Manifest | undefined, next: Manifest): ChangedPaths {
+  const [before, after] = [old === undefined ? new Map<string, string>() : contentsOf(old), contentsOf(next)]
+  const paths = [...after.keys()].sort()
+  return {
+    added: paths.filter(path => !before.has(path)),
+    changed: paths.filter(path => before.has(path) && before.get(path) !== after.get(path)),
+    removed: [...before.keys()].filter(path => !after.has(path)).sort()
+  }
+}
+
+function contentsOf({ files, links = [], folders = [] }: Manifest): ReadonlyMap<string, string> {
+  return new Map<string, string>([
+    ...files.map(
+      ({ path, sha256, executable }) => [path, `${executable === true ? 'executable' : 'file'} ${sha256}`] as const
+    ),
+    ...links.map(({ path, target }) => [path, `link ${target}`] as const),
+    ...folders.map(path => [`${path}/`, 'folder'] as const)
+  ])
+}
+
+/** Compares the programs of a new version with those that they replace. The local peer supplies the manifests of published versions. */
+export async function fileChangesOf(
+  {
+    descriptor: { version, classes },
+    log,
+    programFiles
+  }: {
+    readonly descriptor: Descriptor
+    readonly log: VersionLog
+    readonly programFiles: ReadonlyArray<{ readonly bundle: string; readonly manifest: Manifest | undefined }>
+  },
+  options: PeerOptions,
+  io: Io
+): Promise<FileChanges[]> {
+  const published = log.slice(0, version - 1).flatMap(each => programBundlesOf(each.descriptor))
+  const find = async (id: string): Promise<Manifest | undefined> =>
+    programFiles.find(each => each.bundle === id)?.manifest ??
+    (published.includes(id) ? await publishedManifest(id, options, io) : undefined)
+  const all: FileChanges[] = []
+  for (const upgrade of classes) {
+    const start = startOf(upgrade, version)
+    const before = start > log.length ? undefined : classesAt(log, start).get(upgrade.oldClass ?? '')?.program
+    for (const [platform, id] of Object.entries(upgrade.program?.files ?? {})) {
+      const of = { className: upgrade.newClass, platform }
+      const next = await find(id)
+      if (next === undefined) {
+        all.push({
+          ...of,
+          warning: 'NOT shown, because their bundle is not here. Ask for the whole folder of the proposal.'
+        })
+        continue
+      }
+      const base = before && bundleForPlatform(before, platform)
+      const old = base === undefined ? undefined : await find(base)
+      const isLost = base !== undefined && old === undefined
+      const warning = isLost ? `NOT compared, because no connected peer has the files of version ${start}.` : undefined
+      all.push({ ...of, since: old && start, warning, ...changedPaths(old, next) })
+    }
+  }
+  return all
+}
+
+/** Like {@link fileChangesOf}, for the bundles beside a proposal. @param path the file of the proposal */
+export async function proposedFileChanges(
+  proposal: Proposal,
+  path: string,
+  options: PeerOptions,
+  io: Io
+): Promise<FileChanges[]> {
+  if (proposal.kind !== 'upgrade') return []
+  const { descriptor } = proposal.change
+  const programFiles = []
+  for (const bundle of programBundlesOf(descriptor))
+    programFiles.push({ bundle, manifest: await manifestIn(join(dirname(path), 'bundles', bundle), bundle) })
+  if (programFiles.length === 0) return []
+  const { log } = await withPeer(options, io, client => readAnyTrust(client, io.now()))
+  return fileChangesOf({ descriptor, log, programFiles }, options, io)
+}
+
+function programBundlesOf({ classes }: Descriptor): string[] {
+  return classes.flatMap(({ program }) => Object.values(program?.files ?? {}))
+}
+
+async function publishedManifest(id: string, options: PeerOptions, io: Io): Promise<Manifest | undefined> {
+  const folder = bundleFolderOf(dataDirectoryOf(options, io), id)
+  const held = await manifestIn(folder, id)
+  if (held !== undefined) return held
+  await withPeer(options, io, client => maybeFetchBundle(client, id, options.timeout, io), 'endless')
+  return manifestIn(folder, id)
+}
+
+async function manifestIn(folder: string, id: string): Promise<Manifest | undefined> {
+  const bytes = await readFile(join(folder, 'manifest.json')).catch(unlessMissing)
+  const parsed = bytes && parseManifest(bytes, id)
+  return parsed?.verdict === 'accept' ? parsed.value : undefined
+}
+
+/** Lists the changed files, and sums them up by folder if there are many. */
+export function fileChangesText(all: readonly FileChanges[], output: Pick<Output, 'style'>): string[] {
+  return all.flatMap(changes => {
+    const { className, platform, since, warning } = changes
+    const name = `Files of ${className}${platform === 'any' ? '' : ` for ${platform}`}${since === undefined ? '' : ` since version ${since}`}`
+    const lists = kinds.map(kind => ({ kind, paths: changes[kind] ?? [] })).filter(each => each.paths.length > 0)
+    const counts = lists.map(({ kind, paths }) => `${paths.length} ${kind}`).join(', ') || 'no change'
+    const more = lists.some(each => each.paths.length > rowsMax) ? ' (--json lists all)' : ''
+    return [
+      warning === undefined ? `${name}: ${counts}${more}` : output.style('yellow', `${name}: ${warning}`),
+      ...lists.flatMap(({ kind, paths }) => summedUp(paths).map(row => `  ${kind.padEnd(8)}${row}`))
+    ]
+  })
+}
+
+const rowsMax = 20
+
+/** A file, or a folder with the changed paths below it. */
+type Row = readonly [name: string, paths: readonly string[]]
+
+/** Always shows the top level. It then opens the folders with the fewest changes first, so that a stray file stands out beside a new library. */
+function summedUp(paths: readonly string[]): string[] {
+  const top = rowsBelow(['', paths])
+  const loose = paths.filter(path => !path.includes('/'))
+  const rows = new Set<Row>(loose.length > 2 * rowsMax ? top.filter(([name]) => name.endsWith('/')) : top)
+  const summed = rows.size < top.length ? [`./ (${plural(loose.length, 'file')})`] : []
+  const closed = [...rows]
+  for (let row; (row = closed.sort((a, b) => b[1].length - a[1].length).pop()) !== undefined;) {
+    if (row[1].length === 1) continue
+    const below = rowsBelow(row)
+    if (below.length > 1 && rows.size + below.length > rowsMax + 1) continue
+    rows.delete(row)
+    for (const each of below) rows.add(each)
+    closed.push(...below)
+  }
+  const words = ([name, below]: Row): string =>
+    below.length === 1 ? below.join('') : `${name} (${plural(below.length, 'file')})`
+  return [...summed, ...[...rows].map(words).sort()]
+}
+
+function rowsBelow([folder, paths]: Row): Row[] {
+  return [...Map.groupBy(paths, path => path.slice(0, path.indexOf('/', folder.length) + 1 || undefined))]
+}

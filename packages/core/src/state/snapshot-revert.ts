@@ -1,0 +1,31 @@
+import { isRevertibleToSnapshot, lacksUpgrade } from '../version-log/layout.js'
+import { classAt, upgradeAt } from '../version-log/version-log.js'
+import { rollbackTargetOf } from './history.js'
+import type { PeerState } from './state.js'
+
+/** A signed revert that asks this peer to return its program to the snapshot from before the running version (§4). */
+interface SnapshotRevert {
+  /** Only an approval of this very version counts. The policy `approve` was not set with the loss of writes in mind. */
+  readonly isApproved: boolean
+  /** Undefined until a host has listed the old states. */
+  readonly hasSnapshot: boolean | undefined
+  /** Says what the revert does or waits for, as a clause. */
+  readonly reason: string
+}
+
+/** Returns what the version `repair` asks of this peer, if it reverts the running program to its snapshot. */
+export function snapshotRevertOf(state: Readonly<PeerState>, repair: number): SnapshotRevert | undefined {
+  const { log, lineage, running, oldStates, versions } = state
+  if (log[repair - 1]?.descriptor.reverts !== 'snapshot' || lineage === undefined) return undefined
+  if (running === state.joinedAt || !lacksUpgrade(log, lineage, running, repair)) return undefined
+  const upgrade = upgradeAt(log, lineage, running)
+  if (upgrade === undefined || !isRevertibleToSnapshot(upgrade)) return undefined
+  const { approved = false, goNow = false } = versions.get(repair) ?? {}
+  const isApproved = approved || goNow
+  const { codeVersion } = classAt(log, lineage, rollbackTargetOf(state, running))
+  const hasSnapshot = oldStates?.some(each => each.version === codeVersion)
+  const effect = `it returns to the data from before version ${running}, and sets all newer writes aside`
+  const wait = isApproved ? '' : `; \`instar peer approve ${repair}\` allows that`
+  const reason = hasSnapshot === false ? `this peer has no snapshot from before version ${running}` : effect + wait
+  return { isApproved, hasSnapshot, reason }
+}
