@@ -113,7 +113,13 @@ export const errorCodes = [
    * The service needs a configuration value that is missing or invalid at this peer.
    * @fix Set the value with `instar service config --set`.
    */
-  'ConfigNeeded'
+  'ConfigNeeded',
+  /**
+   * A program's own database could not be saved or restored.
+   *
+   * @fix Remove the cause that the message names. The peer repeats an upgrade or a rollback by itself.
+   */
+  'DatabaseFailed'
 ] as const
 
 /** The code of an {@link InstarError}. docs/reference/errors.md explains what to do about each code. */

@@ -310,3 +310,4 @@ export { isRevertible, isRevertibleToSnapshot, lacksUpgrade, layoutOf } from './
 export { createThrottle } from './primitives/throttle.js'
 export { TokenBuckets, TokenBucket } from './primitives/token-bucket.js'
 export { stepOf } from './lifecycle/schedule/peer-rows.js'
+export { databasesOf, requiredConfigOf, toDatabaseBinding } from './descriptor/databases.js'

@@ -29,6 +29,8 @@ export function dataPaths(directory: string) {
     home: join(root, 'home'),
     /** Exists once the peer has had a sandbox. */
     sandboxed: join(root, 'sandboxed'),
+    /** The saved rows of a program's own databases. */
+    databases: join(root, 'databases'),
     /** The Idempotency-Keys of HTTP callers, with their answers. */
     httpKeys: join(root, 'http-keys'),
     /** The steps of all members through the newest releases. */

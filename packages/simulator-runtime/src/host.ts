@@ -43,7 +43,7 @@ export {
   isStampCurrent,
   writeStamp
 } from './directory/stamp.js'
-export { claimName, syncTree } from './directory/directories.js'
+export { claimName, directoryOf, findDirectory, syncTree } from './directory/directories.js'
 export { listSetAside } from './state/set-aside.js'
 export { extendedAttributesOf, setExtendedAttributes } from './directory/attributes.js'
 export { DirectoryCopy } from './directory/copy-directory.js'

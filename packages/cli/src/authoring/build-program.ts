@@ -1,6 +1,6 @@
 import { posix } from 'node:path'
 import type { ProgramFacts, ProgramFiles } from '@instar/bundler'
-import { endpointsOf, InstarError, plural, type Program } from '@instar/core'
+import { databasesOf, endpointsOf, InstarError, plural, type Program } from '@instar/core'
 
 /** The descriptor entry for an external program, and the bundles that contain the program's files. */
 export interface BuiltProgram {
@@ -21,7 +21,13 @@ export async function buildProgram({ folders, ...commands }: ProgramFacts, modul
   for (const [platform, folder] of Object.entries(folders)) {
     assertPlatform(platform, module)
     const read = await readPublicFiles(folder, module)
-    for (const command of [commands.run, commands.migrate, commands.reverse, commands.rehearse])
+    for (const command of [
+      commands.run,
+      commands.migrate,
+      commands.reverse,
+      commands.rehearse,
+      ...restoreCommandsOf(commands)
+    ])
       if (Array.isArray(command)) assertRunnable(command[0], read, module)
     files[platform] = read.bundle
     bundles.set(read.bundle, read)
@@ -38,7 +44,8 @@ export async function buildProgramFolder(program: Program, folder: string): Prom
     program.ready,
     ...endpointsOf(program).map(each => each.ready),
     program.migrate,
-    program.rehearse
+    program.rehearse,
+    ...restoreCommandsOf(program)
   ])
     if (Array.isArray(command)) assertRunnable(command[0], read, 'The program')
   const [platform = 'any'] = Object.keys(program.files)
@@ -47,6 +54,14 @@ export async function buildProgramFolder(program: Program, folder: string): Prom
     bundles: [read],
     hints: [...dataHints(program.run, folder), ...readyHints(program), ...buildFolderHints(read)]
   }
+}
+
+/** These commands run rarely, so a missing file would otherwise show only when a rollback needs it. */
+function restoreCommandsOf(program: Pick<Program, 'volumes' | 'afterRestore'>): Array<string[] | undefined> {
+  const ofDatabases = databasesOf(program).flatMap(([, each]) =>
+    each.kind === 'database' ? [each.save, each.restore] : []
+  )
+  return [program.afterRestore, ...ofDatabases]
 }
 
 /** Reads a program's files, and refuses the data of a peer among them, because all members get the bundle. */

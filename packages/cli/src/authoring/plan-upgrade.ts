@@ -4,6 +4,7 @@ import {
   bundleId,
   canRun,
   classNameAt,
+  databasesOf,
   defined,
   durationWords,
   entryOf,
@@ -121,10 +122,22 @@ export async function planUpgrade({ descriptor, manifests }: UpgradeChange, init
     peers: peers.map(each => planPeer(each, log, descriptor)),
     rollOut: await planRollOut(peers, log, init),
     ...(status.joined && defined({ stateBytes: status.host.stateBytes })),
-    warnings: [...callerWarnings(log, peers), ...(status.joined ? (status.warnings ?? []) : [])],
+    warnings: [
+      ...callerWarnings(log, peers),
+      ...databaseWarnings(descriptor),
+      ...(status.joined ? (status.warnings ?? []) : [])
+    ],
     requirements: newRequirements(log, descriptor),
     blockers: blockersOfAll(status)
   }
+}
+
+function databaseWarnings({ classes }: Descriptor): string[] {
+  return classes.some(each => databasesOf(each.program).length > 0)
+    ? [
+        'Peers skip the rehearsal, because it must not reach the real database. So this release first runs during the switch.'
+      ]
+    : []
 }
 
 function logBefore({ version, network, previous }: Descriptor, known: readonly Descriptor[]): VersionLog {

@@ -1,6 +1,7 @@
 import {
   classesAt,
   endpointsOf,
+  requiredConfigOf,
   sizeWords,
   startOf,
   type ClassUpgrade,
@@ -21,7 +22,7 @@ export function newRequirements(log: VersionLog, { classes, version, runtime }: 
 function requirementsOf({ needs = {}, program }: ClassUpgrade): string[] {
   const { config = [], diskBytes, memoryMiB, node, platforms = Object.keys(program?.files ?? { any: '' }) } = needs
   return [
-    ...[...config, ...(program?.config ?? [])].map(name => `the value ${name} (instar service config --set ${name})`),
+    ...[...config, ...requiredConfigOf(program)].map(name => `the value ${name} (instar service config --set ${name})`),
     ...endpointsOf(program ?? {}).map(({ port }) => (port === undefined ? undefined : `the free port ${port}`)),
     program && 'permission to run programs (--allow-programs)',
     platforms.includes('any') ? undefined : `the platform ${platforms.join(' or ')}`,

@@ -101,6 +101,10 @@ export async function restoreFile(io: Io, name: string, options: RestoreOptions)
     ...(restored
       ? [
           'Its options, holds and policy are those of the backup.',
+          ...(result.databases ?? []).map(
+            each =>
+              `The first start fills the database ${each}, which must be empty. To name another one, first run instar service config --set database.${each}.`
+          ),
           'Run instar peer start. The peer then catches up, and its status says if it lacks the code of an old version.'
         ]
       : [])

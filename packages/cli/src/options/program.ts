@@ -8,7 +8,7 @@ import { parseDuration, collect } from './values.js'
 
 type Endpoints = NonNullable<Program['endpoints']>
 
-export interface ProgramOptions extends Pick<ProgramSettings, 'ready' | 'config'> {
+export interface ProgramOptions extends Pick<ProgramSettings, 'ready' | 'config' | 'afterRestore'> {
   readonly endpoint?: Endpoints
   readonly public?: readonly string[]
   readonly startTimeout?: number
@@ -45,6 +45,11 @@ export function addProgramOptions(command: Command, readyDefault: string): Comma
       collect
     )
     .option(
+      '--after-restore <command>',
+      "for a program's folder: a command in quotes that runs on restored data, before the program starts (default: as before)",
+      splitCommand
+    )
+    .option(
       '--start-timeout <duration>',
       "for a program's folder: how long it may take to become ready (default: as before, or 60s)",
       parseDuration
@@ -58,7 +63,7 @@ export function addProgramOptions(command: Command, readyDefault: string): Comma
 
 /** Returns the settings that the command line gives. @param run the words after `--` */
 export function programSettingsOf(
-  { ready, endpoint, config, startTimeout, stopTimeout, volume }: ProgramOptions,
+  { ready, endpoint, config, afterRestore, startTimeout, stopTimeout, volume }: ProgramOptions,
   run: readonly string[]
 ): ProgramSettings {
   return defined({
@@ -66,6 +71,7 @@ export function programSettingsOf(
     endpoints: endpoint,
     config,
     volumes: volume,
+    afterRestore,
     readyMs: startTimeout,
     stopMs: stopTimeout,
     run: run.length === 0 ? undefined : [...run]
@@ -128,5 +134,8 @@ export async function maybeAdopt(
 
 /** The settings of a program that the command line can give. */
 export type ProgramSettings = Partial<
-  Pick<Program, 'run' | 'migrate' | 'ready' | 'config' | 'readyMs' | 'stopMs' | 'volumes' | 'endpoints'>
+  Pick<
+    Program,
+    'run' | 'migrate' | 'ready' | 'config' | 'readyMs' | 'stopMs' | 'afterRestore' | 'volumes' | 'endpoints'
+  >
 >

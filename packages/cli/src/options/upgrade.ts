@@ -81,7 +81,7 @@ const headings: Readonly<Record<string, readonly string[]>> = {
   'Roll-out:': ['deadline', 'deadline-spread', 'before-last', 'needs'],
   'Health and data:': ['on', 'health', 'probation', 'durability', 'irreversible'],
   'Older versions:': ['supersedes', 'from', 'retire-after', 'retire-by'],
-  'Programs:': ['migrate', 'ready', 'config', 'volume', 'endpoint', 'start-timeout', 'stop-timeout'],
+  'Programs:': ['migrate', 'ready', 'config', 'volume', 'endpoint', 'after-restore', 'start-timeout', 'stop-timeout'],
   'Signing and publishing:': ['public', 'ticket', 'passphrase-file', 'trust-clock', 'out']
 }
 

@@ -216,6 +216,8 @@ export type SwitchOutcome =
       readonly wasKilled?: boolean
       /** A program was started, and did not get ready. */
       readonly programFailed?: boolean
+      /** An own database of the program could not be saved or restored. */
+      readonly databaseFailed?: boolean
       readonly stage: SwitchStage | undefined
       readonly restored: boolean
       readonly stateVersion: number | undefined

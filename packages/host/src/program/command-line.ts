@@ -1,4 +1,4 @@
-import { defined, mainEndpoint, type ProgramPlan } from '@instar/core'
+import { databasesOf, defined, mainEndpoint, toDatabaseBinding, type ProgramPlan } from '@instar/core'
 import type { ConfigValues } from '@instar/simulator-runtime'
 import type { Command } from '../process/launcher.js'
 import type { BoundEndpoint } from './ports.js'
@@ -10,6 +10,14 @@ interface Values {
   readonly endpoints: readonly BoundEndpoint[]
   readonly config: ConfigValues
   readonly isRehearsal: boolean
+  readonly databases: DatabaseValues
+  /** The file of a command that saves or restores a database. */
+  readonly file?: string | undefined
+}
+
+interface DatabaseValues {
+  readonly placeholders: Record<string, string>
+  readonly env: Record<string, string>
 }
 
 /** The only variables that a program inherits. The rest of the peer's environment can contain secrets. */
@@ -26,14 +34,46 @@ export function configOf({ config: names }: Pick<ProgramPlan, 'config'>, values:
  */
 export function toCommandLine(words: readonly string[], values: Values): Pick<Command, 'argv' | 'env'> {
   const { data, config, isRehearsal } = values
-  const known = new Map(Object.entries({ ...config, data, previous: values.previous, node: process.execPath }))
+  const known = new Map(
+    Object.entries({
+      ...config,
+      ...values.databases.placeholders,
+      data,
+      previous: values.previous,
+      node: process.execPath
+    })
+  )
+  if (values.file !== undefined) known.set('file', values.file)
   for (const { name, host, port } of values.endpoints) known.set(name, String(port)).set(`${name}.host`, host)
   return {
     argv: words.map(word => word.replace(/(?<!\$)\{([\w.]+)\}/g, (text, name: string) => known.get(name) ?? text)),
     env: {
-      ...Object.fromEntries(inherited.map(name => [name, process.env[name]])),
+      ...inheritedEnvironment(),
+      ...values.databases.env,
       ...config,
       ...defined({ PORT: known.get(mainEndpoint), INSTAR_REHEARSAL: isRehearsal ? '1' : undefined })
     }
   }
+}
+
+/** Returns the part of the peer's environment that commands get. */
+export function inheritedEnvironment(): Command['env'] {
+  return Object.fromEntries(inherited.map(name => [name, process.env[name]]))
+}
+
+/** Tells a program where its databases are. Passwords go only into the environment, because all users can read a command line. */
+export function databaseValuesOf(program: ProgramPlan, values: ConfigValues): DatabaseValues {
+  const { placeholders, env }: DatabaseValues = { placeholders: {}, env: {} }
+  const databases = databasesOf(program)
+  for (const [name, { kind }] of databases) {
+    const binding = toDatabaseBinding(values[`database.${name}`])
+    if (binding === undefined) continue
+    placeholders[name] = binding.address
+    env[`${name.toUpperCase()}_URL`] = binding.url
+    if (binding.password === undefined) continue
+    env[`${name.toUpperCase()}_PASSWORD`] = binding.password
+    if (kind === 'postgresql' && databases.filter(([, each]) => each.kind === kind).length === 1)
+      env['PGPASSWORD'] = binding.password
+  }
+  return { placeholders, env }
 }

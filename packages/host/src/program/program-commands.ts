@@ -1,16 +1,18 @@
+import { dirname } from 'node:path'
 import {
   InstarError,
   invariant,
   mainEndpoint,
   readyMsDefault,
   rehearsalCommandOf,
+  requiredConfigOf,
   type ProgramPlan
 } from '@instar/core'
 import type { ConfigValues } from '@instar/simulator-runtime'
 import { dataFolderOf, isOccupant, occupy, stateError, syncTree, takeSnapshot } from '@instar/simulator-runtime/host'
 import { describeProcessExit, type ProcessExit } from '../protocol/watch-report.js'
 import { createRedaction } from '../protocol/redaction.js'
-import { toCommandLine } from './command-line.js'
+import { databaseValuesOf, toCommandLine } from './command-line.js'
 import type { Command, Launcher } from '../process/launcher.js'
 import type { RunningCommand } from '../process/running-command.js'
 import { createPortBridge, type BridgeEnd, type PortBridge } from './port-bridge.js'
@@ -34,6 +36,8 @@ export interface ProgramPlace {
   /** Returns the verified folder of a bundle with a program's files. */
   readonly folderOf: (bundle: string) => Promise<string>
   readonly stateDirectory: string
+  /** The folder for the saved rows of own databases. Absent in a rehearsal. */
+  readonly databases?: string | undefined
   /** Set in a rehearsal: the real state directory, of which `stateDirectory` is a copy. All commands then run in isolation. */
   readonly copyOf?: string
   /** Receives the last lines of a program or migration that has failed. */
@@ -45,6 +49,8 @@ export interface ProgramJob extends ProgramPlace {
   readonly program: ProgramPlan
   readonly version: number
   readonly config: ConfigValues
+  /** All values of the operator, including the bindings. */
+  readonly values: ConfigValues
   /** Returns the program's endpoints with their addresses at this peer. */
   readonly endpoints: () => Promise<readonly BoundEndpoint[]>
   /** Aborting this signal kills a running migration, or a program that is not ready yet. */
@@ -134,11 +140,13 @@ async function awaitReady(
 export async function runMigration(
   job: ProgramJob,
   words: readonly string[] | undefined,
-  spaces: { readonly from: string; readonly to: string }
+  spaces: { readonly from: string; readonly to: string },
+  afterSnapshot: () => Promise<void>
 ): Promise<void> {
   const { stateDirectory, signal } = job
   try {
     await takeSnapshot(stateDirectory, spaces, signal)
+    await afterSnapshot()
     if (words === undefined) return
     // Some file systems round the times of files down to two seconds.
     const sinceMs = Date.now() - 2000
@@ -157,14 +165,20 @@ export function reportFailure(job: ProgramJob, source: ProgramOutput['source'], 
   job.onFailed?.({ version: job.version, source, rehearsal: job.copyOf !== undefined, lines: [...lastLines] })
 }
 
-async function untilSuccess(job: ProgramJob, command: RunningCommand): Promise<void> {
-  const { signal, version } = job
+/** Waits for a command. If `signal` aborts, it kills the command and throws. */
+export async function untilExit(command: RunningCommand, signal: AbortSignal): Promise<ProcessExit> {
   const kill = (): void => void command.kill()
   signal.addEventListener('abort', kill)
   if (signal.aborted) kill()
   const exit = await command.exited
   signal.removeEventListener('abort', kill)
   signal.throwIfAborted()
+  return exit
+}
+
+async function untilSuccess(job: ProgramJob, command: RunningCommand): Promise<void> {
+  const { signal, version } = job
+  const exit = await untilExit(command, signal)
   if (exit.code === 0) return
   reportFailure(job, 'migration', exit)
   throw new InstarError(
@@ -173,22 +187,41 @@ async function untilSuccess(job: ProgramJob, command: RunningCommand): Promise<v
   )
 }
 
-async function launch(
+/** Starts one of a program's commands. `file` is the value of `{file}`, and the command may write to its folder. */
+export async function launch(
   job: ProgramJob,
   words: readonly string[],
-  { source, bridge }: { readonly bridge?: BridgeEnd | undefined } & Pick<Command, 'source'>
+  {
+    source,
+    bridge,
+    file
+  }: { readonly file?: string; readonly bridge?: BridgeEnd | undefined } & Pick<Command, 'source'>
 ): Promise<RunningCommand> {
   const { version, config, copyOf } = job
   const isRehearsal = copyOf !== undefined
-  const missing = job.program.config.find(name => config[name] === undefined)
+  const missing = requiredConfigOf(job.program).find(name => job.values[name] === undefined)
   if (missing !== undefined)
     throw new InstarError(
       'ConfigNeeded',
       `${missing} is not set for version ${version}: use \`instar service config --set\`.`
     )
-  const more = { write: bridge === undefined ? [] : [bridge.folder] }
-  const { cwd, data, previous, reach } = await viewOfProgram(job, source === 'migration', more)
-  const { argv, env } = toCommandLine(words, { data, previous, endpoints: await job.endpoints(), config, isRehearsal })
+  const more = { write: [bridge?.folder, file && dirname(file)].filter(each => each !== undefined) }
+  const { cwd, data, previous, reach } = await viewOfProgram(
+    job,
+    words === job.program.migrate || words === job.program.reverse,
+    more
+  )
+  const bindings = Object.entries(job.values).filter(([name]) => name.startsWith('database.'))
+  const databases = databaseValuesOf(job.program, isRehearsal ? {} : job.values)
+  const { argv, env } = toCommandLine(words, {
+    data,
+    previous,
+    endpoints: await job.endpoints(),
+    config,
+    isRehearsal,
+    databases,
+    file
+  })
   return job.launcher.start({
     argv: [...(bridge?.prefix ?? []), ...argv],
     reach,
@@ -197,7 +230,7 @@ async function launch(
     version,
     source: isRehearsal && source !== 'check' ? 'rehearsal' : source,
     stopMs: source === 'program' && !isRehearsal ? (job.program.stopMs ?? stopMsDefault) : undefined,
-    redact: createRedaction(config)
+    redact: createRedaction({ ...config, ...Object.fromEntries(bindings) })
   })
 }
 

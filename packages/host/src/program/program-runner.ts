@@ -12,6 +12,7 @@ import {
   programsOfPlan,
   readyCheckMs,
   readyMsDefault,
+  requiredConfigOf,
   type HostPlan,
   type ProgramPlan
 } from '@instar/core'
@@ -28,6 +29,7 @@ import {
   type ProgramPlace,
   type ReadyProgram
 } from './program-commands.js'
+import { Databases, runAfterRestore } from './databases.js'
 import { assertFree, loopback, Ports, type BoundEndpoint } from './ports.js'
 import { ProgramGate } from './program-gate.js'
 import { checkReady, type Unready } from './readiness.js'
@@ -71,6 +73,10 @@ export class ProgramRunner {
   readonly #folders = new Map<string, string>()
   readonly #watchdog: Watchdog | undefined
   #current: Current | undefined
+  /** The program that ran last, even if it is stopped now. */
+  #lastJob: ProgramJob | undefined
+  /** In a rehearsal: the state that has been prepared for commands. */
+  #entered: string | undefined
   #queue: Promise<unknown> = Promise.resolve()
 
   constructor(place: ProgramPlace, watchdog?: Watchdog, ports = new Ports()) {
@@ -82,7 +88,7 @@ export class ProgramRunner {
   /** Returns a runner for a copy of the state. Close it before the copy is deleted. */
   forRehearsal(stateDirectory: string, overrides: Pick<ProgramPlace, 'onFailed'> = {}): ProgramRunner {
     return new ProgramRunner(
-      { ...this.#place, ...overrides, stateDirectory, copyOf: this.#place.stateDirectory },
+      { ...this.#place, ...overrides, stateDirectory, databases: undefined, copyOf: this.#place.stateDirectory },
       undefined,
       this.#ports
     )
@@ -126,7 +132,11 @@ export class ProgramRunner {
       else await this.#stop()
       if (request.action === 'migrate' || request.action === 'reverse') {
         const job = this.#jobOf(request.version, requester)
-        await runMigration(job, job.program[request.action], request)
+        const databases = this.#databasesOf(job)
+        await this.#enterCopy(job, request.from)
+        await databases?.leave(request.from, request.action === 'reverse')
+        await runMigration(job, job.program[request.action], request, async () => databases?.enter(request.to))
+        this.#entered = request.to
       }
       return undefined
     })
@@ -185,6 +195,32 @@ export class ProgramRunner {
     await this.#queue
   }
 
+  /** Checks the own databases for an upgrade, and returns how long saving them takes. @throws InstarError DatabaseFailed */
+  async measureDatabases(requester: Requester): Promise<number> {
+    const { program, version } = requester.plan.object
+    return (program && (await this.#databasesOf(this.#jobOf(version, requester))?.measure())) ?? 0
+  }
+
+  /** Writes the own databases of the stopped program to a backup, and returns their names. @throws InstarError DatabaseFailed */
+  backUpDatabases(to: string, signal: AbortSignal): Promise<string[] | undefined> {
+    return this.#inTurn(async () => this.#lastJob && this.#databasesOf({ ...this.#lastJob, signal })?.backUp(to))
+  }
+
+  /** Deletes the saved rows of deleted states. */
+  dropUnusedRows(): Promise<void> {
+    return this.#inTurn(async () => this.#current && this.#databasesOf(this.#current.job)?.dropUnused())
+  }
+
+  #databasesOf(job: ProgramJob): Databases | undefined {
+    return job.databases === undefined ? undefined : new Databases(job.databases, job)
+  }
+
+  /** A rehearsal's copy counts as restored data. */
+  async #enterCopy(job: ProgramJob, space: string): Promise<void> {
+    if (job.copyOf !== undefined && this.#entered !== space) await runAfterRestore(job)
+    this.#entered = space
+  }
+
   async #occupy(occupation: Parameters<typeof occupy>[1], signal: AbortSignal): Promise<void> {
     const { stateDirectory } = this.#place
     try {
@@ -204,12 +240,15 @@ export class ProgramRunner {
     const endpoints = await job.endpoints()
     await this.onEndpoints?.(job.program, endpoints)
     const addresses = endpoints.map(({ host, port }) => [host, port])
-    const key = JSON.stringify([version, space, addresses, job.program.config.map(name => job.config[name])])
+    const key = JSON.stringify([version, space, addresses, requiredConfigOf(job.program).map(name => job.values[name])])
     if (this.#current?.key === key && this.#current.ending === undefined) return this.#current.port
     this.gate.hold()
     await this.#stop()
     await this.#occupy({ space }, requester.signal)
+    await this.#enterCopy(job, space)
+    await this.#databasesOf(job)?.enter(space)
     const ready = await runProgram(job)
+    this.#lastJob = job
     const current: Current = { ...ready, key, job, drainMs: requester.plan.limits.drainMs, over: new AbortController() }
     this.#current = current
     this.#supervise(current)
@@ -261,7 +300,16 @@ export class ProgramRunner {
       // The network of a rehearsal has no other address.
       return this.#place.copyOf === undefined ? bound : bound.map(each => ({ ...each, host: loopback }))
     }
-    return { ...this.#place, program, endpoints, folderOf, version, signal, config: configOf(program, config) }
+    return {
+      ...this.#place,
+      program,
+      endpoints,
+      folderOf,
+      version,
+      signal,
+      values: config,
+      config: configOf(program, config)
+    }
   }
 
   #inTurn<T>(work: () => Promise<T>): Promise<T> {

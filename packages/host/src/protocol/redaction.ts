@@ -1,3 +1,4 @@
+import { toDatabaseBinding } from '@instar/core'
 import type { ConfigValues } from '@instar/simulator-runtime'
 
 /** The minimum length of a value to redact. Shorter values, such as `true` or `8080`, would also match unrelated text. */
@@ -40,6 +41,8 @@ export function createRedaction(values: ConfigValues = {}): Redact {
 
 /** Returns the forms in which a value may appear in output: its individual lines, its JSON encoding and, for a URL, its password. */
 function formsOf(value: string): string[] {
+  const database = toDatabaseBinding(value)
+  if (database !== undefined) return database.password ? [...formsOf(database.url), database.password] : []
   return [
     ...value.split('\n').map(line => line.trim()),
     JSON.stringify(value).slice(1, -1),

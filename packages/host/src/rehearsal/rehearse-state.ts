@@ -1,6 +1,7 @@
 import { getPriority, setPriority } from 'node:os'
 import { join } from 'node:path'
 import {
+  databasesOf,
   defined,
   InstarError,
   messageOf,
@@ -102,7 +103,7 @@ export async function rehearseState(init: StateRehearsalInit): Promise<StateRehe
 }
 
 async function rehearseIn(init: StateRehearsalInit, scratch: string): Promise<StateRehearsalReport> {
-  const { now, freeSpace } = init
+  const { plan, back, config = {}, now, freeSpace } = init
   const begun = now()
   const isShort = new AbortController()
   const signal = AbortSignal.any([init.signal, isShort.signal])
@@ -115,6 +116,7 @@ async function rehearseIn(init: StateRehearsalInit, scratch: string): Promise<St
   try {
     const bytes = (await sizeOfData(init.stateDirectory)) || (await sizeOfFolder(init.stateDirectory))
     await space.assertRoomFor(bytes, 'a rehearsal on a copy of the state')
+    const savingMs = (await init.programs?.measureDatabases({ plan, back, config, signal })) ?? 0
     const copied = await copy(init, join(scratch, 'state'), signal)
     const copyMs = now() - begun
     const outcome = await runOrSkip({ ...init, signal }, scratch, copied)
@@ -123,7 +125,7 @@ async function rehearseIn(init: StateRehearsalInit, scratch: string): Promise<St
       (outcome.skipped === undefined
         ? await roundTripIn({ ...init, signal }, init.roundTrip, scratch)
         : { calls: 0, unchecked: [], failures: [outcome.skipped] })
-    return { ...toReport(copied, outcome), ...defined({ roundTrip }), copyMs, elapsedMs: now() - begun }
+    return { ...toReport(copied, outcome, savingMs), ...defined({ roundTrip }), copyMs, elapsedMs: now() - begun }
   } catch (thrown) {
     // If the disk became too full, report that instead of the thrown error, which is only a consequence.
     isShort.signal.throwIfAborted()
@@ -165,6 +167,8 @@ function obstacleToPrograms({ plan, back, sandbox }: StateRehearsalInit, { isTor
   const programs = [plan, back ?? plan].flatMap(programsOfPlan)
   if (programs.some(each => rehearsalCommandOf(each) === undefined))
     return 'the author does not allow a second instance of the program'
+  if (programs.some(each => databasesOf(each).length > 0))
+    return 'the program needs its database, which a rehearsal must not reach'
   return programs.length === 0 || sandbox !== undefined ? undefined : 'this peer has no sandbox'
 }
 
@@ -337,7 +341,8 @@ interface Outcome {
 
 function toReport(
   copied: CopiedState,
-  { run, diskBytes, skipped, doubt }: Outcome
+  { run, diskBytes, skipped, doubt }: Outcome,
+  savingMs: number
 ): Omit<StateRehearsalReport, 'copyMs' | 'elapsedMs'> {
   return {
     stateVersion: copied.meta.current,
@@ -348,7 +353,7 @@ function toReport(
     bytesAfter: run?.bytes ?? 0,
     diskBytes,
     transformMs: run?.transformMs ?? 0,
-    pauseMs: copied.lastRoundMs + (run?.pauseMs ?? 0),
+    pauseMs: copied.lastRoundMs + savingMs + (run?.pauseMs ?? 0),
     unread: run?.unread ?? [],
     ...defined({ skipped, doubt, back: run?.back })
   }

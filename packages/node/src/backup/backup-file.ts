@@ -157,7 +157,7 @@ async function keepNewer(old: DataDirectory, restored: DataDirectory): Promise<v
 
 const replaced = [
   ...(['stateBinding', 'state', 'httpKeys', 'journal', 'bundles', 'genesis', 'release', 'history'] as const),
-  ...(['serviceConfig', 'ports', 'config', 'sandboxed', 'audit', 'store', 'identityKey'] as const)
+  ...(['databases', 'serviceConfig', 'ports', 'config', 'sandboxed', 'audit', 'store', 'identityKey'] as const)
 ]
 
 /** Returns the folder with the old files, if there were any. */

@@ -9,7 +9,7 @@ import { randomBytes } from 'node:crypto'
 import { classAt, defined, InstarError, toIsoTime, unlessMissing, type PeerState } from '@instar/core'
 import { dataPaths, onDisk, removeDirectory, type DataPaths } from '@instar/disk'
 import { copyDatabase } from '@instar/disk/level'
-import type { HostManager } from '@instar/host'
+import type { HostManager, ProgramRunner } from '@instar/host'
 import type { DataDirectory } from '@instar/network/store'
 import { beginStateBackup, DirectoryCopy, type BackedUpFolder } from '@instar/simulator-runtime/host'
 import { wallMs } from '../clock.js'
@@ -24,6 +24,8 @@ export interface BackupIndex {
   readonly peer: string
   readonly version: number
   readonly made: string
+  /** The names of the own databases whose rows the backup contains. */
+  readonly databases?: readonly string[]
   readonly dataFolder?: BackedUpFolder
 }
 
@@ -40,6 +42,7 @@ export interface CopyPeerInit {
   readonly directory: DataDirectory
   readonly engine: { readonly state: Readonly<PeerState> }
   readonly host: Pick<HostManager, 'whileClosed'>
+  readonly programs: Pick<ProgramRunner, 'backUpDatabases'>
 }
 
 /** Copies all that a restore needs. Calls wait only for the last changes. @throws InstarError BadInput, DiskFull, Stopped */
@@ -54,6 +57,7 @@ export async function copyPeer(init: CopyPeerInit, signal: AbortSignal): Promise
     const finishState = await beginStateBackup(from.state, to.state, signal)
     const { result: index, pauseMs } = await host.whileClosed(async (): Promise<BackupIndex> => {
       const dataFolder = await finishState()
+      const databases = await init.programs.backUpDatabases(to.databases, signal)
       await copyDatabase(from.httpKeys, to.httpKeys)
       for (const name of [
         'journal',
@@ -67,7 +71,7 @@ export async function copyPeer(init: CopyPeerInit, signal: AbortSignal): Promise
       ] as const)
         await copyFile(from[name], to[name]).catch(unlessMissing)
       const about = { network: config.network, peer: engine.state.config.peer, version: engine.state.running }
-      return { format: 1, ...about, made: toIsoTime(wallMs()), ...defined({ dataFolder }) }
+      return { format: 1, ...about, made: toIsoTime(wallMs()), ...defined({ dataFolder, databases }) }
     })
     // Documents and code may be newer than the journal, but never older.
     await copyStore(directory, to, signal)

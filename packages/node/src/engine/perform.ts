@@ -255,6 +255,7 @@ const transient: ReadonlySet<ErrorCode> = new Set([
   'DataDirectoryDamaged',
   'DataDirectoryInUse',
   'AccessDenied',
+  'DatabaseFailed',
   'ConfigNeeded'
 ])
 
@@ -268,6 +269,7 @@ function failureOf(error: InstarError, machineProblem: string | undefined) {
     wasKilled,
     programFailed: detail['programFailed'] === true,
     transient: transient.has(code),
+    ...(code === 'DatabaseFailed' && { databaseFailed: true }),
     needsConfig: code === 'ConfigNeeded',
     ...stepOf(error)
   }

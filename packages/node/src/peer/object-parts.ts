@@ -118,7 +118,7 @@ function createHostParts(foundation: Foundation, { run, trust, admission }: Netw
   const ports = new Ports(paths.ports)
   const programs = new ProgramRunner(
     {
-      ...{ launcher, folderOf, stateDirectory: paths.state },
+      ...{ launcher, folderOf, stateDirectory: paths.state, databases: paths.databases },
       onFailed: output => (faultRecord.output = { ...output, at: new Date(wallMs()).toISOString() })
     },
     watchdog,
@@ -303,7 +303,12 @@ function createEffectParts(foundation: Foundation, { announcements, history }: N
 
   const cleaner = new Cleaner({
     ...{ bundles, host, paths, scratch, wallMs, log },
-    onStates: states => input({ fact: 'oldStates', states })
+    onStates(states) {
+      input({ fact: 'oldStates', states })
+      programs
+        .dropUnusedRows()
+        .catch((err: unknown) => log.warn({ err }, 'could not delete the saved rows of an old state'))
+    }
   })
   const garbage = new GarbageCollection({
     ...{ state: () => engine.state, input, cleaner, bundles, host, paths, scratch, wallMs, monoMs }

@@ -25,6 +25,7 @@ export function createOperatorParts(foundation: Foundation, network: NetworkPart
     ...parts,
     renewal: renewal === undefined || signer === undefined ? undefined : { signer, status: () => renewal.status() },
     stateDirectory: paths.state,
+    databasesDirectory: paths.databases,
     audit
   })
   events.on('stateChanged', () => reporter.changed())

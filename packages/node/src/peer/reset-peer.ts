@@ -56,7 +56,14 @@ export async function resetPeer({ dataDirectory, now = Date.now }: ResetInit): P
       await mkdir(aside, { recursive: true, mode: 0o700 })
       // Move the state before the journal. A crash in between leaves a journal without a state. That is safe, because the peer then refuses
       // to start.
-      for (const path of [paths.state, paths.stateBinding, paths.volumes, paths.httpKeys, paths.journal])
+      for (const path of [
+        paths.databases,
+        paths.state,
+        paths.stateBinding,
+        paths.volumes,
+        paths.httpKeys,
+        paths.journal
+      ])
         if (await moveInto(aside, path)) moved.push(basename(path))
       await syncPath(aside)
       await syncPath(paths.root)

@@ -1,4 +1,10 @@
-import type { CalledContract, HostPlan, ObjectPlan, SimulationPlan } from '@instar/core'
+import {
+  requiredConfigOf,
+  type CalledContract,
+  type HostPlan,
+  type ObjectPlan,
+  type SimulationPlan
+} from '@instar/core'
 import { declaredContract, type Contract, type DeclaredCall } from '../contract/contract.js'
 import type { ClassDefinition } from '../definition/define-class.js'
 import { programClass, requiring } from '../definition/define-program.js'
@@ -98,7 +104,9 @@ function onMembersChangedOf({
 
 /** Returns the class of a module. A program's configuration comes from the plan, because a folder is released without a new module. */
 export function plannedClass(definition: Definition, { program }: ObjectPlan): ClassDefinition {
-  return program === undefined ? classOf(definition) : { ...classOf(definition), config: requiring(program.config) }
+  return program === undefined
+    ? classOf(definition)
+    : { ...classOf(definition), config: requiring(requiredConfigOf(program)) }
 }
 
 /** Gives a program without a contract the routes from which the next upgrade starts, so that its translator can call them. */

@@ -1,3 +1,4 @@
+import { requiredConfigOf } from '../../descriptor/databases.js'
 import { waitsForMax } from '../../announcement/announcement.js'
 import { isOnSameState, type ClassUpgrade } from '../../descriptor/descriptor.js'
 import { durationWords, toClause } from '../../words.js'
@@ -138,7 +139,10 @@ function introduce(turn: Turn, progress: VersionProgress): void {
 function changesOnlyFiles({ log, lineage, running }: PeerState, upgrade: ClassUpgrade): boolean {
   if (lineage === undefined || upgrade.program === undefined || !isOnSameState(upgrade)) return false
   const { bundle, program } = classAt(log, lineage, running).upgrade
-  return upgrade.bundle === bundle && upgrade.program.config.every(name => program?.config.includes(name))
+  return (
+    upgrade.bundle === bundle &&
+    requiredConfigOf(upgrade.program).every(name => requiredConfigOf(program).includes(name))
+  )
 }
 
 /** Whether no simulation object can serve the version before the upgrade. The peer then has nothing to load, and skips the probation. */

@@ -309,6 +309,11 @@ function upgradeFailed(turn: Turn, version: number, outcome: SwitchFailure): voi
   const { cause } = outcome
   const { timing } = turn.state.config
   const progress = progressOf(turn.state, version)
+  // Each attempt stops the service for a whole dump. So attempts become rare, and the rehearsal first checks the database again.
+  if (outcome.databaseFailed === true) {
+    const retryMonoMs = turn.now.monoMs + backoffMs({ ...timing, retryMaxMs: 3_600_000 }, progress.attempt + 1)
+    Object.assign(progress.rehearsal, { passed: undefined, cause, retryMonoMs })
+  }
   if (isFinalFailure(timing, ++progress.attempt, outcome))
     return setPhase(turn, version, 'failed', { cause, reason: cause })
   const pauseMs = backoffMs(timing, progress.attempt)

@@ -26,7 +26,7 @@ export interface GarbageCollectionInit {
   readonly cleaner: Pick<Cleaner, 'preview' | 'nextAsked'>
   readonly bundles: Pick<BundleStore, 'onDisk' | 'folderOf'>
   readonly host: Pick<HostManager, 'keepStates'>
-  readonly paths: Pick<DataPaths, 'root' | 'aside' | 'state'>
+  readonly paths: Pick<DataPaths, 'root' | 'aside' | 'databases' | 'state'>
   readonly scratch: ScratchFolder
   readonly wallMs: () => number
   readonly monoMs: () => number
@@ -141,7 +141,7 @@ async function keptFiles({ paths, scratch }: GarbageCollectionInit): Promise<Gar
       path,
       '`instar peer reset` or a restore has moved it aside; delete it by hand if you do not need it any more'
     )
-  for (const { path, version } of listSetAside(paths.state))
+  for (const { path, version } of [paths.state, paths.databases].flatMap(each => listSetAside(each)))
     await add(
       path,
       `it has writes of version ${version} that were set aside; delete it by hand if you do not need it any more`

@@ -1,5 +1,5 @@
 import { readFile } from 'node:fs/promises'
-import { InstarError } from '@instar/core'
+import { InstarError, toDatabaseBinding } from '@instar/core'
 import { onDisk, replaceFile, isThere } from '@instar/disk'
 import { choicesFor, endpointBoundBy } from '@instar/host'
 import type { ConfigValues } from '@instar/simulator-runtime'
@@ -47,6 +47,12 @@ export class ConfigFile {
         `${unknown} is not set at this peer: \`instar service config\` shows the names.`
       )
     bindingsIn(set)
+    for (const [name, value] of Object.entries(set))
+      if (name.startsWith('database.') && toDatabaseBinding(value) === undefined)
+        throw new InstarError(
+          'BadInput',
+          `${name} must be own:<URL> if only this peer's program uses the database, or else shared:<URL>. An example is own:postgresql://user:password@host/name. Encode special characters in the password, such as %40 for @.`
+        )
     const entries = Object.entries({ ...this.#values, ...set }).filter(([name]) => !unset.includes(name))
     if (entries.length > valuesMax)
       throw new InstarError(

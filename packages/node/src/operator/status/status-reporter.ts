@@ -30,6 +30,7 @@ import type { Performer } from '../../engine/perform.js'
 import type { StateRehearsals } from '../../engine/state-rehearsals.js'
 import type { Rpc } from '../../calls/rpc/rpc.js'
 import { configProblems } from '../settings/config-control.js'
+import type { ConfigFile } from '../settings/config-file.js'
 import { timerProblems } from './timer-status.js'
 import { EventFeed } from './event-feed.js'
 import { expiriesOf, expiryProblems, unsignedProblems } from './expiries.js'
@@ -38,7 +39,7 @@ import { outboxProblems } from './outbox-status.js'
 import { statusOf } from './status.js'
 import type { EndpointListeners } from '../../calls/endpoint-listeners.js'
 import { trustStatus, type RenewalSource } from './trust-status.js'
-import { sandboxWarnings, upgradeWarnings } from './upgrade-warnings.js'
+import { sandboxWarnings, sharedDatabaseWarnings, upgradeWarnings } from './upgrade-warnings.js'
 
 export interface StatusReporterInit {
   readonly config: PeerConfiguration
@@ -62,6 +63,8 @@ export interface StatusReporterInit {
   readonly stateRehearsals: StateRehearsals
   readonly stateSize: StateSize
   readonly stateDirectory: string
+  readonly databasesDirectory: string
+  readonly serviceConfig: Pick<ConfigFile, 'values'>
   readonly log: Logger
 }
 
@@ -90,7 +93,11 @@ export class StatusReporter {
     const expiries = expiriesOf(trust.state(), engine.state, init.admission.ownAdmission(), wallMs())
     const stateBytes = init.stateSize.bytes()
     const clock = init.clocks.difference()
-    const warnings = [...sandboxWarnings(init.whyNoSandbox), ...upgradeWarnings(engine.state, host.traces)]
+    const warnings = [
+      ...sandboxWarnings(init.whyNoSandbox),
+      ...upgradeWarnings(engine.state, host.traces),
+      ...sharedDatabaseWarnings(init.serviceConfig.values)
+    ]
     return statusOf(engine.state, {
       network: config.network,
       addresses: overlay.addresses(),
@@ -148,7 +155,7 @@ export class StatusReporter {
 
   #setAside(): PeerStatus['setAside'] {
     try {
-      const found = listSetAside(this.#init.stateDirectory)
+      const found = [this.#init.stateDirectory, this.#init.databasesDirectory].flatMap(each => listSetAside(each))
       return found.length === 0 ? undefined : found
     } catch (error) {
       // The operator needs the rest of the status most when the disk fails.

@@ -1,4 +1,5 @@
-import type { PeerState, StateMeta } from '@instar/core'
+import { toDatabaseBinding, type PeerState, type StateMeta } from '@instar/core'
+import type { ConfigValues } from '@instar/simulator-runtime'
 
 /** Says what it means that a peer has no sandbox, and what to do. Returns nothing if the peer has one. */
 export function sandboxWarnings(whyNoSandbox: string | undefined): string[] {
@@ -16,6 +17,16 @@ export function upgradeWarnings(state: Readonly<PeerState>, traces: StateMeta['t
       : `The rehearsal of version ${version} skipped the program and its migration, because ${passed.skipped}.`
   )
   return traces === undefined ? warnings : [...warnings, ...tracesWarning(state, traces)]
+}
+
+/** Warns of each database that the operator has bound as shared. */
+export function sharedDatabaseWarnings(values: ConfigValues): string[] {
+  return Object.keys(values)
+    .filter(name => name.startsWith('database.') && toDatabaseBinding(values[name])?.isOwn === false)
+    .map(
+      name =>
+        `The ${name.replace('.', ' ')} is shared, so no rollback or backup covers it. If a release migrates it and then fails, the old release may not start again.`
+    )
 }
 
 /** Warns from an exact rollback until a later attempt is committed. Some software then trusts the outdated files of its first attempt. */

@@ -1,0 +1,92 @@
+// Follows docs/start/jupyterhub.md as an ordinary user, and checks the hub's users through its REST API.
+
+import { execFileSync } from 'node:child_process'
+import { readFileSync } from 'node:fs'
+import { rm, writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { expect, test } from 'vitest'
+import { freePort } from '../fixtures/free-port.js'
+import { needs } from '../fixtures/needs.js'
+import { startAsOrdinaryUser } from '../fixtures/ordinary-user.js'
+import { startPostgresql } from '../fixtures/postgresql-server.js'
+import { Author, quickly } from '../fixtures/releases.js'
+import { commandsOf } from '../fixtures/terminal.js'
+
+const root = join(import.meta.dirname, '../..')
+const page = readFileSync(join(root, 'docs/start/jupyterhub.md'), 'utf8')
+const script = /^#!\/bin\/sh[^`]+/m.exec(page)![0]
+const command = (words: string): string =>
+  commandsOf(page)
+    .find(each => each.command.includes(words))!
+    .command.replace('instar ', '')
+    .replace('/var/lib/', '')
+const token = 'the-token-of-the-test'
+
+test(
+  'JupyterHub keeps its users through a release that migrates and fails, a good release, and a backup',
+  { ...needs('PostgreSQL', 'the files of .ci/fetch-software'), timeout: 1_800_000 },
+  async () => {
+    const server = await startPostgresql()
+    const author = await prepare()
+    await author.succeed(command('network create').replace('create', 'create --no-passphrase'))
+    const peer = author.network.addPeer('hub')
+    const startOn = async (database: string) => {
+      await writeFile(author.path('database.txt'), `own:${server.create(database)}\n`)
+      await author.succeedAsOrdinaryUser(command('service config'))
+      await startAsOrdinaryUser(peer, { words: ['--http', '0', '--http-public'] })
+      await peer.until('serves', ({ host }) => host.pid !== undefined, 300_000)
+    }
+    const api = (path: string, method = 'GET') =>
+      fetch(new URL(`/hub/api/${path}`, peer.httpUrl), { method, headers: { authorization: `token ${token}` } })
+    const hub = async () => {
+      const answer = await api('users')
+      const users = (await answer.json()) as Array<{ name: string }>
+      return [answer.headers.get('x-jupyterhub-version'), ...users.map(each => each.name)]
+    }
+    await startOn('hub')
+    await api('users/ada', 'POST')
+    expect(await hub()).toEqual(['4.1.6', 'ada'])
+
+    const start = author.path('jupyterhub-5.4.6/start')
+    await writeFile(
+      start,
+      script.replace(/exec python.*/s, () => 'python -m jupyterhub upgrade-db --db "$2"; exit 1')
+    )
+    expect(await author.fail(1, `${command('release')} ${quickly}`)).toContain('Version 2 failed')
+    await api('users/bob', 'POST')
+    expect(await hub()).toEqual(['4.1.6', 'ada', 'bob'])
+    const newTable = 'CREATE TABLE public.shares'
+    expect(server.textOfDump((await peer.status()).setAside![0]!.path)).toContain(newTable)
+    expect(server.contents('hub')).not.toContain(newTable)
+
+    await writeFile(start, script)
+    await author.succeed(`${command('release')} ${quickly}`)
+    await peer.until('has committed', ({ floor }) => floor === 3)
+    await api('users/cy', 'POST')
+    expect(await hub()).toEqual(['5.4.6', 'ada', 'bob', 'cy'])
+
+    await author.succeed(command('peer backup'))
+    await peer.stop()
+    for (const lost of [peer.dataDirectory, author.path('jupyterhub')]) await rm(lost, { recursive: true })
+    await author.succeedAsOrdinaryUser(`${command('peer restore')} --yes`)
+    await startOn('empty')
+    expect(await hub()).toEqual(['5.4.6', 'ada', 'bob', 'cy'])
+  }
+)
+
+async function prepare(): Promise<Author> {
+  const author = await Author.with({
+    'jupyterhub/jupyterhub_config.py': `
+c.JupyterHub.authenticator_class = 'null'
+c.JupyterHub.hub_port = ${await freePort()}
+c.ConfigurableHTTPProxy.api_url = 'http://127.0.0.1:${await freePort()}'
+c.JupyterHub.services = [{'name': 'test', 'api_token': '${token}'}]
+c.JupyterHub.load_roles = [{'name': 'test', 'services': ['test'], 'scopes': ['admin:users']}]`
+  })
+  for (const name of ['jupyterhub-4.1.6', 'jupyterhub-5.4.6']) {
+    execFileSync('cp', ['-a', join(root, '.cache/software', name), author.path(name)])
+    execFileSync('sh', ['-c', /^sed .*/m.exec(page)![0].replace('jupyterhub-4.1.6', author.path(name))])
+    await writeFile(author.path(`${name}/start`), script, { mode: 0o755 })
+  }
+  return author
+}
