@@ -1,6 +1,5 @@
 import { existsSync } from 'node:fs'
-import { readdir, readFile, rename, writeFile } from 'node:fs/promises'
-import { join } from 'node:path'
+import { readFile, rename, writeFile } from 'node:fs/promises'
 import { expect, test } from 'vitest'
 import { needs } from '../fixtures/needs.js'
 import { startAsOrdinaryUser } from '../fixtures/ordinary-user.js'
@@ -27,21 +26,19 @@ const files = {
   'tools/kill': ''
 }
 
-/** Stands before a real tool. It notes its command line, and kills the peer if that line matches the pattern in the file `kill`. */
+/** Stands before a real tool. It notes its command line, and waits for a kill if that line matches the pattern in the file `kill`. */
 const tool = (bin: string): string => `#!/bin/bash
 cd "\${0%/*}"; echo "$0 $*" >> lines; read -r when pattern < kill
 [[ -n $when && "$0 $*" =~ $pattern ]] || exec ${bin}/\${0##*/} "$@"
-: > kill
-[ $when = during ] && kill -9 $PPID
-${bin}/\${0##*/} "$@"
-[ $when = during ] || kill -9 $PPID`
+[ $when = before ] || ${bin}/\${0##*/} "$@"
+: > kill; exec sleep 600`
 
 const kills = [
-  'after pg_terminate',
-  'during pg_dump',
-  'after file=/dev/null',
+  'before pg_dump',
+  'after pg_dump',
+  'before drop.schema',
   'after drop.schema',
-  'during single-transaction',
+
   'after single-transaction'
 ]
 
@@ -52,8 +49,7 @@ test(
     const world = await setUp()
     for (const step of [upgrade, rollBack, restoreBackup]) await step(world)
     const { author, peer } = world
-    const logs = await readdir(join(peer.dataDirectory, 'log'))
-    const paths = ['tools/lines', ...logs.map(name => `peer-1/log/${name}`)]
+    const paths = ['tools/lines', 'peer-1/log', 'lost/log']
     const texts = (await Promise.all(paths.map(path => readFile(author.path(path), 'utf8')))).join()
     expect(texts).toContain('[database.db] [database.db]')
     expect(texts + JSON.stringify(await peer.status())).not.toContain(passwordPart)
@@ -83,7 +79,7 @@ async function setUp() {
   const peer = author.network.addPeer('first')
   const start = () =>
     startAsOrdinaryUser(peer, {
-      words: ['--http', '0'],
+      words: ['--http', '0', '--set', `sandbox.write=${author.path('tools')}`],
       env: { PATH: `${author.path('tools')}:${process.env['PATH']!}` }
     })
   expect((await bind(url)).err).toContain('database.db must be own:<URL>')
@@ -114,10 +110,9 @@ async function upgrade({ server, author, peer }: World): Promise<void> {
 async function rollBack({ server, author, peer, start, before }: World): Promise<void> {
   for (const kill of kills) {
     await writeFile(author.path('tools/kill'), kill)
-    // The kill can come before the peer has answered.
-    await (peer.running ? author.run('revert --yes --no-wait') : start().catch(() => undefined))
-    await peer.ended()
-    expect(await readFile(author.path('tools/kill'), 'utf8')).toBe('')
+    await (peer.running ? author.succeed('revert --yes --no-wait') : start())
+    await expect.poll(() => readFile(author.path('tools/kill'), 'utf8'), patiently).toBe('')
+    await peer.kill()
   }
   await start()
   await expect.poll(() => existsSync(author.path('peer-1/state/data/begun')), patiently).toBe(true)

@@ -85,7 +85,6 @@ c.JupyterHub.load_roles = [{'name': 'test', 'services': ['test'], 'scopes': ['ad
   })
   for (const name of ['jupyterhub-4.1.6', 'jupyterhub-5.4.6']) {
     execFileSync('cp', ['-a', join(root, '.cache/software', name), author.path(name)])
-    execFileSync('sh', ['-c', /^sed .*/m.exec(page)![0].replace('jupyterhub-4.1.6', author.path(name))])
     await writeFile(author.path(`${name}/start`), script, { mode: 0o755 })
   }
   return author

@@ -1,6 +1,6 @@
 // A program's own databases follow its files. Before a command runs on another state than the last one, the peer saves the rows under the
 // name of the last state. If the new state has saved rows, the peer sets the present ones aside, restores, and runs `afterRestore`. This one
-// rule serves upgrades, rollbacks, old states and backups. No service can write to the folder:
+// rule serves upgrades, rollbacks, old states and backups. Commands see only `work/` or `measuring/`:
 //
 //     contents.json            which state the databases hold; see `Contents`
 //     saved/<state>/<name>     the rows of a state that is out of use. Even an empty folder says that `afterRestore` is due
@@ -193,6 +193,7 @@ export class Databases {
       await this.#withFile(database.name, async file => {
         await this.#saveTo(file, database.tools)
         await check?.(database, file)
+        await assertFile(file)
         await rename(file, join(folder, database.name))
       })
     for (const each of [folder, dirname(folder), this.#folder]) await syncPath(each)
@@ -201,8 +202,7 @@ export class Databases {
   #saveTo(file: string, tools: DatabaseTools): Promise<void> {
     return this.#try(`The database ${basename(file)} could not be saved`, async () => {
       await tools.save(file)
-      // A link could lead the peer to its own keys.
-      if ((await lstat(file).catch(unlessMissing))?.isFile() !== true) throw new Error('its command wrote no {file}')
+      await assertFile(file)
       await syncPath(file)
     })
   }
@@ -291,9 +291,16 @@ function ownDatabasesOf(job: ProgramJob): OwnDatabase[] {
     }
     const env = { ...inheritedEnvironment(), PGPASSWORD: password, PGCONNECT_TIMEOUT: '10' }
     const common = { env, cwd: '/', version, source: 'migration', redact: createRedaction(values) } as const
-    const tools = createPostgresql(address, async argv => succeed(await launcher.start({ ...common, argv })))
+    const tools = createPostgresql(address, async (argv, file) =>
+      succeed(await launcher.start({ ...common, argv, reach: { write: file === undefined ? [] : [dirname(file)] } }))
+    )
     return { name, address, tools }
   })
+}
+
+/** A link could lead the peer to its own keys. */
+async function assertFile(file: string): Promise<void> {
+  if ((await lstat(file).catch(unlessMissing))?.isFile() !== true) throw new Error('its command wrote no {file}')
 }
 
 function cannotRestore(name: string): string {

@@ -16,26 +16,29 @@ export interface DatabaseTools {
   disconnect?(): Promise<void>
 }
 
-/** Returns the tools for the database at `address`. @param run runs a command that has the password in its environment */
-export function createPostgresql(address: string, run: (words: readonly string[]) => Promise<void>): DatabaseTools {
+/** Returns the tools for the database at `address`. @param run gives a command the password, and the folder of `file` */
+export function createPostgresql(
+  address: string,
+  run: (words: readonly string[], file?: string) => Promise<void>
+): DatabaseTools {
   const connection = ['--no-password', `--dbname=${address}`]
   const quiet = ['--no-psqlrc', '--quiet', '--output=/dev/null', '--set=ON_ERROR_STOP=1', '--set=VERBOSITY=terse']
-  const psql = (...words: string[]) => run(['psql', ...connection, ...quiet, '-c', settings, ...words])
+  const psql = (...words: string[]) => ['psql', ...connection, ...quiet, '-c', settings, ...words]
   return {
-    save: file => run(['pg_dump', ...connection, '--format=custom', '--lock-wait-timeout=10s', `--file=${file}`]),
+    save: file => run(['pg_dump', ...connection, '--format=custom', '--lock-wait-timeout=10s', `--file=${file}`], file),
     async restore(file) {
       // Read the whole file first, so that a damaged one drops nothing.
-      await run(['pg_restore', '--file=/dev/null', file])
-      await psql('-c', dropAll)
-      await run(['pg_restore', ...connection, '--single-transaction', file])
+      await run(['pg_restore', '--file=/dev/null', file], file)
+      await run(psql('-c', dropAll))
+      await run(['pg_restore', ...connection, '--single-transaction', file], file)
     },
-    assertPermitted: () => psql('-c', failIfAny(obstacles)),
+    assertPermitted: () => run(psql('-c', failIfAny(obstacles))),
     async assertRestorable(file) {
-      await run(['pg_restore', '--schema-only', `--file=${file}.sql`, file])
-      await psql('-c', 'begin', '-c', forbidCommit, '-c', dropAll, `--file=${file}.sql`, '-c', 'rollback')
+      await run(['pg_restore', '--schema-only', `--file=${file}.sql`, file], file)
+      await run(psql('-c', 'begin', '-c', forbidCommit, '-c', dropAll, `--file=${file}.sql`, '-c', 'rollback'), file)
     },
-    assertEmpty: () => psql('-c', failIfAny(`select format('it contains %s', oid::regclass) from ${tables}`)),
-    disconnect: () => psql('-c', endSessions)
+    assertEmpty: () => run(psql('-c', failIfAny(`select format('it contains %s', oid::regclass) from ${tables}`))),
+    disconnect: () => run(psql('-c', endSessions))
   }
 }
 
