@@ -55,7 +55,7 @@ export class HostRuntime {
   readonly #program: ProgramClient
   readonly #modules: ModuleCache
   readonly #calls: CallRunner
-  readonly #deadlines = new Deadlines(() => performance.now())
+  readonly #deadlines: Deadlines
   readonly #lane = new Lane()
   readonly #building: Building
   #plan: HostPlan
@@ -71,7 +71,8 @@ export class HostRuntime {
   /** Creates the runtime of one host process for one plan. It does no I/O before `load` and `open`. */
   constructor(init: HostRuntimeInit) {
     const limits = { ...defaultLimits, ...init.limits }
-    const deadlines = this.#deadlines
+    const deadlines = init.deadlines ?? new Deadlines(() => performance.now())
+    this.#deadlines = deadlines
     this.#init = init
     this.#plan = init.plan
     this.#limits = limits

@@ -2,6 +2,7 @@ import type { CallErrorCode, FailedCall, CodeRef, ErrorCode, HostPlan, InstarErr
 import type { Database } from '@instar/disk/level'
 import type { ServedMethod } from './codec/served-contract.js'
 import type { Method, MethodKind } from './contract/contract.js'
+import type { Deadlines } from './deadlines.js'
 import type { ConfigValues } from './definition/config.js'
 import type { HttpFailed } from './definition/call-refusal.js'
 import type { Occupation } from './directory/data-folder.js'
@@ -30,6 +31,8 @@ export interface HostRuntimeInit {
   readonly outgoing: (call: OutgoingCall) => Promise<Uint8Array>
   /** The system time, in milliseconds since 1970. */
   readonly now: () => number
+  /** Replaces the timers behind all deadlines and retries. A test network uses it to run on a virtual clock. */
+  readonly deadlines?: Deadlines
   /** Returns a random number from 0 to 1. The host uses it to seed `ctx.random()` and to name new states. */
   readonly random: () => number
   readonly log: HostLog

@@ -215,7 +215,9 @@ function liveLogs(names: readonly string[], manifest: Manifest): readonly string
  * LevelDB syncs only its newest log, and starts a new log without syncing the old one. A power loss could then keep the synced write, and
  * erase the writes before it. Usually there is only one log, so this function only lists the directory.
  */
-export async function syncOlderLogs({ location }: { readonly location: string }): Promise<void> {
+export async function syncOlderLogs({ location }: { readonly location?: string }): Promise<void> {
+  // A database in memory has no logs.
+  if (location === undefined) return
   const names = (await readdir(location).catch(unlessMissing)) ?? []
   const logs = names.filter(name => /^\d+\.log$/.test(name))
   if (logs.length < 2) return

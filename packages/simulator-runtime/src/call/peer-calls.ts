@@ -125,7 +125,15 @@ export function mayNotSend(kind: ScopeKind, facade: Facade): CallError {
  * Converts the error of a call to another peer into an error of the current call. If `Unreachable` were passed on unchanged, the caller
  * would think that this peer is unreachable. The `cause` of the result is the original error.
  */
-function peerCallFailed(error: unknown, { facade, peer, contract, name }: PeerCall): unknown {
+export function peerCallFailed(
+  error: unknown,
+  {
+    facade,
+    peer,
+    contract,
+    name
+  }: Pick<PeerCall, 'peer' | 'contract' | 'name'> & { readonly facade: Pick<Facade, 'className'> }
+): unknown {
   // Pass on `TooManyHops` unchanged. Otherwise every peer in a call loop would add its own text to the message.
   if (!(error instanceof CallError) || error.code === 'TooManyHops') return error
   const { executed, message } = error.detail

@@ -5,3 +5,5 @@ export {
   type TestObject,
   type TestObjectInit
 } from './test-object.js'
+export { createTestNetwork, type NodeCall, type TestNetwork, type TestNetworkInit } from './test-network.js'
+export type { TestNodeInit } from './test-node.js'

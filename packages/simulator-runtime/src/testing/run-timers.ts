@@ -1,27 +1,46 @@
 import { CallError } from '@instar/core'
 import { encodeValue } from '../codec/index.js'
 import type { HostRuntime } from '../host-runtime.js'
+import type { CallRequest } from '../host-types.js'
 import { anyRevision, timerLimits } from '../timers/timer.js'
+
+/** A due timer, with the call that runs it. */
+export interface TimerCall {
+  readonly name: string
+  readonly isFlow: boolean
+  readonly request: CallRequest
+}
 
 /** Runs timers as a peer does, until no timer is due. @throws CallError the first error that would make a peer retry */
 export async function runTimers(host: HostRuntime, now: () => number): Promise<void> {
-  const facades = host.describe()
-  const running = facades.find(each => each.role === 'object')?.revision ?? 1
-  const { signal } = new AbortController()
   const errors: unknown[] = []
   for (;;) {
-    const taken = await host.timers()?.takeDue([anyRevision, ...facades.map(each => each.revision)])
-    if (taken === undefined || taken.nextMs > now()) break
-    for (const { name, method, caller, revision: asked } of taken.due) {
-      const revision = asked === anyRevision ? running : asked
-      const call = { revision, version: revision, method, args: encodeValue(name), caller }
-      const served = facades.find(each => each.revision === revision)?.methods.find(each => each.name === method)
-      const isFlow = served?.kind === 'flow'
-      const remainingMs = isFlow ? timerLimits.flowMsMax : timerLimits.callMsMax
-      await host.call({ ...call, seq: 0, doneBelow: 0, remainingMs, signal }).catch((error: unknown) => {
+    const { calls, nextMs } = await takeDueTimers(host)
+    if (nextMs > now()) break
+    for (const { request, isFlow } of calls) {
+      await host.call(request).catch((error: unknown) => {
         if (isFlow || !(error instanceof CallError) || error.code !== 'Failed') errors.push(error)
       })
     }
   }
   if (errors.length > 0) throw errors[0]
+}
+
+/** Returns the due timers, and when to ask again. @param underWay the names of the timers that still run */
+export async function takeDueTimers(
+  host: HostRuntime,
+  underWay: readonly string[] = []
+): Promise<{ readonly calls: readonly TimerCall[]; readonly nextMs: number }> {
+  const facades = host.describe()
+  const running = facades.find(each => each.role === 'object')?.revision ?? 1
+  const taken = await host.timers()?.takeDue([anyRevision, ...facades.map(each => each.revision)], underWay)
+  const calls = (taken?.due ?? []).map(({ name, method, caller, revision: asked }) => {
+    const revision = asked === anyRevision ? running : asked
+    const call = { revision, version: revision, method, args: encodeValue(name), caller, seq: 0, doneBelow: 0 }
+    const served = facades.find(each => each.revision === revision)?.methods.find(each => each.name === method)
+    const isFlow = served?.kind === 'flow'
+    const remainingMs = isFlow ? timerLimits.flowMsMax : timerLimits.callMsMax
+    return { name, isFlow, request: { ...call, remainingMs, signal: new AbortController().signal } }
+  })
+  return { calls, nextMs: taken?.nextMs ?? Infinity }
 }

@@ -17,6 +17,8 @@ import { testProgram } from './test-program.js'
 
 const network = '0'.repeat(64)
 const defaultCaller = 'test'
+/** How long running calls may take before a test object replaces its host. */
+export const drainMs = 1000
 
 /** The input of {@link createTestObject}. */
 export interface TestObjectInit {
@@ -57,6 +59,8 @@ export interface TestObjectInit {
       | 'onCallEnded'
       | 'onBuilding'
       | 'openState'
+      | 'onTimers'
+      | 'deadlines'
     >
   >
 }
@@ -166,6 +170,17 @@ export class TestObject {
     return decodeValue(await this.#host.call(request))
   }
 
+  /** Returns the first version that has the contract of another test object's call. @hidden */
+  versionFor({ contractId }: OutgoingCall): number | undefined {
+    return this.#plans.revisionWith(contractId)
+  }
+
+  /** Whether the contract of a version has been introduced, and not retired. */
+  serves(version: number): boolean {
+    const { lowest, highest } = this.#servedVersions
+    return version >= this.#plans.revisionOf(lowest) && this.#plans.revisionOf(version) <= highest
+  }
+
   /** Answers a call that the test object `from` has passed to its `overrides.outgoing`. This connects test objects. @throws CallError */
   async answer({ request, ...call }: OutgoingCall, from: string): Promise<Uint8Array> {
     if (call.method === committedMethod) return encodeValue(!this.#servedVersions.onTrial)
@@ -183,7 +198,12 @@ export class TestObject {
    */
   setMembers({ name }: Contract, members: readonly TestMember[]): void {
     const own = this.#init.versions.map(each => (each.instar === 'class' ? each : each.to).contract.name)
-    this.#members = [{ names: own.includes(name) ? own : [name], members: members.map(toListed) }, ...this.#members]
+    this.setClasses([{ names: own.includes(name) ? own : [name], members: members.map(toListed) }, ...this.#members])
+  }
+
+  /** Replaces the members of all classes. @hidden */
+  setClasses(classes: readonly ClassMembers[]): void {
+    this.#members = classes
     this.#host.setMembers(encodeMembers(this.#members))
   }
 
@@ -269,7 +289,7 @@ export class TestObject {
 
   /** Closes the host normally and starts a new one. */
   async restart(): Promise<StateMeta> {
-    await this.#host.drain(1000)
+    await this.#host.drain(drainMs)
     await this.#host.close()
     this.#host = await this.#start()
     return this.#served(Promise.resolve(this.#meta))
@@ -330,7 +350,7 @@ export class TestObject {
       this.#servedVersions = last
       throw error
     }
-    await this.#host.drain(1000)
+    await this.#host.drain(drainMs)
     await this.#host.close()
     try {
       this.#host = await this.#start(rollBack)

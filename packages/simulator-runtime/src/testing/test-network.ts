@@ -1,0 +1,368 @@
+// A test network is a discrete-event simulation. Each message, timer and deadline is a task on one virtual clock. The network runs one
+// task, waits until all hosts have done the work that follows from it, and then jumps to the next task.
+//
+// The seed decides how long each message travels, and so the order of the tasks. A delay depends on the message's sender, receiver and
+// method, but not on other messages. So most of a run stays the same when the checker removes a step from it.
+
+import { hash } from 'node:crypto'
+import { join } from 'node:path'
+import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promises'
+import { CallError, isRetryable, messageOf } from '@instar/core'
+import { committedMethod, decodeValue, openSessionMethod } from '../codec/index.js'
+import type { Contract, MethodKind, StubOf } from '../contract/contract.js'
+import type { OutgoingCall } from '../host-types.js'
+import { TestNode, type TestNodeInit } from './test-node.js'
+import type { TestObject } from './test-object.js'
+import { VirtualClock } from './virtual-clock.js'
+
+/** The input of {@link createTestNetwork}. */
+export interface TestNetworkInit {
+  /** The first nodes by name. The name is the node's `ctx.id`. The nodes may run different classes and versions. */
+  readonly nodes: Readonly<Record<string, TestNodeInit>>
+  /** An empty directory. The test must remove it afterwards. */
+  readonly directory: string
+  /** The same seed gives the same order of calls and timers. Default: 1. */
+  readonly seed?: number
+  /** Called when a node has run a timer or another node's call, and when such a call has not reached its receiver. */
+  readonly onCall?: (call: NodeCall) => void
+}
+
+/** One attempt of a call between two nodes, or one run of a timer. */
+export interface NodeCall {
+  readonly from: string
+  readonly to: string
+  readonly kind: MethodKind | 'timer'
+  /** The version of the called contract, or 0 if the receiver has no such contract. */
+  readonly version: number
+  readonly method: string
+  /** Empty for a timer. */
+  readonly args: readonly unknown[]
+  /** The methods that led to the call, such as `Store.put`. */
+  readonly trail: string
+  readonly result?: unknown
+  readonly error?: CallError
+}
+
+const firstMs = Date.UTC(2026, 0, 1)
+const clientCallMs = 30_000
+const delayMsMax = { fast: 10, slow: 3000 }
+/** A real peer has the same limit. */
+const hopsMax = 32
+
+/** Creates several objects in this process that can call each other. The seed decides the order of their calls and timers. */
+export function createTestNetwork(init: TestNetworkInit): Promise<TestNetwork> {
+  return TestNetwork.open(init)
+}
+
+/** Nodes in one process, on a virtual clock. Time passes only in {@link run}, in {@link until}, and in the calls of {@link at}. */
+export class TestNetwork {
+  /** The share of messages that take up to three seconds. The others take up to 10 ms. */
+  slowShare = 0.1
+  readonly #init: TestNetworkInit
+  readonly #clock = new VirtualClock()
+  readonly #nodes = new Map<string, TestNode>()
+  readonly #draws = new Map<string, number>()
+  /** The nodes that have not heard of the last change of the members. */
+  readonly #uninformed = new Set<TestNode>()
+  #seed: number
+  #added = 0
+  #writes = 0
+  #lastWork: Promise<unknown> = Promise.resolve()
+
+  private constructor(init: TestNetworkInit) {
+    this.#init = init
+    this.#seed = init.seed ?? 1
+  }
+
+  /** Use {@link createTestNetwork}. @hidden */
+  static async open(init: TestNetworkInit): Promise<TestNetwork> {
+    const network = new TestNetwork(init)
+    for (const [name, node] of Object.entries(init.nodes)) await network.#add(name, node)
+    await network.#alone(() => network.#nodes.forEach(node => network.#inform(node)))
+    return network
+  }
+
+  /** The network's time in milliseconds since 1970. It begins with the year 2026. */
+  get nowMs(): number {
+    return firstMs + Math.floor(this.#clock.elapsedMs)
+  }
+
+  /** Whether all nodes have heard of the last {@link join} or {@link remove}. */
+  get agreesOnMembers(): boolean {
+    return this.#uninformed.size === 0
+  }
+
+  /** The number of calls of `ctx.after` that wait for a node of this network. */
+  get queuedCalls(): number {
+    const queued = [...this.#nodes.values()].flatMap(
+      node => node.object.host.outbox()?.list({ countMax: Infinity }) ?? []
+    )
+    return queued.filter(({ peer }) => this.#nodes.has(peer)).length
+  }
+
+  /** Returns the methods of one version at one node. Each call runs the network until its answer. */
+  at<C extends Contract>(name: string, version: number, contract: C): StubOf<C> {
+    const stub = (method: string) => [
+      method,
+      (...args: unknown[]) => this.until(this.begin(name, version, method, args))
+    ]
+    return Object.fromEntries(Object.keys(contract.methods).map(stub)) as StubOf<C>
+  }
+
+  /** Begins a client's call, and lets no time pass. The call has 30 seconds, and is not retried. @throws CallError */
+  async begin(
+    name: string,
+    version: number,
+    method: string,
+    args: readonly unknown[],
+    caller = 'test'
+  ): Promise<unknown> {
+    const node = this.#node(name)
+    if (!node.isUp) throw unreachable(`${name} is down`)
+    return node.object.call(version, method, args, { caller, remainingMs: clientCallMs }).catch((error: unknown) => {
+      throw node.isUp ? error : unreachable(`${name} has crashed`, 'unknown')
+    })
+  }
+
+  /** Lets virtual time pass. Messages arrive, and due timers run. */
+  run(ms: number): Promise<void> {
+    return this.until(new Promise(resolve => this.#clock.after(ms, resolve)))
+  }
+
+  /** Runs the network until a promise has settled, such as that of {@link begin}. */
+  async until<T>(promise: Promise<T>): Promise<T> {
+    const waiting = { isOver: false }
+    const end = (): boolean => (waiting.isOver = true)
+    promise.then(end, end)
+    await this.#alone(async () => {
+      while (!waiting.isOver && this.#clock.runNext()) await this.#settle()
+    })
+    return promise
+  }
+
+  /** Takes a step of an upgrade at one node, and lets no time pass: `change('ada', object => object.upgrade())`. */
+  change(
+    name: string,
+    step: (
+      object: Pick<TestObject, 'introduce' | 'withdraw' | 'upgrade' | 'rollBack' | 'commit' | 'retire'>
+    ) => Promise<unknown>
+  ): Promise<void> {
+    return this.#alone(() => {
+      const node = this.#node(name)
+      if (!node.isUp) throw new TypeError(`The node ${name} is down. Restart it before you change its version.`)
+      return node.finish(step(node.object), () => this.#settle())
+    })
+  }
+
+  /** Kills a node. It loses its running calls and its messages under way, and stays down until {@link restart}. */
+  crash(name: string): Promise<void> {
+    return this.#alone(() => {
+      const node = this.#node(name)
+      node.isUp = false
+      node.crashes++
+      this.#announce()
+      return node.object.close()
+    })
+  }
+
+  /** Starts a node again, on its stored state. */
+  restart(name: string): Promise<void> {
+    return this.#alone(async () => {
+      const node = this.#node(name)
+      await node.finish(node.object.restart(), () => this.#settle())
+      node.isUp = true
+      this.#announce()
+    })
+  }
+
+  /** Cuts a node off from the other nodes, or connects it again. Clients still reach it. */
+  setConnected(name: string, isConnected: boolean): void {
+    this.#node(name).isConnected = isConnected
+    this.#announce()
+  }
+
+  /** Adds a member. The other nodes hear of it one by one. */
+  join(name: string, init: TestNodeInit): Promise<void> {
+    return this.#alone(async () => {
+      for (const node of this.#nodes.values()) this.#uninformed.add(node)
+      this.#inform(await this.#add(name, init))
+      this.#announce()
+    })
+  }
+
+  /** Kills a member for good. The other nodes hear of it one by one. */
+  async remove(name: string): Promise<void> {
+    await this.crash(name)
+    this.#nodes.delete(name)
+    for (const node of this.#nodes.values()) this.#uninformed.add(node)
+  }
+
+  /** Makes all further random choices depend on this seed, and on no earlier choice. */
+  reseed(seed: number): void {
+    this.#seed = seed
+    this.#draws.clear()
+  }
+
+  /** Stops all nodes. */
+  async close(): Promise<void> {
+    for (const { object } of this.#nodes.values()) await object.close()
+  }
+
+  #node(name: string): TestNode {
+    const node = this.#nodes.get(name)
+    if (node !== undefined) return node
+    throw new TypeError(`The test network has no node ${name}. Use one of ${[...this.#nodes.keys()].join(', ')}.`)
+  }
+
+  async #add(name: string, init: TestNodeInit): Promise<TestNode> {
+    if (this.#nodes.has(name)) throw new TypeError(`The test network has a node ${name} already. Choose another name.`)
+    const node: TestNode = new TestNode(name, init, {
+      clock: this.#clock,
+      directory: join(this.#init.directory, `node-${++this.#added}`),
+      now: () => this.nowMs,
+      draw: purpose => this.#draw(`${name} ${purpose}`),
+      outgoing: call => this.#send(node, call),
+      onWrite: () => this.#writes++,
+      onTimer: ({ request: { version, method } }, answer) =>
+        this.#report({ from: name, to: name, kind: 'timer', version, method, args: [], trail: '' }, answer)
+    })
+    await node.open()
+    this.#nodes.set(name, node)
+    return node
+  }
+
+  #announce(): void {
+    for (const node of this.#nodes.values()) void this.#travel(`members ${node.name}`).then(() => this.#inform(node))
+  }
+
+  #inform(node: TestNode): void {
+    this.#uninformed.delete(node)
+    const classes = Map.groupBy(this.#nodes.values(), each => each.init.versions[0].contract.name)
+    node.object.setClasses(
+      [...classes.values()].map(nodes => ({
+        names: nodes.flatMap(({ init }) => init.versions.map(each => ('to' in each ? each.to : each).contract.name)),
+        members: nodes.map(each => {
+          const { labels = {}, groups = [] } = each.init
+          return { id: each.name, labels, groups, isReachable: areLinked(node, each) }
+        })
+      }))
+    )
+  }
+
+  /** Carries a call until it has an answer, its deadline passes, or its sender cancels it. */
+  #send(from: TestNode, call: OutgoingCall): Promise<Uint8Array> {
+    const { promise, resolve, reject } = Promise.withResolvers<Uint8Array>()
+    const giveUp = (): void =>
+      reject(new CallError('DeadlineExceeded', { message: `${call.peer} did not answer in time`, executed: 'unknown' }))
+    const deadline = this.#clock.after(call.remainingMs, giveUp)
+    const endMs = this.nowMs + call.remainingMs
+    const attempt = (): void =>
+      void this.#attempt(from, call, endMs).then(resolve, (error: unknown) => {
+        const mayRetry = error instanceof CallError && isRetryable(error.code) && error.detail.executed === 'no'
+        // A real peer retries until the deadline. Giving up earlier shows the same error without a long outage. The outbox retries by itself.
+        const retries = mayRetry && call.request === undefined && this.#draw(`retry ${from.name} ${call.peer}`) < 0.5
+        if (!retries) return reject(error)
+        this.#clock.after(200, () => (call.signal.aborted || this.nowMs >= endMs ? giveUp() : attempt()))
+      })
+    attempt()
+    // Node warns if more than ten calls listen to one signal, so each call gets its own.
+    const signal = AbortSignal.any([call.signal])
+    signal.addEventListener('abort', giveUp)
+    return promise.finally(() => {
+      deadline.cancel()
+      signal.removeEventListener('abort', giveUp)
+    })
+  }
+
+  async #attempt(from: TestNode, call: OutgoingCall, endMs: number): Promise<Uint8Array> {
+    const { peer, method, kind, trail } = call
+    const sentAfter = from.crashes
+    await this.#travel(`call ${from.name} ${peer} ${method}`)
+    const to = this.#nodes.get(peer)
+    const arrivedAfter = to?.crashes
+    const arrives = to !== undefined && areLinked(from, to) && from.crashes === sentAfter
+    const answer = arrives
+      ? deliver(to, { ...call, remainingMs: Math.max(endMs - this.nowMs, 1) }, from.name)
+      : Promise.reject(unreachable(`the call did not reach ${peer}`))
+    if (method !== openSessionMethod && method !== committedMethod) {
+      const [version, args] = [to?.object.versionFor(call) ?? 0, decodeValue(call.args) as unknown[]]
+      this.#report({ from: from.name, to: peer, kind, version, method, args, trail }, answer)
+    }
+    await Promise.allSettled([answer])
+    await this.#travel(`answer ${from.name} ${peer} ${method}`)
+    if (!arrives || (areLinked(from, to) && to.crashes === arrivedAfter)) return answer
+    throw unreachable(`the answer of ${peer} was lost`, kind === 'query' ? 'no' : 'unknown')
+  }
+
+  #report(call: NodeCall, answer: Promise<Uint8Array>): void {
+    answer.then(
+      bytes => this.#init.onCall?.({ ...call, result: decodeValue(bytes) }),
+      (thrown: unknown) => {
+        const error = thrown instanceof CallError ? thrown : new CallError('Failed', { message: messageOf(thrown) })
+        this.#init.onCall?.({ ...call, error })
+      }
+    )
+  }
+
+  #travel(purpose: string): Promise<void> {
+    const chance = this.#draw(purpose)
+    const { slowShare } = this
+    const { fast, slow } = delayMsMax
+    const delayMs =
+      chance < slowShare
+        ? fast * (slow / fast) ** (chance / slowShare)
+        : fast ** ((chance - slowShare) / (1 - slowShare))
+    return new Promise(resolve => this.#clock.after(delayMs, resolve))
+  }
+
+  /** Returns the next number from 0 to 1 for a purpose. */
+  #draw(purpose: string): number {
+    const count = this.#draws.get(purpose) ?? 0
+    this.#draws.set(purpose, count + 1)
+    return Number.parseInt(hash('sha256', `${this.#seed} ${purpose} ${count}`).slice(0, 12), 16) / 2 ** 48
+  }
+
+  /** Runs work after all earlier work, while the hosts are idle. */
+  #alone(work: () => void | Promise<void>): Promise<void> {
+    const done = this.#lastWork.then(async () => {
+      await this.#settle()
+      await work()
+      await this.#settle()
+    })
+    // The caller gets the error through `done`.
+    this.#lastWork = done.catch(() => undefined)
+    return done
+  }
+
+  /** Waits until the hosts are idle. A host writes at the end of a turn of the event loop, so two turns without a write show that. */
+  async #settle(): Promise<void> {
+    for (;;) {
+      const writes = this.#writes
+      await nextTurn()
+      await nextTurn()
+      if (writes !== this.#writes) continue
+      if ([...this.#nodes.values()].filter(node => node.isWorking()).length === 0) return
+      await sleep(1)
+    }
+  }
+}
+
+/** Does the work of the receiver's peer, which refuses some calls before they reach the host. */
+async function deliver({ object, name }: TestNode, call: OutgoingCall, from: string): Promise<Uint8Array> {
+  if (call.hops > hopsMax) throw new CallError('TooManyHops', { message: `the calls form a loop: ${call.trail}` })
+  const version = object.versionFor(call)
+  if (version !== undefined && !object.serves(version))
+    throw new CallError(version > object.current ? 'NotYet' : 'Retired', {
+      message: `${name} does not serve version ${version}`
+    })
+  // A call that has arrived runs even if its sender has stopped waiting.
+  return object.answer({ ...call, signal: new AbortController().signal }, from)
+}
+
+function areLinked(a: TestNode, b: TestNode): boolean {
+  return a.isUp && b.isUp && (a === b || (a.isConnected && b.isConnected))
+}
+
+function unreachable(message: string, executed: 'no' | 'unknown' = 'no'): CallError {
+  return new CallError('Unreachable', { message, executed })
+}
