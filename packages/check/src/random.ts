@@ -16,6 +16,11 @@ export function pickWeighted<T>(from: ReadonlyArray<readonly [weight: number, it
   return from[0]?.[1] as T
 }
 
+/** Derives the seed of one history from the seed of the check. */
+export function mix(seed: number, number: number): number {
+  return (Math.imul(seed ^ (number + 0x9e3779b9), 0x85ebca6b) >>> 0) / 0x1_0000_0000
+}
+
 /** Returns a whole number from `min` to `max`, both included. */
 export function between(min: number, max: number, random: Random): number {
   return min + Math.floor(random() * (max - min + 1))

@@ -41,6 +41,16 @@ const numberFamilies: Readonly<Record<string, Family<number>>> = {
   unchanged: number => [number]
 }
 
+const zones = ['America/Los_Angeles', 'Pacific/Kiritimati', 'Europe/Berlin', 'America/St_Johns']
+/** These numbers have up to 14 digits. A sum of 160, the most steps of a history, is still exact. */
+const hugeNumbers = [10 ** 10, 1_767_225_600_123, 2 ** 45 + 1, -(2 ** 31) - 1]
+
+/** Values that real callers send every day. They get histories of their own, in which no other edge case hides them. */
+const everydayFamilies: ReadonlyArray<readonly [Family<string>, Family<number>]> = [
+  [text => [text === text.toUpperCase() ? text.toLowerCase() : text.toUpperCase()], () => hugeNumbers],
+  [() => zones, number => [number]]
+]
+
 const dates = ['1969-12-31T23:59:59Z', '2026-10-25T01:30:00Z', '2026-12-31T23:59:59.999Z', '2028-02-29T12:00:00Z']
 const replacedShare = 0.5
 const attemptsPerValue = 3
@@ -51,8 +61,23 @@ const attemptsPerValue = 3
  */
 export function createEdgeCases(turn: number, limits: Limits, random: Random): EdgeCases {
   // The counts of string families and number families are coprime, so every combination eventually occurs.
-  const [texts, numbers] = [inTurn(textFamilies, turn), inTurn(numberFamilies, turn)]
+  return fromFamilies(
+    [inTurn(Object.values(textFamilies), turn), inTurn(Object.values(numberFamilies), turn)],
+    limits,
+    random
+  )
+}
 
+/** Like {@link createEdgeCases}, with names in both cases, very large numbers, or the names of time zones. */
+export function createEverydayCases(turn: number, limits: Limits, random: Random): EdgeCases {
+  return fromFamilies(inTurn(everydayFamilies, turn), limits, random)
+}
+
+function fromFamilies(
+  [texts, numbers]: readonly [Family<string>, Family<number>],
+  limits: Limits,
+  random: Random
+): EdgeCases {
   function edgeCasesOf(value: unknown): readonly unknown[] {
     if (typeof value === 'string') return datesLike(value) ?? texts(value, limits, random)
     if (typeof value === 'number') return numbers(value, limits, random)
@@ -79,8 +104,7 @@ export function createEdgeCases(turn: number, limits: Limits, random: Random): E
   }
 }
 
-function inTurn<T>(families: Readonly<Record<string, T>>, turn: number): T {
-  const all = Object.values(families)
+function inTurn<T>(all: readonly T[], turn: number): T {
   return all[turn % all.length] as T
 }
 

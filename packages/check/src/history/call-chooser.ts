@@ -1,5 +1,6 @@
 import { seededRandom } from '@instar/simulator-runtime/internal'
 import { EarlierCalls } from '../arguments/earlier-calls.js'
+import { laterPagesOf } from '../arguments/later-pages.js'
 import { methodsOf, type MethodPool, type Pool } from '../arguments/pools.js'
 import { pick, type Random } from '../random.js'
 import { isError, type Answer, type ReferenceObject, type RequestMoment } from '../reference/reference-object.js'
@@ -28,6 +29,8 @@ export class CallChooser {
   readonly #objectOf: ObjectOf
   readonly #earlier = new EarlierCalls()
   readonly #addedProbes = new Map<MethodPool, readonly Call[]>()
+  /** The queries that follow the cursors of paged answers. They are asked once, after an event. */
+  #pages: readonly Call[] = []
 
   constructor(pools: readonly Pool[], history: History, objectOf: ObjectOf) {
     this.#methods = methodsOf(pools)
@@ -38,12 +41,12 @@ export class CallChooser {
 
   /** The queries that check the state after each step: those generated with the test, plus those built from recent calls. */
   get probes(): readonly Call[] {
-    return [...this.#history.probes, ...[...this.#addedProbes.values()].flat()]
+    return [...this.#history.probes, ...[...this.#addedProbes.values()].flat(), ...this.#pages]
   }
 
   remember(call: Call, answer: Answer): void {
     // A test with `isFixed` must replay its calls unchanged, so do not collect values to reuse as arguments.
-    if (this.#history.isFixed) return
+    if (this.#history.isFixed || this.#pages.includes(call)) return
     this.#earlier.add(call, answer, !this.#queries.has(this.#poolOf(call)))
   }
 
@@ -87,6 +90,7 @@ export class CallChooser {
   ): Promise<void> {
     if (this.#history.isFixed) return
     const random = seededRandom(1 - moment.seed)
+    this.#pages = []
     const known = new Set(this.probes.map(keyOf))
     for (const pool of this.#queries) {
       if (!serves(pool.version)) continue
@@ -99,7 +103,16 @@ export class CallChooser {
         added.push(probe)
       }
       this.#addedProbes.set(pool, added.slice(-addedProbes[after].kept))
+      if (after === 'event') this.#pages = [...this.#pages, ...(await this.#laterPages(pool, moment))]
     }
+  }
+
+  async #laterPages({ version, method, calls, accepts }: MethodPool, moment: RequestMoment): Promise<readonly Call[]> {
+    const object = this.#objectOf(version)
+    if (object === undefined) return []
+    const first = pick(calls, seededRandom(moment.seed))
+    const pages = await laterPagesOf(first.args, accepts, args => object.call(method, args, moment))
+    return pages.map(args => ({ version, method, args }))
   }
 
   /** Searches for arguments with which a query succeeds and gives a different answer. Falls back to the original query. */

@@ -1,9 +1,9 @@
 import { seededRandom } from '@instar/simulator-runtime/internal'
 import type { ArgumentsByMethod } from '../arguments/arguments-of.js'
-import { createEdgeCases, type EdgeCases, limitsOf, type Limits } from '../arguments/edge-cases.js'
+import { createEdgeCases, createEverydayCases, type EdgeCases, limitsOf, type Limits } from '../arguments/edge-cases.js'
 import { methodsOf, poolsOf, type MethodPool, type Pool } from '../arguments/pools.js'
 import { show } from '../plain-values.js'
-import { between, pick, pickWeighted, type Random } from '../random.js'
+import { between, mix, pick, pickWeighted, type Random } from '../random.js'
 import { ReferenceObject } from '../reference/reference-object.js'
 import { classOf, type Lineage } from '../versions.js'
 import { createOrdinaryClock, createUnusualClock, inTimeZone, type Clock } from './clock.js'
@@ -63,11 +63,16 @@ export class HistorySource {
     return this.#historyOf(number, 'ordinary')
   }
 
+  #edgeCasesOf(number: number, random: Random): EdgeCases {
+    if (number % 2 === 1) return createEdgeCases((number - 1) / 2, this.#limits, random)
+    return number % 10 === 8 ? createEverydayCases((number - 8) / 10, this.#limits, random) : args => args
+  }
+
   #historyOf(number: number, size: keyof typeof sizes): History {
     const random = seededRandom(mix(this.#seed, number))
     return generate(this.#lineage, this.pools, size, {
       random,
-      edgeCases: number % 2 === 1 ? createEdgeCases((number - 1) / 2, this.#limits, random) : args => args,
+      edgeCases: this.#edgeCasesOf(number, random),
       clock: number % 3 === 2 ? createUnusualClock(random) : createOrdinaryClock(),
       hasManyCallers: number % 7 >= 5,
       focus: undefined
@@ -195,8 +200,4 @@ function pickCall({ calls, accepts }: MethodPool, choices: Choices): Call {
   const call = pick(focused.length === 0 ? calls : focused, random)
   if (call.args.length > 0 && (focus === undefined || random() < 0.1)) choices.focus = show(call.args[0])
   return { ...call, args: edgeCases(call.args, accepts) }
-}
-
-function mix(seed: number, number: number): number {
-  return (Math.imul(seed ^ (number + 0x9e3779b9), 0x85ebca6b) >>> 0) / 0x1_0000_0000
 }

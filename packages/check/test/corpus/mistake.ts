@@ -14,6 +14,10 @@ export interface Mistake {
   /** What a generated test must contain to reveal the mistake. Absent if ordinary calls and events are enough. */
   readonly needs?:
     | 'edge cases'
+    | 'large numbers'
+    | 'names in both cases'
+    | 'a named time zone'
+    | 'a cursor'
     | 'earlier results'
     | 'another clock'
     | 'several callers'

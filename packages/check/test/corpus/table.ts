@@ -13,7 +13,7 @@ async function load(file: string): Promise<Mistake> {
   return mistake
 }
 
-const slowKinds = new Set<Mistake['needs']>(['a long history', 'a large state', 'another clock'])
+const slowKinds = new Set<Mistake['needs']>(['a long history', 'a large state', 'another clock', 'large numbers'])
 
 /** The normal budget checks only one mistake of each kind. It also skips the kinds that take longest to find. */
 const selected = budget(
