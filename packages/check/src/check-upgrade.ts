@@ -5,14 +5,16 @@ import { assertNodeVersion, defined } from '@instar/core'
 import type { ArgumentsByMethod } from './arguments/arguments-of.js'
 import { mergeCoverage, noCoverage, type Coverage } from './coverage/gaps.js'
 import { LocalExaminer, unitOf, type Examiner, type Unit } from './examiner.js'
+import type { NetworkSpecification } from './network-specification.js'
 import type { CheckCounts, CheckFailure, CheckReport } from './report.js'
 import type { Specification } from './specification.js'
 import { lineageOf, type Versions } from './versions.js'
+import type { Specified } from './workers/messages.js'
 import { WorkerExaminer, describeModules } from './workers/worker-examiner.js'
 
 /** Limits on the work of a check. A history is a generated sequence of calls and events, such as upgrades. */
 export interface CheckBudget {
-  /** The maximum number of histories (generated tests). Default: 400. */
+  /** The maximum number of histories (generated tests). With a network, three of four have several nodes. Default: 400. */
   readonly histories?: number
   /** After this many milliseconds, the check starts no further generated test. Default: 60,000. */
   readonly timeMs?: number
@@ -41,7 +43,9 @@ export interface CheckUpgradeInit {
    */
   readonly versions: Versions | ReadonlyArray<string | URL>
   /** Specifications, as definitions or modules. If an upgrade has no specification, the check skips the rules that require one. */
-  readonly specifications?: ReadonlyArray<Specification | undefined> | ReadonlyArray<string | URL>
+  readonly specifications?:
+    | ReadonlyArray<Specification | NetworkSpecification | undefined>
+    | ReadonlyArray<string | URL>
   /** Argument generators, by method. They override the generators in the specifications. */
   readonly arguments?: ArgumentsByMethod
   readonly budget?: CheckBudget
@@ -66,10 +70,9 @@ export interface CheckUpgradeInit {
 export async function checkUpgrade(init: CheckUpgradeInit): Promise<CheckReport> {
   assertNodeVersion(process.versions.node)
   const seed = init.seed ?? Math.floor(Math.random() * 0x7fff_ffff)
-  const units = init.path === undefined ? allUnits(init) : [unitOf(init.path)]
   const folder = await createScratchFolder()
   try {
-    return await checkIn(folder, init, seed, units)
+    return await checkIn(folder, init, seed)
   } catch (error) {
     init.signal?.throwIfAborted()
     throw error
@@ -78,18 +81,13 @@ export async function checkUpgrade(init: CheckUpgradeInit): Promise<CheckReport>
   }
 }
 
-async function checkIn(
-  folder: string,
-  init: CheckUpgradeInit,
-  seed: number,
-  units: readonly Unit[]
-): Promise<CheckReport> {
-  const { examiners, unspecified } = await examinersOf(init, seed, units.length, folder)
+async function checkIn(folder: string, init: CheckUpgradeInit, seed: number): Promise<CheckReport> {
+  const { examiners, unspecified, hasNetwork } = await examinersOf(init, seed, unitsOf(init, true).length, folder)
   const stop = (): void => void Promise.all(examiners.map(each => each.close()))
   init.signal?.addEventListener('abort', stop, { once: true })
   try {
     const counts = { histories: 0, calls: 0, events: 0 }
-    const { failed, coverage } = await examineAll(init, units, examiners, counts)
+    const { failed, coverage } = await examineAll(init, unitsOf(init, hasNetwork), examiners, counts)
     const failure = failed === undefined ? undefined : await explain(failed)
     init.signal?.throwIfAborted()
     return {
@@ -107,11 +105,22 @@ async function checkIn(
   }
 }
 
-function allUnits({ budget = {}, specifications = [] }: CheckUpgradeInit): readonly Unit[] {
+function unitsOf({ budget = {}, specifications = [], path }: CheckUpgradeInit, hasNetwork: boolean): readonly Unit[] {
+  if (path !== undefined) {
+    const unit = unitOf(path)
+    if (unit.kind !== 'network' || hasNetwork) return [unit]
+    throw new TypeError(`The path ${path} is a history of a network. Add the specification that defines the network.`)
+  }
   const histories = budget.histories ?? defaultBudget.histories
   const units = (kind: Unit['kind'], length: number) => Array.from({ length }, (_, number) => ({ kind, number }))
-  const rehearsed = specifications.length === 0 ? 0 : Math.min(rehearsals, 2 * histories)
-  return [...units('rehearsal', rehearsed), ...units('history', histories)]
+  const rehearsed = specifications.length === 0 ? 0 : Math.min(rehearsals, 2 * histories) / (hasNetwork ? 4 : 1)
+  // The kinds take turns, so that each gets its share if the time runs out.
+  const mixed = ({ number }: Unit): Unit =>
+    number % 4 === 0 ? { kind: 'history', number: number / 4 } : { kind: 'network', number }
+  return [
+    ...units('rehearsal', rehearsed),
+    ...units('history', histories).map(unit => (hasNetwork ? mixed(unit) : unit))
+  ]
 }
 
 async function examinersOf(
@@ -119,7 +128,7 @@ async function examinersOf(
   seed: number,
   units: number,
   folder: string
-): Promise<{ examiners: readonly Examiner[]; unspecified: readonly number[] }> {
+): Promise<{ examiners: readonly Examiner[] } & Specified> {
   const [first] = init.versions
   if (typeof first === 'string' || first instanceof URL) {
     const modules = describeModules(
@@ -131,11 +140,11 @@ async function examinersOf(
     for (let i = 0; i < workers; i++)
       created.push(WorkerExaminer.start({ modules, seed, folder: join(folder, String(i)) }))
     const examiners = await Promise.all(created)
-    return { examiners, unspecified: examiners[0]?.unspecified ?? [] }
+    return { examiners, unspecified: [], hasNetwork: false, ...examiners[0]?.specified }
   }
   const lineage = lineageOf(init.versions as Versions, (init.specifications ?? []) as readonly Specification[])
   const examiner = new LocalExaminer({ lineage, arguments: init.arguments ?? {}, seed, folder })
-  return { examiners: [examiner], unspecified: lineage.unspecified }
+  return { examiners: [examiner], unspecified: lineage.unspecified, hasNetwork: lineage.network !== undefined }
 }
 
 interface Failed {

@@ -1,13 +1,18 @@
 import { join } from 'node:path'
+import { invariant } from '@instar/core'
+import { seededRandom } from '@instar/simulator-runtime/internal'
 import type { ArgumentsByMethod } from './arguments/arguments-of.js'
 import type { Coverage } from './coverage/gaps.js'
-import { inTimeZone } from './history/clock.js'
+import { inTimeZone, ordinaryZone } from './history/clock.js'
 import { HistorySource } from './history/generate.js'
 import { rehearse } from './history/rehearse.js'
 import { runHistory } from './history/run-history.js'
 import { type HistoryResult, transcriptOf } from './history/result.js'
 import { shrink } from './history/shrink.js'
 import type { History } from './history/steps.js'
+import { runNetwork, type NetworkResult } from './network/run-network.js'
+import { generateScenario, shrinkScenario, type Scenario } from './network/scenario.js'
+import { mix } from './random.js'
 import type { EquivalentSource } from './reference/equivalents.js'
 import { areEqual } from './plain-values.js'
 import type { CheckFailure } from './report.js'
@@ -15,10 +20,10 @@ import type { Lineage } from './versions.js'
 
 /**
  * One history (a generated sequence of calls and events) to check. A `rehearsal` checks only the specification, without running the real
- * upgrade.
+ * upgrade. A `network` has several nodes.
  */
 export interface Unit {
-  readonly kind: 'rehearsal' | 'history'
+  readonly kind: 'rehearsal' | 'history' | 'network'
   readonly number: number
 }
 
@@ -62,20 +67,21 @@ export interface ExaminerInit {
 }
 
 const shrinkMs = 10_000
+const networkShrinkMs = 30_000
 /** One in this many generated tests runs twice, to check that both runs give the same answers. */
 const twiceEvery = 8
 /** One in this many generated tests reloads the modules at each restart. Reloads are rare, because old copies stay in memory. */
 const reloadedEvery = 10
 
 export function pathOf({ kind, number }: Unit): string {
-  return kind === 'rehearsal' ? `s${number}` : String(number)
+  return `${{ rehearsal: 's', history: '', network: 'n' }[kind]}${number}`
 }
 
 /** @throws TypeError if the text is not a path from a report */
 export function unitOf(path: string): Unit {
-  const [, kind, digits] = /^(s?)(\d+)$/.exec(path) ?? []
+  const [, kind, digits] = /^([sn]?)(\d+)$/.exec(path) ?? []
   if (digits === undefined) throw new TypeError(`${path} is not a path from a report.`)
-  return { kind: kind === 's' ? 'rehearsal' : 'history', number: Number(digits) }
+  return { kind: kind === 's' ? 'rehearsal' : kind === 'n' ? 'network' : 'history', number: Number(digits) }
 }
 
 export class LocalExaminer implements Examiner {
@@ -96,12 +102,17 @@ export class LocalExaminer implements Examiner {
   }
 
   async examine(unit: Unit): Promise<Examined> {
+    if (unit.kind === 'network') {
+      const { calls, events, coverage, failure } = await this.#runNetwork(unit)
+      return { calls, events, coverage, failure: failure && { ...failure, seed: this.#init.seed, path: pathOf(unit) } }
+    }
     const result = await this.#run(unit, await this.#historyOf(unit))
     const { calls, events, coverage } = result
     return { calls, events, coverage, failure: this.#failureOf(unit, result) }
   }
 
   async explain(unit: Unit): Promise<CheckFailure | undefined> {
+    if (unit.kind === 'network') return this.#explainNetwork(unit)
     const first = await this.#run(unit, await this.#historyOf(unit), true)
     if (first.flaw === undefined) return undefined
     let shortest = first
@@ -124,6 +135,31 @@ export class LocalExaminer implements Examiner {
 
   close(): Promise<void> {
     return Promise.resolve()
+  }
+
+  async #explainNetwork(unit: Unit): Promise<CheckFailure | undefined> {
+    const { failure, ran } = await this.#runNetwork(unit)
+    if (failure === undefined) return undefined
+    let shortest = failure
+    const endMs = performance.now() + networkShrinkMs
+    await shrinkScenario(ran, async simpler => {
+      const result = performance.now() > endMs ? undefined : await this.#runNetwork(unit, simpler)
+      if (result?.failure?.kind !== failure.kind) return undefined
+      shortest = result.failure
+      return result.ran
+    })
+    return { ...shortest, seed: this.#init.seed, path: pathOf(unit) }
+  }
+
+  #runNetwork(unit: Unit, given?: Scenario): Promise<NetworkResult> {
+    const { lineage, seed, folder } = this.#init
+    const specification = lineage.network
+    invariant(specification !== undefined, 'only a check with a network has histories of a network')
+    const scenario =
+      given ??
+      generateScenario(lineage.versions, specification, seededRandom(mix(Math.imul(seed, 65_537), unit.number)))
+    const directory = join(folder, String(++this.#runs))
+    return inTimeZone(ordinaryZone, () => runNetwork({ lineage, specification, scenario, directory }))
   }
 
   async #historyOf({ kind, number }: Unit): Promise<History> {

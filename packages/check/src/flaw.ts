@@ -12,6 +12,8 @@
  * - `retry`: a repeated command ran twice
  * - `interleaving`: a query saw the changes of an unfinished command
  * - `determinism`: the same generated test gave different answers in two runs
+ * - `answer`: in a network, a client's call breaks the author's property `answers`
+ * - `rest`: a network at rest breaks the author's property `atRest`
  * - `load`: the code cannot be started
  */
 export type FlawKind =
@@ -26,6 +28,8 @@ export type FlawKind =
   | 'retry'
   | 'interleaving'
   | 'determinism'
+  | 'answer'
+  | 'rest'
   | 'load'
 
 export interface Flaw {

@@ -15,3 +15,12 @@ export { checkUpgrade, type CheckBudget, type CheckUpgradeInit } from './check-u
 export { describeGaps, type CheckGap } from './coverage/gaps.js'
 export type { FlawKind } from './flaw.js'
 export { assertPassed, describeReport, type CheckCounts, type CheckFailure, type CheckReport } from './report.js'
+export {
+  defineNetwork,
+  type ClientCall,
+  type NetworkClient,
+  type NetworkHistory,
+  type NetworkInit,
+  type NetworkSpecification,
+  type RestingNode
+} from './network-specification.js'

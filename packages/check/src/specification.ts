@@ -2,6 +2,7 @@ import type { StandardSchemaV1 } from '@standard-schema/spec'
 import type fc from 'fast-check'
 import type { ArgumentsOf } from '@instar/simulator-runtime/internal'
 import type { Contract, UpgradeDefinition, CommandNames, ReadOnlyStateView, StateView } from '@instar/simulator-runtime'
+import type { NetworkSpecification } from './network-specification.js'
 
 /** Converts between the stored state of a class and a plain value. The value must capture all data that callers can observe. */
 export interface Lens<T> {
@@ -101,6 +102,8 @@ export interface SpecificationInit<From extends Contract, To extends Contract, O
    * validators, because a published version cannot change.
    */
   readonly assume?: { readonly old?: SpecifiedAssumptions<From>; readonly new?: SpecifiedAssumptions<To> }
+  /** Makes the check also run several nodes. If several specifications have a network, the last one counts. */
+  readonly network?: NetworkSpecification
 }
 
 /** A specification with its contracts, as {@link defineSpecification} returns it. */

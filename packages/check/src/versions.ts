@@ -4,18 +4,24 @@ import {
   exampleConfigOf,
   isOnSameState,
   revisionsOf,
+  standInId,
   type TestVersions
 } from '@instar/simulator-runtime/internal'
+import type { NetworkSpecification } from './network-specification.js'
 import type { Specification } from './specification.js'
 
 export type Versions = TestVersions
+
+/** A class, with the ids that `ctx.members` lists in a history of one node. The first is the id of that node. */
+export type CheckedClass = ClassDefinition & { readonly members: readonly string[] }
 
 /** The versions to check. Versions with the same contract share a revision, which is the version that last changed the contract (§6). */
 export interface Lineage {
   readonly versions: Versions
   /** For each version, the version that last changed its contract. Index 0 is version 1. */
   readonly revisions: readonly number[]
-  readonly classes: ReadonlyMap<number, ClassDefinition>
+  readonly classes: ReadonlyMap<number, CheckedClass>
+  readonly network: NetworkSpecification | undefined
   /** The specifications of the upgrades, keyed by the version that each upgrade leads to. */
   readonly specifications: ReadonlyMap<number, Specification>
   /** The versions that change the contract but have no specification. */
@@ -23,9 +29,14 @@ export interface Lineage {
 }
 
 /** Prepares versions and specifications for a check. @throws TypeError if a specification belongs to no upgrade */
-export function lineageOf(versions: Versions, given: ReadonlyArray<Specification | undefined>): Lineage {
+export function lineageOf(
+  versions: Versions,
+  given: ReadonlyArray<Specification | NetworkSpecification | undefined>
+): Lineage {
   const revisions = revisionsOf(versions)
-  const classes = new Map<number, ClassDefinition>()
+  const network = given.flatMap(each => (each?.instar === 'network' ? each : each?.init.network) ?? []).at(-1)
+  const members = network?.nodes ?? [standInId]
+  const classes = new Map<number, CheckedClass>()
   for (const [i, definition] of versions.entries()) {
     if (i === 0 && definition.instar !== 'class') {
       throw new TypeError('Version 1 must be a class (defineClass), and the later versions upgrades.')
@@ -40,11 +51,11 @@ export function lineageOf(versions: Versions, given: ReadonlyArray<Specification
       throw new TypeError(
         `${contract.name} keeps its state in files, which cannot be checked. Test its upgrade by hand.`
       )
-    if (revisions[i] === i + 1) classes.set(i + 1, { ...code, exampleConfig: exampleConfigOf(versions) })
+    if (revisions[i] === i + 1) classes.set(i + 1, { ...code, members, exampleConfig: exampleConfigOf(versions) })
   }
   const specifications = new Map<number, Specification>()
   for (const specification of given) {
-    if (specification === undefined) continue
+    if (specification === undefined || specification.instar === 'network') continue
     const at = versions.findIndex(
       (each, i) =>
         each.instar === 'upgrade' &&
@@ -60,14 +71,14 @@ export function lineageOf(versions: Versions, given: ReadonlyArray<Specification
     specifications.set(at + 1, specification)
   }
   const unspecified = [...classes.keys()].filter(revision => revision !== 1 && !specifications.has(revision))
-  return { versions, revisions, classes, specifications, unspecified }
+  return { versions, revisions, classes, network, specifications, unspecified }
 }
 
 export function revisionOf(lineage: Lineage, version: number): number {
   return lineage.revisions[version - 1] ?? version
 }
 
-export function classOf(lineage: Lineage, revision: number): ClassDefinition {
+export function classOf(lineage: Lineage, revision: number): CheckedClass {
   const found = lineage.classes.get(revision)
   if (found === undefined) throw new RangeError(`there is no revision ${revision}`)
   return found
@@ -84,7 +95,7 @@ export function hasCompleteState(lineage: Lineage, revision: number, current: nu
   return upgrade?.instar === 'upgrade' && upgrade.map !== undefined
 }
 
-export function contractOf(lineage: Lineage, version: number): Contract {
+export function contractOf(lineage: Pick<Lineage, 'versions'>, version: number): Contract {
   const definition = lineage.versions[version - 1]
   if (definition === undefined) throw new RangeError(`there is no version ${version}`)
   return definition.instar === 'class' ? definition.contract : definition.to.contract

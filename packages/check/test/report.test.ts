@@ -63,7 +63,7 @@ describe('the report of a check', { timeout: 60_000 }, () => {
       - These queries always gave the same answer: v1.remembered.
       - These lists never had two entries, so their order was not checked: the stored lists of v1, v1.overview().lamps.
       - The state only grew in these places: the number of entries in "log" of v1. If no command removes anything there, the disk will fill up.
-      - The check calls no flows: v1.tidy. Test them yourself."
+      - These methods need a network: v1.tidy. Call them in the actions of defineNetwork."
     `)
   })
 

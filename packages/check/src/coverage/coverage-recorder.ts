@@ -4,7 +4,7 @@ import { propertyNamesOf } from '../arguments/arguments-of.js'
 import { isList, isPlainObject, partsOf } from '../arguments/parts.js'
 import { type Call, nameOf, sameAnswer } from '../reference/calls.js'
 import { valueOf, type Entries } from '../reference/memory-state.js'
-import { isError, type Answer } from '../reference/reference-object.js'
+import { isError, needsPeer, type Answer } from '../reference/reference-object.js'
 import { contractOf, revisionOf, type Lineage } from '../versions.js'
 import { idOf, type CheckGap, type Coverage } from './gaps.js'
 
@@ -46,8 +46,28 @@ export class CoverageRecorder {
     this.#open.set(idOf('ownFault', subject), { kind: 'ownFault', subject, example: `${nameOf(call)}: ${message}` })
   }
 
+  /** Records that a call has succeeded in a network. */
+  ranInNetwork(call: Omit<Call, 'args'>): void {
+    for (const kind of ['flow', 'neverSucceeded'] as const) this.#note(kind, this.#subjectOf(call), true)
+  }
+
+  /** Records whether a part of the network's specification has run to its end. */
+  reached(part: string, isReached: boolean): void {
+    this.#note('neverFinished', part, isReached)
+  }
+
+  /** Records that a command has an effect outside of its state: it has set a timer or queued a call. */
+  scheduled(call: Call): void {
+    this.#note('neverChanged', this.#subjectOf(call), true)
+  }
+
   answered(call: Call, answer: Answer): void {
     const subject = this.#subjectOf(call)
+    if (needsPeer(answer)) {
+      // Other arguments would not help this query, so report only that it needs a network.
+      this.#note('neverSucceeded', subject, true)
+      return this.#note('flow', subject, false)
+    }
     const method = contractOf(this.#lineage, call.version).methods[call.method] as Method
     if (method.kind === 'query' && !this.#closed.has(idOf('sameAnswer', subject))) {
       const first = this.#firstAnswers.get(subject) ?? answer
@@ -101,7 +121,7 @@ export class CoverageRecorder {
     else this.#open.set(idOf(kind, subject), { kind, subject })
   }
 
-  #subjectOf({ version, method }: Call): string {
+  #subjectOf({ version, method }: Omit<Call, 'args'>): string {
     return `v${revisionOf(this.#lineage, version)}.${method}`
   }
 }

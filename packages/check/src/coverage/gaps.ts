@@ -8,7 +8,8 @@ export interface CheckGap {
    * - `sameAnswer`: the query always gave the same answer
    * - `shortList`: the list never had more than one entry
    * - `onlyGrows`: commands added to this part of the state, and never removed anything
-   * - `flow`: the method is a flow (a multi-step method), and the check never calls flows
+   * - `flow`: the method is a flow or asks another peer, and has never succeeded in a network
+   * - `neverFinished`: an action of the network always failed, or the network never came to rest
    */
   readonly kind:
     | 'neverUpgraded'
@@ -19,6 +20,7 @@ export interface CheckGap {
     | 'shortList'
     | 'onlyGrows'
     | 'flow'
+    | 'neverFinished'
   /** The version, method, list or part of the state, for example `v2.reply`. */
   readonly subject: string
   /** For `ownFault`: one of the skipped calls, with its error. */
@@ -58,7 +60,8 @@ const sentences: Readonly<Record<CheckGap['kind'], (subjects: string) => string>
   shortList: lists => `These lists never had two entries, so their order was not checked: ${lists}.`,
   onlyGrows: parts =>
     `The state only grew in these places: ${parts}. If no command removes anything there, the disk will fill up.`,
-  flow: flows => `The check calls no flows: ${flows}. Test them yourself.`
+  flow: flows => `These methods need a network: ${flows}. Call them in the actions of defineNetwork.`,
+  neverFinished: parts => `These parts of the network's specification never ran to their end: ${parts}.`
 }
 
 /** Formats gaps for users, with one line for each kind. */

@@ -1,9 +1,16 @@
 import type { SimulationFailed } from '@instar/simulator-runtime/internal'
 import { createTestObject, type TestObject } from '@instar/simulator-runtime/testing'
 import { flawed } from '../flaw.js'
-import { answerOf, isError, type Answer, type RequestMoment } from '../reference/reference-object.js'
+import {
+  answerOf,
+  isError,
+  membersOf,
+  peerUnreachable,
+  type Answer,
+  type RequestMoment
+} from '../reference/reference-object.js'
 import type { MemoryState } from '../reference/memory-state.js'
-import { gapOf, type Lineage, type Versions } from '../versions.js'
+import { classOf, gapOf, type Lineage, type Versions } from '../versions.js'
 import { observe } from './observe.js'
 import { Recorder } from './recorder.js'
 import type { Life } from './steps.js'
@@ -44,6 +51,12 @@ export class CheckedObject {
     return this.#object as TestObject
   }
 
+  /** The number of timers and queued calls. */
+  get scheduled(): number {
+    const { host } = this.object
+    return (host.timers()?.count ?? 0) + host.stats().outbox.waiting
+  }
+
   get calls(): number {
     return this.#calls
   }
@@ -68,10 +81,11 @@ export class CheckedObject {
         lowest: life.low,
         keepBefore: 'ifNeeded',
         overrides: {
+          peer: classOf(this.#lineage, 1).members[0],
           now: () => this.moment.now,
           random: () => (this.#asking > 0 ? this.moment.seed : Math.random()),
           // The reference delivers no call, not even one to `ctx.id`.
-          outgoing: () => Promise.reject(new Error('the check makes no calls to peers')),
+          outgoing: () => Promise.reject(peerUnreachable()),
           // Relax the limits on the size of stored answers and on the run time of simulation objects. The check does not treat large
           // answers or slow code as mistakes.
           limits: { keptAnswerBytesMax: Infinity, simulationMsMax: 2500 },
@@ -81,6 +95,7 @@ export class CheckedObject {
       })
     )
     Object.assign(first, { initialize })
+    this.#object.setClasses(membersOf(classOf(this.#lineage, 1)))
     for (const caller of callers)
       this.#lastIds.set(caller, { caller, session: await this.#object.openSession(caller), seq: 0 })
   }

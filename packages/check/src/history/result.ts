@@ -59,7 +59,7 @@ function stateLines({ expected = '', real = '' }: TranscriptLine): readonly stri
   return [...(expected === '' ? [] : [`expected  ${expected}`]), ...(real === '' ? [] : [`real      ${real}`])]
 }
 
-function flawLines({ kind, text, expected, actual }: Flaw): readonly string[] {
+export function flawLines({ kind, text, expected, actual }: Flaw): readonly string[] {
   return [
     `${kind}: ${text}`,
     ...(expected === undefined ? [] : [`  expected  ${expected}`]),

@@ -187,9 +187,11 @@ class Runner {
     const besideBefore = beside === undefined ? undefined : await this.#askReference(beside)
     this.#real.recorder.begin()
     const id = isCommand ? this.#real.nextCommandId() : undefined
+    const { scheduled } = this.#real
     const answering = this.#real.ask(call, id)
     const besideAnswers = beside === undefined ? [] : await this.#real.askMeanwhile(beside)
     const answer = await answering
+    if (this.#real.scheduled > scheduled) this.#coverage.scheduled(call)
     if (id !== undefined) this.#last = { call, id, answer }
     await this.#check(call, answer, () => this.#compare(call, answer))
     await this.#note(callWords(call, answer), call.version)

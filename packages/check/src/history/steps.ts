@@ -44,7 +44,7 @@ export class Life {
   before: number | undefined
 
   /** @param start the version with which a new peer begins. It also serves all earlier versions. */
-  constructor({ versions }: Lineage, start = 1) {
+  constructor({ versions }: Pick<Lineage, 'versions'>, start = 1) {
     this.#versions = versions
     this.high = start
     this.current = start

@@ -1,5 +1,5 @@
 import { areEqual, show, showDifference, showWhole } from '../plain-values.js'
-import { isError, type Answer } from './reference-object.js'
+import { isError, needsPeer, type Answer } from './reference-object.js'
 
 export interface Call {
   readonly version: number
@@ -34,8 +34,9 @@ export function showAnswers(expected: Answer, actual: Answer): { readonly expect
   return showDifference(expected.value, actual.value)
 }
 
-/** Compares two answers. Errors are equal if their codes are equal. */
+/** Compares two answers. Errors are equal if their codes are equal. An answer that needs a peer is unknown, and fits any other. */
 export function sameAnswer(a: Answer, b: Answer): boolean {
+  if (needsPeer(a) || needsPeer(b)) return true
   if (isError(a) || isError(b)) return isError(a) && isError(b) && a.code === b.code
   return areEqual(a.value, b.value)
 }

@@ -1,11 +1,13 @@
 import { CallError } from '@instar/core'
 import { decodeValue, encodeValue } from '@instar/simulator-runtime/codec'
-import type { Contract, ObjectContext, ClassDefinition, StateView } from '@instar/simulator-runtime'
+import type { Contract, ObjectContext, StateView } from '@instar/simulator-runtime'
 import {
   type FacadeCode,
   encodeMembers,
+  ignorable,
   MemberList,
-  onlyMember,
+  peerCallFailed,
+  type ClassMembers,
   standInId,
   outOfContract,
   toCallError,
@@ -13,9 +15,33 @@ import {
   validate,
   Configs
 } from '@instar/simulator-runtime/internal'
+import type { CheckedClass } from '../versions.js'
 import { MemoryState } from './memory-state.js'
 
-const members = new MemberList(encodeMembers([onlyMember()]))
+const noPeers = 'a history of one node reaches no peer'
+
+/** Returns the error of each call to a peer in a history of one node. */
+export function peerUnreachable(): CallError {
+  return new CallError('Unreachable', { message: noPeers })
+}
+
+/** Whether a call has failed because it asks a peer. Only a network can judge such a call. */
+export function needsPeer(answer: Answer): boolean {
+  return isError(answer) && answer.code === 'Failed' && answer.message.includes(noPeers)
+}
+
+/** Returns the members in a history of one node. */
+export function membersOf({ members }: CheckedClass): readonly ClassMembers[] {
+  return [{ names: 'any', members: members.map(id => ({ id, labels: {}, groups: [], isReachable: true })) }]
+}
+
+const memberLists = new WeakMap<CheckedClass, MemberList>()
+
+function memberListOf(definition: CheckedClass): MemberList {
+  const list = memberLists.get(definition) ?? new MemberList(encodeMembers(membersOf(definition)))
+  memberLists.set(definition, list)
+  return list
+}
 
 /** The time, the random seed and the caller of a request. Every version that handles the request sees the same values. */
 export interface RequestMoment {
@@ -44,17 +70,17 @@ export async function answerOf(call: Promise<unknown>): Promise<Answer> {
  * class's version.
  */
 export class ReferenceObject {
-  readonly #definition: ClassDefinition
+  readonly #definition: CheckedClass
   readonly #facade: FacadeCode
   #state: MemoryState
 
-  constructor(definition: ClassDefinition, version: number, state: MemoryState) {
+  constructor(definition: CheckedClass, version: number, state: MemoryState) {
     this.#definition = definition
     this.#facade = { className: definition.contract.name, revision: version, role: 'object' } as FacadeCode
     this.#state = state
   }
 
-  static async create(definition: ClassDefinition, version: number): Promise<ReferenceObject> {
+  static async create(definition: CheckedClass, version: number): Promise<ReferenceObject> {
     const state = new MemoryState()
     if (definition.initialize !== undefined) await state.change(definition.initialize)
     return new ReferenceObject(definition, version, state)
@@ -117,15 +143,19 @@ export class ReferenceObject {
         return new AbortController().signal
       },
       caller: moment.caller,
-      id: standInId,
-      members: ({ name }, options) => members.select(name, options?.group),
+      id: this.#definition.members[0] ?? standInId,
+      members: ({ name }, options) => memberListOf(this.#definition).select(name, options?.group),
       now: () => moment.now,
       random,
-      peer: () => ({}) as never,
+      peer: (peer, contract) => {
+        const fail = (name: string) => () =>
+          ignorable(Promise.reject(peerCallFailed(peerUnreachable(), { facade, peer, contract, name }) as Error))
+        return Object.fromEntries(Object.keys(contract.methods).map(each => [each, fail(each)])) as never
+      },
       // Ignore calls to other peers, because they cannot affect this object.
       after: (_peer, contract) =>
         Object.fromEntries(Object.keys(contract.methods).map(each => [each, () => undefined])) as never,
-      // Timers never fire during a check. The generated tests call the timers' commands directly.
+      // Timers never fire in a history of one node. The generated tests call the timers' commands directly.
       setTimer: (name, contract) => context.after(name, contract) as never,
       clearTimer: () => undefined,
       self: () => ({}) as never

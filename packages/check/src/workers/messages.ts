@@ -14,10 +14,17 @@ export interface WorkerData {
   readonly folder: string
 }
 
+/** What the specifications cover. */
+export interface Specified {
+  /** The versions that have no specification. */
+  readonly unspecified: readonly number[]
+  readonly hasNetwork: boolean
+}
+
 export type Request = { readonly id: number; readonly what: 'examine' | 'explain'; readonly unit: Unit }
 
 export type Reply =
-  | { readonly ready: { readonly unspecified: readonly number[] } }
+  | { readonly ready: Specified }
   /** The worker could not start. The value is an error message for the author. */
   | { readonly unusable: string }
   /** The worker is exiting, because the checked code threw this error outside of any call. */

@@ -5,13 +5,13 @@ import { InstarError } from '@instar/core'
 import { forkConfined, dependenciesAbove } from '@instar/simulator-runtime/confinement'
 import { type Examined, type Examiner, type Unit, pathOf } from '../examiner.js'
 import type { CheckFailure } from '../report.js'
-import type { FromWorker, Modules, Reply, Request, WorkerData } from './messages.js'
+import type { FromWorker, Modules, Reply, Request, Specified, WorkerData } from './messages.js'
 
 const ownPackage = fileURLToPath(new URL('../..', import.meta.url))
 /** Always start the worker from the built file. Node cannot run the TypeScript sources, because their imports name `.js` files. */
 const workerModule = fileURLToPath(new URL('../../dist/workers/worker.js', import.meta.url))
 /**
- * A worker that spends longer than this on one generated test is treated as hung. A test usually takes 0.1 seconds to run and 10 seconds to
+ * A worker that spends longer than this on one generated test is treated as hung. A test usually takes 0.1 seconds to run and up to 30 to
  * shrink.
  */
 const unitMsMax = 60_000
@@ -32,11 +32,10 @@ function readableFor({ versions, specifications }: Modules): readonly string[] {
 }
 
 export class WorkerExaminer implements Examiner {
-  /** The versions that have no specification. */
-  unspecified: readonly number[] = []
+  specified!: Specified
   readonly #worker: ReturnType<typeof forkConfined>
   readonly #waiting = new Map<number, (reply: Reply | Error) => void>()
-  readonly #ready = Promise.withResolvers<readonly number[]>()
+  readonly #ready = Promise.withResolvers<Specified>()
   #lastId = 0
   #isClosed = false
   #attempts: readonly string[] = []
@@ -64,7 +63,7 @@ export class WorkerExaminer implements Examiner {
     await mkdir(data.folder, { recursive: true })
     const examiner = new WorkerExaminer(data)
     try {
-      examiner.unspecified = await examiner.#ready.promise
+      examiner.specified = await examiner.#ready.promise
       return examiner
     } catch (error) {
       await examiner.close()
@@ -112,7 +111,7 @@ export class WorkerExaminer implements Examiner {
 
   #onMessage({ reply, attempts }: FromWorker): void {
     this.#attempts = attempts
-    if ('ready' in reply) this.#ready.resolve(reply.ready.unspecified)
+    if ('ready' in reply) this.#ready.resolve(reply.ready)
     else if ('unusable' in reply) this.#ready.reject(new TypeError(reply.unusable))
     else if ('uncaught' in reply) this.#failAll(`The code under check threw outside of a call: ${reply.uncaught}.`)
     else {

@@ -1,6 +1,7 @@
 import { once } from 'node:events'
 import { messageOf } from '@instar/core'
 import { describeFailure, lockDown } from '@instar/simulator-runtime/confinement'
+import { isErrorOfIgnoredCall } from '@instar/simulator-runtime/internal'
 import { LocalExaminer, type Examiner } from '../examiner.js'
 import type { Specification } from '../specification.js'
 import { lineageOf, type Lineage, type Versions } from '../versions.js'
@@ -43,6 +44,10 @@ process.once('disconnect', () => process.exit())
 process.once('uncaughtException', thrown => {
   send({ uncaught: describeFailure(thrown, attempts) }, () => process.exit(1))
 })
+// As in a host, the code need not await each of its calls to other peers.
+process.on('unhandledRejection', reason => {
+  if (!isErrorOfIgnoredCall(reason)) throw reason
+})
 const [{ modules, seed, folder }] = (await once(process, 'message')) as [WorkerData]
 try {
   const lineage = await load(modules, 'object')
@@ -51,7 +56,7 @@ try {
   const reload = (): Promise<Lineage> => load(modules, `start-${++starts}`)
   const examiner = new LocalExaminer({ lineage, reference, reload, arguments: {}, seed, folder })
   process.on('message', (request: Request) => void answer(examiner, request).then(reply => send(reply)))
-  send({ ready: { unspecified: lineage.unspecified } })
+  send({ ready: { unspecified: lineage.unspecified, hasNetwork: lineage.network !== undefined } })
 } catch (error) {
   send({ unusable: describeFailure(error, attempts) })
 }

@@ -88,7 +88,12 @@ async function createProgress({ openPage, isJson }: Io): Promise<Progress> {
 }
 
 /** The gaps in test coverage that cause a warning for signers. Each means that a whole method or upgrade was not tested. */
-const seriousGaps: ReadonlyArray<CheckGap['kind']> = ['neverUpgraded', 'neverSucceeded', 'neverChanged']
+const seriousGaps: ReadonlyArray<CheckGap['kind']> = [
+  'neverUpgraded',
+  'neverSucceeded',
+  'neverChanged',
+  'neverFinished'
+]
 
 async function writeRecords({ report, bundles }: CheckedModules, out: string, io: Io): Promise<void> {
   const { describeGaps } = await import('@instar/check')
@@ -145,7 +150,7 @@ export interface CheckedModules {
 async function checkModules(init: CheckModulesInit): Promise<CheckedModules> {
   const { buildBundle, buildSpecification, writeBundle } = await import('@instar/bundler')
   const { checkUpgrade } = await import('@instar/check')
-  const specifications = init.specifications ?? init.entries.slice(1).flatMap(entry => besideOf(entry) ?? [])
+  const specifications = init.specifications ?? init.entries.flatMap(entry => besideOf(entry) ?? [])
   const folder = await mkdtemp(join(tmpdir(), 'instar-check-'))
   try {
     const built = []

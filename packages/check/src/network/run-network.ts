@@ -1,0 +1,377 @@
+import { rm } from 'node:fs/promises'
+import { CallError, dependsOnCode, messageOf, type CallErrorCode } from '@instar/core'
+import type { Contract, StubOf } from '@instar/simulator-runtime'
+import { seededRandom } from '@instar/simulator-runtime/internal'
+import {
+  createTestNetwork,
+  type NodeCall,
+  type TestNetwork,
+  type TestNodeInit
+} from '@instar/simulator-runtime/testing'
+import { CoverageRecorder } from '../coverage/coverage-recorder.js'
+import type { Coverage } from '../coverage/gaps.js'
+import { Flawed, type Flaw } from '../flaw.js'
+import { explained } from '../history/apply-life-event.js'
+import { eventWords } from '../history/steps.js'
+import type { ClientCall, NetworkClient, NetworkHistory, NetworkSpecification } from '../network-specification.js'
+import { show } from '../plain-values.js'
+import { pick } from '../random.js'
+import { nameOf } from '../reference/calls.js'
+import type { Lineage } from '../versions.js'
+import { CheckedNode } from './checked-node.js'
+import { introduce, type NetworkEvent, type NetworkStep, type Scenario } from './scenario.js'
+import { storyOf, type StoryLine } from './story.js'
+
+export interface NetworkRun {
+  readonly lineage: Lineage
+  readonly specification: NetworkSpecification
+  readonly scenario: Scenario
+  /** A folder for the nodes, which is removed at the end. */
+  readonly directory: string
+}
+
+export interface NetworkResult {
+  readonly failure: (Flaw & { readonly transcript: string }) | undefined
+  readonly calls: number
+  readonly events: number
+  readonly coverage: Coverage
+  /** The scenario without the steps after a failure. */
+  readonly ran: Scenario
+}
+
+/** Runs one history of a network, and judges it by the author's properties. No call between nodes may break a contract either (R6). */
+export async function runNetwork(run: NetworkRun): Promise<NetworkResult> {
+  try {
+    return await new Runner(run).run()
+  } finally {
+    await rm(run.directory, { recursive: true, force: true })
+  }
+}
+
+const clientNames = ['kim', 'lou', 'max']
+const defaultRestMs = 15_000
+/** How long a rest waits for queued calls. The outbox pauses for up to 30 seconds between two attempts. */
+const queueSecondsMax = 60
+
+interface Made {
+  readonly call: ClientCall & { readonly disturbed: Set<string> }
+  readonly node: CheckedNode
+  readonly version: number
+}
+
+class Runner {
+  readonly #run: NetworkRun
+  readonly #coverage: CoverageRecorder
+  readonly #history: NetworkHistory
+  readonly #nodes = new Map<string, CheckedNode>()
+  readonly #removed: Array<{ readonly node: CheckedNode; readonly atMs: number }> = []
+  readonly #made: Made[] = []
+  readonly #actions: Array<Promise<unknown>> = []
+  readonly #lines: StoryLine[] = []
+  readonly #counts = { calls: 0, events: 0 }
+  #opened: TestNetwork | undefined
+  #failure: NetworkResult['failure']
+
+  constructor(run: NetworkRun) {
+    this.#run = run
+    this.#coverage = new CoverageRecorder(run.lineage)
+    this.#history = {
+      clockSkewMs: Math.max(0, ...Object.values(run.scenario.clocksAheadMs)),
+      calls: (contract, method) =>
+        this.#made
+          .filter(({ call, node, version }) => call.method === method && node.versionsWith(contract).includes(version))
+          .map(({ call }) => call as never),
+      lastRanMs: contract =>
+        Math.max(
+          ...[...this.#nodes.values()].map(node => node.lastRanMs(contract, this.#network.nowMs)),
+          ...this.#removed.map(({ node, atMs }) => node.lastRanMs(contract, atMs))
+        )
+    }
+  }
+
+  async run(): Promise<NetworkResult> {
+    const { scenario } = this.#run
+    const steps: NetworkStep[] = []
+    try {
+      await explained(async () => {
+        await this.#start()
+        for (const step of scenario.steps) {
+          steps.push(step)
+          await this.#network.run(step.pauseMs)
+          if (this.#failure !== undefined) return
+          this.#network.reseed(step.seed)
+          if (step.kind === 'action') this.#actions.push(this.#act(step))
+          else await this.#take(step)
+        }
+        await this.#rest()
+      })
+    } catch (error) {
+      if (!(error instanceof Flawed)) throw error
+      this.#fail(error.flaw, this.#lines.at(-1))
+    }
+    const result = { ...this.#counts, failure: this.#failure, coverage: this.#coverage.coverage }
+    await this.#opened?.close()
+    return { ...result, ran: { ...scenario, steps } }
+  }
+
+  get #network(): TestNetwork {
+    return this.#opened as TestNetwork
+  }
+
+  /** The nodes that run the checked class. */
+  get #checked(): readonly CheckedNode[] {
+    return [...this.#nodes.values()].filter(node => node.versions === this.#run.lineage.versions)
+  }
+
+  async #start(): Promise<void> {
+    const { specification, scenario, directory } = this.#run
+    const names = [...specification.nodes, ...Object.keys(specification.others ?? {})]
+    const nodes = Object.fromEntries(names.map(name => [name, this.#addNode(name)]))
+    this.#opened = await createTestNetwork({ nodes, directory, onCall: call => this.#onNodeCall(call) })
+    this.#network.slowShare = scenario.slowShare
+    const ahead = this.#checked.filter(node => scenario.isIntroduced && node.life.allows(introduce))
+    const also = ahead.length === 0 ? '' : `, and serve version ${scenario.start + 1} too`
+    this.#note(`${specification.nodes.join(', ')} run version ${scenario.start}${also}`)
+    for (const [name, ms] of Object.entries(scenario.clocksAheadMs))
+      if (ms > 0) this.#note(`the clock of ${name} is ${ms} ms ahead`)
+    for (const node of ahead) await node.switch(introduce, this.#network)
+  }
+
+  #addNode(name: string): TestNodeInit {
+    const { lineage, specification, scenario } = this.#run
+    const other = specification.others?.[name]
+    const known = [...lineage.specifications].flatMap(
+      ([version, { from, to }]) =>
+        [
+          [from, version - 1],
+          [to, version]
+        ] as const
+    )
+    const node = other
+      ? new CheckedNode(name, other, 1)
+      : new CheckedNode(name, lineage.versions, scenario.start, new Map(known))
+    this.#nodes.set(name, node)
+    return {
+      versions: node.versions,
+      start: node.life.current,
+      lowest: node.life.low,
+      clockAheadMs: scenario.clocksAheadMs[name] ?? 0,
+      overrides: {
+        onSimulationFailed: ({ cause }) => {
+          if (!cause.includes('opaque')) this.#fail({ kind: 'simulation', text: `at ${name}, ${cause}` })
+        },
+        // The sender itself refuses some calls, such as an undeclared one, and its code may hide the error.
+        onCallEnded: ({ peer, method, outcome }) => {
+          if (outcome !== 'ok' && isBug(outcome))
+            this.#fail({ kind: 'type', text: `the call of ${method} from ${name} to ${peer} failed with ${outcome}` })
+        }
+      }
+    }
+  }
+
+  async #take(event: Exclude<NetworkEvent, { kind: 'action' }>): Promise<void> {
+    if (event.kind === 'rest') return this.#rest()
+    const { kind, node: name } = event
+    const [network, node] = [this.#network, this.#nodes.get(name)]
+    const note = (what: string, disturbed = [name]): void => {
+      this.#counts.events++
+      this.#disturb(disturbed)
+      this.#note(what)
+    }
+    if (kind === 'join') {
+      note(`${name} joins with version ${this.#run.scenario.start}`, [...this.#nodes.keys()])
+      return network.join(name, this.#addNode(name))
+    }
+    if (node === undefined) return
+    if (event.kind === 'switch' && node.isUp && node.life.allows(event.step)) {
+      const switched = node.switch(event.step, network)
+      note(`${name}: ${eventWords(event.step, node.life)}`)
+      await switched
+    } else if (kind === (node.isUp ? 'crash' : 'restart')) {
+      node.isUp = !node.isUp
+      note(`${name} ${node.isUp ? 'starts again' : 'crashes'}`)
+      await (node.isUp ? network.restart(name) : network.crash(name))
+    } else if (kind === (node.isConnected ? 'disconnect' : 'reconnect')) {
+      node.isConnected = !node.isConnected
+      note(`${name} is ${node.isConnected ? 'connected again' : 'cut off from the other nodes'}`)
+      network.setConnected(name, node.isConnected)
+    } else if (kind === 'remove' && this.#checked.length > 1) {
+      await this.#rest()
+      note(`${name} is removed for good`)
+      this.#nodes.delete(name)
+      this.#removed.push({ node, atMs: network.nowMs })
+      await network.remove(name)
+    }
+  }
+
+  /** Ends all faults, waits for the work under way, and asks `atRest`. The nodes stay in their mixed versions. */
+  async #rest(): Promise<void> {
+    const { specification, scenario } = this.#run
+    const network = this.#network
+    await network.until(Promise.all(this.#actions))
+    if (this.#failure !== undefined) return
+    network.slowShare = 0
+    const highest = Math.max(...this.#checked.map(({ life }) => life.high))
+    for (const node of this.#nodes.keys())
+      for (const kind of ['restart', 'reconnect'] as const) await this.#take({ kind, node })
+    for (const { name, life } of this.#checked)
+      while (life.high < highest && life.allows(introduce))
+        await this.#take({ kind: 'switch', node: name, step: introduce })
+    await this.#awaitQueues()
+    await network.run(specification.restMs ?? defaultRestMs)
+    // A call can wait for a version that its receiver does not serve yet. Such a network is not at rest.
+    const isAtRest = await this.#awaitQueues()
+    this.#coverage.reached('atRest', isAtRest)
+    if (isAtRest) await network.until(this.#judgeRest())
+    network.slowShare = scenario.slowShare
+  }
+
+  async #awaitQueues(): Promise<boolean> {
+    for (let i = 0; i < queueSecondsMax && this.#network.queuedCalls > 0; i++) await this.#network.run(1000)
+    return this.#network.queuedCalls === 0
+  }
+
+  async #judgeRest(): Promise<void> {
+    const line = this.#note('the network is at rest')
+    const nodes = this.#checked.map(node => ({
+      name: node.name,
+      serves: (contract: Contract) => node.versionFor(contract) !== undefined,
+      at: <C extends Contract>(contract: C) => this.#stub(node, contract, { name: 'atRest', action: 0 })
+    }))
+    const { atRest = () => true as const } = this.#run.specification
+    const length = this.#lines.length
+    try {
+      const verdict = await atRest(nodes, this.#history)
+      // The verdict says what is wrong, so the story does not need the calls that led to it.
+      this.#lines.length = length
+      if (verdict !== true) this.#fail({ kind: 'rest', text: verdict }, line)
+    } catch (error) {
+      this.#fail({
+        kind: error instanceof CallError ? 'rest' : 'specification',
+        text: `atRest threw: ${messageOf(error)}`
+      })
+    }
+  }
+
+  async #act({ name, number, seed }: Extract<NetworkStep, { kind: 'action' }>): Promise<void> {
+    const random = seededRandom(seed)
+    const client: NetworkClient = {
+      name: pick(clientNames, random),
+      action: number,
+      nodes: this.#checked.map(node => node.name),
+      pick: items => pick(items, random),
+      at: (contract, wanted) => {
+        // Rank all nodes, so that the choice stays the same if shrinking removes the crash of another node.
+        const rank = seededRandom(random())
+        const ranked = [...this.#nodes.values()].map(node => ({ node, rank: rank() })).sort((a, b) => a.rank - b.rank)
+        const found = ranked.find(
+          ({ node }) => node.isUp && node.name === (wanted ?? node.name) && node.versionFor(contract) !== undefined
+        )
+        if (found === undefined) throw new CallError('Unreachable', { message: `no node serves ${contract.name}` })
+        return this.#stub(found.node, contract, client)
+      }
+    }
+    this.#coverage.reached(`the action ${name}`, false)
+    try {
+      await this.#run.specification.actions[name]?.(client)
+      this.#coverage.reached(`the action ${name}`, true)
+    } catch (error) {
+      if (!(error instanceof CallError))
+        this.#fail({ kind: 'specification', text: `the action ${name} threw: ${messageOf(error)}` })
+    }
+  }
+
+  #stub<C extends Contract>(node: CheckedNode, contract: C, client: Pick<NetworkClient, 'name' | 'action'>): StubOf<C> {
+    const version = node.versionFor(contract)
+    if (version === undefined)
+      throw new TypeError(`${node.name} does not serve this contract of ${contract.name}. Ask serves() first`)
+    const stub = (method: string) => [
+      method,
+      (...args: unknown[]) => {
+        const { nowMs: startMs, agreesOnMembers } = this.#network
+        const troubled = [...this.#nodes.values()].filter(each => !agreesOnMembers || !each.isUp || !each.isConnected)
+        const begun = {
+          startMs,
+          endMs: Infinity,
+          outcome: 'unknown',
+          disturbed: new Set(troubled.map(each => each.name))
+        } as const
+        return this.#call(
+          { node, version, call: { ...begun, action: client.action, node: node.name, method, args } },
+          client.name
+        )
+      }
+    ]
+    return Object.fromEntries(Object.keys(contract.methods).map(stub)) as StubOf<C>
+  }
+
+  async #call(made: Made, caller: string): Promise<unknown> {
+    const { call, version } = made
+    const words = `${caller} calls ${call.node}: ${nameOf({ ...call, version })}`
+    const line = this.#note(words)
+    const end = (answer: string, ended: Pick<ClientCall, 'outcome' | 'result'>): void => {
+      Object.assign(call, ended, { endMs: this.#network.nowMs })
+      line.what = `${words} = ${answer}, after ${call.endMs - call.startMs} ms`
+    }
+    this.#made.push(made)
+    this.#counts.calls++
+    try {
+      const result = await this.#network.begin(call.node, version, call.method, call.args, caller)
+      end(show(result), { outcome: 'ok', result })
+      this.#succeeded(call.node, version, call.method)
+      return structuredClone(result)
+    } catch (error) {
+      if (!(error instanceof CallError)) throw error
+      const { message, executed } = error.detail
+      end(`${error.code} (${message})`, { outcome: executed === 'no' ? 'refused' : 'unknown' })
+      if (isBug(error.code))
+        this.#fail({ kind: error.code === 'InvalidInput' ? 'specification' : 'type', text: message }, line)
+      throw error
+    } finally {
+      this.#judgeAnswer(call, line)
+    }
+  }
+
+  #judgeAnswer(call: ClientCall, line: StoryLine): void {
+    const { answers = () => true as const } = this.#run.specification
+    try {
+      const verdict = answers(call, this.#history)
+      if (verdict !== true) this.#fail({ kind: 'answer', text: verdict }, line)
+    } catch (error) {
+      this.#fail({ kind: 'specification', text: `answers threw: ${messageOf(error)}` }, line)
+    }
+  }
+
+  #onNodeCall(call: NodeCall): void {
+    const { to, error } = call
+    const line = this.#note(call)
+    this.#counts.calls++
+    if (error === undefined) this.#succeeded(to, call.version, call.method)
+    else if (isBug(error.code)) this.#fail({ kind: 'type', text: `at ${to}, ${error.detail.message}` }, line)
+    else if (error.code === 'NotYet' || error.code === 'Retired') this.#disturb([to])
+  }
+
+  #succeeded(node: string, version: number, method: string): void {
+    if (this.#nodes.get(node)?.versions === this.#run.lineage.versions) this.#coverage.ranInNetwork({ version, method })
+  }
+
+  #disturb(names: readonly string[]): void {
+    for (const { call } of this.#made) if (call.endMs === Infinity) for (const name of names) call.disturbed.add(name)
+  }
+
+  #note(what: StoryLine['what']): StoryLine {
+    const line = { atMs: this.#network.nowMs, what }
+    this.#lines.push(line)
+    return line
+  }
+
+  /** Keeps the first flaw, with the story up to this moment. */
+  #fail(flaw: Flaw, line?: StoryLine): void {
+    this.#failure ??= { ...flaw, transcript: storyOf(this.#lines, line, flaw) }
+  }
+}
+
+/** Whether an error shows a mistake in the code, whatever the faults of the network. */
+function isBug(code: CallErrorCode): boolean {
+  return code === 'TooManyHops' || (dependsOnCode(code) && code !== 'Disallowed')
+}

@@ -1,0 +1,42 @@
+import type { NodeCall } from '@instar/simulator-runtime/testing'
+import type { Flaw } from '../flaw.js'
+import { flawLines } from '../history/result.js'
+import { nameOf } from '../reference/calls.js'
+import { show } from '../plain-values.js'
+
+/** One line of a story. The text of a client's call grows when the call ends. */
+export interface StoryLine {
+  readonly atMs: number
+  what: string | NodeCall
+}
+
+const nodeCallsMax = 24
+
+/** Formats a failed history of a network. It has all events and clients' calls, and the calls between nodes that most likely matter. */
+export function storyOf(lines: readonly StoryLine[], wrong: StoryLine | undefined, flaw: Flaw): string {
+  const nodeCalls = lines.flatMap(({ what }) => (typeof what === 'string' ? [] : [what]))
+  const timers = new Set(nodeCalls.filter(({ kind }) => kind === 'timer').map(({ method }) => method))
+  const isOfTimer = ({ kind, trail }: NodeCall): boolean =>
+    kind === 'timer' || timers.has(trail.split('.').at(-1) ?? '')
+  const isRoutine = (call: NodeCall): boolean => isOfTimer(call) && (call.kind === 'timer' || call.kind === 'query')
+  const seen = new Set<string>()
+  const isNew = (text: string): boolean => seen.size < seen.add(text).size
+  const distinct = nodeCalls.filter(call => (call.error === undefined && !isOfTimer(call)) || isNew(wordsOf(call)))
+  const chosen = distinct.length <= nodeCallsMax / 3 ? distinct : distinct.filter(call => !isRoutine(call))
+  const shown = new Set(chosen.slice(-nodeCallsMax))
+  const kept = lines.filter(line => line === wrong || typeof line.what === 'string' || shown.has(line.what))
+  const written = kept.map(line => {
+    const seconds = ((line.atMs - (lines[0]?.atMs ?? 0)) / 1000).toFixed(3).padStart(7)
+    return `${seconds} ${line === wrong ? '→' : ' '} ${typeof line.what === 'string' ? line.what : `  ${wordsOf(line.what)}`}`
+  })
+  const hidden = lines.length - kept.length
+  const note = hidden === 0 ? [] : [`(Timers and calls between nodes that are not shown: ${hidden}.)`]
+  return [...written, ...note, ...flawLines(flaw)].join('\n')
+}
+
+function wordsOf(call: NodeCall): string {
+  const { from, to, kind, error, result } = call
+  const answer = error === undefined ? show(result) : `${error.code} (${error.detail.message})`
+  const name = nameOf(call).replace(/^v0\./, '')
+  return `${kind === 'timer' ? 'a timer' : from} calls ${to}: ${name} = ${answer}`
+}
