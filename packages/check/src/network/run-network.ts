@@ -20,7 +20,7 @@ import { nameOf } from '../reference/calls.js'
 import type { Lineage } from '../versions.js'
 import { CheckedNode } from './checked-node.js'
 import { introduce, type NetworkEvent, type NetworkStep, type Scenario } from './scenario.js'
-import { storyOf, type StoryLine } from './story.js'
+import { restCaller, storyOf, type StoryLine } from './story.js'
 
 export interface NetworkRun {
   readonly lineage: Lineage
@@ -236,7 +236,7 @@ class Runner {
     const nodes = this.#checked.map(node => ({
       name: node.name,
       serves: (contract: Contract) => node.versionFor(contract) !== undefined,
-      at: <C extends Contract>(contract: C) => this.#stub(node, contract, { name: 'atRest', action: 0 })
+      at: <C extends Contract>(contract: C) => this.#stub(node, contract, { name: restCaller, action: 0 })
     }))
     const { atRest = () => true as const } = this.#run.specification
     const length = this.#lines.length

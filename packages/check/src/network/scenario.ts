@@ -24,9 +24,9 @@ export interface Scenario {
   readonly steps: readonly NetworkStep[]
 }
 
-/** The pauses of one history: calls that overlap, calls that follow each other, or calls with timers in between. */
+/** The pauses of one history: calls in the same millisecond, calls that follow each other, or calls with timers in between. */
 const paces = [
-  [0, 0, 1, 3, 8, 20],
+  [0, 0, 0, 0, 3, 20],
   [0, 2, 10, 25, 50, 200],
   [0, 5, 30, 30, 300, 2000, 6000]
 ]
@@ -123,6 +123,15 @@ export async function shrinkScenario(
     scenario = simpler ?? scenario
     return simpler !== undefined
   }
+  // Most failures need only a few kinds of step, so removing whole kinds first saves many runs.
+  const kindOf = (step: NetworkStep): string => (step.kind === 'action' ? `action ${step.name}` : step.kind)
+  for (const kind of new Set(scenario.steps.map(kindOf)))
+    await attempt({
+      steps: scenario.steps.reduceRight(
+        (left, step, i) => (kindOf(step) === kind ? withoutSteps(left, i, 1) : left),
+        scenario.steps
+      )
+    })
   for (let size = Math.ceil(scenario.steps.length / 2); size >= 1; size = Math.ceil(size / 2)) {
     const before = scenario
     if (scenario.slowShare > 0) await attempt({ slowShare: 0 })

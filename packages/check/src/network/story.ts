@@ -10,6 +10,8 @@ export interface StoryLine {
   what: string | NodeCall
 }
 
+/** The caller of the calls that `atRest` makes. A story shows such a call only if it is wrong. */
+export const restCaller = 'atRest'
 const nodeCallsMax = 24
 
 /** Formats a failed history of a network. It has all events and clients' calls, and the calls between nodes that most likely matter. */
@@ -23,14 +25,22 @@ export function storyOf(lines: readonly StoryLine[], wrong: StoryLine | undefine
   const isNew = (text: string): boolean => seen.size < seen.add(text).size
   const distinct = nodeCalls.filter(call => (call.error === undefined && !isOfTimer(call)) || isNew(wordsOf(call)))
   const chosen = distinct.length <= nodeCallsMax / 3 ? distinct : distinct.filter(call => !isRoutine(call))
-  const shown = new Set(chosen.slice(-nodeCallsMax))
-  const kept = lines.filter(line => line === wrong || typeof line.what === 'string' || shown.has(line.what))
+  // A query between nodes changes nothing, so those before the wrong line rarely explain it.
+  const earlier = new Set(lines.slice(0, wrong && lines.indexOf(wrong)).map(({ what }) => what))
+  const shown = new Set(
+    chosen.filter(call => chosen === distinct || call.kind !== 'query' || !earlier.has(call)).slice(-nodeCallsMax)
+  )
+  const kept = lines.filter(
+    line =>
+      line === wrong ||
+      (typeof line.what === 'string' ? !line.what.startsWith(`${restCaller} calls`) : shown.has(line.what))
+  )
   const written = kept.map(line => {
     const seconds = ((line.atMs - (lines[0]?.atMs ?? 0)) / 1000).toFixed(3).padStart(7)
     return `${seconds} ${line === wrong ? '→' : ' '} ${typeof line.what === 'string' ? line.what : `  ${wordsOf(line.what)}`}`
   })
   const hidden = lines.length - kept.length
-  const note = hidden === 0 ? [] : [`(Timers and calls between nodes that are not shown: ${hidden}.)`]
+  const note = hidden === 0 ? [] : [`(Timers and calls that are not shown: ${hidden}.)`]
   return [...written, ...note, ...flawLines(flaw)].join('\n')
 }
 
