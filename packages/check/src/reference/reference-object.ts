@@ -76,7 +76,7 @@ export class ReferenceObject {
 
   constructor(definition: CheckedClass, version: number, state: MemoryState) {
     this.#definition = definition
-    this.#facade = { className: definition.contract.name, revision: version, role: 'object' } as FacadeCode
+    this.#facade = { className: definition.contract.name, version, revision: version, role: 'object' } as FacadeCode
     this.#state = state
   }
 
