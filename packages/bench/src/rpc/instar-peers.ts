@@ -8,8 +8,9 @@ import { fixture } from '../fixture.js'
  * - `twin` keeps a second complete state for another version, and runs every command on both states.
  * - `disk` writes every command to the disk before it answers. The other kinds do not wait for the disk.
  * - `relayed` is called through a second peer. The measured processor time leaves out that relay.
+ * - `unsandboxed` is like `chain`, but has no sandbox.
  */
-export type PeerKind = 'chain' | 'twin' | 'disk' | 'relayed'
+export type PeerKind = 'chain' | 'twin' | 'disk' | 'relayed' | 'unsandboxed'
 
 interface StartedPeer {
   readonly ticket: string
@@ -19,6 +20,7 @@ interface StartedPeer {
 
 const kinds: Readonly<Record<PeerKind, { durability: 'os' | 'disk'; upgrade?: string; upgrades: number }>> = {
   chain: { durability: 'os', upgrade: fixture('bench-upgrade'), upgrades: 8 },
+  unsandboxed: { durability: 'os', upgrade: fixture('bench-upgrade'), upgrades: 8 },
   twin: { durability: 'os', upgrade: fixture('bench-twin'), upgrades: 1 },
   disk: { durability: 'disk', upgrades: 0 },
   relayed: { durability: 'os', upgrades: 0 }
@@ -56,7 +58,7 @@ export class InstarPeers {
     this.#networks.push(network)
     this.#signal.throwIfAborted()
     if (kind === 'relayed') return startBehindRelay(network)
-    const [peer] = await network.startPeers([kind])
+    const [peer] = await network.startPeers([kind], { words: kind === 'unsandboxed' ? ['--set', 'sandbox=false'] : [] })
     if (peer?.pid === undefined) throw new Error('the peer ended right after its start')
     for (let version = 2; upgrade !== undefined && version < upgrades + 2; version++) {
       this.#progress(`introducing version ${version}, so that calls go through ${version - 1} simulation objects`)

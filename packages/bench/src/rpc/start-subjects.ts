@@ -39,6 +39,7 @@ export const subjectPlans: readonly SubjectPlan[] = [
   { name: 'HTTP/2', served: 'http2' },
   { name: bareName, served: 'bare' },
   { name: directName, peer: 'chain', method: 'echo', version: 1 },
+  { name: 'Instar, query, no sandbox', peer: 'unsandboxed', method: 'echo', version: 1 },
   { name: 'Instar, query, relayed', peer: 'relayed', method: 'echo', version: 1 },
   { name: 'Instar, query, 1 hop', peer: 'chain', method: 'echo', version: 2 },
   { name: 'Instar, query, 8 hops', peer: 'chain', method: 'echo', version: 9 },

@@ -6,7 +6,7 @@ import { closeSync, existsSync, statSync } from 'node:fs'
 import { mkdir, writeFile } from 'node:fs/promises'
 import type { Socket } from 'node:net'
 import { userInfo } from 'node:os'
-import { delimiter, dirname, isAbsolute, join, resolve } from 'node:path'
+import { delimiter, isAbsolute, join, resolve } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { InstarError, messageOf } from '@instar/core'
 import { onDisk, type DataPaths } from '@instar/disk'
@@ -15,6 +15,7 @@ import * as z from 'zod'
 import { installedPaths } from './installed-paths.js'
 import { readProc } from './process-table.js'
 import { idVariable } from './process-tree.js'
+import { hintFor } from './sandbox-hint.js'
 import {
   isWithin,
   placeOf,
@@ -234,30 +235,4 @@ async function obstacleTo(sandbox: Sandbox): Promise<string | undefined> {
   } catch (cause) {
     throw new InstarError('ProcessNotStarted', `The sandbox cannot be set up: ${messageOf(cause)}.`, { cause })
   }
-}
-
-function hintFor(output: string, { read, write, hide }: View): string | undefined {
-  for (const line of output.split('\n')) {
-    const isWrite = /read-only file system/i.test(line)
-    if (!isWrite && !/no such file|not found|nonexistent|ENOENT|permission denied/i.test(line)) continue
-    const named = line.match(/(?<![\w./:])\/[\w.@+-][\w./@+-]*/g) ?? []
-    const isOutside = (path: string): boolean => {
-      if (isWithin(path, '/instar') || write.some(each => isWithin(path, placeOf(each)))) return false
-      if (isWrite) return true
-      const shown = read.map(placeOf).filter(each => isWithin(path, each))
-      const isCovered = shown.every(each => hide.some(hidden => isWithin(path, hidden) && isWithin(hidden, each)))
-      // The path of a URL, or a file that the machine lacks too, has nothing to do with the sandbox.
-      return (
-        isCovered &&
-        !/^\/(proc|dev)\//.test(path) &&
-        (existsSync(path) || (dirname(path) !== '/' && existsSync(dirname(path))))
-      )
-    }
-    const path = named.findLast(isOutside)
-    if (path !== undefined)
-      return `the sandbox protects ${path}: if the service needs it, start the peer with --set sandbox.${isWrite ? '' : 'read=<folder> or sandbox.'}write=<folder>`
-    if (isWrite)
-      return "the sandbox keeps a release's files read-only: write to {data}, or to a folder of --set sandbox.write=<folder>"
-  }
-  return undefined
 }

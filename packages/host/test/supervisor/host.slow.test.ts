@@ -344,7 +344,7 @@ describe('a host that ends unexpectedly', () => {
     const other = call('hang')
     await expect(call('die')).rejects.toMatchObject({
       code: 'OutOfContract',
-      message: expect.stringMatching(/died as asked/) as unknown,
+      message: expect.stringMatching(/crashed its host process/) as unknown,
       detail: { executed: 'unknown' }
     })
     await expect(other).rejects.toMatchObject({
