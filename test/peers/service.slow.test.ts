@@ -160,7 +160,8 @@ test('the unit allows an adopted folder and a low port, and quotes its paths', a
   const data = join(network.directory, '100% $mine')
   await mkdir(join(data, 'state'), { recursive: true })
   await expect(unitOf(data)).rejects.toThrow('No peer has run')
-  await writeFile(join(data, 'config.json'), JSON.stringify({ http: { address: '0.0.0.0:80' } }))
+  const sandbox = { read: ['/home/ann/fonts'], write: ['/srv/exports'] }
+  await writeFile(join(data, 'config.json'), JSON.stringify({ http: { address: '0.0.0.0:80' }, sandbox }))
   await writeFile(join(data, 'state.binding'), JSON.stringify({ folder: '/usr' }))
   // A class could have made this link.
   await symlink('/etc', join(data, 'state/data'))
@@ -169,6 +170,7 @@ test('the unit allows an adopted folder and a low port, and quotes its paths', a
   expect(unit).toContain(`ReadWritePaths="${network.directory}/100%% $mine" /usr\n`)
   expect(await unitOf(data, '--', '--online-keys=keys')).toContain(`--online-keys ${process.cwd()}/keys `)
   await expect(unitOf(data, '--', '--nonsense')).rejects.toThrow('has no option --nonsense')
+  expect(unit).toMatch(/ProtectHome=read-only\n.*ReadWritePaths=-\/srv\/exports\n/s)
   expect(unit).toContain('CAP_NET_BIND_SERVICE')
   expect(await unitOf(service.dataDirectory)).not.toContain('CAP_NET_BIND_SERVICE')
   await writeFile(join(data, 'config.json'), '{}')

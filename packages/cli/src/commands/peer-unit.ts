@@ -2,7 +2,7 @@ import { readFile, realpath, stat } from 'node:fs/promises'
 import { userInfo } from 'node:os'
 import { join, resolve } from 'node:path'
 import { fileURLToPath } from 'node:url'
-import { InstarError, unlessMissing } from '@instar/core'
+import { InstarError, maybeParseJson, unlessMissing } from '@instar/core'
 import { stateFolderOf, toPathError } from '@instar/node/control'
 import type { Command } from '../command.js'
 import type { Io } from '../io.js'
@@ -52,6 +52,8 @@ interface Installed {
   /** The data directory, and the folder that was adopted in place. */
   readonly writable: readonly string[]
   readonly hasLowPort: boolean
+  /** The paths that the operator has granted to the service. */
+  readonly sandbox: { readonly read?: readonly string[]; readonly write?: readonly string[] }
 }
 
 async function findInstalled(directory: string): Promise<Installed> {
@@ -66,6 +68,7 @@ async function findInstalled(directory: string): Promise<Installed> {
   const bindings = (await readFile(join(data, 'service-config.json'), 'utf8').catch(unlessMissing)) ?? ''
   const { uid } = await stat(data)
   return {
+    sandbox: { ...(maybeParseJson(config) as Partial<Installed> | undefined)?.sandbox },
     user: uid === process.getuid?.() ? userInfo().username : String(uid),
     data,
     writable: [data, ...boundFolders(stateFolderOf(data))],
@@ -77,11 +80,13 @@ async function findInstalled(directory: string): Promise<Installed> {
   }
 }
 
-function unitLines({ user, data, writable, hasLowPort }: Installed, words: readonly string[]): string[] {
+function unitLines({ user, data, writable, hasLowPort, sandbox }: Installed, words: readonly string[]): string[] {
+  const { read = [], write = [] } = sandbox
   const instar = [process.execPath, fileURLToPath(new URL('../../bin/instar.js', import.meta.url))]
   const command = (...rest: readonly string[]): string =>
     [...instar, 'peer', ...rest, '--data', data].map(word => quoted(word).replaceAll('$', '$$$$')).join(' ')
-  const uses = (folder: RegExp): boolean => [...instar, ...writable, ...words].some(path => folder.test(path))
+  const uses = (folder: RegExp): boolean =>
+    [...instar, ...writable, ...read, ...write, ...words].some(path => folder.test(path))
   return [
     '[Unit]',
     'Description=Instar peer',
@@ -111,6 +116,8 @@ function unitLines({ user, data, writable, hasLowPort }: Installed, words: reado
     'ProtectSystem=strict',
     `ProtectHome=${uses(/(^|=)\/(home|root|run\/user)\b/) ? 'read-only' : 'yes'}`,
     `ReadWritePaths=${writable.map(quoted).join(' ')}`,
+    // With the dash, a granted path may be missing.
+    ...write.map(path => `ReadWritePaths=${quoted(`-${path}`)}`),
     '',
     '[Install]',
     'WantedBy=multi-user.target'
