@@ -1,10 +1,9 @@
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { LocalPeer, runCaptured, runInstar, type StartOptions } from '@instar/cli'
 import { connect, type Client } from '@instar/client'
 import { defined, encodeTicket, parseTicket, type TicketInvitation } from '@instar/core'
-import { LocalPeer, type StartOptions } from './local-peer.js'
-import { runInstar } from './run-instar.js'
 
 export interface LocalNetworkInit {
   /** Paths of the modules that define the classes of version 1. */
@@ -223,7 +222,7 @@ function toOptions(values: Record<string, string | number | boolean | readonly s
  */
 async function instar(args: readonly string[]): Promise<string> {
   const isInProcess = process.env['INSTAR_SET_UP_IN_PROCESS'] === '1'
-  const run = isInProcess ? (await import('@instar/cli')).runCaptured : runInstar
+  const run = isInProcess ? runCaptured : runInstar
   const { code, out, err } = await run(args)
   if (code !== 0) throw new Error(`instar ${args.join(' ')} ended with ${code}: ${err}${out}`)
   return out

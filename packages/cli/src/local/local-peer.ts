@@ -4,8 +4,8 @@ import { mkdir, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { createInterface } from 'node:readline'
 import { unlessAborted, type Timing } from '@instar/core'
-import { createControlClient, type ControlClient } from '@instar/cli'
 import { readControlAccess, type PeerStatus } from '@instar/node/control'
+import { createControlClient, type ControlClient } from '../control/control-client.js'
 import { instarPath } from './run-instar.js'
 
 export interface StartOptions {

@@ -3,8 +3,8 @@ import { once } from 'node:events'
 import { text } from 'node:stream/consumers'
 import { fileURLToPath } from 'node:url'
 
-/** The `instar` command of this checkout. */
-export const instarPath = fileURLToPath(new URL('../bin/instar.js', import.meta.resolve('@instar/cli')))
+/** The `instar` command of this installation. */
+export const instarPath = fileURLToPath(new URL('../../bin/instar.js', import.meta.url))
 
 export interface CommandResult {
   readonly code: number | null
