@@ -48,6 +48,7 @@ test('the packed command installs alone, and the steps that `upgrade new` prints
   const steps: string[] = printed.match(/(?<=^ {2})\S.*/gm) ?? []
   const expected: Record<string, readonly string[]> = {
     'npm test': ['… pass 1'],
+    'instar dev counter.ts': ['counter-1  v1 …', '… Press Ctrl-C to stop.'],
     'instar peer start --listen /ip4/127.0.0.1/tcp/0': ['Press Ctrl-C to stop…'],
     'instar call history --at-version 2': ["[ { amount: 5, note: 'before version 2' } ]…"]
   }
@@ -95,6 +96,8 @@ async function openTerminal(): Promise<{ terminal: Terminal; folder: string; req
       .filter(each => !each.includes('node_modules'))
       .join(delimiter),
     CLONE: clone,
+    // The terminal kills `instar dev`, which then cannot delete its folder.
+    TMPDIR: folder,
     'npm_config_@instar:registry': address,
     npm_config_prefer_offline: 'true',
     npm_config_audit: 'false',

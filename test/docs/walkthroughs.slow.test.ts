@@ -28,7 +28,7 @@ test.for(['patch', 'twin', 'migration'])('the recipe for a %s upgrades the chat 
   await cp(join(clone, 'packages/examples/src/chat/service'), folder, { recursive: true })
   await symlink(join(clone, 'node_modules'), join(folder, 'node_modules'))
   await writeFile(join(folder, 'package.json'), '{ "type": "module" }')
-  const [start] = /^## 2\.[\s\S]*?^## /m.exec(await read('start/chat.md'))!
+  const [start] = /^## 3\.[\s\S]*?^## /m.exec(await read('start/chat.md'))!
   const steps = (await read(`authoring/${recipe}.md`))
     .replaceAll('instar upgrade check', '$& --histories 10')
     .replaceAll('instar release', '$& --probation 1s --stable 1s')

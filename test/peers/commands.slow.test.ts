@@ -84,6 +84,11 @@ async function addLostPeer(): Promise<void> {
 const rows: readonly Row[] = [
   { line: 'upgrade new app', effect: writes('app/counter.ts'), refuses: [timeout, data] },
   {
+    line: 'dev app/counter.ts --port 17000',
+    effect: prints(/counter-1 +v1 +http:[^]*Stopped/),
+    refuses: [timeout, data]
+  },
+  {
     line: 'upgrade check app/counter.ts app/counter-with-history.ts --histories 1 -o checked',
     effect: writes('checked'),
     refuses: [timeout, data, '--path 1']

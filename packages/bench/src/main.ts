@@ -6,6 +6,7 @@ import { describeMachine } from './output/machine.js'
 import { createProgress } from './output/progress.js'
 import { toTable } from './output/table.js'
 import { catchUpSuite } from './catch-up/suite.js'
+import { devSuite } from './dev/suite.js'
 import { fleetSuite } from './fleet/suite.js'
 import { httpSuite } from './http/suite.js'
 import { peerSuite } from './peer/suite.js'
@@ -23,7 +24,8 @@ const suites: readonly Suite[] = [
   fleetSuite,
   switchSuite,
   catchUpSuite,
-  rosterSuite
+  rosterSuite,
+  devSuite
 ]
 
 process.exitCode = await main(process.argv.slice(2))

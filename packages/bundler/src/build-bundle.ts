@@ -1,7 +1,7 @@
 import { existsSync, realpathSync } from 'node:fs'
 import { isBuiltin } from 'node:module'
 import { basename, dirname, extname, resolve } from 'node:path'
-import { build, type BuildFailure, type BuildOptions, type BuildResult } from 'esbuild'
+import { build, type BuildFailure, type BuildOptions, type BuildResult, type Plugin } from 'esbuild'
 import { bundleBytesMax, encodeManifest, InstarError } from '@instar/core'
 import { writeBundle, type Bundle } from './bundle-files.js'
 import { manifestOf, sha256 } from './manifest-of.js'
@@ -13,8 +13,10 @@ export interface BuildBundleInit {
   readonly entry: string
   /** If given, the bundle is also written to this folder, as `manifest.json` and `files/`. */
   readonly outDir?: string
-  /** Whether the source map contains the author's folder and the text of the files. Such a bundle is not meant to be published. */
+  /** Whether variables keep their names, and the source map has the author's folder and sources. Do not publish such a bundle. */
   readonly forDebugger?: boolean
+  /** Gets the path of each file before the compiler reads it, even if the build then fails. */
+  readonly onSource?: (path: string) => void
 }
 
 export interface BuiltBundle extends Bundle {
@@ -30,7 +32,7 @@ export interface BuiltBundle extends Bundle {
  */
 export async function buildBundle(init: BuildBundleInit): Promise<BuiltBundle> {
   const source = resolve(init.entry)
-  const built = await compileModule(source)
+  const built = await compileModule(source, init)
   const textOf = (ending: string): string => built.outputFiles.find(({ path }) => path.endsWith(ending))?.text ?? ''
   const debuggedFolder = init.forDebugger === true ? realpathSync(dirname(source)) : undefined
   const bytes = new TextEncoder().encode(
@@ -57,8 +59,17 @@ export function bundleOf(entry: string, bytes: Uint8Array): BuiltBundle {
 type Compiled = BuildResult<{ write: false; metafile: true }>
 
 /** Compiles the module at the absolute path `source`. @throws InstarError BundleBuildFailed */
-async function compileModule(source: string): Promise<Compiled> {
-  const mapped: BuildOptions = { sourcemap: 'external', sourcesContent: false, plugins: [withoutInputMaps] }
+async function compileModule(source: string, { forDebugger, onSource }: BuildBundleInit): Promise<Compiled> {
+  const reportSources: Plugin = {
+    name: 'report-sources',
+    setup: each => each.onLoad({ filter: /./, namespace: 'file' }, ({ path }) => void onSource?.(path))
+  }
+  const mapped: BuildOptions = {
+    sourcemap: 'external',
+    sourcesContent: false,
+    plugins: [reportSources, withoutInputMaps],
+    minifyIdentifiers: forDebugger !== true
+  }
   let built = await compile(source, mapped)
   // CommonJS packages load built-in modules with `require`, which ES modules lack. So define `require` in the bundle.
   if (importsOf(built).some(each => each.kind === 'require-call'))
@@ -141,6 +152,21 @@ function nativeRefused(source: string, path: string): InstarError {
     `${source} imports native code (${path}): a bundle must run on every platform, so it may contain only JavaScript.`,
     { detail: { import: path } }
   )
+}
+
+/** Returns the faulty lines of a failed build, each with a mark below the fault. Empty for other errors. */
+export function excerptsOf(thrown: unknown): string[] {
+  const { errors = [] } = ((thrown instanceof InstarError ? thrown.cause : undefined) ?? {}) as Partial<BuildFailure>
+  return errors
+    .slice(0, 5)
+    .flatMap(({ location: at }) =>
+      at === null || at.lineText.length > 200
+        ? []
+        : [
+            `${String(at.line).padStart(6)} │ ${at.lineText}`,
+            `       │ ${' '.repeat(at.column)}${'^'.repeat(at.length || 1)}`
+          ]
+    )
 }
 
 function buildFailed(source: string, cause: unknown): InstarError {

@@ -22,6 +22,8 @@ const url = pathToFileURL(process.argv[2] ?? '').href
 const traceOf = traceSources(each => each === url)
 const attempts = lockDown()
 process.on('uncaughtException', thrown => process.send?.({ flaw: flawOf(thrown) }, () => process.exit(1)))
+// The process can start before the module is built.
+await new Promise(resolve => process.once('message', resolve))
 const reply = await inspect()
 // Exit explicitly. The module may have started timers that would keep the process alive.
 process.send?.(reply, () => process.exit(0))

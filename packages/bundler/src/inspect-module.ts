@@ -22,7 +22,18 @@ const timeoutMsDefault = 120_000
  * @throws InstarError BundleLoadFailed
  */
 export async function inspectModule(path: string, options: { readonly timeoutMs?: number } = {}): Promise<ModuleFacts> {
-  const { timeoutMs = timeoutMsDefault } = options
+  return prepareInspection(path).run(options.timeoutMs)
+}
+
+/** A process that waits to inspect one module. Call at least one of its functions. */
+export interface Inspection {
+  /** See {@link inspectModule}. Call it at most once. */
+  readonly run: (timeoutMs?: number) => Promise<ModuleFacts>
+  readonly cancel: () => void
+}
+
+/** Starts the process of {@link inspectModule} in advance, which takes longer than the inspection. Only the module's folder must exist. */
+export function prepareInspection(path: string): Inspection {
   const module = resolve(path)
   const answer: { reply?: InspectReply; late?: boolean } = {}
   const child = forkConfined({
@@ -33,20 +44,27 @@ export async function inspectModule(path: string, options: { readonly timeoutMs?
     heapMiB,
     onMessage: message => (answer.reply = message as InspectReply)
   })
-  const timer = setTimeout(() => {
-    answer.late = true
-    child.process.kill('SIGKILL')
-  }, timeoutMs)
-  const how = await child.ended
-  clearTimeout(timer)
-  const { reply, late } = answer
-  if (reply !== undefined && 'facts' in reply) return reply.facts
-  const cause =
-    reply?.flaw ??
-    (late === true
-      ? `it was not loaded within ${timeoutMs} ms; look for an endless loop at its top level, or build on a less busy machine`
-      : how)
-  throw new InstarError('BundleLoadFailed', `The module ${module} cannot be used: ${cause}.`, {
-    detail: { path: module }
-  })
+  const cancel = (): void => void child.process.kill('SIGKILL')
+  return { run, cancel }
+
+  async function run(timeoutMs = timeoutMsDefault): Promise<ModuleFacts> {
+    // If the process has ended, `ended` says why.
+    child.process.send('inspect', () => undefined)
+    const timer = setTimeout(() => {
+      answer.late = true
+      cancel()
+    }, timeoutMs)
+    const how = await child.ended
+    clearTimeout(timer)
+    const { reply, late } = answer
+    if (reply !== undefined && 'facts' in reply) return reply.facts
+    const cause =
+      reply?.flaw ??
+      (late === true
+        ? `it was not loaded within ${timeoutMs} ms; look for an endless loop at its top level, or build on a less busy machine`
+        : how)
+    throw new InstarError('BundleLoadFailed', `The module ${module} cannot be used: ${cause}.`, {
+      detail: { path: module }
+    })
+  }
 }

@@ -24,6 +24,8 @@ export interface ProcessIo {
   readonly input: () => AsyncIterable<Uint8Array> | Iterable<Uint8Array>
   /** Calls the listener at each Ctrl-C or SIGTERM, until the returned function is called. */
   readonly onInterrupt: (listener: () => void) => () => void
+  /** Calls the listener for each key that the user presses, without Enter, until the returned function is called. Absent without an input. */
+  readonly onKey?: (listener: (key: string) => void) => () => void
   readonly exit: (code: number) => void
 }
 

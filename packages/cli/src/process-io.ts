@@ -1,3 +1,4 @@
+import { emitKeypressEvents } from 'node:readline'
 import { createInterface } from 'node:readline/promises'
 import { Writable } from 'node:stream'
 import { isatty } from 'node:tty'
@@ -36,7 +37,26 @@ export function createProcessIo(): ProcessIo {
     readLine,
     input: () => process.stdin,
     onInterrupt,
+    onKey,
     exit: code => process.exit(code)
+  }
+}
+
+function onKey(listener: (key: string) => void): () => void {
+  const { stdin } = process
+  // The input fails when the terminal is closed. The signal SIGHUP reports that too.
+  stdin.on('error', () => undefined)
+  if (stdin.isTTY) stdin.setRawMode(true)
+  const onKeypress = (key: string | undefined): void => {
+    // In raw mode, the terminal does not turn Ctrl-C into a signal.
+    if (key === '\u0003') process.kill(process.pid, 'SIGINT')
+    else if (key !== undefined) listener(key)
+  }
+  emitKeypressEvents(stdin)
+  stdin.on('keypress', onKeypress)
+  return () => {
+    if (stdin.isTTY) stdin.setRawMode(false)
+    stdin.off('keypress', onKeypress).destroy()
   }
 }
 

@@ -42,6 +42,10 @@ const tasks: Readonly<Record<string, Readonly<Record<string, Entry>>>> = {
     }
   },
   'Release:': {
+    dev: {
+      summary: 'run your code on temporary peers, and reload it when you save',
+      command: async () => (await import('./commands/dev.js')).addDev
+    },
     release: {
       summary: 'build, sign and publish a version, and follow its roll-out',
       command: async () => (await import('./commands/release.js')).addRelease

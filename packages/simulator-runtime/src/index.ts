@@ -1,5 +1,5 @@
 // The public API for authors. Every bundle contains a copy, so this code must be small, free of side effects, and free of Node-only
-// imports.
+// imports. It avoids the index of `@instar/core`, whose files would double the time of each build.
 export {
   command,
   defineContract,

@@ -51,7 +51,21 @@ export async function inspectClass(built: BuiltBundle, entry: string): Promise<B
   const path = join(folder, 'files', built.entry)
   try {
     await writeBundle(folder, built)
-    const facts = await inspectModule(path)
+    return await toBuiltClass(built, entry, path, inspectModule(path))
+  } finally {
+    await rm(folder, { recursive: true })
+  }
+}
+
+/** Completes a bundle with the result of its inspection. @param path the inspected copy of the bundle's module */
+export async function toBuiltClass(
+  built: BuiltBundle,
+  entry: string,
+  path: string,
+  inspected: Promise<ModuleFacts>
+): Promise<BuiltClass> {
+  try {
+    const facts = await inspected
     const { attempts = [] } = facts
     const hints = attempts.length === 0 ? [] : [`When ${entry} was loaded, ${describeAttempts(attempts)}.`]
     const builtProgram = facts.program && (await buildProgram(facts.program, resolve(entry)))
@@ -60,8 +74,6 @@ export async function inspectClass(built: BuiltBundle, entry: string): Promise<B
     if (!(cause instanceof InstarError)) throw cause
     // Name the author's source file in the error message, instead of the temporary bundle.
     throw new InstarError(cause.code, messageOf(cause).replaceAll(path, entry), { cause })
-  } finally {
-    await rm(folder, { recursive: true })
   }
 }
 

@@ -38,7 +38,7 @@ export interface NetworkView {
   readonly trust: ReadTrust
   readonly log: VersionLog
   readonly status: PeerStatus
-  readonly published: PublishedClasses
+  readonly published: Pick<PublishedClasses, 'at'>
 }
 
 export interface UpgradeInit extends UpgradeTerms, NetworkView {

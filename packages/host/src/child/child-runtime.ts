@@ -10,6 +10,7 @@ import {
 } from '@instar/simulator-runtime/host'
 import { readManifest } from '@instar/disk/level'
 import {
+  breakpointMsMax,
   moduleKey,
   type HostEvents,
   type LoadRequest,
@@ -62,6 +63,10 @@ export function createRuntime(request: LoadRequest, hooks: RuntimeHooks, members
   return new HostRuntime({
     ...codeAndState(request, hooks),
     config: request.config,
+    limits:
+      request.inspectPort === undefined
+        ? {}
+        : { simulationMsMax: breakpointMsMax, futureCommandMsMax: breakpointMsMax },
     members,
     outgoing,
     now: Date.now,

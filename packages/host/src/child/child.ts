@@ -29,6 +29,7 @@ import { codeAndState, createRuntime, progressThrottle, warmUp, type RuntimeHook
 import { dataDescriptor, hostChannelLimits, type LoadRequest, type StageReport } from '../protocol/host-protocol.js'
 import { createHostEnd, type FromHost } from '../protocol/host-requests.js'
 import { killHostAndHelpers } from '../process/process-table.js'
+import { openDebugger } from './debugger.js'
 import { ownMemory } from '../watchdog/own-memory.js'
 import { serveCall } from '../protocol/watch-report.js'
 import { Watch } from '../watchdog/watch.js'
@@ -48,6 +49,7 @@ let preparing = new AbortController()
 let onStage: (report: StageReport) => void = () => undefined
 let simulationFailed: SimulationFailed | undefined
 let commands = 0
+let closeDebugger: (() => void) | undefined
 /** Removes configuration values from text. Undefined if the operator has set no values. */
 let redact: Redact | undefined
 
@@ -104,7 +106,9 @@ async function open(signal: AbortSignal): Promise<StateMeta> {
     const meta = await opened.open(signal)
     if (loaded?.scratch === true) await rehearseBuilds(opened)
     serve()
-    watch.serving(loaded?.scratch !== true)
+    // The watchdog would take a breakpoint for an endless loop.
+    if (loaded?.inspectPort === undefined) watch.serving(loaded?.scratch !== true)
+    else closeDebugger = openDebugger(loaded.inspectPort)
     for (const revision of opened.stats().building) hooks.emit('building', { revision, entries: 0, bytes: 0, dirty: 0 })
     return meta
   } catch (thrown) {
@@ -212,6 +216,7 @@ function outgoing({ args, signal, request, contractId, ...call }: OutgoingCall):
  */
 async function close(): Promise<void> {
   watch.serving(false)
+  closeDebugger?.()
   const closing = runtime
   if (closing !== undefined)
     await new Promise<void>((resolve, reject) => {

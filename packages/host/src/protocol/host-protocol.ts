@@ -147,6 +147,8 @@ export interface LoadRequest {
   readonly hasPrograms: boolean
   /** The folder for the empty state of `warmUp`. Without it, the host does not warm up. */
   readonly warmUpIn: string | undefined
+  /** The port on which a debugger can attach while the state is open. */
+  readonly inspectPort?: number | undefined
   /** The versions that the host would serve after a rollback. Set only for a rehearsal on a copy of the state (`scratch: 'copy'`). */
   readonly back?: HostPlan
   /** For tests: the process kills itself after this many commands, before it answers the last one. */
@@ -202,3 +204,6 @@ export const hostChannelLimits: Partial<ChannelLimits> = Object.freeze({
 export function moduleKey(ref: { readonly bundle: string; readonly entry: string }): string {
   return `${ref.bundle}/${ref.entry}`
 }
+
+/** The time limit that replaces shorter limits of a call at a peer with a debugger. */
+export const breakpointMsMax = 3_600_000

@@ -48,6 +48,8 @@ export interface HostProcessInit {
   readonly openMs?: number
   /** Whether the host runs `warmUp` while it loads. This helps only if another host answers calls meanwhile. Default: false. */
   readonly warmsUp?: boolean
+  /** The port on which a debugger can attach. Default: none. */
+  readonly inspectPort?: number | undefined
   readonly log: Logger
   readonly now: () => number
   readonly watch?: WatchLimits

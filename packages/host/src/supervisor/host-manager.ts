@@ -84,6 +84,8 @@ export interface HostManagerInit {
   readonly isCommitted?: (revision: number) => boolean
   /** Returns an error if the peer currently refuses calls that can change the state (commands and flows). Queries are always answered. */
   readonly refuseCommands?: () => CallError | undefined
+  /** Set at a peer of `instar dev`. Its hosts do not warm up, because an early switch matters more there than a short pause. */
+  readonly dev?: { readonly inspectPort?: number | undefined } | undefined
   readonly queue?: Partial<HoldLimits>
   readonly health?: Pick<HealthWatch, 'windowOf' | 'answered' | 'callsEnded'>
   /** Callers are asked to retry after this time if no host is running. */
@@ -407,7 +409,8 @@ export class HostManager implements HostPort {
       ...{ plan, network, peer, stateDirectory, modulePath, programs, now },
       reach: reachOfHost(stateDirectory, this.#init.folders),
       members: this.#init.members,
-      warmsUp: this.#serving !== undefined,
+      inspectPort: this.#init.dev?.inspectPort,
+      warmsUp: this.#serving !== undefined && this.#init.dev === undefined,
       onCall: (header, body, { signal }) => this.#onCall(header, body, signal),
       onBroken: error => {
         log.error({ plan: plan.plan, code: error.code }, error.message)

@@ -148,6 +148,7 @@ export class HostProcess {
       stateDirectory,
       modules,
       config: this.#config,
+      inspectPort: this.#init.inspectPort,
       callsProgram: scratch?.callsProgram,
       // In a sandbox, the host cannot create a folder beside its state.
       warmUpIn:

@@ -1,5 +1,6 @@
 import { messageOf } from '@instar/core'
 import { onDisk } from '@instar/disk'
+import { breakpointMsMax } from '@instar/host'
 import type { RunningListener } from '../calls/endpoint-listeners.js'
 import { KeyStore } from '../calls/http/key-store.js'
 import { defaultHttpLimits as limits } from '../calls/http/limits.js'
@@ -40,8 +41,9 @@ export async function startEndpoint(endpoint: string, own: HttpSettings, parts: 
 function listenerInit(parts: Parts): Omit<ListenerInit, 'settings'> {
   const { config, engine, host, run, programs, rpc, health, access, log, isProgram } = parts
   return {
-    ...{ limits, rpc, health, access, log, isProgram },
+    ...{ rpc, health, access, log, isProgram },
     programGate: programs.gate,
+    limits: config.dev?.inspectPort === undefined ? limits : { ...limits, callMs: breakpointMsMax },
     holdMs: config.queue.ageMaxMs,
     served: () => ({
       routes: engine.routes(),

@@ -153,6 +153,7 @@ function createHostParts(foundation: Foundation, { run, trust, admission }: Netw
     isAdmitted,
     onException,
     onFault: fault => events.emit('fault', fault),
+    dev: config.dev,
     watch: config.timing,
     queue: config.queue,
     record: hostRecord,
@@ -348,7 +349,9 @@ function createEffectParts(foundation: Foundation, { announcements, history }: N
     rehearse: (plans, signal) =>
       rehearse({
         onException: hostParts.onException,
-        ...{ plans, modulePath, network, scratch, log, signal },
+        // `instar dev` has just loaded the patch, and its author waits for it.
+        plans: config.dev !== undefined && plans.every(isOnlyCode) ? [] : plans,
+        ...{ modulePath, network, scratch, log, signal },
         config: serviceConfig.values,
         now: monoMs,
         record: hostRecord,
@@ -367,6 +370,11 @@ function createEffectParts(foundation: Foundation, { announcements, history }: N
   events.on('effect', effect => performer.perform(effect))
 
   return { garbage, stateRehearsals, performer }
+}
+
+/** Whether a plan neither converts a state nor has a simulation object. */
+function isOnlyCode({ steps, past, future }: HostPlan): boolean {
+  return past.length + future.length === 0 && steps.every(each => each.transform === 'none')
 }
 
 /**

@@ -1,4 +1,4 @@
-import { defined } from '@instar/core'
+import { defined } from '@instar/core/defined'
 import type { Contract, DeclaredCall, ObjectOf } from '../contract/contract.js'
 import type { ReadOnlyStateView, StateView } from './state-view.js'
 import type { ConfigOptions } from './config.js'

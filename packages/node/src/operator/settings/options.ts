@@ -86,6 +86,7 @@ export interface PeerConfiguration {
   readonly timing: Timing
   readonly queue: HoldLimits
   readonly policy: NonNullable<StoredConfig['policy']>
+  readonly dev: StoredConfig['dev']
   readonly archive: boolean
   readonly shareOutput: boolean
   readonly bundleMbits: NonNullable<StoredConfig['bundleMbits']>
@@ -172,7 +173,7 @@ export async function settleConfig(options: PeerOptions, seed: string | undefine
     labels,
     ...{ listen, announce, bootstrap, relay: next.relay ?? {}, upnp: next.upnp ?? false, mdns: next.mdns ?? false },
     invitation: invited?.bearer,
-    policy: next.policy ?? {},
+    ...{ policy: next.policy ?? {}, dev: next.dev },
     archive: next.archive ?? false,
     shareOutput: next.shareOutput ?? false,
     ...{ bundleMbits: next.bundleMbits ?? {}, isVisitor: options.visitor !== undefined },

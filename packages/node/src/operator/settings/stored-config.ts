@@ -47,6 +47,8 @@ const settingsSchema = z.strictObject({
   programLimits: limitsSchema.optional(),
   http: httpSettingsSchema.optional(),
   tcp: tcpSettingsSchema.optional(),
+  /** Marks a peer of `instar dev`, which does not rehearse patches, and can let a debugger attach. */
+  dev: z.strictObject({ inspectPort: z.int().min(1).max(65_535).optional() }).optional(),
   metrics: z.string().optional()
 })
 

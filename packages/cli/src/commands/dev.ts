@@ -1,0 +1,38 @@
+import { InvalidArgumentError, Option } from 'commander'
+import type { Command } from '../command.js'
+import type { DevOptions } from '../dev/dev-network.js'
+import { DevSession } from '../dev/dev-session.js'
+
+export function addDev(program: Command): void {
+  program
+    .command('dev')
+    .argument('<modules...>', 'one module for each class; further modules for these classes form an upgrade')
+    .description(
+      'Starts a temporary network of real peers on this machine, and prints their output and errors. When you save a file, the command releases it as a patch, and the state stays. With an upgrade, the peers serve both versions, and you upgrade them, roll them back and kill them with single keys. Ctrl-C stops the peers and deletes their data.'
+    )
+    .option('--peers <count>', 'how many peers run the first class; each other class gets one', between(1, 9), 1)
+    .option('--port <number>', 'the peers serve HTTP on the first free ports from this one on', parsePort, 7700)
+    .addOption(
+      new Option('--inspect [port]', 'let a debugger attach to each peer, on the first free ports from this one on')
+        .preset('9229')
+        .argParser(parsePort)
+    )
+    .option('--config <file>', 'a .env file with the values that the classes read from ctx.config')
+    .without('--data', '--timeout')
+    .examples(
+      'instar dev counter.ts',
+      'instar dev counter.ts --inspect',
+      'instar dev store.ts gateway.ts --peers 3',
+      'instar dev store.ts gateway.ts causal-store.ts --peers 3'
+    )
+    .run((io, modules: readonly string[], options: DevOptions) => new DevSession(modules, options, io).run())
+}
+
+const parsePort = between(1024, 65_000)
+
+function between(min: number, max: number): (text: string) => number {
+  return text => {
+    if (/^\d+$/.test(text) && Number(text) >= min && Number(text) <= max) return Number(text)
+    throw new InvalidArgumentError(`The value must be a number from ${min} to ${max}.`)
+  }
+}

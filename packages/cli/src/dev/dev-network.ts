@@ -1,0 +1,247 @@
+// The network of `instar dev`. All peers run the *base*: version 1, or its newest patch. An upgrade is the version above the base. Each
+// peer introduces it, but installs it only when its policy allows that, and then stays on trial, so that it can roll back.
+//
+// After a save, the upgraded peers roll back, a new base supersedes the upgrade, the new upgrade follows, and the same peers upgrade again.
+import { once } from 'node:events'
+import { mkdir, readFile, rm, writeFile } from 'node:fs/promises'
+import { createServer } from 'node:net'
+import { basename, join, resolve } from 'node:path'
+import { parseEnv } from 'node:util'
+import { compareContracts } from '@instar/bundler'
+import { InstarError, invariant, toPeerName } from '@instar/core'
+import { dataPaths } from '@instar/node/control'
+import type { BuiltClass } from '../authoring/build-class.js'
+import { buildGenesis } from '../authoring/build-genesis.js'
+import type { Io } from '../io.js'
+import { runInstar } from '../local/run-instar.js'
+import { DevPeer, type PeerPlace } from './dev-peer.js'
+import { followLog, type PeerOutput } from './follow-log.js'
+import { Publisher } from './publisher.js'
+import type { Code } from './sources.js'
+
+/** The options of `instar dev`. */
+export interface DevOptions {
+  readonly peers: number
+  readonly port: number
+  readonly inspect?: number
+  readonly config?: string
+}
+
+interface DevNetworkInit extends DevOptions {
+  readonly directory: string
+  readonly io: Io
+  readonly signal: AbortSignal
+  readonly onOutput: (peer: DevPeer, output: PeerOutput) => void
+}
+
+/** Real peers on this machine that run an author's code. Run only one operation at a time. */
+export class DevNetwork {
+  readonly peers: DevPeer[] = []
+  /** The version that peers run before the upgrade. */
+  base = 1
+  /** The version of the upgrade, if one is published. */
+  upgrade: number | undefined
+  readonly #init: DevNetworkInit
+  readonly #publisher: Publisher
+  readonly #unfollow: Array<() => void> = []
+  /** The peers that the author has upgraded. */
+  readonly #chosen = new Set<DevPeer>()
+  #config: Record<string, string> = {}
+  #code: Code
+
+  constructor(classes: Code['classes'], init: DevNetworkInit) {
+    this.#init = init
+    this.#code = { classes, upgrade: [] }
+    this.#publisher = new Publisher(init.directory, classes, init.io)
+  }
+
+  get running(): DevPeer[] {
+    return this.peers.filter(each => each.running)
+  }
+
+  /** Creates the network, and waits until all peers serve and know each other. Call `stop` even if this fails. */
+  async start(): Promise<void> {
+    const { directory, io, signal, config, onOutput } = this.#init
+    const { classes } = this.#code
+    if (config !== undefined)
+      this.#config = parseEnv(await readFile(resolve(io.cwd, config), 'utf8')) as Record<string, string>
+    this.#assertConfig(classes)
+    const modules = classes.map(module => ({ name: undefined, module }))
+    const genesis = buildGenesis({ modules, title: titleOf(classes), durability: 'os', nowMs: io.now() })
+    for (const [i, place] of (await placePeers(classes, this.#init)).entries()) {
+      const peer = new DevPeer(place, i === 0 ? undefined : () => this.#invite(place.className), signal)
+      this.peers.push(peer)
+      await mkdir(place.data, { recursive: true, mode: 0o700 })
+      if (i === 0) await genesis.write(place.data, join(directory, 'keys'), 'unencrypted')
+      await writeFile(dataPaths(place.data).serviceConfig, JSON.stringify(this.#config), { mode: 0o600 })
+      this.#unfollow.push(followLog(place.data, output => onOutput(peer, output)))
+    }
+    for (const group of [this.peers.slice(0, 1), this.peers.slice(1)]) await forAll(group, peer => peer.launch())
+    await forAll(this.peers, async peer => {
+      await peer.waitTo('find the others', ({ peerCounts }) => peerCounts.admitted === this.peers.length - 1)
+      await peer.install(1)
+    })
+  }
+
+  /** Says why the classes are no patches of the running ones, or returns undefined. */
+  differenceTo({ classes }: Code): string | undefined {
+    if (classes.length !== this.#code.classes.length) return 'The list of classes has changed'
+    for (const [i, { facts: old }] of this.#code.classes.entries()) {
+      const { contract, state } = (classes[i] as BuiltClass).facts
+      const { difference } = compareContracts(old.contract, contract)
+      if (difference !== undefined) return `The contract of ${old.newClass} has changed: ${difference}`
+      if (state !== old.state) return `${old.newClass} has another kind of state`
+    }
+    return undefined
+  }
+
+  /** Releases the modules that have changed, and waits until the running peers have them. Returns false if there is nothing to do. */
+  async release(code: Code): Promise<boolean> {
+    const { classes, upgrade } = code
+    const changed = [...classes, ...upgrade].filter(
+      each => ![...this.#code.classes, ...this.#code.upgrade].includes(each)
+    )
+    const { newest } = this.#publisher
+    if (changed.length === 0 && newest === (this.upgrade ?? this.base)) return false
+    this.#assertConfig(changed)
+    if (this.running.length === 0 || this.upgrade !== undefined) await forAll(this.peers, peer => this.restart(peer))
+    await this.#withdrawUpgrade()
+    const patches = newest > this.base ? classes : classes.filter(each => changed.includes(each))
+    if (patches.length > 0) {
+      const version = await this.#publish(patches, false)
+      await forAll(this.running, peer => peer.install(version))
+      this.base = version
+    }
+    this.#code = { classes, upgrade: [] }
+    if (upgrade.length === 0) return true
+    const version = await this.#publish(upgrade, true)
+    this.upgrade = version
+    await forAll(this.running, peer => peer.introduce(version))
+    this.#code = code
+    await forAll(
+      this.running.filter(each => this.#chosen.has(each)),
+      peer => peer.install(version)
+    )
+    return true
+  }
+
+  /** Whether the upgrade changes the class of a peer. */
+  isAffected({ place }: DevPeer): boolean {
+    return this.#code.upgrade.some(({ facts }) => (facts.oldClass ?? facts.newClass) === place.className)
+  }
+
+  async upgradePeer(peer: DevPeer, version: number): Promise<void> {
+    await peer.retry(version)
+    await peer.install(version)
+    this.#chosen.add(peer)
+  }
+
+  /** Rolls a peer back, and waits until it serves both versions again. */
+  async rollBack(peer: DevPeer): Promise<void> {
+    const { version } = peer
+    await peer.rollBackTo(this.base)
+    this.#chosen.delete(peer)
+    await peer.retry(version)
+    await peer.introduce(version)
+  }
+
+  /** Starts a killed peer again, and waits until it has installed the patches that it has missed. */
+  async restart(peer: DevPeer): Promise<void> {
+    if (peer.running) return
+    await peer.launch()
+    await peer.install(Math.max(this.base, await peer.refresh()))
+  }
+
+  /** Stops all peers, and deletes their data and the keys. */
+  async stop(): Promise<void> {
+    for (const unfollow of this.#unfollow.splice(0)) unfollow()
+    await forAll(this.peers, peer => peer.end())
+    for (const folder of [...this.peers.map(each => each.dataDirectory), join(this.#init.directory, 'keys')])
+      await rm(folder, { recursive: true, force: true, maxRetries: 5 })
+  }
+
+  async #withdrawUpgrade(): Promise<void> {
+    const { upgrade } = this
+    if (upgrade === undefined) return
+    await forAll(this.peers, async peer => {
+      await peer.allow(this.base)
+      await peer.refresh()
+      if (peer.version === upgrade) await peer.rollBackTo(this.base)
+    })
+    await this.#first().waitTo('hear of the rollbacks', ({ peers }) => peers.every(each => each.running !== upgrade))
+    this.upgrade = undefined
+  }
+
+  async #publish(modules: readonly BuiltClass[], staysOnTrial: boolean): Promise<number> {
+    const peer = this.#first()
+    return this.#publisher.publish(peer.control, { title: titleOf(modules), modules, after: this.base, staysOnTrial })
+  }
+
+  #first(): DevPeer {
+    const [peer] = this.running
+    invariant(peer !== undefined, 'a peer runs')
+    return peer
+  }
+
+  async #invite(className: string): Promise<string> {
+    const places = ['--data', this.#first().dataDirectory, '--keys', join(this.#init.directory, 'keys')]
+    const { code, out, err } = await runInstar(['ticket', ...places, '--class', className])
+    this.#init.signal.throwIfAborted()
+    if (code !== 0) throw new Error(`of ${className} got no ticket: ${err}`)
+    return out
+  }
+
+  #assertConfig(modules: readonly BuiltClass[]): void {
+    for (const { source, facts, builtProgram } of modules) {
+      const needed = [...(facts.config ?? []), ...(builtProgram?.program.config ?? [])]
+      const missing = needed.filter(name => !(name in this.#config))
+      if (missing.length > 0)
+        throw new InstarError(
+          'BadInput',
+          `${source} needs the configuration ${missing.join(', ')}: write it into a .env file, and start instar dev with --config <file>.`
+        )
+    }
+  }
+}
+
+/** Works on all peers at once. It waits for all of them even if one fails, so that no work overlaps with the next operation. */
+async function forAll(peers: readonly DevPeer[], work: (peer: DevPeer) => Promise<void>): Promise<void> {
+  const all = peers.map(work)
+  await Promise.allSettled(all)
+  await Promise.all(all)
+}
+
+function titleOf(modules: readonly BuiltClass[]): string {
+  return modules
+    .map(each => basename(each.source))
+    .join(', ')
+    .slice(0, 80)
+}
+
+async function placePeers(classes: Code['classes'], init: DevNetworkInit): Promise<PeerPlace[]> {
+  const taken = new Set<number>()
+  const take = async (from: number): Promise<number> => {
+    for (let port = from; port < from + 400; port++) {
+      if (taken.has(port) || !(await isFree(port))) continue
+      taken.add(port)
+      return port
+    }
+    throw new InstarError('BadInput', `No port from ${from} on is free on 127.0.0.1: choose another one.`)
+  }
+  const places: PeerPlace[] = []
+  for (const [i, { facts }] of classes.entries())
+    for (let count = i === 0 ? init.peers : 1; count > 0; count--) {
+      const name = `${toPeerName(facts.newClass.slice(0, 24))}-${places.length + 1}`
+      const inspect = init.inspect && (await take(init.inspect))
+      const ports = { http: await take(init.port), peers: await take(init.port + 100), inspect }
+      places.push({ name, className: facts.newClass, data: join(init.directory, name), ports })
+    }
+  return places
+}
+
+async function isFree(port: number): Promise<boolean> {
+  const server = createServer().listen(port, '127.0.0.1')
+  const [listening] = await Promise.allSettled([once(server, 'listening')])
+  await once(server.close(), 'close')
+  return listening.status === 'fulfilled'
+}

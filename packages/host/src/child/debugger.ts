@@ -1,0 +1,20 @@
+import { messageOf } from '@instar/core'
+
+/**
+ * Lets a debugger attach to this process, on loopback. Only the host that has the state open listens, so a peer keeps one port across its
+ * switches. Returns a function that frees the port.
+ */
+export function openDebugger(port: number): () => void {
+  const { close, open } = process.getBuiltinModule('node:inspector')
+  try {
+    open(port, '127.0.0.1')
+  } catch (thrown) {
+    process.stderr.write(`no debugger can attach: ${messageOf(thrown)}\n`)
+  }
+  // Node would not exit while a debugger is attached.
+  process.once('exit', close)
+  return () => {
+    process.off('exit', close)
+    close()
+  }
+}

@@ -1,0 +1,58 @@
+import { spawn, type ChildProcessByStdio } from 'node:child_process'
+import { once } from 'node:events'
+import { createInterface } from 'node:readline'
+import type { Readable, Writable } from 'node:stream'
+import { instarPath } from '@instar/cli'
+
+/** One line of `instar dev --json`. Each type has only some of the fields. */
+export interface DevReport {
+  readonly type: string
+  readonly message: string
+  readonly dashboard: string
+  readonly upgrade: number
+  readonly peers: ReadonlyArray<Readonly<Record<'name' | 'data' | 'http' | 'inspect', string>>>
+}
+
+/** A running `instar dev`. Its keys go to standard input. */
+export class DevProcess {
+  /** All that the command has reported so far. */
+  readonly reports: DevReport[] = []
+  readonly #child: ChildProcessByStdio<Writable, Readable, null>
+  readonly #lines: AsyncIterator<string, undefined>
+  readonly #ended: Promise<unknown>
+
+  constructor(words: readonly string[], cwd: string, env: Readonly<Record<string, string>> = {}) {
+    this.#child = spawn(process.execPath, [instarPath, 'dev', ...words, '--json'], {
+      cwd,
+      env: { ...process.env, ...env },
+      stdio: ['pipe', 'pipe', 'inherit']
+    })
+    this.#ended = once(this.#child, 'close')
+    const lines = createInterface(this.#child.stdout)
+    this.#lines = lines.on('line', line => this.reports.push(JSON.parse(line) as DevReport))[Symbol.asyncIterator]()
+  }
+
+  get pid(): number | undefined {
+    return this.#child.pid
+  }
+
+  /** Presses keys, and returns the next report that is no output of a peer. @throws Error if that report has another type */
+  async next(type: string, keys = ''): Promise<DevReport> {
+    this.#child.stdin.write(keys)
+    for (;;) {
+      const { value = '{}' } = await this.#lines.next()
+      const report = JSON.parse(value) as DevReport
+      if (report.type === type) return report
+      // A slow save can be noticed twice.
+      if (report.type !== 'output' && report.type !== 'unchanged')
+        throw new Error(`instar dev did not report "${type}": ${JSON.stringify(this.reports.slice(-5))}`)
+    }
+  }
+
+  /** Sends a signal, by default that of Ctrl-C, and returns the exit code. */
+  async stop(signal: NodeJS.Signals = 'SIGINT'): Promise<number | null> {
+    this.#child.kill(signal)
+    await this.#ended
+    return this.#child.exitCode
+  }
+}
