@@ -2,6 +2,7 @@ import { InvalidArgumentError, Option } from 'commander'
 import type { Command } from '../command.js'
 import type { DevOptions } from '../dev/dev-network.js'
 import { DevSession } from '../dev/dev-session.js'
+import { collect } from '../options/values.js'
 
 export function addDev(program: Command): void {
   program
@@ -18,6 +19,7 @@ export function addDev(program: Command): void {
         .argParser(parsePort)
     )
     .option('--config <file>', 'a .env file with the values that the classes read from ctx.config')
+    .option('--set <name=value>', 'a setting for all peers, as in instar peer start; may be repeated', collect)
     .without('--data', '--timeout')
     .examples(
       'instar dev counter.ts',

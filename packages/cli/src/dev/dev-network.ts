@@ -6,7 +6,6 @@ import { once } from 'node:events'
 import { mkdir, readFile, rm, writeFile } from 'node:fs/promises'
 import { createServer } from 'node:net'
 import { basename, join, resolve } from 'node:path'
-import { parseEnv } from 'node:util'
 import { compareContracts } from '@instar/bundler'
 import { InstarError, invariant, toPeerName } from '@instar/core'
 import { dataPaths } from '@instar/node/control'
@@ -14,6 +13,7 @@ import type { BuiltClass } from '../authoring/build-class.js'
 import { buildGenesis } from '../authoring/build-genesis.js'
 import type { Io } from '../io.js'
 import { runInstar } from '../local/run-instar.js'
+import { parseEnvFile } from '../options/env-file.js'
 import { DevPeer, type PeerPlace } from './dev-peer.js'
 import { followLog, type PeerOutput } from './follow-log.js'
 import { Publisher } from './publisher.js'
@@ -25,6 +25,7 @@ export interface DevOptions {
   readonly port: number
   readonly inspect?: number
   readonly config?: string
+  readonly set?: readonly string[]
 }
 
 interface DevNetworkInit extends DevOptions {
@@ -63,8 +64,7 @@ export class DevNetwork {
   async start(): Promise<void> {
     const { directory, io, signal, config, onOutput } = this.#init
     const { classes } = this.#code
-    if (config !== undefined)
-      this.#config = parseEnv(await readFile(resolve(io.cwd, config), 'utf8')) as Record<string, string>
+    if (config !== undefined) this.#config = parseEnvFile(await readFile(resolve(io.cwd, config), 'utf8'))
     this.#assertConfig(classes)
     const modules = classes.map(module => ({ name: undefined, module }))
     const genesis = buildGenesis({ modules, title: titleOf(classes), durability: 'os', nowMs: io.now() })
@@ -76,7 +76,8 @@ export class DevNetwork {
       await writeFile(dataPaths(place.data).serviceConfig, JSON.stringify(this.#config), { mode: 0o600 })
       this.#unfollow.push(followLog(place.data, output => onOutput(peer, output)))
     }
-    for (const group of [this.peers.slice(0, 1), this.peers.slice(1)]) await forAll(group, peer => peer.launch())
+    for (const group of [this.peers.slice(0, 1), this.peers.slice(1)])
+      await forAll(group, peer => peer.launch(this.#init.set))
     await forAll(this.peers, async peer => {
       await peer.waitTo('find the others', ({ peerCounts }) => peerCounts.admitted === this.peers.length - 1)
       await peer.install(1)
@@ -148,7 +149,7 @@ export class DevNetwork {
   /** Starts a killed peer again, and waits until it has installed the patches that it has missed. */
   async restart(peer: DevPeer): Promise<void> {
     if (peer.running) return
-    await peer.launch()
+    await peer.launch(this.#init.set)
     await peer.install(Math.max(this.base, await peer.refresh()))
   }
 

@@ -30,12 +30,13 @@ export class DevPeer extends LocalPeer {
     this.#signal = signal
   }
 
-  async launch(): Promise<void> {
+  async launch(settings: readonly string[] = []): Promise<void> {
     this.#signal.throwIfAborted()
     const { className, ports } = this.place
     const words = [
       ...['--http', `127.0.0.1:${ports.http}`, '--listen', `/ip4/127.0.0.1/tcp/${ports.peers}`, '--allow-programs'],
-      ...['--set', `dev=${JSON.stringify({ inspectPort: ports.inspect })}`, '--set', 'policy.goNow=true']
+      ...['--set', `dev=${JSON.stringify({ inspectPort: ports.inspect })}`, '--set', 'policy.goNow=true'],
+      ...['shareOutput=true', ...settings].flatMap(each => ['--set', each])
     ]
     await this.start({ className, words, env: { INSTAR_LOG: 'info' } }).catch((cause: unknown) => {
       throw new InstarError('PeerNotRunning', `The peer ${(cause as Error).message}`, { cause })
