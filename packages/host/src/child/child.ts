@@ -29,7 +29,7 @@ import { codeAndState, createRuntime, progressThrottle, warmUp, type RuntimeHook
 import { dataDescriptor, hostChannelLimits, type LoadRequest, type StageReport } from '../protocol/host-protocol.js'
 import { createHostEnd, type FromHost } from '../protocol/host-requests.js'
 import { killHostAndHelpers } from '../process/process-table.js'
-import { openDebugger } from './debugger.js'
+import { listenForDebugger } from './debugger.js'
 import { ownMemory } from '../watchdog/own-memory.js'
 import { serveCall } from '../protocol/watch-report.js'
 import { Watch } from '../watchdog/watch.js'
@@ -108,7 +108,7 @@ async function open(signal: AbortSignal): Promise<StateMeta> {
     serve()
     // The watchdog would take a breakpoint for an endless loop.
     if (loaded?.inspectPort === undefined) watch.serving(loaded?.scratch !== true)
-    else closeDebugger = openDebugger(loaded.inspectPort)
+    else closeDebugger = listenForDebugger(loaded.inspectPort)
     for (const revision of opened.stats().building) hooks.emit('building', { revision, entries: 0, bytes: 0, dirty: 0 })
     return meta
   } catch (thrown) {

@@ -4,7 +4,7 @@ import { messageOf } from '@instar/core'
  * Lets a debugger attach to this process, on loopback. Only the host that has the state open listens, so a peer keeps one port across its
  * switches. Returns a function that frees the port.
  */
-export function openDebugger(port: number): () => void {
+export function listenForDebugger(port: number): () => void {
   const { close, open } = process.getBuiltinModule('node:inspector')
   try {
     open(port, '127.0.0.1')
