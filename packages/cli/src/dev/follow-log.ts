@@ -19,8 +19,10 @@ interface LogLine {
 }
 
 const levels = { warning: 40, error: 50 }
-/** Node prints these lines at each switch if a debugger may attach. */
-const debuggerNotice = /^(Debugger (listening|ending) on|For help, see: https:..nodejs)/
+/** Node announces its debugger at each switch, and the peer warns of the rollbacks that `instar dev` asks for. */
+const noise = /^(Debugger (listening|ending) on|For help, see: https:..nodejs)|an operator requested a rollback$/
+/** The host repeats its warnings about calls as JSON. */
+const repetition = / \{"class":.*"err":.*$/
 
 /** Reports the entries of a peer's log that concern an author, also across restarts, until the returned function is called. */
 export function followLog(dataDirectory: string, onOutput: (output: PeerOutput) => void): () => void {
@@ -51,7 +53,7 @@ export function followLog(dataDirectory: string, onOutput: (output: PeerOutput) 
 
 function toOutput(line: string): PeerOutput[] {
   const { level = 0, msg = '', stream, cause, stack = [] } = (maybeParseJson(line) ?? {}) as LogLine
-  if (stream === undefined ? level < levels.warning : debuggerNotice.test(msg)) return []
+  if ((stream === undefined && level < levels.warning) || noise.test(msg)) return []
   const kind = stream ?? (level < levels.error ? 'warning' : 'error')
-  return [{ kind, text: cause === undefined ? msg : `${msg}: ${cause}`, stack }]
+  return [{ kind, text: cause === undefined ? msg.replace(repetition, '') : `${msg}: ${cause}`, stack }]
 }
