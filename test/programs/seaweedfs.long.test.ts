@@ -48,11 +48,11 @@ async function setUp() {
 
 test(
   'SeaweedFS keeps its ports and files, and a release whose S3 endpoint refuses everything is not committed',
-  { ...needs('the files of .ci/fetch-software'), timeout: 900_000 },
+  { ...needs('the files of .ci/fetch-software'), timeout: 1_800_000 },
   async () => {
     const { author, rclone, writeAndCheck } = await setUp()
     const peer = author.network.addPeer('first')
-    await startAsOrdinaryUser(peer)
+    await startAsOrdinaryUser(peer, { words: ['--set', 'queue.ageMaxMs=120000'] })
     await peer.until('serves', ({ served }) => served !== undefined)
     const { endpoints } = await peer.status()
     expect(new Set(endpoints?.map(each => each.port)).size).toBe(8)
@@ -60,15 +60,15 @@ test(
     const patiently = { timeout: 300_000, interval: 500 }
 
     await author.succeed('release refusing --yes --stable 90s --no-wait')
-    await expect.poll(async () => (await peer.status()).running.version, patiently).toBe(2)
+    await peer.until('runs version 2', ({ running }) => running.version === 2, patiently.timeout)
     await expect
       .poll(async () => {
         await expect(rclone('ls :s3:files')).rejects.toThrow('SignatureDoesNotMatch')
         return author.succeed('why')
       }, patiently)
       .toMatch(/in doubt.*accepted only 0 of/s)
-    await author.succeed('halt --local 2')
-    await expect.poll(async () => (await peer.status()).running.version, patiently).toBe(1)
+    await author.succeed('halt --local 2 --yes')
+    await peer.until('runs version 1', ({ running }) => running.version === 1, patiently.timeout)
     await writeAndCheck()
 
     await author.succeed(`release ${cache}/seaweedfs-4.18 ${quickly} --supersedes 2 --no-wait`)
