@@ -130,6 +130,7 @@ export {
 export type { Needs } from './descriptor/needs.js'
 export { canRun, instarVersion, isNewerInstar, seriesOf } from './descriptor/runtime.js'
 export { startOf, startsOf } from './descriptor/starts.js'
+export { coverageWords, foldersOf } from './descriptor/volumes.js'
 export { stateWords, upgradeWords, type UpgradeWords } from './descriptor/upgrade-words.js'
 export {
   errorCodeOf,

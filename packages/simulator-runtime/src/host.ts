@@ -16,7 +16,7 @@ export type {
 export { isErrorOfIgnoredCall } from './call/open-calls.js'
 export { encodeMembers, type ListedMember } from './members.js'
 export { HostRuntime } from './host-runtime.js'
-export type { CopiedState, CopyProgress } from './rehearse/copy-state.js'
+export { suspendMsMax, type CopiedState, type CopyProgress } from './rehearse/copy-state.js'
 export { TransformRehearsal, type RehearsalRun, type TransformRehearsalInit } from './rehearse/transform-rehearsal.js'
 export type { QueuedCall, QueuedCallQuery, QueuedCallSelection } from './outbox/queued-call.js'
 export { anyRevision, timerLimits } from './timers/timer.js'
@@ -46,6 +46,7 @@ export {
 export { claimName, directoryOf, findDirectory, syncTree } from './directory/directories.js'
 export { listSetAside } from './state/set-aside.js'
 export { extendedAttributesOf, setExtendedAttributes } from './directory/attributes.js'
+export { FolderVolumes, type VolumeMount } from './open/folder-volumes.js'
 export { DirectoryCopy } from './directory/copy-directory.js'
 export {
   assertReplaceable,

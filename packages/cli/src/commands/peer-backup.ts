@@ -35,7 +35,12 @@ async function backUp(io: Io, name: string, options: PeerOptions): Promise<void>
     throw new InstarError('BadInput', `${name} is a link, a pipe or a device: name an ordinary file.`)
   const { writeBackup } = await import('@instar/node/backup')
   io.line('Copying the data of the peer.')
-  const { folder, version, pauseMs } = await withPeer(options, io, client => client.copyForBackup(), 'endless')
+  const { folder, version, pauseMs, coverage } = await withPeer(
+    options,
+    io,
+    client => client.copyForBackup(),
+    'endless'
+  )
   io.line(`Calls have waited for ${durationWords(pauseMs)}. Writing ${name}.`)
   const interrupted = new AbortController()
   const forget = io.onInterrupt(() => interrupted.abort())
@@ -47,11 +52,10 @@ async function backUp(io: Io, name: string, options: PeerOptions): Promise<void>
     forget()
   }
   const { size: bytes } = await stat(file)
-  io.result(
-    { file, bytes, version, pauseMs },
-    () =>
-      `Wrote ${name}: version ${version}, ${sizeWords(bytes)}. It contains the key and the secrets of the peer, so keep it private.`
-  )
+  io.result({ file, bytes, version, pauseMs, coverage }, () => [
+    `Wrote ${name}: version ${version}, ${sizeWords(bytes)}. It contains the key and the secrets of the peer, so keep it private.`,
+    ...coverageLines(coverage)
+  ])
 }
 
 export interface RestoreOptions extends JsonOptions, WriteOptions {
@@ -97,6 +101,7 @@ export async function restoreFile(io: Io, name: string, options: RestoreOptions)
   const { restored, aside, peer, version, made } = result
   io.result(result, () => [
     `${restored ? 'Restored' : 'The backup is intact. Would restore'} ${peer} at version ${version}, as it was at ${made}.`,
+    ...coverageLines(result.coverage),
     ...(aside === undefined ? [] : [`The replaced files are in ${aside}.`]),
     ...(restored
       ? [
@@ -109,4 +114,8 @@ export async function restoreFile(io: Io, name: string, options: RestoreOptions)
         ]
       : [])
   ])
+}
+
+function coverageLines(coverage: string | undefined): string[] {
+  return coverage === undefined ? [] : [`The backup ${coverage}.`]
 }

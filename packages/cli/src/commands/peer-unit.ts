@@ -3,7 +3,7 @@ import { userInfo } from 'node:os'
 import { join, resolve } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { InstarError, maybeParseJson, unlessMissing } from '@instar/core'
-import { stateFolderOf, toPathError } from '@instar/node/control'
+import { toPathError } from '@instar/node/control'
 import type { Command } from '../command.js'
 import type { Io } from '../io.js'
 import { dataDirectoryOf, type PeerOptions } from '../options/global.js'
@@ -15,7 +15,7 @@ export function addPeerUnit(peer: Command): void {
     .argument('[options...]', 'after --: options of instar peer start that the peer does not remember')
     .summary('print a systemd unit that runs this peer')
     .description(
-      'Prints a systemd unit for this peer and this installation of Instar. The unit runs as the owner of the data directory, and can write only there and to an adopted folder. Start the peer once by hand first, so that it stores its options.'
+      'Prints a systemd unit for this peer and this installation of Instar. The unit runs as the owner of the data directory, and can write only there, to an adopted folder and to the folders that you have bound. Print it again after you bind a folder. Start the peer once by hand first, so that it stores its options.'
     )
     .without('--timeout')
     .examples(
@@ -49,7 +49,7 @@ async function startWords(peer: Command, given: readonly string[], dataDirectory
 interface Installed {
   readonly user: string
   readonly data: string
-  /** The data directory, and the folder that was adopted in place. */
+  /** The data directory, and the folders that the operator has named. */
   readonly writable: readonly string[]
   readonly hasLowPort: boolean
   /** The paths that the operator has granted to the service. */
@@ -64,14 +64,14 @@ async function findInstalled(directory: string): Promise<Installed> {
       `No peer has run in ${directory} yet: run instar join or instar peer start once, or name another directory with --data.`
     )
   const data = await realpath(directory)
-  const { boundFolders } = await import('@instar/simulator-runtime/host')
+  const { writableFolders } = await import('@instar/node/backup')
   const bindings = (await readFile(join(data, 'service-config.json'), 'utf8').catch(unlessMissing)) ?? ''
   const { uid } = await stat(data)
   return {
     sandbox: { ...(maybeParseJson(config) as Partial<Installed> | undefined)?.sandbox },
     user: uid === process.getuid?.() ? userInfo().username : String(uid),
     data,
-    writable: [data, ...boundFolders(stateFolderOf(data))],
+    writable: await writableFolders(data),
     // A listening address ends with its port. The addresses of other peers end with their id.
     hasLowPort: [
       ...config.matchAll(/(?:\/tcp\/|"(?:address|metrics)": ?"(?:[^"]*:)?)([1-9]\d*)"/g),

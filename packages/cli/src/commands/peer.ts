@@ -164,9 +164,10 @@ function addPeerRestore(peer: Command): void {
   addDryRunOption(command)
 }
 
-function lossOf({ running, version, sinceMs }: RestoreOffer): string {
+function lossOf({ running, version, sinceMs, coverage }: RestoreOffer): string {
+  const covered = coverage === undefined ? '' : ` The restore ${coverage}.`
   const back = running > version ? ` The peer goes from version ${running} back to ${version}.` : ''
-  return `All calls that this peer has answered since ${toIsoTime(sinceMs)} will be LOST.${back} Calls that it has sent to other peers are not undone, and may be sent again. Peers that have retired version ${version} will refuse its calls.`
+  return `All calls that this peer has answered since ${toIsoTime(sinceMs)} will be LOST.${back}${covered} Calls that it has sent to other peers are not undone, and may be sent again. Peers that have retired version ${version} will refuse its calls.`
 }
 
 interface ResetOptions extends JsonOptions, WriteOptions {

@@ -2,6 +2,7 @@ import type { SimulationModel } from './fields.js'
 import type { ClassUpgrade } from './descriptor.js'
 import { healthWords } from '../health/policy.js'
 import { keepsSnapshot } from './program.js'
+import { coverageWords } from './volumes.js'
 
 /** Describes a class upgrade to callers and operators. Each field is one sentence without a full stop. */
 export interface UpgradeWords {
@@ -44,6 +45,8 @@ export function upgradeWords(
   const condition =
     back === 'exact' && upgrade.state === 'directory' ? (isReplicated ? replicatedWords : roundTripWords) : ''
   const rollback = back === 'exact' && !compatible ? twinBackWords(names) : backWords[back]
+  const hasSnapshot = upgrade.program !== undefined && !isReplicated && back !== 'none'
+  const coverage = hasSnapshot ? `; the snapshot ${coverageWords(upgrade.program)}` : ''
   const same = `the contract is the same: one object answers the calls of ${names.old} and of ${names.new}`
   const simulated = (model: SimulationModel | undefined, served: string, missing: string): string =>
     model === undefined ? `${served} is not served: ${missing}` : `${served} is served ${modelWords[model]}`
@@ -51,7 +54,7 @@ export function upgradeWords(
     before: compatible ? same : simulated(future, names.new, 'its callers wait until the peer has upgraded'),
     after: compatible ? same : simulated(past, names.old, 'a peer that has upgraded refuses its callers'),
     state: `${newStateWords(upgrade)}; ${stateWords(upgrade)}`,
-    back: loses === undefined ? rollback + condition : `${rollback} ${loses.replace(/\.\s*$/, '')}`,
+    back: (loses === undefined ? rollback + condition : `${rollback} ${loses.replace(/\.\s*$/, '')}`) + coverage,
     health: healthWords(upgrade)
   }
 }

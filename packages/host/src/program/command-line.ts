@@ -5,6 +5,7 @@ import type { BoundEndpoint } from './ports.js'
 
 interface Values {
   readonly data: string
+  readonly folders: ReadonlyArray<{ readonly name: string; readonly path: string }>
   /** The folder of the previous release, for a migration. */
   readonly previous?: string | undefined
   readonly endpoints: readonly BoundEndpoint[]
@@ -45,6 +46,7 @@ export function toCommandLine(words: readonly string[], values: Values): Pick<Co
   )
   if (values.file !== undefined) known.set('file', values.file)
   for (const { name, host, port } of values.endpoints) known.set(name, String(port)).set(`${name}.host`, host)
+  for (const { name, path } of values.folders) known.set(name, path)
   return {
     argv: words.map(word => word.replace(/(?<!\$)\{([\w.]+)\}/g, (text, name: string) => known.get(name) ?? text)),
     env: {

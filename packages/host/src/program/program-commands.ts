@@ -1,5 +1,6 @@
 import { dirname } from 'node:path'
 import {
+  foldersOf,
   InstarError,
   invariant,
   mainEndpoint,
@@ -9,7 +10,16 @@ import {
   type ProgramPlan
 } from '@instar/core'
 import type { ConfigValues } from '@instar/simulator-runtime'
-import { dataFolderOf, isOccupant, occupy, stateError, syncTree, takeSnapshot } from '@instar/simulator-runtime/host'
+import {
+  dataFolderOf,
+  isOccupant,
+  occupy,
+  stateError,
+  syncTree,
+  takeSnapshot,
+  unbuildable,
+  type FolderVolumes
+} from '@instar/simulator-runtime/host'
 import { describeProcessExit, type ProcessExit } from '../protocol/watch-report.js'
 import { createRedaction } from '../protocol/redaction.js'
 import { databaseValuesOf, toCommandLine } from './command-line.js'
@@ -40,6 +50,7 @@ export interface ProgramPlace {
   readonly databases?: string | undefined
   /** Set in a rehearsal: the real state directory, of which `stateDirectory` is a copy. All commands then run in isolation. */
   readonly copyOf?: string
+  readonly volumes?: FolderVolumes | undefined
   /** Receives the last lines of a program or migration that has failed. */
   readonly onFailed?: (output: Omit<ProgramOutput, 'at'>) => void
 }
@@ -146,18 +157,30 @@ export async function runMigration(
   const { stateDirectory, signal } = job
   try {
     await takeSnapshot(stateDirectory, spaces, signal)
+    await enterVolumes(job, spaces.to)
     await afterSnapshot()
     if (words === undefined) return
     // Some file systems round the times of files down to two seconds.
     const sinceMs = Date.now() - 2000
     await untilSuccess(job, await launch(job, words, { source: 'migration' }))
     await syncTree(dataFolderOf(stateDirectory), signal, sinceMs)
+    // A kept folder can be too large to scan while callers wait.
+    for (const { name, path, copy = path } of job.volumes?.mountsOf(job.program) ?? [])
+      if (foldersOf(job.program, 'rolled back').includes(name)) await syncTree(copy, signal, sinceMs)
   } catch (thrown) {
     // Do not leave this to the next host, which cannot open its database if the migration has filled the disk.
-    if (isOccupant(stateDirectory, spaces.to))
-      await occupy(stateDirectory, { space: spaces.from, keep: [] }, new AbortController().signal)
+    const [before, never] = [{ space: spaces.from, keep: [] }, new AbortController().signal]
+    if (isOccupant(stateDirectory, spaces.to)) await occupy(stateDirectory, before, never)
+    await job.volumes?.restore(before, never)
     throw stateError(thrown, stateDirectory)
   }
+}
+
+/** Prepares the folder volumes for commands on a state. @throws InstarError DiskFull, StateDamaged */
+export async function enterVolumes(job: ProgramJob, space: string): Promise<void> {
+  await job.volumes?.enter(job.program, { version: job.version, space }, job.signal).catch((thrown: unknown) => {
+    throw unbuildable(thrown, (thrown as { path?: string }).path ?? job.stateDirectory)
+  })
 }
 
 /** Keeps the last lines of a failed command for `instar why`. They stay at this peer, because they can contain private data. */
@@ -206,7 +229,7 @@ export async function launch(
       `${missing} is not set for version ${version}: use \`instar service config --set\`.`
     )
   const more = { write: [bridge?.folder, file && dirname(file)].filter(each => each !== undefined) }
-  const { cwd, data, previous, reach } = await viewOfProgram(
+  const { cwd, data, folders, previous, reach } = await viewOfProgram(
     job,
     words === job.program.migrate || words === job.program.reverse,
     more
@@ -215,6 +238,7 @@ export async function launch(
   const databases = databaseValuesOf(job.program, isRehearsal ? {} : job.values)
   const { argv, env } = toCommandLine(words, {
     data,
+    folders,
     previous,
     endpoints: await job.endpoints(),
     config,

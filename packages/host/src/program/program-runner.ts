@@ -21,6 +21,7 @@ import { isOccupant, occupy, stateError, type ProgramRequest } from '@instar/sim
 import { describeProcessExit } from '../protocol/watch-report.js'
 import { configOf } from './command-line.js'
 import {
+  enterVolumes,
   reportFailure,
   runMigration,
   runProgram,
@@ -68,6 +69,8 @@ export class ProgramRunner {
   /** Runs before a program starts or gets a new host, so that the peer's listeners can follow. Gets no program if a class serves. */
   onEndpoints: ((program: ProgramPlan | undefined, endpoints: readonly BoundEndpoint[]) => Promise<void>) | undefined
   readonly #ports: Ports
+  /** Runs while the program is suspended for the last round of a rehearsal's copy. */
+  whileSuspended: (() => Promise<void>) | undefined
   readonly #place: ProgramPlace
   /** The bundle folders that `prepare` has verified. They are not verified again during a switch, which would keep calls waiting. */
   readonly #folders = new Map<string, string>()
@@ -77,6 +80,7 @@ export class ProgramRunner {
   #lastJob: ProgramJob | undefined
   /** In a rehearsal: the state that has been prepared for commands. */
   #entered: string | undefined
+  #tidying: Promise<void> | undefined
   #queue: Promise<unknown> = Promise.resolve()
 
   constructor(place: ProgramPlace, watchdog?: Watchdog, ports = new Ports()) {
@@ -85,10 +89,21 @@ export class ProgramRunner {
     this.#place = place
   }
 
+  get volumes(): ProgramPlace['volumes'] {
+    return this.#place.volumes
+  }
+
   /** Returns a runner for a copy of the state. Close it before the copy is deleted. */
   forRehearsal(stateDirectory: string, overrides: Pick<ProgramPlace, 'onFailed'> = {}): ProgramRunner {
     return new ProgramRunner(
-      { ...this.#place, ...overrides, stateDirectory, databases: undefined, copyOf: this.#place.stateDirectory },
+      {
+        ...this.#place,
+        ...overrides,
+        stateDirectory,
+        databases: undefined,
+        volumes: this.volumes?.forRehearsal(),
+        copyOf: this.#place.stateDirectory
+      },
       undefined,
       this.#ports
     )
@@ -126,13 +141,14 @@ export class ProgramRunner {
     return this.#inTurn(async () => {
       requester.signal.throwIfAborted()
       if (request.action === 'start') return this.#start(request, requester)
-      if (request.action === 'suspend') this.#current?.command.suspend(requester.signal)
+      if (request.action === 'suspend') await this.#suspend(requester.signal)
       else if (request.action === 'resume') this.#current?.command.resume()
       else if (request.action === 'occupy') await this.#occupy(request, requester.signal)
       else await this.#stop()
       if (request.action === 'migrate' || request.action === 'reverse') {
         const job = this.#jobOf(request.version, requester)
         const databases = this.#databasesOf(job)
+        await enterVolumes(job, request.from)
         await this.#enterCopy(job, request.from)
         await databases?.leave(request.from, request.action === 'reverse')
         await runMigration(job, job.program[request.action], request, async () => databases?.enter(request.to))
@@ -221,12 +237,28 @@ export class ProgramRunner {
     this.#entered = space
   }
 
+  /** Lets the snapshots of the folder volumes follow those of the data folder. */
+  tidyVolumes(): Promise<void> {
+    return (this.#tidying ??= this.#inTurn(async () => this.volumes?.tidy()).finally(() => (this.#tidying = undefined)))
+  }
+
+  async #suspend(signal: AbortSignal): Promise<void> {
+    this.#current?.command.suspend(signal)
+    try {
+      await this.whileSuspended?.()
+    } catch (thrown) {
+      this.#current?.command.resume()
+      throw thrown
+    }
+  }
+
   async #occupy(occupation: Parameters<typeof occupy>[1], signal: AbortSignal): Promise<void> {
     const { stateDirectory } = this.#place
     try {
-      if (isOccupant(stateDirectory, occupation.space)) return
+      if (isOccupant(stateDirectory, occupation.space) && this.volumes?.mustRestore(occupation.space) !== true) return
       await this.#stop()
       await occupy(stateDirectory, occupation, signal)
+      await this.volumes?.restore(occupation, signal)
     } catch (thrown) {
       throw stateError(thrown, stateDirectory)
     }
@@ -240,11 +272,18 @@ export class ProgramRunner {
     const endpoints = await job.endpoints()
     await this.onEndpoints?.(job.program, endpoints)
     const addresses = endpoints.map(({ host, port }) => [host, port])
-    const key = JSON.stringify([version, space, addresses, requiredConfigOf(job.program).map(name => job.values[name])])
+    const key = JSON.stringify([
+      version,
+      space,
+      addresses,
+      this.volumes?.bindingsOf(job.program),
+      requiredConfigOf(job.program).map(name => job.values[name])
+    ])
     if (this.#current?.key === key && this.#current.ending === undefined) return this.#current.port
     this.gate.hold()
     await this.#stop()
     await this.#occupy({ space }, requester.signal)
+    await enterVolumes(job, space)
     await this.#enterCopy(job, space)
     await this.#databasesOf(job)?.enter(space)
     const ready = await runProgram(job)

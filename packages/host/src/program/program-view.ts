@@ -1,6 +1,8 @@
 import { realpath } from 'node:fs/promises'
+import { lstatSync } from 'node:fs'
+import { join } from 'node:path'
 import { invariant, type ProgramPlan } from '@instar/core'
-import { dataFolderOf } from '@instar/simulator-runtime/host'
+import { dataFolderOf, snapshotsName, type FolderVolumes, type VolumeMount } from '@instar/simulator-runtime/host'
 import type { Launcher } from '../process/launcher.js'
 import type { Reach } from '../process/sandbox.js'
 
@@ -14,12 +16,14 @@ interface Place {
   readonly folderOf: (bundle: string) => Promise<string>
   readonly stateDirectory: string
   readonly copyOf?: string
+  readonly volumes?: FolderVolumes | undefined
 }
 
 /** The folders of a program's command, at the paths under which the command sees them. */
 interface ProgramView {
   readonly cwd: string
   readonly data: string
+  readonly folders: readonly VolumeMount[]
   readonly previous: string | undefined
   readonly reach: Reach
 }
@@ -34,13 +38,22 @@ export async function viewOfProgram(place: Place, isMigration: boolean, more: Re
   const release = await folderOf(program.bundle)
   const previous = isMigration && program.previous !== undefined ? await folderOf(program.previous) : undefined
   const data = dataFolderOf(copyOf ?? stateDirectory)
+  const folders = place.volumes?.mountsOf(program) ?? []
   if (launcher.sandbox === undefined) {
     invariant(copyOf === undefined, 'a program is rehearsed only in a sandbox')
-    return { cwd: release, data, previous, reach: {} }
+    return { cwd: release, data, folders, previous, reach: {} }
   }
   const read = [{ from: await realpath(release), to: releasePath }, ...(more.read ?? [])]
   if (previous !== undefined) read.push({ from: await realpath(previous), to: previousPath })
   const write = [{ from: dataFolderOf(stateDirectory), to: data }, ...(more.write ?? [])]
-  const reach = { ...more, read, write, isRehearsal: copyOf !== undefined }
-  return { cwd: releasePath, data, previous: previous && previousPath, reach }
+  for (const { path, copy } of folders) {
+    // A kept folder has no copy, so a rehearsal may only read it.
+    const mounts = copyOf !== undefined && copy === undefined ? read : write
+    mounts.push({ from: copy ?? path, to: path })
+  }
+  const snapshots = [data, ...folders.map(each => each.path)]
+    .map(folder => join(folder, snapshotsName))
+    .filter(path => lstatSync(path, { throwIfNoEntry: false })?.isDirectory())
+  const reach = { ...more, read, write, hide: [...snapshots, ...(more.hide ?? [])], isRehearsal: copyOf !== undefined }
+  return { cwd: releasePath, data, folders, previous: previous && previousPath, reach }
 }

@@ -12,8 +12,8 @@ export type Redact = <T>(data: T) => T
 /** Protects against code that prints a secret by accident. It cannot find a value that the code has encoded or split. */
 export function createRedaction(values: ConfigValues = {}): Redact {
   const secrets = Object.entries(values)
-    // The address of an endpoint is no secret, and messages about it must show it.
-    .filter(([name]) => !name.startsWith('endpoint.'))
+    // The address of an endpoint and the path of a folder are no secrets, and messages must show them.
+    .filter(([name]) => !/^(endpoint|folder)\./.test(name))
     .flatMap(([name, value]) => [...new Set(formsOf(value))].map(text => ({ name, text })))
     .filter(({ text }) => text.length >= lengthMin)
 

@@ -80,7 +80,13 @@ export async function startRehearsalHost(
     ...init,
     modulePath: ref => modules.get(moduleKey(ref)) ?? init.modulePath(ref),
     stateDirectory: join(folder, 'state'),
-    reach: { read: readable, write: [folder], isRehearsal: true, hasNetwork: kind.callsProgram === true },
+    // A serving class can replace the folder, also on the data's own disk. This form of a mount follows no link.
+    reach: {
+      read: readable,
+      write: [{ from: folder, to: folder }],
+      isRehearsal: true,
+      hasNetwork: kind.callsProgram === true
+    },
     scratch: { ...kind, execArgv: confinement(readable, [folder]) }
   })
 }

@@ -22,6 +22,7 @@ import {
   occupy,
   prepareSnapshot,
   sizeOfData,
+  suspendMsMax,
   takesSnapshot,
   type CopiedState,
   type RehearsalRun
@@ -94,11 +95,9 @@ export async function rehearseState(init: StateRehearsalInit): Promise<StateRehe
     return failureOf(thrown, init.signal)
   } finally {
     if (scratch !== undefined)
-      await folders
-        .remove(scratch)
-        .catch((thrown: unknown) =>
-          init.log.warn({ err: thrown }, 'could not delete the files of a rehearsal; the next cleanup deletes them')
-        )
+      await Promise.all([folders.remove(scratch), init.programs?.volumes?.discardCopy()]).catch((thrown: unknown) =>
+        init.log.warn({ err: thrown }, 'could not delete the files of a rehearsal; the next cleanup deletes them')
+      )
   }
 }
 
@@ -203,7 +202,9 @@ async function prepareRun(
   const state = join(scratch, 'state')
   await programs?.close()
   await occupy(state, { space: meta.spaces.object }, signal)
-  if (takesSnapshot(plan, meta.current)) await prepareSnapshot(state, false, signal)
+  if (!takesSnapshot(plan, meta.current)) return
+  await programs?.volumes?.prepareSnapshots(plan.object.program, meta.spaces.object, signal)
+  await prepareSnapshot(state, false, signal)
 }
 
 async function roundTripIn(init: StateRehearsalInit, plans: RoundTripPlans, scratch: string): Promise<RoundTrip> {
@@ -234,14 +235,28 @@ async function roundTripIn(init: StateRehearsalInit, plans: RoundTripPlans, scra
 }
 
 async function copy(init: StateRehearsalInit, to: string, signal: AbortSignal): Promise<CopiedState> {
+  const { programs, plan, running = plan } = init
   try {
     init.onProgress({ stage: 'copying' })
-    return await init.copyState(to, {
+    const volumes = (await programs?.volumes?.beginCopy([plan, running].flatMap(programsOfPlan), signal)) ?? []
+    let volumesMs = 0
+    for (const each of volumes) volumesMs += await each.catchUp()
+    const isTorn = volumesMs > suspendMsMax
+    // The volumes get their last round together with the data folder, so that all copies show the same moment.
+    if (programs !== undefined && !isTorn)
+      programs.whileSuspended = async () => {
+        volumesMs = 0
+        for (const each of volumes) volumesMs += await each.finish()
+      }
+    const copied = await init.copyState(to, {
       signal,
       onProgress: ({ bytes }) => init.onProgress({ stage: 'copying', done: bytes })
     })
+    return { ...copied, lastRoundMs: copied.lastRoundMs + volumesMs, isTorn: copied.isTorn || isTorn }
   } catch (thrown) {
     throw new NotTried(thrown)
+  } finally {
+    if (programs !== undefined) programs.whileSuspended = undefined
   }
 }
 

@@ -171,9 +171,7 @@ export async function runSwitch(init: SwitchInit): Promise<SwitchResult> {
     // A host without a program cannot ask the peer to stop one, so stop the new version's program before that host gets its files back.
     const isFirstProgram = previous?.host.plan.object.program === undefined && plan.steps.some(each => each.program)
     await (isFirstProgram ? init.programs?.close() : init.programs?.idle())
-    await discardSnapshot(init.stateDirectory).catch((err: unknown) =>
-      log.warn({ err }, 'could not delete an unfinished snapshot')
-    )
+    await discardSnapshots(init).catch((err: unknown) => log.warn({ err }, 'could not delete an unfinished snapshot'))
     return await recover(error)
   }
 
@@ -260,8 +258,9 @@ function assertData({ dataProblem }: SwitchInit): void {
 }
 
 /** Takes most of the snapshot while the old version still serves. @throws InstarError DiskFull, StateDamaged */
-async function copyFilesInAdvance({ plan, stateDirectory, serving, signal, now, onStage }: SwitchInit): Promise<void> {
-  const current = serving()?.meta.current
+async function copyFilesInAdvance(init: SwitchInit): Promise<void> {
+  const { plan, stateDirectory, programs, serving, signal, now, onStage } = init
+  const meta = serving()?.meta
   let reportedAt = -Infinity
   const report = (snapshotBytes: number): void => {
     if (now() - reportedAt < 1000) return
@@ -269,13 +268,19 @@ async function copyFilesInAdvance({ plan, stateDirectory, serving, signal, now, 
     onStage('loaded', { snapshotBytes })
   }
   try {
-    await discardSnapshot(stateDirectory)
-    if (current !== undefined && takesSnapshot(plan, current))
-      await prepareSnapshot(stateDirectory, true, signal, report)
+    await discardSnapshots(init)
+    if (meta === undefined || !takesSnapshot(plan, meta.current)) return
+    await programs?.volumes?.prepareSnapshots(plan.object.program, meta.spaces.object, signal)
+    await prepareSnapshot(stateDirectory, true, signal, report)
   } catch (thrown) {
     // The caller reports a cancelled switch.
     if (!signal.aborted) throw unbuildable(thrown, stateDirectory)
   }
+}
+
+async function discardSnapshots({ stateDirectory, programs }: SwitchInit): Promise<void> {
+  await discardSnapshot(stateDirectory)
+  await programs?.volumes?.discardSnapshots()
 }
 
 /** Lets the running requests of a program end while it still serves. A rollback does not wait, because it may set new writes aside. */

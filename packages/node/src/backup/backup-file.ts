@@ -3,7 +3,7 @@
 // killed can be repeated.
 
 import { existsSync } from 'node:fs'
-import { mkdir, readdir, readFile, rename, rm } from 'node:fs/promises'
+import { mkdir, readdir, readFile, rename, rm, symlink } from 'node:fs/promises'
 import { basename, join } from 'node:path'
 import { closing, InstarError, maybeParseJson, plural, unlessMissing } from '@instar/core'
 import { assertNotRootIn, dataPaths, removeDirectory, syncPath, writeFileSynced, type DataPaths } from '@instar/disk'
@@ -17,11 +17,15 @@ import {
 } from '@instar/network/store'
 import {
   assertReplaceable,
+  bindingFileOf,
   emptyAdoptedFolder,
   fillDataFolder,
+  findBinding,
+  FolderVolumes,
   readStateMeta,
   syncTree,
-  unsentCalls
+  unsentCalls,
+  type BackedUpFolder
 } from '@instar/simulator-runtime/host'
 import { peerIdFromPrivateKey } from '@libp2p/peer-id'
 import { packFolder, unpackFolder } from './archive.js'
@@ -76,6 +80,7 @@ export async function restoreBackup(init: RestoreBackupInit): Promise<RestoredBa
     const index = await indexOf(unpacked, init.file)
     await assertSamePeer(paths, index, init.file)
     await assertReplaceable(paths.state, index.dataFolder)
+    for (const each of index.volumes ?? []) await assertReplaceable(directoryOf(paths, each), each)
     await settleQueuedCalls(unpacked, index, init)
     if (!(await init.confirm(index))) return { ...index, restored: false }
     await closing(await openDataDirectory(unpacked.root, init), async restored => {
@@ -164,19 +169,50 @@ const replaced = [
 async function replaceFiles(
   paths: DataPaths,
   unpacked: DataPaths,
-  { dataFolder }: BackupIndex,
+  { dataFolder, volumes = [], version }: BackupIndex,
   nowMs: number
 ): Promise<string | undefined> {
   const aside = join(paths.aside, new Date(nowMs).toISOString().replaceAll(':', '-'))
   await mkdir(aside, { recursive: true, mode: 0o700 })
-  if (dataFolder !== undefined) await emptyAdoptedFolder(paths.state, dataFolder, never)
+  const folders = dataFolder === undefined ? volumes : [dataFolder, ...volumes]
+  for (const each of folders) {
+    await emptyAdoptedFolder(directoryOf(paths, each), each, never)
+    // Files on another disk stay there.
+    const store = findBinding(directoryOf(paths, each))?.store
+    if (store !== undefined) await symlink(store, join(aside, `${each.volume ?? 'data'}.snapshots`))
+  }
+  for (const each of volumes) await replaceVolume(each, paths, unpacked, dataPaths(aside))
+  // Other volumes, such as kept folders, stay as they are.
+  await new FolderVolumes(paths, () => ({})).loosenAll(version)
   for (const name of replaced) {
     await rename(paths[name], join(aside, basename(paths[name]))).catch(unlessMissing)
     await rename(unpacked[name], paths[name]).catch(unlessMissing)
   }
-  if (dataFolder !== undefined) await fillDataFolder(paths.state, dataFolder, never)
+  for (const each of folders) await fillDataFolder(directoryOf(paths, each), each, never)
   for (const path of [aside, paths.aside, paths.root]) await syncPath(path)
   if ((await readdir(aside)).length > 0) return aside
   await removeDirectory(aside)
   return undefined
+}
+
+async function replaceVolume(
+  volume: BackedUpFolder,
+  paths: DataPaths,
+  unpacked: DataPaths,
+  aside: DataPaths
+): Promise<void> {
+  const [present, old] = [directoryOf(paths, volume), directoryOf(aside, volume)]
+  await mkdir(paths.volumes, { recursive: true, mode: 0o700 })
+  if (existsSync(present)) {
+    await mkdir(aside.volumes, { recursive: true, mode: 0o700 })
+    await rename(bindingFileOf(present), bindingFileOf(old)).catch(unlessMissing)
+    await rename(present, old)
+    await syncPath(aside.volumes)
+  }
+  await rename(directoryOf(unpacked, volume), present)
+  await syncPath(paths.volumes)
+}
+
+function directoryOf({ state, volumes }: DataPaths, { volume }: BackedUpFolder): string {
+  return volume === undefined ? state : join(volumes, volume)
 }

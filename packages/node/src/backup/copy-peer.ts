@@ -6,7 +6,18 @@ import { existsSync } from 'node:fs'
 import { copyFile, mkdir, realpath, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { randomBytes } from 'node:crypto'
-import { classAt, defined, InstarError, toIsoTime, unlessMissing, type PeerState } from '@instar/core'
+import { isDeepStrictEqual } from 'node:util'
+import {
+  classAt,
+  coverageWords,
+  defined,
+  foldersOf,
+  InstarError,
+  toIsoTime,
+  unlessMissing,
+  type PeerState,
+  type Program
+} from '@instar/core'
 import { dataPaths, onDisk, removeDirectory, type DataPaths } from '@instar/disk'
 import { copyDatabase } from '@instar/disk/level'
 import type { HostManager, ProgramRunner } from '@instar/host'
@@ -27,6 +38,9 @@ export interface BackupIndex {
   /** The names of the own databases whose rows the backup contains. */
   readonly databases?: readonly string[]
   readonly dataFolder?: BackedUpFolder
+  readonly volumes?: readonly BackedUpFolder[]
+  /** Says which data of a program the backup covers. */
+  readonly coverage?: string
 }
 
 /** A consistent copy of a peer. The caller deletes the folder. If it does not, the peer's cleanup does so after a day. */
@@ -35,6 +49,7 @@ export interface PeerCopy {
   readonly folder: string
   readonly version: number
   readonly pauseMs: number
+  readonly coverage?: string | undefined
 }
 
 export interface CopyPeerInit {
@@ -48,15 +63,20 @@ export interface CopyPeerInit {
 /** Copies all that a restore needs. Calls wait only for the last changes. @throws InstarError BadInput, DiskFull, Stopped */
 export async function copyPeer(init: CopyPeerInit, signal: AbortSignal): Promise<PeerCopy> {
   const { config, directory, engine, host } = init
-  assertNotReplicated(engine.state)
+  const program = programOf(engine.state)
+  assertNotReplicated(program)
   const from = directory.paths
   // The copy contains the peer's key, so it must not lie in the scratch folder, which a class can read.
   const folder = `backup-${randomBytes(6).toString('hex')}.new`
   const to = dataPaths(join(from.root, folder))
   const copy = async (): Promise<PeerCopy> => {
     const finishState = await beginStateBackup(from.state, to.state, signal)
+    const finishVolumes = await beginVolumes(program, from, to, signal)
     const { result: index, pauseMs } = await host.whileClosed(async (): Promise<BackupIndex> => {
+      if (!isDeepStrictEqual(programOf(engine.state)?.volumes, program?.volumes))
+        throw new InstarError('BadInput', 'A release has changed the volumes during the backup: try again.')
       const dataFolder = await finishState()
+      const volumes = await finishVolumes()
       const databases = await init.programs.backUpDatabases(to.databases, signal)
       await copyDatabase(from.httpKeys, to.httpKeys)
       for (const name of [
@@ -70,14 +90,20 @@ export async function copyPeer(init: CopyPeerInit, signal: AbortSignal): Promise
         'history'
       ] as const)
         await copyFile(from[name], to[name]).catch(unlessMissing)
+      const coverage = program && coverageWords(program, databases ?? [])
       const about = { network: config.network, peer: engine.state.config.peer, version: engine.state.running }
-      return { format: 1, ...about, made: toIsoTime(wallMs()), ...defined({ dataFolder, databases }) }
+      return {
+        format: 1,
+        ...about,
+        made: toIsoTime(wallMs()),
+        ...defined({ dataFolder, volumes, databases, coverage })
+      }
     })
     // Documents and code may be newer than the journal, but never older.
     await copyStore(directory, to, signal)
     for (const name of ['genesis', 'bundles'] as const) await copyFolder(from[name], to[name], signal)
     await writeFile(join(to.root, indexName), JSON.stringify(index))
-    return { folder, version: index.version, pauseMs }
+    return { folder, version: index.version, pauseMs, coverage: index.coverage }
   }
   return onDisk(to.root, copy).catch(async (thrown: unknown) => {
     await removeDirectory(to.root)
@@ -85,8 +111,29 @@ export async function copyPeer(init: CopyPeerInit, signal: AbortSignal): Promise
   })
 }
 
-function assertNotReplicated({ log, lineage, running }: Readonly<PeerState>): void {
-  if (lineage === undefined || classAt(log, lineage, running).upgrade.program?.replicated !== true) return
+function programOf({ log, lineage, running }: Readonly<PeerState>): Program | undefined {
+  return lineage && classAt(log, lineage, running).upgrade.program
+}
+
+/** Does for the folder volumes what `beginStateBackup` does for the state. */
+async function beginVolumes(program: Program | undefined, from: DataPaths, to: DataPaths, signal: AbortSignal) {
+  const begun = new Map<string, () => Promise<BackedUpFolder | undefined>>()
+  for (const name of foldersOf(program, 'rolled back'))
+    begun.set(name, await beginStateBackup(join(from.volumes, name), join(to.volumes, name), signal))
+  return async (): Promise<BackedUpFolder[]> => {
+    const folders = []
+    for (const [volume, finish] of begun) {
+      const folder = await finish()
+      if (folder === undefined)
+        throw new InstarError('BadInput', `The volume ${volume} is not ready: see \`instar status\`.`)
+      folders.push({ ...folder, volume })
+    }
+    return folders
+  }
+}
+
+function assertNotReplicated(program: Program | undefined): void {
+  if (program?.replicated !== true) return
   throw new InstarError(
     'BadInput',
     "This peer runs a replicated program, and a restored member would forget its votes: use the program's own procedure, such as `etcdctl snapshot save`."

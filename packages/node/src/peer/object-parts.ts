@@ -31,6 +31,7 @@ import {
 import { BundleExchange, bundleSources, isStillSpreading } from '@instar/network'
 import { BundleStore } from '@instar/network/store'
 import { isAuthorPass } from '@instar/signer'
+import { FolderVolumes } from '@instar/simulator-runtime/host'
 import { Cleaner } from '../storage/cleaner.js'
 import { DataWatch } from '../storage/data-watch.js'
 import { installationProblem } from '../installation.js'
@@ -84,7 +85,8 @@ function createHostParts(foundation: Foundation, { run, trust, admission }: Netw
   const scratch = new ScratchFolder(paths.scratch)
   const dataWatch: DataWatch = new DataWatch({
     ...{ stateDirectory: paths.state, log, now: monoMs },
-    onProblem: problem => host.stopService(problem)
+    onProblem: problem => host.stopService(problem),
+    onIntact: () => programs.tidyVolumes()
   })
   events.on('pause', () => dataWatch.changed())
 
@@ -116,9 +118,10 @@ function createHostParts(foundation: Foundation, { run, trust, admission }: Netw
     }
   })
   const ports = new Ports(paths.ports)
+  const volumes = new FolderVolumes(paths, () => serviceConfig.values)
   const programs = new ProgramRunner(
     {
-      ...{ launcher, folderOf, stateDirectory: paths.state, databases: paths.databases },
+      ...{ launcher, folderOf, stateDirectory: paths.state, databases: paths.databases, volumes },
       onFailed: output => (faultRecord.output = { ...output, at: new Date(wallMs()).toISOString() })
     },
     watchdog,
@@ -191,7 +194,7 @@ function createHostParts(foundation: Foundation, { run, trust, admission }: Netw
   events.on('hostBroken', () => spentHost.broke())
 
   return {
-    ...{ bundles, exchange, modulePath, stateTables, stateSize, scratch, dataWatch },
+    ...{ bundles, exchange, modulePath, stateTables, stateSize, scratch, dataWatch, volumes },
     ...{ exceptions, onException },
     ...{ health, faultRecord, hostRecord, launcher, programs, ports, watchdog, outgoing, host, spentHost }
   }

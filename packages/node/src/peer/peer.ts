@@ -1,10 +1,11 @@
 import { mkdir } from 'node:fs/promises'
+import { join } from 'node:path'
 import { InstarError, instarVersion } from '@instar/core'
 import { isHostCommand, endOrphans, findSandbox, readStateVersion } from '@instar/host'
 import { openOnlineSigner } from '@instar/network'
 import { assertKnownFormat, assertNotRestoring, openDataDirectory, toStartError } from '@instar/network/store'
-import { dataPaths, removeDirectory } from '@instar/disk'
-import { assertNotMixed } from '@instar/simulator-runtime/host'
+import { dataPaths, noLinks, removeDirectory } from '@instar/disk'
+import { assertNotMixed, storeOf } from '@instar/simulator-runtime/host'
 import { toEntries } from '../engine/engine.js'
 import { parseFaults } from '../engine/faults.js'
 import { readGenesisSeed, type GenesisSeed } from '../storage/genesis-seed.js'
@@ -163,6 +164,8 @@ export class Peer {
     await mkdir(paths.state, { recursive: true, mode: 0o700 })
     await removeDirectory(paths.scratch)
     await mkdir(paths.scratch, { mode: 0o700 })
+    // Rehearsals also leave copies on other disks. The peer must start even if such a disk fails.
+    await Promise.allSettled([noLinks.remove(join(storeOf(paths.state), 'scratch')), parts.volumes.discardCopy()])
     await directory.audit.append({
       event: 'started',
       epoch: directory.bootEpoch,

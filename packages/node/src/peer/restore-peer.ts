@@ -1,6 +1,7 @@
 import {
   classAt,
   closing,
+  coverageWords,
   createPeerState,
   defined,
   InstarError,
@@ -32,6 +33,8 @@ export interface RestoreOffer {
   readonly version: number
   /** The wall-clock time at which the peer stopped using the old state. Restoring that state loses the effects of all later calls. */
   readonly sinceMs: number
+  /** Says which data of a program the old state covers. */
+  readonly coverage?: string
   readonly states: ReadonlyArray<Pick<OldState, 'version' | 'sinceMs'>>
 }
 
@@ -73,12 +76,20 @@ export async function restorePeer(
       const flaw = whyNotRestored(state, chosen)
       if (flaw !== undefined || lineage === undefined)
         throw new InstarError('BadInput', `The state of version ${chosen.version} cannot be restored here: ${flaw}.`)
-      const offer: RestoreOffer = { peer, running, version: chosen.version, sinceMs: chosen.sinceMs, states }
+      const { className, upgrade } = classAt(state.log, lineage, chosen.version)
+      const coverage = defined({ coverage: upgrade.program && coverageWords(upgrade.program) })
+      const offer: RestoreOffer = {
+        peer,
+        running,
+        version: chosen.version,
+        sinceMs: chosen.sinceMs,
+        states,
+        ...coverage
+      }
       if (confirm === undefined || !(await confirm(offer))) return { offer, done: false }
       const { chainId } = chosen
       const intent: JournalEntry = { type: 'restore', version: chosen.version, chainId, atMs: now() }
       await journal.append([...entries, intent].map(toRecord))
-      const { className } = classAt(state.log, lineage, chosen.version)
       const { state: path } = directory.paths
       await restoreState({ directory: path, generation: chosen.generation, className, nowMs: now(), tables })
       await directory.audit.append({

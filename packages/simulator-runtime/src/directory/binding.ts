@@ -36,10 +36,15 @@ export function findBinding(directory: string): Binding | undefined {
 
 /** Makes `folder` the data folder of an existing directory. Moves no files, so snapshots that exist keep their place. */
 export async function bind(directory: string, folder: string): Promise<void> {
-  const hasSnapshots = ['files', 'aside'].some(name => noLinks.list(join(storeOf(directory), name)).length > 0)
+  const before = findBinding(directory)
+  const used = storeOf(directory)
+  // A store inside the folder moves with the folder.
+  const moved =
+    before !== undefined && isInside(before.folder, used) ? [join(folder, relative(before.folder, used))] : []
+  const kept = [...moved, used].find(each => ['files', 'aside'].some(name => noLinks.list(join(each, name)).length > 0))
   const isOnOtherDisk = statSync(folder).dev !== statSync(directory).dev
-  const store = hasSnapshots ? findBinding(directory)?.store : isOnOtherDisk ? await makeStore(folder) : undefined
-  await writeBinding(directory, folder, store)
+  const store = kept ?? (isOnOtherDisk ? await makeStore(folder) : undefined)
+  await writeBinding(directory, folder, store === resolve(directory) ? undefined : store)
 }
 
 /** Records a binding durably. */

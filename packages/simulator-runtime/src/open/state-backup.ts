@@ -18,15 +18,18 @@ import { markDirectory } from '../state/meta.js'
 import { assertUnused, claim } from './adopted.js'
 import { bind, dataFolderOf, findBinding, storeOf } from '../directory/binding.js'
 
-/** The data folder at the time of a backup, and the state that was in it. */
+/** The data folder or a folder volume at the time of a backup, and the state that was in it. */
 export interface BackedUpFolder {
   readonly path: string
   readonly isAdopted: boolean
   readonly space: string
+  /** The name of the volume. Absent for the data folder. */
+  readonly volume?: string
 }
 
 /**
- * Copies most of a state directory while the service runs. The returned function copies the rest, and needs a stopped service.
+ * Copies most of a state directory, or of a volume's directory, while the service runs. The returned function copies the rest, and needs
+ * a stopped service.
  *
  * @throws InstarError BadInput if the files are being moved
  */
@@ -82,7 +85,7 @@ export async function assertReplaceable(directory: string, folder: BackedUpFolde
     if (folder?.isAdopted !== true) return
     await assertUnused(folder.path)
     const isEmpty = ((await entriesOf(folder.path).catch(unlessMissing)) ?? []).length === 0
-    if (!isEmpty && !(await owns(directory, folder.path)))
+    if (!isEmpty && !(await owns(directory, folder)))
       throw new Error(`its files belong in ${folder.path}, which is not empty, so move that folder away first`)
   } catch (cause) {
     throw new InstarError('BadInput', `The backup cannot be restored: ${messageOf(cause)}.`, { cause })
@@ -95,7 +98,7 @@ export async function emptyAdoptedFolder(
   folder: BackedUpFolder,
   signal: AbortSignal
 ): Promise<void> {
-  if (folder.isAdopted && (await owns(directory, folder.path))) await occupy(directory, { space: 'none' }, signal)
+  if (folder.isAdopted && (await owns(directory, folder))) await occupy(directory, { space: 'none' }, signal)
 }
 
 /** Moves the current files of a restored state directory into its data folder. */
@@ -103,7 +106,8 @@ export async function fillDataFolder(directory: string, folder: BackedUpFolder, 
   if (folder.isAdopted) {
     await mkdir(folder.path, { recursive: true, mode: 0o700 })
     const path = await realpath(folder.path)
-    await claim(path, await realpath(directory))
+    // A volume gets no claim, because its program may publish all files in it.
+    if (folder.volume === undefined) await claim(path, await realpath(directory))
     await bindRestored(directory, path, signal)
   }
   await occupy(directory, { space: folder.space }, signal)
@@ -121,6 +125,7 @@ async function bindRestored(directory: string, folder: string, signal: AbortSign
   await removeDirectory(from)
 }
 
-async function owns(directory: string, adopted: string): Promise<boolean> {
-  return findBinding(directory)?.folder === adopted && findClaim(adopted)?.owner === (await realpath(directory))
+async function owns(directory: string, { path, volume }: BackedUpFolder): Promise<boolean> {
+  if (findBinding(directory)?.folder !== path) return false
+  return volume === undefined ? findClaim(path)?.owner === (await realpath(directory)) : existsSync(path)
 }

@@ -39,7 +39,8 @@ export interface CopiedState extends CopyProgress {
 /** Reports the progress after a part of the work, and pauses if calls are arriving. */
 type Pace = (tookMs: number) => Promise<void>
 
-const suspendMsMax = 10_000
+/** A program is suspended for the last round of a copy only if that round is expected to be shorter than this. */
+export const suspendMsMax = 10_000
 
 /** The copy pauses after this many entries or bytes. */
 const entriesAtOnce = 256

@@ -224,5 +224,6 @@ export const errorSchema = z.object({
 export const peerCopySchema = z.object({
   folder: z.string().describe('The name of the copy in the data directory. The caller deletes it.'),
   version: z.int().describe('The version that the peer ran.'),
-  pauseMs: z.number().describe('How long calls have waited.')
+  pauseMs: z.number().describe('How long calls have waited.'),
+  coverage: z.string().optional().describe('Says which data of a program the copy covers.')
 })

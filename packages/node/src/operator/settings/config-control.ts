@@ -1,8 +1,9 @@
 import { once } from 'node:events'
 import { isDeepStrictEqual } from 'node:util'
-import { defined, InstarError, limitGate, type PeerState } from '@instar/core'
+import { defined, foldersOf, InstarError, limitGate, type PeerState } from '@instar/core'
 import { endpointBoundBy, type HostManager } from '@instar/host'
 import type { Logger } from 'pino'
+import type { FolderVolumes } from '@instar/simulator-runtime/host'
 import type { ConfigChange, ConfigReport } from '../schema/service-config.js'
 import type { EndpointListeners } from '../../calls/endpoint-listeners.js'
 import { readNow } from '../../clock.js'
@@ -15,6 +16,7 @@ export interface ConfigControlInit {
   readonly engine: Engine
   readonly host: HostManager
   readonly endpoints: Pick<EndpointListeners, 'assertBindable' | 'status'>
+  readonly volumes: Pick<FolderVolumes, 'assertBindable'>
   readonly events: PeerEvents
   readonly log: Logger
   /** Aborted when the peer stops. */
@@ -53,6 +55,8 @@ export class ConfigControl {
   async #store(change: ConfigChange): Promise<string[]> {
     const { serviceConfig, host, log, engine, endpoints } = this.#init
     const values = serviceConfig.after(change)
+    this.#init.volumes.assertBindable(values)
+    const folders = foldersOf(engine.state.host.plan?.object.program).map(name => `folder.${name}`)
     const flaw = await host.checkConfig(values)
     if (flaw !== undefined)
       throw new InstarError(
@@ -63,7 +67,7 @@ export class ConfigControl {
     const declared = endpoints.status() ?? []
     const unread = (await host.unreadConfig(values))
       .filter(name => !declared.some(each => each.name === endpointBoundBy(name)))
-      .filter(name => Object.hasOwn(change.set ?? {}, name))
+      .filter(name => Object.hasOwn(change.set ?? {}, name) && !folders.includes(name))
     if (change.dryRun === true || isDeepStrictEqual(values, serviceConfig.values)) return unread
     await serviceConfig.write(values)
     log.info({ set: Object.keys(change.set ?? {}), unset: change.unset }, 'the operator has changed the configuration')

@@ -1,6 +1,7 @@
 import { InstarError } from '@instar/core'
 import { dataPaths, isThere } from '@instar/disk'
 import { openDataDirectory } from '@instar/network/store'
+import { boundFolders, FolderVolumes } from '@instar/simulator-runtime/host'
 import type { ConfigChange, ConfigReport } from '../schema/service-config.js'
 import { ConfigFile } from './config-file.js'
 
@@ -20,9 +21,17 @@ export async function stoppedPeerConfig(dataDirectory: string, change?: ConfigCh
   try {
     const file = await ConfigFile.open(paths.serviceConfig)
     const values = file.after(change ?? {})
+    new FolderVolumes(paths, () => file.values).assertBindable(values)
     if (locked !== undefined) await file.write(values)
     return { names: file.names(), pending: 'The peer is not running. It checks the values when it starts.' }
   } finally {
     await locked?.close()
   }
+}
+
+/** Lists the folders in which a peer keeps data, beginning with its own directory. @throws InstarError BadConfig, StateDamaged */
+export async function writableFolders(dataDirectory: string): Promise<string[]> {
+  const paths = dataPaths(dataDirectory)
+  const { values } = await ConfigFile.open(paths.serviceConfig)
+  return [paths.root, ...boundFolders(paths.state), ...new FolderVolumes(paths, () => values).boundFolders()]
 }

@@ -17,7 +17,7 @@ import {
   type UnreadableData
 } from '@instar/network'
 import type { AuditLog } from '@instar/network/store'
-import { listSetAside } from '@instar/simulator-runtime/host'
+import { listSetAside, type FolderVolumes } from '@instar/simulator-runtime/host'
 import type { Logger } from 'pino'
 import { admissionProblems, admissionStatus } from './admission-status.js'
 import { monoMs, readNow, wallMs } from '../../clock.js'
@@ -65,6 +65,7 @@ export interface StatusReporterInit {
   readonly stateDirectory: string
   readonly databasesDirectory: string
   readonly serviceConfig: Pick<ConfigFile, 'values'>
+  readonly volumes: Pick<FolderVolumes, 'listSetAside'>
   readonly log: Logger
 }
 
@@ -156,6 +157,7 @@ export class StatusReporter {
   #setAside(): PeerStatus['setAside'] {
     try {
       const found = [this.#init.stateDirectory, this.#init.databasesDirectory].flatMap(each => listSetAside(each))
+      found.push(...this.#init.volumes.listSetAside())
       return found.length === 0 ? undefined : found
     } catch (error) {
       // The operator needs the rest of the status most when the disk fails.

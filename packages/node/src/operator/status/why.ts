@@ -94,7 +94,7 @@ export function rollbackTerms(
   const here = fallback === undefined ? upgrade : { ...upgrade, back: 'copy' as const }
   const words = upgradeWords(here, { old: `version ${version - 1}`, new: `version ${version}` })
   return {
-    back: fallback === undefined ? words.back : `${words.back}, because ${fallback}`,
+    back: fallback === undefined ? words.back : `${words.back}; this mode applies here, because ${fallback}`,
     backLosesWrites: here.back === 'exact' ? !here.compatible : here.back !== 'none',
     judged: words.health
   }
