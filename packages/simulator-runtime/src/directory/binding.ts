@@ -8,7 +8,7 @@ import { errorCodeOf, InstarError, maybeParseJson } from '@instar/core'
 import { noLinks, replaceFile, scratchSuffix } from '@instar/disk'
 
 /** A folder that the operator has named. Its paths contain no link. */
-export interface Binding {
+interface Binding {
   readonly folder: string
   /** Where the folder's disk was mounted when it was bound. */
   readonly mountPoint: string

@@ -39,7 +39,7 @@ export interface DirectoryCopyInit {
 }
 
 /** Describes each copied path as it was before it was read. The first letter is its kind: directory, file, link or hard link. */
-export type Marks = Map<string, string>
+type Marks = Map<string, string>
 
 interface Entry {
   readonly path: string
