@@ -52,7 +52,7 @@ function collection() {
     },
     bundles: { onDisk: async () => [bundle], folderOf: id => join(root, id) },
     host: { keepStates: async () => [oldState] },
-    paths: { root, aside: join(root, 'aside'), state: join(root, 'state') },
+    paths: { root, aside: join(root, 'aside'), state: join(root, 'state'), databases: join(root, 'databases') },
     scratch: new ScratchFolder(join(root, 'scratch')),
     wallMs: () => 0,
     monoMs: () => 0
