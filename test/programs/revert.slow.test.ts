@@ -1,10 +1,12 @@
 import { execFileSync } from 'node:child_process'
-import { readFile } from 'node:fs/promises'
+import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
+import { needs } from '../fixtures/needs.js'
+import { startPostgresql } from '../fixtures/postgresql-server.js'
 import { Author, http, quickly } from '../fixtures/releases.js'
 
-/** Appends the path of each request to its file, and answers with its release and that file. Release one refuses migrated data. */
+/** Appends the path of each request to a file in each folder, and answers with its release and those files. Release one refuses migrated data. */
 const server = (release: string): string => `
 import { appendFileSync, readdirSync, readFileSync } from 'node:fs'
 import { createServer } from 'node:http'
@@ -16,9 +18,11 @@ createServer(({ url }, response) => response.end(JSON.stringify(['${release}', .
 
 test(
   'a committed program returns to its old release on the current data, or with approval on the snapshot',
-  { timeout: 300_000 },
+  { ...needs('PostgreSQL'), timeout: 300_000 },
   async () => {
+    const database = await startPostgresql()
     const author = await Author.with({
+      binding: `own:${database.create('notes')}`,
       'one/main.mjs': server('one'),
       'one/old': '',
       'two/main.mjs': server('two'),
@@ -27,7 +31,11 @@ test(
     const pack =
       'chmod +x two/migrate; for each in one two; do mkdir $each/empty; tar czf $each.tar.gz $each; rm -r $each; done'
     execFileSync('sh', ['-ec', pack], { cwd: author.path('.') })
-    const [peer] = await author.start('--program one.tar.gz -- {node} main.mjs {port} {data}', 1)
+    const [peer] = await author.start(
+      '--program one.tar.gz --volume more:folder --volume db:postgresql -- {node} main.mjs {port} {data} {more}',
+      1
+    )
+    await author.succeed('service config --set database.db --file binding')
     await peer.until('serves', ({ served }) => served !== undefined)
     await http(peer, '/a')
 
@@ -35,22 +43,30 @@ test(
       '  added   migrate\n  changed main.mjs\n  removed old\n'
     )
     await http(peer, '/b')
+    database.sql('notes', "create table notes as select 'old'")
     expect(await author.fail(1, `revert ${quickly}`)).toMatch(/revert --on current.*revert --on snapshot/)
     await author.succeed(`revert --on current ${quickly}`)
-    expect(await http(peer, '/')).toBe('one ab')
+    expect(await http(peer, '/')).toBe('one ab ab')
 
     await author.succeed(`release two.tar.gz --migrate ./migrate\t{data} ${quickly}`)
-    expect(await http(peer, '/c')).toBe('two abMc')
+    expect(await http(peer, '/c')).toBe('two abMc abc')
+    database.sql('notes', "insert into notes values ('newer')")
     expect(await author.fail(1, `revert --on current ${quickly}`)).toContain('try instar revert --on snapshot')
     const reverting = author.succeed(`revert --on snapshot ${quickly}`)
     await peer.until('asks its operator', ({ problems }) =>
       problems.some(each => each.includes('instar peer approve 6'))
     )
-    expect(await http(peer, '/d')).toBe('two abMcd')
+    expect(await http(peer, '/d')).toBe('two abMcd abcd')
     await author.succeed('peer approve 6')
     expect(await reverting).toContain('returns to its SNAPSHOT')
-    expect(await http(peer, '/')).toBe('one ab')
-    const { setAside } = await peer.until('has set the writes aside', status => status.setAside.length > 0)
-    expect(await readFile(join(setAside[0]!.path, 'text'), 'utf8')).toBe('abMcd')
+    expect(await http(peer, '/')).toBe('one ab ab')
+    expect(database.sql('notes', 'table notes')).toBe('old')
+    const textOf = (path: string) =>
+      path.endsWith('.dump') ? database.textOfDump(path) : readFileSync(join(path, 'text'), 'utf8')
+    const setAside = async () =>
+      (await peer.status()).setAside?.filter(each => each.version === 4).map(each => textOf(each.path))
+    await expect
+      .poll(setAside, { timeout: 60_000 })
+      .toEqual(expect.arrayContaining(['abMcd', 'abcd', expect.stringContaining('newer')]))
   }
 )

@@ -103,6 +103,7 @@ export {
   flawOfReplicated,
   keepsSnapshot,
   rehearsalCommandOf,
+  releasePath,
   type Program,
   bundlesOfProgram,
   type ProgramPlan,

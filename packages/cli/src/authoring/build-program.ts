@@ -1,6 +1,6 @@
 import { posix } from 'node:path'
 import type { ProgramFacts, ProgramFiles } from '@instar/bundler'
-import { databasesOf, endpointsOf, InstarError, plural, type Program } from '@instar/core'
+import { databasesOf, endpointsOf, InstarError, plural, releasePath, type Program } from '@instar/core'
 
 /** The descriptor entry for an external program, and the bundles that contain the program's files. */
 export interface BuiltProgram {
@@ -97,10 +97,10 @@ export function assertNoSecrets(built: BuiltProgram | undefined, allowed: readon
 
 function buildFolderHints({ buildFolders }: ProgramFiles): string[] {
   return [...Map.groupBy(buildFolders, ([, folder]) => folder)]
-    .filter(([folder]) => folder !== '/instar/release')
+    .filter(([folder]) => folder !== releasePath)
     .map(
       ([folder, files]) =>
-        `The build folder ${folder} is named in ${someOf(files.map(([path]) => path).sort())}. Peers do not have that folder, and its files are not signed. If the program uses the path, build it for /instar/release, where the sandbox puts each release.`
+        `The build folder ${folder} is named in ${someOf(files.map(([path]) => path).sort())}. Peers do not have that folder, and its files are not signed. If the program uses the path, build it for ${releasePath}, where the sandbox puts each release.`
     )
 }
 

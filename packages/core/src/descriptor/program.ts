@@ -205,3 +205,6 @@ export function keepsSnapshot({
 
 /** How long a program may take to get ready, unless its author has set `readyMs`. */
 export const readyMsDefault = 60_000
+
+/** Every sandbox has a release at the same path, so software that stores its own path can be built for it. */
+export const releasePath = '/instar/release'

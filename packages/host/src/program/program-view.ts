@@ -1,13 +1,11 @@
 import { realpath } from 'node:fs/promises'
 import { lstatSync } from 'node:fs'
 import { join } from 'node:path'
-import { invariant, type ProgramPlan } from '@instar/core'
+import { invariant, releasePath, type ProgramPlan } from '@instar/core'
 import { dataFolderOf, snapshotsName, type FolderVolumes, type VolumeMount } from '@instar/simulator-runtime/host'
 import type { Launcher } from '../process/launcher.js'
 import type { Reach } from '../process/sandbox.js'
 
-/** Every sandbox has a release at the same path, so software that stores its own path can be built for it. */
-const releasePath = '/instar/release'
 const previousPath = '/instar/previous'
 
 interface Place {

@@ -1,0 +1,43 @@
+import { dirname, join } from 'node:path'
+import { expect, test } from 'vitest'
+import { exampleModule } from '../fixtures/modules.js'
+import { Author, http, quickly } from '../fixtures/releases.js'
+
+const folder = join(dirname(exampleModule('notes/v1')), 'v1')
+
+test(
+  'each operator approves a revert to the snapshot, which also replaces a gentler way back',
+  { timeout: 600_000 },
+  async () => {
+    const author = await Author.with({})
+    const peers = await author.start(
+      `--program ${folder} --ready /healthz -- {node} notes.mjs {data}/notes.db {port}`,
+      2
+    )
+    for (const peer of peers) {
+      await peer.until('serves', ({ served }) => served !== undefined)
+      await http(peer, '/notes', { text: 'old' })
+    }
+    for (const [revert, release] of [
+      [3, `${folder} --back exact`],
+      [5, exampleModule('notes/v2')]
+    ] as const) {
+      await author.succeed(`release ${release} ${quickly} --schedule eager`)
+      for (const peer of peers) await http(peer, '/notes', { text: 'newer' })
+      if (revert === 5) expect(await author.fail(2, 'revert --on current --yes')).toContain('contract has not changed')
+      const reverting = author.succeed(`revert --on snapshot ${quickly}`)
+      await peers[0].until('hears that the other peer waits', status =>
+        status.peers.some(({ versions }) =>
+          versions.some(each => each.reason?.includes(`instar peer approve ${revert}`))
+        )
+      )
+      for (const peer of peers) {
+        expect(await http(peer, '/notes')).toHaveLength(2)
+        await peer.control.approve(revert)
+        await peer.until('has committed the revert', ({ floor }) => floor === revert)
+        expect(await http(peer, '/notes')).toEqual([{ id: 1, text: 'old', done: false }])
+      }
+      await reverting
+    }
+  }
+)
