@@ -90,11 +90,13 @@ export function followSandbox(
   }
 }
 
-// The open namespace identifies the sandbox's processes, even if their ids are used again.
+// The open namespace identifies the sandbox's processes, even if their ids are used again. A process can hide its namespace, so the
+// final kill relies on the open folder of process 1 instead.
 const keeperScript = `
 trap '' HUP INT TERM
 while read -r name first <&3 || exit; [ "$name" != '"child-pid":' ]; do :; done
 first=\${first%,}
+command exec 5< "/proc/$first"
 command exec 4< "/proc/$first/ns/pid"
 read -r _
 inside() { [ "/proc/$1/ns/pid" -ef /proc/self/fd/4 ]; }
@@ -102,7 +104,7 @@ tenths=$1
 inside "$first" && [ "$tenths" -gt 0 ] && cd /proc &&
   for pid in [0-9]*; do inside "$pid" && kill -TERM "$pid" && kill -CONT "$pid"; done
 while [ "$tenths" -gt 0 ] && inside "$first" && [ -e "/proc/$first/exe" ]; do sleep 0.1; tenths=$((tenths - 1)); done
-inside "$first" && kill -KILL "$first"`
+[ -e /proc/self/fd/5/stat ] && kill -KILL "$first"`
 
 /**
  * Starts the keeper of a sandbox. It reads bubblewrap's `--info-fd` from its pipe 3. When its input closes, it sends SIGTERM to all processes
