@@ -115,6 +115,7 @@ test(
       ...releaseOf('one'),
       ...releaseOf('two'),
       ...releaseOf('three'),
+      '.instar-keys/marker': 'a private key',
       'data/saves': ''
     })
     await author.succeed(
@@ -136,7 +137,8 @@ test(
     await expect.poll(beforeCrash, patience).toEqual([])
     expect(await readFile(author.path('data/saves'), 'utf8')).toBe('.')
 
-    await start(peer)
+    await start(peer, ['--set', `sandbox.read=${author.path('.')}`])
+    expect(await shell(`cd ${author.path('.')}; cat two/name .instar-keys/marker 2> /dev/null`)).toBe('two')
     const beforeRepair = await hideProcess(shell)
     expect(await release('two')).toBe('one')
     expect(await beforeRepair()).toEqual([])

@@ -61,9 +61,11 @@ export async function readProgramFiles(named: string, module?: string): Promise<
     const parsed = parseManifest(manifestBytes)
     if (parsed.verdict !== 'accept') throw new Error(parsed.detail)
     const paths = [...manifest.files, ...(manifest.links ?? [])].map(each => each.path)
+    // The folders of an archive have not kept their modes.
+    const isShut = (each: string) => ownerOnly.has(each) || (isFolder && isInPrivateFolder(source, each))
     // Under a strict umask, all files are owner-only, and their modes say nothing.
     const isOpen = ownerOnly.size < manifest.files.length || (module !== undefined && isReadByOthers(module))
-    const privatePaths = paths.filter(each => environmentFile.test(each) || (isOpen && ownerOnly.has(each)))
+    const privatePaths = paths.filter(each => environmentFile.test(each) || (isOpen && isShut(each)))
     const buildFolders = search.result(new Set(paths))
     return { bundle: sha256(manifestBytes), manifest, manifestBytes, source, privatePaths, buildFolders }
   } catch (cause) {
@@ -86,6 +88,12 @@ export async function writeProgramFiles(dir: string, { manifest, manifestBytes, 
       copyFileSync(join(folder, path), join(dir, 'files', path), constants.COPYFILE_FICLONE)
   })
   await writeFile(join(dir, 'manifest.json'), manifestBytes)
+}
+
+/** Whether only the owner can read a folder between `root` and this relative path. */
+function isInPrivateFolder(root: string, path: string): boolean {
+  const parent = dirname(path)
+  return parent !== '.' && (!isReadByOthers(join(root, parent)) || isInPrivateFolder(root, parent))
 }
 
 async function scanFolder(

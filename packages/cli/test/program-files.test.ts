@@ -158,6 +158,15 @@ describe('a folder or an archive', () => {
     }
   })
 
+  it('is refused with a file in a private folder', async () => {
+    const script = 'mkdir -p app-1/secrets/a; touch app-1/secrets/a/key; chmod 700 app-1/secrets'
+    expect((await create(script)).err).toContain('add --public secrets/a/key')
+  })
+
+  it('is refused if the keys would lie in the adopted folder', async () => {
+    expect((await create('mkdir data', 'app-1 --adopt data --keys data/keys')).err).toContain('could read the keys')
+  })
+
   it.each([
     'mkdir app-1/node_modules; touch app-1/node_modules/.env',
     'touch app-1/.env.example',

@@ -50,10 +50,15 @@ function flawOfFolder({ files, run, ready, migrate, config, endpoints = {} }: Pr
   return missing === undefined ? undefined : `its command uses {${missing}}, so add --config ${missing}`
 }
 
+/** Whether `inner` is this folder or lies below it. Both paths are absolute, and need not exist. */
+export function contains(folder: string, inner: string): boolean {
+  const real = (path: string): string => (isFolder(path) ? realpathSync(path) : path) + sep
+  return real(inner).startsWith(real(folder))
+}
+
 /** Checks that a program's folder contains none of these private folders, because a bundle is public. @throws InstarError BadInput */
 export function assertOutside(folder: string, privateFolders: readonly string[]): void {
-  const real = (path: string): string => (isFolder(path) ? realpathSync(path) : path) + sep
-  const inside = privateFolders.find(each => real(each).startsWith(real(folder)))
+  const inside = privateFolders.find(each => contains(folder, each))
   if (inside === undefined) return
   throw new InstarError(
     'BadInput',

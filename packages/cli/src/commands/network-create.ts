@@ -5,7 +5,7 @@ import { dataPaths, isThere } from '@instar/node/control'
 import { buildClass } from '../authoring/build-class.js'
 import { buildGenesis, type Genesis, type GenesisInit } from '../authoring/build-genesis.js'
 import { fileChangesText } from '../authoring/file-changes.js'
-import { assertOutside, buildFolder } from '../authoring/program-folder.js'
+import { assertOutside, buildFolder, contains } from '../authoring/program-folder.js'
 import type { Command } from '../command.js'
 import type { Io } from '../io.js'
 import {
@@ -91,6 +91,14 @@ In a script, where you cannot type a passphrase:
   addDryRunOption(addNewPassphraseOptions(command))
 }
 
+function assertKeysOutsideData({ adopt, copy, keys }: Options, io: Io): void {
+  if (adopt === undefined || copy === true || !contains(resolve(io.cwd, adopt), resolve(io.cwd, keys))) return
+  throw new InstarError(
+    'BadInput',
+    `The service could read the keys, because ${keys} lies in the folder of --adopt: name another folder with --keys.`
+  )
+}
+
 async function create(run: readonly string[], options: Options, io: Io): Promise<void> {
   const isClass = options.class !== undefined && Object.keys(programSettingsOf(options, run)).length === 0
   const isProgram = options.class === undefined && run.length > 0
@@ -102,6 +110,7 @@ async function create(run: readonly string[], options: Options, io: Io): Promise
   const directory = dataDirectoryOf(options, io)
   if ((await isThere(directory)) && (await readdir(directory)).length > 0)
     throw new InstarError('BadInput', `${directory} is not empty: name a new folder for the first peer.`)
+  assertKeysOutsideData(options, io)
   const first = options.token === undefined ? undefined : createToken({ name: options.token, scope: 'write' }, io.now())
   // Ask for the passphrase before the slow build, so that the user learns at once if it is missing.
   const protection = options.dryRun === true ? 'unencrypted' : await newProtectionOf(options, io)

@@ -1,5 +1,6 @@
+import { existsSync } from 'node:fs'
 import { mkdir } from 'node:fs/promises'
-import { join } from 'node:path'
+import { dirname, join, resolve } from 'node:path'
 import { InstarError, instarVersion } from '@instar/core'
 import { isHostCommand, endOrphans, findSandbox, readStateVersion } from '@instar/host'
 import { openOnlineSigner } from '@instar/network'
@@ -49,7 +50,11 @@ async function assemblePeer(options: PeerOptions): Promise<Peer> {
   const signer = options.onlineKeys === undefined ? undefined : await openOnlineSigner(options.onlineKeys)
   const directory = await openDataDirectory(options.dataDirectory)
   try {
-    const keys = [options.onlineKeys?.directory, process.env['INSTAR_KEYS']].filter(each => each !== undefined)
+    // By default, `network create` puts the keys into the current folder, beside the peer's directory.
+    const usual = ['.', dirname(directory.paths.root)].map(each => resolve(each, '.instar-keys')).filter(existsSync)
+    const keys = [...usual, options.onlineKeys?.directory, process.env['INSTAR_KEYS']].filter(
+      each => each !== undefined
+    )
     const found = await findSandbox(directory.paths, config.sandbox, keys)
     const journal = await Journal.open(directory.paths.journal)
     const log = options.log ?? openLog(directory.paths.log)

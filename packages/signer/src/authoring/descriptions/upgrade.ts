@@ -78,7 +78,7 @@ function describeLastMember({ schedule: { beforeLast } }: ClassUpgrade): readonl
 /** Lists every field of a program. Values are shown as JSON, so that the signer sees where each argument begins and ends. */
 function describeProgram({ files, run, endpoints, ...others }: Program): readonly string[] {
   return [
-    '  PROGRAM: its commands run with all rights of the user that runs the peer',
+    "  PROGRAM: its commands run in each peer's sandbox, or without one with all rights of the peer's user",
     ...Object.entries({ run, ...others }).map(([name, value]) => `    ${name}: ${JSON.stringify(value)}`),
     ...(endpoints === undefined ? [] : describeEndpoints(endpointsOf({ endpoints }))),
     ...Object.entries(files).map(([platform, bundle]) => `    files (${platform}): bundle ${bundle}`)
