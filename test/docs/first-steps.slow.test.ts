@@ -1,12 +1,14 @@
 // These tests follow a new user's first steps in an empty folder, using a real shell and the machine's Node and npm. npm installs
 // third-party packages from its cache or registry. The `@instar/…` scope points to a local server, which must receive no requests.
 import { once } from 'node:events'
-import { mkdtemp, readFile, rm } from 'node:fs/promises'
+import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises'
 import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { tmpdir } from 'node:os'
 import { delimiter, dirname, join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
+import { intSetModule } from '../fixtures/modules.js'
+import { Author, quickly } from '../fixtures/releases.js'
 import { commandsOf, Terminal } from '../fixtures/terminal.js'
 
 const clone = join(import.meta.dirname, '../..')
@@ -59,6 +61,28 @@ test('the packed command installs alone, and the steps that `upgrade new` prints
   // A colleague with a clone installs the project from its lockfile, and gets the same bundle.
   await terminal.run('npm ci --ignore-scripts')
   await terminal.run('"$CLONE/bin/instar" proposal show upgrade/proposal.json counter-with-history.ts')
+  expect(requests).toEqual([])
+})
+
+test('the example of the packed peer joins a network, upgrades, answers and stops', { timeout }, async () => {
+  const { terminal, folder, requests } = await openTerminal()
+  await terminal.run('npm --prefix "$CLONE" run pack node')
+  await terminal.run(`echo '{ "type": "module" }' > package.json && npm install ./instar-node-*.tgz`)
+  const author = await Author.with({})
+  const [first] = await author.start(`--class ${intSetModule(1)}`, 1)
+  const { ticket } = JSON.parse(await author.succeed('ticket --keys keys --json')) as { ticket: string }
+  const example = /^```ts\n([^`]*)/m.exec(await readFile(join(clone, 'packages/node/README.md'), 'utf8'))![1]!
+  const options = `'${ticket}', listen: ['/ip4/127.0.0.1/tcp/0']`
+  await writeFile(join(folder, 'main.ts'), example.replace("'instar1…'", options))
+
+  const ended = terminal.run(`${process.execPath} main.ts`)
+  await Promise.race([ended, first.until('sees the peer serve', ({ peers }) => peers[0]?.served !== undefined)])
+  expect(await author.succeed(`release ${intSetModule(2)} --schedule eager ${quickly}`)).toContain(
+    'at 2 of 2 live peers'
+  )
+  const data = `--data ${join(folder, 'two')}`
+  expect(await author.succeed(`call contains 7 --at-version 1 ${data}`)).toContain('false')
+  await Promise.all([author.succeed(`peer stop ${data}`), ended])
   expect(requests).toEqual([])
 })
 
