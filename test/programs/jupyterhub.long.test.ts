@@ -48,16 +48,13 @@ test(
     expect(await hub()).toEqual(['4.1.6', 'ada'])
 
     const start = author.path('jupyterhub-5.4.6/start')
-    await writeFile(
-      start,
-      script.replace(/exec python.*/s, () => 'python -m jupyterhub upgrade-db --db "$2"; exit 1')
-    )
+    await writeFile(start, `${script.replace(/exec python.*--upgrade-db/, 'python -m jupyterhub upgrade-db')}exit 1`)
     expect(await author.fail(1, `${command('release')} ${quickly}`)).toContain('Version 2 failed')
     await api('users/bob', 'POST')
     expect(await hub()).toEqual(['4.1.6', 'ada', 'bob'])
-    const newTable = 'CREATE TABLE public.shares'
-    expect(server.textOfDump((await peer.status()).setAside![0]!.path)).toContain(newTable)
-    expect(server.contents('hub')).not.toContain(newTable)
+    const newColumn = 'managed_by_auth'
+    expect(server.textOfDump((await peer.status()).setAside![0]!.path)).toContain(newColumn)
+    expect(server.contents('hub')).not.toContain(newColumn)
 
     await writeFile(start, script)
     await author.succeed(`${command('release')} ${quickly}`)
