@@ -123,7 +123,15 @@ export class HostChild {
     this.exited = this.#waitForExit(init, startedAt)
     // A host whose data socket is closed cannot answer calls. It is about to end, or it sent an invalid frame.
     void this.channel.closed.then(() => void setTimeout(() => void this.kill(), closeMs).unref())
-    child.once('message', () => (this.pid = this.#started.pid())).on('message', init.onMessage)
+    child.once('message', () => (this.pid = this.#started.pid()))
+    child.on('message', (message: FromHost) => {
+      try {
+        init.onMessage(message)
+      } catch (err) {
+        // The service's code can send anything, and some libraries send `ready` to their parent process.
+        init.log.debug({ err }, 'ignored a malformed message of a host')
+      }
+    })
   }
 
   /** See `HostOutput.maybeHint`. The host's report may have any shape. */
