@@ -16,7 +16,7 @@ test(
     const [first, other] = await author.start('--program one -- {node} main.mjs {port}', 2)
     const canary = other!
     const stranger = new LocalPeer('stranger', author.path('stranger'), () => author.network.ticket())
-    onTestFinished(async () => void (await stranger.stop()))
+    onTestFinished(() => stranger.stop())
     await stranger.start({ words: ['--allow-programs', '--http', '0'] })
     const release = (folder: string) => author.fail(1, `release ${folder} ${quickly} --schedule canary:${canary.id}`)
 

@@ -74,7 +74,7 @@ test(
     onTestFinished(() => dataDisk.unmount())
     writeFileSync(author.path('data/large'), Buffer.alloc(32 * 1024 * 1024, 1))
     const [peer] = await author.start('--program one --adopt data -- {node} main.mjs {port} {data}', 1)
-    onTestFinished(async () => void (await peer.stop()))
+    onTestFinished(() => peer.stop())
     await peer.until('serves', ({ served }) => served !== undefined)
     expect(await http(peer, '/a')).toBe('one a')
     await author.succeed(`release two ${quickly} --back none --irreversible`)

@@ -15,7 +15,7 @@ export async function withReleaseFolder<T>(source: string, use: (folder: string)
   try {
     return await use(await unpack(source, scratch))
   } catch (cause) {
-    if (errorCodeOf(cause)?.startsWith('Z_') !== true) throw cause
+    if (!errorCodeOf(cause).startsWith('Z_')) throw cause
     throw new Error('it is not a complete .tar.gz; download or pack it again', { cause })
   } finally {
     await rm(scratch, { recursive: true, force: true })

@@ -62,7 +62,11 @@ type Compiled = BuildResult<{ write: false; metafile: true }>
 async function compileModule(source: string, { forDebugger, onSource }: BuildBundleInit): Promise<Compiled> {
   const reportSources: Plugin = {
     name: 'report-sources',
-    setup: each => each.onLoad({ filter: /./, namespace: 'file' }, ({ path }) => void onSource?.(path))
+    setup: each =>
+      each.onLoad({ filter: /./, namespace: 'file' }, ({ path }) => {
+        onSource?.(path)
+        return undefined
+      })
   }
   const mapped: BuildOptions = {
     sourcemap: 'external',

@@ -76,7 +76,10 @@ function at<T>(path: Path, work: (entry: Buffer) => T): T {
 
 /** Creates a private folder and its parents, unless they exist. */
 async function makeFolder(path: string): Promise<void> {
-  if (existsSync(path)) return on(path, () => undefined)
+  if (existsSync(path)) {
+    on(path, () => undefined)
+    return
+  }
   await makeFolder(dirname(path))
   await at(path, entry => mkdir(entry, { recursive: true, mode: 0o700 }))
 }

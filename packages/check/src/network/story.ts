@@ -47,6 +47,6 @@ export function storyOf(lines: readonly StoryLine[], wrong: StoryLine | undefine
 function wordsOf(call: NodeCall): string {
   const { from, to, kind, error, result } = call
   const answer = error === undefined ? show(result) : `${error.code} (${error.detail.message})`
-  const name = nameOf(call).replace(/^v0\./, '')
+  const name = call.version === 0 ? nameOf(call).replace(/^\w+\./, '') : nameOf(call)
   return `${kind === 'timer' ? 'a timer' : from} calls ${to}: ${name} = ${answer}`
 }

@@ -145,6 +145,7 @@ Settings, with examples (an empty value, as in --set metrics=, restores the defa
   relay=false                     do not relay for members behind routers
   relay.mbits=10                  limit relaying; also relay.members and relay.connections
   bundleMbits.up=8                limit the sending of code, in Mbit/s; also bundleMbits.down
+  dev={}                          do not rehearse patches; instar dev sets this for its peers
   sandbox.read=/opt/java,/srv/a   let the service read these paths; sandbox.write lets it write
   sandbox.hide=/usr/share/keys    hide these paths from the service
   sandbox=false                   give the service all rights of this user

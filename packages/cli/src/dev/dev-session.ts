@@ -101,14 +101,18 @@ export class DevSession {
       if (code === undefined) return
       if (network === undefined || this.#dashboard === undefined) return this.#startAfresh(code)
       const difference = network.differenceTo(code)
-      if (difference !== undefined)
-        return this.#screen.notice(
+      if (difference !== undefined) {
+        this.#screen.notice(
           `${difference}.`,
           '  The old code still runs. Press f to start afresh, with an empty state.'
         )
+        return
+      }
       this.#screen.progress('Releasing…')
-      if (!(await network.release(code)))
-        return this.#screen.done('unchanged', 'The peers already run this code.', network)
+      if (!(await network.release(code))) {
+        this.#screen.done('unchanged', 'The peers already run this code.', network)
+        return
+      }
       const versions = `v${network.base}${network.upgrade === undefined ? '' : ` and its upgrade v${network.upgrade}`}`
       this.#screen.done('released', `Released ${versions} in ${Math.round(performance.now() - savedMs)} ms.`, network)
     })
@@ -167,8 +171,10 @@ export class DevSession {
       const action = actionsOf(network)[key]
       if (action === undefined) return
       const peer = action.peers.find(each => digits === '' || each === network.peers[Number(digits) - 1])
-      if (peer === undefined)
-        return this.#screen.notice(`${digits === '' ? 'No peer can' : `Peer ${digits} cannot`} be ${action.done} now.`)
+      if (peer === undefined) {
+        this.#screen.notice(`${digits === '' ? 'No peer can' : `Peer ${digits} cannot`} be ${action.done} now.`)
+        return
+      }
       await action.run(peer)
       this.#screen.done(action.type, `${peer.name} is ${action.done}.`, network)
     })

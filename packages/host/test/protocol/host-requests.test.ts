@@ -30,6 +30,7 @@ function connect(handlers: Partial<Handlers>) {
       program: () => undefined,
       callsEnded: () => undefined,
       started: note,
+      exception: note,
       crashed: note
     }
   })

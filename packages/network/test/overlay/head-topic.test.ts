@@ -150,7 +150,9 @@ test('gossip leaves out the descriptor of a program, and a peer fetches it befor
     },
     network: network.network,
     trust,
-    pullFrom: async peer => void (await trust.submit(network.documents.at(-1)!, peer)),
+    pullFrom: async peer => {
+      await trust.submit(network.documents.at(-1)!, peer)
+    },
     log: pino({ level: 'silent' })
   })
   expect([(await validate!()).verdict, trust.newest().version]).toEqual(['accept', 1])

@@ -267,9 +267,9 @@ export class TestObject {
 
   /**
    * Rolls back to the version before the upgrade. This needs `keepBefore`, except after a twin upgrade or a patch. Pass `transform` to use
-   * the upgrade's reverse transform instead.
+   * the upgrade's reverse transform instead, or `copy` to return to a kept state.
    */
-  rollBack(version: number, by?: 'transform'): Promise<StateMeta> {
+  rollBack(version: number, by?: 'transform' | 'copy'): Promise<StateMeta> {
     return this.#switchHost(
       // After a rollback with a reverse transform, stop serving the newer version, as a real peer does.
       { current: version, onTrial: false, ...defined({ highest: by === undefined ? undefined : version }) },

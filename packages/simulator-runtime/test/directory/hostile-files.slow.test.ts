@@ -127,7 +127,9 @@ describe('files that a service controls', needs('Linux'), () => {
         const made = create()
         const target = name.endsWith('key') ? join(made.outside, 'key') : made.outside
         reached = 0
-        const swap = () => void (++reached === moment && made.replace(name, path => fs.symlinkSync(target, path)))
+        const swap = () => {
+          if (++reached === moment) made.replace(name, path => fs.symlinkSync(target, path))
+        }
         await Promise.allSettled([host.prepareSnapshot(made.state, true, signal, swap)])
         made.assertHarmless(`moment ${moment}`)
         await Promise.allSettled([snapshot(made.state)])

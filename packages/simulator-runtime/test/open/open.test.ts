@@ -251,9 +251,9 @@ describe('rolling back by copy', () => {
   })
 
   it('fails if the old state was not kept', async () => {
-    object = await createTestObject({ versions: [v1, v2(copying(() => undefined))], directory })
+    object = await createTestObject({ versions: [v1, v1Again], directory })
     await object.upgrade()
-    await expect(object.rollBack(1)).rejects.toMatchObject({ code: 'HostFailed' })
+    await expect(object.rollBack(1, 'copy')).rejects.toMatchObject({ code: 'HostFailed' })
     expect(await object.call(2, 'all', [])).toEqual([])
   })
 })

@@ -144,7 +144,7 @@ export class PeerController {
     if (!why.self) return withSharedOutput(why, engine.state, this.#init.sync)
     for (const each of this.#init.exchange.progress().values())
       why.summary += ` It is ${downloadWords(each)}${each.reason === undefined ? '' : `, but ${each.reason}`}.`
-    if (why.self) why.exceptions = this.#init.exceptions.list()
+    why.exceptions = this.#init.exceptions.list()
     const { output } = faultRecord
     return output !== undefined && output.version >= engine.state.running ? { ...why, output } : why
   }
