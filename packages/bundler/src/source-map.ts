@@ -3,6 +3,7 @@
 
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { unescape } from 'node:querystring'
 import { pathToFileURL } from 'node:url'
 import { decode, encode, type SourceMapSegment } from '@jridgewell/sourcemap-codec'
 import type { Metafile, Plugin } from 'esbuild'
@@ -15,7 +16,7 @@ import type { Metafile, Plugin } from 'esbuild'
 export function toSourceMapComment(compiled: string, metafile: Metafile, debuggedFolder?: string): string {
   const whole = JSON.parse(compiled) as { sources: string[]; mappings: string }
   const sources = ownFiles(metafile)
-  const indexes = whole.sources.map(path => sources.indexOf(path))
+  const indexes = whole.sources.map(url => sources.indexOf(unescape(url)))
   let wasOwn = false
   const keepOwn = ([at, source = -1, line = 0, column = 0]: SourceMapSegment): SourceMapSegment[] => {
     const index = indexes[source] ?? -1
@@ -39,9 +40,13 @@ export const withoutInputMaps: Plugin = {
   name: 'without-input-maps',
   setup: build =>
     build.onLoad({ filter: /\.[cm]?js$/, namespace: 'file' }, ({ path, with: attributes }) => {
-      if (path.includes('node_modules') || 'type' in attributes) return undefined
+      if (isInstalled(path) || 'type' in attributes) return undefined
       return { contents: readFileSync(path, 'utf8').replace(/\n\/\/# sourceMappingURL=\S+\s*$/, '\n'), loader: 'js' }
     })
+}
+
+function isInstalled(path: string): boolean {
+  return path.split(/[/\\]/).includes('node_modules')
 }
 
 /** Lists the module, and the files that it reaches without importing a package. */
@@ -49,6 +54,6 @@ function ownFiles({ inputs, outputs }: Metafile): string[] {
   const files = new Set(Object.values(outputs).flatMap(each => each.entryPoint ?? []))
   for (const file of files)
     for (const { path, original = '', with: attributes } of inputs[file]?.imports ?? [])
-      if (/^[.#]/.test(original) && attributes === undefined && !path.includes('node_modules')) files.add(path)
+      if (/^[.#]/.test(original) && attributes === undefined && !isInstalled(path)) files.add(path)
   return [...files]
 }

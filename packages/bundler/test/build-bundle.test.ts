@@ -79,6 +79,24 @@ describe('building a bundle', () => {
     expect(entry).toMatchObject({ originalSource: 'word.js', originalColumn: 20 })
   })
 
+  it('maps a file of any name, and gives the same id in any folder and with any line ends', async () => {
+    const name = 'größe [1].js'
+    const foreignMap = btoa(JSON.stringify({ version: 3, sources: ['other.ts'], mappings: 'AAAA' }))
+    const text = `\nexport default 'large'\n//# sourceMappingURL=data:application/json;base64,${foreignMap}\n`
+    await write({ [`one/${name}`]: text, [`no_node_modules/${name}`]: text.replaceAll('\n', '\r\n') })
+    for (const each of ['one', 'no_node_modules'])
+      await write({ [`${each}/a.ts`]: `export { default } from './${name}'` })
+    await symlink(join(folder, 'no_node_modules'), join(folder, 'link'))
+    const { bundle, files } = await buildBundle({ entry: join(folder, 'one/a.ts') })
+    expect((await buildBundle({ entry: join(folder, 'link/a.ts') })).bundle).toBe(bundle)
+    const code = Buffer.from(files.get('a.mjs')!).toString()
+    const map = JSON.parse(Buffer.from(code.split(',').at(-1)!, 'base64').toString()) as SourceMapPayload
+    expect(new SourceMap(map).findEntry(0, code.indexOf('"large"'))).toMatchObject({
+      originalSource: name,
+      originalLine: 1
+    })
+  })
+
   it('gives another id for changed code', async () => {
     await write(below('one', { 'a.ts': 'export default 1' }))
     const before = await buildBundle({ entry: join(folder, 'one/a.ts') })
