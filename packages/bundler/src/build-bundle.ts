@@ -160,8 +160,7 @@ function nativeRefused(source: string, path: string): InstarError {
 
 /** Returns the faulty lines of a failed build, each with a mark below the fault. Empty for other errors. */
 export function excerptsOf(thrown: unknown): string[] {
-  const { errors = [] } = ((thrown instanceof InstarError ? thrown.cause : undefined) ?? {}) as Partial<BuildFailure>
-  return errors
+  return errorsOf(thrown)
     .slice(0, 5)
     .flatMap(({ location: at }) =>
       at === null || at.lineText.length > 200
@@ -171,6 +170,21 @@ export function excerptsOf(thrown: unknown): string[] {
             `       │ ${' '.repeat(at.column)}${'^'.repeat(at.length || 1)}`
           ]
     )
+}
+
+/** Returns the absolute paths of the relative imports that a failed build of `entry` has not found. */
+export function missingImportsOf(thrown: unknown, entry: string): string[] {
+  return errorsOf(thrown).flatMap(({ text, location }) => {
+    const [, path] = /^Could not resolve "(\..*)"$/.exec(text) ?? []
+    return path === undefined || location === null
+      ? []
+      : [resolve(realpathSync(dirname(entry)), dirname(location.file), path)]
+  })
+}
+
+function errorsOf(thrown: unknown): BuildFailure['errors'] {
+  const { errors = [] } = ((thrown instanceof InstarError ? thrown.cause : undefined) ?? {}) as Partial<BuildFailure>
+  return errors
 }
 
 function buildFailed(source: string, cause: unknown): InstarError {

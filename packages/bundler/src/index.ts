@@ -1,5 +1,5 @@
 export { withReleaseFolder } from './archive.js'
-export { buildBundle, bundleOf, excerptsOf, type BuiltBundle } from './build-bundle.js'
+export { buildBundle, bundleOf, excerptsOf, missingImportsOf, type BuiltBundle } from './build-bundle.js'
 export { buildScheduleBundle, scheduleEntryOf } from './build-schedule.js'
 export { buildSpecification } from './build-specification.js'
 export { readBundle, verifyBundle, writeBundle, type Bundle } from './bundle-files.js'

@@ -7,7 +7,7 @@ import { mkdir, readFile, rm, writeFile } from 'node:fs/promises'
 import { createServer } from 'node:net'
 import { basename, join, resolve } from 'node:path'
 import { compareContracts } from '@instar/bundler'
-import { InstarError, invariant, toPeerName } from '@instar/core'
+import { InstarError, invariant, messageOf, toPeerName } from '@instar/core'
 import { dataPaths } from '@instar/node/control'
 import type { BuiltClass } from '../authoring/build-class.js'
 import { buildGenesis } from '../authoring/build-genesis.js'
@@ -64,7 +64,7 @@ export class DevNetwork {
   async start(): Promise<void> {
     const { directory, io, signal, config, onOutput } = this.#init
     const { classes } = this.#code
-    if (config !== undefined) this.#config = parseEnvFile(await readFile(resolve(io.cwd, config), 'utf8'))
+    if (config !== undefined) this.#config = await readConfig(resolve(io.cwd, config))
     this.#assertConfig(classes)
     const modules = classes.map(module => ({ name: undefined, module }))
     const genesis = buildGenesis({ modules, title: titleOf(classes), durability: 'os', nowMs: io.now() })
@@ -210,6 +210,13 @@ async function forAll(peers: readonly DevPeer[], work: (peer: DevPeer) => Promis
   const all = peers.map(work)
   await Promise.allSettled(all)
   await Promise.all(all)
+}
+
+async function readConfig(path: string): Promise<Record<string, string>> {
+  const text = await readFile(path, 'utf8').catch((cause: unknown) => {
+    throw new InstarError('BadInput', `The file of --config cannot be read: ${messageOf(cause)}.`, { cause })
+  })
+  return parseEnvFile(text)
 }
 
 function titleOf(modules: readonly BuiltClass[]): string {

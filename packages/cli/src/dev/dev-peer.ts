@@ -1,5 +1,5 @@
 import { setTimeout as pause } from 'node:timers/promises'
-import { InstarError, isFailurePhase, toClause } from '@instar/core'
+import { InstarError, isFailurePhase, maybeParseJson, toClause } from '@instar/core'
 import type { PeerStatus } from '@instar/node/control'
 import { LocalPeer } from '../local/local-peer.js'
 
@@ -39,6 +39,10 @@ export class DevPeer extends LocalPeer {
       ...['shareOutput=true', ...settings].flatMap(each => ['--set', each])
     ]
     await this.start({ className, words, env: { INSTAR_LOG: 'info' } }).catch((cause: unknown) => {
+      const { error } = (maybeParseJson(this.output.at(-1) ?? '') ?? {}) as {
+        error?: { code: string; message: string }
+      }
+      if (error?.code === 'BadInput') throw new InstarError('BadInput', error.message, { cause })
       throw new InstarError('PeerNotRunning', `The peer ${(cause as Error).message}`, { cause })
     })
   }

@@ -4,7 +4,7 @@ import { join, resolve } from 'node:path'
 import { InstarError } from '@instar/core'
 import { serveDashboard } from '@instar/dashboard'
 import { interruptedExitCode } from '../exit-code.js'
-import { isFolder } from '../files.js'
+import { isFolderOrArchive } from '../files.js'
 import type { Io } from '../io.js'
 import { DevNetwork, type DevOptions } from './dev-network.js'
 import type { DevPeer } from './dev-peer.js'
@@ -30,8 +30,12 @@ export class DevSession {
   /** @throws InstarError BadInput */
   constructor(modules: readonly string[], options: DevOptions, io: Io) {
     const entries = [...new Set(modules.map(each => resolve(io.cwd, each)))]
-    const folder = entries.find(each => isFolder(each))
-    if (folder !== undefined) throw new InstarError('BadInput', `${folder} is a folder: name the module of a class.`)
+    const folder = entries.find(each => isFolderOrArchive(each))
+    if (folder !== undefined)
+      throw new InstarError(
+        'BadInput',
+        `${folder} is a folder or an archive: name the module of a class. For a program, use instar network create --program.`
+      )
     this.#options = options
     this.#io = io
     this.#screen = new DevScreen(io)

@@ -1,6 +1,6 @@
-import { mkdirSync, watch, writeFileSync, type FSWatcher } from 'node:fs'
+import { existsSync, mkdirSync, watch, writeFileSync, type FSWatcher } from 'node:fs'
 import { dirname, join, sep } from 'node:path'
-import { buildBundle, prepareInspection, type Inspection } from '@instar/bundler'
+import { buildBundle, missingImportsOf, prepareInspection, type Inspection } from '@instar/bundler'
 import { InstarError, isSameJson, messageOf } from '@instar/core'
 import { toBuiltClass, type BuiltClass } from '../authoring/build-class.js'
 
@@ -67,7 +67,7 @@ export class Sources {
 
   async #buildOne(module: Module, signal: AbortSignal): Promise<BuiltClass> {
     const { entry, copy, last } = module
-    const built = await buildBundle({ entry, forDebugger: this.#init.forDebugger, onSource: path => this.#watch(path) })
+    const built = await this.#bundle(entry)
     signal.throwIfAborted()
     const isSame = built.bundle === last?.built.bundle
     if (isSame && last.builtProgram === undefined) return last
@@ -78,6 +78,18 @@ export class Sources {
     const next = await toBuiltClass(built, entry, copy, run())
     module.last = isSame && isSameJson(next.builtProgram?.program, last.builtProgram?.program) ? last : next
     return module.last
+  }
+
+  async #bundle(entry: string): Promise<BuiltClass['built']> {
+    try {
+      return await buildBundle({ entry, forDebugger: this.#init.forDebugger, onSource: path => this.#watch(path) })
+    } catch (thrown) {
+      const watched = this.#files.size + this.#watchers.size
+      for (const path of missingImportsOf(thrown, entry)) this.#watch(firstMissing(path))
+      if (this.#files.size + this.#watchers.size === watched) throw thrown
+      // The file may have appeared before it was watched.
+      return this.#bundle(entry)
+    }
   }
 
   /** Watches the folder instead of the file, because many editors replace the file when they save it. */
@@ -108,6 +120,11 @@ export class Sources {
     clearTimeout(this.#timer)
     this.#timer = setTimeout(this.#init.onSave, quietMs)
   }
+}
+
+/** Returns the outermost missing folder of a path, or else the path. */
+function firstMissing(path: string): string {
+  return existsSync(dirname(path)) ? path : firstMissing(dirname(path))
 }
 
 function toCode(modules: readonly BuiltClass[]): Code {

@@ -1,0 +1,29 @@
+import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { expect, it, onTestFinished } from 'vitest'
+import { Sources } from '../src/dev/sources.js'
+
+it('notices a missing import that appears in a new folder', { timeout: 60_000 }, async () => {
+  const folder = await mkdtemp(join(tmpdir(), 'instar-'))
+  const entry = join(folder, 'a.ts')
+  await writeFile(entry, "import './new/b.ts'")
+  let saved = Promise.withResolvers<undefined>()
+  const sources = new Sources({
+    directory: join(folder, 'built'),
+    entries: [entry],
+    forDebugger: false,
+    onSave: () => saved.resolve(undefined),
+    onProblem: message => saved.reject(new Error(message))
+  })
+  onTestFinished(async () => {
+    sources.close()
+    await rm(folder, { recursive: true })
+  })
+  for (const change of [() => mkdir(join(folder, 'new')), () => writeFile(join(folder, 'new/b.ts'), '')]) {
+    await expect(sources.build(new AbortController().signal)).rejects.toThrow('./new/b.ts')
+    saved = Promise.withResolvers()
+    await change()
+    await saved.promise
+  }
+})
