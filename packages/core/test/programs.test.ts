@@ -182,6 +182,21 @@ describe('a revert to the snapshot', () => {
     }
   )
 
+  it('rescues a program that no longer starts, soon after its start timeout', () => {
+    const { peer } = reverted({ back: 'copy' })
+    const failure = { cause: 'it exits', stage: 'opened', restored: false, programFailed: true } as const
+    const faults: Simulation['options']['faults'] = {
+      switch: plan => (plan.object.version === 2 ? failure : undefined)
+    }
+    Object.assign(peer.simulation.options, { faults, timing: { retryMinMs: 1000, retryMaxMs: 300_000 } })
+    restart(peer)
+    const approvedMs = peer.simulation.wallMs()
+    peer.input(approval)
+    peer.simulation.run(() => peer.state.running !== 2)
+    expect(peer.state.running).toBe(1)
+    expect(peer.simulation.wallMs() - approvedMs).toBeLessThan(60_000)
+  })
+
   it.each([
     ['has no snapshot', { back: 'copy' }, false],
     [

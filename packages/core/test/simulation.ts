@@ -121,6 +121,7 @@ export interface SimulationOptions {
           moved?: boolean
           transient?: boolean
           wasKilled?: boolean
+          programFailed?: boolean
         }
       | undefined
   }
@@ -590,6 +591,7 @@ export class SimulatedPeer {
         cause,
         transient,
         wasKilled: fault?.wasKilled === true,
+        programFailed: fault?.programFailed === true,
         stage,
         restored,
         stateVersion: this.disk.meta?.current

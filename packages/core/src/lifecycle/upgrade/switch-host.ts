@@ -280,6 +280,9 @@ function startFailed(turn: Turn, plan: HostPlan, outcome: SwitchFailure): void {
   // A simulation object cannot keep a program from starting.
   const future = outcome.programFailed === true ? undefined : plan.future.at(-1)?.revision
   if (future === undefined) countHostCrash(turn, cause)
+  // A repair waits until the crash loop is certain, so a program's excused tries must not lengthen these pauses.
+  if (outcome.programFailed === true && host.loopCrashes > 0)
+    host.retryMonoMs = Math.min(host.retryMonoMs, turn.now.monoMs + backoffMs(config.timing, host.loopCrashes))
   const progress = versions.get(future ?? running)
   if (progress === undefined || host.failures < crashesMax || !isFinalFailure(config.timing, host.failures, outcome))
     return
