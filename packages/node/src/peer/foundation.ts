@@ -14,6 +14,8 @@ import type { PeerConfiguration, PeerOptions } from '../operator/settings/option
 import { PeerEvents } from '../engine/peer-events.js'
 
 export interface PartsInit extends FoundSandbox {
+  /** The folders with signing keys that the peer knows of. */
+  readonly keys: readonly string[]
   readonly options: PeerOptions
   readonly config: PeerConfiguration
   readonly seed: GenesisSeed | undefined

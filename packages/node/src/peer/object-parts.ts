@@ -118,7 +118,7 @@ function createHostParts(foundation: Foundation, { run, trust, admission }: Netw
     }
   })
   const ports = new Ports(paths.ports)
-  const volumes = new FolderVolumes(paths, () => serviceConfig.values)
+  const volumes = new FolderVolumes({ ...paths, keys: foundation.keys }, () => serviceConfig.values)
   const programs = new ProgramRunner(
     {
       ...{ launcher, folderOf, stateDirectory: paths.state, databases: paths.databases, volumes },

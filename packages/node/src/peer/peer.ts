@@ -1,6 +1,5 @@
-import { existsSync } from 'node:fs'
 import { mkdir } from 'node:fs/promises'
-import { dirname, join, resolve } from 'node:path'
+import { join } from 'node:path'
 import { InstarError, instarVersion } from '@instar/core'
 import { isHostCommand, endOrphans, findSandbox, readStateVersion } from '@instar/host'
 import { openOnlineSigner } from '@instar/network'
@@ -12,6 +11,7 @@ import { parseFaults } from '../engine/faults.js'
 import { readGenesisSeed, type GenesisSeed } from '../storage/genesis-seed.js'
 import { Journal } from '../storage/journal.js'
 import { openLog } from '../operator/control/log.js'
+import { keyFoldersOf } from '../operator/settings/key-folders.js'
 import { settleConfig, type PeerOptions } from '../operator/settings/options.js'
 import type { RunningListener } from '../calls/endpoint-listeners.js'
 import { createParts, type Parts } from './parts.js'
@@ -50,11 +50,7 @@ async function assemblePeer(options: PeerOptions): Promise<Peer> {
   const signer = options.onlineKeys === undefined ? undefined : await openOnlineSigner(options.onlineKeys)
   const directory = await openDataDirectory(options.dataDirectory)
   try {
-    // By default, `network create` puts the keys into the current folder, beside the peer's directory.
-    const usual = ['.', dirname(directory.paths.root)].map(each => resolve(each, '.instar-keys')).filter(existsSync)
-    const keys = [...usual, options.onlineKeys?.directory, process.env['INSTAR_KEYS']].filter(
-      each => each !== undefined
-    )
+    const keys = keyFoldersOf(directory.paths.root, options.onlineKeys?.directory)
     const found = await findSandbox(directory.paths, config.sandbox, keys)
     const journal = await Journal.open(directory.paths.journal)
     const log = options.log ?? openLog(directory.paths.log)
@@ -68,7 +64,7 @@ async function assemblePeer(options: PeerOptions): Promise<Peer> {
     const stopping = new AbortController()
     const { signal } = stopping
     return new Peer(
-      await createParts({ ...found, options, config, seed, directory, journal, faults, signer, log, signal }),
+      await createParts({ ...found, keys, options, config, seed, directory, journal, faults, signer, log, signal }),
       stopping
     )
   } catch (thrown) {

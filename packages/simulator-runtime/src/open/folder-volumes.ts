@@ -30,6 +30,11 @@ import { directoryOf, findOccupant, isOfService, setOccupant } from '../director
 
 type Declared = Pick<Program, 'volumes'> | undefined
 
+interface Paths extends Pick<DataPaths, 'root' | 'state' | 'volumes'> {
+  /** Folders with signing keys. No volume may contain one, because the sandbox does not hide its copies. */
+  readonly keys?: readonly string[]
+}
+
 /** A folder that a command gets. */
 export interface VolumeMount {
   readonly name: string
@@ -43,13 +48,13 @@ const loose = 'loose.'
 
 /** The folder volumes of one peer, or their copies in a rehearsal. Methods throw InstarError StateDamaged if a folder is unusable. */
 export class FolderVolumes {
-  readonly #paths: Pick<DataPaths, 'root' | 'state' | 'volumes'>
+  readonly #paths: Paths
   readonly #config: () => ConfigValues
   readonly #isCopy: boolean
   /** The volumes of the last command. They keep their folders until the program has stopped. */
   #inUse: readonly string[] = []
 
-  constructor(paths: Pick<DataPaths, 'root' | 'state' | 'volumes'>, config: () => ConfigValues, isCopy = false) {
+  constructor(paths: Paths, config: () => ConfigValues, isCopy = false) {
     this.#paths = paths
     this.#config = config
     this.#isCopy = isCopy
@@ -218,6 +223,8 @@ export class FolderVolumes {
       const others = namesIn(values).flatMap(each => (each === name ? [] : this.#wanted(each, values)))
       const flaw = flawOfFolder(folder, [this.#paths.root, ...boundFolders(this.#paths.state), ...others])
       if (flaw !== undefined) return flaw
+      const keys = this.#paths.keys?.find(each => existsSync(each) && isInside(folder, realpathSync.native(each)))
+      if (keys !== undefined) return `the service could read the keys in ${keys}: move them out of ${folder}`
     }
     if (hasFiles(folder)) return undefined
     if (hasFiles(before))

@@ -18,7 +18,7 @@ function create() {
   const paths = dataPaths(join(root, 'peer'))
   fs.mkdirSync(join(paths.state, 'files'), { recursive: true })
   const values: Record<string, string> = {}
-  const volumes = new FolderVolumes(paths, () => values)
+  const volumes = new FolderVolumes({ ...paths, keys: [join(root, 'srv/keys')] }, () => values)
   /** Starts a version on the state `v<version>`, adds its number to a file, and returns that file. */
   const run = async (version: number, program: Parameters<typeof volumes.enter>[0] = rolled): Promise<string> => {
     await volumes.enter(program, { version, space: `v${version}` }, signal)
@@ -68,6 +68,14 @@ it('takes another folder only with the files, and can still roll back', async ()
   fs.renameSync(join(paths.volumes, 'media/data'), folder)
   values['folder.media'] = folder
   expect([await run(2), await run(1)]).toEqual(['122', '11'])
+})
+
+it('refuses a folder that contains signing keys', async () => {
+  const { root, values, volumes, run } = create()
+  fs.mkdirSync(join(root, 'srv/keys'), { recursive: true })
+  expect(() => volumes.assertBindable({ 'folder.media': join(root, 'srv') })).toThrow('could read the keys')
+  values['folder.media'] = join(root, 'srv')
+  await expect(run(1)).rejects.toThrow('could read the keys')
 })
 
 it('keeps snapshots inside a mount point, and notices when that disk is full or missing', needs('root'), async () => {

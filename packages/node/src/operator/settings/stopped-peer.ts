@@ -4,6 +4,7 @@ import { openDataDirectory } from '@instar/network/store'
 import { boundFolders, FolderVolumes } from '@instar/simulator-runtime/host'
 import type { ConfigChange, ConfigReport } from '../schema/service-config.js'
 import { ConfigFile } from './config-file.js'
+import { keyFoldersOf } from './key-folders.js'
 
 /**
  * Applies an optional change to a stopped peer's configuration, and then lists the values. The peer validates them at its next start.
@@ -21,7 +22,7 @@ export async function stoppedPeerConfig(dataDirectory: string, change?: ConfigCh
   try {
     const file = await ConfigFile.open(paths.serviceConfig)
     const values = file.after(change ?? {})
-    new FolderVolumes(paths, () => file.values).assertBindable(values)
+    new FolderVolumes({ ...paths, keys: keyFoldersOf(paths.root) }, () => file.values).assertBindable(values)
     if (locked !== undefined) await file.write(values)
     return { names: file.names(), pending: 'The peer is not running. It checks the values when it starts.' }
   } finally {
