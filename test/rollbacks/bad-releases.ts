@@ -32,26 +32,30 @@ export function describeBadClass(size: number, stable: string): void {
       for (const peer of besides(canary)) {
         const { out } = await instar(peer, 'why')
         expect(out).toContain(`peer-${network.peers.indexOf(canary) + 1}`)
-        expect(out).toContain('last in order called by http:(local)')
       }
+      expect((await instar(canary, 'why')).out).toContain('last in order called by http:(local)')
     })
 
     test('that crashes on one call in ten is rolled back at the second crash, and no other call fails', async () => {
       const stopFrontEnds = startFrontEnds()
       await release('crashes', '--stable', stable)
-      const canary = await expectStopped('rolledBack', /it crashed 2 times, last in order .*code 9/)
+      const canary = await expectStopped(
+        'rolledBack',
+        /it crashed 2 times, last in order .*code 9/,
+        /it crashed 2 times/
+      )
       expect(await stopFrontEnds(canary)).toBe(2)
     })
 
     test.each(['fails its probe', 'hangs in its probe'])('that %s is rolled back without any caller', async name => {
       await release(name, '--stable', stable, '--health', 'probe:check/1s/3s')
-      await expectStopped('rolledBack', /it missed 3 probes of check in a row/)
+      await expectStopped('rolledBack', /it missed 3 probes of check in a row/, /it missed 3 probes/)
     })
 
     test('that cannot load fails no call', async () => {
       const stopFrontEnds = startFrontEnds()
       await release('cannot load', '--stable', stable)
-      await expectStopped('failed', /a library is missing/)
+      await expectStopped('failed', /a library is missing/, /its code could not be loaded/)
       await stopFrontEnds()
     })
 
@@ -73,7 +77,8 @@ export function describeBadClass(size: number, stable: string): void {
       }
       await expectStopped(
         'rolledBack',
-        name === 'throws' ? /% of its calls failed/ : /it crashed 2 times, last in ship/
+        name === 'throws' ? /% of its calls failed/ : /it crashed 2 times, last in ship/,
+        name === 'throws' ? /% of its calls failed/ : /it crashed 2 times/
       )
       const shipped = async () => ((await call(canary, 'shipped')) as string[]).filter(each => each.startsWith(parcel))
       await expect.poll(shipped, patience).not.toEqual([])
@@ -133,7 +138,10 @@ export function describeBadProgram(size: number, stable: string): void {
       const before = await countStarts()
       const stopFrontEnds = startFrontEnds()
       await release(name, '--stable', stable)
-      await expectProblem(new RegExp(`Version ${version} .*code 3`))
+      await expectProblem(new RegExp(`Version ${version} .*ended before it was ready`))
+      expect(JSON.stringify(await Promise.all(peers.map(async peer => progressOf(await peer.status()))))).toContain(
+        'code 3'
+      )
       await stopFrontEnds()
       expect((await countStarts()) - before).toBe(stops)
     })
@@ -227,12 +235,13 @@ async function firstIn(phase: string): Promise<LocalPeer> {
 }
 
 /** Asserts that the newest version fails at one peer, that the others pause, and that the first release answers. Returns that peer. */
-async function expectStopped(phase: string, cause: RegExp): Promise<LocalPeer> {
+async function expectStopped(phase: string, cause: RegExp, kind = cause): Promise<LocalPeer> {
   const canary = await firstIn(phase)
   expect(progressOf(await canary.status())?.reason).toMatch(cause)
   expect(await order(canary, 0)).toBe('first')
   for (const peer of besides(canary)) await expectPaused(peer)
-  await expectProblem(cause)
+  // The other peers learn only the kind of the failure.
+  await expectProblem(new RegExp(`${cause.source}|${kind.source}`))
   return canary
 }
 
