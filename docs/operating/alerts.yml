@@ -9,7 +9,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: Failures have paused the roll-out of version {{ $labels.version }}.
-          description: Run `instar status {{ $labels.version }}` to see the errors. Then release a repair, or run `instar revert`.
+          description: Run `instar status {{ $labels.version }}` to find the failed peers, and `instar why` there to see the errors. Then release a repair, or run `instar revert`.
 
       - alert: InstarPeerDown
         expr: up{job="instar"} == 0

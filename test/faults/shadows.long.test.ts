@@ -165,10 +165,10 @@ describe('the past simulation object of a committed twin', () => {
   const suite = useStage('committed', { module: 'ledger/v2-twin-faulty', from: 'committed', stable: '0s' })
 
   it.each([
-    { what: 'throws', cause: /failed in \$enter: planted: it stumbles/ },
-    { what: 'hangs', cause: over },
-    { what: 'loops', cause: /event loop was blocked/ }
-  ])('is retired if its shadow $what, and the call still succeeds', async ({ what, cause }) => {
+    { what: 'throws', told: /failed in \$enter/, cause: /failed in \$enter: planted: it stumbles/ },
+    { what: 'hangs', told: /failed in \$enter/, cause: over },
+    { what: 'loops', told: /event loop was blocked/, cause: /event loop was blocked/ }
+  ])('is retired if its shadow $what, and the call still succeeds', async ({ what, told, cause }) => {
     const planted = `${what} in $enter`
     const callers = await suite.begin(planted)
     await load?.stop()
@@ -176,7 +176,10 @@ describe('the past simulation object of a committed twin', () => {
     await suite.peer.until('has retired version 1', status => status.served?.[0] === 2 && isServing(status), patienceMs)
     const refused: unknown[] = []
     await callers.add(suite.peer, 1, { timeoutMs: 4000, onError: error => refused.push(error) })
-    expect(String(refused[0]), planted).toMatch(cause)
+    expect(String(refused[0]), planted).toMatch(told)
+    // The whole cause can quote the service, so it is for the operator.
+    const logged = async () => (await suite.peer.control.log(1000)).findLast(line => line.includes('"phase":"retired"'))
+    await expect.poll(logged, { message: planted, timeout: patienceMs }).toMatch(cause)
     for (let i = 0; i < 5; i++) await callers.add(suite.peer, 2)
     await callers.check(suite.peer, planted)
     await suite.peer.stop()

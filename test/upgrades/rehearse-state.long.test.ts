@@ -10,13 +10,12 @@ describe('a rehearsal on a copy of the state', () => {
     for (const element of [1, 13]) await insert(peer!, element)
     await insert(neighbour!, 2)
     await publish(peer!, modules.transformThrows)
-    await untilPhase(peer!, 'failed')
+    const failed = await untilPhase(peer!, 'failed')
+    expect(failed.versions.find(each => each.version === 2)?.reason).toMatch(/rehearsal on a copy .* stumbles over 13/)
     await neighbour!.until('runs version 2', each => each.running.version === 2, patienceMs)
-    await neighbour!.until('knows why its neighbour does not', ({ peers }) =>
+    await neighbour!.until('knows the kind of the failure', ({ peers }) =>
       peers.some(({ versions }) =>
-        versions.some(
-          ({ phase, reason = '' }) => phase === 'failed' && /rehearsal on a copy .* stumbles over 13/.test(reason)
-        )
+        versions.some(({ phase, reason }) => phase === 'failed' && reason === 'it could not convert the state')
       )
     )
     await peer!.kill()
