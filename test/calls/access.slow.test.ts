@@ -105,7 +105,7 @@ test('one token works at every peer over HTTP and libp2p, until it expires or is
   await sign('service token renew shop --expires 1s')
   await expect.poll(() => shop(two, 'guests'), patiently).toMatchObject(refused('expired at'))
   expect((await run('service token list')).out).toMatch(/shop +sign .* expired/)
-  await sign('service token renew shop')
+  await sign('service token renew shop --expires 1h')
   await expect.poll(() => shop(two, 'sign'), patiently).toBe('token:shop')
 
   await sign('service token revoke shop')
