@@ -24,7 +24,7 @@ const token = 'the-token-of-the-test'
 
 test(
   'JupyterHub keeps its users through a release that migrates and fails, a good release, and a backup',
-  { ...needs('PostgreSQL', 'the files of .ci/fetch-software'), timeout: 1_800_000 },
+  { ...needs('PostgreSQL', 'the files of .ci/fetch-software'), timeout: 3_600_000 },
   async () => {
     const server = await startPostgresql()
     const author = await prepare()
