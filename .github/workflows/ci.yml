@@ -15,8 +15,8 @@ concurrency:
 jobs:
   run:
     runs-on: ubuntu-24.04
-    # The script stops itself after 75 minutes, and then prints its report.
-    timeout-minutes: 80
+    # The script stops itself after 85 minutes, and then prints its report.
+    timeout-minutes: 90
     container:
       # The script installs Debian packages as root. Node 20 is the oldest version that can set up a clone.
       image: node:20-bookworm
