@@ -2,6 +2,7 @@
 // terminal.
 import { createLocalNetwork, runInstar, type LocalNetwork, type LocalPeer } from '@instar/local-network'
 import { afterEach, expect, test } from 'vitest'
+import { sealAnnouncement } from '../../packages/network/src/overlay/announcement-envelope.js'
 import { contentAt, startPeer, stopPeers } from '../../packages/network/test/peers.js'
 import { invite } from '../fixtures/invited.js'
 import { intSetModule } from '../fixtures/modules.js'
@@ -22,9 +23,12 @@ test('a reason that another peer announces is printed on one line by status and 
   const { network: id, running, class: name } = await peer.status()
   const liar = await startPeer({ network: id, bootstrap: [peer.addresses[0]!] })
   const admit = await invite(network, peer)
-  await liar.admission.offer(await admit(liar.id))
+  const certificate = Buffer.from(await admit(liar.id)).toString('base64')
   const versions = [{ ...running, phase: 'failed', reason }] as const
-  liar.announcements.announce(contentAt(1, { class: name, running, versions: [...versions] }))
+  const content = contentAt(1, { class: name, running, versions: [...versions] })
+  // An honest peer announces only the kind of a failure, so the liar signs its own announcement.
+  const statement = { ...content, format: 1, network: id, peer: liar.id, epoch: 1, seq: 1, certificate } as const
+  await peer.control.hear([{ envelope: await sealAnnouncement(statement, liar.directory.identity), ageMs: 0 }])
   const heard = await peer.until('hears the liar', ({ peers }) =>
     peers.some(each => each.admitted && each.versions.length > 0)
   )
