@@ -70,6 +70,7 @@ export interface NetworkHistory {
 /** A node of the checked class, in a network at rest. */
 export interface RestingNode {
   readonly name: string
+  /** Whether the node answers calls of this contract. */
   readonly serves: (contract: Contract) => boolean
   /** Returns the node's methods. `answers` judges these calls too, and an error that `atRest` does not catch fails the check. */
   readonly at: <C extends Contract>(contract: C) => StubOf<C>

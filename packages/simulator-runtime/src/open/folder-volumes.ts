@@ -70,6 +70,7 @@ export class FolderVolumes {
     return foldersOf(program).map(name => this.#config()[prefix + name])
   }
 
+  /** Lists the folders that a command of this program gets. */
   mountsOf(program: Declared): VolumeMount[] {
     return foldersOf(program).map(name => ({
       name,
@@ -86,6 +87,7 @@ export class FolderVolumes {
     })
   }
 
+  /** Lists the files that rollbacks have set aside, in all volumes. */
   listSetAside(): SetAside[] {
     return this.#names().flatMap(name => listSetAside(this.#realOf(name)))
   }
