@@ -262,7 +262,7 @@ function bundleOf(url: string): string | undefined {
 const traceOf = traceSources(url => bundleOf(url) !== undefined)
 exceptions.subscribe(reportException)
 
-/** Tells the peer where the author's code has thrown. Errors that only Instar's code has created are left out. */
+/** Sends an error's stack trace to the peer, if the trace includes the author's code. */
 function reportException(thrown: unknown): void {
   const trace = traceOf(thrown)
   if (trace === undefined) return

@@ -1,6 +1,6 @@
 import { existsSync } from 'node:fs'
 import { dirname } from 'node:path'
-import { isWithin, placeOf, type View } from './sandbox-view.js'
+import { liesIn, placeOf, type View } from './sandbox-view.js'
 
 /** Returns advice for the operator if a service's output shows a failure that the sandbox has caused. */
 export function hintFor(output: string, view: View): string | undefined {
@@ -9,7 +9,7 @@ export function hintFor(output: string, view: View): string | undefined {
     if (!isWrite && !/no such file|not found|nonexistent|ENOENT|permission denied/i.test(line)) continue
     const own = ['/instar', '/proc', '/dev', ...view.write.map(placeOf)]
     const path = (line.match(/(?<![\w./:])\/[\w.@+-][\w./@+-]*/g) ?? [])
-      .filter(each => !own.some(folder => isWithin(each, folder)))
+      .filter(each => !own.some(folder => liesIn(each, folder)))
       .findLast(each => isWrite || isWithheld(each, view))
     const setting = isWrite ? 'sandbox.write=<folder>' : 'sandbox.read=<folder> or sandbox.write=<folder>'
     if (path !== undefined)
@@ -21,7 +21,7 @@ export function hintFor(output: string, view: View): string | undefined {
 
 /** Whether the machine has this path or its folder, and the sandbox does not. That excludes typos, and most paths of URLs. */
 function isWithheld(path: string, { read, hide, temporary }: View): boolean {
-  const isCovered = (mount: string): boolean => hide.some(each => isWithin(path, each) && isWithin(each, mount))
-  if (read.map(placeOf).some(mount => isWithin(path, mount) && !isCovered(mount))) return false
+  const isCovered = (mount: string): boolean => hide.some(each => liesIn(path, each) && liesIn(each, mount))
+  if (read.map(placeOf).some(mount => liesIn(path, mount) && !isCovered(mount))) return false
   return existsSync(path) || (!['/', ...temporary].includes(dirname(path)) && existsSync(dirname(path)))
 }

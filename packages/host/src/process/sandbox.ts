@@ -17,7 +17,7 @@ import { readProc } from './process-table.js'
 import { idVariable } from './process-tree.js'
 import { hintFor } from './sandbox-hint.js'
 import {
-  isWithin,
+  liesIn,
   placeOf,
   privatePaths,
   resolverPaths,
@@ -95,7 +95,7 @@ export async function findSandbox(
     home: peer.home,
     hide: [
       ...[peer.root, ...homesOfUser(), ...keys, ...(setting.hide ?? [])],
-      ...secrets.filter(path => ![...read, ...write].some(granted => isWithin(path, granted)))
+      ...secrets.filter(path => ![...read, ...write].some(granted => liesIn(path, granted)))
     ],
     hostile: [peer.state, peer.scratch, peer.home, ...write]
   }
@@ -165,7 +165,7 @@ function viewOf(sandbox: Sandbox, { read = [], write = [], temporary = [], hide 
   }
   if (isRehearsal === true) {
     // The rehearsal's own folders hold the sockets through which the peer reaches it.
-    const sockets = socketPaths().filter(path => !write.some(each => isWithin(path, placeOf(each))))
+    const sockets = socketPaths().filter(path => !write.some(each => liesIn(path, placeOf(each))))
     return {
       ...view,
       read: [...present([...sandbox.read, ...sandbox.write]).filter(path => !statSync(path).isSocket()), ...read],

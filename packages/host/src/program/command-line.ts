@@ -63,7 +63,7 @@ export function inheritedEnvironment(): Command['env'] {
   return Object.fromEntries(inherited.map(name => [name, process.env[name]]))
 }
 
-/** Tells a program where its databases are. Passwords go only into the environment, because all users can read a command line. */
+/** Returns the URLs of a program's databases. Passwords go only into the environment, because all users can read a command line. */
 export function databaseValuesOf(program: ProgramPlan, values: ConfigValues): DatabaseValues {
   const { placeholders, env }: DatabaseValues = { placeholders: {}, env: {} }
   const databases = databasesOf(program)
