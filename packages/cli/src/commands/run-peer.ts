@@ -5,8 +5,10 @@ import { createControlClient } from '../control/control-client.js'
 import { interruptedExitCode } from '../exit-code.js'
 import type { Io, Output } from '../io.js'
 import { countsText, createEventLines } from '../output/status-text.js'
+import { keepTicksFast } from './fast-ticks.js'
 
 export async function runPeer(io: Io, peerOptions: PeerOptions): Promise<void> {
+  keepTicksFast()
   // Install the signal handlers first. In a container this process may be PID 1, which ignores signals that have no handler.
   const interrupts = new Interrupts(io)
   try {
