@@ -1,4 +1,4 @@
-import { mainEndpoint } from '@instar/core'
+import { InFlightMap, mainEndpoint } from '@instar/core'
 
 /** The right to send one request straight to the running program. */
 export interface ProgramLease {
@@ -24,9 +24,9 @@ interface Entry {
   /** Default: the main endpoint. */
   readonly endpoint?: string | undefined
   /** Marks a GET or HEAD. The peer can send it again, so it does not keep other callers waiting for long. */
-  readonly isRead?: boolean
+  readonly isRead?: boolean | undefined
   /** Asks a connection to end, because it would never end by itself. */
-  readonly onDrain?: () => void
+  readonly onDrain?: (() => void) | undefined
 }
 
 interface Request extends Entry {
@@ -39,7 +39,7 @@ const readDrainMs = 500
 
 /** Lets HTTP requests and TCP connections through to the running program, and queues them while the program is being replaced or restarted. */
 export class ProgramGate {
-  readonly #running = new Set<Request>()
+  readonly #running = new InFlightMap<Request, true>()
   readonly #waiting = new Set<() => void>()
   #state: Target | 'holding' | undefined
   readonly #onChange = new Set<() => void>()
@@ -63,8 +63,8 @@ export class ProgramGate {
     if (state === undefined || (revision !== 'any' && revision !== state.revision)) return undefined
     const port = state.ports.get(entry?.endpoint ?? mainEndpoint)
     if (port === undefined) return undefined
-    const request = { onCut, ...entry, isStream: false }
-    this.#running.add(request)
+    const request = { onCut, isRead: entry?.isRead, onDrain: entry?.onDrain, isStream: false }
+    this.#running.set(request, true)
     return {
       port,
       streaming: () => {
@@ -105,14 +105,14 @@ export class ProgramGate {
 
   /** Gives the requests that run now `drainMs` to finish. New requests still pass, and no request is aborted. */
   async awaitRunning(drainMs: number, signal: AbortSignal): Promise<void> {
-    const requests = [...this.#running].filter(each => each.onDrain === undefined)
+    const requests = this.#requests().filter(each => each.onDrain === undefined)
     await this.#ended(requests, drainMs, signal)
   }
 
   /** Queues new requests and aborts streams. Gives reads a moment and other requests `drainMs` to finish, and then aborts them too. */
   async drain(drainMs: number): Promise<void> {
     this.hold()
-    for (const request of this.#running) {
+    for (const [request] of this.#running) {
       if (request.isStream) this.#cut(request)
       else request.onDrain?.()
     }
@@ -122,10 +122,10 @@ export class ProgramGate {
     }
     const begun = performance.now()
     await end(
-      [...this.#running].filter(each => each.isRead !== true),
+      this.#requests().filter(each => each.isRead !== true),
       drainMs
     )
-    await end([...this.#running], Math.max(0, Math.min(drainMs, readDrainMs) - (performance.now() - begun)))
+    await end(this.#requests(), Math.max(0, Math.min(drainMs, readDrainMs) - (performance.now() - begun)))
   }
 
   /** Resolves when each of these requests has ended or has become a stream, or after the timeout. */
@@ -138,13 +138,18 @@ export class ProgramGate {
         resolve()
       }
       const look = (): void => {
-        if (signal?.aborted === true || requests.every(each => each.isStream || !this.#running.has(each))) finish()
+        if (signal?.aborted === true || requests.every(each => each.isStream || this.#running.get(each) === undefined))
+          finish()
       }
       const timer = setTimeout(finish, timeoutMs)
       this.#onChange.add(look)
       signal?.addEventListener('abort', finish)
       look()
     })
+  }
+
+  #requests(): Request[] {
+    return Array.from(this.#running, ([request]) => request)
   }
 
   #cut(request: Request): void {

@@ -46,8 +46,11 @@ export function boundConnections(server: Server, max: number): BoundConnections 
   })
   return {
     use(socket, account) {
-      const before = remove(socket)
-      if (before !== undefined) add(socket, account ?? before)
+      const before = accounts.get(socket)
+      if (before === undefined) return
+      if ((account ?? before) === before) sockets.get(before)?.delete(socket)
+      else remove(socket)
+      add(socket, account ?? before)
     },
     delete: remove
   }

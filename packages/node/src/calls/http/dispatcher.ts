@@ -1,4 +1,3 @@
-import { Agent } from 'node:http'
 import { setTimeout as pause } from 'node:timers/promises'
 import { CallError, isErrorStatus, type CallErrorCode } from '@instar/core'
 import type { HealthWatch, ProgramGate, ProgramLease } from '@instar/host'
@@ -20,6 +19,7 @@ import type { HttpLimits } from './limits.js'
 import { toOpenApi, openApiPath } from './openapi.js'
 import { Pipe } from './pipe.js'
 import { Refusal, type Answer } from './problem.js'
+import { ProgramConnections } from './program-connections.js'
 import {
   callHeader,
   chooseVersion,
@@ -65,8 +65,7 @@ const repeatableVerbs = new Set([...safeVerbs, 'PUT', 'DELETE'])
 export class Dispatcher {
   readonly #init: DispatcherInit
   readonly #idempotency: Idempotency | undefined
-  /** Closes idle connections sooner than most servers do, so that a POST is not sent on a connection just as the program closes it. */
-  readonly #agent = new Agent({ keepAlive: true, timeout: 1000 })
+  #connections: ProgramConnections | undefined
 
   constructor(init: DispatcherInit) {
     this.#init = init
@@ -92,7 +91,7 @@ export class Dispatcher {
   }
 
   stop(): void {
-    this.#agent.destroy()
+    this.#connections?.close()
   }
 
   /** A public program may have its own meaning for Idempotency-Key. The peer handles the header only on routes that a contract declares. */
@@ -186,10 +185,10 @@ export class Dispatcher {
     const call = { revision: target.revision, method: target.method?.name ?? head.verb, caller }
     const window = health.windowOf(call)
     const sentMs = now()
+    if (this.#connections?.port !== lease.port) this.#connections = new ProgramConnections(lease.port)
     return new Pipe({
       exchange,
-      agent: this.#agent,
-      port: lease.port,
+      connections: this.#connections,
       version: target.version,
       keeping: keyed && limits,
       onStream: () => lease.streaming(),

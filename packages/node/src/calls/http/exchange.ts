@@ -150,8 +150,9 @@ export class Exchange implements Cancellation {
   #publicHeaders(): IncomingHttpHeaders {
     const { headers } = this.head
     const isLocal = isLoopback(this.request.socket.remoteAddress)
-    const believed = Object.entries(headers).filter(([name]) => isLocal || !proxyHeader.test(name))
-    return { 'x-forwarded-proto': 'http', 'x-forwarded-host': headers.host, ...Object.fromEntries(believed) }
+    const believed: IncomingHttpHeaders = { 'x-forwarded-proto': 'http', 'x-forwarded-host': headers.host }
+    for (const name in headers) if (isLocal || !proxyHeader.test(name)) believed[name] = headers[name]
+    return believed
   }
 
   #hold(bytes: number): void {

@@ -25,3 +25,10 @@ export function without(headers: readonly string[], dropped: Pick<ReadonlySet<st
   }
   return kept
 }
+
+/** Returns the first value of a header. `headers` alternates names and values, and `name` is in lower case. */
+export function valueOf(headers: readonly string[], name: string): string | undefined {
+  for (let at = 0; at < headers.length; at += 2)
+    if (headers[at]?.length === name.length && headers[at]?.toLowerCase() === name) return headers[at + 1]
+  return undefined
+}

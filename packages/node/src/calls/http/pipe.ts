@@ -1,15 +1,15 @@
-import { request as send, type Agent, type ClientRequest, type IncomingMessage } from 'node:http'
+import type { ClientRequest, IncomingMessage } from 'node:http'
 import type { Socket } from 'node:net'
 import { CallError, errorCodeOf } from '@instar/core'
 import type { Exchange } from './exchange.js'
-import { ownHeaders, without } from './headers.js'
+import { ownHeaders, valueOf, without } from './headers.js'
 import type { HttpLimits } from './limits.js'
 import type { Answer } from './problem.js'
+import { free, toOwned, type ProgramConnections } from './program-connections.js'
 
 export interface PipeInit {
   readonly exchange: Exchange
-  readonly agent: Agent
-  readonly port: number
+  readonly connections: ProgramConnections
   readonly version: number
   /** If set, a small response is stored for retries, and the request keeps running for `callMs` after its caller disconnects. */
   readonly keeping: Pick<HttpLimits, 'keptBytesMax' | 'callMs'> | undefined
@@ -38,15 +38,15 @@ export class Pipe {
   #kept: Buffer[] | undefined
   #giveUp: NodeJS.Timeout | undefined
   #isOver = false
+  #isCheckDue = false
 
   constructor(init: PipeInit) {
-    const { exchange, agent, port } = init
+    const { exchange, connections } = init
     const { head, body, request, response } = exchange
     this.#init = init
     this.done = this.#outcome.promise
     if (init.keeping !== undefined) this.#kept = []
-    const headers = headersOf(exchange)
-    const upstream = send({ agent, host: '127.0.0.1', port, method: head.verb, path: head.url, headers })
+    const upstream = connections.request(head.verb, head.url, headersOf(exchange), exchange.isWebSocket)
     this.#upstream = upstream
     upstream.on('response', answer => this.#guard(() => this.#passOn(answer)))
     upstream.on('error', error => this.#broke(error))
@@ -92,30 +92,42 @@ export class Pipe {
     headers.push('instar-version', `${version}`)
     onStatus(status)
     exchange.writeHead(status, headers)
-    if (answer.headers['content-length'] === undefined) {
+    if (valueOf(headers, 'content-length') === undefined) {
       // Send the headers without waiting for the body, because a stream's first bytes can take a long time.
       process.nextTick(() => answer.complete || response.flushHeaders())
-      if (answer.headers['content-type']?.startsWith('text/event-stream') === true) onStream()
+      if (valueOf(headers, 'content-type')?.startsWith('text/event-stream') === true) onStream()
     }
     let bytes = 0
-    answer.on('data', (part: Buffer) => {
+    answer.on('data', (received: Buffer) => {
+      const part = toOwned(received)
       bytes += part.byteLength
       if (bytes > (this.#init.keeping?.keptBytesMax ?? 0)) this.#kept = undefined
       this.#kept?.push(part)
       if (exchange.aborted) this.#onCallerGone()
       // Passing the last chunk to `end` saves a system call.
       else if (answer.complete && answer.readableLength === 0) response.end(part)
-      else if (!response.write(part) && this.#kept === undefined) {
-        answer.pause()
-        response.once('drain', () => answer.resume())
-      }
+      else if (this.#kept === undefined) this.#stream(answer, part)
+      else response.write(part)
     })
     answer.on('end', () => {
-      response.end()
+      if (!response.writableEnded) response.end()
       this.#end(
         this.#kept && { status, headers: without(headers, lengthHeader), body: Buffer.concat(this.#kept) },
         true
       )
+    })
+  }
+
+  /** Sends a part of the body. Node sends all parts of one read together, so only the next tick shows whether the caller keeps up. */
+  #stream(answer: IncomingMessage, part: Buffer): void {
+    const { response } = this.#init.exchange
+    if (response.write(part, error => error ?? free(part)) || this.#isCheckDue) return
+    this.#isCheckDue = true
+    process.nextTick(() => {
+      this.#isCheckDue = false
+      if (!response.writableNeedDrain || response.writableLength === 0) return
+      answer.pause()
+      response.once('drain', () => answer.resume())
     })
   }
 
