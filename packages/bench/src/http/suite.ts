@@ -1,92 +1,108 @@
-import { createLocalNetwork } from '@instar/local-network'
+import { mkdtemp, rm } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { createLocalNetwork, type LocalNetwork } from '@instar/local-network'
 import { fixture } from '../fixture.js'
 import { measureCases } from '../measurement/cases.js'
-import { compare } from '../measurement/measurement.js'
-import { cpuTimeMs, findInTree } from '../processes/usage.js'
-import { Worker } from '../processes/worker.js'
-import { drive } from '../measurement/drive.js'
 import { loadUnits } from '../measurement/load.js'
-import type { Suite } from '../suite.js'
-import { LeanClient } from './lean-client.js'
+import { compare } from '../measurement/measurement.js'
+import { importFrom, ofOtherBuild } from '../other-build.js'
+import { findInTree, totalCpuTimeMs } from '../processes/usage.js'
+import type { Suite, SuiteContext } from '../suite.js'
+import { assertTools, download, runWrk, startNginx, type Destination, type RequestLoad } from './tools.js'
 
-interface Subject {
+interface Subject extends Destination {
   readonly name: string
-  readonly port: number
-  readonly headers?: string
   /** Returns the processor time of the proxy so far, without the program and the client. */
   readonly cpuMs: () => number
 }
 
-const bytes = 100
-const baseline = 'http-proxy-3'
-const loads = [
-  { line: 'GET /notes/7', body: '' },
-  { line: 'POST /notes', body: JSON.stringify('x'.repeat(bytes - 2)) }
+/** V8 optimizes code after a number of calls, however long they take. */
+const warmUpRequests = 20_000
+const baselines = ['nginx', ofOtherBuild('Instar')]
+const loads: readonly RequestLoad[] = [
+  { verb: 'GET', path: '/notes/7' },
+  { verb: 'POST', path: '/notes', body: JSON.stringify('x'.repeat(98)) }
 ].flatMap(request => [64, 1].map(inFlight => ({ ...request, inFlight })))
 
-/** Compares a peer's HTTP listener with a plain reverse proxy. Both forward requests to the same server process. */
+/** Compares a peer's HTTP listener with nginx. Both forward requests to the same server process. */
 export const httpSuite: Suite = {
   name: 'http',
-  summary: 'requests that a peer pipes to a program, compared with http-proxy-3',
+  summary: 'requests and downloads that a peer pipes from a program, compared with nginx',
   async run(context) {
-    const { runs, quick, signal, report, progress } = context
-    progress('starting a peer with a program')
-    const network = await createLocalNetwork({ classes: [fixture('bench-program')] })
-    const proxy = new Worker<number, number>(new URL('proxy/main.js', import.meta.url), signal)
+    assertTools()
+    context.progress('starting a peer with a program')
+    const folder = await mkdtemp(join(tmpdir(), 'instar-bench-'))
+    const started: Array<{ stop(): Promise<unknown> }> = []
+    const start = async (build: { createLocalNetwork: typeof createLocalNetwork }) => {
+      const network = await build.createLocalNetwork({ classes: [fixture('bench-program')] })
+      started.push(network)
+      return { network, ...(await startPeer(network)) }
+    }
     try {
-      const peer = network.addPeer('one')
-      await peer.start({ words: ['--allow-programs', '--http', '0'] })
-      await peer.until('serves its program', ({ served }) => served !== undefined)
-      const program = (await (await fetch(`${peer.httpUrl}/about`)).json()) as { port: number }
-      const programPid = findInTree(peer.pid ?? 0, `main.js\0${program.port}`)
-      const secret = await network.createToken('bench', '--method', 'read', '--method', 'add')
-      const instar = { port: Number(new URL(peer.httpUrl).port), cpuMs: () => cpuOf(peer.pid) - cpuOf(programPid) }
+      const instar = await start({ createLocalNetwork })
+      const nginx = await startNginx(folder, instar.programPort)
+      started.push(nginx)
       const subjects: Subject[] = [
-        { name: baseline, port: await proxy.ask(program.port), cpuMs: () => cpuOf(proxy.pid) },
-        { name: 'Instar', ...instar },
-        { name: 'Instar, scoped token', ...instar, headers: `Authorization: Bearer ${secret}\r\n` }
+        { name: 'nginx', url: nginx.url, cpuMs: () => cpuOf(nginx.pid) },
+        { name: 'Instar', ...instar }
       ]
-      for (const load of loads) {
-        const caseOf = (subject: string): string => `${load.line}, ${load.inFlight} in flight: ${subject}`
-        const samples = await measureCases(context, {
-          subjects,
-          caseOf,
-          rounds: runs ?? (quick ? 3 : 5),
-          warmUps: 1,
-          measure: (subject, isWarmUp) => measure(subject, load, (quick ? 200 : 800) * (isWarmUp ? 2 : 1))
-        })
-        compare({ suite: 'http', samples, units: loadUnits, baselines: [baseline], caseOf }).forEach(report)
+      if (context.against !== undefined) {
+        const other = await start(await importFrom(context.against, 'local-network/dist/index.js'))
+        subjects.push({ name: ofOtherBuild('Instar'), ...other })
       }
+      const secret = await instar.network.createToken('bench', '--method', 'read', '--method', 'add')
+      const scoped = { name: 'Instar, scoped token', ...instar, headers: [`Authorization: Bearer ${secret}`] }
+      for (const load of loads) await measureRequests(context, [...subjects, scoped], load, folder)
+      for (const isChunked of [false, true]) await measureDownloads(context, subjects, isChunked)
     } finally {
-      await Promise.all([proxy.end(), network.stop()])
+      await Promise.all(started.map(each => each.stop()))
+      await rm(folder, { recursive: true })
     }
   }
 }
 
-function cpuOf(pid = 0): number {
-  return cpuTimeMs(pid) ?? NaN
+async function startPeer(network: LocalNetwork) {
+  const peer = network.addPeer('one')
+  await peer.start({ words: ['--allow-programs', '--http', '0'] })
+  await peer.until('serves its program', ({ served }) => served !== undefined)
+  const { port } = (await (await fetch(`${peer.httpUrl}/about`)).json()) as { port: number }
+  const programPid = findInTree(peer.pid ?? 0, `main.js\0${port}`)
+  return { url: peer.httpUrl, programPort: port, cpuMs: () => cpuOf(peer.pid) - cpuOf(programPid) }
 }
 
-async function measure(
-  { port, headers = '', cpuMs }: Subject,
-  { line, body, inFlight }: (typeof loads)[number],
-  durationMs: number
-): Promise<Record<string, number>> {
-  const content = body === '' ? '' : `Content-Type: application/json\r\nContent-Length: ${body.length}\r\n`
-  const request = `${line} HTTP/1.1\r\nHost: localhost\r\nAccept: */*\r\n${headers}${content}\r\n${body}`
-  const clients = Array.from({ length: inFlight }, () => new LeanClient(port, request))
-  const idle = [...clients]
-  const echo = (): Promise<Uint8Array> => {
-    const client = idle.pop() as LeanClient
-    return client.send().finally(() => idle.push(client))
-  }
-  try {
-    // Open all connections before the measurement begins.
-    await Promise.all(clients.map(client => client.send()))
-    const beforeMs = cpuMs()
-    const sample = await drive({ echo, load: { bytes, inFlight }, durationMs, now: () => performance.now() })
-    return { ...sample, cpu: ((cpuMs() - beforeMs) * 1000) / sample.calls }
-  } finally {
-    for (const client of clients) client.close()
-  }
+/** Includes ended children, so that the time does not fall when an idle host exits. */
+function cpuOf(pid = 0): number {
+  return process.platform === 'linux' ? totalCpuTimeMs(pid) : NaN
+}
+
+async function measureRequests(context: SuiteContext, subjects: Subject[], load: RequestLoad, folder: string) {
+  const { quick, runs: rounds = quick ? 1 : 5, report } = context
+  const caseOf = (name: string): string => `${load.verb} ${load.path}, ${load.inFlight} in flight: ${name}`
+  const samples = await measureCases(context, {
+    ...{ subjects, caseOf, rounds, warmUps: 1 },
+    async measure(subject, isWarmUp) {
+      for (let sent = 0; isWarmUp && !quick && sent < warmUpRequests; context.signal.throwIfAborted())
+        sent += (await runWrk(folder, subject, load, 2)).calls
+      const beforeMs = subject.cpuMs()
+      const sample = await runWrk(folder, subject, load, quick ? 1 : 2)
+      return { ...sample, cpu: ((subject.cpuMs() - beforeMs) * 1000) / sample.calls }
+    }
+  })
+  compare({ suite: 'http', samples, units: loadUnits, baselines, caseOf }).forEach(report)
+}
+
+async function measureDownloads(context: SuiteContext, subjects: Subject[], isChunked: boolean) {
+  const { quick, runs: rounds = quick ? 1 : 5, report } = context
+  const bytes = quick ? 2e8 : 1e9
+  const caseOf = (name: string): string => `${isChunked ? 'chunked ' : ''}download of ${bytes / 1e9} GB: ${name}`
+  const samples = await measureCases(context, {
+    ...{ subjects, caseOf, rounds, warmUps: 1 },
+    async measure({ url, cpuMs }) {
+      const beforeMs = cpuMs()
+      const throughput = await download(`${url}/${isChunked ? 'chunked' : 'download'}/${bytes}`, bytes)
+      return { throughput, cpu: cpuMs() - beforeMs }
+    }
+  })
+  compare({ suite: 'http', samples, units: { throughput: 'MB/s', cpu: 'ms' }, baselines, caseOf }).forEach(report)
 }
