@@ -26,7 +26,7 @@ const limitSections = {
   Documents: ['documentBytesMax', 'descriptorBytesMax', 'announcementBytesMax', 'invitationLifeMaxMs'],
   Bundles: ['bundleBytesMax', 'bundleFilesMax', 'manifestBytesMax', 'bundleLimits'],
   'Known peers': ['admittedMax', 'strangersMax'],
-  Connections: ['connectionLimits', 'pingLimits'],
+  Connections: ['connectionLimits', 'pingLimits', 'rollCallLimits'],
   Relays: ['relayLimits', 'relayedPerConnectionMax'],
   'Bans of peers': ['banLimits'],
   Gossip: ['gossipLimits'],

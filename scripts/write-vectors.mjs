@@ -16,6 +16,8 @@ import { headsOf, restoreTrust } from '@instar/signer'
 import { encodeValue } from '@instar/simulator-runtime/codec'
 import { composeHeadMessage } from '../packages/network/dist/overlay/head-message.js'
 import { encodeMessage } from '../packages/network/dist/sync/messages.js'
+import { digestOf } from '../packages/network/dist/sync/digest.js'
+import { encodeRollCall } from '../packages/network/dist/liveness/roll-call-streams.js'
 import { encodeCallHeader } from '../packages/rpc/dist/call/call-header.js'
 import { encodeFailure } from '../packages/rpc/dist/call/failure.js'
 import { clone, Installation, stopPeers } from '../test/releases/installation.ts'
@@ -53,12 +55,21 @@ async function messagesOf({ network, peer, addresses, running: { version, chainI
   const heads = headsOf(trusted)
   const [{ envelope }] = await control.announcements()
   const peers = [{ peer, addresses, lastSeenMs: Date.now() }]
-  const carried = { peers, known: [[peer, 1, 1]], announcements: [envelope], ages: [0], certificates: [] }
+  const carried = {
+    peers,
+    known: [[peer, 1, 1, true]],
+    announcements: [envelope],
+    digest: digestOf([[peer, 1, 1, true]], 1),
+    certificates: []
+  }
   const call = { version, chainId: chainId.slice(0, 16), className: 'Tally', method: 'add', remainingMs: 5000 }
   return [
     ['announcement', envelope],
     ['heads', composeHeadMessage(trusted)],
     ['sync', encodeMessage({ type: 'hello', network, version, chainId, clockMs: Date.now(), heads, ...carried })],
+    ['sync', encodeMessage({ type: 'compare', bucketCount: 2, buckets: [1], known: carried.known })],
+    ['sync', encodeMessage({ type: 'differences', announcements: [envelope], silences: [7], disputed: carried.known })],
+    ['rollCall', encodeRollCall({ asks: true, present: [peer.slice(-6)], ageMs: 7 })],
     ['sync', encodeMessage({ type: 'pull', heads })],
     ['sync', encodeMessage({ type: 'documents', documents })],
     [

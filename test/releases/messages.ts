@@ -6,6 +6,7 @@ import { decodeValue } from '@instar/simulator-runtime/codec'
 import { decodeContainer } from '../../packages/network/dist/overlay/container.js'
 import { readHeadMessage } from '../../packages/network/dist/overlay/head-message.js'
 import { decodeMessage } from '../../packages/network/dist/sync/messages.js'
+import { decodeRollCall } from '../../packages/network/dist/liveness/roll-call-streams.js'
 import { decodeCallHeader } from '../../packages/rpc/dist/call/call-header.js'
 import { decodeFailure } from '../../packages/rpc/dist/call/failure.js'
 import { parseHello } from '../../packages/rpc/dist/hello/hello.js'
@@ -15,6 +16,7 @@ const readers = {
   announcement: async (bytes, network) => accepted(await openAnnouncement(bytes, network)),
   heads: bytes => accepted(readHeadMessage(accepted(decodeContainer(bytes)))),
   sync: bytes => accepted(decodeMessage(bytes)),
+  rollCall: bytes => accepted(decodeRollCall(bytes)),
   hello: bytes => accepted(parseHello(bytes)),
   call: bytes => decodeCallHeader(bytes, true),
   value: bytes => decodeValue(bytes),

@@ -36,13 +36,10 @@ export interface PeerConfig {
 /** A peer's timeouts, delays and intervals, in milliseconds. */
 export interface Timing {
   /**
-   * Schedules treat a peer as unreachable if it is silent for longer than this. With a higher value, roll-outs wait longer for dead peers.
+   * Schedules stop waiting for a peer that has been silent for this long. With a lower value, a restart can cost a peer its turn.
    */
   readonly unreachableAfterMs: number
-  /**
-   * The status shows another peer as silent once it has been disconnected and impossible to dial for this long. This affects only the
-   * display.
-   */
+  /** The time from a lost connection to the end of the roll call that finds a member silent (§13). Slow lines need a higher value. */
   readonly lostAfterMs: number
   /** A peer that is silent for longer than this is forgotten, if it is a stranger, revoked or declared gone. */
   readonly departedAfterMs: number
@@ -77,7 +74,7 @@ export interface Timing {
 
 /** The default timeouts, delays and limits. */
 export const defaultTiming: Timing = Object.freeze({
-  unreachableAfterMs: 25 * 60_000,
+  unreachableAfterMs: 2 * 60_000,
   lostAfterMs: 30_000,
   departedAfterMs: 30 * 86_400_000,
   introduceGraceMs: 10 * 60_000,

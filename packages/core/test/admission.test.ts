@@ -57,7 +57,7 @@ function heldPeer(): [Simulation, SimulatedPeer] {
 }
 
 function hear(peer: SimulatedPeer, announcement: Announcement, admission: Admission, ageMs = 0): void {
-  peer.input({ fact: 'announcement', announcement, ageMs, admission })
+  peer.input({ fact: 'announcement', announcement, ageMs, silentMs: ageMs || undefined, admission })
 }
 
 function gate(peer: SimulatedPeer, name: string): boolean {

@@ -239,7 +239,8 @@ describe('a peer that returns after the others have upgraded', () => {
     simulation.run(() => simulation.nowMs >= sync)
     away.state.synced = false
     const ageMs = 3 * 86_400_000
-    for (const announcement of heard) away.input({ fact: 'announcement', announcement, ageMs, admission: certificate })
+    for (const announcement of heard)
+      away.input({ fact: 'announcement', announcement, ageMs, silentMs: ageMs, admission: certificate })
     expect(away.state.walk).toBeUndefined()
     expect(away.describe()).toContain('asks the other peers')
     const asked = simulation.nowMs

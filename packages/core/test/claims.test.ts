@@ -131,7 +131,13 @@ describe('dishonest peers with a certificate', () => {
     const peer = among(9)
     for (let i = 0; i < 200; i++) {
       const announcement = claim(peer, `replaced ${i}`, 1, 'committed')
-      peer.input({ fact: 'announcement', announcement, ageMs: 7 * 24 * 60 * minute, admission: certificate })
+      peer.input({
+        fact: 'announcement',
+        announcement,
+        ageMs: 0,
+        silentMs: 7 * 24 * 60 * minute,
+        admission: certificate
+      })
     }
     for (const name of ['member 0', 'member 1']) hear(peer, claim(peer, name, 2, 'failed', 2), certificate)
     expect(gateOf(peer, 'health')?.waitsFor).toHaveLength(2)

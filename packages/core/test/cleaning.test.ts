@@ -165,7 +165,8 @@ function unanswered(afterMs: number, others: ReadonlyArray<{ readonly floor: num
   for (const { floor, admission } of others)
     state.roster.set(other.id, {
       announcement: { ...alone.announced!, peer: other.id, floor },
-      heardMonoMs: monoMs - 2 * 86_400_000,
+      heardMonoMs: 0,
+      silentMonoMs: monoMs - 2 * 86_400_000,
       admission,
       troubleMonoMs: new Map()
     })

@@ -175,7 +175,8 @@ describe('a new peer in a network of two classes', () => {
     const relays = behind.map(name => ({ ...has(peer, name, 3), class: 'Relay', served: relaysServe }))
     for (const relay of relays) hear(peer, relay, { ...certificate, class: 'Relay' } as Admission)
     const announcement = { ...has(peer, 'a', ownClass?.floor ?? 1), ...ownClass }
-    if (ownClass !== undefined) peer.input({ fact: 'announcement', announcement, ageMs, admission })
+    if (ownClass !== undefined)
+      peer.input({ fact: 'announcement', announcement, ageMs, silentMs: ageMs || undefined, admission })
     // Strangers claim that they have committed the newest version.
     for (const name of ownClass === undefined ? [] : ['x', 'y'])
       hear(peer, { ...has(peer, name, 3), served: [3, 3] }, stranger)

@@ -89,10 +89,18 @@ function randomEvent(peer: SimulatedPeer, others: number, seq: number): void {
     })),
     run: { id: '0', startedMs: mostly(0, wallMs), chosen: 0, refusesCommands: false },
     ...defined({ labels: mostly(undefined, { region: 'eu' }, { region: 'us' }), load: mostly(undefined, 3) }),
-    ...defined({ repeatMs: mostly(undefined, 12 * minute, 20 * minute) })
+    ...defined({ hasStopped: mostly<true | undefined>(undefined, undefined, true) })
   }
   mostly<() => unknown>(
-    () => peer.input({ fact: 'announcement', announcement, admission, ageMs: mostly(0, 10, 20, 40) * minute }),
+    () =>
+      peer.input({
+        fact: 'announcement',
+        announcement,
+        admission,
+        ageMs: 0,
+        silentMs: mostly(undefined, minute, 40 * minute)
+      }),
+    () => peer.input({ fact: 'silence', peers: [announcement.peer], silentMs: mostly(0, undefined, 9 * minute) }),
     () => peer.input({ fact: 'admissions', admissions: new Map([[announcement.peer, admission]]) }),
     () => (simulation.nowMs += 5 * minute),
     () => (simulation.nowMs += pick(1, 15) * minute),

@@ -3,12 +3,13 @@ export { AdmissionService } from './admission/admission-service.js'
 export type { FetchProgress } from './bundles/download.js'
 export { BundleExchange } from './bundles/bundle-exchange.js'
 export { bundleSources, isStillSpreading } from './bundles/bundle-sources.js'
+export { Liveness } from './liveness/liveness.js'
 export { peerOf } from './overlay/address-book.js'
 export { assertAddresses, isBootstrapAddress } from './overlay/address-forms.js'
 export {
   openAnnouncement,
   readStoredAnnouncement,
-  toReceivedAtMs,
+  toSilentSinceMs,
   sealAnnouncement
 } from './overlay/announcement-envelope.js'
 export { Announcements } from './overlay/announcements.js'

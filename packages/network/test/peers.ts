@@ -18,6 +18,7 @@ import {
 } from '@instar/core'
 import { pino } from 'pino'
 import { AdmissionService } from '../src/admission/admission-service.js'
+import { Liveness } from '../src/liveness/liveness.js'
 import { Announcements } from '../src/overlay/announcements.js'
 import type { AnnouncementRates } from '../src/overlay/announcement-pace.js'
 import { HeadTopic } from '../src/overlay/head-topic.js'
@@ -62,6 +63,7 @@ export interface TestPeerInit {
   readonly bootstrap?: readonly string[]
   readonly root?: string
   readonly rates?: Partial<AnnouncementRates>
+  readonly lostAfterMs?: number
   readonly syncEveryMs?: number
   readonly syncRandom?: () => number
   readonly messageTimeoutMs?: number
@@ -185,7 +187,10 @@ export async function startPeer(init: TestPeerInit): Promise<TestPeer> {
       admission.heard(statement)
     }
   })
+  // Many tests invent members, which a roll call would find absent.
+  const liveness = new Liveness({ overlay, announcements, lostAfterMs: init.lostAfterMs ?? 3_600_000, log })
   const sync = new Sync({
+    liveness,
     onUnreadable,
     overlay,
     network,
@@ -223,6 +228,7 @@ export async function startPeer(init: TestPeerInit): Promise<TestPeer> {
   let stopped: Promise<void> | undefined
   const stopOnce = async () => {
     heads.stop()
+    liveness.stop()
     await announcements.stop()
     await admission.stop()
     await sync.stop()
@@ -236,6 +242,7 @@ export async function startPeer(init: TestPeerInit): Promise<TestPeer> {
     await trust.start()
     await admission.start()
     await announcements.start()
+    await liveness.start()
     await sync.start()
     await overlay.start()
   } catch (thrown) {

@@ -8,7 +8,7 @@ export { relayAddressOf, relayedAddress, scopeOf, widestFirst } from './connecti
 export { connectionParts } from './connection/connection-parts.js'
 export { Connector, DialFailure, dialTimeoutMs, failureWords, type AddressFailure } from './connection/connector.js'
 export { relayedPerConnectionMax, relayProtocols } from './connection/limits.js'
-export { closeIfSilent, roundTrip } from './connection/ping.js'
+export { closeIfSilent, roundTrip, watchTraffic } from './connection/ping.js'
 export {
   forgetGossip,
   gateGossipOffers,

@@ -17,6 +17,7 @@ import { parseOfflineHeader } from '../../../packages/node/dist/transfer/offline
 import { composeHeadMessage, readHeadMessage } from '../../../packages/network/dist/overlay/head-message.js'
 import { decodeRecord, encodeRecord } from '../../../packages/network/dist/store/stored-record.js'
 import { decodeMessage, encodeMessage } from '../../../packages/network/dist/sync/messages.js'
+import { decodeRollCall, encodeRollCall } from '../../../packages/network/dist/liveness/roll-call-streams.js'
 import { copySchema, offerSchema, requestSchema } from '../../../packages/network/dist/bundles/bundle-messages.js'
 import { decodeBundleMessage, decodePiece } from '../../../packages/network/dist/bundles/piece.js'
 import { base58 } from '../base58.js'
@@ -50,11 +51,13 @@ export async function nodeDecoders(net: FuzzedNetwork): Promise<readonly Decoder
       clockMs: 1_800_000_000_000,
       heads,
       peers: [{ peer, addresses: ['/ip4/127.0.0.1/tcp/1'], lastSeenMs: 1 }],
-      known: [[peer, 1, 2]],
+      known: [[peer, 1, 2, true]],
       announcements: [envelope],
-      ages: [7],
+      digest: ['0123456789ab'],
       certificates: [Buffer.from('{}')]
     }),
+    encodeMessage({ type: 'compare', bucketCount: 2, buckets: [1], known: [[peer, 1, 2, true]] }),
+    encodeMessage({ type: 'differences', announcements: [envelope], silences: [7], disputed: [[peer, 1, 2, false]] }),
     encodeMessage({ type: 'pull', heads }),
     encodeMessage({ type: 'documents', documents })
   ]
@@ -75,6 +78,12 @@ export async function nodeDecoders(net: FuzzedNetwork): Promise<readonly Decoder
         { kind: 'end', records: 4, sha256: network }
       ].map(seed),
       decode: parseOfflineHeader
+    },
+    {
+      name: 'message of a roll call',
+      covers: ['network:decodeRollCall'],
+      seeds: [encodeRollCall({ asks: true, present: ['abcdef', 'ghijkm'], ageMs: 7 })],
+      decode: decodeRollCall
     },
     {
       name: 'container',

@@ -1,4 +1,4 @@
-import { InstarError, reportsFailure, durationWords, shortPeer, defined } from '@instar/core'
+import { InstarError, reportsFailure, shortPeer, defined } from '@instar/core'
 import type { PeerStatus, Why } from '@instar/node/control'
 import type { AdmissionChange, AdmissionMetadata, TrustState, Exclusion, GroupConfiguration } from '@instar/signer'
 import type { Command } from '../command.js'
@@ -191,11 +191,9 @@ function addGone(member: Command): void {
     .run(async (io, names: readonly string[], options: SignAndPublishOptions) => {
       const status = await withPeer(options, io, async client => client.wholeStatus())
       const peers = await resolveForSigning(names, status, io)
-      for (const { peer, reachable, lastHeardMs } of status.peers)
+      for (const { peer, reachable } of status.peers)
         if (peers.includes(peer) && reachable)
-          io.line(
-            `${shortPeer(peer)} sent an announcement ${durationWords(lastHeardMs)} ago. If it is still running, other peers ignore it until it restarts.`
-          )
+          io.line(`${shortPeer(peer)} seems to be up. If it is still running, other peers ignore it until it restarts.`)
       const exclude = peers.map(peer => lastStartOf(peer, status))
       await changeAdmission(() => ({ exclude }), options, io)
     })

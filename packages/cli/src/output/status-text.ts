@@ -279,7 +279,7 @@ function reasonOf({ notAdmitted, versions }: NeighbourStatus, output: Output): s
 }
 
 function reachability(peer: NeighbourStatus, output: Output): string {
-  const heard = `${durationWords(peer.lastHeardMs)} ago`
+  const heard = peer.lastHeardMs === 0 ? 'now' : `${durationWords(peer.lastHeardMs)} ago`
   if (!peer.reachable) return output.style('red', `${heard}, unreachable`)
   return peer.connected ? heard : `${heard}, not connected`
 }

@@ -6,7 +6,8 @@ import { stateText, trialLines } from './status-text.js'
 
 /** Returns the output of `instar why`: it explains for each version why the peer does or does not upgrade to it (R18). */
 export function whyText(why: Why, output: Output, nowMs: number): Lines {
-  const heard = why.lastHeardMs === undefined ? '' : ` (heard ${durationWords(why.lastHeardMs)} ago)`
+  const heard =
+    why.lastHeardMs === undefined || why.lastHeardMs === 0 ? '' : ` (heard ${durationWords(why.lastHeardMs)} ago)`
   const lines = [`${output.names.withId(why.peer)}${heard}`, why.summary, ...facadeLines(why)]
   // Versions retire in order, so the oldest one explains why the others are still served.
   const skipped = why.versions.filter(({ phase }) => phase === 'committed' || phase === 'superseded').slice(1, -2)

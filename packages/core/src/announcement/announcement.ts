@@ -28,11 +28,6 @@ const certificateCharactersMax = Math.ceil(certificateBytesMax / 3) * 4
 /** The upper bound of `epoch`, a peer's restart counter. The bound is too high to reach in practice. */
 export const epochMax = 1_000_000_000_000
 
-/** How often a peer repeats an unchanged announcement in a small network (§13). */
-export const repeatMsMin = 600_000
-/** How often a peer repeats an unchanged announcement in the largest networks. */
-export const repeatMsMax = 10_800_000
-
 /** The highest load that a peer announces. */
 export const loadMax = 1_000_000
 
@@ -106,8 +101,8 @@ const announcementSchema = z.object({
   /** How often the peer has started. Announcements are ordered by `epoch` first and by `seq` second; higher means newer (§13). */
   epoch: z.int().min(1).max(epochMax),
   seq: z.int().min(1),
-  /** When the peer will repeat this announcement. Present only in large networks, where peers repeat less often than `repeatMsMin`. */
-  repeatMs: z.int().min(repeatMsMin).max(repeatMsMax).optional(),
+  /** Set in the last announcement before a clean stop. */
+  hasStopped: z.literal(true).optional(),
   /** Identifies the process that made the announcement. If two processes use the same key, they are copies of one peer. */
   run: runSchema.optional(),
   running: versionRef,
@@ -164,7 +159,7 @@ export type Announcement = Readonly<z.infer<typeof announcementSchema>>
 /** The part of an announcement that the core provides. The calling code adds the other fields. */
 export type AnnouncementContent = Omit<
   Announcement,
-  'format' | 'network' | 'peer' | 'epoch' | 'seq' | 'repeatMs' | 'run' | 'certificate'
+  'format' | 'network' | 'peer' | 'epoch' | 'seq' | 'hasStopped' | 'run' | 'certificate'
 >
 /** The machine-readable reason why a peer has not upgraded to a version yet. */
 export type AnnouncedWait = Readonly<z.infer<typeof waitSchema>>

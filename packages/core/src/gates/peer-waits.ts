@@ -2,7 +2,7 @@ import { nextVersion } from '../hosting/goal.js'
 import type { Now } from '../now.js'
 import { comparePhases, occupiesLimit } from '../phase.js'
 import type { PeerState, VersionProgress } from '../state/state.js'
-import { isBlockedAt, isReachable, phaseAt, silentFromMonoMs, type RosterEntry } from '../roster/entry.js'
+import { isBlockedAt, isLive, isReachable, phaseAt, type RosterEntry } from '../roster/entry.js'
 import { upgradeAt } from '../version-log/version-log.js'
 import { firstClosed } from './all-gates.js'
 import { overdueFromMs, scheduleOf } from './schedule-gate.js'
@@ -32,12 +32,11 @@ export function peerWaits(state: Readonly<PeerState>, now: Now): readonly PeerWa
  * ready and waits for its own turn is not stuck.
  */
 export function stuckPeers(state: Readonly<PeerState>, now: Now, waits: readonly PeerWait[]): readonly PeerWait[] {
-  const { introduceGraceMs, unreachableAfterMs } = state.config.timing
+  const { introduceGraceMs } = state.config.timing
   return waits.filter(({ version, peer }) => {
     const entry = state.roster.get(peer)
     const upgrade = state.lineage && upgradeAt(state.log, state.lineage, version)
-    if (entry === undefined || upgrade === undefined || !isReachable(entry, now.monoMs, unreachableAfterMs))
-      return false
+    if (entry === undefined || upgrade === undefined || !isLive(entry)) return false
     const { readyMs = now.wallMs } = state.versions.get(version) ?? {}
     // The last wave of an introduction comes long after the first one.
     const { phase, wait } = entry.announcement.versions.find(each => each.version === version) ?? {}
@@ -82,7 +81,7 @@ function waitOf(state: Readonly<PeerState>, progress: VersionProgress, now: Now)
       // The wait for a silent peer normally times out. If the peer went silent during its own upgrade, wait until the deadline instead
       // (R18). The same holds if the schedule still waits after the timeout, for example for its only canary.
       const keepsPlace = (there !== undefined && occupiesLimit(there)) || !isReachable(entry, now.monoMs, patienceMs)
-      return keepsPlace ? deadlineMs : Math.min(deadlineMs, wallMsOf(silentFromMonoMs(entry) + patienceMs))
+      return keepsPlace ? deadlineMs : Math.min(deadlineMs, wallMsOf((entry.silentMonoMs ?? now.monoMs) + patienceMs))
     }
   }
 }

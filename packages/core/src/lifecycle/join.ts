@@ -131,8 +131,7 @@ function lowestServed(peers: readonly RosterEntry[]): number {
 }
 
 /**
- * Returns the neighbours from which a new peer learns which version the network runs. They are admitted, and have announced themselves
- * recently.
+ * Returns the neighbours from which a new peer learns which version the network runs. They are admitted, and reachable.
  */
 export function guides(state: Readonly<PeerState>, now: Now): readonly RosterEntry[] {
   return entriesOf(state, guideIds(state, now))

@@ -1,5 +1,5 @@
 import { decisivePartOf } from '../announcement/announcement.js'
-import type { RosterEntry } from '../roster/entry.js'
+import { isLive, silentFromMonoMs, type RosterEntry } from '../roster/entry.js'
 import { isSameJson } from '../codec/json.js'
 import type { Fact } from '../state/input.js'
 import { wakeAtWall, type Turn } from '../state/turn.js'
@@ -18,11 +18,34 @@ export function receiveAnnouncement({ state, now }: Turn, fact: Extract<Fact, { 
   if (announcement.slot !== undefined && (isRestored || admission.by === 'certificate'))
     state.slots.onceAdmitted.add(announcement.peer)
   const after = state.roster.observe(
-    { announcement, heardMonoMs, admission },
+    { announcement, heardMonoMs, silentMonoMs: silenceAfter(before, fact, now.monoMs), admission },
     isNamed,
     isRestored ? heardMonoMs : now.monoMs
   )
   if (after !== undefined && !isSameJson(readBySchedules(before), readBySchedules(after))) state.rosterRevision++
+}
+
+/** The source of an announcement can lie about the silence. So it can neither make a live peer silent, nor lengthen a known silence. */
+function silenceAfter(
+  before: RosterEntry | undefined,
+  { announcement, silentMs }: Extract<Fact, { fact: 'announcement' }>,
+  monoMs: number
+): number | undefined {
+  const claimedMs = silentMs === undefined ? Infinity : monoMs - silentMs
+  const fromMs = Math.max(claimedMs, before === undefined ? -Infinity : silentFromMonoMs(before))
+  if (fromMs !== Infinity) return fromMs
+  return announcement.hasStopped === true ? monoMs : undefined
+}
+
+/** Marks peers as silent or as live. A peer that has announced its stop stays silent until its next announcement. */
+export function receiveSilence({ state, now }: Turn, { peers, silentMs }: Extract<Fact, { fact: 'silence' }>): void {
+  const silentMonoMs = silentMs === undefined ? undefined : now.monoMs - silentMs
+  for (const peer of peers) {
+    const entry = state.roster.get(peer)
+    if (entry === undefined || entry.announcement.hasStopped || isLive(entry) === (silentMs === undefined)) continue
+    state.roster.set(peer, { ...entry, silentMonoMs })
+    if (entry.admission.by !== 'nothing') state.rosterRevision++
+  }
 }
 
 /** Returns the part of an announcement that schedules read. Only a change in this part triggers a new evaluation of the schedules. */
@@ -31,7 +54,7 @@ function readBySchedules(entry: RosterEntry | undefined): readonly unknown[] {
   if (entry === undefined || entry.admission.by === 'nothing') return []
   const { class: className, groups, labels, running, floor, served, versions, pastFailures } = entry.announcement
   const phases = versions.map(decisivePartOf)
-  return [phases, pastFailures, className, groups, labels, running, floor, served, entry.admission]
+  return [phases, pastFailures, className, groups, labels, running, floor, served, entry.admission, isLive(entry)]
 }
 
 /** Re-evaluates the schedules when a certificate becomes valid or expires, because no message signals those events. */

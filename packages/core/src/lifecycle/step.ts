@@ -5,7 +5,12 @@ import { doubtLastCheck, driveSlots, memberChecked } from './drive-slots.js'
 import { fetched, fillArchive } from './introduce/bundles.js'
 import { cleaned, cleanUp } from './retire/clean.js'
 import type { Effect } from '../state/effect.js'
-import { receiveAnnouncement, maybeForgetDeparted, watchCertificateValidity } from './receive-announcement.js'
+import {
+  receiveAnnouncement,
+  receiveSilence,
+  maybeForgetDeparted,
+  watchCertificateValidity
+} from './receive-announcement.js'
 import { catchUp } from './upgrade/catch-up.js'
 import { decide, followTrusted, learnVersions, trustVersion, updateRanVersions } from '../state/history.js'
 import { simulationBuilt } from './introduce/building.js'
@@ -174,6 +179,8 @@ function applyFact(turn: Turn, fact: Fact): void {
       return
     case 'announcement':
       return receiveAnnouncement(turn, fact)
+    case 'silence':
+      return receiveSilence(turn, fact)
     case 'admissions':
       if (state.roster.rejudge(fact.admissions)) state.rosterRevision++
       return

@@ -39,9 +39,9 @@ export interface CountedPeer {
   readonly objectsAs: Lineage | undefined
   /** The key of that class; see `classKey`. */
   readonly objectsIn: string | undefined
-  /** Whether the peer has announced itself within `unreachableAfterMs`. */
+  /** Whether the peer is live, or has been silent for at most `unreachableAfterMs`. */
   readonly isReachable: boolean
-  /** Whether the peer has announced itself within `introduceGraceMs`. */
+  /** Whether the peer is live, or has been silent for at most `introduceGraceMs`. */
   readonly isInGrace: boolean
 }
 

@@ -1,4 +1,4 @@
-import { repeatMsMin, type AnnouncedProgress, type Announcement } from '../announcement/announcement.js'
+import type { AnnouncedProgress, Announcement } from '../announcement/announcement.js'
 import type { Placed } from './roll-out-position.js'
 import type { Now } from '../now.js'
 import type { Phase } from '../phase.js'
@@ -10,6 +10,8 @@ export interface RosterEntry {
   readonly announcement: Announcement
   /** When the newest announcement arrived, by this peer's monotonic clock (§13). */
   readonly heardMonoMs: number
+  /** Since when the peer has been silent: stopped, dead or cut off. Undefined while it is live, however old its announcement is. */
+  readonly silentMonoMs?: number | undefined
   readonly admission: Admission
   /** Maps each version that failed at the other peer to the monotonic time at which this peer first learned of the failure (§1). */
   readonly troubleMonoMs: ReadonlyMap<number, number>
@@ -50,20 +52,24 @@ export function groupsOf({ announcement, admission }: RosterEntry): readonly str
   return allowed.length === groups.length ? groups : allowed
 }
 
-/** Whether a peer has announced itself recently enough to count as reachable. */
-export function isReachable(entry: RosterEntry, monoMs: number, unreachableAfterMs: number): boolean {
-  return monoMs - silentFromMonoMs(entry) <= unreachableAfterMs
+/** Whether a peer is up, as far as this peer knows (§13). */
+export function isLive({ silentMonoMs }: RosterEntry): boolean {
+  return silentMonoMs === undefined
 }
 
-/** A peer may miss one repeat of its announcement. With their jitter, two repeats take up to this many intervals. */
-const toleratedIntervals = 2.5
+/** Returns how long a peer has been silent, or 0 if it is live. */
+export function silentForMs(entry: RosterEntry, monoMs: number): number {
+  return isLive(entry) ? 0 : Math.max(1, Math.round(monoMs - silentFromMonoMs(entry)))
+}
 
-/**
- * Returns the time from which all timeouts for a silent peer are counted. This is the arrival of its last announcement. A peer that has
- * announced a longer interval between its repeats gets more time (§13).
- */
-export function silentFromMonoMs({ heardMonoMs, announcement: { repeatMs = repeatMsMin } }: RosterEntry): number {
-  return heardMonoMs + toleratedIntervals * (repeatMs - repeatMsMin)
+/** Whether decisions still count on a peer: it is live, or has been silent for at most `patienceMs`. */
+export function isReachable(entry: RosterEntry, monoMs: number, patienceMs: number): boolean {
+  return monoMs - silentFromMonoMs(entry) <= patienceMs
+}
+
+/** Returns the time from which all timeouts for a silent peer are counted, or Infinity for a live peer. */
+export function silentFromMonoMs({ silentMonoMs = Infinity }: RosterEntry): number {
+  return silentMonoMs
 }
 
 /** Returns the admitted peers, sorted by id. This scans all peers, so code that runs often should use `countPeers` instead. */

@@ -59,11 +59,8 @@ export class Roster {
   }
 
   /** Returns all entries. The peer that has been silent for longest comes last. */
-  newestFirst(): RosterEntry[] {
-    return this.#bySilence
-      .toArray()
-      .reverse()
-      .sort((a, b) => b.heardMonoMs - a.heardMonoMs)
+  liveFirst(): RosterEntry[] {
+    return this.#bySilence.toArray().reverse()
   }
 
   /**
@@ -73,7 +70,7 @@ export class Roster {
    * @param learnedMonoMs the time to record for failures that are new in this announcement
    */
   observe(
-    { announcement, heardMonoMs, admission }: Omit<RosterEntry, 'troubleMonoMs'>,
+    { announcement, heardMonoMs, silentMonoMs, admission }: Omit<RosterEntry, 'troubleMonoMs'>,
     isNamed: boolean,
     learnedMonoMs: number
   ): RosterEntry | undefined {
@@ -85,6 +82,7 @@ export class Roster {
     const entry = {
       announcement: this.#shared.copyOf(announcement, known?.announcement),
       heardMonoMs,
+      silentMonoMs,
       admission: this.#shared.admissionOf(admission, known?.admission),
       placed: known?.placed,
       troubleMonoMs: since.length === 0 ? noTrouble : new Map(since)

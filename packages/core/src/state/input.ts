@@ -63,8 +63,12 @@ export type Fact =
       readonly fact: 'announcement'
       readonly announcement: Announcement
       readonly ageMs: number
+      /** How long the peer has been silent, according to the source of the announcement. Undefined if it is live. */
+      readonly silentMs?: number | undefined
       readonly admission: Admission
     }
+  /** These peers have been silent for `silentMs`. Undefined means that they are live. */
+  | { readonly fact: 'silence'; readonly peers: readonly string[]; readonly silentMs: number | undefined }
   /** The admission status of these peers has changed. Only admitted peers affect decisions (R21). */
   | { readonly fact: 'admissions'; readonly admissions: ReadonlyMap<string, Admission> }
   /** This peer has completed a sync with this neighbour. `isNewcomer` is true if that is a peer of the ticket, and had not joined yet. */

@@ -90,7 +90,7 @@ export function PeerView({ id }: { id: string }) {
     Runs: `${peer.class}, version ${peer.running}`,
     Serves: served === undefined ? 'nothing' : [...new Set(served)].map(each => `version ${each}`).join(' to '),
     Reached: why.self ? <Words text={overview.reached} /> : contactOf(peer),
-    'Last announcement': !why.self && ago(peer.lastHeardMs),
+    'Last heard': !why.self && ago(peer.lastHeardMs),
     Service:
       why.self &&
       `${pid === undefined ? 'not running' : `up for ${durationWords(uptimeMs)}`}, ${plural(restarts, 'restart')}`,

@@ -141,17 +141,6 @@ export class AddressBook {
     if (entry !== undefined) this.#entries.set(peer, { ...entry, leftMs: this.#now() })
   }
 
-  /**
-   * Returns the peers that seem to be down: they have disconnected, and redialling them has failed. Maps each peer to the time of its
-   * disconnection.
-   */
-  lost(): ReadonlyMap<string, number> {
-    const lost = new Map<string, number>()
-    for (const { peer, leftMs, failures } of this.#entries.values())
-      if (leftMs !== undefined && failures > 0) lost.set(peer, leftMs)
-    return lost
-  }
-
   /** Returns a disconnected peer that has not been redialled yet, and so may still be running. */
   unsure(): KnownPeer | undefined {
     const nowMs = this.#now()

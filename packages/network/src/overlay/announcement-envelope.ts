@@ -57,8 +57,8 @@ export function readStoredAnnouncement(bytes: Uint8Array): Announcement | undefi
 
 const ageMsMax = 10 * 365 * 86_400_000
 
-/** Converts the reported age of an announcement to a time. The age is capped, because the status cannot print every number as a date. */
-export function toReceivedAtMs(ageMs: number, nowMs: number): number {
+/** Converts the reported length of a silence to a time. The length is capped, because the status cannot print every number as a date. */
+export function toSilentSinceMs(ageMs: number, nowMs: number): number {
   return nowMs - Math.min(Math.max(0, ageMs), ageMsMax)
 }
 

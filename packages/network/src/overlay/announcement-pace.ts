@@ -1,27 +1,11 @@
-import { repeatMsMax, repeatMsMin } from '@instar/core'
-
 export interface AnnouncementRates {
   /** How many urgent changes can be announced in a minute (§13: 12). A commit is urgent, for example. */
   readonly urgentPerMinute: number
   /** The minimum interval between announcements of non-urgent changes (§13: 10 s). Changes within one interval are combined. */
   readonly coalesceMs: number
-  /** The interval at which an unchanged announcement is repeated in a small network (§13: 10 min), with up to 25 % jitter. */
-  readonly refreshMs: number
 }
 
-export const defaultRates: AnnouncementRates = { urgentPerMinute: 12, coalesceMs: 10_000, refreshMs: repeatMsMin }
-
-/** The average time between two repeats in the whole network. Every peer must verify and store each repeat. */
-const msPerRepeat = 1000
-
-/**
- * Returns the longer interval at which each peer of a large network repeats its announcement. Returns undefined if the usual
- * interval is long enough.
- */
-export function longRepeatMs(livePeers: number): number | undefined {
-  const repeatMs = Math.min(repeatMsMax, livePeers * msPerRepeat)
-  return repeatMs > repeatMsMin ? repeatMs : undefined
-}
+export const defaultRates: AnnouncementRates = { urgentPerMinute: 12, coalesceMs: 10_000 }
 
 /**
  * How much a change matters to other peers.

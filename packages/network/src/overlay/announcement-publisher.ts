@@ -14,13 +14,7 @@ import {
 import type { PrivateKey } from '@libp2p/interface'
 import type { Logger } from 'pino'
 import { sealAnnouncement } from './announcement-envelope.js'
-import {
-  AnnouncementPace,
-  delayOfChange,
-  longRepeatMs,
-  type AnnouncementRates,
-  type Change
-} from './announcement-pace.js'
+import { AnnouncementPace, delayOfChange, type AnnouncementRates, type Change } from './announcement-pace.js'
 import type { RunRecord } from './own-run.js'
 
 export interface AnnouncementPublisherInit {
@@ -40,7 +34,6 @@ export interface AnnouncementPublisherInit {
   /** Counts the admitted peers that are not silent. */
   readonly livePeers: () => number
   readonly now: () => number
-  readonly random: () => number
   readonly log: Logger
   readonly ownCertificate?: () => string | undefined
   readonly publish: (envelope: Uint8Array) => Promise<unknown>
@@ -61,7 +54,6 @@ export class AnnouncementPublisher {
   /** The highest epoch seen in an announcement signed with this peer's key, even if another process sent that announcement. */
   #newestEpoch: number
   #seq = 0
-  #refreshAtMs = 0
   #timer: NodeJS.Timeout | undefined
   #running = false
   #hasAnswered = false
@@ -91,7 +83,9 @@ export class AnnouncementPublisher {
     this.#plan()
   }
 
+  /** Announces that this peer stops, unless a copy of it may go on running. */
   async stop(): Promise<void> {
+    if (this.#init.run.standing === 'alone') this.#publish(true, true)
     this.#running = false
     clearTimeout(this.#timer)
     await this.#publishing
@@ -161,25 +155,24 @@ export class AnnouncementPublisher {
     const change = hasSameCertificate ? changeBetween(this.#published, this.#content) : 'urgent'
     const nowMs = this.#init.now()
     const isDecisive = change === 'urgent' || change === 'step'
-    let waitMs = Math.max(0, this.#refreshAtMs - nowMs)
-    if (change === undefined) this.#dueAtMs = Infinity
-    else {
-      this.#dueAtMs = Math.min(this.#dueAtMs, this.#refreshAtMs, nowMs + delayOfChange(change, this.#livePeers))
-      waitMs = Math.max(this.#dueAtMs - nowMs, this.#pace.waitMs(isDecisive, nowMs))
+    if (change === undefined) {
+      this.#dueAtMs = Infinity
+      return
     }
-    if (change !== undefined && waitMs === 0) this.#publish(isDecisive)
+    // Counting reads the whole roster, so do it once for each announcement.
+    if (this.#dueAtMs === Infinity) this.#livePeers = this.#init.livePeers()
+    this.#dueAtMs = Math.min(this.#dueAtMs, nowMs + delayOfChange(change, this.#livePeers))
+    const waitMs = Math.max(this.#dueAtMs - nowMs, this.#pace.waitMs(isDecisive, nowMs))
+    if (waitMs === 0) this.#publish(isDecisive)
     else this.#timer = setTimeout(() => this.#publish(isDecisive), waitMs)
   }
 
-  #publish(urgent: boolean): void {
+  #publish(urgent: boolean, hasStopped?: true): void {
     const content = this.#content
     if (content === undefined || !this.#running || this.#isSilent()) return
     this.#published = content
     this.#pace.sent(urgent, this.#init.now())
     this.#dueAtMs = Infinity
-    this.#livePeers = this.#init.livePeers()
-    const repeatMs = longRepeatMs(this.#livePeers)
-    this.#refreshAtMs = this.#init.now() + (repeatMs ?? this.#init.rates.refreshMs) * (0.75 + this.#init.random() / 2)
     const { network, peer, identity } = this.#init
     const certificate = this.#init.ownCertificate?.()
     this.#publishedCertificate = certificate
@@ -191,7 +184,7 @@ export class AnnouncementPublisher {
       epoch: this.#epoch,
       seq: ++this.#seq,
       run: this.#init.run.describe(),
-      ...defined({ repeatMs, certificate })
+      ...defined({ hasStopped, certificate })
     }
     this.#publishing = this.#publishing.then(async () => {
       try {
@@ -199,7 +192,7 @@ export class AnnouncementPublisher {
         this.#newest = envelope
         await this.#init.publish(envelope)
       } catch (thrown) {
-        // A failed publish is harmless. The announcement is repeated regularly, and neighbours also receive it at their next sync.
+        // A failed publish is harmless. Neighbours receive the announcement at their next sync.
         this.#init.log.warn({ cause: messageOf(thrown) }, 'could not announce')
       }
     })

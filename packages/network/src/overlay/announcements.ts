@@ -5,7 +5,8 @@ import {
   ignore,
   isAdmitted,
   isNewer,
-  isReachable,
+  isLive,
+  silentForMs,
   messageOf,
   type Admission,
   type Announcement,
@@ -18,7 +19,7 @@ import {
 } from '@instar/core'
 import { countsAt, unlessBackdated, type Announcer } from '../admission/admission-checker.js'
 import type { StoredAnnouncement } from '../store/store.js'
-import { envelopeBytesMax, openAnnouncement, readStoredAnnouncement, toReceivedAtMs } from './announcement-envelope.js'
+import { envelopeBytesMax, openAnnouncement, readStoredAnnouncement, toSilentSinceMs } from './announcement-envelope.js'
 import { AnnouncementPace, defaultRates, type AnnouncementRates } from './announcement-pace.js'
 import type { Topic } from './gossip.js'
 import type { Overlay } from './overlay.js'
@@ -28,8 +29,10 @@ import { announcementTopicName } from './topics.js'
 interface HeardAnnouncement {
   /** The decoded announcement. Its certificate may have been stripped to save memory. */
   readonly statement: Announcement
-  /** When the announcement was made, by this peer's clock: its arrival time minus its age, as reported by the relaying neighbour (§13). */
+  /** When the announcement arrived, by this peer's clock. */
   readonly receivedAtMs: number
+  /** How long the peer has been silent, or 0 if it is live. */
+  readonly silentMs: number
   readonly envelope: Uint8Array
   readonly admission: Admission
 }
@@ -57,7 +60,6 @@ export interface AnnouncementsInit extends Pick<
   }
   readonly rates?: Partial<AnnouncementRates>
   readonly now?: () => number
-  readonly random?: () => number
   /** Decides whether the author of an announcement is an admitted peer, and why (R21). */
   readonly judge: (announcer: Announcer) => Admission
   /** The peers in the operator's bootstrap list. */
@@ -81,8 +83,6 @@ const acceptedRates: AnnouncementRates = { ...defaultRates, urgentPerMinute: 30 
 interface Signed extends Pick<HeardAnnouncement, 'envelope' | 'receivedAtMs'> {
   readonly certificate: string | undefined
   readonly paces: Paces
-  /** When the announcement reached this process. Undefined if it was restored from the disk. */
-  readonly arrivedAtMs: number | undefined
 }
 
 /**
@@ -105,6 +105,7 @@ export class Announcements {
   readonly #topic: Topic
   readonly #publisher: AnnouncementPublisher
   readonly #now: () => number
+  #keeping: Promise<void> = Promise.resolve()
 
   constructor(init: AnnouncementsInit) {
     this.#init = init
@@ -119,25 +120,32 @@ export class Announcements {
       ...init,
       peer: init.overlay.peerId,
       rates: Object.freeze({ ...defaultRates, ...init.rates }),
-      livePeers: () => [...this.#roster.values()].filter(entry => this.#counts(entry) && this.#isLive(entry)).length,
+      livePeers: () => [...this.#roster.values()].filter(entry => this.#counts(entry) && isLive(entry)).length,
       now: this.#now,
-      random: init.random ?? Math.random,
       publish: envelope => this.#topic.publish(envelope)
     })
   }
 
-  /** Restores the stored announcements. Call it before the overlay starts. */
+  /** Restores the stored announcements. Their peers are silent until there is a sign of life. Call it before the overlay starts. */
   async start(): Promise<void> {
-    for (const { peer, envelope, receivedAtMs } of await this.#init.store.readAnnouncements()) {
+    for (const {
+      peer,
+      envelope,
+      receivedAtMs,
+      silentSinceMs = Infinity
+    } of await this.#init.store.readAnnouncements()) {
       const statement = readStoredAnnouncement(envelope)
       if (statement === undefined || peer === this.#init.overlay.peerId) continue
-      this.#remember({ statement, receivedAtMs, envelope, admission: this.#init.judge(statement) })
+      const silentMs = Math.max(1, this.#now() - silentSinceMs)
+      this.#remember({ statement, receivedAtMs, silentMs, envelope, admission: this.#init.judge(statement) })
     }
     this.#publisher.start()
   }
 
-  stop(): Promise<void> {
-    return this.#publisher.stop()
+  /** Announces that this peer stops, and waits briefly until the neighbours have received that. */
+  async stop(): Promise<void> {
+    await this.#publisher.stop()
+    await Promise.all([this.#init.overlay.flush(), this.#keeping])
   }
 
   /** Announces this peer's state: at once if other peers act on the change, and otherwise together with later changes. */
@@ -186,13 +194,13 @@ export class Announcements {
   }
 
   heard(): readonly HeardAnnouncement[] {
-    return this.#roster.newestFirst().flatMap(entry => this.#withEnvelope(entry) ?? [])
+    return this.#roster.liveFirst().flatMap(entry => this.#withEnvelope(entry) ?? [])
   }
 
-  /** Returns the announcements that this peer relays: the sufficiently recent announcements of admitted peers. */
+  /** Returns the announcements that this peer relays: those of admitted peers, live ones first. */
   passedOn(): readonly HeardAnnouncement[] {
     return this.#roster
-      .newestFirst()
+      .liveFirst()
       .filter(entry => this.#counts(entry))
       .flatMap(entry => this.#withEnvelope(entry) ?? [])
   }
@@ -202,10 +210,20 @@ export class Announcements {
     return entry === undefined ? undefined : this.#withEnvelope(entry)
   }
 
-  /** Whether a peer is known and has announced itself recently. */
+  /** Whether a peer is known and not silent. */
   isLive(peer: string): boolean {
     const entry = this.#roster.get(peer)
-    return entry !== undefined && this.#isLive(entry)
+    return entry !== undefined && isLive(entry)
+  }
+
+  /** Records that peers have been silent for `silentMs`. Undefined means that they are live. */
+  setSilence(all: readonly string[], silentMs: number | undefined): void {
+    const peers = all.filter(peer => this.#roster.get(peer) && this.isLive(peer) !== (silentMs === undefined))
+    if (peers.length === 0) return
+    this.#init.engine.input({ fact: 'silence', peers, silentMs })
+    this.#keeping = this.#keeping.then(async () => {
+      for (const peer of peers) await this.#keep(peer)
+    })
   }
 
   followers(): readonly string[] {
@@ -241,10 +259,9 @@ export class Announcements {
    * Announcements from peers that are not admitted appear in the status but are not relayed. They are ignored rather than rejected, because
    * newer trust documents may admit the peer (§13).
    *
-   * @param ageMs - how long ago the sender received the announcement. Without the age, a relayed announcement would make a silent peer look
-   *   active.
+   * @param claimedSilentMs - how long the peer has been silent according to the sender, or 0 if it is live
    */
-  async submit(envelope: Uint8Array, from: string, ageMs = 0): Promise<Verdict<Announcement>> {
+  async submit(envelope: Uint8Array, from: string, claimedSilentMs = 0): Promise<Verdict<Announcement>> {
     const opened = await openAnnouncement(envelope, this.#init.network)
     const isFromNewer = opened.verdict === 'ignore' && opened.code === 'NeedsNewerInstar'
     if (isFromNewer && (this.namedPeers.has(from) || this.isAdmitted(from)))
@@ -262,14 +279,9 @@ export class Announcements {
     if (pace.waitMs(true, nowMs) > 0) return ignore('TooOften', 'its peer announces too often')
     pace.sent(true, nowMs)
     const admission = unlessBackdated(this.#init.judge(statement), before?.admission, nowMs)
-    // The relaying neighbour can lie about the age. So ignore the age while the peer's announcements keep arriving, and never date a new
-    // announcement earlier than the previous one.
-    const sinceArrivalMs = nowMs - (signed?.arrivedAtMs ?? -Infinity)
-    const keepsArriving =
-      before !== undefined && this.#isLive({ ...before, heardMonoMs: this.#init.monoMs() - sinceArrivalMs })
-    const claimedAtMs = keepsArriving ? nowMs : toReceivedAtMs(ageMs, nowMs)
-    const receivedAtMs = Math.min(nowMs, Math.max(claimedAtMs, signed?.receivedAtMs ?? -Infinity))
-    const entry = this.#remember({ statement, receivedAtMs, envelope, admission }, paces, nowMs)
+    const isConnected = this.#init.overlay.neighbours().has(statement.peer)
+    const silentMs = isConnected ? 0 : nowMs - toSilentSinceMs(claimedSilentMs, nowMs)
+    const entry = this.#remember({ statement, receivedAtMs: nowMs, silentMs, envelope, admission }, paces)
     if (entry === undefined && admission.by !== 'nothing') return ignore('Full', `${admittedMax} peers are known`)
     await this.#keep(statement.peer)
     for (const listener of this.#listeners) listener(statement, from, admission)
@@ -279,19 +291,19 @@ export class Announcements {
 
   /**
    * Like `submit`, for an announcement received during a sync. A neighbour cannot forge the announcements of other peers, but it can select
-   * them and lie about their age. So only admitted neighbours may pass them on (§13).
+   * them and lie about their silence. So only admitted neighbours may pass them on (§13).
    */
-  async hearFrom(neighbour: string, envelope: Uint8Array, ageMs: number): Promise<Verdict<Announcement>> {
+  async hearFrom(neighbour: string, envelope: Uint8Array, silentMs: number): Promise<Verdict<Announcement>> {
     const { overlay } = this.#init
     const claimed = readStoredAnnouncement(envelope)
     const known = claimed && this.#roster.get(claimed.peer)?.announcement
-    // In a large network, each sync repeats up to a thousand known announcements. Checking their signatures would keep an idle peer busy.
+    // Several neighbours may send the same announcements, and checking a signature is slow.
     if (claimed !== undefined && known !== undefined && !isNewer(claimed, known)) return alreadyKnown
     const isOwn = claimed?.peer === overlay.peerId
     if (!isOwn && !this.#listensTo(neighbour)) return ignore('Hearsay', 'this peer waits for a peer of its ticket')
     if (claimed !== undefined && !isOwn && claimed.peer !== neighbour && !this.isAdmitted(neighbour))
       return ignore('Hearsay', 'its sender is not admitted, so it cannot report about other peers')
-    const verdict = await this.submit(envelope, neighbour, ageMs)
+    const verdict = await this.submit(envelope, neighbour, silentMs)
     if (verdict.verdict === 'accept' && verdict.value.peer === neighbour) await this.#relay(envelope)
     return verdict
   }
@@ -304,6 +316,11 @@ export class Announcements {
   #listensTo(neighbour: string): boolean {
     const { state } = this.#init.engine
     return state.lineage !== undefined || !waitsForTicketPeer(state) || state.config.namedPeers.has(neighbour)
+  }
+
+  /** Whether this peer accepts what a neighbour reports about other peers. */
+  believes(neighbour: string): boolean {
+    return this.#listensTo(neighbour) && this.isAdmitted(neighbour)
   }
 
   #mayGossip(envelope: Uint8Array, from: string): boolean {
@@ -333,10 +350,6 @@ export class Announcements {
     return isAdmitted(this.#init.engine.state, entry, { wallMs: this.#now(), monoMs: this.#init.monoMs() })
   }
 
-  #isLive(entry: RosterEntry): boolean {
-    return isReachable(entry, this.#init.monoMs(), this.#init.engine.state.config.timing.unreachableAfterMs)
-  }
-
   /** Whether a neighbour has announced a certificate that is valid now. The roster's cached result may be outdated, so this checks again. */
   isAdmitted(neighbour: string): boolean {
     return countsAt(this.#judge(neighbour), this.#now())
@@ -353,39 +366,53 @@ export class Announcements {
     return entry === undefined ? undefined : this.#signed.get(entry.announcement)
   }
 
-  #withEnvelope({ announcement, admission }: RosterEntry): HeardAnnouncement | undefined {
+  #withEnvelope(entry: RosterEntry): HeardAnnouncement | undefined {
+    const { announcement, admission } = entry
     const signed = this.#signed.get(announcement)
     if (signed === undefined) return undefined
-    return { statement: announcement, admission, envelope: signed.envelope, receivedAtMs: signed.receivedAtMs }
+    const silentMs = silentForMs(entry, this.#init.monoMs())
+    return {
+      statement: announcement,
+      admission,
+      silentMs,
+      envelope: signed.envelope,
+      receivedAtMs: signed.receivedAtMs
+    }
   }
 
   /** Passes an announcement to the core. Returns the core's entry for that peer, or undefined if the core did not keep the announcement. */
   #remember(
-    { statement, receivedAtMs, envelope, admission }: HeardAnnouncement,
-    paces: Paces = {},
-    arrivedAtMs?: number
+    { statement, receivedAtMs, silentMs, envelope, admission }: HeardAnnouncement,
+    paces: Paces = {}
   ): RosterEntry | undefined {
     const nowMs = this.#now()
     // The certificate is large and already checked. The core does not need it.
     const { certificate, ...announcement } = statement
-    this.#init.engine.input({ fact: 'announcement', announcement, ageMs: Math.max(0, nowMs - receivedAtMs), admission })
+    this.#init.engine.input({
+      fact: 'announcement',
+      announcement,
+      ageMs: Math.max(0, nowMs - receivedAtMs),
+      silentMs: silentMs || undefined,
+      admission
+    })
     const entry = this.#roster.get(statement.peer)
     if (entry === undefined || this.#signed.has(entry.announcement)) return undefined
-    this.#signed.set(entry.announcement, { envelope, receivedAtMs, certificate, paces, arrivedAtMs })
+    this.#signed.set(entry.announcement, { envelope, receivedAtMs, certificate, paces })
     this.#init.onAnnouncement(statement)
     return entry
   }
 
   async #keep(peer: string): Promise<void> {
     const heard = this.heardOf(peer)
-    // Store only announcements from admitted peers. Unadmitted peers could fill the disk, and they repeat their announcements anyway.
+    // Store only announcements from admitted peers. Unadmitted peers could fill the disk, and they send theirs in each sync.
     if (heard === undefined || heard.admission.by === 'nothing') return
-    const { statement, receivedAtMs, envelope } = heard
+    const { statement, receivedAtMs, silentMs, envelope } = heard
+    const silence = silentMs > 0 && { silentSinceMs: Math.round(this.#now() - silentMs) }
     const { version, chainId } = statement.running
     try {
-      await this.#init.store.writeAnnouncement({ peer, envelope, version, chainId, receivedAtMs })
+      await this.#init.store.writeAnnouncement({ peer, envelope, version, chainId, receivedAtMs, ...silence })
     } catch (thrown) {
-      // A failed write is harmless: the announcement is in memory, and its sender will repeat it.
+      // A failed write is harmless: the announcement is in memory, and a sync brings it again after a restart.
       this.#init.log.warn({ cause: messageOf(thrown) }, 'could not store an announcement')
     }
   }

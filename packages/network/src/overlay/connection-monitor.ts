@@ -1,23 +1,24 @@
-import { closeIfSilent } from '@instar/rpc'
+import { closeIfSilent, watchTraffic } from '@instar/rpc'
 import type { Connection } from '@libp2p/interface'
 import { pingLimits } from './limits.js'
 
 export interface ConnectionMonitorInit {
   readonly connections: () => readonly Connection[]
-  /** Whether a connection leads to an admitted neighbour. These connections have their own share of the pings. */
+  /** Whether a connection leads to an admitted neighbour. Other connections cannot delay the pings of these. */
   readonly isPreferred: (peer: string) => boolean
   readonly limits?: typeof pingLimits
 }
 
 /**
  * Closes connections that stay silent after a ping. libp2p's own monitor pings every connection in every round, which costs 4 % of a core
- * with 300 idle clients. This monitor sends a fixed number of pings, so it finds a dead connection later if there are many connections.
+ * with 300 idle clients. This monitor pings a fixed number of clients per round. Its pings of members are the probes of §13.
  */
 export class ConnectionMonitor {
   readonly #init: ConnectionMonitorInit
   readonly #limits: typeof pingLimits
   /** The round in which each connection was last pinged, or first seen. */
   readonly #lastRound = new WeakMap<Connection, number>()
+  readonly #traffic = new WeakMap<Connection, () => boolean>()
   #round = 0
   #timer: NodeJS.Timeout | undefined
 
@@ -44,12 +45,22 @@ export class ConnectionMonitor {
       group.push(connection)
     }
     const lastRound = (connection: Connection) => this.#lastRound.get(connection) ?? 0
-    const due = [preferred, others].flatMap(group =>
-      group.sort((a, b) => lastRound(a) - lastRound(b)).slice(0, this.#limits.perRoundMax)
-    )
     this.#round++
+    const { idleRounds, fewMembers, perRoundMax } = this.#limits
+    const rounds = preferred.length > fewMembers ? idleRounds : 1
+    const due = [
+      // On a busy line, the other end's ping may wait behind its data. It then needs this end's pings as a sign of life.
+      ...preferred.filter(each => this.#isBusy(each) || this.#round - lastRound(each) >= rounds),
+      ...others.sort((a, b) => lastRound(a) - lastRound(b)).slice(0, perRoundMax)
+    ]
     for (const connection of due) this.#lastRound.set(connection, this.#round)
     const { silenceMs, relayedSilenceMs } = this.#limits
     await Promise.all(due.map(each => closeIfSilent(each, each.direct ? silenceMs : relayedSilenceMs)))
+  }
+
+  #isBusy(connection: Connection): boolean {
+    const isBusy = this.#traffic.get(connection) ?? watchTraffic(connection)
+    this.#traffic.set(connection, isBusy)
+    return isBusy()
   }
 }

@@ -43,7 +43,10 @@ export const connectionLimits = limits({
 export const pingLimits = limits({
   /** The time between two rounds of pings, which detect dead connections. */
   everyMs: 10_000,
-  /** The maximum number of pings per round to admitted neighbours, and again to all other connections. A ping costs about a millisecond. */
+  /** An idle connection to a member is pinged once in this many rounds, unless the peer has at most `fewMembers` such connections. */
+  idleRounds: 3,
+  fewMembers: 5,
+  /** The maximum number of pings per round to clients and strangers. A ping costs about a millisecond. */
   perRoundMax: 20,
   /**
    * A connection is closed if no byte at all arrives for this long after a ping. The answer itself may wait behind other data. The time is
@@ -52,6 +55,16 @@ export const pingLimits = limits({
   silenceMs: 12_000,
   /** The same for a relayed connection, whose bytes arrive in larger pieces. Its relay ends it earlier if one side is dead. */
   relayedSilenceMs: 40_000
+})
+
+export const rollCallLimits = limits({
+  /** The maximum size of a message. It has room for the names of all members. */
+  messageBytesMax: 640 * 1024,
+  /** The rate limit for messages from one peer, in bytes per second. Each message counts `messageCostBytes` more than its names. */
+  bytesPerSecond: 32 * 1024,
+  messageCostBytes: 1024,
+  /** A message that cannot be sent within this time is dropped. */
+  sendMs: 20_000
 })
 
 /** What a publicly reachable peer relays for others. Its operator can change these limits with the setting `relay`. */

@@ -5,6 +5,7 @@ import {
   gossipScoreOf,
   relayAddressOf,
   relayedAddress,
+  roundTrip,
   scopeOf,
   widestFirst,
   type AddressFailure
@@ -45,6 +46,7 @@ interface OverlayEvents {
 }
 
 const openTimeoutMs = 15_000
+const flushTimeoutMs = 1000
 const maintainEveryMs = 2000
 /** A ticket names this many peers, with this many addresses each. */
 const inTicket = { peers: 4, addresses: 4 }
@@ -174,13 +176,10 @@ export class Overlay {
   }
 
   contacts(): Contacts {
-    const lost = new Map(this.#book.lost())
-    for (const { peer } of this.banned()) lost.delete(peer)
     const aloneSinceMs = this.#neighbourIds.size === 0 ? this.#aloneSinceMs : undefined
     const failures = this.#book.errors().slice(0, failuresShownMax).flatMap(worthShowing).slice(0, failuresShownMax)
     return {
       connected: this.connected(),
-      lost,
       ...defined({ aloneSinceMs, failures: failures.length > 0 ? failures : undefined })
     }
   }
@@ -209,6 +208,12 @@ export class Overlay {
       setInterval(() => this.#maintain(), maintainEveryMs)
     ]
     this.#init.log.info({ peer: this.peerId, addresses: this.addresses() }, 'listening')
+  }
+
+  /** Waits up to a second until the neighbours have received all that was sent. Closing a connection can discard unsent data. */
+  async flush(): Promise<void> {
+    const connections = this.#node.getConnections().filter(each => this.#neighbourIds.has(each.remotePeer.toString()))
+    await Promise.all(connections.map(each => roundTrip(each, flushTimeoutMs)))
   }
 
   /** Disconnects from all peers. This takes at most a few seconds. */

@@ -35,6 +35,8 @@ export interface StoredAnnouncement {
   readonly chainId: string
   /** When the announcement arrived, by the clock of this peer (§13). */
   readonly receivedAtMs: number
+  /** Since when the peer has been silent. Absent if it was live. */
+  readonly silentSinceMs?: number
 }
 
 export interface KnownPeer {
@@ -127,7 +129,7 @@ export class Store {
     return set
   }
 
-  /** Returns the stored announcements. Skips damaged records, because peers repeat their announcements anyway. */
+  /** Returns the stored announcements. Skips damaged records, because a sync brings them again. */
   async readAnnouncements(): Promise<readonly StoredAnnouncement[]> {
     const read: StoredAnnouncement[] = []
     const prefix = keyIn('announcements', '')
@@ -135,8 +137,18 @@ export class Store {
       const peer = key.slice(prefix.length)
       const record = decodeRecord(peer, bytes)
       if (typeof record === 'string') continue
-      const { version, chainId, receivedAtMs } = record.fields as Omit<StoredAnnouncement, 'peer' | 'envelope'>
-      read.push({ peer, envelope: record.body, version, chainId, receivedAtMs })
+      const { version, chainId, receivedAtMs, silentSinceMs } = record.fields as Omit<
+        StoredAnnouncement,
+        'peer' | 'envelope'
+      >
+      read.push({
+        peer,
+        envelope: record.body,
+        version,
+        chainId,
+        receivedAtMs,
+        ...(silentSinceMs !== undefined && { silentSinceMs })
+      })
     }
     return read
   }

@@ -4,13 +4,14 @@ import type { Connection, Stream } from '@libp2p/interface'
 import type { Logger } from 'pino'
 import { syncLimits } from '../overlay/limits.js'
 import type { Refusals } from '../overlay/refusals.js'
+import { AddressNews } from './address-news.js'
 import { FalseClaimBackoff } from './false-claim-backoff.js'
 import { askOutput, pull, serve, type ExchangeInit, type Pulled } from './exchange.js'
 import { Frames, PeerIsNewer, PeerLied, PeerStalled } from './frames.js'
 import { syncProtocol, type SharedOutput } from './messages.js'
 import { Serving } from './serving.js'
 
-export interface ExchangeRunnerInit extends Omit<ExchangeInit, 'pulledBytesMax' | 'onAhead'> {
+export interface ExchangeRunnerInit extends Omit<ExchangeInit, 'pulledBytesMax' | 'onAhead' | 'addresses'> {
   /** How long a peer is allowed to take for one message. A slower peer is banned for a short time. Default 10 s. */
   readonly messageTimeoutMs?: number
   readonly limits?: Partial<typeof syncLimits>
@@ -60,7 +61,12 @@ export class ExchangeRunner {
     this.#init = init
     this.#limits = { ...syncLimits, ...init.limits }
     this.#messageTimeoutMs = init.messageTimeoutMs ?? this.#limits.messageMs
-    this.#exchange = { ...init, pulledBytesMax: this.#limits.pulledBytesMax, onAhead: peer => this.pullSoon(peer) }
+    this.#exchange = {
+      ...init,
+      addresses: new AddressNews(),
+      pulledBytesMax: this.#limits.pulledBytesMax,
+      onAhead: peer => this.pullSoon(peer)
+    }
     const now = init.now ?? Date.now
     this.#doubts = new FalseClaimBackoff(now)
     this.#serving = new Serving({ limits: this.#limits, refusals: init.refusals, now })
@@ -72,6 +78,7 @@ export class ExchangeRunner {
     await overlay.handle(syncProtocol, (stream, peer, connection) => this.#answer(stream, peer, connection), {
       maxInboundStreams: this.#limits.servedPerPeerMax
     })
+    overlay.on('disconnected', peer => this.#exchange.addresses.forget(peer))
     // A peer that has sent a new document is no longer suspected of false claims.
     trust.onChange((_, from) => this.#doubts.clear(from))
   }
@@ -179,6 +186,7 @@ export class ExchangeRunner {
       frames.close()
     } catch (thrown) {
       stream?.abort(thrown as Error)
+      this.#exchange.addresses.forget(peer)
       this.#judge(peer, thrown)
       throw thrown
     } finally {
@@ -215,6 +223,7 @@ export class ExchangeRunner {
       frames.close()
     } catch (thrown) {
       stream.abort(thrown as Error)
+      this.#exchange.addresses.forget(peer)
       // Ban only for invalid data. A slow peer does little harm here, because it can open only a few streams.
       if (thrown instanceof PeerLied || thrown instanceof PeerIsNewer) this.#judge(peer, thrown)
     } finally {

@@ -1,20 +1,22 @@
-import { InstarError, type Admission, type Verdict } from '@instar/core'
+import { InstarError, type Verdict } from '@instar/core'
 import type { Heads } from '@instar/signer'
+import type { Liveness } from '../liveness/liveness.js'
+import { readStoredAnnouncement } from '../overlay/announcement-envelope.js'
 import type { Announcements } from '../overlay/announcements.js'
 import { syncLimits } from '../overlay/limits.js'
 import type { Overlay } from '../overlay/overlay.js'
 import { isForMembersOnly } from '../trust/members-only.js'
 import type { TrustService } from '../trust/trust-service.js'
+import type { AddressNews } from './address-news.js'
+import { differencesFor, requestFor, stampOf, stampsOf } from './compare-rosters.js'
+import { bucketCountFor, digestOf } from './digest.js'
 import { PeerLied, type Frames } from './frames.js'
 import {
   addressesMax,
   firstPage,
-  knownStampsMax,
-  pageBytesMax,
   type Credential,
   type Hello,
   type SharedOutput,
-  type Stamp,
   type SyncMessage
 } from './messages.js'
 
@@ -23,6 +25,8 @@ export interface ExchangeInit {
   readonly network: string
   readonly trust: TrustService
   readonly announcements: Announcements
+  readonly liveness: Pick<Liveness, 'dispute'>
+  readonly addresses: AddressNews
   /** The most bytes to receive in one exchange. Default: the value in `syncLimits`. */
   readonly pulledBytesMax?: number
   readonly now?: () => number
@@ -58,8 +62,16 @@ export interface Pulled {
 /** Runs the initiating side of a sync exchange: sends the hello, then requests documents until none are missing. */
 export async function pull(init: ExchangeInit, frames: Frames, peer: string): Promise<Pulled> {
   const { announcements } = init
-  const wasKnown = announcements.heardOf(peer) !== undefined
-  await frames.send(helloOf(init, peer, { known: stampsOf(init), passedOn: announcedByCopy(init, peer) }))
+  const heard = announcements.heardOf(peer)
+  // If two copies of the other peer are running, each discovers the other by the newest announcement with their id (§13).
+  const ofCopy = heard?.statement.run?.other === undefined ? undefined : heard.envelope
+  await frames.send(
+    helloOf(init, peer, {
+      digest: digestOf(stampsOf(announcements), 1),
+      known: heard === undefined ? [] : [stampOf(heard)],
+      announcements: [announcements.own(), ofCopy].filter(each => each !== undefined)
+    })
+  )
   const hello = expectType(await frames.receive(), 'hello')
   greet(init, hello, peer)
   const pulled = await pullDocuments(init, frames, hello, peer)
@@ -68,8 +80,19 @@ export async function pull(init: ExchangeInit, frames: Frames, peer: string): Pr
   // A peer that has joined puts its own announcement first in its hello. The stored announcement alone proves nothing, because gossip may
   // have brought it after the hello.
   const [first, own] = [hello.announcements[0], announcements.heardOf(peer)?.envelope]
-  const hasJoined = wasKnown || (first !== undefined && own !== undefined && Buffer.compare(first, own) === 0)
+  const hasJoined =
+    heard !== undefined || (first !== undefined && own !== undefined && Buffer.compare(first, own) === 0)
+  if (announcements.believes(peer)) await pullAnnouncements(init, frames, hello, peer)
   return { ...pulled, isNewcomer: announcements.namedPeers.has(peer) && !hasJoined }
+}
+
+async function pullAnnouncements(init: ExchangeInit, frames: Frames, hello: Hello, peer: string): Promise<void> {
+  const request = requestFor(init.announcements, hello.digest)
+  if (request === undefined) return
+  await frames.send(request)
+  const { announcements, silences, disputed } = expectType(await frames.receive(), 'differences')
+  await hearAnnouncements(init, peer, announcements, silences)
+  if (disputed.length > 0) init.liveness.dispute(disputed.flatMap(([each, , , isLive]) => (isLive ? each : [])))
 }
 
 async function pullDocuments(
@@ -113,8 +136,10 @@ export async function serve(init: ExchangeInit, frames: Frames, peer: string): P
   for (let messages = 0; messages <= syncLimits.pagesMax; messages++) {
     const message = await frames.receive()
     if (message === undefined) return
-    if (message.type === 'documents') throw new PeerLied('it sent documents that were not requested')
-    if (message.type === 'output') throw new PeerLied('it sent output that was not requested')
+    if (message.type === 'documents' || message.type === 'output' || message.type === 'differences')
+      throw new PeerLied(`it sent ${message.type} without a request`)
+    // A comparison costs much work, so it ends the exchange.
+    if (message.type === 'compare') return frames.send(differencesFor(init.announcements, message, peer))
     if (message.type !== 'hello') {
       const isMember = init.members?.accepts(peer, message.credential ?? {}) === true
       if (message.type === 'askOutput')
@@ -127,8 +152,8 @@ export async function serve(init: ExchangeInit, frames: Frames, peer: string): P
     }
     // A hello costs much work, and only whole exchanges are rate-limited.
     if (messages > 0) throw new PeerLied('it sent a hello in the middle of an exchange')
-    const answer = helloOf(init, peer, { known: [], passedOn: unknownTo(init, message, peer) })
     greet(init, message, peer)
+    const answer = answerTo(init, message, peer)
     await hear(init, message, peer)
     // A peer sends its own provisional certificate last.
     const last = message.certificates.at(-1)
@@ -140,19 +165,26 @@ export async function serve(init: ExchangeInit, frames: Frames, peer: string): P
   }
 }
 
-type PassedOn = ReturnType<Announcements['passedOn']>
-
-function helloOf(
-  init: ExchangeInit,
-  peer: string,
-  { known, passedOn }: { readonly known: readonly Stamp[]; readonly passedOn: PassedOn }
-): Hello {
-  const { trust, overlay, announcements, network } = init
-  const { version, chainId } = trust.newest()
+function answerTo(init: ExchangeInit, hello: Hello, peer: string): Hello {
+  const { announcements } = init
+  const stamps = stampsOf(announcements)
   const own = announcements.own()
+  const stated = own && readStoredAnnouncement(own)
+  const hasOwn = hello.known.some(([, epoch, seq]) => epoch === stated?.epoch && seq === stated.seq)
+  // A peer that was restored from a backup, or copied, needs the last announcement with its id to number its next one.
+  const theirs = announcements.heardOf(peer)?.envelope
+  const hasTheirs = theirs !== undefined && hello.announcements.some(each => Buffer.compare(each, theirs) === 0)
+  return helloOf(init, peer, {
+    digest: digestOf(stamps, 1)[0] === hello.digest[0] ? [] : digestOf(stamps, bucketCountFor(stamps.length)),
+    known: [],
+    announcements: [hasOwn ? undefined : own, hasTheirs ? undefined : theirs].filter(each => each !== undefined)
+  })
+}
+
+function helloOf(init: ExchangeInit, peer: string, roster: Pick<Hello, 'digest' | 'known' | 'announcements'>): Hello {
+  const { trust, overlay, network } = init
+  const { version, chainId } = trust.newest()
   const nowMs = (init.now ?? Date.now)()
-  const ages = passedOn.map(({ receivedAtMs }) => Math.max(0, Math.floor((nowMs - receivedAtMs) / 1000)))
-  const envelopes = passedOn.map(({ envelope }) => envelope)
   return {
     type: 'hello',
     network,
@@ -160,10 +192,8 @@ function helloOf(
     chainId,
     clockMs: Math.max(0, Math.round(nowMs)),
     heads: trust.heads() satisfies Heads,
-    peers: [overlay.self(), ...overlay.knownPeers(addressesMax - 1)],
-    known,
-    announcements: own === undefined ? envelopes : [own, ...envelopes],
-    ages: own === undefined ? ages : [0, ...ages],
+    peers: [overlay.self(), ...init.addresses.take(peer, overlay.knownPeers(Infinity), addressesMax - 1)],
+    ...roster,
     certificates: init.certificates?.waitingFor(peer) ?? []
   }
 }
@@ -172,95 +202,25 @@ function greet(init: ExchangeInit, hello: Hello, peer: string): void {
   if (hello.network !== init.network) throw new PeerLied('it is of another network')
   init.onClock?.(peer, hello.clockMs)
   init.overlay.learn(hello.peers, peer)
+  init.addresses.note(peer, hello.peers)
 }
 
 async function hear(init: ExchangeInit, hello: Hello, peer: string): Promise<void> {
-  for (const [i, envelope] of hello.announcements.entries()) {
-    const verdict = await init.announcements.hearFrom(peer, envelope, (hello.ages[i] ?? 0) * 1000)
-    if (verdict.verdict === 'reject') throw new PeerLied(`${verdict.code}: ${verdict.detail}`)
-  }
+  await hearAnnouncements(init, peer, hello.announcements, [])
   // Ignore the result. This peer may not know the certificate's signing keys yet, so a failed check does not prove that the sender
   // misbehaved.
   for (const certificate of hello.certificates) await init.certificates?.offer(certificate)
 }
 
-/**
- * If two copies of `peer` are known to be running, returns the newest announcement with that peer id. Sending it to `peer` lets each copy
- * discover the other (§13).
- */
-function announcedByCopy({ announcements }: ExchangeInit, peer: string): PassedOn {
-  const heard = announcements.heardOf(peer)
-  return heard?.statement.run?.other === undefined ? [] : [heard]
-}
-
-/** Lists the announcements that this peer has. Named peers come first, even if unheard, so that strangers cannot crowd them out of the answer. */
-function stampsOf({ announcements }: ExchangeInit): readonly Stamp[] {
-  const heard = announcements.heard().slice(0, knownStampsMax)
-  const peers = new Set([...announcements.namedPeers, ...heard.map(({ statement }) => statement.peer)])
-  return [...peers].slice(0, knownStampsMax).map(peer => {
-    const { epoch = 0, seq = 0 } = announcements.heardOf(peer)?.statement ?? {}
-    return [peer, epoch, seq]
-  })
-}
-
-/**
- * Returns the announcements that the other peer lacks, up to the message size limit. The other peer's own last announcement
- * is placed before the rest. A peer restored from a backup needs it to number its next announcement correctly. The peers in
- * `known` follow in that order, and then all others, newest first.
- *
- * A newcomer, which has no announcement of its own yet, gets the others in random order. It chooses its version from this sample (§14).
- * The newest announcements would mislead it, because they come mostly from peers that have just upgraded.
- */
-function unknownTo({ announcements }: ExchangeInit, hello: Hello, asking: string): PassedOn {
-  const { known } = hello
-  const own = announcements.heardOf(asking)
-  const places = new Map(known.map(([peer], place) => [peer, place]))
-  const placeOf = ({ statement }: PassedOn[number]): number => places.get(statement.peer) ?? known.length
-  const newestFirst = announcements.passedOn().filter(({ statement }) => statement.peer !== asking)
-  const others =
-    hello.announcements.length === 0
-      ? toSample(newestFirst, ({ statement }) => announcements.isLive(statement.peer))
-      : newestFirst
-  others.sort((a, b) => placeOf(a) - placeOf(b))
-  const stamps = new Map(known.map(([peer, epoch, seq]) => [peer, [epoch, seq] as const]))
-  let bytes = 0
-  const lacking: Array<PassedOn[number]> = []
-  for (const heard of own === undefined ? others : [own, ...others]) {
-    const { statement, envelope } = heard
-    const [epoch, seq] = stamps.get(statement.peer) ?? [0, 0]
-    if (statement.epoch < epoch || (statement.epoch === epoch && statement.seq <= seq)) continue
-    bytes += envelope.length
-    if (bytes > pageBytesMax || lacking.length >= knownStampsMax) break
-    lacking.push(heard)
-  }
-  return lacking
-}
-
-/** A newcomer's sample begins with this many certified peers of each class, so that it cannot miss a small class. */
-const sampledOfEachClass = 20
-
-/** Returns the peers in random order, but with some of each class first, and with live peers before silent ones. */
-export function toSample<Peer extends { readonly admission: Admission }>(
-  peers: readonly Peer[],
-  isLive: (peer: Peer) => boolean
-): Peer[] {
-  const random = [...peers]
-  shuffle(random)
-  const shuffled = [...random.filter(isLive), ...random.filter(peer => !isLive(peer))]
-  const classes = Map.groupBy(shuffled, ({ admission }) =>
-    admission.by === 'certificate' ? admission.class : undefined
-  )
-  // Take one peer of each class in turn, because only a few hundred announcements fit into a message.
-  const first = Array.from({ length: sampledOfEachClass }, (_, turn) =>
-    [...classes.values()].flatMap(members => members[turn] ?? [])
-  ).flat()
-  return [...new Set([...first, ...shuffled])]
-}
-
-function shuffle(items: unknown[]): void {
-  for (let i = items.length - 1; i > 0; i--) {
-    const other = Math.floor(Math.random() * (i + 1))
-    ;[items[i], items[other]] = [items[other], items[i]]
+async function hearAnnouncements(
+  { announcements }: ExchangeInit,
+  peer: string,
+  envelopes: readonly Uint8Array[],
+  silences: readonly number[]
+): Promise<void> {
+  for (const [i, envelope] of envelopes.entries()) {
+    const verdict = await announcements.hearFrom(peer, envelope, (silences[i] ?? 0) * 1000)
+    if (verdict.verdict === 'reject') throw new PeerLied(`${verdict.code}: ${verdict.detail}`)
   }
 }
 

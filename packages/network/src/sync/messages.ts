@@ -6,6 +6,7 @@ import { parseHeads, type Heads } from '@instar/signer'
 import * as z from 'zod'
 import { decodeContainer, encodeContainer } from '../overlay/container.js'
 import type { KnownPeer } from '../store/store.js'
+import { bucketsMax, type Stamp } from './digest.js'
 
 export const syncProtocol = '/instar/sync/1'
 
@@ -20,9 +21,6 @@ const certificatesMax = 4
 /** The lowest and highest version of the message format that this release supports (§16). */
 const formats = [1, 1] as const
 
-/** Identifies an announcement by its peer, epoch and sequence number. */
-export type Stamp = readonly [peer: string, epoch: number, seq: number]
-
 export interface Hello {
   readonly type: 'hello'
   readonly network: string
@@ -33,13 +31,31 @@ export interface Hello {
   readonly clockMs: number
   readonly heads: Heads
   readonly peers: readonly KnownPeer[]
-  /** The announcements that the sender already has. Empty in an answer. */
+  /** The hashes of the sender's roster. A request has one. An answer has one for each bucket, or none if the rosters are equal. */
+  readonly digest: readonly string[]
+  /** In a request: the receiver's announcement that the sender has, if any. The answer then leaves it out. */
   readonly known: readonly Stamp[]
-  /** Signed announcements. The sender's own comes first. */
+  /** The sender's own signed announcement, and then the receiver's if another process may have made it. */
   readonly announcements: readonly Uint8Array[]
-  /** How many seconds ago the sender received each announcement. Without ages, relaying would make a silent peer look active. */
-  readonly ages: readonly number[]
   readonly certificates: readonly Uint8Array[]
+}
+
+/** A request for what the sender lacks in some buckets of the roster. */
+export interface Compare {
+  readonly type: 'compare'
+  readonly bucketCount: number
+  readonly buckets: readonly number[]
+  /** What the sender has in these buckets. */
+  readonly known: readonly Stamp[]
+}
+
+export interface Differences {
+  readonly type: 'differences'
+  readonly announcements: readonly Uint8Array[]
+  /** For each announcement: how many seconds its peer has been silent, or 0 if it is live. */
+  readonly silences: readonly number[]
+  /** The sender's stamps of the peers that only one side takes for live. */
+  readonly disputed: readonly Stamp[]
 }
 
 /** A request for newer documents. `heads` identifies the newest documents that the sender already has. */
@@ -66,7 +82,7 @@ interface Documents {
   readonly documents: readonly Uint8Array[]
 }
 
-export type SyncMessage = Hello | Pull | Documents | AskOutput | Output
+export type SyncMessage = Hello | Compare | Differences | Pull | Documents | AskOutput | Output
 
 const certificateSchema = z.base64().max(Math.ceil(certificateBytesMax / 3) * 4)
 const credentialSchema = z.object({ certificate: certificateSchema.optional(), pass: z.string().max(512).optional() })
@@ -96,6 +112,8 @@ const peerSchema = z.object({
   lastSeenMs: z.number()
 })
 
+const stampsSchema = z.array(z.tuple([z.string().max(128), z.int(), z.int(), z.boolean()])).max(knownStampsMax)
+
 const helloSchema = z.object({
   type: z.literal('hello'),
   formats: z.tuple([z.int(), z.int()]),
@@ -105,17 +123,25 @@ const helloSchema = z.object({
   clockMs: z.int().min(0),
   heads: z.unknown(),
   peers: z.array(peerSchema).max(addressesMax),
-  known: z.array(z.tuple([z.string().max(128), z.int(), z.int()])).max(knownStampsMax),
-  ages: z
-    .array(z.int().min(0))
-    .max(knownStampsMax + 1)
-    .default([]),
+  digest: z.array(z.string().max(64)).max(bucketsMax),
+  known: stampsSchema,
   certificates: z.array(certificateSchema).max(certificatesMax).default([])
 })
 
 /** Unknown fields are ignored, because later releases can add some. */
 const headerSchema = z.discriminatedUnion('type', [
   helloSchema,
+  z.object({
+    type: z.literal('compare'),
+    bucketCount: z.int().min(1).max(bucketsMax),
+    buckets: z.array(z.int()).max(bucketsMax),
+    known: stampsSchema
+  }),
+  z.object({
+    type: z.literal('differences'),
+    silences: z.array(z.int().min(0)).max(knownStampsMax),
+    disputed: stampsSchema
+  }),
   z.object({ type: z.literal('pull'), heads: z.unknown(), credential: credentialSchema.exactOptional() }),
   z.object({ type: z.literal('askOutput'), credential: credentialSchema }),
   z.object({ type: z.literal('output'), shared: sharedOutputSchema.optional() }),
@@ -137,6 +163,11 @@ export function encodeMessage(message: SyncMessage): Uint8Array {
         announcements
       )
     }
+    case 'differences': {
+      const { announcements, ...header } = message
+      return encodeContainer(header, announcements)
+    }
+    case 'compare':
     case 'pull':
     case 'askOutput':
     case 'output':
@@ -155,11 +186,15 @@ export function decodeMessage(bytes: Uint8Array): Verdict<SyncMessage> {
   const [lowest = 0] = helloSchema.shape.formats.safeParse(header['formats']).data ?? []
   if (lowest > formats[1])
     return ignore('NeedsNewerInstar', `it needs format ${lowest}, and this peer supports ${formats.join(' to ')}`)
+  const { type } = header
+  if (typeof type === 'string' && !headerSchema.options.some(({ shape }) => shape.type.value === type))
+    return ignore('NeedsNewerInstar', 'this release does not know the kind of the message')
   const parsed = headerSchema.safeParse(header)
   if (!parsed.success) return reject('NotASyncMessage', z.prettifyError(parsed.error).replace(/\n/g, ' ').slice(0, 300))
   const message = parsed.data
   if (message.type === 'documents') return accept({ type: 'documents', documents: parts })
-  if (message.type === 'askOutput' || message.type === 'output') return accept(message)
+  if (message.type === 'differences') return accept({ ...message, announcements: parts })
+  if (message.type === 'compare' || message.type === 'askOutput' || message.type === 'output') return accept(message)
   const heads = parseHeads(message.heads)
   if (heads.verdict !== 'accept') return heads
   if (message.type === 'pull') return accept({ ...message, heads: heads.value })

@@ -207,7 +207,7 @@ test('a silent peer does not appear active because others forward its announceme
   const ticket = { bootstrap: [teller.address], namedPeers: new Set([teller.id]) }
   const hearer = await startPeer({ network: network.network, ...ticket })
   await until(() => hearer.statements.has(peer), 'it knows the silent peer')
-  expect(Date.now() - hearer.announcements.heardOf(peer)!.receivedAtMs).toBeGreaterThan(19 * day)
+  expect(hearer.announcements.heardOf(peer)?.silentMs).toBeGreaterThan(19 * day)
 })
 
 test('a peer without a certificate can announce only itself, and an admitted peer can also relay announcements', async () => {

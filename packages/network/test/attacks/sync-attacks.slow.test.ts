@@ -27,7 +27,7 @@ function helloOf(network: string, victim: TestPeer): Hello {
     peers: [],
     known: [],
     announcements: [],
-    ages: [],
+    digest: [],
     certificates: []
   }
 }

@@ -42,18 +42,15 @@ test("a peer gossips a neighbour's own announcement that arrived by sync", async
   await until(() => second.statements.has(peer), 'the second peer receives the announcement without a sync')
 })
 
-test('a peer announces a longer interval between its repeats if many peers are live, and ignores silent peers', async () => {
+test('among many live peers, a new reason for a wait is not worth an announcement', async () => {
   const { announcements, roster } = await startPeer({ network, rates: { coalesceMs: 0 } })
   const statement = statementOf(await generateKeyPair('Ed25519'))
   for (let i = 0; i < 3000; i++) {
     const announcement = { ...statement, peer: `peer ${i}` }
-    const heardMonoMs = performance.now() - (i < 2000 ? 0 : 3_600_000)
-    roster.observe({ announcement, heardMonoMs, admission: certificate }, false, 0)
+    roster.observe({ announcement, heardMonoMs: 0, admission: certificate }, false, 0)
   }
   announcements.announce(contentAt(1))
   await until(() => announcements.own() !== undefined, 'the peer announces itself')
-  expect(readStoredAnnouncement(announcements.own()!)?.repeatMs).toBe(2000 * 1000)
-  // In such a network, a new reason for a wait is not worth an announcement.
   const waiting = (reason: string) =>
     contentAt(1, { versions: [{ version: 2, chainId: '0'.repeat(16), phase: 'waiting', reason }] })
   for (const reason of ['first', 'second', 'third']) announcements.announce(waiting(reason))
@@ -67,7 +64,7 @@ test('among forty peers, an upgrade takes three announcements, and a phase or a 
   const identity = await generateKeyPair('Ed25519')
   const sent: unknown[] = []
   const publisher = new AnnouncementPublisher({
-    ...{ network, identity, peer: statementOf(identity).peer, bootEpoch: 1, rates: defaultRates, random: Math.random },
+    ...{ network, identity, peer: statementOf(identity).peer, bootEpoch: 1, rates: defaultRates },
     ...{ log: pino({ level: 'silent' }), now: () => nowMs, livePeers: () => 39, keepEpoch: () => Promise.resolve() },
     run: { describe: () => undefined } as unknown as RunRecord,
     publish: envelope => Promise.resolve(sent.push(readStoredAnnouncement(envelope)?.versions[0]?.phase))
@@ -130,10 +127,9 @@ test('an admitted neighbour cannot make a live peer look silent by relaying its 
   const { announcements } = await startPeer({ network })
   const key = await generateKeyPair('Ed25519')
   const { peer } = statementOf(key)
-  await announcements.submit(await sealAnnouncement(statementOf(key), key), peer, 300_000)
-  const beforeMs = Date.now()
+  await announcements.submit(await sealAnnouncement(statementOf(key), key), peer)
   await announcements.hearFrom('liar', await sealAnnouncement(statementOf(key, { seq: 2 }), key), 600_000)
-  expect(announcements.heardOf(peer)?.receivedAtMs).toBeGreaterThanOrEqual(beforeMs)
+  expect(announcements.heardOf(peer)).toMatchObject({ silentMs: 0, statement: { seq: 2 } })
 })
 
 test('a stranger cannot hide the failure of a peer by being the first to relay it, with a false age', async () => {
@@ -143,7 +139,7 @@ test('a stranger cannot hide the failure of a peer by being the first to relay i
   const envelope = await sealAnnouncement(statementOf(key, { versions }), key)
   await announcements.hearFrom('stranger', envelope, 40 * 86_400_000)
   await announcements.hearFrom('member', envelope, 0)
-  expect(Date.now() - announcements.heardOf(statementOf(key).peer)!.receivedAtMs).toBeLessThan(60_000)
+  expect(announcements.isLive(statementOf(key).peer)).toBe(true)
 })
 
 test('a sync does not check the signatures of announcements that are already known', async () => {
@@ -161,7 +157,7 @@ test('an absurd age does not give an announcement a time that the status cannot 
   const key = await generateKeyPair('Ed25519')
   const { peer } = statementOf(key)
   await announcements.hearFrom(peer, await sealAnnouncement(statementOf(key), key), Number.MAX_SAFE_INTEGER)
-  expect(new Date(announcements.heardOf(peer)!.receivedAtMs).getFullYear()).toBeGreaterThan(2000)
+  expect(new Date(Date.now() - announcements.heardOf(peer)!.silentMs).getFullYear()).toBeGreaterThan(2000)
 })
 
 test('strangers cannot crowd the named peers out of the first exchange of a newcomer', async () => {
@@ -187,8 +183,8 @@ test("a newcomer's first exchange does not favour the peers that have just upgra
   const versions = Array.from({ length: 16 }, () => wordy)
   for (let i = 0; i < 160; i++) {
     const key = await generateKeyPair('Ed25519')
-    const [floor, ageMs] = i < 60 ? [2, 0] : [1, 60_000]
-    await guide.announcements.submit(await sealAnnouncement(statementOf(key, { floor, versions }), key), 'x', ageMs)
+    const floor = i < 100 ? 1 : 2
+    await guide.announcements.submit(await sealAnnouncement(statementOf(key, { floor, versions }), key), 'x')
   }
   const newcomer = await startPeer({ network, bootstrap: [guide.address], isJoining: true })
   const sample = await new Promise<Announcement[]>(resolve =>
@@ -231,7 +227,7 @@ test('deletes a stored announcement only if the core has forgotten its peer', as
   for (const key of [departed, back])
     await peer.announcements.submit(await sealAnnouncement(statementOf(key), key), 'x', 60_000)
   // The core never forgets a member.
-  for (const entry of peer.roster.newestFirst())
+  for (const entry of peer.roster.liveFirst())
     peer.roster.set(entry.announcement.peer, {
       ...entry,
       admission: { by: 'nothing', code: 'NotAdmitted', reason: 'revoked' }
@@ -298,14 +294,6 @@ test('announces again with a higher epoch after another process announced with i
   expect((await hearer.announcements.submit(envelope, 'x')).verdict).toBe('accept')
   expect((await peer.announcements.submit(envelope, hearer.id)).verdict).toBe('ignore')
   await until(() => hearer.statements.get(peer.id)?.epoch === 8, 'the other peer accepts the new epoch')
-})
-
-test('repeats its announcement even if nothing has changed', async () => {
-  const rates = { refreshMs: 50 }
-  const peer = await startPeer({ network, rates })
-  const hearer = await startPeer({ network, bootstrap: [peer.address] })
-  peer.announcements.announce(contentAt(1))
-  await until(() => (hearer.statements.get(peer.id)?.seq ?? 0) >= 3, 'three statements of the same')
 })
 
 async function slowEnvelope(): Promise<Uint8Array> {

@@ -83,18 +83,16 @@ test('20 peers on one machine receive all announcements and subscriptions of eac
   await until(() => unheard().length === 0, 'every neighbour follows the topic')
 }, 240_000)
 
-test('reports a stopped neighbour as lost, and itself as alone, until they reconnect', async () => {
+test('reports itself as alone until its only neighbour reconnects', async () => {
   const first = await startPeer({ network })
   const second = await startPeer({ network, bootstrap: [first.address] })
   await until(() => first.overlay.contacts().aloneSinceMs === undefined, 'they have met')
   const { root } = second.directory.paths
   const beforeMs = Date.now()
   await second.stop()
-  await until(() => first.overlay.contacts().lost.has(second.id), 'it cannot be dialled any more')
-  const { lost, aloneSinceMs } = first.overlay.contacts()
-  expect(lost.get(second.id)).toBeGreaterThanOrEqual(beforeMs)
+  await until(() => first.overlay.contacts().aloneSinceMs !== undefined, 'it has left')
+  const { aloneSinceMs } = first.overlay.contacts()
   expect(aloneSinceMs).toBeGreaterThanOrEqual(beforeMs)
   await startPeer({ network, root, bootstrap: [first.address] })
   await until(() => first.overlay.contacts().aloneSinceMs === undefined, 'they have met again')
-  expect([...first.overlay.contacts().lost]).toEqual([])
 })

@@ -2,10 +2,10 @@ import {
   findLineage,
   groupsOf,
   isAdmitted,
+  isLive,
   type Admission,
   type Now,
   type PeerState,
-  type RosterEntry,
   type VersionLog
 } from '@instar/core'
 import { encodeMembers, type ListedMember } from '@instar/simulator-runtime/host'
@@ -13,8 +13,6 @@ import { encodeMembers, type ListedMember } from '@instar/simulator-runtime/host
 export interface MemberWatchInit {
   readonly state: () => Pick<PeerState, 'config' | 'log' | 'roster'>
   readonly ownAdmission: () => Admission
-  /** Returns a function that tells whether another peer seems to be up at this time. */
-  readonly reachability: (now: Now) => (entry: RosterEntry) => boolean
   readonly now: () => Now
   /** Runs when `current` has a new result. */
   readonly onChange: () => void
@@ -22,7 +20,7 @@ export interface MemberWatchInit {
   readonly signal: AbortSignal
 }
 
-/** Certificates expire and peers fall silent without any event, so the watch also scans at this interval. */
+/** Certificates expire without any event, so the watch also scans at this interval. */
 const scanEveryMs = 1000
 /** The pause before a scan grows with the roster, so that scans take the same small share of the time in a network of any size. */
 const pauseMsPerPeer = 3
@@ -93,12 +91,11 @@ export class MemberWatch {
 
   #others(now: Now): Found[] {
     const state = this.#init.state()
-    const isReachable = this.#init.reachability(now)
     const found: Found[] = []
     for (const entry of state.roster.values()) {
       if (entry.admission.by === 'nothing' || !isAdmitted(state, entry, now)) continue
       const { peer: id, labels = noLabels } = entry.announcement
-      const member = { id, labels, groups: groupsOf(entry), isReachable: isReachable(entry) }
+      const member = { id, labels, groups: groupsOf(entry), isReachable: isLive(entry) }
       found.push({ className: entry.admission.class, member })
     }
     return found

@@ -3,7 +3,6 @@ import {
   compactEntries,
   createPeerState,
   isJournalEntry,
-  isSameJson,
   messageOf,
   routesOf,
   step,
@@ -123,7 +122,6 @@ export class Engine {
 
   #handle(fact: Fact): void {
     if (this.#stopped) return
-    const isNews = !isRepeat(this.#state, fact)
     const result = step(this.#state, { ...fact, now: { wallMs: this.#init.wallMs(), monoMs: this.#init.monoMs() } })
     this.#state = result.state
     this.#routes = undefined
@@ -136,7 +134,7 @@ export class Engine {
       if (entries.length > 0) await this.#persist(entries)
       for (const effect of others) this.#start(effect)
     })
-    if (isNews || result.effects.some(({ effect }) => effect !== 'wake')) this.#init.onChange()
+    this.#init.onChange()
     this.#init.faults?.stepped(version => this.#state.versions.get(version)?.phase)
   }
 
@@ -221,15 +219,4 @@ export function toEntries(
     onUnknown(type)
     return []
   })
-}
-
-/** Whether a peer only shows that it is alive. In a large network, rebuilding the status after each repeat would keep an idle peer busy. */
-function isRepeat({ roster }: Readonly<PeerState>, fact: Fact): boolean {
-  if (fact.fact !== 'announcement') return false
-  const known = roster.get(fact.announcement.peer)
-  const contentOf = ({ announcement, admission }: Pick<typeof fact, 'announcement' | 'admission'>) => [
-    { ...announcement, seq: 0, repeatMs: 0 },
-    admission
-  ]
-  return known !== undefined && isSameJson(contentOf(known), contentOf(fact))
 }

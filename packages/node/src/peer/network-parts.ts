@@ -1,10 +1,11 @@
 import { randomBytes } from 'node:crypto'
-import { defined, isAdmittedPeer, isReachable, type RosterEntry } from '@instar/core'
+import { defined, isAdmittedPeer, isLive, type RosterEntry } from '@instar/core'
 import {
   AdmissionService,
   Announcements,
   catchUp,
   HeadTopic,
+  Liveness,
   RunRecord,
   NeighbourClocks,
   Sync,
@@ -46,12 +47,7 @@ export async function createNetworkParts(foundation: Foundation) {
   // Ignore the certificate's validity dates. Checking them would rely on the local clock, which is the clock being checked here.
   const isCounted = (entry: RosterEntry | undefined): boolean => entry !== undefined && entry.admission.by !== 'nothing'
   const clocks = new NeighbourClocks({ wallMs, monoMs, counts: peer => isCounted(engine.state.roster.get(peer)) })
-  const countLivePeers = (): number => {
-    const { roster, config } = engine.state
-    return [...roster.values()].filter(
-      entry => isCounted(entry) && isReachable(entry, monoMs(), config.timing.unreachableAfterMs)
-    ).length
-  }
+  const countLivePeers = (): number => [...engine.state.roster.values()].filter(isCounted).filter(isLive).length
   const renewal =
     signer === undefined
       ? undefined
@@ -104,7 +100,9 @@ export async function createNetworkParts(foundation: Foundation) {
     }
   })
 
+  const liveness = new Liveness({ overlay, announcements, lostAfterMs: config.timing.lostAfterMs, log })
   const sync = new Sync({
+    liveness,
     onUnreadable,
     overlay,
     network,
@@ -167,6 +165,7 @@ export async function createNetworkParts(foundation: Foundation) {
     run,
     admission,
     announcements,
+    liveness,
     sync,
     pullInBackground,
     histories,

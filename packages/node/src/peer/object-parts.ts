@@ -40,7 +40,6 @@ import { GarbageCollection } from '../operator/control/collect-garbage.js'
 import { PeerMetrics } from '../operator/metrics/peer-metrics.js'
 import { Rpc } from '../calls/rpc/rpc.js'
 import { MemberWatch } from '../calls/member-watch.js'
-import { silentSinceMs } from '../operator/status/silent-peers.js'
 import { TimerRunner } from '../calls/timer-runner.js'
 import { monoMs, readNow, wallMs } from '../clock.js'
 import type { Foundation } from './foundation.js'
@@ -201,17 +200,13 @@ function createHostParts(foundation: Foundation, { run, trust, admission }: Netw
 }
 
 function watchMembers(
-  { engine, overlay, events, signal }: Foundation,
+  { engine, events, signal }: Foundation,
   admission: NetworkParts['admission'],
   onChange: () => void
 ): MemberWatch {
   const members = new MemberWatch({
     state: () => engine.state,
     ownAdmission: () => admission.ownAdmission(),
-    reachability(now) {
-      const contacts = overlay.contacts()
-      return entry => silentSinceMs(engine.state, entry, now, contacts) === undefined
-    },
     now: readNow,
     onChange,
     signal

@@ -182,6 +182,7 @@ export class Peer {
     if (seeded !== undefined) await admission.offer(seeded)
     if (config.invitation !== undefined) await admission.accept(config.invitation)
     await parts.announcements.start()
+    await parts.liveness.start()
     await sync.start()
     await parts.exchange.start()
     await rpc.start()
@@ -214,13 +215,23 @@ export class Peer {
   }
 
   #followNeighbours(): void {
-    const { overlay, engine, rpc, events } = this.#parts
+    const { overlay, engine, sync, rpc, events } = this.#parts
+    // A neighbour counts only after a sync. Before that, a peer that was cut off still takes all others for silent, and knows no new halt.
+    const synced = new Set<string>()
     const report = (): void => {
-      if (!this.#stopping.signal.aborted) engine.input({ fact: 'neighbours', peers: [...overlay.neighbours()] })
+      if (!this.#stopping.signal.aborted) engine.input({ fact: 'neighbours', peers: [...synced] })
     }
     report()
-    overlay.on('neighbour', report)
-    overlay.on('left', report)
+    sync.onSynced(peer => {
+      if (synced.has(peer) || !overlay.neighbours().has(peer)) return
+      synced.add(peer)
+      report()
+    })
+    overlay.on('left', peer => {
+      synced.delete(peer)
+      report()
+    })
+    overlay.on('neighbour', () => events.emit('statusChanged'))
     // Clients learn the addresses of peers only from the hello.
     overlay.on('neighbour', () => rpc.addressesChanged())
     overlay.on('moved', () => rpc.addressesChanged())
@@ -278,6 +289,7 @@ export class Peer {
     await parts.engine.stop()
     await parts.server.stop()
     await parts.metricsServer?.stop()
+    parts.liveness.stop()
     parts.headTopic.stop()
     await parts.renewal?.stop()
     await parts.sync.stop()

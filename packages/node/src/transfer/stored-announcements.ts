@@ -1,5 +1,5 @@
 import { ignore, isNewer, type Admission, type Announcement, type Verdict } from '@instar/core'
-import { countsAt, type Announcer, openAnnouncement, readStoredAnnouncement, toReceivedAtMs } from '@instar/network'
+import { countsAt, type Announcer, openAnnouncement, readStoredAnnouncement, toSilentSinceMs } from '@instar/network'
 import type { Store, StoredAnnouncement } from '@instar/network/store'
 import type { CarriedAnnouncement } from '../operator/schema/control-types.js'
 import { announcementsToCarry } from '../operator/control/carried-announcements.js'
@@ -28,16 +28,15 @@ export class StoredAnnouncements {
     const { now, store, judge } = this.#init
     const nowMs = now()
     const stored = await store.readAnnouncements()
-    const passedOn = stored.flatMap(({ envelope, receivedAtMs }) => {
+    const passedOn = stored.flatMap(({ envelope, receivedAtMs, silentSinceMs = receivedAtMs }) => {
       const statement = readStoredAnnouncement(envelope)
       if (statement === undefined) return []
       const admission = judge(statement)
-      return countsAt(admission, nowMs) ? [{ statement, envelope, receivedAtMs, admission }] : []
+      // A stopped peer cannot say that another one is live now.
+      const silentMs = Math.max(1, Math.round(nowMs - silentSinceMs))
+      return countsAt(admission, nowMs) ? [{ statement, silentMs, envelope, receivedAtMs, admission }] : []
     })
-    return announcementsToCarry(
-      { own: undefined, passedOn: passedOn.sort((a, b) => b.receivedAtMs - a.receivedAtMs) },
-      nowMs
-    )
+    return announcementsToCarry({ own: undefined, passedOn: passedOn.sort((a, b) => a.silentMs - b.silentMs) })
   }
 
   async submit(envelope: Uint8Array, ageMs: number): Promise<Verdict<Announcement>> {
@@ -54,7 +53,13 @@ export class StoredAnnouncements {
     const admission = judge(statement)
     if (admission.by === 'nothing') return ignore(admission.code, admission.reason)
     if (!countsAt(admission, nowMs)) return ignore('NotAdmitted', 'its certificate is not valid now')
-    await store.writeAnnouncement({ peer, envelope, ...running, receivedAtMs: toReceivedAtMs(ageMs, nowMs) })
+    await store.writeAnnouncement({
+      peer,
+      envelope,
+      ...running,
+      receivedAtMs: nowMs,
+      silentSinceMs: toSilentSinceMs(ageMs, nowMs)
+    })
     return opened
   }
 }

@@ -24,7 +24,7 @@ function watchAs(own: Admission) {
   const stopping = new AbortController()
   onTestFinished(() => stopping.abort())
   const watch = new MemberWatch({
-    ...{ state: () => state, ownAdmission: () => own, reachability: () => () => true },
+    ...{ state: () => state, ownAdmission: () => own },
     ...{ now: () => now, onChange: () => undefined, signal: stopping.signal }
   })
   const hear = (peer: string, admission: object, said: Partial<Announcement> = {}): void => {

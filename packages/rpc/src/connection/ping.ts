@@ -28,6 +28,20 @@ export async function closeIfSilent(connection: Connection, silenceMs: number): 
   if (!hasAnswered && arrivals === 0) connection.abort(new Error(`silent for ${silenceMs} ms`))
 }
 
+/** The pings of both ends and of Yamux cause at most this many bytes between two rounds. */
+const pingBytesMax = 150
+
+/** Returns a function that reports whether more than pings has arrived on a connection since its last call. */
+export function watchTraffic(connection: Connection): () => boolean {
+  let bytes = Infinity
+  onReceivedBytes(connection, ({ data }) => (bytes += data.byteLength))
+  return () => {
+    const isBusy = bytes > pingBytesMax
+    bytes = 0
+    return isBusy
+  }
+}
+
 /** A ping frame costs much less than a stream. While a frame waits on a slow line, streams show the other end that this end is alive. */
 function answersPing(connection: Connection, withinMs: number): Promise<boolean> {
   const answer = maybePingByFrame(connection)

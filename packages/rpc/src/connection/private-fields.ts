@@ -85,7 +85,7 @@ export function socketOf(connection: MessageStream): Socket | undefined {
 /** Calls the listener whenever bytes arrive on a connection, even if they complete no message. The result removes the listener. */
 export function onReceivedBytes(
   connection: Connection & { readonly maConn?: MessageStream },
-  listener: () => void
+  listener: (event: { readonly data: { readonly byteLength: number } }) => void
 ): () => void {
   connection.maConn?.addEventListener('message', listener)
   return () => connection.maConn?.removeEventListener('message', listener)

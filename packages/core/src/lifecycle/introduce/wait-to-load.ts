@@ -73,8 +73,10 @@ function decide(
     if (phase === 'committed' || (comparePhases(phase, 'introduced') >= 0 && serving.has(peer))) return 'passed'
     const hasCode = comparePhases(phase, 'rehearsing') >= 0
     const allowedMs = hasCode ? state.config.timing.introduceGraceMs + probationMs : patienceOf(turn)
-    if (!reachable || isBlocked || waitedMs(waited, peer, now.monoMs) > allowedMs) return 'gone'
-    return phase === 'introducing' || phase === 'probation' ? 'trying' : 'waiting'
+    if (isBlocked || waitedMs(waited, peer, now.monoMs) > allowedMs) return 'gone'
+    // A peer that goes silent during its probation keeps its place, because the version may be the cause (R18).
+    if (phase === 'introducing' || phase === 'probation') return 'trying'
+    return reachable ? 'waiting' : 'gone'
   }
 
   // A canary that never returns delays the others only until the deadline.

@@ -10,14 +10,14 @@ import { toDocumentVerdict } from './trust-documents.js'
 export const carriedAnnouncementsMax = 1000
 
 /** Selects the announcements to export: first this peer's own, then the announcements that it would relay to neighbours. */
-export function announcementsToCarry(
-  { own, passedOn }: { readonly own: Uint8Array | undefined; readonly passedOn: ReturnType<Announcements['passedOn']> },
-  nowMs: number
-): readonly CarriedAnnouncement[] {
-  const others = passedOn.map(({ envelope, receivedAtMs }) => ({
-    envelope,
-    ageMs: Math.max(0, Math.floor(nowMs - receivedAtMs))
-  }))
+export function announcementsToCarry({
+  own,
+  passedOn
+}: {
+  readonly own: Uint8Array | undefined
+  readonly passedOn: ReturnType<Announcements['passedOn']>
+}): readonly CarriedAnnouncement[] {
+  const others = passedOn.map(({ envelope, silentMs }) => ({ envelope, ageMs: silentMs }))
   return [...(own === undefined ? [] : [{ envelope: own, ageMs: 0 }]), ...others].slice(0, carriedAnnouncementsMax)
 }
 

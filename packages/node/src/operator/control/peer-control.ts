@@ -14,7 +14,7 @@ import type { BundleStore } from '@instar/network/store'
 import { certificateStatus } from '../status/admission-status.js'
 import type { GarbageCollection } from './collect-garbage.js'
 import type { PeerCopy } from '../../backup/copy-peer.js'
-import { readNow, wallMs } from '../../clock.js'
+import { readNow } from '../../clock.js'
 import type { PeerMetrics } from '../metrics/peer-metrics.js'
 import { tailOf } from './log.js'
 import type { PeerConfiguration } from '../settings/options.js'
@@ -132,8 +132,8 @@ export class PeerController {
   }
 
   #knowledge(): Knowledge {
-    const { engine, overlay, history } = this.#init
-    return { state: engine.state, now: readNow(), contacts: overlay.contacts(), status: this.status(), history }
+    const { engine, history } = this.#init
+    return { state: engine.state, now: readNow(), status: this.status(), history }
   }
 
   /** Explains what this peer or another one is waiting for. @throws InstarError `BadInput` for an unknown peer */
@@ -294,7 +294,7 @@ export class PeerController {
    */
   async announcements(): Promise<readonly CarriedAnnouncement[]> {
     const { announcements } = this.#init
-    return announcementsToCarry({ own: announcements.own(), passedOn: announcements.passedOn() }, wallMs())
+    return announcementsToCarry({ own: announcements.own(), passedOn: announcements.passedOn() })
   }
 
   /**

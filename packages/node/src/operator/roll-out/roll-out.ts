@@ -12,13 +12,12 @@ import {
   type Descriptor,
   type Now,
   type PeerState,
-  type VersionState
+  type VersionState,
+  isLive
 } from '@instar/core'
-import type { Contacts } from '@instar/network'
 import { strategyWords } from '@instar/signer'
 import type { Overview, RollOut, RollOutPeer } from '../schema/roll-out.js'
 import type { PeerStatus } from '../schema/status.js'
-import { silentSinceMs } from '../status/silent-peers.js'
 import { reachWords, supersededWords, versionWords } from '../status/status-words.js'
 import { standingIn, type HistoryRecorder } from './history.js'
 import { actionsFor, commandsFor } from './next-steps.js'
@@ -28,7 +27,6 @@ import { wavesOf, type Participant } from './waves.js'
 export interface Knowledge {
   readonly state: Readonly<PeerState>
   readonly now: Now
-  readonly contacts: Contacts
   readonly status: PeerStatus
   readonly history: HistoryRecorder
 }
@@ -102,11 +100,11 @@ export function pausedVersions(knowledge: Knowledge): number[] {
 }
 
 /** Returns this peer and the admitted peers. Announcements of other peers do not count (R21). */
-function membersOf({ state, now, contacts }: Knowledge): Member[] {
+function membersOf({ state, now }: Knowledge): Member[] {
   const others = admittedPeers(state, now).map(entry => ({
     peer: entry.announcement.peer,
     announced: entry.announcement,
-    reachable: silentSinceMs(state, entry, now, contacts) === undefined
+    reachable: isLive(entry)
   }))
   const { announced, config } = state
   return announced === undefined ? others : [{ peer: config.peer, announced, reachable: true }, ...others]

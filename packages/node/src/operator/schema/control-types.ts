@@ -20,7 +20,7 @@ export interface Submission {
   readonly descriptor?: Uint8Array
 }
 
-/** A signed announcement and its age. The age (`ageMs`) is reported by the peer that relayed the announcement (§13). */
+/** A signed announcement. `ageMs` says how long ago its peer was last known to be up, and is 0 for a live peer (§13). */
 export interface CarriedAnnouncement {
   readonly envelope: Uint8Array
   readonly ageMs: number

@@ -90,7 +90,9 @@ export const submissionSchema = z.object({
 })
 
 export const announcementsSchema = z.object({
-  announcements: z.array(z.object({ envelope: bytes, ageMs: count.describe('How long ago the peer announced it.') }))
+  announcements: z.array(
+    z.object({ envelope: bytes, ageMs: count.describe('How long the peer has been silent, or 0.') })
+  )
 })
 
 export const certificateSchema = z.object({

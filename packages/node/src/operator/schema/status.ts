@@ -235,7 +235,7 @@ export const neighbourStatusSchema = z.object({
         .describe('Set if the trial has failed, but the peer keeps running the version.')
     })
   ),
-  lastHeardMs: z.number().describe("Milliseconds since the peer's last announcement, by the clock of this peer."),
+  lastHeardMs: z.number().describe('How long the peer has been silent, in milliseconds. 0 while it is up.'),
   reachable: z.boolean(),
   connected: z.boolean(),
   admitted: z.boolean().describe('Whether the peer is admitted, and so takes part in upgrade decisions.'),

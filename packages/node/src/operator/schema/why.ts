@@ -117,7 +117,7 @@ export const whySchema = z.object({
   peer: z.string(),
   sharesOutput: z.boolean().optional().describe('True if another peer has sent the whole text of its failures.'),
   self: z.boolean(),
-  lastHeardMs: z.number().optional().describe('The age of the last announcement. Absent for this peer itself.'),
+  lastHeardMs: z.number().optional().describe('How long the peer has been silent, or 0. Absent for this peer itself.'),
   summary: z.string(),
   facades: z
     .array(facadeReasonSchema)

@@ -10,15 +10,14 @@ import {
   type Now,
   type PeerState
 } from '@instar/core'
-import type { Contacts } from '@instar/network'
 import type { PeerStatus } from '../schema/status.js'
-import { admissionCommand, silentSinceMs } from './silent-peers.js'
+import { admissionCommand, isLost } from './silent-peers.js'
 
 /** Lists the groups whose limits apply to this peer, with the members that count as down. Undefined if there are none. */
-export function limitsOf(state: Readonly<PeerState>, now: Now, contacts: Pick<Contacts, 'lost'>): PeerStatus['limits'] {
+export function limitsOf(state: Readonly<PeerState>, now: Now): PeerStatus['limits'] {
   const view = slotViewOf(state, now)
   return view?.groups.map(group => {
-    const lost = lostMembers(state, group, now, contacts)
+    const lost = lostMembers(state, group, now)
     const isUp = (peer: string) => (peer === view.self.peer ? view.self : view.others.get(peer))?.slot.standing === 'up'
     const down = group.members.filter(peer => lost.includes(peer) || !isUp(peer))
     return { ...defined({ group: group.group }), limit: group.limit, membersCount: group.members.length, down }
@@ -26,12 +25,12 @@ export function limitsOf(state: Readonly<PeerState>, now: Now, contacts: Pick<Co
 }
 
 /** Reports the groups that lost members have stopped, and a program here that does not catch up (R18). */
-export function groupProblems(state: Readonly<PeerState>, now: Now, contacts: Pick<Contacts, 'lost'>): string[] {
+export function groupProblems(state: Readonly<PeerState>, now: Now): string[] {
   const view = slotViewOf(state, now)
   if (view === undefined) return []
   const problems = view.groups.flatMap(group => {
     if (group.limit === 0) return `This peer cannot upgrade, because ${leftOutWords(group)}.`
-    const lost = lostMembers(state, group, now, contacts)
+    const lost = lostMembers(state, group, now)
     if (lost.length < group.limit) return []
     const stopped = `Upgrades of ${groupWords(group)} are stopped, because at most ${group.limit} of its members may be down, and this peer gets no answer from ${namePeers(lost)}.`
     // If most members seem lost, this peer is probably the one that is cut off.
@@ -49,15 +48,10 @@ export function leaveCommand({ group }: Group, peers: readonly string[]): string
   return `\`instar member group ${group} ${peers.map(peer => `--remove ${shortPeer(peer)}`).join(' ')} --keys <dir>\``
 }
 
-function lostMembers(
-  state: Readonly<PeerState>,
-  { members }: Group,
-  now: Now,
-  contacts: Pick<Contacts, 'lost'>
-): string[] {
+function lostMembers(state: Readonly<PeerState>, { members }: Group, now: Now): string[] {
   return members.filter(peer => {
     if (peer === state.config.peer) return false
     const entry = state.roster.get(peer)
-    return entry?.admission.by !== 'certificate' || silentSinceMs(state, entry, now, contacts) !== undefined
+    return entry?.admission.by !== 'certificate' || isLost(state, entry, now)
   })
 }

@@ -11,12 +11,13 @@ import {
   type Now,
   type PeerState,
   type RosterEntry,
-  shortPeer
+  shortPeer,
+  isLive,
+  silentForMs
 } from '@instar/core'
 import type { Contacts } from '@instar/network'
 import { certificateStatus } from './admission-status.js'
 import type { PeerQuery } from '../schema/control-types.js'
-import { silentSinceMs } from './silent-peers.js'
 import type { NeighbourStatus, PeerCounts, PeerPage, VersionStatus } from '../schema/status.js'
 
 /** The maximum number of peers listed in the status. The rest are only counted, to keep the status small. */
@@ -53,8 +54,7 @@ export function surveyPeers(
 ): PeerSurvey {
   const { roster, versions } = state
   const { connected } = contacts
-  const isSilent = (entry: RosterEntry): boolean => silentSinceMs(state, entry, now, contacts) !== undefined
-  const isWaitedFor = waitedFor(state, awaited, isSilent)
+  const isWaitedFor = waitedFor(state, awaited)
 
   const byKind = Map.groupBy(roster.values(), (entry): Kind => {
     const { announcement } = entry
@@ -63,7 +63,7 @@ export function surveyPeers(
     if (shown.some(reportsFailure) || announcesCrashLoop(announcement)) return 'failing'
     if (isWaitedFor(entry)) return 'waitedFor'
     if (shown.some(({ phase }) => occupiesLimit(phase))) return 'upgrading'
-    if (isSilent(entry)) return 'silent'
+    if (!isLive(entry)) return 'silent'
     return connected.has(announcement.peer) ? 'neighbour' : 'other'
   })
 
@@ -76,7 +76,7 @@ export function surveyPeers(
     for (const entry of entries) {
       if (connected.has(entry.announcement.peer)) counts.connected++
       if (kind === 'stranger') continue
-      if (isSilent(entry)) counts.silent++
+      if (!isLive(entry)) counts.silent++
       else addTo(spread, state, entry.announcement)
     }
   }
@@ -92,15 +92,14 @@ export function surveyPeers(
  */
 function waitedFor(
   { versions, running }: Readonly<PeerState>,
-  awaited: ReadonlySet<string>,
-  isSilent: (entry: RosterEntry) => boolean
+  awaited: ReadonlySet<string>
 ): (entry: RosterEntry) => boolean {
   const [next] = [...versions.values()]
     .filter(({ version, phase }) => version > running && (phase === 'introduced' || phase === 'waiting'))
     .sort((a, b) => a.version - b.version)
   const isLate = (announcement: Announcement): boolean =>
     next !== undefined && announcement.floor < next.version && !serves(announcement, next.version)
-  return entry => awaited.has(entry.announcement.peer) || (isLate(entry.announcement) && !isSilent(entry))
+  return entry => awaited.has(entry.announcement.peer) || (isLate(entry.announcement) && isLive(entry))
 }
 
 /** Returns the versions that a peer announces. Its past failures are included as long as they can block an upgrade or a commit here. */
@@ -203,8 +202,8 @@ function neighbourStatus(
       phase,
       ...defined({ reason, hasFailed, doubt })
     })),
-    lastHeardMs: Math.max(0, Math.round(now.monoMs - entry.heardMonoMs)),
-    reachable: silentSinceMs(state, entry, now, contacts) === undefined,
+    lastHeardMs: silentForMs(entry, now.monoMs),
+    reachable: isLive(entry),
     connected: contacts.connected.has(announcement.peer),
     admitted: strange === undefined,
     ...defined({

@@ -1,6 +1,6 @@
 import {
   isAdmitted,
-  isReachable,
+  silentForMs,
   namePeers,
   waitsForTicketPeer,
   type Need,
@@ -13,33 +13,15 @@ import {
 import type { Contacts } from '@instar/network'
 import { failureWords } from '@instar/rpc'
 
-// Another peer counts as silent in two cases:
-//
-// - It has announced nothing for `unreachableAfterMs`. All peers eventually detect this, and only this case influences decisions.
-// - It has disconnected and cannot be redialled. Its neighbours detect this within `lostAfterMs`.
-//
 // The status reports a silent peer if this peer is waiting for it. Other silent peers are reported only if there are many, because some
 // machines are always down in a large network.
 
 /** Silent peers that block nothing are reported only if they make up at least this fraction of the admitted peers. */
 const silentShare = 0.01
 
-/** If an announcement arrives within this time after its sender disconnected, it is assumed to predate the disconnection. */
-const lastAnnouncementMs = 1000
-
-/** Returns the wall-clock time at which another peer fell silent. Undefined if that peer is considered reachable. */
-export function silentSinceMs(
-  { config }: Readonly<PeerState>,
-  entry: RosterEntry,
-  now: Now,
-  { lost }: Pick<Contacts, 'lost'>
-): number | undefined {
-  const { unreachableAfterMs, lostAfterMs } = config.timing
-  const heardMs = now.wallMs - (now.monoMs - entry.heardMonoMs)
-  const leftMs = lost.get(entry.announcement.peer)
-  if (leftMs !== undefined && now.wallMs - leftMs >= lostAfterMs && heardMs <= leftMs + lastAnnouncementMs)
-    return leftMs
-  return isReachable(entry, now.monoMs, unreachableAfterMs) ? undefined : heardMs
+/** Whether a peer has been silent for longer than a quick restart takes. Only then is its silence a problem. */
+export function isLost({ config }: Readonly<PeerState>, entry: RosterEntry, now: Now): boolean {
+  return silentForMs(entry, now.monoMs) >= Math.max(1, config.timing.lostAfterMs)
 }
 
 /** Describes problems that silent peers cause, one sentence for each. */
@@ -56,17 +38,15 @@ export function silenceProblems(
       : [`This peer cannot connect to ${failureWords(failures)}. It keeps trying. ${checkAdvice}`]
   const admitted = [...state.roster.values()].filter(entry => isAdmitted(state, entry, now))
   const silent: Silent = new Map()
-  for (const entry of admitted) {
-    const sinceMs = silentSinceMs(state, entry, now, contacts)
-    if (sinceMs !== undefined) silent.set(entry.announcement.peer, sinceMs)
-  }
+  for (const entry of admitted)
+    if (isLost(state, entry, now)) silent.set(entry.announcement.peer, now.wallMs - silentForMs(entry, now.monoMs))
   // If few peers are reachable, the fault is probably local. Do not suggest declaring the others gone.
   if (contacts.aloneSinceMs !== undefined) return aloneProblem(state, admitted, now, contacts)
-  const unreached = [...silent.keys()].filter(peer => !contacts.connected.has(peer))
+  const unreached = [...silent.keys()]
   if (unreached.length > (admitted.length + 1) / 2)
     return [`This peer cannot reach most members: ${silentWords(unreached, silent)} ${checkAdvice}`]
   const awaited = [...waitProblem(state, waits, silent), ...needProblem(needs, silent)]
-  return [...awaited.map(({ words }) => words), ...countProblem(admitted, silent, awaited, contacts)]
+  return [...awaited.map(({ words }) => words), ...countProblem(admitted, silent, awaited)]
 }
 
 const checkAdvice = "Check this machine's connection, and whether those peers run."
@@ -123,16 +103,11 @@ function needProblem(needs: readonly Need[], silent: Silent): Awaited[] {
   return [{ peers, words }]
 }
 
-function countProblem(
-  admitted: readonly RosterEntry[],
-  silent: Silent,
-  awaited: readonly Awaited[],
-  { connected }: Contacts
-): string[] {
+function countProblem(admitted: readonly RosterEntry[], silent: Silent, awaited: readonly Awaited[]): string[] {
   if (silent.size < Math.max(1, silentShare * admitted.length)) return []
   const named = new Set(awaited.flatMap(each => each.peers))
   // Skip connected peers. They are alive even if their announcements look old, for example because of a wrong clock.
-  const peers = [...silent.keys()].filter(peer => !named.has(peer) && !connected.has(peer))
+  const peers = [...silent.keys()].filter(peer => !named.has(peer))
   if (peers.length === 0) return []
   const theyDo = peers.length === 1 ? 'it does' : 'they do'
   return [

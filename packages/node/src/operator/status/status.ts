@@ -101,7 +101,7 @@ export function statusOf(state: Readonly<PeerState>, from: StatusSources): PeerS
     network: from.network,
     class: lineage === undefined ? (config.className ?? 'not chosen') : classAt(log, lineage, state.running).className,
     groups: [...config.groups],
-    ...defined({ limits: limitsOf(state, now, from.contacts) }),
+    ...defined({ limits: limitsOf(state, now) }),
     labels: { ...config.labels },
     instar: config.instar,
     epoch: Math.max(state.epoch, 1),
@@ -131,7 +131,7 @@ export function statusOf(state: Readonly<PeerState>, from: StatusSources): PeerS
       ...problemsOf(state, from),
       ...fallbackProblems(state),
       ...heldBackProblems(state, now),
-      ...groupProblems(state, now, from.contacts),
+      ...groupProblems(state, now),
       ...stuckPeerProblems(state, now, held.waits),
       ...silenceProblems(state, now, from.contacts, held),
       ...stopProblems(state, from.trust)

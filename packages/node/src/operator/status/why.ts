@@ -26,7 +26,8 @@ import {
   type PeerState,
   type VersionProgress,
   durationWords,
-  phaseWords
+  phaseWords,
+  silentForMs
 } from '@instar/core'
 import { type Fault, fallbackReason } from '@instar/host'
 import { isNewcomer } from './admission-status.js'
@@ -229,11 +230,11 @@ function whyThere(state: Readonly<PeerState>, now: Now, peer: string): Why {
         : `No peer "${peer}" is known here`
     throw new InstarError('BadInput', `${flaw}. \`instar status --peers\` lists them.`)
   }
-  const { announcement, heardMonoMs } = entry
+  const { announcement } = entry
   const strange = exclusionReason(state, entry, now)
   const stranger =
     strange === undefined ? '' : ` It is not admitted (${strange}): this peer ignores its announcements in decisions.`
-  const lastHeardMs = Math.max(0, Math.round(now.monoMs - heardMonoMs))
+  const lastHeardMs = silentForMs(entry, now.monoMs)
   const versions = announcement.versions.map(({ version, phase, reason }): VersionReason => {
     const title = state.log[version - 1]?.descriptor.title ?? 'not known here'
     return {
@@ -246,7 +247,7 @@ function whyThere(state: Readonly<PeerState>, now: Now, peer: string): Why {
       gates: []
     }
   })
-  const silence = `last heard ${durationWords(lastHeardMs)} ago`
+  const silence = lastHeardMs === 0 ? 'it is up' : `it has been silent for ${durationWords(lastHeardMs)}`
   const summary = `It has announced that it runs version ${announcement.running.version} and knows versions up to ${announcement.newest}; ${silence}.${stranger}`
   return { peer: announcement.peer, self: false, lastHeardMs, summary, facades: [], versions, faults: [] }
 }

@@ -5,7 +5,7 @@ import { pageOfPeers, surveyPeers } from '../../../src/operator/status/known-pee
 import { certificate } from '../../../../core/test/claims.js'
 
 const now = { wallMs: 0, monoMs: 10 ** 9 }
-const contactsOf = (...connected: string[]) => ({ connected: new Set(connected), lost: new Map<string, number>() })
+const contactsOf = (...connected: string[]) => ({ connected: new Set(connected) })
 const noContacts = contactsOf()
 const noneAwaited: ReadonlySet<string> = new Set()
 const hour = 3_600_000
@@ -42,6 +42,7 @@ function hear(
     state.roster.set(peer, {
       announcement: { ...contentAt(1, { class: 'Counter1', served: [1, 2] }), ...statement, ...announces },
       heardMonoMs: now.monoMs - silentMs,
+      silentMonoMs: silentMs > 0 ? now.monoMs - silentMs : undefined,
       admission: isStranger === true ? { by: 'nothing', code: 'NotAdmitted', reason: 'no' } : certificate,
       troubleMonoMs: new Map()
     })

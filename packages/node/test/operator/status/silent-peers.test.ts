@@ -2,7 +2,7 @@ import { createPeerState, defaultPolicy, defaultTiming, type Admission, type Pee
 import type { Contacts } from '@instar/network'
 import { expect, test } from 'vitest'
 import { contentAt } from '../../../../network/test/peers.js'
-import { silenceProblems, silentSinceMs } from '../../../src/operator/status/silent-peers.js'
+import { silenceProblems } from '../../../src/operator/status/silent-peers.js'
 
 const second = 1000
 const minute = 60 * second
@@ -30,40 +30,34 @@ function stateOf(others: number, admission = certificate): PeerState {
 
 const nameOf = (i: number): string => `peer${String(i).padStart(4, '0')}`
 
-/** Returns the `Contacts` of a peer that has lost its connections to the first `count` other peers. */
-const lost = (count: number, agoMs: number): Contacts => ({
-  connected: new Set(),
-  lost: new Map(Array.from({ length: count }, (_, i) => [nameOf(i + 1), now.wallMs - agoMs]))
-})
+/** Makes the first `count` other peers silent, and returns the `Contacts` of a peer without connections. */
+function lost({ roster }: PeerState, count: number, agoMs: number): Contacts {
+  for (let i = 1; i <= count; i++)
+    roster.set(nameOf(i), { ...roster.get(nameOf(i))!, silentMonoMs: now.monoMs - agoMs })
+  return { connected: new Set() }
+}
 
 const nothing = { waits: [], needs: [] }
 
-test('a peer counts as silent if it cannot be dialled for half a minute, but not during a short restart', () => {
+test('a silent peer is a problem after half a minute, but not during a short restart', () => {
   const state = stateOf(3)
-  expect(silenceProblems(state, now, lost(1, 10 * second), nothing)).toEqual([])
-  expect(silenceProblems(state, now, lost(1, 45 * second), nothing)).toEqual([
+  expect(silenceProblems(state, now, lost(state, 1, 10 * second), nothing)).toEqual([])
+  expect(silenceProblems(state, now, lost(state, 1, 45 * second), nothing)).toEqual([
     'This peer cannot reach …peer0001. It has been silent since 2026-03-01T11:59Z. If it does not come back, `instar member gone …peer0001 --keys <dir>` stops the other peers from waiting.'
   ])
 })
 
-test('a disconnected peer is reachable if its later announcements arrive through others', () => {
-  const state = stateOf(1)
-  const [entry] = state.roster.values()
-  expect(silentSinceMs(state, entry!, now, lost(1, 50 * second))).toBe(now.wallMs - 50 * second)
-  expect(silentSinceMs(state, entry!, now, lost(1, 5 * minute))).toBeUndefined()
-})
-
 test('in a large network, silent peers are reported only if they are many', () => {
   const state = stateOf(5000)
-  expect(silenceProblems(state, now, lost(49, 45 * second), nothing)).toEqual([])
-  const [problem, ...others] = silenceProblems(state, now, lost(50, 45 * second), nothing)
+  expect(silenceProblems(state, now, lost(state, 49, 45 * second), nothing)).toEqual([])
+  const [problem, ...others] = silenceProblems(state, now, lost(state, 50, 45 * second), nothing)
   expect(problem).toContain('cannot reach 50 peers (…peer0001, …peer0002, …peer0003 and 47 more). They are silent')
   expect(others).toEqual([])
 })
 
 test('a silent peer is reported only once if something waits for it', () => {
   const state = stateOf(3)
-  const contacts = lost(1, 45 * second)
+  const contacts = lost(state, 1, 45 * second)
   expect(silenceProblems(state, now, contacts, nothing).join()).toContain('cannot reach …peer0001')
   const waits = [{ version: 2, peer: nameOf(1), untilMs: now.wallMs + 9 * minute }]
   expect(silenceProblems(state, now, contacts, { waits, needs: [] })).toEqual([
@@ -77,14 +71,15 @@ test('reports silent peers for which old versions are still served, and when tha
     peers: peers.map(i => ({ peer: nameOf(i), floor: version, countsUntilMs: now.wallMs + year }))
   })
   const needs = [need(1, 3), need(2, 3, 1), need(3, 3, 1, 2)]
-  expect(silenceProblems(stateOf(3), now, lost(2, 45 * second), { waits: [], needs })).toEqual([
+  const state = stateOf(3)
+  expect(silenceProblems(state, now, lost(state, 2, 45 * second), { waits: [], needs })).toEqual([
     'Versions 2 to 3 are still served here for 2 peers (…peer0001, …peer0002). They are silent, the first since 2026-03-01T11:59Z. That ends at 2026-03-01T12:20Z at the latest. `instar member gone …peer0001 …peer0002 --keys <dir>` ends it now.'
   ])
 })
 
 test('a peer that reaches no other peer reports that, and reports no others as silent', () => {
   const state = stateOf(3)
-  const alone = (agoMs: number): Contacts => ({ ...lost(3, agoMs), aloneSinceMs: now.wallMs - agoMs })
+  const alone = (agoMs: number): Contacts => ({ ...lost(state, 3, agoMs), aloneSinceMs: now.wallMs - agoMs })
   expect(silenceProblems(state, now, alone(10 * second), nothing)).toEqual([])
   expect(silenceProblems(state, now, alone(45 * second), nothing)).toEqual([
     expect.stringMatching(/^This peer reaches no other peer since 2026-03-01T11:59Z\. It keeps trying/)
@@ -92,13 +87,8 @@ test('a peer that reaches no other peer reports that, and reports no others as s
   expect(silenceProblems(stateOf(0), now, alone(45 * second), nothing)).toEqual([])
 })
 
-test('does not suggest declaring a connected peer gone, even if its announcement looks old', () => {
-  const later = { wallMs: now.wallMs + 60 * minute, monoMs: now.monoMs + 60 * minute }
-  const contacts = { ...lost(0, 0), connected: new Set([nameOf(1)]) }
-  expect(silenceProblems(stateOf(2), later, contacts, nothing).join()).toContain('`instar member gone …peer0002 --keys')
-})
-
 test('a peer that is cut off together with a few others does not suggest declaring the rest gone', () => {
-  const problems = silenceProblems(stateOf(5), now, lost(4, 45 * second), nothing)
+  const state = stateOf(5)
+  const problems = silenceProblems(state, now, lost(state, 4, 45 * second), nothing)
   expect(problems).toEqual([expect.stringMatching(/^This peer cannot reach most members: 4 peers[^`]*$/)])
 })

@@ -1,6 +1,6 @@
 import { type Admission } from '@instar/core'
 import { expect, test } from 'vitest'
-import { toSample } from '../../src/sync/exchange.js'
+import { toSample } from '../../src/sync/compare-rosters.js'
 
 function peersOf(length: number, admission: Admission) {
   return Array.from({ length }, () => ({ admission }))

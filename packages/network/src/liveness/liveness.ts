@@ -1,0 +1,95 @@
+import type { Logger } from 'pino'
+import type { Announcements } from '../overlay/announcements.js'
+import type { Overlay } from '../overlay/overlay.js'
+import { RollCallStreams } from './roll-call-streams.js'
+import { RollCall, rollCallTicks } from './roll-call.js'
+
+export interface LivenessInit {
+  readonly overlay: Overlay
+  readonly announcements: Announcements
+  /** The time from a lost connection to the end of the roll call. */
+  readonly lostAfterMs: number
+  readonly log: Logger
+}
+
+const tickMsMin = 50
+
+/** Keeps the roster's record of which peers are silent, from this peer's connections, from roll calls and from syncs (§13). */
+export class Liveness {
+  readonly #init: LivenessInit
+  readonly #streams: RollCallStreams
+  readonly #rollCall: RollCall
+  readonly #tickMs: number
+  /** The peers that the last roll call has found absent. Until `untilMs`, a neighbour may still be waiting for the same result. */
+  #justAbsent = { peers: new Set<string>(), untilMs: 0 }
+  #timer: NodeJS.Timeout | undefined
+
+  constructor(init: LivenessInit) {
+    const { overlay, announcements, lostAfterMs, log } = init
+    this.#init = init
+    this.#tickMs = Math.max(tickMsMin, lostAfterMs / (rollCallTicks.patience + rollCallTicks.answers))
+    this.#streams = new RollCallStreams(overlay, log)
+    this.#rollCall = new RollCall({
+      self: overlay.peerId,
+      tickMs: this.#tickMs,
+      monoMs: () => performance.now(),
+      known: () => announcements.heard().flatMap(({ statement: { peer } }) => (this.#isCertified(peer) ? peer : [])),
+      neighbours: () => overlay.neighbours(),
+      isMember: peer => this.#isCertified(peer) && announcements.isAdmitted(peer),
+      isLive: peer => announcements.isLive(peer),
+      send: (peer, message) => this.#streams.send(peer, message),
+      onResult: (present, absent) => {
+        const peers = new Set(absent.filter(peer => announcements.isLive(peer)))
+        this.#justAbsent = { peers, untilMs: performance.now() + lostAfterMs }
+        // Roll calls leave out strangers and revoked peers. These are live only while they are connected.
+        const strangers = announcements.heard().flatMap(({ statement: { peer } }) => {
+          return this.#isCertified(peer) || overlay.neighbours().has(peer) ? [] : peer
+        })
+        announcements.setSilence(present, undefined)
+        announcements.setSilence([...peers, ...strangers], lostAfterMs)
+      }
+    })
+  }
+
+  /** Call it before the overlay starts. */
+  async start(): Promise<void> {
+    const { overlay, announcements } = this.#init
+    await this.#streams.start((from, message) => this.#rollCall.receive(from, message))
+    overlay.on('neighbour', peer => announcements.setSilence([peer], undefined))
+    overlay.on('left', peer => this.#lose(peer))
+    announcements.onHeard(({ peer }, from) => {
+      if (!announcements.isLive(peer)) return
+      // A member's own signed word beats the result of a running roll call.
+      this.#rollCall.excuse(peer)
+      // The announcement comes from a file, or its sender has left meanwhile.
+      if (!overlay.neighbours().has(from) && !overlay.neighbours().has(peer)) this.#lose(peer)
+    })
+    this.#timer = setInterval(() => this.#rollCall.tick(), this.#tickMs).unref()
+  }
+
+  /** Call it before the overlay stops, so that this peer does not take its own stop for the loss of its neighbours. */
+  stop(): void {
+    clearInterval(this.#timer)
+    this.#timer = undefined
+  }
+
+  /** Handles a member's different view of who is silent. A roll call settles the dispute, and until then the disputed peers count as live. */
+  dispute(liveThere: readonly string[]): void {
+    const { peers, untilMs } = this.#justAbsent
+    const revived = liveThere.filter(peer => !peers.has(peer) || performance.now() >= untilMs)
+    for (const peer of revived) this.#rollCall.excuse(peer)
+    this.#init.announcements.setSilence(revived, undefined)
+    this.#rollCall.suspect()
+  }
+
+  #lose(peer: string): void {
+    if (this.#timer === undefined) return
+    // Even a clean stop needs a roll call, because the peer may have been the only link to others.
+    if (this.#isCertified(peer)) this.#rollCall.suspect(peer)
+    else this.#init.announcements.setSilence([peer], 0)
+  }
+
+  #isCertified(peer: string): boolean {
+    return this.#init.announcements.heardOf(peer)?.admission.by === 'certificate'
+  }
+}
