@@ -9,6 +9,7 @@ import { catchUpSuite } from './catch-up/suite.js'
 import { devSuite } from './dev/suite.js'
 import { fleetSuite } from './fleet/suite.js'
 import { httpSuite } from './http/suite.js'
+import { idleSuite } from './idle/suite.js'
 import { peerSuite } from './peer/suite.js'
 import { rosterSuite } from './roster/suite.js'
 import { rpcSuite } from './rpc/suite.js'
@@ -22,6 +23,7 @@ const suites: readonly Suite[] = [
   peerSuite,
   spreadSuite,
   fleetSuite,
+  idleSuite,
   switchSuite,
   catchUpSuite,
   rosterSuite,

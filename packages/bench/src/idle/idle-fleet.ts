@@ -1,0 +1,121 @@
+import { execFileSync } from 'node:child_process'
+import { setTimeout as wait } from 'node:timers/promises'
+import { fileURLToPath } from 'node:url'
+import { invariant } from '@instar/core'
+import type { createLocalNetwork, LocalNetwork, LocalPeer } from '@instar/local-network'
+import type { fixture } from '../fixture.js'
+import { importFrom } from '../other-build.js'
+import type { SuiteContext } from '../suite.js'
+import { dayMs, headerBytes, type Specimen } from './model.js'
+
+/** The time until all members show a peer as unreachable. `newcomer` counts from the moment at which a later peer serves. */
+export const lossUnits = { stop: 's', newcomer: 's', kill: 's', freeze: 's' } as const
+
+/** A longer time is reported as this one. */
+const lossMsMax = 150_000
+const ownClone = fileURLToPath(new URL('../../../..', import.meta.url))
+
+/** Real peers of one build, which get no calls and no releases. */
+export class IdleFleet {
+  readonly #clone: string
+  readonly #network: LocalNetwork
+  readonly #context: SuiteContext
+
+  private constructor(clone: string, network: LocalNetwork, context: SuiteContext) {
+    this.#clone = clone
+    this.#network = network
+    this.#context = context
+  }
+
+  /** @param other - the folder of another clone, or undefined for this build */
+  static async create(other: string | undefined, context: SuiteContext): Promise<IdleFleet> {
+    const clone = other ?? ownClone
+    const build = {
+      ...(await importFrom<{ createLocalNetwork: typeof createLocalNetwork }>(clone, 'local-network/dist/index.js')),
+      ...(await importFrom<{ fixture: typeof fixture }>(clone, 'bench/dist/fixture.js'))
+    }
+    return new IdleFleet(clone, await build.createLocalNetwork({ classes: [build.fixture('store')] }), context)
+  }
+
+  async start(count: number): Promise<void> {
+    for (let i = 1; i <= count; i++) {
+      this.#context.signal.throwIfAborted()
+      this.#context.progress(`starting peer ${i}`)
+      await this.#add(`peer ${i}`)
+    }
+  }
+
+  stop(): Promise<void> {
+    return this.#network.stop()
+  }
+
+  /** Returns the megabytes that a peer sends in a day. Leaves out connections that open meanwhile, because a settled network has none. */
+  async measureIdle(settleMs: number, spanMs: number) {
+    const { signal, progress } = this.#context
+    const { peers } = this.#network
+    progress(`idle for ${(settleMs + spanMs) / 1000} s`)
+    await wait(settleMs, undefined, { signal })
+    const before = sentBySocket(peers)
+    await wait(spanMs, undefined, { signal })
+    const after = sentBySocket(peers)
+    const bytes = [...before].reduce((sum, [socket, sent]) => sum + (after.get(socket) ?? sent) - sent, 0)
+    const sent = (bytes * dayMs) / spanMs / peers.length / 1e6
+    return { sent, connections: before.size / peers.length, specimen: await this.#specimen() }
+  }
+
+  /** Stops one peer, kills one and freezes one, each after the loss before it is known. */
+  async measureLosses(): Promise<Record<keyof typeof lossUnits, number>> {
+    const others = [...this.#network.peers]
+    const [stopped, killed, frozen] = others.splice(-3) as [LocalPeer, LocalPeer, LocalPeer]
+    const [stop] = await Promise.all([this.#secondsUntilLost(stopped, [...others, killed, frozen]), stopped.stop()])
+    const newcomer = this.#secondsUntilLost(stopped, [await this.#add('newcomer')])
+    const deaths = async () => {
+      const [kill] = await Promise.all([this.#secondsUntilLost(killed, [...others, frozen]), killed.kill()])
+      invariant(frozen.pid !== undefined, 'the peer runs')
+      process.kill(frozen.pid, 'SIGSTOP')
+      return { kill, freeze: await this.#secondsUntilLost(frozen, others).finally(() => frozen.kill()) }
+    }
+    const [newcomerSeconds, died] = await Promise.all([newcomer, deaths()])
+    return { stop, newcomer: newcomerSeconds, ...died }
+  }
+
+  async #add(name: string): Promise<LocalPeer> {
+    const peer = this.#network.addPeer(name)
+    await peer.start()
+    await peer.until('serves', ({ served }) => served !== undefined)
+    return peer
+  }
+
+  async #secondsUntilLost({ id, name }: LocalPeer, observers: readonly LocalPeer[]): Promise<number> {
+    const { signal, progress } = this.#context
+    progress(`waiting until ${name} is unreachable`)
+    const fromMs = performance.now()
+    for (const observer of observers)
+      while ((await observer.status()).peers.find(({ peer }) => peer === id)?.reachable !== false) {
+        if (performance.now() - fromMs > lossMsMax) return lossMsMax / 1000
+        await wait(500, undefined, { signal })
+      }
+    return (performance.now() - fromMs) / 1000
+  }
+
+  async #specimen(): Promise<Specimen> {
+    const peer = this.#network.peers.at(-1)
+    const [own] = (await peer?.control.announcements()) ?? []
+    invariant(peer !== undefined && own !== undefined, 'the last peer has announced itself')
+    const documents = Object.values(await peer.control.trustDocuments()).flat() as Uint8Array[]
+    return { clone: this.#clone, network: (await peer.status()).network, envelope: own.envelope, documents }
+  }
+}
+
+/** Returns what each TCP socket of these peers has sent, with the headers of IP and TCP. Other traffic on the machine does not count. */
+function sentBySocket(peers: readonly LocalPeer[]): Map<string, number> {
+  const pids = new Set(peers.map(({ pid }) => pid))
+  const lines = execFileSync('ss', ['-tinpOH', 'state', 'established'], { encoding: 'utf8', maxBuffer: 2 ** 26 })
+  const sent = new Map<string, number>()
+  for (const line of lines.split('\n')) {
+    const field = (name: string): number => Number(new RegExp(`\\b${name}(\\d+)`).exec(line)?.[1] ?? 0)
+    const socket = line.split(/\s+/).slice(2, 4).join()
+    if (pids.has(field('pid='))) sent.set(socket, field('bytes_sent:') + headerBytes * field('segs_out:'))
+  }
+  return sent
+}

@@ -1,0 +1,59 @@
+import { compare } from '../measurement/measurement.js'
+import { ofOtherBuild } from '../other-build.js'
+import type { Suite, SuiteContext } from '../suite.js'
+import { IdleFleet, lossUnits } from './idle-fleet.js'
+import { modelIdleDay } from './model.js'
+
+/** Peers dial others until they have 16 neighbours, and accept further ones. */
+const settledConnections = 20
+const minute = 60_000
+
+export const idleSuite: Suite = {
+  name: 'idle',
+  summary: 'the bytes of an idle peer, and the time until all members know that one has stopped or died',
+  async run(context) {
+    const { quick, peers = quick ? [6] : [10], against } = context
+    if (Math.min(...peers) < 5) throw new Error('This suite ends three peers: choose at least 5 --peers.')
+    for (const count of peers) {
+      const fleets: IdleFleet[] = []
+      try {
+        for (const clone of against === undefined ? [undefined] : [undefined, against]) {
+          fleets.push(await IdleFleet.create(clone, context))
+          await fleets.at(-1)?.start(count)
+        }
+        await measure(context, fleets, count)
+      } finally {
+        await Promise.all(fleets.map(fleet => fleet.stop()))
+      }
+    }
+  }
+}
+
+/** Measures all builds at the same time, because idle peers do not compete for the processor. */
+async function measure(context: SuiteContext, fleets: readonly IdleFleet[], count: number): Promise<void> {
+  const { quick, against, only, report } = context
+  function show(name: string, units: Record<string, string>, results: ReadonlyArray<Record<string, number>>): void {
+    const samples = new Map(results.map((sample, i) => [i === 0 ? name : ofOtherBuild(name), [sample]]))
+    compare({ suite: 'idle', samples, units, baselines: [ofOtherBuild(name)] }).forEach(report)
+  }
+  if (only?.test('bytes') ?? true) {
+    // Older builds repeat their announcements every ten minutes.
+    const spanMs = quick ? minute : against === undefined ? 3 * minute : 10 * minute
+    const idle = await Promise.all(fleets.map(fleet => fleet.measureIdle(quick ? minute / 2 : 2 * minute, spanMs)))
+    const units = { sent: 'MB/day', connections: 'per peer' }
+    show(
+      `bytes, ${count} real peers`,
+      units,
+      idle.map(({ sent, connections }) => ({ sent, connections }))
+    )
+    for (const members of [count, 100, 1000]) {
+      const days = idle.map(async ({ specimen, connections: measured }) => {
+        const connections = members === count ? measured : settledConnections
+        return { ...(await modelIdleDay(specimen, members, connections)), connections }
+      })
+      show(`bytes, model of ${members}`, { ...units, 'roll call': 'kB' }, await Promise.all(days))
+    }
+  }
+  if (only?.test('losses') ?? true)
+    show(`losses, ${count} real peers`, lossUnits, await Promise.all(fleets.map(fleet => fleet.measureLosses())))
+}
