@@ -4,9 +4,8 @@ import type { Announcement } from '@instar/core'
 import { createLocalNetwork, runInstar, type LocalNetwork, type LocalPeer } from '@instar/local-network'
 import { readControlAccess } from '@instar/node/control'
 import { generateKeyPair } from '@libp2p/crypto/keys'
-import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
+import { afterAll, beforeAll, expect, test } from 'vitest'
 import { sealAnnouncement } from '../../packages/network/src/overlay/announcement-envelope.js'
-import { longRepeatMs } from '../../packages/network/src/overlay/announcement-pace.js'
 import { contentAt, startPeer, stopPeers, until } from '../../packages/network/test/peers.js'
 import { expectAccessible, openDashboard } from '../dashboard/browser.js'
 import { invite } from '../fixtures/invited.js'
@@ -26,7 +25,8 @@ const others: Array<{ key: Parameters<typeof sealAnnouncement>[1]; statement: An
 
 beforeAll(async () => {
   network = await createLocalNetwork({ classes: [intSetModule(1)] })
-  peer = (await network.startPeers(['one']))[0]!
+  // A roll call would find the invented members absent.
+  peer = (await network.startPeers(['one'], { timing: { lostAfterMs: 7_200_000 } }))[0]!
   admit = await invite(network, peer)
   for (let known = 0; known < count; known += batch) await hearOfOthers(peer, batch)
 }, 300_000)
@@ -124,7 +124,7 @@ test('its dashboard counts all peers with few elements, and finds each peer', ne
   expect(errors).toEqual([])
 })
 
-test(`it also uses less than ${cpuPercentMax} % while all ${count} peers repeat their announcements through six neighbours`, async () => {
+test(`it also uses less than ${cpuPercentMax} % while six neighbours compare their rosters with it`, async () => {
   const init = { network: (await peer.status()).network, bootstrap: peer.addresses, sameMachine: true }
   const neighbours = await Promise.all(Array.from({ length: 6 }, () => startPeer(init)))
   await until(() => neighbours.every(each => each.announcements.followers().includes(peer.id)), 'gossip flows')
@@ -133,14 +133,5 @@ test(`it also uses less than ${cpuPercentMax} % while all ${count} peers repeat 
     each.announcements.announce(contentAt(1))
   }
   await peer.until('admits its neighbours', ({ peerCounts }) => peerCounts.admitted === count + 6)
-  const repeatMs = longRepeatMs(count)!
-  let repeated = 0
-  const repeat = async (): Promise<void> => {
-    const { key, statement } = others[repeated++]!
-    const envelope = await sealAnnouncement({ ...statement, seq: 2, repeatMs }, key)
-    await neighbours[repeated % neighbours.length]!.announcements.hearFrom(statement.peer, envelope, 0)
-  }
-  const repeats = setInterval(() => void repeat(), repeatMs / count)
-  onTestFinished(() => clearInterval(repeats))
   expect(await restingCpuPercent(peer.pid!)).toBeLessThan(cpuPercentMax)
 }, 120_000)

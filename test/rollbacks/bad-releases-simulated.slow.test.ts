@@ -38,8 +38,7 @@ class RollOut {
     const simulation = new Simulation({
       peers: 10,
       seed,
-      // Simulated peers do not repeat their announcements, so they would soon look silent.
-      timing: { unreachableAfterMs: 24 * hour, lookEveryMs: 5 * minute },
+      timing: { lookEveryMs: 5 * minute },
       evaluate: ({ schedule, inputs }) => evaluate(schedule.strategy, inputs, timeIn),
       ...options
     })

@@ -36,8 +36,7 @@ export class RollOut {
     this.simulation = new Simulation({
       ...{ peers: size, seed: 1, faults, announceEveryMs: 1000 },
       config: peer => ({ labels: peer === this.last ? { ring: 'early' } : {} }),
-      // Simulated peers do not repeat their announcements, so they would soon look silent.
-      timing: { unreachableAfterMs: day, lookEveryMs: 5 * minute },
+      timing: { lookEveryMs: 5 * minute },
       evaluate: ({ schedule, inputs }) => evaluate(schedule.strategy, inputs, timeIn)
     })
     this.line = this.simulation.peers.toSorted(

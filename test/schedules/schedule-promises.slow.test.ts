@@ -30,8 +30,7 @@ const window = (from: string, to: string) => ({
 function network(peers: number, strategy: Strategy, over: Partial<ClassUpgrade> = {}, lateMs = 0): Simulation {
   const simulation = new Simulation({
     ...{ peers, seed: 1 },
-    // Use a long timeout, because simulated peers send no periodic announcements and would otherwise look unreachable.
-    timing: { unreachableAfterMs: 24 * hour, introduceGraceMs: hour, lookEveryMs: 10 * minute },
+    timing: { introduceGraceMs: hour, lookEveryMs: 10 * minute },
     evaluate: ({ schedule, inputs }) => evaluate(schedule.strategy, inputs, timeIn)
   })
   const schedule = { strategy, deadline: '2026-01-01T06:00:00.000Z', deadlineSpreadMs: 0 }

@@ -100,6 +100,8 @@ it('forgets a departed peer even during a constant stream of announcements, and 
   const { simulation, peer, announce } = amongMany()
   const visitor = claim(peer, 'visitor', 2, 'waiting')
   hear(peer, visitor, { by: 'nothing', code: 'NotAdmitted', reason: 'no certificate' })
+  const peers = Array.from(peer.state.roster.values(), ({ announcement }) => announcement.peer)
+  peer.input({ fact: 'silence', peers, silentMs: 0 })
   const act = vi.spyOn(peer, 'act')
   simulation.nowMs += peer.state.config.timing.departedAfterMs + 1
   announce(0, 'fetching')

@@ -50,21 +50,23 @@ describe('a wait for a peer that has crashed', () => {
   })
 })
 
-it.each([
-  [undefined, 10],
-  [30, 60]
-])('a peer that repeats its announcement every %s minutes is awaited for %i minutes', (repeatMinutes, minutes) => {
+it('a peer is awaited however old its announcement is, and for ten more minutes after it has stopped', () => {
   const simulation = new Simulation({ peers: 1, seed: 1 })
   const peer = simulation.peers[0]!
   peer.boot()
   const publishUpgrade = publish(simulation, {})
   simulation.run(() => peer.isSettledAt(1))
-  const repeat = repeatMinutes === undefined ? {} : { repeatMs: repeatMinutes * 60_000 }
-  hear(peer, { ...claim(peer, 'silent', 1, 'committed'), ...repeat }, certificate)
-  const heardMs = simulation.nowMs
+  hear(peer, claim(peer, 'quiet', 1, 'committed'), certificate)
   publishUpgrade()
+  simulation.run(() => simulation.nowMs > hour / 2, hour)
+  expect(peer.state.running).toBe(1)
+  const last = { ...claim(peer, 'quiet', 1, 'committed', 2), hasStopped: true as const }
+  hear(peer, last, certificate)
+  const heardMs = simulation.nowMs
+  // The peer's own word beats a report that it is live.
+  peer.input({ fact: 'silence', peers: [last.peer], silentMs: undefined })
   simulation.run(() => peer.state.running === 2, day)
-  expect(Math.floor((simulation.nowMs - heardMs) / 60_000)).toBe(minutes)
+  expect(Math.floor((simulation.nowMs - heardMs) / 60_000)).toBe(10)
 })
 
 describe('a wait for a live peer', () => {
@@ -87,7 +89,7 @@ describe('a wait for a live peer', () => {
     peer.boot()
     const publishUpgrade = publish(simulation, over)
     simulation.run(() => peer.isSettledAt(1))
-    hear(peer, { ...claim(peer, 'idle', 1, 'committed'), repeatMs: 3 * hour }, certificate)
+    hear(peer, claim(peer, 'idle', 1, 'committed'), certificate)
     publishUpgrade()
     return { simulation, peer }
   }

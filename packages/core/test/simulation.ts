@@ -329,9 +329,10 @@ export class SimulatedPeer {
     // After a start, the peer connects to its neighbours, and receives their newest announcements.
     this.simulation.later(this, 5, () => {
       const others = this.simulation.peers.filter(each => each !== this)
-      for (const { announced } of others) {
+      for (const { announced, isUp } of others) {
+        const silentMs = isUp ? undefined : 0
         if (announced !== undefined)
-          this.input({ fact: 'announcement', announcement: announced, ageMs: 0, admission: certificate })
+          this.input({ fact: 'announcement', announcement: announced, ageMs: 0, silentMs, admission: certificate })
       }
       for (const { id } of others.length === 0 ? [this] : others) this.input({ fact: 'synced', peer: id })
     })
@@ -340,6 +341,13 @@ export class SimulatedPeer {
   kill(): void {
     this.isUp = false
     this.#switching = undefined
+    const { epoch } = this.disk
+    const silentMs = this.state.config.timing.lostAfterMs
+    // A roll call finds the peer absent, unless it has started again.
+    this.simulation.always(this, silentMs, () => {
+      if (this.disk.epoch !== epoch) return
+      for (const other of this.simulation.peers) other.input({ fact: 'silence', peers: [this.id], silentMs })
+    })
   }
 
   /**

@@ -31,7 +31,7 @@ it.each(['\u0001', '"', '語'])('drops an address whose characters %j would over
   expect(book.sample(1)).toMatchObject([{ addresses: [at(1)] }])
 })
 
-it('a peer counts as lost after it has disconnected and a dial has failed, until it is reached again', () => {
+it('offers a peer that has left for one more dial', () => {
   let nowMs = 0
   const book = new AddressBook(
     'self',
@@ -40,20 +40,15 @@ it('a peer counts as lost after it has disconnected and a dial has failed, until
   )
   book.hear(heard(1))
   book.failed(peer)
-  expect([...book.lost()], 'it was never here').toEqual([])
   nowMs = 60_000
   book.reached(peer)
   expect(book.unsure()).toBeUndefined()
   nowMs = 70_000
   book.left(peer)
   expect(book.unsure()).toMatchObject({ peer })
-  expect([...book.lost()], 'it may be running').toEqual([])
   nowMs = 71_000
   book.failed(peer)
   expect(book.unsure()).toBeUndefined()
-  expect([...book.lost()]).toEqual([[peer, 70_000]])
-  book.reached(peer)
-  expect([...book.lost()]).toEqual([])
 })
 
 it("keeps configured and stored addresses, and tries a third party's addresses after a failure", () => {

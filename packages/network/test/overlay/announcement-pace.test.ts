@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { AnnouncementPace, defaultRates, longRepeatMs } from '../../src/overlay/announcement-pace.js'
+import { AnnouncementPace, defaultRates } from '../../src/overlay/announcement-pace.js'
 
 test('urgent changes go out at once, but at most twelve a minute', () => {
   const pace = new AnnouncementPace(defaultRates, 0)
@@ -26,10 +26,4 @@ test('setting the clock back allows no additional announcements', () => {
   const pace = new AnnouncementPace({ ...defaultRates, urgentPerMinute: 1 }, 10_000)
   pace.sent(true, 10_000)
   expect(pace.waitMs(true, 0)).toBe(60_000)
-})
-
-test('all peers together repeat at most one announcement a second, up to 10,800 peers', () => {
-  const perMinute = (peers: number) => (60_000 * peers) / (longRepeatMs(peers) ?? defaultRates.refreshMs)
-  expect([100, 600, 5000, 10_800, 21_600].map(perMinute)).toEqual([10, 60, 60, 60, 120])
-  expect(longRepeatMs(600)).toBeUndefined()
 })

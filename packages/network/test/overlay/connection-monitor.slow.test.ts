@@ -81,6 +81,21 @@ test('the overlay disconnects a program that does not answer its pings', async (
   expect(await disconnected).toBe(silent.peerId.toString())
 })
 
+test('among many members, an idle connection is pinged in every third round, and a busy one in each round', async () => {
+  const peer = await startNode(['/ip4/127.0.0.1/tcp/0'])
+  const pings = { idle: 0, busy: 0 }
+  await connect(peer, () => pings.idle++)
+  await connect(peer, () => pings.busy++)
+  const limits = { ...pingLimits, fewMembers: 1 }
+  const monitor = new ConnectionMonitor({ connections: () => peer.getConnections(), isPreferred: () => true, limits })
+  await Promise.all(peer.getConnections().map(each => roundTrip(each, 20_000)))
+  for (let round = 0; round < 6; round++) {
+    for (let i = 0; i < 4; i++) await roundTrip(nodes.at(-1)!.getConnections()[0]!, 20_000)
+    await monitor.pingRound()
+  }
+  expect(pings).toEqual({ idle: 2, busy: 6 })
+})
+
 test('pings many connections in turn, without delaying the pings of an admitted neighbour', async () => {
   const peer = await startNode(['/ip4/127.0.0.1/tcp/0'])
   const pinged: string[] = []

@@ -1,9 +1,7 @@
-import { defaultPolicy, defaultTiming, InstarError, type Announcement, type PeerConfig } from '@instar/core'
+import { defaultPolicy, defaultTiming, InstarError, type PeerConfig } from '@instar/core'
 import { pino } from 'pino'
 import { expect, test } from 'vitest'
-import { contentAt } from '../../../network/test/peers.js'
 import { Engine } from '../../src/engine/engine.js'
-import { certificate } from '../../../core/test/claims.js'
 
 const config: PeerConfig = {
   peer: 'one',
@@ -53,27 +51,4 @@ test('a caller gets an error while the journal cannot be written, and the entry 
   expect(engine.problem()).toBeUndefined()
   await expect(engine.kept()).resolves.toBeUndefined()
   await engine.stop()
-})
-
-test('an announcement that only repeats the previous one is not reported as a change', () => {
-  let changes = 0
-  const engine = new Engine({
-    config,
-    journal: { bytes: 0, append: async () => undefined, compact: async () => undefined },
-    ...{ perform: () => undefined, onChange: () => changes++ },
-    ...{ wallMs: () => 0, monoMs: () => 0, log: pino({ enabled: false }) }
-  })
-  const counts = [1, 1, 2].map((version, i) => {
-    const announcement: Announcement = {
-      ...contentAt(version),
-      format: 1,
-      network: '',
-      peer: 'two',
-      epoch: 1,
-      seq: i + 1
-    }
-    engine.input({ fact: 'announcement', announcement, ageMs: 0, admission: certificate })
-    return changes
-  })
-  expect(counts).toEqual([1, 1, 2])
 })
