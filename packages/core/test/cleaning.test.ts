@@ -189,9 +189,9 @@ const certified: Admission = {
 const stranger: Admission = { by: 'nothing', code: 'NotAdmitted', reason: 'it has presented no certificate' }
 
 test('an isolated peer keeps all bundles at first, and later uses its stored announcements to decide (§14)', () => {
-  expect(unanswered(24 * minuteMs, [])).toMatchObject({
+  expect(unanswered(minuteMs, [])).toMatchObject({
     from: 'all',
-    because: expect.stringContaining('25 min') as string
+    because: expect.stringContaining('2 min') as string
   })
   expect(unanswered(26 * minuteMs, []).from).toBe(2)
   expect(unanswered(26 * minuteMs, [{ floor: 1, admission: stranger }]).from).toBe(2)

@@ -239,7 +239,7 @@ describe('a peer', () => {
     }
     const log = versions(2, version => ({ classes: [classUpgrade(version, { retirement: { quietMs: 0 } })] }))
     for (const { descriptor } of log) simulation.publish(descriptor)
-    peer.input({ fact: 'announcement', announcement: statement(1, log), ageMs: 0, admission })
+    peer.input({ fact: 'announcement', announcement: statement(1, log), ageMs: 0, silentMs: 0, admission })
     simulation.run(() => peer.state.versions.get(2)?.phase === 'committed', 5 * hour)
     pass(simulation, untilMs - 2 * hour)
     expect(peer.state.lowest).toBe(1)

@@ -11,7 +11,8 @@ afterEach(stopPeers)
 
 /** Starts a member that passes on no addresses, so that it is connected only to `via` and to the peers that join through it. */
 async function startMember(via?: TestPeer, init: Partial<TestPeerInit> = {}): Promise<TestPeer> {
-  const peer = await startPeer({ network, ...init })
+  // With this "random" number, the first regular sync comes after the test.
+  const peer = await startPeer({ network, syncRandom: () => 1000, ...init })
   vi.spyOn(peer.overlay, 'knownPeers').mockReturnValue([])
   peer.announcements.announce(contentAt(1))
   await until(() => peer.announcements.own() !== undefined, 'it has announced itself')
@@ -48,7 +49,8 @@ test('a clean stop is known without a roll call, also to a newcomer, until the p
 
 test('a roll call finds a dead peer and the peer behind it, and keeps the distant live ones', async () => {
   const line: TestPeer[] = []
-  while (line.length < 5) line.push(await startMember(line.at(-1), { lostAfterMs: 3000 }))
+  while (line.length < 5)
+    line.push(await startMember(line.at(-1), { lostAfterMs: 3000, syncEveryMs: 2000, syncRandom: Math.random }))
   for (let i = 3; i >= 0; i--) await line[i]!.sync.pullFrom(line[i + 1]!.id)
   const [first, ...others] = line as [TestPeer, ...TestPeer[]]
   expect(liveAt(first, ...others)).toEqual([true, true, true, true])
