@@ -11,6 +11,7 @@ import type { Logger } from 'pino'
 import type { Rpc } from '../rpc/rpc.js'
 import { allows, assertClass, assertRequestInScope, safeVerbs } from '../access/scope.js'
 import { ContractRoutes } from '../access/contract-routes.js'
+import { nextBatch } from './batch.js'
 import type { Exchange } from './exchange.js'
 import { answerOf, argumentsOf, callHost } from './host-calls.js'
 import { Idempotency, type Keyed } from './idempotency.js'
@@ -87,6 +88,7 @@ export class Dispatcher {
     // chunked POST, which may be a two-way stream.
     if (exchange.body === undefined && (exchange.announcedBytes !== undefined || repeatableVerbs.has(verb)))
       await exchange.read(this.#init.limits.repeatableBytesMax)
+    await nextBatch()
     await this.#send(exchange, undefined)
   }
 

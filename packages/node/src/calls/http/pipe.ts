@@ -1,6 +1,7 @@
 import type { ClientRequest, IncomingMessage } from 'node:http'
 import type { Socket } from 'node:net'
 import { CallError, errorCodeOf } from '@instar/core'
+import { nextBatch } from './batch.js'
 import type { Exchange } from './exchange.js'
 import { ownHeaders, valueOf, without } from './headers.js'
 import type { HttpLimits } from './limits.js'
@@ -35,6 +36,7 @@ export class Pipe {
   readonly #init: PipeInit
   readonly #outcome = Promise.withResolvers<Answer | undefined>()
   readonly #upstream: ClientRequest
+  #answer: IncomingMessage | undefined
   #kept: Buffer[] | undefined
   #giveUp: NodeJS.Timeout | undefined
   #isOver = false
@@ -49,7 +51,8 @@ export class Pipe {
     const upstream = connections.request(head.verb, head.url, headersOf(exchange), exchange.isWebSocket)
     this.#upstream = upstream
     upstream.on('response', answer => this.#guard(() => this.#passOn(answer)))
-    upstream.on('error', error => this.#broke(error))
+    // A complete response counts even if the connection then breaks, for example because the program has refused an upload.
+    upstream.on('error', error => this.#answer?.complete === true || this.#broke(error))
     upstream.on('upgrade', (answer, socket, first) => this.#guard(() => this.#join(answer, socket, first)))
     response.on('close', this.#onCallerGone)
     if (body !== undefined) {
@@ -86,6 +89,7 @@ export class Pipe {
     const { exchange, version, onStatus, onStream } = this.#init
     const { response } = exchange
     const { statusCode: status = 0 } = answer
+    this.#answer = answer.pause()
     answer.on('error', error => this.#broke(error))
     if (status < 200) throw new Error(`its status is ${status}`)
     const headers = without(answer.rawHeaders, ownHeaders)
@@ -116,6 +120,7 @@ export class Pipe {
         true
       )
     })
+    void nextBatch().then(() => answer.resume())
   }
 
   /** Sends a part of the body. Node sends all parts of one read together, so only the next tick shows whether the caller keeps up. */

@@ -88,3 +88,11 @@ test('the caller notices a response that the program breaks off', async () => {
   socket.end()
   await expect(text(answer)).rejects.toThrow('aborted')
 })
+
+test('a complete response reaches the caller, although the connection to the program breaks after it', async () => {
+  const { ask } = await startListener({
+    program: ({ socket }) => socket.write('HTTP/1.1 413 Too Large\r\nContent-Length: 1\r\n\r\n1 and stray bytes')
+  })
+  for (const body of ['', 'x'.repeat(2e6)])
+    expect(await ask('POST /a', {}, body)).toMatchObject({ status: 413, body: 1 })
+})
