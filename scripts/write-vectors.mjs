@@ -14,6 +14,8 @@ import { readControlAccess } from '@instar/node/control'
 import { encodeHello } from '@instar/rpc'
 import { headsOf, restoreTrust } from '@instar/signer'
 import { encodeValue } from '@instar/simulator-runtime/codec'
+import { shortenEnvelope } from '../packages/network/dist/overlay/announcement-envelope.js'
+import { compress } from '../packages/network/dist/overlay/compression.js'
 import { composeHeadMessage } from '../packages/network/dist/overlay/head-message.js'
 import { encodeMessage } from '../packages/network/dist/sync/messages.js'
 import { digestOf } from '../packages/network/dist/sync/digest.js'
@@ -65,6 +67,9 @@ async function messagesOf({ network, peer, addresses, running: { version, chainI
   const call = { version, chainId: chainId.slice(0, 16), className: 'Tally', method: 'add', remainingMs: 5000 }
   return [
     ['announcement', envelope],
+    ['shortAnnouncement', shortenEnvelope(envelope, envelope)],
+    ['compressed', compress(envelope, Infinity)],
+    ['compressed', compress(composeHeadMessage(trusted), Infinity)],
     ['heads', composeHeadMessage(trusted)],
     ['sync', encodeMessage({ type: 'hello', network, version, chainId, clockMs: Date.now(), heads, ...carried })],
     ['sync', encodeMessage({ type: 'compare', bucketCount: 2, buckets: [1], known: carried.known })],

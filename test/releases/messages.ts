@@ -3,6 +3,8 @@
 import { invariant, parseTicket, type Verdict } from '@instar/core'
 import { openAnnouncement } from '@instar/network'
 import { decodeValue } from '@instar/simulator-runtime/codec'
+import { claimedSignerOf } from '../../packages/network/dist/overlay/announcement-envelope.js'
+import { decompress } from '../../packages/network/dist/overlay/compression.js'
 import { decodeContainer } from '../../packages/network/dist/overlay/container.js'
 import { readHeadMessage } from '../../packages/network/dist/overlay/head-message.js'
 import { decodeMessage } from '../../packages/network/dist/sync/messages.js'
@@ -14,6 +16,8 @@ import { parseHello } from '../../packages/rpc/dist/hello/hello.js'
 const readers = {
   ticket: bytes => parseTicket(bytes.toString()),
   announcement: async (bytes, network) => accepted(await openAnnouncement(bytes, network)),
+  shortAnnouncement: bytes => ({ signer: claimedSignerOf(bytes) }),
+  compressed: bytes => ({ plain: Buffer.from(decompress(bytes, Infinity)).toString('base64') }),
   heads: bytes => accepted(readHeadMessage(accepted(decodeContainer(bytes)))),
   sync: bytes => accepted(decodeMessage(bytes)),
   rollCall: bytes => accepted(decodeRollCall(bytes)),

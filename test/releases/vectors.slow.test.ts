@@ -38,7 +38,7 @@ test('every package has the number of this release', () => {
     expect(jsonOf(clone, file)).toMatchObject({ version: instarVersion })
 })
 
-describe.each(releases)('the messages of Instar %s', release => {
+describe.each(releases.filter(each => !refusedReleases.includes(each)))('the messages of Instar %s', release => {
   const { network, messages } = factsOf(release)
 
   test.each(messages)('a message of the kind $kind keeps its meaning', async message => {

@@ -8,10 +8,13 @@ import { parseFaults } from '../../../packages/node/dist/engine/faults.js'
 import { parseRequestHead } from '../../../packages/node/dist/calls/http/request-head.js'
 import { parseReport } from '../../../packages/host/dist/protocol/watch-report.js'
 import {
+  completeEnvelope,
   openAnnouncement,
   readStoredAnnouncement,
-  sealAnnouncement
+  sealAnnouncement,
+  shortenEnvelope
 } from '../../../packages/network/dist/overlay/announcement-envelope.js'
+import { compress, decompress } from '../../../packages/network/dist/overlay/compression.js'
 import { decodeContainer, encodeContainer } from '../../../packages/network/dist/overlay/container.js'
 import { parseOfflineHeader } from '../../../packages/node/dist/transfer/offline-record.js'
 import { composeHeadMessage, readHeadMessage } from '../../../packages/network/dist/overlay/head-message.js'
@@ -127,8 +130,8 @@ export async function nodeDecoders(net: FuzzedNetwork): Promise<readonly Decoder
     {
       name: 'announcement envelope',
       covers: ['network:openAnnouncement', 'network:readStoredAnnouncement'],
-      seeds: [envelope],
-      decode: opened
+      seeds: [envelope, shortenEnvelope(envelope, envelope)].flatMap(each => [each, compress(each, Infinity)]),
+      decode: bytes => opened(completeEnvelope(decompress(bytes, 32_768), () => envelope) ?? bytes)
     },
     {
       name: 'announcement envelope by its peer',

@@ -37,7 +37,6 @@ export interface FleetInit {
   /** The folder of another clone, whose build is measured. Undefined for this build. */
   readonly clone: string | undefined
   readonly count: number
-  readonly releasesBadPatch: boolean
   readonly signal: AbortSignal
   readonly progress: (text: string) => void
 }
@@ -84,7 +83,7 @@ class Fleet {
   }
 
   async measure(): Promise<FleetSample> {
-    const { build, count, releasesBadPatch } = this.#init
+    const { build, count, clone } = this.#init
     const { peers } = this.#network
     const before = this.#usage()
     await this.#join()
@@ -97,7 +96,7 @@ class Fleet {
       await this.#releasePatch()
       const released = this.#usage()
       const memory = this.#sum(memoryMB) / count
-      const ranBadPatch = releasesBadPatch ? await this.#releaseBadPatch() : NaN
+      const ranBadPatch = clone === undefined ? await this.#releaseBadPatch() : NaN
       const checked = await calls.check()
       for (const reason of new Set(checked.lost)) console.error(`A call was lost: ${reason}`)
       return {

@@ -28,7 +28,7 @@ export const fleetSuite: Suite = {
       const samples = await measureCases(context, {
         subjects: clones.map(clone => ({ name: clone === undefined ? name : ofOtherBuild(name), clone })),
         rounds: runs,
-        measure: ({ clone }) => measure({ clone, count, releasesBadPatch: against === undefined, signal, progress })
+        measure: ({ clone }) => measure({ clone, count, signal, progress })
       })
       compare({ suite: 'fleet', samples, units: fleetUnits, baselines: [ofOtherBuild(name)] }).forEach(report)
     }

@@ -196,11 +196,13 @@ export function decisivePartOf(progress: Announcement['versions'][number]): read
   ]
 }
 
-/** Reads an announcement. The caller must have verified its signature. Never throws. */
-export function parseAnnouncement(payload: Uint8Array): Verdict<Announcement> {
+/** Reads an announcement, and adds the fields that travel `apart` from it. The caller must have verified its signature. Never throws. */
+export function parseAnnouncement(payload: Uint8Array, apart: object = {}): Verdict<Announcement> {
   const json = parseBoundedJson(payload, { bytesMax: announcementBytesMax, depthMax: 5, itemsMax: 500 })
   if (json.verdict !== 'accept') return json
-  const parsed = announcementSchema.safeParse(json.value)
+  const parsed = announcementSchema.safeParse(
+    typeof json.value === 'object' ? { ...(json.value as object), ...apart } : json.value
+  )
   if (parsed.success) return accept(parsed.data)
   const flaw = z.prettifyError(parsed.error).replace(/\n/g, ' ').slice(0, 500)
   const instar = releaseSchema.safeParse(json.value).data?.instar
@@ -212,6 +214,6 @@ export function parseAnnouncement(payload: Uint8Array): Verdict<Announcement> {
 const releaseSchema = z.object({ instar: z.string() })
 
 /** Encodes an announcement as canonical JSON, for signing. */
-export function encodeAnnouncement(announcement: Announcement): Uint8Array {
+export function encodeAnnouncement(announcement: Omit<Announcement, 'network' | 'peer'>): Uint8Array {
   return toCanonicalJson(announcement as unknown as Json)
 }

@@ -13,7 +13,7 @@ import {
 } from '@instar/core'
 import type { PrivateKey } from '@libp2p/interface'
 import type { Logger } from 'pino'
-import { sealAnnouncement } from './announcement-envelope.js'
+import { sealAnnouncement, shortenEnvelope } from './announcement-envelope.js'
 import { AnnouncementPace, delayOfChange, type AnnouncementRates, type Change } from './announcement-pace.js'
 import type { RunRecord } from './own-run.js'
 
@@ -189,8 +189,10 @@ export class AnnouncementPublisher {
     this.#publishing = this.#publishing.then(async () => {
       try {
         const envelope = await sealAnnouncement(statement, identity)
+        // Other peers may know nothing about a stranger, or about this peer at the start of an epoch.
+        const previous = certificate === undefined || statement.seq === 1 ? undefined : this.#newest
         this.#newest = envelope
-        await this.#init.publish(envelope)
+        await this.#init.publish(shortenEnvelope(envelope, previous))
       } catch (thrown) {
         // A failed publish is harmless. Neighbours receive the announcement at their next sync.
         this.#init.log.warn({ cause: messageOf(thrown) }, 'could not announce')

@@ -15,11 +15,20 @@ import {
   type Verdict,
   type Fact,
   type PeerState,
+  setNewest,
   shortPeer
 } from '@instar/core'
 import { countsAt, unlessBackdated, type Announcer } from '../admission/admission-checker.js'
 import type { StoredAnnouncement } from '../store/store.js'
-import { envelopeBytesMax, openAnnouncement, readStoredAnnouncement, toSilentSinceMs } from './announcement-envelope.js'
+import {
+  claimedSignerOf,
+  completeEnvelope,
+  envelopeBytesMax,
+  openAnnouncement,
+  readStoredAnnouncement,
+  shortenEnvelope,
+  toSilentSinceMs
+} from './announcement-envelope.js'
 import { AnnouncementPace, defaultRates, type AnnouncementRates } from './announcement-pace.js'
 import type { Topic } from './gossip.js'
 import type { Overlay } from './overlay.js'
@@ -74,6 +83,7 @@ const alreadyKnown = ignore('Known', 'the same or a newer announcement of this p
 
 /** `rejudge` yields to the event loop after checking this many announcements. */
 const judgedAtOnce = 64
+const awaitedMax = 1000
 /**
  * The rate limit for announcements received from one peer. A correct peer sends at most 12 urgent and 6 other announcements a minute (§13).
  */
@@ -102,6 +112,9 @@ export class Announcements {
    */
   readonly #signed = new WeakMap<Announcement, Signed>()
   readonly #listeners = new Set<HeardListener>()
+  /** The peers whose gossip could not be read or relayed, because their certificates were unknown. */
+  readonly #awaited = new Map<string, true>()
+  #onUnknownCertificate: ((peer: string, from: string) => void) | undefined
   readonly #topic: Topic
   readonly #publisher: AnnouncementPublisher
   readonly #now: () => number
@@ -113,8 +126,13 @@ export class Announcements {
     this.#topic = init.overlay.topic({
       topic: announcementTopicName(init.network),
       bytesMax: envelopeBytesMax,
-      mayRelay: (data, from) => this.#mayGossip(data, from),
-      validate: (data, from) => this.submit(data, from)
+      mayRelay: (data, from) => this.#mayGossip(data, from) && this.#complete(data, from) !== undefined,
+      validate: async (data, from) => {
+        const envelope = this.#complete(data, from)
+        return envelope === undefined
+          ? ignore('UnknownCertificate', 'its certificate has just changed')
+          : this.submit(envelope, from)
+      }
     })
     this.#publisher = new AnnouncementPublisher({
       ...init,
@@ -252,6 +270,11 @@ export class Announcements {
     return () => this.#listeners.delete(listener)
   }
 
+  /** Sets the listener for gossip about a peer whose certificate is unknown. It should sync with the neighbour `from`. */
+  onUnknownCertificate(listener: (peer: string, from: string) => void): void {
+    this.#onUnknownCertificate = listener
+  }
+
   /**
    * Verifies, stores and reports one signed announcement from gossip or sync. The announcement is accepted if it is the newest one from an
    * admitted peer.
@@ -303,8 +326,10 @@ export class Announcements {
     if (!isOwn && !this.#listensTo(neighbour)) return ignore('Hearsay', 'this peer waits for a peer of its ticket')
     if (claimed !== undefined && !isOwn && claimed.peer !== neighbour && !this.isAdmitted(neighbour))
       return ignore('Hearsay', 'its sender is not admitted, so it cannot report about other peers')
+    const previous = claimed && this.#signedOf(claimed.peer)?.envelope
     const verdict = await this.submit(envelope, neighbour, silentMs)
-    if (verdict.verdict === 'accept' && verdict.value.peer === neighbour) await this.#relay(envelope)
+    if (verdict.verdict === 'accept' && (this.#awaited.delete(verdict.value.peer) || verdict.value.peer === neighbour))
+      await this.#relay(shortenEnvelope(envelope, previous))
     return verdict
   }
 
@@ -328,13 +353,26 @@ export class Announcements {
     // Gossip is no random sample, even from a peer of the ticket: it brings the peers that announce most often.
     const needsSample = engine.state.lineage === undefined && !isAlone(engine.state) && waitsForTicketPeer(engine.state)
     if (!needsSample && this.isAdmitted(from)) return true
-    const about = readStoredAnnouncement(envelope)?.peer
+    const about = claimedSignerOf(envelope)
     return about === undefined || about === overlay.peerId || (about === from && this.#listensTo(from))
   }
 
+  /** Returns the whole envelope of a gossiped announcement. If its certificate is unknown, asks for a sync and returns undefined. */
+  #complete(data: Uint8Array, from: string): Uint8Array | undefined {
+    const envelope = completeEnvelope(data, peer =>
+      peer === this.#init.overlay.peerId ? this.own() : this.#signedOf(peer)?.envelope
+    )
+    const unknown = envelope === undefined ? claimedSignerOf(data) : undefined
+    if (unknown !== undefined) {
+      setNewest(this.#awaited, unknown, true, awaitedMax)
+      this.#onUnknownCertificate?.(unknown, from)
+    }
+    return envelope
+  }
+
   /**
-   * Gossips an announcement that a neighbour sent about itself during a sync. This is needed because the neighbour's own
-   * gossip arrives later, and this peer drops it as a duplicate without relaying it.
+   * Gossips an announcement from a sync, because this peer does not relay the gossiped copy. That copy has either lacked its certificate,
+   * or it arrives later from the announcing neighbour and counts as a duplicate.
    */
   async #relay(envelope: Uint8Array): Promise<void> {
     await this.#topic.publish(envelope).catch((thrown: unknown) => {

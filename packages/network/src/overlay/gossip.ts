@@ -9,7 +9,7 @@ import type { Refusals } from './refusals.js'
 export interface TopicInit {
   readonly topic: string
   readonly bytesMax: number
-  /** Whether this neighbour may send this message. If not, the message is ignored, but its copies from other neighbours are not. */
+  /** Whether this peer can take the message from this neighbour now. If not, the message is ignored, but its copies from other neighbours are not. */
   mayRelay?(data: Uint8Array, from: string): boolean
   /** Checks a message, stores it and acts on it. Only accepted messages are relayed. `from` is the neighbour that sent it. */
   validate(data: Uint8Array, from: string): Promise<Verdict<unknown>>

@@ -9,6 +9,7 @@ import { ping } from '@libp2p/ping'
 import { multiaddr } from '@multiformats/multiaddr'
 import { createLibp2p } from 'libp2p'
 import type { Logger } from 'pino'
+import { compress, decompress } from './compression.js'
 import { connectionLimits, gossipLimits } from './limits.js'
 import { withPacedStreams } from './paced-streams.js'
 
@@ -68,6 +69,12 @@ const decodeRpcLimits = {
   maxControlMessages: 512,
   maxPeerInfos: 16
 }
+
+/** No topic allows larger messages than this. */
+const plainBytesMax = 32 * 1024
+
+/** Offers consist of ids, so ids are short. To hide a message of another peer, an attacker would have to match all 96 bits. */
+const messageIdBytes = 12
 
 const stopTimeoutMs = 5000
 
@@ -140,7 +147,12 @@ function pacedGossipsub(init: NodeInit, now: () => number): (components: GossipS
     // ids.
     globalSignaturePolicy: StrictNoSign,
     msgIdFn: message => messageId(message.topic, message.data),
-    fastMsgIdFn: message => Buffer.from(messageId(message.topic, message.data)).toString('latin1'),
+    fastMsgIdFn: ({ topic, data }) =>
+      Buffer.from(messageId(topic, data && decompress(data, plainBytesMax))).toString('latin1'),
+    dataTransform: {
+      inboundTransform: (_, data) => decompress(data, plainBytesMax),
+      outboundTransform: (_, data) => compress(data, plainBytesMax)
+    },
     allowedTopics: [...init.topics],
     maxTopicBytesPerPeer: 64 * 1024,
     maxInboundDataLength: gossipLimits.rpcBytesMax,
@@ -151,7 +163,8 @@ function pacedGossipsub(init: NodeInit, now: () => number): (components: GossipS
     // Offer each message to all neighbours outside the mesh. Strangers can fill the mesh, and would get most offers of a random choice.
     gossipFactor: 1,
     // A peer gets each message from most of its mesh. The offers fill any gap, so the mesh can be smaller than the default of 4 to 12.
-    ...{ D: 4, Dlo: 3, Dhi: 6, Dscore: 2, Dout: 2 },
+    // Keep `Dhi` above twice `Dlo`. Otherwise the meshes fill up as peers join, and have no room for the next one.
+    ...{ D: 3, Dlo: 2, Dhi: 5, Dscore: 2, Dout: 1 },
     mcacheGossip: heartbeatsPerOfferMax,
     mcacheLength: 2 * heartbeatsPerOfferMax,
     floodPublish: false,
@@ -194,4 +207,5 @@ function messageId(topic: string, data: Uint8Array | undefined): Uint8Array {
     .update('\0')
     .update(data ?? new Uint8Array())
     .digest()
+    .subarray(0, messageIdBytes)
 }

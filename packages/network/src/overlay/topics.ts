@@ -1,10 +1,10 @@
 // The two gossip topics of a network. Messages on other topics are refused. The number at the end of each name is the version of the
-// message format (§16).
+// message format (§16). Each message repeats its topic, so the names have only the start of the network id.
 
 export function headTopicName(network: string): string {
-  return `/instar/${network}/heads/1`
+  return `/instar/${network.slice(0, 8)}/heads/2`
 }
 
 export function announcementTopicName(network: string): string {
-  return `/instar/${network}/announcements/1`
+  return `/instar/${network.slice(0, 8)}/announcements/2`
 }

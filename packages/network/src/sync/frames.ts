@@ -1,6 +1,7 @@
 import { InstarError, messageOf } from '@instar/core'
 import type { Stream } from '@libp2p/interface'
 import { lpStream, type LengthPrefixedStream } from '@libp2p/utils'
+import { compress, decompress } from '../overlay/compression.js'
 import { whileProgressing } from '../overlay/slow-lines.js'
 import { decodeMessage, encodeMessage, frameBytesMax, type SyncMessage } from './messages.js'
 
@@ -19,7 +20,7 @@ export class PeerStalled extends Error {
   override readonly name = 'PeerStalled'
 }
 
-/** Sends and receives the messages of one sync exchange. Each message has a size limit and a timeout. */
+/** Sends and receives the messages of one sync exchange. Each message has a timeout and a size limit. All sizes count before compression. */
 export class Frames {
   readonly #stream: Stream
   readonly #messageTimeoutMs: number
@@ -48,7 +49,7 @@ export class Frames {
   async send(message: SyncMessage): Promise<void> {
     const bytes = encodeMessage(message)
     this.#onSent(bytes.length)
-    await this.#bounded(limit => this.#frames.write(bytes, { signal: limit }))
+    await this.#bounded(limit => this.#frames.write(compress(bytes, frameBytesMax), { signal: limit }))
   }
 
   /**
@@ -58,7 +59,7 @@ export class Frames {
   async receive(): Promise<SyncMessage | undefined> {
     const bytes = await this.#bounded(async limit => {
       try {
-        return (await this.#frames.read({ signal: limit })).subarray()
+        return decompress((await this.#frames.read({ signal: limit })).subarray(), frameBytesMax)
       } catch (thrown) {
         if ((thrown as Error).name === 'UnexpectedEOFError') return undefined
         throw thrown

@@ -1,4 +1,4 @@
-// The messages of the protocol `/instar/sync/1`, in which two peers compare trust documents. Each exchange has its own stream. One peer
+// The messages of the protocol `/instar/sync/2`, in which two peers compare trust documents. Each exchange has its own stream. One peer
 // sends requests, and the other answers. Each peer first sends a hello, so that both learn whether they lack documents.
 
 import { accept, certificateBytesMax, reject, type Json, type Verdict, ignore } from '@instar/core'
@@ -8,7 +8,7 @@ import { decodeContainer, encodeContainer } from '../overlay/container.js'
 import type { KnownPeer } from '../store/store.js'
 import { bucketsMax, type Stamp } from './digest.js'
 
-export const syncProtocol = '/instar/sync/1'
+export const syncProtocol = '/instar/sync/2'
 
 /** The maximum message size, large enough for any single trust document. */
 export const frameBytesMax = 1024 * 1024

@@ -52,6 +52,8 @@ export class Sync {
       if (peer === overlay.peerId) for (const each of overlay.neighbours()) this.#runner.pullSoon(each)
     })
     this.#init.announcements.onHeard((statement, from, admission) => this.#onHeard(statement, from, admission))
+    // Each neighbour has its own limit, so that one that withholds the certificate cannot hide the announcement.
+    this.#init.announcements.onUnknownCertificate((peer, from) => this.#askAgain(from, `${from} about ${peer}`))
     this.#plan()
   }
 

@@ -1,6 +1,7 @@
 import type { Stream } from '@libp2p/interface'
 import { lpStream } from '@libp2p/utils'
 import { afterEach, expect, test } from 'vitest'
+import { decompress } from '../../src/overlay/compression.js'
 import type { Node } from '../../src/overlay/libp2p-node.js'
 import { decodeMessage, encodeMessage, frameBytesMax, syncProtocol, type Hello } from '../../src/sync/messages.js'
 import { refusalsOf, startAttacker } from '../attackers.js'
@@ -43,7 +44,7 @@ async function serveSync(attacker: Node, hello: Hello, onPull: (frames: ReturnTy
     for (;;) {
       const read = await frames.read().catch(() => undefined)
       if (read === undefined) return
-      const message = decodeMessage(read.subarray())
+      const message = decodeMessage(decompress(read.subarray(), Infinity))
       if (message.verdict !== 'accept') return
       if (message.value.type === 'hello') await frames.write(encodeMessage(hello))
       else {

@@ -4,6 +4,7 @@ import type { Stream } from '@libp2p/interface'
 import { lpStream } from '@libp2p/utils'
 import { multiaddr } from '@multiformats/multiaddr'
 import { afterEach, expect, test } from 'vitest'
+import { decompress } from '../../src/overlay/compression.js'
 import { descriptorOf, makeNetwork } from '../authors.js'
 import { contentAt, startPeer, stopPeers, until, type TestPeer } from '../peers.js'
 import { decodeContainer, encodeContainer, type Container } from '../../src/overlay/container.js'
@@ -85,7 +86,7 @@ test('bans a peer that sends invalid documents, and asks another one', async () 
     syncProtocol,
     async (stream: Stream) => {
       const frames = lpStream(stream)
-      const read = decodeMessage((await frames.read()).subarray())
+      const read = decodeMessage(decompress((await frames.read()).subarray(), Infinity))
       if (read.verdict !== 'accept' || read.value.type !== 'hello') return
       await frames.write(
         encodeMessage({ ...read.value, known: [], heads: good.trust.heads(), version: 1, announcements: [] })

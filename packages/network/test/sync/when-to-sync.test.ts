@@ -1,6 +1,7 @@
 import type { Stream } from '@libp2p/interface'
 import { lpStream } from '@libp2p/utils'
 import { afterEach, expect, test } from 'vitest'
+import { decompress } from '../../src/overlay/compression.js'
 import { makeNetwork } from '../authors.js'
 import { contentAt, startPeer, stopPeers, until, type TestPeer } from '../peers.js'
 import { decodeMessage, encodeMessage, syncProtocol } from '../../src/sync/messages.js'
@@ -24,7 +25,7 @@ test('a sync continues after a page that another neighbour has delivered first',
   const [peer, neighbour] = [await startPeer({ network, ...noRegularSync }), await startPeer({ network })]
   async function sendTwoPages(stream: Stream) {
     const frames = lpStream(stream)
-    const hello = decodeMessage((await frames.read()).subarray())
+    const hello = decodeMessage(decompress((await frames.read()).subarray(), Infinity))
     if (hello.verdict !== 'accept' || hello.value.type !== 'hello') return
     await frames.write(encodeMessage({ ...hello.value, heads: complete.trust.heads() }))
     await frames.read()

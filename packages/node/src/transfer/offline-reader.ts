@@ -33,10 +33,13 @@ async function* readRecords(cursor: Cursor, path: string): AsyncGenerator<Offlin
   const hash = createHash('sha256')
   const magic = await cursor.take(offlineMagic.byteLength)
   if (magic?.equals(offlineMagic) !== true) {
-    const isNewer = magic?.toString('latin1').startsWith('instar-offline ') === true
+    if (magic?.toString('latin1').startsWith('instar-offline ') !== true)
+      throw offlineFileInvalid(path, 'it was not written by instar network export')
     throw offlineFileInvalid(
       path,
-      isNewer ? 'a newer release has written it, so update Instar' : 'it was not written by instar network export'
+      magic.compare(offlineMagic) > 0
+        ? 'a newer release has written it, so update Instar'
+        : 'it has an older format, so export it with this release'
     )
   }
   hash.update(magic)

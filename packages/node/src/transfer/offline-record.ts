@@ -2,7 +2,7 @@ import { bundlePathLengthMax, InstarError, manifestBytesMax, maybeParseJson } fr
 import * as z from 'zod'
 
 /** The first line of an offline file. It contains the number of the file format (§16). */
-export const offlineMagic = Buffer.from('instar-offline 2\n')
+export const offlineMagic = Buffer.from('instar-offline 3\n')
 
 export const headerBytesMax = 256 * 1024
 /** The maximum size of a record body. The largest bodies are manifests. */

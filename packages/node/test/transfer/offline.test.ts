@@ -325,8 +325,9 @@ describe('a damaged offline file', () => {
     expect(((await importNothing(Buffer.from('PK\u0003\u0004 and so on'))) as Error).message).toContain(
       'not written by instar'
     )
-    const newer = Buffer.from('instar-offline 3\n')
+    const newer = Buffer.from('instar-offline 4\n')
     expect(((await importNothing(newer)) as Error).message).toContain('update Instar')
+    expect(((await importNothing(Buffer.from('instar-offline 2\n'))) as Error).message).toContain('older format')
   })
 
   it('endless data: a false length allocates no memory', async () => {

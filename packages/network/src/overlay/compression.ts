@@ -1,0 +1,58 @@
+// Gossip and sync send each message as `0xC1 | raw DEFLATE`, or unchanged if that saves nothing. No plain message starts with 0xC1.
+// Signatures and message ids cover the plain bytes, because builds of zlib differ in their output.
+
+import { deflateRawSync, inflateRawSync } from 'node:zlib'
+
+const marker = 0xc1
+
+/** A message grows at most by this factor. Otherwise a few bytes could cause much work, and evade the rate limits. */
+const growthMax = 16
+
+/**
+ * Text that messages often contain, with the most frequent last. It is a part of the wire format, so never edit it. A new field needs no
+ * entry: it only takes a few more bytes.
+ */
+const dictionary = Buffer.from(
+  [
+    '{"keytype":"ed25519","keyval":{"public":""},"scheme":"ed25519"}},"roles":[{"keyids":[""],"name":"halt","paths":["halt/*"],',
+    '"terminating":true,"threshold":1}"signed":{"_type":"targets","delegations":{"keys":{"Z","spec_version":"1.0.31","targets":',
+    '{"upgrades/1":{"hashes":{"sha256":""},"length":"meta":{"admission.json":{"version":1},"halt.json":"snapshot.json":',
+    '"type":"compare"differences"disputed":[],"silences":[{"certificates":[],"clockMs":,"digest":[',
+    '"formats":[1,1],"heads":{"admission":{"hash":"","version":1},"descriptors":',
+    ',"format":1,"freshUntilMs":,"halt":{"hash":"root":{"hash":"snapshot":{"hash":"targets":{"hash":"timestamp":{"hash":"',
+    '"known":[],"peers":[{"addresses":["/ip4/127.0.0.1/tcp//p2p-circuit/p2p/12D3KooW"],"lastSeenMs":"type":"hello"',
+    '{"confirmation":{"sig":"","witness":0},"invitation":{"signatures":[{"keyid":"","sig":""}],"signed":{"_type":"invitation",',
+    '"key":"","serial":"","witnesses":["12D3KooW"}],"signed":{"_type":"certificate","class":"","expires":"20',
+    'Z","format":1,"groups":[],"network":"","notBefore":"20","parts":[],"peer":"12D3KooW',
+    '"hasFailed":true,"isBlocked":true,"hasStopped":true,"labels":{"load":"pastFailures":[{"updates":{"committed":"',
+    '"slot":{"grants":[],"lists":[""],"request":"","standing":"up"},"down"recovering"rolledBack"failed"trial"fetching"rehearsing"',
+    'its bundle is being fetched"loading its bundle in a test process"the schedule is being evaluated"its trial must last ',
+    ' s before the commit"the roll-out is paused, because the version failed at …"kind":"failures"wave 2 waits for …, … and 1 more',
+    '","phase":"preparing","version":","phase":"introduced","version":","phase":"waiting","reason":"',
+    ',"wait":{"for":["12D3KooW"],"kind":"peers"}}]}"kind":"time","untilMs":"versions":[]}',
+    '/instar/announcement{"class":"","epoch":1,"floor":1,"format":1,"groups":[],"instar":"0.2.0","name":"","newest":',
+    ',"run":{"chosen":0,"id":"","refusesCommands":false,"startedMs":1},"running":{"chainId":"","version":1},"seq":',
+    ',"served":[1,2],"steps":"","versions":[{"chainId":"'
+  ].join('')
+)
+
+/** Returns a message in the form in which it travels. `bytesMax` is the limit that the receiver passes to {@link decompress}. */
+export function compress(plain: Uint8Array, bytesMax: number): Uint8Array {
+  if (plain.length > bytesMax) return plain
+  const packed = Buffer.concat([Buffer.of(marker), deflateRawSync(plain, { dictionary })])
+  return packed.length < plain.length && plain.length <= packed.length * growthMax ? packed : plain
+}
+
+/** Reverses {@link compress}. Never throws: damaged or oversized data stays unchanged, and the reader of the message then rejects it. */
+export function decompress(bytes: Uint8Array, bytesMax: number): Uint8Array {
+  if (bytes[0] !== marker) return bytes
+  try {
+    const maxOutputLength = Math.min(bytesMax, bytes.length * growthMax)
+    const plain = inflateRawSync(bytes.subarray(1), { dictionary, maxOutputLength })
+    // Gossip relays the bytes as they have arrived, so refuse a padded message. The copy frees zlib's much larger buffer.
+    return bytes.length < plain.length ? new Uint8Array(plain) : bytes
+  } catch {
+    // The marker makes the bytes invalid for every reader.
+    return bytes
+  }
+}
