@@ -6,6 +6,10 @@ import { interruptedExitCode } from '../exit-code.js'
 import type { Io, Output } from '../io.js'
 import { countsText, createEventLines } from '../output/status-text.js'
 import { keepTicksFast } from './fast-ticks.js'
+import { limitYoungGeneration } from './young-generation.js'
+
+/** `bundle-loader.mjs` has cached the compiled code by this time. */
+const codeCachedAfterMs = 3100
 
 export async function runPeer(io: Io, peerOptions: PeerOptions): Promise<void> {
   keepTicksFast()
@@ -36,6 +40,7 @@ export async function runPeer(io: Io, peerOptions: PeerOptions): Promise<void> {
 
 async function serve(peer: Peer, dataDirectory: string, output: Output): Promise<void> {
   await peer.start()
+  setTimeout(limitYoungGeneration, codeCachedAfterMs).unref()
   await introduce(
     dataDirectory,
     defined({ http: peer.httpUrl(), tcp: peer.tcpUrl(), metrics: peer.metricsUrl() }),

@@ -1,0 +1,28 @@
+// V8 doubles its young generation whenever enough objects have survived, however long that took. Light but steady work thus takes it to
+// 128 MB, which is more than the rest of a peer. A fixed limit (`--max-semi-space-size`) would slow down a busy peer, and works only on
+// Node's command line. V8 reads the growth factor each time it wants to grow, so a running process can change it.
+
+import { PerformanceObserver } from 'node:perf_hooks'
+import { setFlagsFromString } from 'node:v8'
+
+/** A process is busy while it has this many garbage collections within this time. */
+const busy = { collections: 50, withinMs: 5000 }
+
+/**
+ * Lets V8's young generation grow only while this process is busy. V8 itself shrinks it when the process is idle.
+ *
+ * Call it after the start: V8 refuses cached code that was compiled with other flags.
+ */
+export function limitYoungGeneration(): void {
+  let timesMs: number[] = []
+  let mayGrow = false
+  const apply = (): void => setFlagsFromString(`--semi-space-growth-factor=${mayGrow ? 2 : 1}`)
+  apply()
+  new PerformanceObserver(list => {
+    timesMs = [...timesMs, ...list.getEntries().map(each => each.startTime)].slice(-busy.collections)
+    const isBusy = performance.now() - (timesMs.at(-busy.collections) ?? -Infinity) < busy.withinMs
+    if (isBusy === mayGrow) return
+    mayGrow = isBusy
+    apply()
+  }).observe({ type: 'gc' })
+}
