@@ -9,8 +9,9 @@ import { cpuTimeMs, endedChildrenMs, memoryMB } from '../processes/usage.js'
 export interface Build {
   readonly createLocalNetwork: typeof createLocalNetwork
   readonly instarPath: string
-  /** The module of the class that the peers run. */
-  readonly benchClass: string
+  readonly clone: string
+  /** Returns the path of a built module in the clone's `fixtures/`. */
+  readonly fixture: (name: string) => string
 }
 
 export interface Rest {
@@ -43,7 +44,7 @@ const codeCachedAfterMs = 3500
 
 /** Measures a restarted peer and its host process. The peer's first start is not measured, because it also creates the data directory. */
 export async function measurePeer(build: Build, rest: Rest): Promise<Life> {
-  const network = await build.createLocalNetwork({ classes: [build.benchClass] })
+  const network = await build.createLocalNetwork({ classes: [build.fixture('bench-class')] })
   try {
     const [peer] = (await network.startPeers(['peer'])) as [LocalPeer]
     await delay(codeCachedAfterMs, undefined, { signal: rest.signal })
@@ -83,7 +84,7 @@ export function measureCommand(args: readonly string[]): { cpu: number } {
 
 /** Starts up to 41 peers, four at a time. Returns the seconds until each of them knows all others. */
 export async function measureNetwork(build: Build, count: number, signal: AbortSignal): Promise<{ time: number }> {
-  const network = await build.createLocalNetwork({ classes: [build.benchClass] })
+  const network = await build.createLocalNetwork({ classes: [build.fixture('bench-class')] })
   try {
     const startedMs = performance.now()
     await network.addPeer('peer 1').start()

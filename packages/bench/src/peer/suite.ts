@@ -4,6 +4,7 @@ import { measureCases } from '../measurement/cases.js'
 import { compare } from '../measurement/measurement.js'
 import { importFrom, ofOtherBuild } from '../other-build.js'
 import type { Suite } from '../suite.js'
+import { measureAfterReleases, measureBesideProgram } from './memory.js'
 import {
   bareLibp2p,
   bareNode,
@@ -41,7 +42,8 @@ export const peerSuite: Suite = {
         rounds: runs ?? (quick ? 1 : rounds),
         measure: subject => subject.measure()
       })
-      compare({ suite: 'peer', samples, units, baselines: [baseline], caseOf }).forEach(report)
+      const baselines = [baseline, ...all.map(([name]) => ofOtherBuild(name))]
+      compare({ suite: 'peer', samples, units, baselines, caseOf }).forEach(report)
     }
 
     // In the first 30 seconds after a start, V8 collects garbage a few times to shrink the heap. That is not the cost of resting.
@@ -51,6 +53,12 @@ export const peerSuite: Suite = {
       ['bare libp2p', () => measureProgram(bareLibp2p, rest)],
       ...eachBuild('peer with its host', build => measurePeer(build, rest))
     ])
+    // A program's host exits after an idle minute.
+    const longRest = { restMs: quick ? 1000 : 70_000, signal }
+    const besideProgram = eachBuild('beside a program', build => measureBesideProgram(build, longRest))
+    const releases = quick ? 2 : 30
+    const afterReleases = eachBuild(`after ${releases} releases`, build => measureAfterReleases(build, releases, rest))
+    for (const subjects of [besideProgram, afterReleases]) await measureGroup('memory', { memory: 'MB' }, 1, subjects)
     await measureGroup('command', { cpu: 'ms' }, 5, [
       [baseline, () => measureCommand(['--eval', '0'])],
       ...eachBuild('instar --help', build => measureCommand([build.instarPath, '--help']))
@@ -70,6 +78,7 @@ async function buildOf(clone: string): Promise<Build> {
   return {
     createLocalNetwork,
     instarPath: join(clone, 'packages/cli/bin/instar.js'),
-    benchClass: join(clone, 'packages/bench/dist/fixtures/bench-class.js')
+    clone,
+    fixture: name => join(clone, `packages/bench/dist/fixtures/${name}.js`)
   }
 }

@@ -32,9 +32,12 @@ export function endedChildrenMs(): number {
  * use it. Linux only.
  */
 export function memoryMB(pid: number): number {
-  const kibibytes = sumOverTree(pid, each =>
-    Number(/^Pss:\s+(\d+)/m.exec(readFileSync(`/proc/${each}/smaps_rollup`, 'utf8'))?.[1] ?? 0)
-  )
+  return sumOverTree(pid, ownMemoryMB)
+}
+
+/** Like `memoryMB`, without the children. */
+export function ownMemoryMB(pid: number): number {
+  const kibibytes = Number(/^Pss:\s+(\d+)/m.exec(readFileSync(`/proc/${pid}/smaps_rollup`, 'utf8'))?.[1] ?? 0)
   return (kibibytes * 1024) / 1e6
 }
 
@@ -48,10 +51,10 @@ function sumOverTree(pid: number, measure: (pid: number) => number, attempts = 1
   }
 }
 
-/** Finds the descendant whose command line contains a text. A process in a sandbox does not know its own id. */
+/** Finds the innermost descendant whose command line contains a text. A process in a sandbox does not know its own id. */
 export function findInTree(pid: number, text: string): number | undefined {
   if (process.platform !== 'linux') return undefined
-  return treeOf(pid).find(each => readFileSync(`/proc/${each}/cmdline`, 'utf8').includes(text))
+  return treeOf(pid).findLast(each => readFileSync(`/proc/${each}/cmdline`, 'utf8').includes(text))
 }
 
 function treeOf(pid: number): number[] {

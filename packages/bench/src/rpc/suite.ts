@@ -13,6 +13,7 @@ import {
   type Subjects
 } from './start-subjects.js'
 
+const otherBuild = 'other build'
 const runsDefault = 5
 const durationMs = { full: 1_000, quick: 200 }
 /** Number of unmeasured runs of each load, in which the connections reach full speed. */
@@ -69,13 +70,26 @@ export const rpcSuite: Suite = {
           }
         )
         const units = unitsOf(samples.values())
-        compare({ suite: 'rpc', samples, units, baselines: [grpcName, bareName, directName], caseOf }).forEach(report)
+        const baselines = others === undefined ? [grpcName, bareName, directName] : [otherBuild]
+        for (const group of others === undefined ? [samples] : pairsOf(samples))
+          compare({ suite: 'rpc', samples: group, units, baselines, caseOf })
+            .filter(each => each.case !== caseOf(otherBuild))
+            .forEach(report)
       }
     } finally {
       progress('stopping')
       await Promise.all([subjects.stop(), others?.stop()])
     }
   }
+}
+
+/** Pairs each subject with the same subject of the other build, if there is one. */
+function pairsOf<Samples>(samples: ReadonlyMap<string, Samples>): Array<Map<string, Samples>> {
+  return [...samples].map(([name, own]) => {
+    const pair = new Map([[name, own]])
+    const other = samples.get(ofOtherBuild(name))
+    return other === undefined ? pair : pair.set(otherBuild, other)
+  })
 }
 
 async function warmUp(subject: Subject, calls: number): Promise<void> {
