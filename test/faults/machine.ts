@@ -165,7 +165,8 @@ async function runCell({ setting = {}, strike, says, stops, total }: Fault, mome
     else if (moment === 'a switch') await peer.control.approve(2)
     else await machine.release('eager', () => true)
     await peer.until('names the thing', ({ problems }) => problems.some(each => says.test(each)))
-    if (stops === 'the service') await peer.until('does not serve', ({ host }) => host.pid === undefined)
+    if (stops === 'the service')
+      await peer.until('does not serve', ({ host }) => (host.pid ?? host.isIdle) === undefined)
     else if (!restarts) {
       await machine.untilRelease(each => /Instar was|bundle/.test(each.reason ?? ''))
       expect(await http(peer, '/')).toEqual({ version: 1, total: 2 })
@@ -265,7 +266,10 @@ export class Machine {
   }
 
   async expectServing(version: number, total: number): Promise<void> {
-    await this.peer.until('has no problem', ({ host, problems }) => host.pid !== undefined && problems.length === 0)
+    await this.peer.until(
+      'has no problem',
+      ({ host, problems }) => (host.pid ?? host.isIdle) !== undefined && problems.length === 0
+    )
     expect(await http(this.peer, '/')).toEqual({ version, total })
   }
 

@@ -7,7 +7,8 @@ export type Goal = (status: PeerStatus) => boolean
 export const phaseOf = ({ versions }: PeerStatus, version = 2): string | undefined =>
   versions.find(each => each.version === version)?.phase
 
-export const isServing = ({ served, host }: PeerStatus): boolean => served !== undefined && host.pid !== undefined
+export const isServing = ({ served, host }: PeerStatus): boolean =>
+  served !== undefined && (host.pid ?? host.isIdle) !== undefined
 
 export const hasUpgraded: Goal = status => status.running.version === 2 && isServing(status)
 

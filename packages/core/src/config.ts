@@ -68,6 +68,8 @@ export interface Timing {
   readonly stallMs: number
   /** A program that gives no answer for this long is restarted. The peer runs its `ready` check twelve times in this period. */
   readonly programSilenceMs: number
+  /** The host of a program without simulation objects exits after this time without use. 0 keeps it running. */
+  readonly hostIdleMs: number
   /** A host process that uses more memory than this, buffers included, is killed and restarted. */
   readonly memoryMiB: number
 }
@@ -89,6 +91,7 @@ export const defaultTiming: Timing = Object.freeze({
   heapMiB: 512,
   stallMs: 10_000,
   programSilenceMs: 60_000,
+  hostIdleMs: 60_000,
   memoryMiB: 1536
 })
 

@@ -390,6 +390,13 @@ export class HostRuntime {
     }
   }
 
+  /** Whether the host has timers, queued calls, or old states to delete or set aside. */
+  hasWork(): boolean {
+    if (this.#serving === undefined) return false
+    const { timers, outbox, leftOvers, simulations } = this.#serving
+    return leftOvers.underWay || timers.count + outbox.stats.waiting + dueToSetAside(simulations.meta).length > 0
+  }
+
   /** Returns the open state, unless this host accepts no calls. */
   #accepting(): OpenState | undefined {
     return this.#draining || this.#closed ? undefined : this.#serving

@@ -85,7 +85,7 @@ export function PeerView({ id }: { id: string }) {
   const peer = id === status.peer ? ownPeer(status) : page?.peers.find(each => each.peer === id)
   if (why === undefined || peer === undefined) return <Heading title={nameOf(id)}>{error}</Heading>
   const { served, certificate } = peer
-  const { pid, uptimeMs, restarts, stateBytes } = status.host
+  const { pid, isIdle, uptimeMs, restarts, stateBytes } = status.host
   const facts = {
     Runs: `${peer.class}, version ${peer.running}`,
     Serves: served === undefined ? 'nothing' : [...new Set(served)].map(each => `version ${each}`).join(' to '),
@@ -93,7 +93,7 @@ export function PeerView({ id }: { id: string }) {
     'Last heard': !why.self && ago(peer.lastHeardMs),
     Service:
       why.self &&
-      `${pid === undefined ? 'not running' : `up for ${durationWords(uptimeMs)}`}, ${plural(restarts, 'restart')}`,
+      `${pid === undefined ? (isIdle ? 'idle (the program runs)' : 'not running') : `up for ${durationWords(uptimeMs)}`}, ${plural(restarts, 'restart')}`,
     State: why.self && stateBytes !== undefined && sizeWords(stateBytes),
     Groups: peer.groups.join(', '),
     Labels: labelsOf(peer),

@@ -336,7 +336,7 @@ process.on(
       stats: () => {
         const outbox = runtime?.stats().outbox
         const memory = { used: ownMemory(), heapUsed: process.memoryUsage().heapUsed }
-        return { memory, ...defined({ outbox, timers: runtime?.timers()?.count }) }
+        return { memory, ...defined({ outbox, timers: runtime?.timers()?.count, hasWork: runtime?.hasWork() }) }
       },
       exit: async () => {
         await runtime?.close()

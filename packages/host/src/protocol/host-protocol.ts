@@ -166,6 +166,8 @@ export interface HostMeasures {
   readonly outbox?: OutboxStats
   /** The number of the object's timers. Absent if the state is not open. */
   readonly timers?: number
+  /** See `HostRuntime.hasWork`. */
+  readonly hasWork?: boolean
 }
 
 /** The memory of a host process, in bytes. */

@@ -48,6 +48,8 @@ export interface HostProcessInit {
   readonly openMs?: number
   /** Whether the host runs `warmUp` while it loads. This helps only if another host answers calls meanwhile. Default: false. */
   readonly warmsUp?: boolean
+  /** Whether the plan's program runs already. Its files are then not verified again, because calls wait for this host. */
+  readonly keepsProgram?: boolean
   /** The port on which a debugger can attach. Default: none. */
   readonly inspectPort?: number | undefined
   readonly log: Logger

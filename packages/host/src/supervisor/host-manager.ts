@@ -8,98 +8,25 @@ import {
   type HostPlan,
   type OldState,
   type SwitchStage,
-  type CodeRef,
   isHttpCaller
 } from '@instar/core'
-import type { CallHeader, Cancellation } from '@instar/rpc'
+import type { Cancellation } from '@instar/rpc'
 import type { ConfigValues } from '@instar/simulator-runtime'
 import { contractMethod, encodeValue, openSessionMethod, outboxArguments } from '@instar/simulator-runtime/codec'
-import type { CopiedState, OutgoingCall, SimulationFailed } from '@instar/simulator-runtime/host'
-import type { Logger } from 'pino'
+import type { CopiedState } from '@instar/simulator-runtime/host'
 import { toEnvelope } from '../protocol/envelope.js'
 import { CallGate } from './call-gate.js'
-import { defaultHoldLimits, type HoldLimits } from './call-queue.js'
-import type { Sandbox } from '../process/sandbox.js'
-import { reachOfHost, type HostFolders } from './confinement.js'
-import { FaultReporter, type Fault } from './fault-record.js'
-import { blamelessExit, isUnrelatedToBuild, type HostExit } from './host-ending.js'
+import { defaultHoldLimits } from './call-queue.js'
+import { FaultReporter } from './fault-record.js'
+import { blamelessExit, isUnrelatedToBuild } from './host-ending.js'
 import { HostExits } from './host-exits.js'
 import { HostProcess, type CopyOptions } from './host-process.js'
 import type { HostStats } from './host-stats.js'
+import { idleHost, IdleWatch } from './idle-watch.js'
 import { runSwitch, type Serving } from './run-switch.js'
 import type { StageDetail, SwitchResult } from '../protocol/switch-result.js'
 import type { HostCallHeader, HostPort } from '../protocol/host-port.js'
-import type { HealthWatch } from '../health/health-watch.js'
-import type { ProgramRunner } from '../program/program-runner.js'
-import type { HostRecord } from './host-record.js'
-import type { WatchLimits } from '../protocol/watch-report.js'
-
-export interface HostManagerInit {
-  /** The directory of the state database. Only host processes open the database. */
-  readonly stateDirectory: string
-  /** Returns the absolute path of a verified module. If it throws an InstarError, the switch fails with that error. */
-  readonly modulePath: (ref: CodeRef) => string | Promise<string>
-  /** The id of the network. The host refuses a state that belongs to another network. */
-  readonly network: string
-  /** The id of this peer. */
-  readonly peer?: string
-  /** Returns the current result of `encodeMembers`. Call `membersChanged` after a change. Default: this peer alone. */
-  readonly members?: () => string
-  /** Returns the operator's configuration values for a new host. Default: none. */
-  readonly config?: () => ConfigValues
-  /** Checks the table files of the state for damage; see `StateTables.look`. Default: no check. @throws InstarError StateDamaged */
-  readonly checkTables?: (signal: AbortSignal, restFactor: number) => Promise<void>
-  /** Returns a sentence if no host may open the data that is there now. Default: no check. */
-  readonly dataProblem?: () => string | undefined
-  /** Sends a call from the service to another peer, using the version specified in the call (R2). @throws CallError */
-  readonly outgoing: (call: OutgoingCall) => Promise<Uint8Array>
-  readonly log: Logger
-  /** Returns monotonic milliseconds. */
-  readonly now: () => number
-  /**
-   * Runs when the host process exits unexpectedly. The engine, not the host manager, decides whether to restart the process. The exit does
-   * not cancel a host switch in progress.
-   */
-  readonly onExit: (exit: HostExit) => void
-  readonly onBroken?: (error: InstarError) => void
-  /**
-   * Runs when a simulation object has failed (§7). The host then stops serving that object's version. During a trial, the peer may have to
-   * roll back instead.
-   */
-  readonly onSimulationFailed?: (plan: HostPlan, failed: SimulationFailed) => void
-  /** Runs when the version on trial has written an entry that the old class cannot read; see `HostRuntimeInit`. */
-  readonly onUnreadable?: (plan: HostPlan, cause: string) => void
-  readonly onException?: (report: unknown, plan: HostPlan) => void
-  /** Runs when a method has violated its contract or crashed the host. */
-  readonly onFault?: (fault: Omit<Fault, 'count' | 'lastWallMs'>) => void
-  /** How long a host's event loop may be blocked, and how much memory the process may use. Default: 10 s and 1.5 GiB. */
-  readonly watch?: WatchLimits
-  /** Runs when a simulation object has finished building its state and starts serving its version. */
-  readonly onBuilt?: (plan: HostPlan, revision: number) => void
-  /** Reports which revisions (versions of the contract) have pending timers; see `HostRuntimeInit.onTimers`. */
-  readonly onTimers?: (revisions: readonly number[]) => void
-  /** Whether a caller is admitted. Strangers cannot evict an admitted caller's sessions. Default: false. */
-  readonly isAdmitted?: (caller: string) => boolean
-  /** Whether committed code answers the calls at this contract revision; see `MethodBans`. Default: true. */
-  readonly isCommitted?: (revision: number) => boolean
-  /** Returns an error if the peer currently refuses calls that can change the state (commands and flows). Queries are always answered. */
-  readonly refuseCommands?: () => CallError | undefined
-  /** Set at a peer of `instar dev`. Its hosts do not warm up, because an early switch matters more there than a short pause. */
-  readonly dev?: { readonly inspectPort?: number | undefined } | undefined
-  readonly queue?: Partial<HoldLimits>
-  readonly health?: Pick<HealthWatch, 'windowOf' | 'answered' | 'callsEnded'>
-  /** Callers are asked to retry after this time if no host is running. */
-  readonly retryAfterMs?: number
-  /** How long a process is allowed to take to open its state, not counting transforms. Default 30 s. */
-  readonly openMs?: number
-  readonly sandbox?: Sandbox | undefined
-  readonly folders?: HostFolders
-  /** Starts and stops the service if it is a program, that is, an existing HTTP server. */
-  readonly programs?: ProgramRunner
-  readonly record?: HostRecord
-  /** For tests: kills one host after this many commands; see `parseFaults`. */
-  readonly dieAfterCommand?: number | undefined
-}
+import { hostOptions, type HostManagerInit } from './host-options.js'
 
 export interface SwitchOptions {
   readonly signal?: AbortSignal
@@ -109,8 +36,9 @@ export interface SwitchOptions {
 const retryAfterMsDefault = 250
 
 /**
- * Manages the host process of a peer, which runs the code of the service (§10). Only `switchHost` starts a host or changes which versions
- * it serves.
+ * Manages the host process of a peer, which runs the code of the service (§10). Only `switchHost` changes which versions are served.
+ *
+ * A program's host exits while it is idle, and starts again when it is needed. For the engine, such a host is up all the time.
  */
 export class HostManager implements HostPort {
   readonly #init: HostManagerInit
@@ -118,12 +46,15 @@ export class HostManager implements HostPort {
   readonly #broken = new WeakMap<HostProcess, InstarError>()
   readonly #faults: FaultReporter
   readonly #exits: HostExits
+  readonly #idleWatch: IdleWatch
   #serving: Serving | undefined
+  /** The host that has exited because it was idle, until the next host serves. */
+  #idle: (Serving & { readonly states: readonly OldState[] }) | undefined
   #runningSwitch: { readonly cancel: AbortController; readonly done: Promise<SwitchResult> } | undefined
   readonly #exiting = new Set<Promise<void>>()
   #lastServed: HostProcess | undefined
-  /** Settles when the work of `whileClosed` has ended. Never rejects. */
-  #closedWork: Promise<unknown> | undefined
+  /** Settles at the end of a switch that the engine has not ordered. Never rejects. */
+  #ownSwitch: Promise<unknown> | undefined
   #stopped = false
   #lastPauseMs: number | undefined
   #dieAfterCommand: number | undefined
@@ -141,16 +72,37 @@ export class HostManager implements HostPort {
     })
     this.#faults = new FaultReporter(fault => init.onFault?.(fault))
     this.#exits = new HostExits(this.#gate, this.#faults, init)
+    this.#idleWatch = new IdleWatch({
+      idleMs: init.idleMs ?? 0,
+      config: () => init.config?.() ?? {},
+      isFree: host =>
+        this.#serving?.host === host &&
+        (this.#runningSwitch ?? this.broken()) === undefined &&
+        this.#gate.counters().running === 0,
+      onIdle: states => this.#exitIdle(states)
+    })
     this.#dieAfterCommand = init.dieAfterCommand
   }
 
   get serving(): boolean {
-    return this.#gate.state === 'open'
+    return this.#gate.state === 'open' || this.isIdle
+  }
+
+  /** Whether the program runs without a host, because the host was idle. */
+  get isIdle(): boolean {
+    return this.#idle !== undefined
+  }
+
+  /** Starts the host for a call if it has exited while idle. Returns a promise only in that case, which never rejects. */
+  wakeForCall(): Promise<unknown> | undefined {
+    if (this.isIdle && this.#ownSwitch === undefined) this.#idleWatch.backOff()
+    return this.#wake()
   }
 
   call(header: HostCallHeader, body: Uint8Array, signal: Cancellation): Promise<Uint8Array> {
     const refusal = this.#exits.bans.refuse(header) ?? this.#refuseCommand(header)
     if (refusal !== undefined) return Promise.reject(refusal)
+    void this.wakeForCall()
     if (header.method !== openSessionMethod) return this.#gate.call(header, body, signal)
     const isOutbox = Buffer.compare(body, encodeValue(outboxArguments)) === 0
     // Replace the arguments of `$open`, so that a caller cannot claim to be trusted.
@@ -167,8 +119,10 @@ export class HostManager implements HostPort {
    * `signal` can cancel the switch before calls are paused, or during a transform. It has no effect once the state has the new version.
    */
   async switchHost(plan: HostPlan, options: SwitchOptions = {}): Promise<SwitchResult> {
-    while (this.#closedWork !== undefined) {
-      await this.#closedWork
+    // The old host takes part in a switch, and serves again if the switch fails.
+    void this.#wake()
+    while (this.#ownSwitch !== undefined) {
+      await this.#ownSwitch
       if (!this.#stopped) continue
       const error = new InstarError('Stopped', 'The peer has stopped before the switch.')
       return { ok: false, error, restored: false, timings: { stagesMs: {}, pauseMs: 0, held: 0, cut: 0 } }
@@ -183,31 +137,72 @@ export class HostManager implements HostPort {
    * @throws InstarError Stopped if no host is running, and the errors of `work` and of the switch
    */
   async whileClosed<T>(work: () => Promise<T>): Promise<{ readonly result: T; readonly pauseMs: number }> {
-    while (this.#runningSwitch !== undefined || this.#closedWork !== undefined) {
-      await Promise.allSettled([this.#runningSwitch?.done, this.#closedWork])
+    void this.#wake()
+    while (this.#runningSwitch !== undefined || this.#ownSwitch !== undefined) {
+      await Promise.allSettled([this.#runningSwitch?.done, this.#ownSwitch])
       await nextTurn()
     }
     const host = this.#runningHost()
     let working: Promise<T> | undefined
-    const switching = this.#switch(host.plan, {}, async () => {
+    const switched = await this.#replace(host, async () => {
       await this.#init.programs?.stop()
       working = work()
       // The service must start again even if the work fails.
       await Promise.allSettled([working])
     })
-    this.#closedWork = Promise.allSettled([switching]).then(() => (this.#closedWork = undefined))
-    const switched = await switching
-    // The engine has not ordered this switch, so it learns only here that it must start a host.
-    if (!switched.ok && !switched.restored) this.#init.onExit(blamelessExit(host.plan, switched.error.message))
     if (!switched.ok) throw switched.error
     invariant(working !== undefined, 'a successful switch has closed the state')
     return { result: await working, pauseMs: switched.timings.pauseMs }
+  }
+
+  /** Starts another host with the same plan. */
+  async #replace({ plan }: HostProcess, whileClosed?: () => Promise<void>): Promise<SwitchResult> {
+    const switching = this.#switch(plan, {}, whileClosed)
+    this.#ownSwitch = Promise.allSettled([switching]).then(() => (this.#ownSwitch = undefined))
+    const switched = await switching
+    // The engine has not ordered this switch, so it learns only here that it must start a host.
+    if (!switched.ok && !switched.restored && !this.#stopped)
+      this.#init.onExit(blamelessExit(plan, switched.error.message))
+    return switched
+  }
+
+  #exitIdle(states: readonly OldState[]): void {
+    invariant(this.#serving !== undefined, 'only a serving host is idle')
+    const { host } = this.#serving
+    this.#idle = { ...this.#serving, states }
+    this.#serving = undefined
+    this.#gate.hold()
+    this.#end(host)
+    this.#init.log.info({ plan: host.plan.plan }, 'the idle host exits, and the program goes on')
+  }
+
+  #wake(): Promise<unknown> | undefined {
+    this.#idleWatch.used()
+    if (this.#idle === undefined) return undefined
+    if (this.#ownSwitch === undefined) void this.#replace(this.#idle.host)
+    return this.#ownSwitch
+  }
+
+  /** Reports the end of a program like a crash of its host, even if that host has exited while idle. */
+  #programEnded(host: HostProcess, cause: string): void {
+    if (this.#idle?.host !== host) return host.endWithProgram(cause)
+    this.#idle = undefined
+    this.#gate.down()
+    const exit = { ...blamelessExit(host.plan, cause), program: cause }
+    this.#init.onExit({ ...exit, ending: this.#exits.handle(host, exit, true) })
+  }
+
+  /** Does not wait for the exit, which takes longer than the whole pause of a switch. `stop` waits for it. */
+  #end(host: HostProcess): void {
+    const ended = host.end().finally(() => this.#exiting.delete(ended))
+    this.#exiting.add(ended)
   }
 
   async #switch(plan: HostPlan, options: SwitchOptions, whileClosed?: () => Promise<void>): Promise<SwitchResult> {
     const { now, log } = this.#init
     invariant(this.#runningSwitch === undefined, 'at most one switchHost is under way')
     invariant(!this.#stopped, 'a stopped host manager starts no host')
+    const wakes = this.isIdle
     const cancel = new AbortController()
     const signal = options.signal === undefined ? cancel.signal : AbortSignal.any([options.signal, cancel.signal])
     const inAnotherProcess = (): Promise<SwitchResult> =>
@@ -215,7 +210,8 @@ export class HostManager implements HostPort {
         plan,
         whileClosed,
         stateDirectory: this.#init.stateDirectory,
-        programs: this.#init.programs,
+        // The program must go on even if its idle host fails to start again.
+        programs: wakes ? undefined : this.#init.programs,
         // The switch takes over the old host by clearing `serving`. From then on, that host's exit is not reported as unexpected.
         serving: () => this.#serving,
         take: () => {
@@ -235,12 +231,7 @@ export class HostManager implements HostPort {
           this.#exits.serving(next.host.plan)
           this.#watch(next)
         },
-        // Do not wait here for the old process to exit, because that takes longer than the whole pause of a switch. `stop` waits for it
-        // later.
-        onEnding: host => {
-          const ended = host.end().finally(() => this.#exiting.delete(ended))
-          this.#exiting.add(ended)
-        },
+        onEnding: host => this.#end(host),
         onStage: (stage, detail) => {
           try {
             options.onStage?.(stage, detail)
@@ -255,10 +246,12 @@ export class HostManager implements HostPort {
     this.#runningSwitch = { cancel, done }
     try {
       const result = await done
-      this.#lastPauseMs = result.timings.pauseMs
+      if (!wakes) this.#lastPauseMs = result.timings.pauseMs
       return result
     } finally {
       this.#runningSwitch = undefined
+      this.#idle = undefined
+      this.#idleWatch.follow(this.#serving?.host)
     }
   }
 
@@ -268,6 +261,7 @@ export class HostManager implements HostPort {
    * @throws InstarError Stopped, DiskFull, StateDamaged, HostFailed
    */
   async copyState(to: string, options: CopyOptions): Promise<CopiedState> {
+    await this.#wake()
     if (this.#serving === undefined)
       throw new InstarError('Stopped', 'The state cannot be copied, because no host process is running.')
     return this.#serving.host.copyState(to, options)
@@ -288,6 +282,7 @@ export class HostManager implements HostPort {
    * host is running.
    */
   async checkConfig(values: ConfigValues): Promise<string | undefined> {
+    await this.#wake()
     // No host is available during a switch. Wait for the next host, so that it can validate the configuration values.
     if (this.#serving === undefined) await this.#runningSwitch?.done
     return this.#serving?.host.checkConfig(values)
@@ -295,6 +290,7 @@ export class HostManager implements HostPort {
 
   /** Lists the configuration values that the running code does not read. Empty if no host is running. */
   async unreadConfig(values: ConfigValues): Promise<readonly string[]> {
+    await this.#wake()
     return (await this.#serving?.host.unreadConfig(values)) ?? []
   }
 
@@ -305,12 +301,12 @@ export class HostManager implements HostPort {
 
   /** Returns the timers of the object. @throws InstarError Stopped if no host is running */
   timers(): HostProcess['timers'] {
-    return this.#runningHost().timers
+    return (this.isIdle ? idleHost : this.#runningHost()).timers
   }
 
   /** Returns the outbox of the object. @throws InstarError Stopped if no host is running */
   outbox(): HostProcess['outbox'] {
-    return this.#runningHost().outbox
+    return (this.isIdle ? idleHost : this.#runningHost()).outbox
   }
 
   #runningHost(): HostProcess {
@@ -325,12 +321,12 @@ export class HostManager implements HostPort {
   }
 
   async stats(): Promise<HostStats> {
-    const current = this.#serving
+    const [current, idle] = [this.#serving, this.#idle]
     const { running, total, cut, resent, held, heldBytes, heldTotal, refused } = this.#gate.counters()
     const measured = await current?.host.stats()
     return {
       ...(current === undefined
-        ? { facades: [] }
+        ? { facades: idle?.host.facades ?? [], ...(idle && { plan: idle.host.plan.plan, isIdle: true }) }
         : {
             plan: current.host.plan.plan,
             pid: current.host.pid,
@@ -352,19 +348,25 @@ export class HostManager implements HostPort {
    * Deletes old states, except those whose generation numbers are in `stay`. Returns the remaining states, or undefined if no host is
    * running.
    */
-  keepStates(stay: readonly number[] | 'all'): Promise<readonly OldState[] | undefined> {
-    return this.#serving?.host.keepStates(stay) ?? Promise.resolve(undefined)
+  async keepStates(stay: readonly number[] | 'all'): Promise<readonly OldState[] | undefined> {
+    if (this.#idle !== undefined) {
+      const { states } = this.#idle
+      if (stay === 'all' || states.every(each => stay.includes(each.generation))) return states
+      await this.#wake()
+    }
+    return this.#serving?.host.keepStates(stay)
   }
 
   /** What the last exact rollback has left in the files of the serving host. */
   get traces(): Serving['meta']['traces'] {
-    return this.#serving?.meta.traces
+    return (this.#serving ?? this.#idle)?.meta.traces
   }
 
   /** Ends the host and its program, and reports an exit for which no code is to blame. Does nothing during a switch. */
   async stopService(cause: string): Promise<void> {
-    const host = this.#serving?.host
+    const host = (this.#serving ?? this.#idle)?.host
     if (host === undefined || this.#runningSwitch !== undefined) return
+    this.#idle = undefined
     this.#serving = undefined
     this.#gate.down()
     const ended = Promise.all([host.kill(), this.#init.programs?.stop()])
@@ -376,6 +378,7 @@ export class HostManager implements HostPort {
   async stop(): Promise<void> {
     if (this.#stopped) return
     this.#stopped = true
+    this.#idle = undefined
     this.#runningSwitch?.cancel.abort()
     await this.#runningSwitch?.done.catch(() => undefined)
     const last = this.#serving
@@ -393,27 +396,13 @@ export class HostManager implements HostPort {
     await Promise.all([last.host.end(), ...this.#exiting])
   }
 
-  #onCall(header: CallHeader, body: Uint8Array, signal: AbortSignal): Promise<Uint8Array> {
-    const { peer = '', kind = 'command', className, version, method, remainingMs, hops = 1, trail = '' } = header
-    // The host process sends the id of the called contract in the field `chainId`.
-    const { session, seq, doneBelow, isRepeat = false, chainId: contractId } = header
-    return this.#init.outgoing({
-      ...{ peer, kind, className, version, method, remainingMs, hops, trail, signal, args: body },
-      ...defined({ contractId, request: session === undefined ? undefined : { session, seq, doneBelow, isRepeat } })
-    })
-  }
-
   #start(plan: HostPlan): HostProcess {
-    const { network, peer, stateDirectory, modulePath, programs, sandbox, openMs, watch, record, log, now } = this.#init
     const host: HostProcess = new HostProcess({
-      ...{ plan, network, peer, stateDirectory, modulePath, programs, now },
-      reach: reachOfHost(stateDirectory, this.#init.folders),
-      members: this.#init.members,
-      inspectPort: this.#init.dev?.inspectPort,
+      ...hostOptions(this.#init, plan, () => host.plan),
+      keepsProgram: this.isIdle,
       warmsUp: this.#serving !== undefined && this.#init.dev === undefined,
-      onCall: (header, body, { signal }) => this.#onCall(header, body, signal),
       onBroken: error => {
-        log.error({ plan: plan.plan, code: error.code }, error.message)
+        this.#init.log.error({ plan: plan.plan, code: error.code }, error.message)
         this.#broken.set(host, error)
         this.#init.onBroken?.(error)
       },
@@ -421,13 +410,6 @@ export class HostManager implements HostPort {
         if (failed.machine === undefined) this.#faults.withdrawn(host, failed)
         this.#init.onSimulationFailed?.(host.plan, failed)
       },
-      onException: this.#init.onException,
-      onUnreadable: cause => this.#init.onUnreadable?.(host.plan, cause),
-      onCallsEnded: tally => this.#init.health?.callsEnded(host.plan.plan, tally),
-      onTimers: revisions => this.#init.onTimers?.(revisions),
-      onBuilt: revision => this.#init.onBuilt?.(host.plan, revision),
-      log: log.child({ host: plan.plan }),
-      ...defined({ openMs, watch, record, sandbox, config: this.#init.config?.() }),
       dieAfterCommand: this.#dieAfterCommand
     })
     // Skip the serving host, because the function `watch` handles its exit.
@@ -465,7 +447,7 @@ export class HostManager implements HostPort {
     this.#serving = next
     const { host } = next
     host.sendMembers()
-    this.#init.programs?.serve(host)
+    this.#init.programs?.serve({ plan: host.plan, endWithProgram: cause => this.#programEnded(host, cause) })
     this.#lastServed = host
     void host.exited.then(exit => {
       if (this.#serving?.host !== host) return
@@ -491,7 +473,7 @@ export class HostManager implements HostPort {
     const refusal = this.#init.refuseCommands?.()
     // Always allow reading the contract and opening a session, because a client may need both before it sends a query.
     if (refusal === undefined || method === contractMethod || method === openSessionMethod) return undefined
-    const facade = this.#serving?.host.facades.find(each => each.revision === revision)
+    const facade = (this.#serving ?? this.#idle)?.host.facades.find(each => each.revision === revision)
     return facade?.methods.find(each => each.name === method)?.kind === 'query' ? undefined : refusal
   }
 }

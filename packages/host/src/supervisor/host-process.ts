@@ -126,6 +126,16 @@ export class HostProcess {
     return this.#plan
   }
 
+  /** The configuration values with which the host was started. */
+  get config(): ConfigValues {
+    return this.#config
+  }
+
+  /** Whether the peer waits for the answer to a request. Calls do not count. */
+  get hasRequests(): boolean {
+    return this.#control.isWaiting
+  }
+
   get alive(): boolean {
     return !this.#child.gone.aborted
   }
@@ -154,7 +164,7 @@ export class HostProcess {
       warmUpIn:
         this.#init.warmsUp === true ? `${sandbox === undefined ? stateDirectory : '/tmp/state'}.warm-up` : undefined,
       scratch: scratch?.isCopy === true ? 'copy' : scratch !== undefined,
-      hasPrograms: (await programs?.prepare(this.#plans)) ?? false,
+      hasPrograms: this.#init.keepsProgram === true || ((await programs?.prepare(this.#plans)) ?? false),
       ...defined({ back: scratch?.back, dieAfterCommand })
     } as const
     this.sendMembers()
@@ -385,6 +395,4 @@ export class HostProcess {
   #programsMs(): number {
     return this.#plans.reduce((sum, each) => sum + (this.#init.programs?.timeLimitMs(each) ?? 0), 0)
   }
-
-  /** Waits for a request that should make the process exit, and then kills the process if it is still alive. Resolves after the exit. */
 }

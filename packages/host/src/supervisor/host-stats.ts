@@ -6,6 +6,8 @@ import type { HostMemory } from '../protocol/host-protocol.js'
 export interface HostStats {
   readonly plan?: number
   readonly pid?: number
+  /** Set while a program runs without a host, because the host was idle. */
+  readonly isIdle?: true
   readonly meta?: StateMeta
   readonly facades: readonly FacadeDescription[]
   readonly building?: readonly BuildProgress[]

@@ -157,6 +157,7 @@ function createHostParts(foundation: Foundation, { run, trust, admission }: Netw
     onFault: fault => events.emit('fault', fault),
     dev: config.dev,
     watch: config.timing,
+    idleMs: config.dev === undefined ? config.timing.hostIdleMs : 0,
     queue: config.queue,
     record: hostRecord,
     sandbox: foundation.sandbox,
@@ -357,6 +358,8 @@ function createEffectParts(foundation: Foundation, { announcements, history }: N
       }),
     checkMember: () => checkMember(programs),
     async probe(probe) {
+      // The start of an idle host must not count against the probe's time limit.
+      if (probe.method !== readyProbeMethod) await host.wakeForCall()
       const outcome = await (probe.method === readyProbeMethod
         ? askReady(programs, probe)
         : askProbe(host, overlay.peerId, probe, signal))

@@ -130,6 +130,10 @@ const neededVersionSchema = z.object({
 
 const hostStatusSchema = z.object({
   pid: z.int().optional().describe('Absent while no host process runs.'),
+  isIdle: z
+    .literal(true)
+    .optional()
+    .describe('Set while a program serves without a host process. The peer starts one when it is needed.'),
   plan: count.describe('The number of the current host plan, which lists the code that the host process runs.'),
   uptimeMs: z.number(),
   restarts: count,

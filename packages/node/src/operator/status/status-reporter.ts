@@ -111,12 +111,14 @@ export class StatusReporter {
       audit: init.audit.head(),
       host: {
         // Omit the cached statistics if they came from an earlier host process.
-        ...(hostStats?.pid === undefined || hostState.status === 'down' || hostStats.plan !== hostState.plan?.plan
+        ...(hostStats === undefined || hostState.status === 'down' || hostStats.plan !== hostState.plan?.plan
           ? {}
-          : {
+          : defined({
               pid: hostStats.pid,
-              ...defined({ outbox: hostStats.outbox, timers: hostStats.timers })
-            }),
+              isIdle: hostStats.isIdle,
+              outbox: hostStats.outbox,
+              timers: hostStats.timers
+            })),
         uptimeMs: hostStats?.uptimeMs ?? 0,
         heldCalls: hostStats?.held.calls ?? 0,
         ...defined({ stateBytes, unready: init.watchdog.problem, lastError: hostState.lastError })

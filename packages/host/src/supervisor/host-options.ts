@@ -1,0 +1,123 @@
+import { defined, type InstarError, type CallError, type HostPlan, type CodeRef } from '@instar/core'
+import type { CallHeader } from '@instar/rpc'
+import type { ConfigValues } from '@instar/simulator-runtime'
+import type { OutgoingCall, SimulationFailed } from '@instar/simulator-runtime/host'
+import type { Logger } from 'pino'
+import type { HoldLimits } from './call-queue.js'
+import type { Sandbox } from '../process/sandbox.js'
+import { reachOfHost, type HostFolders } from './confinement.js'
+import type { Fault } from './fault-record.js'
+import type { HostExit } from './host-ending.js'
+import type { HealthWatch } from '../health/health-watch.js'
+import type { ProgramRunner } from '../program/program-runner.js'
+import type { HostRecord } from './host-record.js'
+import type { WatchLimits } from '../protocol/watch-report.js'
+import type { HostProcessInit } from './host-child.js'
+
+/** What a peer gives to its `HostManager`. */
+export interface HostManagerInit {
+  /** The directory of the state database. Only host processes open the database. */
+  readonly stateDirectory: string
+  /** Returns the absolute path of a verified module. If it throws an InstarError, the switch fails with that error. */
+  readonly modulePath: (ref: CodeRef) => string | Promise<string>
+  /** The id of the network. The host refuses a state that belongs to another network. */
+  readonly network: string
+  /** The id of this peer. */
+  readonly peer?: string
+  /** Returns the current result of `encodeMembers`. Call `membersChanged` after a change. Default: this peer alone. */
+  readonly members?: () => string
+  /** Returns the operator's configuration values for a new host. Default: none. */
+  readonly config?: () => ConfigValues
+  /** Checks the table files of the state for damage; see `StateTables.look`. Default: no check. @throws InstarError StateDamaged */
+  readonly checkTables?: (signal: AbortSignal, restFactor: number) => Promise<void>
+  /** Returns a sentence if no host may open the data that is there now. Default: no check. */
+  readonly dataProblem?: () => string | undefined
+  /** Sends a call from the service to another peer, using the version specified in the call (R2). @throws CallError */
+  readonly outgoing: (call: OutgoingCall) => Promise<Uint8Array>
+  readonly log: Logger
+  /** Returns monotonic milliseconds. */
+  readonly now: () => number
+  /**
+   * Runs when the host process exits unexpectedly. The engine, not the host manager, decides whether to restart the process. The exit does
+   * not cancel a host switch in progress.
+   */
+  readonly onExit: (exit: HostExit) => void
+  readonly onBroken?: (error: InstarError) => void
+  /**
+   * Runs when a simulation object has failed (§7). The host then stops serving that object's version. During a trial, the peer may have to
+   * roll back instead.
+   */
+  readonly onSimulationFailed?: (plan: HostPlan, failed: SimulationFailed) => void
+  /** Runs when the version on trial has written an entry that the old class cannot read; see `HostRuntimeInit`. */
+  readonly onUnreadable?: (plan: HostPlan, cause: string) => void
+  readonly onException?: (report: unknown, plan: HostPlan) => void
+  /** Runs when a method has violated its contract or crashed the host. */
+  readonly onFault?: (fault: Omit<Fault, 'count' | 'lastWallMs'>) => void
+  /** How long a host's event loop may be blocked, and how much memory the process may use. Default: 10 s and 1.5 GiB. */
+  readonly watch?: WatchLimits
+  /** Runs when a simulation object has finished building its state and starts serving its version. */
+  readonly onBuilt?: (plan: HostPlan, revision: number) => void
+  /** Reports which revisions (versions of the contract) have pending timers; see `HostRuntimeInit.onTimers`. */
+  readonly onTimers?: (revisions: readonly number[]) => void
+  /** Whether a caller is admitted. Strangers cannot evict an admitted caller's sessions. Default: false. */
+  readonly isAdmitted?: (caller: string) => boolean
+  /** Whether committed code answers the calls at this contract revision; see `MethodBans`. Default: true. */
+  readonly isCommitted?: (revision: number) => boolean
+  /** Returns an error if the peer currently refuses calls that can change the state (commands and flows). Queries are always answered. */
+  readonly refuseCommands?: () => CallError | undefined
+  /** Set at a peer of `instar dev`. Its hosts do not warm up, because an early switch matters more there than a short pause. */
+  readonly dev?: { readonly inspectPort?: number | undefined } | undefined
+  readonly queue?: Partial<HoldLimits>
+  readonly health?: Pick<HealthWatch, 'windowOf' | 'answered' | 'callsEnded'>
+  /** Callers are asked to retry after this time if no host is running. */
+  readonly retryAfterMs?: number
+  /** How long a process is allowed to take to open its state, not counting transforms. Default 30 s. */
+  readonly openMs?: number
+  /** A program's host exits after this time without use; see `IdleWatch`. Default: 0, which means never. */
+  readonly idleMs?: number
+  readonly sandbox?: Sandbox | undefined
+  readonly folders?: HostFolders
+  /** Starts and stops the service if it is a program, that is, an existing HTTP server. */
+  readonly programs?: ProgramRunner
+  readonly record?: HostRecord
+  /** For tests: kills one host after this many commands; see `parseFaults`. */
+  readonly dieAfterCommand?: number | undefined
+}
+
+/**
+ * Returns the options of a host process that come straight from the peer.
+ *
+ * @param currentPlan differs from `plan` once the process has taken over another plan
+ */
+export function hostOptions(init: HostManagerInit, plan: HostPlan, currentPlan: () => HostPlan): HostProcessInit {
+  const { network, peer, stateDirectory, modulePath, programs, sandbox, openMs, watch, record, log, now } = init
+  return {
+    ...{ plan, network, peer, stateDirectory, modulePath, programs, now },
+    reach: reachOfHost(stateDirectory, init.folders),
+    members: init.members,
+    inspectPort: init.dev?.inspectPort,
+    onCall: (header, body, { signal }) => sendCall(init, header, body, signal),
+    onException: init.onException,
+    onUnreadable: cause => init.onUnreadable?.(currentPlan(), cause),
+    onCallsEnded: tally => init.health?.callsEnded(currentPlan().plan, tally),
+    onTimers: revisions => init.onTimers?.(revisions),
+    onBuilt: revision => init.onBuilt?.(currentPlan(), revision),
+    log: log.child({ host: plan.plan }),
+    ...defined({ openMs, watch, record, sandbox, config: init.config?.() })
+  }
+}
+
+function sendCall(
+  init: HostManagerInit,
+  header: CallHeader,
+  body: Uint8Array,
+  signal: AbortSignal
+): Promise<Uint8Array> {
+  const { peer = '', kind = 'command', className, version, method, remainingMs, hops = 1, trail = '' } = header
+  // The host process sends the id of the called contract in the field `chainId`.
+  const { session, seq, doneBelow, isRepeat = false, chainId: contractId } = header
+  return init.outgoing({
+    ...{ peer, kind, className, version, method, remainingMs, hops, trail, signal, args: body },
+    ...defined({ contractId, request: session === undefined ? undefined : { session, seq, doneBelow, isRepeat } })
+  })
+}
