@@ -9,8 +9,8 @@ const root = dirname(import.meta.dirname)
 const platform = `${process.platform}-${process.arch}`
 const manifestOf = folder => JSON.parse(readFileSync(join(root, folder, 'package.json'), 'utf8'))
 
-/** Writes the archive into a folder, and returns its name. */
-export function packServer(destination) {
+/** Writes the archive into a folder, and returns its name. Tests pass other options of tar, to save time. */
+export function packServer(destination, tarOptions = ['--gzip']) {
   const node = `node_modules/node-${platform}`
   if (!existsSync(join(root, node)))
     throw new Error(
@@ -24,7 +24,7 @@ export function packServer(destination) {
   const name = `instar-${manifestOf('.').version}-${platform}.tgz`
   const partial = join(destination, `${name}.partial`)
   const options = [
-    ...['--create', '--gzip', '--file', partial, '--transform=s,^,instar/,S', '--hard-dereference'],
+    ...['--create', ...tarOptions, '--file', partial, '--transform=s,^,instar/,S', '--hard-dereference'],
     ...['--owner=0', '--group=0', '--mode=go=rX'],
     ...['*.map', '.tsbuildinfo', 'dist/bundled/compiled'].map(pattern => `--exclude=${pattern}`)
   ]

@@ -18,6 +18,7 @@ import {
 } from '../fixtures/clusters/cluster.js'
 import { exampleModule } from '../fixtures/modules.js'
 import { network } from '../fixtures/network.js'
+import { archiveOf, laterRelease, optedIn, untilAt } from '../releases/updates.js'
 
 const patch = { modules: [exampleModule('etcd/v2')], health: 'probe:health' } as const
 const patiently = { timeout: 240_000 }
@@ -39,8 +40,8 @@ function values(ip: string, all: readonly string[]) {
   }
 }
 
-async function startUnderWrites() {
-  const peers = await startCluster({ example: 'etcd', values })
+async function startUnderWrites(...options: string[]) {
+  const peers = await startCluster({ example: 'etcd', values, options })
   const client = new BusyClient(peers)
   const watch = watchMembers(peers, 2380)
   await client.untilMoreWrites()
@@ -94,6 +95,27 @@ describe('three members of etcd, with a client that reads and writes', needsClus
     await release(peers[0], 'etcd/v2')
     await finish()
     expect(await Promise.all(peers.map(directoriesOf))).toEqual(directories)
+  })
+
+  it('keep their quorum while Instar updates itself', { timeout: 1_800_000 }, async () => {
+    const archive = await archiveOf(laterRelease(1))
+    const { peers, client, watch } = await startUnderWrites(...optedIn)
+    await instarAt(
+      peers[0],
+      'release',
+      '--instar',
+      archive,
+      '--stable',
+      '2s',
+      ...signing(),
+      '--timeout',
+      '3m',
+      ...overdue
+    )
+    for (const peer of peers) await untilAt(peer, laterRelease(1), 2, 'committed')
+    await client.untilMoreWrites()
+    await client.verify()
+    expect(watch.upMin).toBe(2)
   })
 
   it('wait for a member that is already down', async () => {

@@ -1,9 +1,12 @@
-import { glob, mkdir, readFile, symlink, writeFile } from 'node:fs/promises'
+import { glob, mkdir, readFile, readlink, symlink, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { instarVersion } from '@instar/core'
 import { expect, test } from 'vitest'
+import { fixtureModule } from '../fixtures/modules.js'
+import { createNetwork } from '../fixtures/network.js'
 import { createHome, run } from './home.js'
 import { clone, Installation } from './installation.js'
+import { archiveOf, instarAt, laterRelease, optedIn, signAt, untilAt } from './updates.js'
 
 /** Turns an installation into a later release, whose descriptors have a new field. */
 async function makeNewer(folder: string): Promise<void> {
@@ -11,7 +14,7 @@ async function makeNewer(folder: string): Promise<void> {
     const text = (await readFile(file, 'utf8'))
       .replaceAll('\\\n', '')
       .replace(/(instarVersion=\s*|"version": )"[\d.]+"/, '$1"99.0.0"')
-      .replace(/runtime:\s*(`>=|(\w+)\(\s*\)\s*\.\s*regex)/g, (found, _, string?: string) =>
+      .replace(/runtime:\s*(builtRuntime|(\w+)\(\s*\)\s*\.\s*regex)/g, (found, _, string?: string) =>
         string === undefined ? `novelty:"new",${found}` : `novelty:${string}().optional(),${found}`
       )
     await writeFile(file, text)
@@ -47,7 +50,7 @@ test('the archive runs without Node or npm, and its update is blamed on no peer 
   await archive.start('one')
   await archive.committed('one', 2)
   await current.committed('two', 2)
-  await expect(current.run('one', 'status')).rejects.toThrow('update Instar')
+  expect(await current.run('one', 'status')).toContain('instar 99.0.0')
   await current.until('two', 'sees the update', ({ peers }) => peers[0]?.instar === '99.0.0')
   expect(await current.run('two', 'status')).toMatch(/INSTAR[^]*\bone .* 99\.0\.0/)
 
@@ -63,3 +66,16 @@ test('the archive runs without Node or npm, and its update is blamed on no peer 
   await current.run('two', 'peer', 'stop')
   await expect(current.start('two')).rejects.toThrow(/Instar 99\.0\.0 has used .* update Instar/)
 }, 400_000)
+
+// The other tests of updates use lean archives.
+test('a peer updates itself to the whole archive, and runs on its Node', async () => {
+  const archive = await archiveOf(laterRelease(1), true)
+  const peer = (await createNetwork({ classes: [fixtureModule('counter')] })).addPeer('a')
+  await peer.start({ words: optedIn })
+  await signAt(peer, 'release', '--instar', archive, '--stable', '1s')
+  await untilAt(peer, laterRelease(1), 2, 'committed')
+  expect(await instarAt(peer, 'call', 'increment')).toContain('1')
+  const pid = Number(await readFile(join(peer.dataDirectory, 'pid'), 'utf8'))
+  expect(await readlink(`/proc/${pid}/exe`)).toContain(join(peer.dataDirectory, 'bundles'))
+  expect(await readlink(`/proc/${peer.pid}/exe`)).not.toContain('node')
+}, 1_200_000)

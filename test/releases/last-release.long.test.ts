@@ -1,5 +1,5 @@
 import { join } from 'node:path'
-import { instarVersion, messageOf, seriesOf } from '@instar/core'
+import { instarVersion, messageOf } from '@instar/core'
 import { expect, test } from 'vitest'
 import { createHome, refusedReleases, releases, run, vectors } from './home.js'
 import { clone, Installation } from './installation.js'
@@ -90,9 +90,5 @@ async function expectOneNetwork(last: Installation, current: Installation): Prom
   await expectBothAt(3)
 
   await current.release('one', 4)
-  if (seriesOf(release) !== seriesOf(instarVersion)) {
-    await last.until('two', 'asks for an update', status => JSON.stringify(status).includes('update Instar'))
-    await swap('two', current)
-  }
   await expectBothAt(4)
 }

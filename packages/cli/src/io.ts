@@ -27,6 +27,8 @@ export interface ProcessIo {
   /** Calls the listener for each key that the user presses, without Enter, until the returned function is called. Absent without an input. */
   readonly onKey?: (listener: (key: string) => void) => () => void
   readonly exit: (code: number) => void
+  /** Replaces this process with a shell script. Absent if the command has no process of its own. */
+  readonly becomeScript?: (words: readonly string[], env: Readonly<Record<string, string>>) => void
 }
 
 /** A terminal area that a command redraws in place, for progress and `--watch`. */

@@ -17,6 +17,8 @@ export function createProcessIo(): ProcessIo {
   const env = { ...process.env }
   // Child processes and threads inherit the environment, and some of them run the code of upgrades. That code must not see the passphrase.
   Reflect.deleteProperty(process.env, passphraseVariable)
+  // The options from the launcher can contain an invitation.
+  Reflect.deleteProperty(process.env, 'INSTAR_OPTIONS')
   // End as other commands do when their reader, such as `head`, has left.
   process.stdout.on('error', error => {
     if (errorCodeOf(error) !== 'EPIPE') throw error
@@ -38,6 +40,7 @@ export function createProcessIo(): ProcessIo {
     input: () => process.stdin,
     onInterrupt,
     onKey,
+    becomeScript: (words, variables) => process.execve?.('/bin/sh', ['sh', ...words], variables),
     exit: code => process.exit(code)
   }
 }
@@ -63,24 +66,30 @@ function onKey(listener: (key: string) => void): () => void {
 const parentEveryMs = 500
 
 function onInterrupt(listener: () => void): () => void {
-  let came = false
+  // The launcher passes each signal on as SIGUSR2. A signal to the whole process group thus arrives twice, but must count once.
+  const counts = { direct: 0, passed: 0 }
   const interrupt = (): void => {
-    came = true
-    listener()
+    if (++counts.direct > counts.passed) listener()
   }
+  const passed = (): void => {
+    if (++counts.passed > counts.direct) listener()
+  }
+  const launcher = process.env['INSTAR_LAUNCHER']
   process.on('SIGINT', interrupt)
   process.on('SIGTERM', interrupt)
-  const parent = process.ppid
+  if (launcher !== undefined) process.on('SIGUSR2', passed)
+  const parent = Number(launcher ?? process.ppid)
   // npx sends SIGTERM only to the shell that runs this command, and the shell does not pass it on. When the shell ends, this process gets a
-  // new parent. So treat a new parent like SIGTERM.
+  // new parent. So treat a new parent like SIGTERM. The same holds for a launcher that was killed.
   const lookForParent = (): void => {
-    if (!came && process.ppid !== parent) interrupt()
+    if (counts.direct + counts.passed === 0 && process.ppid !== parent) interrupt()
   }
-  const watch = isRunByNpx() ? setInterval(lookForParent, parentEveryMs) : undefined
+  const watch = isRunByNpx() || launcher !== undefined ? setInterval(lookForParent, parentEveryMs) : undefined
   return () => {
     clearInterval(watch)
     process.off('SIGINT', interrupt)
     process.off('SIGTERM', interrupt)
+    process.off('SIGUSR2', passed)
   }
 }
 

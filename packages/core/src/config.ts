@@ -31,6 +31,8 @@ export interface PeerConfig {
   readonly holdMs?: number
   /** Present if the operator allows programs. `platform` selects their files, for example `linux-x64`. */
   readonly programs?: { readonly platform: string }
+  /** Present if the operator has opted in to updates of Instar. `platform` selects their archives. */
+  readonly updates?: { readonly platform: string }
 }
 
 /** A peer's timeouts, delays and intervals, in milliseconds. */
@@ -70,6 +72,8 @@ export interface Timing {
   readonly programSilenceMs: number
   /** The host of a program without simulation objects exits after this time without use. 0 keeps it running. */
   readonly hostIdleMs: number
+  /** An update of Instar fails if the new release hangs for this long, or reaches no other member in this time. */
+  readonly updateSilenceMs: number
   /** A host process that uses more memory than this, buffers included, is killed and restarted. */
   readonly memoryMiB: number
 }
@@ -92,6 +96,7 @@ export const defaultTiming: Timing = Object.freeze({
   stallMs: 10_000,
   programSilenceMs: 60_000,
   hostIdleMs: 60_000,
+  updateSilenceMs: 120_000,
   memoryMiB: 1536
 })
 

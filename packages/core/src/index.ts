@@ -87,7 +87,9 @@ export {
   isOnSameState,
   parseDescriptor,
   type ClassUpgrade,
-  type Descriptor
+  type Descriptor,
+  bundlesOfVersion,
+  type InstarUpdate
 } from './descriptor/descriptor.js'
 export { createNamer, downloadWords, durationWords, plural, shortPeer, sizeWords, toClause } from './words.js'
 export {
@@ -127,10 +129,18 @@ export {
   type Strategy
 } from './descriptor/schedule.js'
 export type { Needs } from './descriptor/needs.js'
-export { canRun, instarVersion, isNewerInstar, seriesOf } from './descriptor/runtime.js'
+export {
+  canRun,
+  instarVersion,
+  isNewerInstar,
+  seriesOf,
+  skipsSeries,
+  builtRuntime,
+  isLaterRelease
+} from './descriptor/runtime.js'
 export { startOf, startsOf } from './descriptor/starts.js'
 export { coverageWords, foldersOf } from './descriptor/volumes.js'
-export { stateWords, upgradeWords, type UpgradeWords } from './descriptor/upgrade-words.js'
+export { stateWords, upgradeWords, type UpgradeWords, updateWords } from './descriptor/upgrade-words.js'
 export {
   errorCodeOf,
   errorCodes,
@@ -219,7 +229,7 @@ export { guides, hasSyncedWithMember, waitsForTicketPeer, waitsForUnknownVersion
 export { compactEntries } from './lifecycle/start/compact.js'
 export { divergedAt } from './state/history.js'
 export { snapshotRevertOf } from './state/snapshot-revert.js'
-export { haltOrForkOf, divergedWords, isLeftBehind } from './state/stop.js'
+export { haltOrForkOf, divergedWords, isLeftBehind, updateStopOf, serviceHaltOf } from './state/stop.js'
 export {
   defaultTiming,
   type PeerConfig,
@@ -302,7 +312,8 @@ export {
   upgradePathTo,
   versionBefore,
   type Lineage,
-  type VersionLog
+  type VersionLog,
+  updateAt
 } from './version-log/version-log.js'
 export { previewCleanUp, whyNotCleaned, type Staying } from './lifecycle/retire/clean.js'
 export { keptForMember } from './lifecycle/retire/needed.js'
@@ -313,3 +324,6 @@ export { createThrottle } from './primitives/throttle.js'
 export { TokenBuckets, TokenBucket } from './primitives/token-bucket.js'
 export { stepOf } from './lifecycle/schedule/peer-rows.js'
 export { databasesOf, requiredConfigOf, toDatabaseBinding } from './descriptor/databases.js'
+export { updateProgressIn, publishedUpdates, pendingUpdates } from './hosting/releases.js'
+export { type Launch, type UpdateTask } from './state/update.js'
+export { newProgress } from './state/turn.js'

@@ -54,6 +54,9 @@ interface Disk {
   /** The signed groups. */
   groups?: readonly Group[]
   epoch: number
+  /** The release of Instar that the launcher starts, and what the launcher reports. */
+  instar?: string
+  launch?: PeerState['update']['launch']
 }
 
 type TrustWord = Extract<Fact, { fact: 'halt' | 'resume' | 'forked' | 'decided' }>
@@ -102,6 +105,8 @@ export interface SimulationOptions {
     readonly lostBundle?: (peer: SimulatedPeer, bundle: string) => boolean
     /** If this returns true, the peer never finishes building the state of a twin. */
     readonly endlessBuild?: (peer: SimulatedPeer) => boolean
+    /** If this returns true, the launcher gives up the candidate of an update of Instar. */
+    readonly candidate?: (peer: SimulatedPeer) => boolean
     readonly rehearse?: (bundleOrVersion: number) => string | undefined
     /** Makes the rehearsal of a multi-version upgrade fail. `step` is the version that caused the failure, if the peer can know it. */
     readonly walk?: (plan: HostPlan) => { readonly cause: string; readonly step: number | undefined } | undefined
@@ -287,7 +292,7 @@ export class SimulatedPeer {
       className: 'Counter1',
       groups: [],
       labels: {},
-      instar: '0.0.0',
+      instar: this.disk.instar ?? '0.0.0',
       alone: this.index === 0,
       namedPeers: new Set(this.index === 0 ? [] : [this.simulation.peers[0]?.id ?? '']),
       timing: {
@@ -320,7 +325,8 @@ export class SimulatedPeer {
         ...defined({ walkedTo: this.disk.walkedTo })
       },
       bundles: [...this.disk.bundles],
-      others: this.disk.others
+      others: this.disk.others,
+      ...defined({ launch: this.disk.launch })
     })
     if (this.simulation.options.compact === true)
       this.disk.journal = structuredClone([
@@ -336,6 +342,22 @@ export class SimulatedPeer {
       }
       for (const { id } of others.length === 0 ? [this] : others) this.input({ fact: 'synced', peer: id })
     })
+  }
+
+  /** Plays the updater and the launcher. */
+  #updateInstar({ id, task }: Extract<Effect, { effect: 'updateInstar' }>): void {
+    const { disk } = this
+    if (task.step === 'restart' && this.simulation.options.faults?.candidate?.(this) === true)
+      disk.launch = { bundles: [], failure: 'it hung' }
+    else if (task.step === 'restart') {
+      disk.launch = { bundles: [task.bundle], trial: { version: task.version, previous: this.state.config.instar } }
+      disk.instar = task.release
+    }
+    if (task.step === 'leave') disk.instar = disk.launch!.trial!.previous
+    if (task.step === 'leave' || task.step === 'commit') delete disk.launch
+    if (task.step !== 'leave' && task.step !== 'restart') return this.done(id, { of: 'updateInstar', ok: true })
+    this.kill()
+    this.simulation.rebootLater(this, 1000)
   }
 
   kill(): void {
@@ -493,6 +515,8 @@ export class SimulatedPeer {
           ...effect.content
         }
         return simulation.deliver(this, this.announced)
+      case 'updateInstar':
+        return simulation.later(this, 100, () => this.#updateInstar(effect))
       case 'forgetPeers':
         return
       case 'wake':

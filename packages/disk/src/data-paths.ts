@@ -12,6 +12,12 @@ export function dataPaths(directory: string) {
     identityKey: join(root, 'identity.key'),
     /** The format of the directory, and the newest release of Instar that has used it. */
     release: join(root, 'release.json'),
+    /** The launcher's files, which say which delivered release of Instar runs. */
+    launcher: join(root, 'launcher'),
+    /** Exists from the restart for an update of Instar until its commit or rollback. */
+    candidate: join(root, 'launcher', 'candidate'),
+    /** Names the delivered release that the peer has committed. */
+    currentRelease: join(root, 'launcher', 'current'),
     config: join(root, 'config.json'),
     /** The values of `instar service config --set`, which can be secrets. */
     serviceConfig: join(root, 'service-config.json'),

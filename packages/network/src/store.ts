@@ -13,4 +13,4 @@ export {
 } from './store/data-directory.js'
 export { readOrMakeIdentity } from './store/identity.js'
 export { Store, type StoredAnnouncement } from './store/store.js'
-export { assertKnownFormat, toStartError } from './store/release-mark.js'
+export { assertKnownFormat, markRelease, toStartError } from './store/release-mark.js'

@@ -9,9 +9,9 @@ import {
   type Descriptor,
   type StateKind,
   type Token,
-  seriesOf
+  builtRuntime
 } from '@instar/core'
-import { createFirstIdentity, instarVersion, storeProgramFiles, writeGenesisSeed } from '@instar/node/control'
+import { createFirstIdentity, storeProgramFiles, writeGenesisSeed } from '@instar/node/control'
 import type { NewProtection } from '@instar/signer'
 import { admissionLedgerFile, signCertificate } from '../trust/keystore.js'
 import type { BuiltClass } from './build-class.js'
@@ -95,7 +95,7 @@ export function buildGenesis(init: GenesisInit): Genesis {
         title: init.title,
         notes: '',
         createdAt: new Date(init.nowMs).toISOString(),
-        runtime: `>=${seriesOf(instarVersion)}`,
+        runtime: builtRuntime,
         supersedes: [],
         classes: classes.map(each => genesisClass(each, init))
       })

@@ -9,9 +9,10 @@ import {
   type ClassUpgrade,
   type Descriptor,
   type VersionLog,
-  seriesOf
+  builtRuntime,
+  updateAt
 } from '@instar/core'
-import { instarVersion, type PeerStatus } from '@instar/node/control'
+import { type PeerStatus } from '@instar/node/control'
 import type { Proposal } from '@instar/signer'
 import type { UpgradeTerms } from '../options/upgrade.js'
 import type { ReadTrust } from '../trust/read-trust.js'
@@ -81,7 +82,7 @@ export async function buildUpgrade(init: UpgradeInit): Promise<BuiltUpgrade> {
     title: init.title,
     notes: init.notes,
     createdAt: new Date(init.nowMs).toISOString(),
-    runtime: `>=${seriesOf(instarVersion)}`,
+    runtime: builtRuntime,
     supersedes: versionsAbove(log, lowest),
     ...defined({
       withoutUpgradeFrom: missing.length === 0 ? undefined : missing,
@@ -121,6 +122,12 @@ export async function buildUpgrade(init: UpgradeInit): Promise<BuiltUpgrade> {
       each =>
         `No live peer runs version ${each}, so the new code gets the state of version ${lowest}, without the changes of version ${each}.`
     ),
+    ...descriptor.supersedes
+      .filter(each => updateAt(log, each) !== undefined)
+      .map(
+        each =>
+          `This also supersedes the update of Instar in version ${each}. If peers still need it, release it again.`
+      ),
     ...twinHints(extended, lowestServed),
     ...init.schedule.hints
   ]

@@ -29,7 +29,10 @@ import {
   type VersionLog,
   sizeWords,
   shortPeer,
-  stateOf
+  stateOf,
+  type InstarUpdate,
+  isLaterRelease,
+  skipsSeries
 } from '@instar/core'
 import type { PeerStatus } from '@instar/node/control'
 import type { TrustState, UpgradeChange } from '@instar/signer'
@@ -44,6 +47,8 @@ import { newRequirements } from './requirements.js'
 
 /** What an upgrade will probably do at each peer, according to what the local peer knows now. */
 export interface UpgradePlan {
+  /** For an update of Instar: what the members will do. */
+  readonly update?: readonly string[]
   readonly version: number
   readonly title: string
   readonly classes: readonly ClassPlan[]
@@ -107,6 +112,7 @@ export async function planUpgrade({ descriptor, manifests }: UpgradeChange, init
   return {
     version: descriptor.version,
     title: descriptor.title,
+    ...(descriptor.instar && { update: planUpdate(descriptor.instar, peers) }),
     classes: descriptor.classes.map(each => ({
       ...defined({ oldClass: each.oldClass }),
       newClass: each.newClass,
@@ -132,6 +138,16 @@ export async function planUpgrade({ descriptor, manifests }: UpgradeChange, init
   }
 }
 
+/** Says in one line for each kind of member what it will do with an update. */
+function planUpdate({ release }: InstarUpdate, members: readonly Known[]): string[] {
+  const byOutcome = Map.groupBy(members, ({ instar, selfUpdate }) => {
+    if (!isLaterRelease(release, instar)) return `Already on Instar ${instar}`
+    if (selfUpdate === undefined) return `Not opted in, so staying on Instar ${instar}`
+    return `Updating from Instar ${instar}, ${skipsSeries(release, instar) ? 'but only through updates to the series in between' : 'with one restart of the service'}`
+  })
+  return [...byOutcome].map(([outcome, peers]) => `${outcome}: ${namePeers(peers.map(each => each.peer))}.`)
+}
+
 function databaseWarnings({ classes }: Descriptor): string[] {
   return classes.some(each => databasesOf(each.program).length > 0)
     ? [
@@ -151,7 +167,7 @@ function logBefore({ version, network, previous }: Descriptor, known: readonly D
 
 type Known = Pick<
   PeerStatus['peers'][number],
-  'peer' | 'class' | 'groups' | 'labels' | 'running' | 'served' | 'reachable' | 'lastHeardMs' | 'instar'
+  'peer' | 'class' | 'groups' | 'labels' | 'running' | 'served' | 'reachable' | 'lastHeardMs' | 'instar' | 'selfUpdate'
 > & {
   readonly versions: ReadonlyArray<
     Pick<PeerStatus['versions'][number], 'version' | 'phase' | 'reason'> & { held?: boolean }
@@ -258,6 +274,7 @@ function* rangeOf(from: number, to: number): Generator<number> {
 
 export function planText(plan: UpgradePlan, output: Output): Lines {
   const { version, title, classes, peers } = plan
+  if (plan.update !== undefined) return plan.update
   const affected = peers.filter(each => each.will === 'upgrade').length
   return [
     `Version ${version}, ${title}: ${affected} of ${peers.length} known peers would upgrade. The others only update their version number.`,
@@ -269,9 +286,10 @@ export function planText(plan: UpgradePlan, output: Output): Lines {
 
 /** Returns the part of a plan that says what each peer will do, and what delays it. */
 export function peerPlanText(
-  { peers, rollOut, stateBytes, blockers, requirements, warnings = [] }: UpgradePlan,
+  { peers, rollOut, stateBytes, blockers, requirements, warnings = [], update }: UpgradePlan,
   output: Output
 ): Lines {
+  if (update !== undefined) return update
   const shown = [...peers].sort((a, b) => b.blockers.length - a.blockers.length).slice(0, peerRowsMax)
   return [
     output.table(

@@ -6,17 +6,18 @@ import {
   classesAt,
   startOf,
   type Manifest,
-  bundlesOfUpgrade,
   InstarError,
   type Descriptor,
-  type VersionLog
+  type VersionLog,
+  bundlesOfVersion,
+  publishedUpdates
 } from '@instar/core'
 import type { ControlClient } from '../control/control-client.js'
 
 /** Returns the bundles of an upgrade that `folder` must contain. It may lack those of earlier versions, which peers fetch from each other. */
-export function newBundlesOf({ classes, version }: Descriptor, log: VersionLog, folder: string): readonly string[] {
-  const earlier = new Set(log.slice(0, version - 1).flatMap(each => each.descriptor.classes.flatMap(bundlesOfUpgrade)))
-  return [...new Set(classes.flatMap(bundlesOfUpgrade))].filter(id => !earlier.has(id) || existsSync(join(folder, id)))
+export function newBundlesOf(descriptor: Descriptor, log: VersionLog, folder: string): readonly string[] {
+  const earlier = new Set(log.slice(0, descriptor.version - 1).flatMap(each => bundlesOfVersion(each.descriptor)))
+  return [...new Set(bundlesOfVersion(descriptor))].filter(id => !earlier.has(id) || existsSync(join(folder, id)))
 }
 
 /** Uploads the bundles of an upgrade to the local peer. It skips bundles that the peer already has. */
@@ -72,7 +73,7 @@ async function* contentOf({ files }: Manifest, folder: string): AsyncGenerator<U
 }
 
 /** Maps each changed bundle of an upgrade to the bundle that it replaces, which is the base of its deltas. */
-export function basesOf({ classes, version }: Descriptor, log: VersionLog): ReadonlyMap<string, string> {
+export function basesOf({ classes, version, instar }: Descriptor, log: VersionLog): ReadonlyMap<string, string> {
   // A bundle has one base. The lowest start wins, because peers may have skipped the superseded versions.
   const pairs = classes
     .toSorted((a, b) => startOf(b, version) - startOf(a, version))
@@ -85,5 +86,8 @@ export function basesOf({ classes, version }: Descriptor, log: VersionLog): Read
       }))
       return [{ id: each.bundle, base: old?.bundle }, ...files]
     })
+  const earlier = publishedUpdates(log.slice(0, version - 1))
+  for (const [platform, id] of Object.entries(instar?.files ?? {}))
+    pairs.push({ id, base: earlier.findLast(({ files }) => platform in files)?.files[platform] })
   return new Map(pairs.flatMap(({ id, base }) => (base === undefined || base === id ? [] : [[id, base] as const])))
 }

@@ -138,11 +138,12 @@ export async function verifyPrograms(
   folders: readonly string[]
 ): Promise<readonly VerifiedProgram[]> {
   const { readProgramFiles } = await import('@instar/bundler')
-  if (folders.length > 0 && descriptor.classes.every(each => each.program === undefined))
+  const parts = descriptor.instar ? [{ newClass: 'Instar', program: descriptor.instar }] : descriptor.classes
+  if (folders.length > 0 && parts.every(each => each.program === undefined))
     throw new InstarError('BadInput', `Version ${descriptor.version} has no program: name only modules, and no folder.`)
   const sources = await Promise.all(folders.map(folder => readProgramFiles(folder)))
   const verified: VerifiedProgram[] = []
-  for (const { newClass, program } of descriptor.classes)
+  for (const { newClass, program } of parts)
     for (const [platform, bundle] of Object.entries(program?.files ?? {}))
       verified.push({ newClass, platform, bundle, ...(await compareFiles(bundle, folderOf(bundle), sources)) })
   return verified

@@ -68,8 +68,7 @@ function addOrder(program: Command, order: 'halt' | 'resume', here: typeof haltH
 
 async function haltHere(target: HoldTarget, options: Options, io: Io): Promise<void> {
   const { dryRun = false } = options
-  const { running } = await statusWith(target, options, io)
-  if (target !== 'all' && target <= running.version) {
+  if (target !== 'all' && hasReached(await statusWith(target, options, io), target)) {
     await confirmLoss(target, options, io)
     if (!dryRun) await withPeer(options, io, client => client.rollBack(target))
     io.result({ back: target, dryRun }, () => `This peer ${dryRun ? 'would go' : 'goes'} back from v${target}.`)
@@ -80,8 +79,8 @@ async function haltHere(target: HoldTarget, options: Options, io: Io): Promise<v
       target === 'all' ? client.changePolicy({ set: { hold: 'unload' } }) : client.hold(target)
     )
   // Look only now, because an upgrade can begin until the hold is in force.
-  const { versions, running: after } = await withPeer(options, io, client => client.status())
-  const warnings = versions
+  const after = await withPeer(options, io, client => client.status())
+  const warnings = after.versions
     .filter(
       ({ version, phase }) =>
         (target === 'all' || target === version) && occupiesLimit(phase) && phase !== 'rollingBack'
@@ -91,10 +90,16 @@ async function haltHere(target: HoldTarget, options: Options, io: Io): Promise<v
         `The upgrade to v${version} has already begun. To roll it back during its trial: instar halt --local ${version}`
     )
   io.result({ hold: target, dryRun, warnings }, () => doneText(target, 'held', dryRun, warnings))
-  if (target !== 'all' && (warnings.length > 0 || after.version >= target))
+  if (target !== 'all' && (warnings.length > 0 || hasReached(after, target)))
     throw new CheckFailed(
       `The hold comes too late to keep this peer away from v${target}: see instar status ${target}.`
     )
+}
+
+/** Whether the peer runs a version or a later one. For an update of Instar, it is not enough that the peer has passed its number. */
+function hasReached({ versions, running }: PeerStatus, version: number): boolean {
+  const update = versions.find(each => each.version === version && each.instar !== undefined)
+  return update ? update.phase === 'trial' || update.phase === 'committed' : version <= running.version
 }
 
 async function resumeHere(target: HoldTarget, options: Options, io: Io): Promise<void> {

@@ -2,7 +2,7 @@ import { existsSync } from 'node:fs'
 import { mkdtemp, readdir, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
-import { bundlesOfUpgrade, InstarError } from '@instar/core'
+import { InstarError, bundlesOfVersion } from '@instar/core'
 import { buildClass } from '../authoring/build-class.js'
 import { uploadBundles } from '../authoring/upload-bundles.js'
 import type { Command } from '../command.js'
@@ -32,7 +32,7 @@ async function addBundle(io: Io, path: string, options: PeerOptions & WriteOptio
   try {
     const folder = await bundlesIn(resolve(io.cwd, path), scratch)
     const bundles = (await readdir(folder)).flatMap(bundle => {
-      const user = log.find(({ descriptor }) => descriptor.classes.flatMap(bundlesOfUpgrade).includes(bundle))
+      const user = log.find(({ descriptor }) => bundlesOfVersion(descriptor).includes(bundle))
       return user === undefined ? [] : [{ bundle, version: user.version }]
     })
     if (bundles.length === 0)

@@ -10,7 +10,7 @@ import { addPassphraseOption, passphraseOf, type PassphraseOptions } from '../op
 import { addListenerOptions, listenersOf, type ListenerOptions } from '../options/listeners.js'
 import { adoptHelp, copyHelp, maybeAdopt, type AdoptOptions } from '../options/program.js'
 import { collect, parseCount } from '../options/values.js'
-import { runPeer } from './run-peer.js'
+import { launchPeer } from './launch-peer.js'
 
 interface Options extends JsonOptions, ListenerOptions, PassphraseOptions {
   readonly data?: string
@@ -46,7 +46,7 @@ export function addPeerStart(peer: Command): void {
     .run(async (io, options: Options) => {
       const dataDirectory = dataDirectoryOf(options, io)
       await assertBegun(dataDirectory)
-      await runPeer(io, { dataDirectory, ...settingsOf(options, io) })
+      await start({ dataDirectory, ...settingsOf(options, io) }, options, io)
     })
 }
 
@@ -72,8 +72,21 @@ export function addJoin(program: Command): void {
       const settings = settingsOf(options, io)
       if (options.adopt !== undefined) await assertStartOptions({ dataDirectory, ticket }, options, io)
       await maybeAdopt(options, dataDirectory, io)
-      await runPeer(io, { dataDirectory, ticket, ...settings })
+      await start({ dataDirectory, ticket, ...settings }, options, io)
     })
+}
+
+async function start(peer: NodeOptions, options: Options, io: Io): Promise<void> {
+  const { onlineKeys, passphraseFile, signer } = options
+  if (onlineKeys === undefined) return launchPeer(io, peer, [])
+  const { isOptedIn } = await import('@instar/node')
+  // An update restarts the peer when no person is there to type the passphrase.
+  const keys = onlineKeysOf(options, { ...io, canAsk: io.canAsk && !(await isOptedIn(peer)) })
+  return launchPeer(io, { ...peer, ...keys }, [
+    ...['--online-keys', onlineKeys],
+    ...(passphraseFile === undefined ? [] : ['--passphrase-file', passphraseFile]),
+    ...(signer === undefined ? [] : ['--signer', `${signer.index || signer.signers}/${signer.signers}`])
+  ])
 }
 
 /** Reads the ticket. @throws InstarError BadTicket, or BadInput for an invitation on the command line */
@@ -154,6 +167,7 @@ Settings, with examples (an empty value, as in --set metrics=, restores the defa
   http.origins=https://a.example  let web pages of these origins call the service
   http.requireToken=true          require a token even from callers on this machine
   public=false                    undo --public; also allowPrograms, http.public and tcp.public
+  selfUpdate=true                 install the authors' updates of Instar, which run outside the sandbox
   archive=true                    keep the code of all versions
   shareOutput=true                let members read the output of a failed version
   timing.heapMiB=1024             see docs/reference/configuration.md for timing, queue and policy`

@@ -27,8 +27,11 @@ function addPeerApprove(peer: Command): void {
     .run(async (io, version: number, options: PeerOptions & WriteOptions & { readonly now?: boolean }) => {
       const { dryRun: isDry = false, now = false } = options
       await withPeer(options, io, async client => {
-        const { floor } = await client.status()
-        if (version <= floor)
+        const { floor, versions } = await client.status()
+        if (
+          version <= floor &&
+          !versions.some(each => each.version === version && each.instar && each.phase !== 'committed')
+        )
           throw new CheckFailed(
             `This peer has committed v${floor}, so v${version} needs no approval: name a later version.`
           )

@@ -1,5 +1,6 @@
 import { parse, resolve } from 'node:path'
 import { defined } from '@instar/core'
+import { buildUpdate } from '../authoring/build-update.js'
 import { buildNext, readNetwork, writeUpgrade } from '../authoring/write-upgrade.js'
 import type { Command } from '../command.js'
 import { archiveSuffix, isFolderOrArchive } from '../files.js'
@@ -18,10 +19,18 @@ import { addTicketOption, maybeVisit, type TicketOptions } from '../signing/visi
 
 interface SourceOptions extends RepairOptions, ProgramOptions {
   readonly title?: string
+  readonly instar?: true
   readonly migrate?: string[]
 }
 
 type Words = readonly [string, ...string[]]
+
+/** The options that only a release of the service has. */
+const serviceFlags = [
+  ...['before-last', 'needs', 'health', 'probation', 'durability', 'back', 'irreversible', 'public'],
+  ...['supersedes', 'from', 'retire-after', 'retire-by'],
+  ...['migrate', 'ready', 'config', 'volume', 'endpoint', 'after-restore', 'start-timeout', 'stop-timeout']
+].map(name => `--${name}`)
 
 export function addRelease(program: Command): void {
   const command = program
@@ -29,14 +38,23 @@ export function addRelease(program: Command): void {
     .description(
       'Builds the next version, shows the plan, signs and publishes it, and follows the roll-out. A module with only a class, or the folder of a program, becomes a patch. If an earlier release has failed or is halted, the new one supersedes it. The command exits with 0 when all live peers have committed. Otherwise it names the peer, its error and the next command. If more signatures are needed, it leaves a proposal for the other signers and exits with 5.'
     )
+    .option('--instar', 'update Instar itself: name the archives of npm run pack server, one for each platform')
+    .notWith('--instar', serviceFlags)
   addReleaseOptions(addTicketOption(addSources(command)))
     .examples(
       'instar release ./counter.ts --keys ./keys',
       'instar release ./color-set.ts --title Colours --yes --no-wait',
       'instar release ./gitea-1.25.5',
+      'instar release --instar ./instar-0.3.0-linux-x64.tgz',
       'instar release ./notes-2 -- ./notes serve --dir {data} --port {port}'
     )
     .run(async (io, words: Words, given: ReleaseOptions & SourceOptions & TicketOptions) => {
+      if (given.instar === true)
+        return maybeVisit(given, io, async options => {
+          const view = await readNetwork(options, io)
+          io.line(`Reading ${words.join(', ')}…`)
+          await releaseUpgrade(await buildUpdate(words, view, options, io), view, options, io)
+        })
       const { modules, ...source } = sourcesOf(words, given, io)
       await maybeVisit({ ...given, ...source }, io, async options => {
         const view = await readNetwork(options, io)

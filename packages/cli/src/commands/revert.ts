@@ -11,7 +11,8 @@ import {
   occupiesLimit,
   type VersionLog,
   plural,
-  shortPeer
+  shortPeer,
+  updateAt
 } from '@instar/core'
 import type { PeerStatus } from '@instar/node/control'
 import { Option } from 'commander'
@@ -73,6 +74,11 @@ export function addRevert(program: Command): void {
 async function revert(options: Options, io: Io): Promise<void> {
   const { log, status } = await readNetwork(options, io)
   const version = log.length
+  if (updateAt(log, version) !== undefined)
+    throw new InstarError(
+      'BadInput',
+      `Version ${version} is an update of Instar: stop it with instar halt ${version}. To take back an earlier version, release the code before it with --supersedes.`
+    )
   const { on } = options
   const lowest = version === 1 ? 1 : lowestStartOf(log, badVersionsOf(log, status)[0]?.version ?? version)
   // One way back can fail at a peer, and the authors then try the other.

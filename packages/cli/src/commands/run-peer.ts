@@ -11,7 +11,8 @@ import { limitYoungGeneration } from './young-generation.js'
 /** `bundle-loader.mjs` has cached the compiled code by this time. */
 const codeCachedAfterMs = 3100
 
-export async function runPeer(io: Io, peerOptions: PeerOptions): Promise<void> {
+/** Runs a peer until it stops. Calls `restart` if it has stopped for another release of Instar. */
+export async function runPeer(io: Io, peerOptions: PeerOptions, restart?: () => void): Promise<void> {
   keepTicksFast()
   // Install the signal handlers first. In a container this process may be PID 1, which ignores signals that have no handler.
   const interrupts = new Interrupts(io)
@@ -26,10 +27,14 @@ export async function runPeer(io: Io, peerOptions: PeerOptions): Promise<void> {
     if (!interrupts.wasInterrupted()) {
       await serve(peer, peerOptions.dataDirectory, io).catch((thrown: unknown) => {
         // If Ctrl-C interrupts the start, errors of the start are expected. `peer.stopped` still reports real failures.
-        if (!interrupts.wasInterrupted()) throw thrown
+        if (!interrupts.wasInterrupted() && !peer.wantsRestart) throw thrown
       })
     }
     await peer.stopped
+    if (peer.wantsRestart) {
+      io.result({ restarts: true }, () => 'Restarting with another release of Instar.')
+      return restart?.()
+    }
     io.result({ stopped: true }, () => 'Stopped.')
     // End the process explicitly, because timers of libp2p would keep it alive for another second.
     io.exit(0)

@@ -1,3 +1,4 @@
+import { setTimeout } from 'node:timers/promises'
 import { durationWords, errorCodeOf, InstarError } from '@instar/core'
 import { readControlAccess, toPathError } from '@instar/node/control'
 import type { Io } from '../io.js'
@@ -57,4 +58,21 @@ function isAccessDenied(directory: string, thrown: unknown): boolean {
 function isAbort(thrown: unknown): boolean {
   const { name, code } = (thrown ?? {}) as { name?: unknown; code?: unknown }
   return name === 'AbortError' || name === 'TimeoutError' || code === 'ECONNRESET'
+}
+
+/** A hanging candidate keeps its peer down for some minutes. */
+const restartMsMax = 15 * 60_000
+
+/** Repeats an operation while the local peer restarts for an update of Instar. The operation must be safe to repeat. */
+export async function acrossRestarts<T>(operation: () => Promise<T>, io: Io): Promise<T> {
+  for (let sinceMs: number | undefined; ; await setTimeout(500))
+    try {
+      return await operation()
+    } catch (thrown) {
+      // Each start of the peer has a new secret, so access can be denied for a moment.
+      const isAway = /^(PeerNotRunning|Stopped|AccessDenied|ECONNRESET|EPIPE)$/.test(errorCodeOf(thrown))
+      if (!isAway || io.now() - (sinceMs ?? Infinity) > restartMsMax) throw thrown
+      if (sinceMs === undefined) io.line('Waiting for the local peer to restart…')
+      sinceMs ??= io.now()
+    }
 }

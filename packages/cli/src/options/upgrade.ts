@@ -82,7 +82,7 @@ const headings: Readonly<Record<string, readonly string[]>> = {
   'Health and data:': ['on', 'health', 'probation', 'durability', 'irreversible'],
   'Older versions:': ['supersedes', 'from', 'retire-after', 'retire-by'],
   'Programs:': ['migrate', 'ready', 'config', 'volume', 'endpoint', 'after-restore', 'start-timeout', 'stop-timeout'],
-  'Signing and publishing:': ['public', 'ticket', 'passphrase-file', 'trust-clock', 'out']
+  'Signing and publishing:': ['instar', 'public', 'ticket', 'passphrase-file', 'trust-clock', 'out']
 }
 
 function groupOptions(command: Command): Command {

@@ -1,24 +1,25 @@
+import { existsSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
 import {
-  bundlesOfUpgrade,
   partsOf,
   shortPeer,
   toClause,
   type Descriptor,
   durationWords,
-  InstarError
+  InstarError,
+  bundlesOfVersion
 } from '@instar/core'
 import type { DocumentVerdict, Submission, NeighbourHeads, PeerStatus } from '@instar/node/control'
 import type { FinishedProposals, OnlineKeys, Proposal, TrustState } from '@instar/signer'
 import { askIfIrreversible } from '../authoring/rollback.js'
 import { basesOf, newBundlesOf, uploadBundles } from '../authoring/upload-bundles.js'
 import { handOverBundle, maybeFetchBundle } from '../control/bundle-copies.js'
-import { withPeer } from '../control/connect.js'
+import { withPeer, acrossRestarts } from '../control/connect.js'
 import type { ControlClient } from '../control/control-client.js'
 import { Refused, SignaturesNeeded } from '../exit-code.js'
 import type { Io, Output } from '../io.js'
-import type { PeerOptions, WriteOptions } from '../options/global.js'
+import { type PeerOptions, type WriteOptions, dataDirectoryOf } from '../options/global.js'
 import type { KeystoreOptions } from '../options/keystore.js'
 import type { SpreadingOptions } from '../options/proposal.js'
 import type { IrreversibleOptions } from '../options/upgrade.js'
@@ -75,7 +76,10 @@ export async function publishProposals(
       isDry ? `Would publish ${text}.` : `${upperFirst(text)} is published.`
     )
   }
-  if (!isDry && options.wait > 0) await follow(ready, finished, options, io)
+  if (isDry || options.wait === 0) return finished
+  // An update of Instar can restart the local peer, and so can its halt.
+  const attempt = () => follow(ready, finished, options, io)
+  await (existsSync(join(dataDirectoryOf(options, io), 'launcher')) ? acrossRestarts(attempt, io) : attempt())
   return finished
 }
 
@@ -85,8 +89,8 @@ const graceMs = 10 * 60_000
 /** Describes the fixed times in a proposal's schedules that have passed since it was built. Unlike a deadline, they cannot move. */
 export function missedStarts(proposal: Proposal, nowMs: number): readonly string[] {
   if (proposal.kind !== 'upgrade') return []
-  const { classes, createdAt } = proposal.change.descriptor
-  return classes
+  const { classes, createdAt, instar } = proposal.change.descriptor
+  return (instar ? [instar] : classes)
     .flatMap(({ schedule }) => partsOf(schedule.strategy))
     .flatMap(part => ('time' in part ? part.time : []))
     .filter(time => Date.parse(createdAt) < Date.parse(time) && Date.parse(time) + graceMs < nowMs)
@@ -195,15 +199,16 @@ async function upload(
  * @throws InstarError BundleUnavailable if no member makes progress with a bundle for `patienceMs`
  */
 export function handOver(
-  { classes, version }: Descriptor,
+  descriptor: Descriptor,
   options: PeerOptions & VisitOptions,
   patienceMs: number,
   io: Io
 ): Promise<void> {
+  const { version, instar } = descriptor
   const isStaying = options.isVisitor !== true
   const operation = async (client: ControlClient): Promise<void> => {
     const holders = new Set<string>()
-    for (const bundle of new Set(classes.flatMap(bundlesOfUpgrade))) {
+    for (const bundle of new Set(bundlesOfVersion(descriptor))) {
       if (!(await client.bundle(bundle)).complete) continue
       const copies = await handOverBundle(client, bundle, patienceMs, io)
       const holder = copies.find(each => each.complete)?.peer
@@ -225,7 +230,8 @@ export function handOver(
     }
     if (holders.size > 0) io.result({ version, holders: [...holders] })
   }
-  return withPeer(options, io, operation, 'endless')
+  const attempt = () => withPeer(options, io, operation, 'endless')
+  return instar === undefined ? attempt() : acrossRestarts(attempt, io)
 }
 
 function publishedWords(

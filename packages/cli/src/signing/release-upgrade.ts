@@ -7,7 +7,7 @@ import { fileChangesOf, fileChangesText } from '../authoring/file-changes.js'
 import { peerPlanText, planUpgrade } from '../authoring/plan-upgrade.js'
 import { askIfIrreversible } from '../authoring/rollback.js'
 import { writeBuilt } from '../authoring/write-upgrade.js'
-import { withPeer } from '../control/connect.js'
+import { withPeer, acrossRestarts } from '../control/connect.js'
 import { SignaturesNeeded } from '../exit-code.js'
 import type { Io } from '../io.js'
 import type { ReleaseOptions } from '../options/upgrade.js'
@@ -34,7 +34,7 @@ export async function releaseUpgrade(
 ): Promise<void> {
   const { isComplete } = await import('@instar/signer')
   const { descriptor, log } = built
-  const { version } = descriptor
+  const { version, instar } = descriptor
   const out = resolve(io.cwd, options.out)
   await showPlan(built, view, options, io)
   if (options.dryRun === true) {
@@ -48,8 +48,11 @@ export async function releaseUpgrade(
   const trusted = await withPeer(options, io, async client => {
     await client.catchUp()
     const status = await client.wholeStatus()
-    assertNotBlocked(log, status)
-    await assertCodeIsHeld(log, status, client)
+    // An update of Instar does not wait behind the versions of the service.
+    if (instar === undefined) {
+      assertNotBlocked(log, status)
+      await assertCodeIsHeld(log, status, client)
+    }
     return (await readTrust(client, io.now())).trusted.state
   })
   const signers = await availableSigners(built.proposal, trusted, options.keystore)
@@ -77,9 +80,12 @@ export async function releaseUpgrade(
     })
   // The files of a program would fill the folder release by release. Modules stay for `instar peer add-bundle`, because only the same
   // release of Instar can build them again.
-  for (const id of descriptor.classes.flatMap(({ program }) => Object.values(program?.files ?? {})))
+  for (const id of [instar, ...descriptor.classes.map(each => each.program)].flatMap(each =>
+    Object.values(each?.files ?? {})
+  ))
     await rm(join(out, 'bundles', id), { recursive: true, force: true })
-  await awaitTimestamp(finished, options, options.timeout, io)
+  const stamped = () => awaitTimestamp(finished, options, options.timeout, io)
+  await (instar === undefined ? stamped() : acrossRestarts(stamped, io))
   if (options.wait) await followRollOut(log, options, io)
   else io.line(`To see its progress: instar status ${version}`)
 }

@@ -14,10 +14,11 @@ import {
   plural,
   shortPeer,
   phaseWords,
-  toClause
+  toClause,
+  updateAt
 } from '@instar/core'
 import type { NeighbourStatus, PeerStatus } from '@instar/node/control'
-import { withPeer } from '../control/connect.js'
+import { withPeer, acrossRestarts } from '../control/connect.js'
 import type { ControlClient } from '../control/control-client.js'
 import { CheckFailed } from '../exit-code.js'
 import type { Io } from '../io.js'
@@ -87,7 +88,8 @@ export function badVersionsOf(log: VersionLog, status: PeerStatus): readonly Bad
   // A failure still counts if its peer has gone silent, because the version may be the cause.
   const peers = admittedPeersOf(status)
   const floor = status.joined ? status.floor : peers.reduce((high, each) => Math.max(high, each.floor), 0)
-  return log.slice(Math.max(1, floor - 1)).flatMap(({ version }) => {
+  return log.slice(Math.max(1, floor - 1)).flatMap(({ version, descriptor }) => {
+    if (descriptor.instar !== undefined) return []
     const cause =
       haltOf(status, version) ?? [failureAt, doubtAt].flatMap(at => peers.map(each => at(each, version))).find(Boolean)
     return cause === undefined || supersederOf(log, version) !== undefined ? [] : [{ version, cause }]
@@ -168,8 +170,42 @@ export async function* pollStatus(options: PeerOptions, io: Io): AsyncGenerator<
 export async function followRollOut(log: VersionLog, options: PeerOptions, io: Io): Promise<void> {
   io.line('Following the roll-out. It continues if you press Ctrl-C.')
   const page = io.isJson ? undefined : await io.openPage?.()
-  const progress = new RollOutProgress(entryOf(log, log.length).descriptor.classes, io, page)
-  await awaitEnd(log, progress, options, io).finally(() => progress.close())
+  const { classes, instar } = entryOf(log, log.length).descriptor
+  const progress = new RollOutProgress(instar ? [{ ...instar, probationMs: 0 }] : classes, io, page)
+  await (instar ? awaitUpdate : awaitEnd)(log, progress, options, io).finally(() => progress.close())
+}
+
+/** Follows an update of Instar at the peers that take it. */
+async function awaitUpdate(
+  { length: version }: VersionLog,
+  progress: RollOutProgress,
+  options: PeerOptions,
+  io: Io
+): Promise<void> {
+  const look = () => withPeer(options, io, client => Promise.all([client.rollOut(version), client.wholeStatus()]))
+  for (;;) {
+    const [rollOut, status] = await acrossRestarts(look, io)
+    const { outcome, summary, states } = rollOut
+    const peers = rollOut.peers.filter(each => each.state !== 'stopped')
+    progress.show({ ...rollOut, peers }, livePeersOf(status), io.now())
+    const failed = peers.find(each => each.state === 'failed')
+    const counts = { version, committed: states.committed, peers: peers.length }
+    if (failed !== undefined || outcome === 'stopped') {
+      const error = failed
+        ? `The update failed at peer ${shortPeer(failed.peer)}: ${toClause(failed.detail ?? '')}`
+        : toClause(summary)
+      const next = `Release another update, or go on with instar resume ${version}. Releases of the service do not wait for it.`
+      progress.close()
+      io.result({ ...counts, done: false, peer: failed?.peer, error, next })
+      throw new CheckFailed(`${error}. ${next}`)
+    }
+    if (outcome === 'complete') {
+      const others = states.committed < rollOut.peers.length ? ` For the others, see instar status ${version}.` : ''
+      progress.close()
+      return io.result({ ...counts, done: true }, () => io.style('green', summary + others))
+    }
+    await setTimeout(300 + status.peers.length)
+  }
 }
 
 async function awaitEnd(log: VersionLog, progress: RollOutProgress, options: PeerOptions, io: Io): Promise<void> {
@@ -238,7 +274,9 @@ function obstacleOf(log: VersionLog, status: PeerStatus, pending: readonly PeerP
     }
   const { descriptor } = entryOf(log, version)
   const next = `Release a fix with instar release${otherWayBack(descriptor)}.`
-  const needed = log.map(each => each.version).filter(each => supersederOf(log, each) === undefined)
+  const needed = log
+    .map(each => each.version)
+    .filter(each => supersederOf(log, each) === undefined && !updateAt(log, each))
   for (const at of pending) {
     const { peer, running, floor } = at
     const back = at.versions.find(each => each.phase === 'rollingBack')

@@ -55,6 +55,22 @@ const progressSchema = z.object({
   isExcused: z.literal(true).optional()
 })
 
+const pendingSchema = progressSchema.extend({
+  chainId: chainIdPrefix,
+  reason: z.string().max(300).optional(),
+  /** Set if the host process keeps crashing on this version, and the version is not committed. See `announcesCrashLoop`. */
+  keepsCrashing: z.literal(true).optional(),
+  /** Set if the peer cannot go on for a reason of its own, such as a hold or a full disk. Other peers do not wait for it. */
+  isBlocked: z.literal(true).optional(),
+  /** The evidence, if the rehearsal or the trial is in doubt. */
+  doubt: z.string().max(300).optional(),
+  /** The machine-readable reason why the upgrade is delayed. */
+  wait: waitSchema.optional()
+})
+
+/** An announcement lists at most this many updates of Instar. */
+export const updatesMax = 4
+
 /** An announcement lists at most this many failures of superseded versions. */
 export const pastFailuresMax = 4
 
@@ -114,22 +130,9 @@ const announcementSchema = z.object({
    * All versions that this peer has neither committed nor retired, in ascending order. The list also has the floor, if a repair has
    * superseded it. `reason` explains a delay or a failure (R18).
    */
-  versions: z
-    .array(
-      progressSchema.extend({
-        chainId: chainIdPrefix,
-        reason: z.string().max(300).optional(),
-        /** Set if the host process keeps crashing on this version, and the version is not committed. See `announcesCrashLoop`. */
-        keepsCrashing: z.literal(true).optional(),
-        /** Set if the peer cannot go on for a reason of its own, such as a hold or a full disk. Other peers do not wait for it. */
-        isBlocked: z.literal(true).optional(),
-        /** The evidence, if the rehearsal or the trial is in doubt. */
-        doubt: z.string().max(300).optional(),
-        /** The machine-readable reason why the upgrade is delayed. */
-        wait: waitSchema.optional()
-      })
-    )
-    .max(16),
+  versions: z.array(pendingSchema).max(16),
+  /** Present if the peer takes updates of Instar: the release that it has committed, and its progress with later ones. */
+  updates: z.object({ committed: z.string().max(40), versions: z.array(pendingSchema).max(updatesMax) }).optional(),
   /** The newest superseded versions that had failed at this peer. A peer that does not know the repair yet still needs these reports. */
   pastFailures: z
     .array(progressSchema.refine(({ phase }) => isFailurePhase(phase), 'not a failure'))
@@ -198,7 +201,8 @@ export function decisivePartOf(progress: Announcement['versions'][number]): read
 
 /** Reads an announcement, and adds the fields that travel `apart` from it. The caller must have verified its signature. Never throws. */
 export function parseAnnouncement(payload: Uint8Array, apart: object = {}): Verdict<Announcement> {
-  const json = parseBoundedJson(payload, { bytesMax: announcementBytesMax, depthMax: 5, itemsMax: 500 })
+  // The limits leave room for the fields of later releases, because a peer bans a sender that exceeds them.
+  const json = parseBoundedJson(payload, { bytesMax: announcementBytesMax, depthMax: 8, itemsMax: 800 })
   if (json.verdict !== 'accept') return json
   const parsed = announcementSchema.safeParse(
     typeof json.value === 'object' ? { ...(json.value as object), ...apart } : json.value

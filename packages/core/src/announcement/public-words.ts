@@ -11,7 +11,14 @@ export function toPublicContent(content: AnnouncementContent): AnnouncementConte
     const { reason, doubt } = each
     return { ...each, ...defined({ reason: reason && toPublic(reason), doubt: doubt && withoutQuotation(doubt) }) }
   })
-  return { ...content, versions }
+  const updates = content.updates && {
+    ...content.updates,
+    versions: content.updates.versions.map(each => ({
+      ...each,
+      ...defined({ reason: each.reason && withoutQuotation(each.reason) })
+    }))
+  }
+  return { ...content, versions, ...defined({ updates }) }
 }
 
 /** After these words, such as the name of a schedule, a colon is followed by more of Instar's own words. */

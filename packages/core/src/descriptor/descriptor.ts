@@ -10,14 +10,15 @@ import {
   durationUpTo,
   hexDigest,
   isoTime,
-  versionNumber
+  versionNumber,
+  releaseNumber
 } from './fields.js'
 import { accept, reject, type Verdict } from '../verdict.js'
 import { healthSchema } from '../health/policy.js'
 import { needsSchema } from './needs.js'
 import { flawOfReplicated, programSchema } from './program.js'
 import { runtimePattern } from './runtime.js'
-import { functionsOf, scheduleSchema, soakMsOf } from './schedule.js'
+import { functionsOf, scheduleSchema, soakMsOf, partsOf } from './schedule.js'
 import { flawOfStarts } from './starts.js'
 
 /** The size limit of a descriptor. */
@@ -116,6 +117,15 @@ const classUpgradeSchema = z.strictObject({
   })
 })
 
+const updateSchema = z.strictObject({
+  release: releaseNumber,
+  /** The id of the bundle with the unpacked archive, for each platform such as `linux-x64`. */
+  files: z.record(z.string().regex(/^[a-z0-9]{1,20}-[a-z0-9]{1,20}$/), hexDigest),
+  schedule: scheduleSchema,
+  /** How long the release must run on trial before a peer commits it. */
+  stableMs: durationUpTo(1)
+})
+
 const descriptorSchema = z.strictObject({
   format: z.literal(1),
   network: hexDigest,
@@ -138,8 +148,13 @@ const descriptorSchema = z.strictObject({
    * `snapshot`, a program returns to its snapshot instead, once its operator has approved.
    */
   reverts: z.literal([true, 'snapshot']).optional(),
-  classes: z.array(classUpgradeSchema).min(1).max(64)
+  /** Present if the version is an update of Instar. Such a version changes no class. */
+  instar: updateSchema.optional(),
+  classes: z.array(classUpgradeSchema).max(64)
 })
+
+/** A release of Instar, and the terms on which peers update to it. */
+export type InstarUpdate = Readonly<z.infer<typeof updateSchema>>
 
 /** How an upgrade changes one class. */
 export type ClassUpgrade = Readonly<z.infer<typeof classUpgradeSchema>>
@@ -182,6 +197,11 @@ export function bundlesOfUpgrade(upgrade: ClassUpgrade): readonly string[] {
   return [...codeOfUpgrade(upgrade).map(each => each.bundle), ...Object.values(upgrade.program?.files ?? {})]
 }
 
+/** Returns the ids of all bundles that a version names. */
+export function bundlesOfVersion({ classes, instar }: Descriptor): readonly string[] {
+  return [...classes.flatMap(bundlesOfUpgrade), ...Object.values(instar?.files ?? {})]
+}
+
 /** Returns the declared calls of all code in a class upgrade: those of the class, and those of its simulation objects. */
 export function callsOfUpgrade({
   calls = [],
@@ -211,7 +231,17 @@ function flawOf(descriptor: Descriptor): string | undefined {
         flawOfReplicated(each)
     )
     .find(flaw => flaw !== undefined)
-  return flawOfStarts(descriptor) ?? classFlaw
+  return flawOfUpdate(descriptor) ?? flawOfStarts(descriptor) ?? classFlaw
+}
+
+function flawOfUpdate({ instar, classes, version, supersedes }: Descriptor): string | undefined {
+  if (instar === undefined) return classes.length === 0 ? 'it changes neither a class nor Instar' : undefined
+  if (version === 1 || classes.length + supersedes.length > 0)
+    return 'an update of Instar cannot be the first version, change a class or supersede a version'
+  const { strategy, beforeLast } = instar.schedule
+  if (beforeLast !== undefined || partsOf(strategy).some(({ type }) => type === 'function' || type === 'afterClass'))
+    return 'the schedule of an update of Instar cannot use a scheduling function, `afterClass` or `beforeLast`'
+  return flawOfSoak({ ...instar, newClass: 'Instar' })
 }
 
 /** Checks that a class upgrade names no version that comes after it. */
@@ -228,7 +258,11 @@ function flawOfReferences(upgrade: ClassUpgrade, version: number): string | unde
  * Checks that trials last at least as long as the schedule's `soakMs`. The next roll-out stage begins when the trials end, so shorter
  * trials would cut the soak time short.
  */
-function flawOfSoak({ newClass, schedule, stableMs }: ClassUpgrade): string | undefined {
+function flawOfSoak({
+  newClass,
+  schedule,
+  stableMs
+}: Pick<ClassUpgrade, 'newClass' | 'schedule' | 'stableMs'>): string | undefined {
   return stableMs < soakMsOf(schedule.strategy)
     ? `the trials of ${newClass} end before the soak time of its schedule: \`stableMs\` must be at least as long`
     : undefined

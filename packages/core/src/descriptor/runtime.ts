@@ -6,6 +6,23 @@ export function seriesOf(release: string): string {
   return `${release.split('.', 2).join('.')}.0`
 }
 
+/**
+ * The releases that can run what this release builds. Peers that have not updated must keep getting the service's releases. So raise this
+ * only if bundles need a newer host, and never above the series before this one.
+ */
+export const builtRuntime = '>=0.2.0'
+
+/** Whether a release comes after another one. False if either text is not a release. */
+export function isLaterRelease(release: string, other: string): boolean {
+  return canRun(`>=${other}`, release) && !canRun(`>=${release}`, other)
+}
+
+/** Whether a release is more than one series ahead of another. It then need not read the data of that release, or talk to it. */
+export function skipsSeries(release: string, other: string): boolean {
+  const [major = 0, minor = 0] = other.split('.').map(Number)
+  return isLaterRelease(seriesOf(release), `${major}.${minor + 1}.0`) && seriesOf(release) !== `${major + 1}.0.0`
+}
+
 /** Whether a text names a later release of Instar than this one. */
 export function isNewerInstar(release: string): boolean {
   return runtimePattern.test(`>=${release}`) && !canRun(`>=${release}`, instarVersion)

@@ -1,5 +1,6 @@
+import { durationWords } from '../words.js'
 import type { SimulationModel } from './fields.js'
-import type { ClassUpgrade } from './descriptor.js'
+import type { ClassUpgrade, InstarUpdate } from './descriptor.js'
 import { healthWords } from '../health/policy.js'
 import { keepsSnapshot } from './program.js'
 import { coverageWords } from './volumes.js'
@@ -115,4 +116,12 @@ const backWords: Readonly<Record<ClassUpgrade['back'], string>> = {
     "by the author's reverse transform, and callers wait as long as that takes; the trial's data is SET ASIDE for the operator, and the service LOSES:",
   copy: 'to the state before the upgrade; calls acknowledged during the trial are UNDONE, and their data is SET ASIDE for the operator; calls that the trial has made to other peers are NOT undone',
   none: 'NONE: a peer that has upgraded stays on the new version'
+}
+
+/** Describes the trial and the rollback of an update of Instar, like {@link upgradeWords}. */
+export function updateWords({ stableMs }: InstarUpdate): Pick<UpgradeWords, 'health' | 'back'> {
+  return {
+    health: `the new release must run the service for ${durationWords(stableMs, 'exact')}, and must sync and fetch from another member`,
+    back: 'to the previous release of Instar, after two crashes, a hang or a halt; all data is kept'
+  }
 }

@@ -1,4 +1,4 @@
-import { isChangingVersion, isOutOfService, slotViewOf } from '../hosting/standing.js'
+import { isChangingVersion, isOutOfService, slotViewOf, isUpdatingInstar } from '../hosting/standing.js'
 import type { Now } from '../now.js'
 import {
   busyGroup,
@@ -24,6 +24,7 @@ type Purpose = NonNullable<PeerState['slots']['purpose']>
 
 /** Returns what is known to keep this peer from getting a slot (R17). An open gate is no permission: only `askForSlot` gives that. */
 export function limitGate(state: Readonly<PeerState>, purpose: Purpose, now: Now): GateState {
+  if (waitsForUpdate(state, purpose)) return updateGate
   const view = limitedView(state, purpose, now)
   if (view === undefined) return open
   const last = lastMemberGate(state, view, purpose, now)
@@ -37,6 +38,7 @@ export function limitGate(state: Readonly<PeerState>, purpose: Purpose, now: Now
 
 /** Asks the groups of this peer for a slot. If the result is open, the peer may go down in this step. Ask in each step until then. */
 export function askForSlot({ state, now }: Turn, purpose: Purpose): GateState {
+  if (waitsForUpdate(state, purpose)) return updateGate
   const view = limitedView(state, purpose, now)
   if (view === undefined) return open
   const last = lastMemberGate(state, view, purpose, now)
@@ -59,6 +61,13 @@ export function awaitedGroup(state: Readonly<PeerState>, now: Now): FullGroup | 
 /** Names a group within a sentence. */
 export function groupWords({ group }: Group): string {
   return group === undefined ? 'the cluster' : `group ${group}`
+}
+
+const updateGate = closed('limit', 'R17', 'it waits until the trial of an update of Instar has ended here')
+
+/** Two trials at once would blame each other. The new version might also need the release that is on trial. */
+function waitsForUpdate(state: Readonly<PeerState>, purpose: Purpose): boolean {
+  return purpose !== 'restart' && isUpdatingInstar(state) && scheduleOf(state, purpose) !== undefined
 }
 
 /** Returns undefined if no limit applies. A version that does not change the class takes no member down. */

@@ -55,7 +55,7 @@ const flappingFrom = 6
 
 function standingOf(state: Readonly<PeerState>, now: Now): AnnouncedSlot['standing'] {
   const { host, slots } = state
-  if (isChangingVersion(state) || isOutOfService(state, now)) return 'down'
+  if (isChangingVersion(state) || isUpdatingInstar(state) || isOutOfService(state, now)) return 'down'
   if (isRestarting(state) || host.isSpent) return 'recovering'
   const program = host.plan?.object.program
   if (program === undefined || hasLasted(slots, 'passed', caughtUpMsOf(program))) return 'up'
@@ -71,6 +71,11 @@ export function hasCededTurn(state: Readonly<PeerState>, version: number, now: N
   const view = slotViewOf(state, now)
   if (view?.self.slot.standing !== 'down' && view?.self.slot.standing !== 'behind') return false
   return [...view.others.values()].some(({ slot }) => slot.cedes === version)
+}
+
+/** Whether this peer is between its restart for an update of Instar and the commit or the return. All that time it holds its slot. */
+export function isUpdatingInstar({ update }: Readonly<PeerState>): boolean {
+  return [...update.versions.values()].some(({ phase }) => occupiesLimit(phase))
 }
 
 /** Whether this peer is between the start of an upgrade and its commit or rollback. All that time it holds its slot. */

@@ -19,6 +19,7 @@ import type { PeerState } from '../state/state.js'
 import { crashLoopOf, crashLoopWords } from '../health/crashes.js'
 import type { Turn } from '../state/turn.js'
 import { doubtOf } from '../hosting/in-doubt.js'
+import { announcedUpdates } from './update/update-progress.js'
 
 const reasonCharactersMax = 300
 const versionsMax = 16
@@ -47,7 +48,7 @@ function contentOf(state: PeerState, lineage: Lineage, now: Now): AnnouncementCo
   const served = servedRange(state)
   return {
     class: classAt(log, lineage, state.running).className,
-    ...defined({ name: state.config.name, slot: state.slots.own }),
+    ...defined({ name: state.config.name, slot: state.slots.own, updates: announcedUpdates(state) }),
     groups: [...state.config.groups],
     ...defined({ labels: Object.keys(state.config.labels).length === 0 ? undefined : { ...state.config.labels } }),
     ...loadOf(state),

@@ -52,8 +52,18 @@ export function receiveSilence({ state, now }: Turn, { peers, silentMs }: Extrac
 function readBySchedules(entry: RosterEntry | undefined): readonly unknown[] {
   // Schedules do not read announcements of peers that are not admitted.
   if (entry === undefined || entry.admission.by === 'nothing') return []
-  const { class: className, groups, labels, running, floor, served, versions, pastFailures } = entry.announcement
-  const phases = versions.map(decisivePartOf)
+  const {
+    class: className,
+    groups,
+    labels,
+    running,
+    floor,
+    served,
+    versions,
+    pastFailures,
+    updates
+  } = entry.announcement
+  const phases = [versions.map(decisivePartOf), updates?.committed, updates?.versions.map(decisivePartOf)]
   return [phases, pastFailures, className, groups, labels, running, floor, served, entry.admission, isLive(entry)]
 }
 

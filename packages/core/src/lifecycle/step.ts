@@ -11,6 +11,7 @@ import {
   maybeForgetDeparted,
   watchCertificateValidity
 } from './receive-announcement.js'
+import { driveUpdates, updateTaskDone } from './update/update.js'
 import { catchUp } from './upgrade/catch-up.js'
 import { decide, followTrusted, learnVersions, trustVersion, updateRanVersions } from '../state/history.js'
 import { simulationBuilt } from './introduce/building.js'
@@ -124,6 +125,7 @@ function runRules(turn: Turn): void {
   if (turn.entries.slice(decidedCount).some(each => each.type === 'phase' && each.phase === 'introduced'))
     wakeAtMono(turn, turn.now.monoMs)
   driveProbes(turn)
+  driveUpdates(turn)
   driveSlots(turn)
   watchCrashLoop(turn)
   fillArchive(turn)
@@ -239,6 +241,9 @@ function applyFact(turn: Turn, fact: Fact): void {
     case 'load':
       state.callsPerSecond = fact.callsPerSecond
       return
+    case 'calls':
+      state.update.calls = fact.figures
+      return
     case 'oldStates':
       state.oldStates = fact.states
       return
@@ -264,6 +269,7 @@ function done(turn: Turn, id: number, outcome: Outcome): void {
     return
   }
   if (outcome.of === 'checkMember') return memberChecked(turn, id, outcome)
+  if (outcome.of === 'updateInstar') return updateTaskDone(turn, id, outcome)
   if (outcome.of === 'clean') return cleaned(turn, id)
   if (outcome.of === 'rehearseState') {
     const rehearsing = [...state.versions.values()].find(each => each.rehearsal.effect === id)
@@ -283,7 +289,7 @@ function done(turn: Turn, id: number, outcome: Outcome): void {
     return
   }
   if (outcome.of === 'rehearse' && state.walk?.effect === id) return walkRehearsed(turn, state.walk, outcome)
-  const progress = [...state.versions.values()].find(each => each.effect === id)
+  const progress = [...state.versions.values(), ...state.update.versions.values()].find(each => each.effect === id)
   if (progress === undefined) return
   if (outcome.of === 'evaluateSchedule') scheduleEvaluated(turn, progress, outcome)
   else rehearsed(turn, progress, outcome)

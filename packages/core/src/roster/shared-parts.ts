@@ -21,6 +21,7 @@ export class SharedParts {
     copy.running = this.#share(copy.running, last?.running)
     if (copy.labels !== undefined) copy.labels = this.#share(copy.labels, last?.labels)
     if (copy.served !== undefined) copy.served = this.#share(copy.served, last?.served)
+    if (copy.updates !== undefined) copy.updates = this.#share(copy.updates, last?.updates)
     if (copy.pastFailures !== undefined) copy.pastFailures = this.#share(copy.pastFailures, last?.pastFailures)
     copy.versions = copy.versions.some(({ wait }) => wait !== undefined)
       ? copy.versions.map(each => this.#versionOf(each))

@@ -6,6 +6,7 @@ import type { CodeRef } from '../descriptor/fields.js'
 import type { JournalEntry } from './journal-entries.js'
 import type { SwitchPurpose } from './host-state.js'
 import type { RoundTripPlans } from './rehearsed-state.js'
+import type { UpdateTask } from './update.js'
 
 /**
  * The actions that the core asks the calling code to run. The calling code first writes `persist` to disk (§11), then starts the other
@@ -75,6 +76,7 @@ export type Effect =
     }
   /** Run the `ready` and `caughtUp` checks of the running program (§3). */
   | { readonly effect: 'checkMember'; readonly id: number }
+  | { readonly effect: 'updateInstar'; readonly id: number; readonly task: UpdateTask }
   | { readonly effect: 'announce'; readonly content: AnnouncementContent }
   /** These peers have departed (§14). Delete their stored announcements. */
   | { readonly effect: 'forgetPeers'; readonly peers: readonly string[] }

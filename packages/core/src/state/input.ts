@@ -8,10 +8,11 @@ import type { Admission } from '../roster/admission.js'
 import type { Group } from '../roster/slots.js'
 import type { RehearsedState } from './rehearsed-state.js'
 import type { PolicyField, PolicyOverrides } from '../config.js'
-import type { CallReport, FailedCall, FailedOutgoingCall } from '../health/error-rate.js'
+import type { CallReport, FailedCall, FailedOutgoingCall, CallFigures } from '../health/error-rate.js'
 import type { ProbeOutcome } from '../health/probes.js'
 import type { Now } from '../now.js'
 import type { AnswerFigures } from '../health/doubt.js'
+import type { Launch } from './update.js'
 
 /**
  * The version of the stored state, from its `meta` record (§10). After an interrupted upgrade through several versions, `walkedTo` is the
@@ -35,6 +36,7 @@ export type Fact =
        * them (§6).
        */
       readonly others?: readonly Descriptor[]
+      readonly launch?: Launch
     }
   /**
    * The trust documents now contain this version. Versions arrive in order. A different descriptor for a known version replaces that
@@ -157,6 +159,8 @@ export type Fact =
   | { readonly fact: 'stateRehearsed'; readonly version: number; readonly outcome: RehearsalOutcome }
   /** The recent rate of calls to the object, per second. Sent whenever the rate changes. */
   | { readonly fact: 'load'; readonly callsPerSecond: number }
+  /** The results of all calls since the peer's start. Sent before an update of Instar, and during its trial. */
+  | { readonly fact: 'calls'; readonly figures: CallFigures }
   /** The current list of state backups from earlier versions. Sent whenever the list changes. */
   | { readonly fact: 'oldStates'; readonly states: readonly OldState[] }
   /** The operator asks the peer to remove unneeded bundles and states now. */
@@ -176,10 +180,10 @@ export type Outcome =
   | { readonly of: 'clean'; readonly ok: true }
 
 export type LoadOutcome =
-  | { readonly of: 'fetchBundle' | 'rehearse'; readonly ok: true }
+  | { readonly of: 'fetchBundle' | 'rehearse' | 'updateInstar'; readonly ok: true }
   /** `transient`: the code is not at fault, and a retry can help. */
   | {
-      readonly of: 'fetchBundle' | 'rehearse'
+      readonly of: 'fetchBundle' | 'rehearse' | 'updateInstar'
       /** Whether a fetch has ended because no peer sent anything for a while. */
       readonly isStalled?: boolean
       readonly ok: false

@@ -4,6 +4,7 @@ import type { RehearsedState } from './rehearsed-state.js'
 import type { PolicyOverrides } from '../config.js'
 import type { Lineage } from '../version-log/version-log.js'
 import type { AnswerFigures, RehearsalDoubt, TrialDoubt } from '../health/doubt.js'
+import type { UpdateRecord } from './update.js'
 
 /**
  * An entry of the journal. The peer writes each entry to disk before acting on it (§11), and rebuilds its state from the entries after a
@@ -101,6 +102,8 @@ export type JournalEntry =
    * start to check whether the restore succeeded. The next `running` entry marks the end of the restore.
    */
   | { readonly type: 'restore'; readonly version: number; readonly chainId: string; readonly atMs: number }
+  /** The progress of an update of Instar. The entry replaces the previous one for its version. */
+  | ({ readonly type: 'update' } & Readonly<UpdateRecord>)
   /** An operator has reset this peer. It joins the network like a new peer, even if it once created the network (§6). */
   | { readonly type: 'reset'; readonly atMs: number }
   /**
@@ -152,5 +155,6 @@ const types: ReadonlySet<string> = new Set<JournalEntry['type']>([
   'reset',
   'rehearsed',
   'quiet',
-  'restore'
+  'restore',
+  'update'
 ])

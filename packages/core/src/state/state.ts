@@ -1,3 +1,4 @@
+import { type CallFigures, noCalls } from '../health/error-rate.js'
 import type { PeerCount, WaveWait } from './schedule-inputs.js'
 import type { AnnouncedWait, AnnouncementContent, VersionRef } from '../announcement/announcement.js'
 import type { WaitCause } from './gate.js'
@@ -10,6 +11,7 @@ import type { PastFailure, Phase } from '../phase.js'
 import { createSlotState, type SlotState } from './slot-state.js'
 import type { RehearsedState } from './rehearsed-state.js'
 import type { RehearsalDoubt } from '../health/doubt.js'
+import type { Launch, UpdateRecord, UpdateTask } from './update.js'
 
 /**
  * Everything that one peer knows and has decided. Only `step` changes it. `step` can modify this object in place, so callers must continue
@@ -23,6 +25,7 @@ export interface PeerState {
   epoch: number
   /** The id of the last effect. Ids can safely restart from 0 in each process, because results from an earlier process never arrive. */
   lastEffect: number
+  update: UpdateState
 
   // Knowledge about the network
   /**
@@ -116,7 +119,7 @@ export interface PeerState {
 }
 
 /** A signed order that stops the roll-out of one version (§4). */
-interface Halt {
+export interface Halt {
   /** Whether peers must also unload the version's simulation objects, and so stop serving the version. */
   readonly unload: boolean
   readonly reason: string
@@ -219,6 +222,21 @@ export interface VersionProgress {
   probe: ProbeState
 }
 
+/** This peer's progress with updates of Instar. It is separate from `versions`, which passes an update like a version of another class. */
+interface UpdateState {
+  launch: Launch
+  readonly versions: Map<number, UpdateProgress>
+  /** The running `updateInstar` effect. There is at most one. */
+  work?: { readonly id: number; readonly task: UpdateTask } | undefined
+  /** The calls that this process has answered. */
+  calls: CallFigures
+  /** Whether this process has synced with another member, and has fetched a bundle from it. */
+  hasProof: boolean
+}
+
+/** The progress of one update of Instar. It has the form of a version's progress, so that the same gates apply. */
+export type UpdateProgress = VersionProgress & Omit<UpdateRecord, keyof VersionProgress>
+
 interface ScheduleAnswer {
   readonly decision: 'upgrade' | 'wait'
   readonly reason: string
@@ -305,6 +323,7 @@ export function createPeerState(config: PeerConfig): PeerState {
     damage: undefined,
     epoch: 0,
     lastEffect: 0,
+    update: { launch: { bundles: [] }, versions: new Map(), calls: noCalls, hasProof: false },
     log: [],
     trusted: [],
     freshUntilMs: 0,

@@ -1,9 +1,9 @@
 import { toClause } from '../words.js'
-import { supersederOf } from '../version-log/version-log.js'
+import { supersederOf, updateAt } from '../version-log/version-log.js'
 import { conflictAt } from './history.js'
 import { effectivePolicy } from './policy.js'
 import { snapshotRevertOf } from './snapshot-revert.js'
-import type { PeerState } from './state.js'
+import type { Halt, PeerState } from './state.js'
 import { lacksUpgrade } from '../version-log/layout.js'
 
 /** The reason why this peer must stop working on a version, such as a halt or a fork. It applies even if all upgrade checks pass. */
@@ -45,8 +45,23 @@ export function isKeptOut(state: Readonly<PeerState>, version: number): boolean 
   )
 }
 
+/** Returns the halt of a version of the service. A peer passes a halted update of Instar, which would otherwise block all later versions. */
+export function serviceHaltOf({ log, halted }: Readonly<PeerState>, version: number): Halt | undefined {
+  return updateAt(log, version) === undefined ? halted.get(version) : undefined
+}
+
+/** Like {@link stopOf}, for the installation of an update of Instar. */
+export function updateStopOf(state: Readonly<PeerState>, version: number): Stop | undefined {
+  if (supersederOf(state.log, version) !== undefined) return stopOf(state, version)
+  return haltOrForkOf(state, version, state.halted.get(version))
+}
+
 /** Returns the fork or halt that stops this version, or undefined (R20, §6, §4). */
-export function haltOrForkOf(state: Readonly<PeerState>, version: number): Stop | undefined {
+export function haltOrForkOf(
+  state: Readonly<PeerState>,
+  version: number,
+  halt = serviceHaltOf(state, version)
+): Stop | undefined {
   const forked = Math.min(...[...state.forked].filter(each => each <= version))
   if (Number.isFinite(forked)) {
     const reason = `two valid descriptors of version ${forked} are known: no peer upgrades to it until the root role decides`
@@ -54,7 +69,6 @@ export function haltOrForkOf(state: Readonly<PeerState>, version: number): Stop 
   }
   const at = conflictAt(state)
   if (at !== undefined && at <= version) return { phase: 'forked', rule: '§6', reason: decisionWords(state, at) }
-  const halt = state.halted.get(version)
   if (halt === undefined) return undefined
   return {
     phase: 'halted',

@@ -48,6 +48,7 @@ export function progressOf(state: PeerState, version: number): VersionProgress {
   return progress
 }
 
+/** Returns the progress of a version at which nothing has happened yet. */
 export function newProgress(version: number, phase: Phase, wallMs: number): VersionProgress {
   return {
     version,

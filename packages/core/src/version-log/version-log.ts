@@ -1,5 +1,5 @@
 import { fromHex, sha256Hex } from '../codec/hash.js'
-import { descriptorHash, type ClassUpgrade, type Descriptor } from '../descriptor/descriptor.js'
+import { descriptorHash, type ClassUpgrade, type Descriptor, type InstarUpdate } from '../descriptor/descriptor.js'
 import { startOf } from '../descriptor/starts.js'
 import { invariant } from '../errors.js'
 
@@ -230,4 +230,9 @@ export function classesAt(log: VersionLog, version: number): ReadonlyMap<string,
     before = v
   }
   return classes
+}
+
+/** Returns the update of Instar that a version delivers. Undefined for a version of the service, and for an unknown one. */
+export function updateAt(log: VersionLog, version: number): InstarUpdate | undefined {
+  return log[version - 1]?.descriptor.instar
 }

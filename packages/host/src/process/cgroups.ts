@@ -101,10 +101,11 @@ export class Cgroups {
   }
 }
 
-/** A process that has just ended is no obstacle either. */
+/** The peer's launcher is no obstacle either, and neither is a process that has just ended. */
 function isOfPeer(pid: number): boolean {
   const parent = findProcess(pid)?.parent
-  return pid === process.pid || (pid > 1 && (parent === undefined || isOfPeer(parent)))
+  const isLauncher = pid === process.ppid && String(pid) === process.env['INSTAR_LAUNCHER']
+  return pid === process.pid || isLauncher || (pid > 1 && (parent === undefined || isOfPeer(parent)))
 }
 
 function ownCgroup(): string {

@@ -1,4 +1,13 @@
-import { bundlesOfUpgrade, comparePhases, isAdmitted, phaseAt, type Now, type PeerState } from '@instar/core'
+import {
+  bundlesOfUpgrade,
+  comparePhases,
+  isAdmitted,
+  phaseAt,
+  type Now,
+  type PeerState,
+  bundlesOfVersion,
+  updateProgressIn
+} from '@instar/core'
 
 /**
  * Returns the neighbours from which this peer may download a bundle. The code of a new version must wait until this peer has synced with an
@@ -29,13 +38,15 @@ export function isStillSpreading(
   bundle: string,
   now: Now
 ): boolean {
-  const user = state.log.find(({ descriptor }) => descriptor.classes.flatMap(bundlesOfUpgrade).includes(bundle))
+  const user = state.log.find(({ descriptor }) => bundlesOfVersion(descriptor).includes(bundle))
   if (user === undefined) return false
   const members = neighbours
     .flatMap(peer => state.roster.get(peer) ?? [])
     .filter(entry => isAdmitted(state, entry, now))
-  const waiting = members.filter(
-    ({ announcement }) => comparePhases(phaseAt(announcement, user.version) ?? 'known', 'fetching') <= 0
-  )
+  const { version, instar } = user.descriptor
+  const waiting = members.filter(({ announcement }) => {
+    const phase = instar ? updateProgressIn(announcement, { ...instar, version }).phase : phaseAt(announcement, version)
+    return comparePhases(phase ?? 'known', 'fetching') <= 0
+  })
   return 2 * waiting.length > members.length
 }

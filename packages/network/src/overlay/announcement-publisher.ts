@@ -207,6 +207,7 @@ function changeBetween(before: AnnouncementContent | undefined, after: Announcem
   const differ = (partOf: (content: AnnouncementContent) => unknown): boolean =>
     JSON.stringify(partOf(before)) !== JSON.stringify(partOf(after))
   if (differ(content => urgentPart(withoutSteps(content)))) return 'urgent'
+  if (differ(({ updates }) => [updates?.committed, updates?.versions.map(decisivePartOf)])) return 'urgent'
   if (differ(urgentPart)) return 'step'
   if (differ(withoutExplanations)) return 'slow'
   return differ(content => content) ? 'explanation' : undefined
@@ -235,7 +236,11 @@ function withoutSteps(content: AnnouncementContent): AnnouncementContent {
 }
 
 function withoutExplanations(content: AnnouncementContent): AnnouncementContent {
-  return { ...content, versions: content.versions.map(({ reason: _reason, wait: _wait, ...rest }) => rest) }
+  return {
+    ...content,
+    updates: undefined,
+    versions: content.versions.map(({ reason: _reason, wait: _wait, ...rest }) => rest)
+  }
 }
 
 function urgentPart({ running, floor, served, versions, slot }: AnnouncementContent): string {

@@ -2,18 +2,21 @@
 
 import { readFile } from 'node:fs/promises'
 import { InstarError, instarVersion, isNewerInstar, type ErrorCode } from '@instar/core'
-import { dataPaths, onDisk, replaceFile } from '@instar/disk'
+import { dataPaths, isThere, onDisk, replaceFile } from '@instar/disk'
 import * as z from 'zod'
 
-/** Raise this number if one release would misread the directory of another, or would lose a part of it. No release converts a directory. */
+/** Raise this number if an older release would misread the directory. Write the new format only after `markRelease` has recorded it. */
 const format = 2
+
+/** The oldest format that this release reads. It must not be above the format of the series before this one. */
+const formatMin = 2
 
 const markSchema = z.object({ format: z.int(), instar: z.string() })
 
 /** Refuses a directory that this release must not open. Changes nothing. `name` stands for it in the message. @throws InstarError OtherRelease */
 export async function assertKnownFormat(root: string, name = root): Promise<void> {
   const mark = await markOf(root)
-  if (mark === undefined || mark.format === format) return
+  if (mark === undefined || (formatMin <= mark.format && mark.format <= format)) return
   const { instar } = mark
   if (mark.format > format) throw needsUpdate(name, instar)
   throw new InstarError(
@@ -27,6 +30,8 @@ export async function assertKnownFormat(root: string, name = root): Promise<void
 export async function markRelease(root: string): Promise<void> {
   const { instar = '' } = (await markOf(root)) ?? {}
   if (instar === instarVersion || isNewerInstar(instar)) return
+  // The previous release must be able to return until the candidate is committed.
+  if (await isThere(dataPaths(root).candidate)) return
   const path = dataPaths(root).release
   const bytes = Buffer.from(`${JSON.stringify({ format, instar: instarVersion })}\n`)
   await onDisk(path, () => replaceFile(path, bytes, 0o600))

@@ -161,7 +161,17 @@ async function keepNewer(old: DataDirectory, restored: DataDirectory): Promise<v
 }
 
 const replaced = [
-  ...(['stateBinding', 'state', 'httpKeys', 'journal', 'bundles', 'genesis', 'release', 'history'] as const),
+  ...([
+    'stateBinding',
+    'state',
+    'httpKeys',
+    'journal',
+    'bundles',
+    'genesis',
+    'launcher',
+    'release',
+    'history'
+  ] as const),
   ...(['databases', 'serviceConfig', 'ports', 'config', 'sandboxed', 'audit', 'store', 'identityKey'] as const)
 ]
 

@@ -102,6 +102,9 @@ export async function copyPeer(init: CopyPeerInit, signal: AbortSignal): Promise
     // Documents and code may be newer than the journal, but never older.
     await copyStore(directory, to, signal)
     for (const name of ['genesis', 'bundles'] as const) await copyFolder(from[name], to[name], signal)
+    // A candidate is left out, so a restored peer begins its trial anew.
+    await mkdir(to.launcher, 0o700)
+    await copyFile(from.currentRelease, to.currentRelease).catch(unlessMissing)
     await writeFile(join(to.root, indexName), JSON.stringify(index))
     return { folder, version: index.version, pauseMs, coverage: index.coverage }
   }
@@ -141,7 +144,7 @@ function assertNotReplicated(program: Program | undefined): void {
 }
 
 /** The store and the audit log each notice if the other is older. So the copy repeats until no line was logged meanwhile. */
-async function copyStore({ paths, audit }: DataDirectory, to: DataPaths, signal: AbortSignal): Promise<void> {
+export async function copyStore({ paths, audit }: DataDirectory, to: DataPaths, signal: AbortSignal): Promise<void> {
   for (let copied = -1; copied !== audit.head().seq;) {
     copied = audit.head().seq
     await copyFolder(paths.audit, to.audit, signal)

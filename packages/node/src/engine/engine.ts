@@ -197,7 +197,7 @@ function notStored(thrown: unknown): InstarError {
 }
 
 function logEntry(log: Logger, entry: JournalEntry): void {
-  if (entry.type === 'phase' && entry.cause !== undefined)
+  if ((entry.type === 'phase' || entry.type === 'update') && entry.cause !== undefined)
     log.warn({ entry }, `version ${entry.version} is ${phaseWords(entry.phase)}: ${entry.cause}`)
   else log.info({ entry }, 'journal')
 }

@@ -8,6 +8,7 @@ import { descendantsOf } from '@instar/host'
  *
  * - `kill:before:<moment>` or `kill:after:<moment>` kills the peer. The moment is a phase (`transforming`), another journal entry
  *   (`joined`, `running`), or an action of the core (`switchHost`, `announce`). Append `@2` to limit the fault to version 2.
+ * - `kill:before:<step>Instar` kills the peer at a step of an update of Instar, as in `commitInstar`.
  * - `kill:before:stage-<stage>` kills the peer when the switch to another host process reaches this stage.
  * - `kill-all:…` also kills the host processes, like a power cut (Linux only). After a plain `kill`, a host runs on for a moment and may
  *   finish its transform.
@@ -135,6 +136,8 @@ function endsHold({ fact }: Fact): boolean {
 
 function concerns(fault: Fault, effect: Effect): boolean {
   const isOfVersion = (version: number | undefined): boolean => fault.version === undefined || fault.version === version
+  if (effect.effect === 'updateInstar')
+    return fault.what === `${effect.task.step}Instar` && isOfVersion(effect.task.version)
   if (effect.effect !== 'persist') return fault.what === effect.effect && isOfVersion(versionOf(effect))
   return effect.entries.some(entry => {
     const word = entry.type === 'phase' ? entry.phase : entry.type

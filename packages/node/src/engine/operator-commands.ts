@@ -4,6 +4,7 @@ import type { Engine } from './engine.js'
 /** @throws InstarError BadInput if the version is not on trial or cannot be rolled back */
 export function assertCanRollBack({ state }: Engine, version: number): void {
   const { lineage, log, running, versions } = state
+  if (state.update.launch.trial?.version === version) return
   const phase = versions.get(version)?.phase
   if (lineage === undefined || version !== running || phase !== 'trial')
     throw new InstarError(

@@ -30,6 +30,8 @@ interface Events {
   readonly pause: [version: number | undefined, pauseMs: number]
   readonly rehearsing: [version: number, progress: StateRehearsalProgress]
   readonly stopRequested: []
+  /** The peer must stop, so that the launcher can start another release of Instar. */
+  readonly restartRequested: []
 }
 
 export class PeerEvents extends EventEmitter<{ [Name in keyof Events]: [...Events[Name]] }> {}

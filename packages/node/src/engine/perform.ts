@@ -115,6 +115,9 @@ export class Performer {
       case 'forgetPeers':
         void announcements.forget(effect.peers)
         return undefined
+      case 'updateInstar':
+        // The updater listens for this effect.
+        return undefined
       case 'persist':
       case 'wake':
         // The engine performs these effects itself.

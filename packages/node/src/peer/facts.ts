@@ -21,6 +21,7 @@ export function coreConfig(peer: string, config: PeerConfiguration, isFirst: boo
     holdMs: config.queue.ageMaxMs,
     archive: config.archive,
     isVisitor: config.isVisitor,
+    ...(config.selfUpdate && { updates: { platform: thisPlatform } }),
     ...defined({ programs: config.allowPrograms ? { platform: thisPlatform } : undefined })
   }
 }

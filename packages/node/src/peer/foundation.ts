@@ -12,6 +12,7 @@ import { monoMs, readNow, wallMs } from '../clock.js'
 import { coreConfig } from './facts.js'
 import type { PeerConfiguration, PeerOptions } from '../operator/settings/options.js'
 import { PeerEvents } from '../engine/peer-events.js'
+import { withLastingPort } from './lasting-port.js'
 
 export interface PartsInit extends FoundSandbox {
   /** The folders with signing keys that the peer knows of. */
@@ -54,7 +55,7 @@ export async function createFoundation(init: PartsInit): Promise<Foundation> {
     refusals,
     identity,
     network: config.network,
-    listen: config.listen,
+    listen: config.selfUpdate ? await withLastingPort(config.listen, directory.paths) : config.listen,
     announce: config.announce,
     ...{ relay: config.relay, upnp: config.upnp, mdns: config.mdns },
     bootstrap: config.bootstrap,

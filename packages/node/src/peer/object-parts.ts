@@ -1,12 +1,12 @@
 import {
-  bundlesOfUpgrade,
   defined,
   floorOf,
   isAdmittedPeer,
   readyProbeMethod,
   type CodeRef,
   type HostPlan,
-  invariant
+  invariant,
+  bundlesOfVersion
 } from '@instar/core'
 import { isDiskFull, ScratchFolder } from '@instar/disk'
 import {
@@ -224,8 +224,7 @@ function createExchange(
   return new BundleExchange({
     ...{ ...init, overlay, refusals, mbits: config.bundleMbits, ...options.visitor },
     mayDownload: (peer, pass) => (pass === undefined ? init.isAdmitted(peer) : isAuthorPass(trust.state(), peer, pass)),
-    isPublished: bundle =>
-      engine.state.trusted.some(({ descriptor }) => descriptor.classes.flatMap(bundlesOfUpgrade).includes(bundle)),
+    isPublished: bundle => engine.state.trusted.some(({ descriptor }) => bundlesOfVersion(descriptor).includes(bundle)),
     onProgress: () => events.emit('statusChanged'),
     onLiar: (peer, bundle, detail) => log.warn({ peer, bundle, detail }, 'a peer sent bytes that are not the bundle')
   })

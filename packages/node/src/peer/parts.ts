@@ -2,6 +2,7 @@ import { createFoundation, type PartsInit } from './foundation.js'
 import { createNetworkParts } from './network-parts.js'
 import { createObjectParts } from './object-parts.js'
 import { createOperatorParts } from './operator-parts.js'
+import { Updater } from './updater.js'
 
 export type Parts = Awaited<ReturnType<typeof createParts>>
 
@@ -16,5 +17,11 @@ export async function createParts(init: PartsInit) {
   const network = await createNetworkParts(foundation)
   const object = createObjectParts(foundation, network)
   const operator = createOperatorParts(foundation, network, object)
-  return { ...foundation, ...network, ...object, ...operator }
+  return {
+    ...foundation,
+    ...network,
+    ...object,
+    ...operator,
+    updater: new Updater({ ...foundation, ...object })
+  }
 }

@@ -84,6 +84,7 @@ export class Peer {
   #http: RunningListener | undefined
   #starting: Promise<void> | undefined
   #ending: Promise<void> | undefined
+  #wantsRestart = false
 
   /** @param stopping - controls the `signal` of the parts */
   constructor(parts: Parts, stopping: AbortController) {
@@ -91,6 +92,17 @@ export class Peer {
     this.#parts = parts
     this.#stopping = stopping
     parts.events.on('stopRequested', () => void this.stop())
+    parts.events.on('restartRequested', () => {
+      if (this.#ending !== undefined) return
+      // `stopped` reports the error.
+      this.stop().catch(() => undefined)
+      this.#wantsRestart = true
+    })
+  }
+
+  /** Whether the peer has stopped only so that another release of Instar can start. */
+  get wantsRestart(): boolean {
+    return this.#wantsRestart
   }
 
   /** Connects to the network and starts the control API. @throws InstarError, for example `Stopped` if `stop` was called in the meantime */
@@ -98,6 +110,7 @@ export class Peer {
     try {
       this.#starting = this.#startParts()
       await this.#starting
+      await this.#parts.updater.start()
     } catch (thrown) {
       await this.stop().catch(() => undefined)
       throw await toStartError(this.#parts.directory.paths.root, thrown)
@@ -106,6 +119,7 @@ export class Peer {
 
   /** Ends running calls, leaves the network and closes all files. Can be called twice. */
   stop(): Promise<void> {
+    this.#wantsRestart = false
     this.#ending ??= this.#stopParts()
       // Clients that requested the stop are waiting for this process to exit. If the process keeps running after the peer has stopped,
       // answer them after a delay.
@@ -141,7 +155,7 @@ export class Peer {
 
   /** Returns a warning if the peer has no sandbox, and for each listener that is public, also if the setting comes from an earlier start. */
   warnings(): string[] {
-    const { config, serviceConfig, whyNoSandbox } = this.#parts
+    const { config, serviceConfig, whyNoSandbox, signer } = this.#parts
     const listeners = [
       ...(config.public ? ['--public'] : config.http?.public === true ? ['--http-public'] : []),
       ...(config.tcp?.public === true ? ['--tcp-public'] : []),
@@ -150,7 +164,13 @@ export class Peer {
       name =>
         `With ${name}, anyone who reaches the port can call the service, and the service sees every caller as local (127.0.0.1). Make sure that it asks local callers for a password.`
     )
-    return [...sandboxWarnings(whyNoSandbox), ...listeners]
+    const keys =
+      'With selfUpdate and --online-keys, the authors can publish code that reads these keys. Update this peer by hand instead: --set selfUpdate=false.'
+    return [
+      ...sandboxWarnings(whyNoSandbox),
+      ...listeners,
+      ...(config.selfUpdate && signer !== undefined ? [keys] : [])
+    ]
   }
 
   async #startParts(): Promise<void> {
@@ -257,7 +277,8 @@ export class Peer {
       entries,
       found,
       bundles: bundles.list(),
-      others: trust.otherDescriptors()
+      others: trust.otherDescriptors(),
+      launch: await this.#parts.updater.launch()
     })
     await engine.settled()
     engine.compact()
@@ -299,6 +320,7 @@ export class Peer {
     await parts.overlay.stop()
     parts.reporter.close()
     await parts.history.stop()
+    await parts.updater.stop()
     await parts.journal.close()
     // Ignore errors, so that the peer can stop even if the disk is full.
     await parts.directory.audit.append({ event: 'stopped', epoch: parts.directory.bootEpoch }).catch(() => undefined)

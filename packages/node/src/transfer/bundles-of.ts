@@ -1,4 +1,4 @@
-import { bundlesOfUpgrade, parseDescriptor } from '@instar/core'
+import { parseDescriptor, bundlesOfVersion } from '@instar/core'
 
 /** Maps the id of each bundle in the descriptors to the first version that uses the bundle. */
 export function bundlesOf(descriptors: Iterable<Uint8Array>): ReadonlyMap<string, number> {
@@ -6,7 +6,7 @@ export function bundlesOf(descriptors: Iterable<Uint8Array>): ReadonlyMap<string
   for (const bytes of descriptors) {
     const parsed = parseDescriptor(bytes)
     if (parsed.verdict !== 'accept') continue
-    for (const bundle of parsed.value.classes.flatMap(bundlesOfUpgrade))
+    for (const bundle of bundlesOfVersion(parsed.value))
       if (!bundles.has(bundle)) bundles.set(bundle, parsed.value.version)
   }
   return bundles

@@ -2,6 +2,7 @@ import type { ClassUpgrade } from '../../descriptor/descriptor.js'
 import { functionsOf, type Schedule } from '../../descriptor/schedule.js'
 import { backoffMs } from '../../config.js'
 import { bundlesToRun, currentAndPendingUpgrades } from '../../hosting/programs.js'
+import { neededReleases } from '../../hosting/releases.js'
 import type { LoadOutcome } from '../../state/input.js'
 import type { BundleState } from '../../state/state.js'
 import { nextEffectId, wakeAtMono, type Turn } from '../../state/turn.js'
@@ -40,9 +41,10 @@ export function ensureFunctions(turn: Turn, { strategy }: Schedule): readonly Bu
   return functionsOf(strategy).map(({ bundle }) => ensureBundle(turn, bundle))
 }
 
-/** If this peer is an archive, fetches each program's files for all platforms, so that they outlive the author's peer. */
+/** If this peer is an archive, fetches the files of programs and of Instar for all platforms, so that they outlive the author's peer. */
 export function fillArchive(turn: Turn): void {
   if (!turn.state.config.archive) return
+  for (const bundle of neededReleases(turn.state)) ensureBundle(turn, bundle)
   for (const { upgrade } of currentAndPendingUpgrades(turn.state))
     for (const bundle of Object.values(upgrade.program?.files ?? {})) ensureBundle(turn, bundle)
 }

@@ -1,9 +1,10 @@
 import { isPaused } from '../../gates/pause.js'
 import type { OperatorCommand } from '../../state/journal-entries.js'
-import { chainIdPrefix } from '../../version-log/version-log.js'
+import { chainIdPrefix, updateAt } from '../../version-log/version-log.js'
 import { isFailurePhase } from '../../phase.js'
 import { holdAll } from '../../state/policy.js'
 import { stopOf } from '../../state/stop.js'
+import { moveUpdate, toUpdateEntry, updateProgressOf } from '../update/update-progress.js'
 import { recordResume } from './stops.js'
 import { approveTrial, rollBack, restartTrialChecks } from '../trial/trial.js'
 import type { PeerState, VersionProgress } from '../../state/state.js'
@@ -20,6 +21,7 @@ export function applyOperatorOrder(turn: Turn, word: OperatorCommand, version: n
     if (word === 'hold' || word === 'resume') holdAll(turn, word === 'hold')
     return
   }
+  if (updateAt(state.log, version) !== undefined) return orderUpdate(turn, word, version)
   turn.entries.push({ type: 'operator', word, ...ofVersion(turn, version) })
   if (state.lineage === undefined) {
     foldOrder(state, version, word, turn.now.wallMs)
@@ -56,6 +58,17 @@ export function foldOrder({ versions }: PeerState, version: number, word: Operat
   const progress = versions.get(version) ?? newProgress(version, 'known', wallMs)
   versions.set(version, progress)
   applyOrder(progress, word)
+}
+
+function orderUpdate(turn: Turn, word: OperatorCommand, version: number): void {
+  const progress = updateProgressOf(turn, version)
+  applyOrder(progress, word)
+  if ((word === 'approve' || word === 'goNow') && progress.wait?.kind === 'failures') progress.passesPause = true
+  turn.state.rosterRevision++
+  if (word === 'resume' && isFailurePhase(progress.phase)) moveUpdate(turn, progress, 'known')
+  else if (word === 'rollBack' && progress.phase === 'trial')
+    moveUpdate(turn, progress, 'rollingBack', 'an operator requested a rollback')
+  else turn.entries.push(toUpdateEntry(progress))
 }
 
 function applyOrder(progress: VersionProgress, word: OperatorCommand): void {

@@ -6,7 +6,15 @@ import type { Now } from '../../now.js'
 import { conflictAt, divergedAt, startAgain, stopWork } from '../../state/history.js'
 import { isFailurePhase, isStopped, isSwitching, type Phase } from '../../phase.js'
 import type { PeerState, VersionProgress } from '../../state/state.js'
-import { decisionWords, divergedWords, isKeptOut, isLeftBehind, stopOf, type Stop } from '../../state/stop.js'
+import {
+  decisionWords,
+  divergedWords,
+  isKeptOut,
+  isLeftBehind,
+  stopOf,
+  type Stop,
+  serviceHaltOf
+} from '../../state/stop.js'
 import { restartTrialChecks, rollBack } from '../trial/trial.js'
 import { newProgress, newWaited, setPhase, type Turn } from '../../state/turn.js'
 import { defined } from '../../primitives/defined.js'
@@ -72,7 +80,7 @@ function endTrial(turn: Turn): void {
   const { running } = state
   if (state.versions.get(running)?.phase !== 'trial') return
   const at = conflictAt(state)
-  const halt = state.halted.get(running)
+  const halt = serviceHaltOf(state, running)
   if (at !== undefined && at <= running) rollBack(turn, running, decisionWords(state, at))
   else if (halt !== undefined) rollBack(turn, running, haltedPrefix + halt.reason)
 }

@@ -1,4 +1,5 @@
 import { bundlesOfUpgrade } from '../../descriptor/descriptor.js'
+import { neededReleases } from '../../hosting/releases.js'
 import { durationWords, shortPeer } from '../../words.js'
 import { admittedPeers, byPeer, type RosterEntry } from '../../roster/entry.js'
 import { classAt } from '../../version-log/version-log.js'
@@ -34,7 +35,7 @@ export function neededBundles(state: Readonly<PeerState>, now: Now): NeededBundl
   const [first, ...others] = [...ownFloors(state), ...stateFloors(state, now), ...memberFloors(state)]
   const lowest = others.reduce((low, each) => (each.version < low.version ? each : low), first)
   const from = classAt(log, lineage, Math.max(lowest.version, lineage.since)).codeVersion
-  const needed = new Set<string>()
+  const needed = new Set(neededReleases(state))
   for (const history of [log, trusted])
     for (const { version, descriptor } of history)
       if (version >= from) for (const bundle of descriptor.classes.flatMap(bundlesOfUpgrade)) needed.add(bundle)

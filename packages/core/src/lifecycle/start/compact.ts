@@ -5,6 +5,7 @@ import { unusedTimeEntry } from '../retire/unused-time.js'
 import type { PeerState } from '../../state/state.js'
 import { compactTrial } from '../trial/trial-journal.js'
 import { defined } from '../../primitives/defined.js'
+import { toUpdateEntry } from '../update/update-progress.js'
 
 /** Returns the shortest journal that leads to the same state after a restart (§11). Compaction replaces the old journal with it. */
 export function compactEntries(state: Readonly<PeerState>, now: Now): readonly JournalEntry[] {
@@ -60,5 +61,6 @@ export function compactEntries(state: Readonly<PeerState>, now: Now): readonly J
     // Copy only the idle time that the old journal already records. Later idle time is added by the next regular write.
     if (quiet.writtenMs > quiet.writtenFromMs) entries.push(unusedTimeEntry(state, version, quiet))
   }
+  entries.push(...[...state.update.versions.values()].map(toUpdateEntry))
   return [...entries, ...policy, { type: 'served', low: state.lowest }]
 }

@@ -1,6 +1,8 @@
 import type { Descriptor } from '../../descriptor/descriptor.js'
 import type { JournalEntry } from '../../state/journal-entries.js'
+import type { Launch } from '../../state/update.js'
 import { chainIdPrefix, classAt, type Lineage, type VersionLog } from '../../version-log/version-log.js'
+import { restoreUpdates } from '../update/update-progress.js'
 import { recordUpgradeTo, leave } from '../upgrade/record-upgrade.js'
 import { rollbackTargetOf, historyOfJournal, updateRanVersions } from '../../state/history.js'
 import { createTrialWatch } from '../../health/judge.js'
@@ -46,6 +48,7 @@ export function startBoot(
     found: FoundState | undefined
     bundles: readonly string[]
     others?: readonly Descriptor[]
+    launch?: Launch
   }
 ): void {
   const { state } = turn
@@ -58,9 +61,11 @@ export function startBoot(
     state.bundles.set(bundle, { status: 'ready', effect: undefined, attempt: 0, retryMonoMs: 0, cause: undefined })
   state.log = historyOfJournal(state.trusted, boot.others ?? [], boot.entries)
   for (const entry of boot.entries) {
+    if (entry.type === 'update') continue
     if (isOfLog(state.log, entry)) fold(state, entry, turn.now)
     else if (entry.type === 'phase') state.foreign.add(entry.version)
   }
+  restoreUpdates(turn, boot.entries, boot.launch)
   state.host.stateVersion = boot.found?.version
   updateRanVersions(state)
   if (state.lineage === undefined) {
@@ -87,7 +92,7 @@ function isOfLog(log: VersionLog, entry: JournalEntry): boolean {
   return chainId === undefined || chainIdPrefix(log, version) === chainId
 }
 
-function fold(state: PeerState, entry: JournalEntry, { wallMs, monoMs }: Now): void {
+function fold(state: PeerState, entry: Exclude<JournalEntry, { type: 'update' }>, { wallMs, monoMs }: Now): void {
   switch (entry.type) {
     case 'joined':
       state.lineage = { since: entry.lineage.since, className: entry.lineage.className }

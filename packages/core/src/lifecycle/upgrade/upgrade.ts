@@ -166,7 +166,8 @@ function prepareFunctions(turn: Turn, progress: VersionProgress, schedule: Sched
   return maybeMeasureMachine(turn, progress.version, stateSizeAgeMsMax) && isFetched
 }
 
-function isEarly(last: NonNullable<VersionProgress['schedule']>, now: Now): boolean {
+/** Whether the time at which a schedule's decision expires has not come yet. */
+export function isEarly(last: NonNullable<VersionProgress['schedule']>, now: Now): boolean {
   return now.wallMs < last.lookAgainAtMs && now.monoMs < last.lookAgainMonoMs
 }
 
@@ -242,7 +243,10 @@ function canHaveMembers(state: PeerState, version: number): boolean {
  * Converts the reason for a blocked upgrade to the form used in announcements. Other peers use it to trace which peer is waiting for which
  * (R18).
  */
-function announcedWait({ waitsFor, cause: { kind, untilMs } }: Extract<GateState, { open: false }>): AnnouncedWait {
+export function announcedWait({
+  waitsFor,
+  cause: { kind, untilMs }
+}: Extract<GateState, { open: false }>): AnnouncedWait {
   return {
     kind,
     ...defined({

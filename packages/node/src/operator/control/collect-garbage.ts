@@ -11,7 +11,8 @@ import {
   type Fact,
   type PeerState,
   type Staying,
-  plural
+  plural,
+  publishedUpdates
 } from '@instar/core'
 import type { DataPaths, ScratchFolder } from '@instar/disk'
 import type { HostManager } from '@instar/host'
@@ -103,7 +104,8 @@ function whyUnneeded(state: Readonly<PeerState>, { kind, name, isSetAside }: Lef
       .filter(each => bundlesOfUpgrade(each).includes(name))
       .map(({ newClass }) => `the ${newClass} of version ${version}`)
   )
-  const [first] = named
+  const update = publishedUpdates(state.log).find(({ files }) => Object.values(files).includes(name))
+  const [first = update && `Instar ${update.release}`] = named
   return first === undefined ? 'no version known to this peer uses it' : `no admitted peer needs ${first} any more`
 }
 

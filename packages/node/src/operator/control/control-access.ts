@@ -1,7 +1,7 @@
 import { randomBytes } from 'node:crypto'
 import { readFile, rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import { InstarError, canRun, seriesOf } from '@instar/core'
+import { InstarError, canRun, seriesOf, skipsSeries } from '@instar/core'
 import { onDisk, replaceFile } from '@instar/disk'
 import { findControlSocket } from './control-socket.js'
 
@@ -47,9 +47,13 @@ export async function removeAuthorization(dataDirectory: string): Promise<void> 
 /** The header in which a command and a peer name their releases of Instar. */
 export const releaseHeader = 'instar-release'
 
-/** Returns the error for a command and a peer that may misunderstand each other. Every release can stop a peer of any other (§16). */
+/**
+ * Returns the error for a command and a peer that may misunderstand each other. The installed command stays while its peer updates itself
+ * again and again, so a peer answers every older command from 0.2.0 on. Every release can stop a peer of any other (§16).
+ */
 export function releaseMismatch(path: string, command: string, peer: string): InstarError | undefined {
-  if (path === '/v1/stop' || seriesOf(command) === seriesOf(peer)) return undefined
+  const isPromised = [command, peer].every(each => canRun('>=0.2.0', each)) && !skipsSeries(command, peer)
+  if (path === '/v1/stop' || isPromised) return undefined
   const remedy = canRun(`>=${seriesOf(peer)}`, command) ? 'restart this peer with the new Instar' : 'update Instar'
   const message = `The peer runs Instar ${peer}, but this command belongs to Instar ${command}: ${remedy}.`
   return new InstarError('OtherRelease', message, { detail: { peer, command } })

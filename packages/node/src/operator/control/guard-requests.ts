@@ -13,7 +13,7 @@ const unauthorizedMax = 64
  *
  * - Requests without the secret. Any process of the same user can open the socket, including a host process that runs an author's code.
  * - Requests from web pages of other sites. These are refused even with the secret, because a proxy may have added the secret.
- * - Requests from the `instar` command of another release.
+ * - Requests from the `instar` command of a release that this one does not talk to.
  */
 export function guardRequests(app: FastifyInstance, authorization: string): void {
   const unauthorized = boundConnections(app.server, unauthorizedMax)

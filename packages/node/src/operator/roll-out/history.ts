@@ -22,6 +22,7 @@ import type { Logger } from 'pino'
 import * as z from 'zod'
 import { stepKindSchema, type RollOutHistory, type StepKind } from '../schema/roll-out.js'
 import { detailOf, supersededWords } from '../status/status-words.js'
+import { withUpdate } from '../status/updates-shown.js'
 
 const releasesMax = 20
 /** Above this number of steps in all, the oldest releases are dropped. The newest release always stays. */
@@ -206,7 +207,7 @@ export class HistoryRecorder {
       const before = peers.get(peer) ?? []
       if (before.length === 0 && (running > version || peers.size >= peersOfReleaseMax)) continue
       const steps = withAnnouncedSteps(before, announced, entryOf(log, version).descriptor, nowMs)
-      const { kind, detail: reason = '' } = standingIn(log, announced, version)
+      const { kind, detail: reason = '' } = standingIn(log, withUpdate(log, announced, version), version)
       // Almost every wait ends with this reason, which would hide the real one.
       const detail = reason.startsWith(evaluatingReason) ? '' : reason
       const last = steps.at(-1)

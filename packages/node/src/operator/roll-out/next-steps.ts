@@ -13,7 +13,8 @@ import {
   supersederOf,
   upgradeAt,
   type Now,
-  type PeerState
+  type PeerState,
+  updateAt
 } from '@instar/core'
 import type { OperatorAction, RollOut, SuggestedCommand } from '../schema/roll-out.js'
 import { rollbackTerms } from '../status/why.js'
@@ -25,6 +26,18 @@ export function actionsFor(state: Readonly<PeerState>, version: number, now: Now
   const offer = (label: string, route: string, effect: string, more: Partial<OperatorAction> = {}) =>
     actions.push({ label, effect, isRisky: false, path: `/v1/${route}`, body: { version }, ...more })
   const risky = { isRisky: true }
+  if (updateAt(state.log, version) !== undefined) {
+    const { phase = 'committed', held = false, wait } = state.update.versions.get(version) ?? {}
+    if (phase === 'trial')
+      offer('Roll back', 'roll-back', 'This peer restarts with its previous release of Instar.', risky)
+    else if (isFailurePhase(phase)) offer('Try again', 'resume', 'This peer tries the update once more.')
+    else if (held || hold) offer('Resume', 'resume', 'This peer ends the hold.', hold ? { body: {} } : {})
+    else if (phase === 'waiting') {
+      if (wait?.kind === 'approval') offer('Approve', 'approve', 'This peer updates when its other checks pass.')
+      offer('Hold', 'hold', 'This peer does not update until you resume it, even after the deadline.')
+    }
+    return actions
+  }
 
   if (version === state.running && isRollbackRefused(state))
     offer('Try again', 'resume', 'This peer tries the rollback once more.')
@@ -77,14 +90,15 @@ export function commandsFor(
 ): SuggestedCommand[] {
   if (version === 1 || supersederOf(log, version) !== undefined) return []
   if (forked.has(version)) return [{ purpose: 'See how to resolve the fork', command: 'instar network resolve --help' }]
-  const canRevert = version === log.length && entryOf(log, version).descriptor.reverts === undefined
+  const isUpdate = updateAt(log, version) !== undefined
+  const canRevert = !isUpdate && version === log.length && entryOf(log, version).descriptor.reverts === undefined
   const revert = canRevert ? [{ purpose: 'Take the release back', command: 'instar revert' }] : []
   if (outcome === 'underWay')
     return [{ purpose: 'Stop the roll-out', command: `instar halt ${version} --reason <text>` }, ...revert]
   if (outcome !== 'paused' && !halted.has(version)) return revert
   return [
     ...revert,
-    { purpose: 'Release a repair', command: 'instar release <code>' },
+    { purpose: 'Release a repair', command: `instar release ${isUpdate ? '--instar <archive>' : '<code>'}` },
     { purpose: 'Go on with this release', command: `instar resume ${version} --reason <text>` }
   ]
 }

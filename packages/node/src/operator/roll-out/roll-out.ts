@@ -13,12 +13,17 @@ import {
   type Now,
   type PeerState,
   type VersionState,
-  isLive
+  isLive,
+  type Schedule,
+  type UpgradeWords,
+  updateAt,
+  updateWords
 } from '@instar/core'
 import { strategyWords } from '@instar/signer'
 import type { Overview, RollOut, RollOutPeer } from '../schema/roll-out.js'
 import type { PeerStatus } from '../schema/status.js'
 import { reachWords, supersededWords, versionWords } from '../status/status-words.js'
+import { withUpdate } from '../status/updates-shown.js'
 import { standingIn, type HistoryRecorder } from './history.js'
 import { actionsFor, commandsFor } from './next-steps.js'
 import { wavesOf, type Participant } from './waves.js'
@@ -72,8 +77,15 @@ export function overviewOf(knowledge: Knowledge): Overview {
   const { state, status } = knowledge
   const members = membersOf(knowledge)
   const runners = Map.groupBy(members, ({ announced }) => announced.running.version)
-  const releases = state.log.toReversed().map(({ version, descriptor: { title, createdAt } }) => ({
-    ...{ version, title, createdAt, runBy: runners.get(version)?.length ?? 0 },
+  const releases = state.log.toReversed().map(({ version, descriptor: { title, createdAt, instar } }) => ({
+    ...{
+      version,
+      title,
+      createdAt,
+      runBy: instar
+        ? members.filter(each => each.announced.instar === instar.release).length
+        : (runners.get(version)?.length ?? 0)
+    },
     ...defined({ stop: stopWords(state, version) })
   }))
   const rest = { releases, reached: reachWords(status.reach) }
@@ -112,7 +124,8 @@ function membersOf({ state, now }: Knowledge): Member[] {
 
 function rowsOf({ state: { log }, status, history }: Knowledge, members: readonly Member[], version: number): Row[] {
   const here = status.versions.find(each => each.version === version && supersededWords(log, version) === undefined)
-  return members.map(({ peer, announced, reachable }) => {
+  return members.map(({ peer, reachable, ...member }) => {
+    const announced = withUpdate(log, member.announced, version)
     const { state, detail = history.failureAt(peer, version) ?? '' } = standingIn(log, announced, version)
     // This peer knows more about itself than it announces, such as the progress of a download.
     const own = peer === status.peer && here !== undefined && state !== 'committed' ? versionWords(here) : ''
@@ -144,7 +157,7 @@ function waitWords({ versions }: Member['announced'], version: number): string |
 }
 
 function stopWords(state: Readonly<PeerState>, version: number): string | undefined {
-  return supersededWords(state.log, version) ?? haltOrForkOf(state, version)?.phase
+  return supersededWords(state.log, version) ?? haltOrForkOf(state, version, state.halted.get(version))?.phase
 }
 
 function outcomeOf(
@@ -152,18 +165,22 @@ function outcomeOf(
   rows: readonly Row[],
   version: number
 ): Pick<RollOut, 'outcome' | 'summary'> {
-  const name = `Version ${version}`
+  const update = updateAt(state.log, version)
+  const name = update ? `Instar ${update.release} (version ${version})` : `Version ${version}`
   const of = (some: readonly Row[]): string => `${some.length} of ${plural(rows.length, 'peer')}`
   const stop = stopWords(state, version)
   if (stop !== undefined) {
-    const running = rows.filter(each => each.running === version)
+    const running = rows.filter(each => (update ? each.announced.instar === update.release : each.running === version))
     const where = running.length === 0 ? 'no peer runs it' : `it still runs at ${of(running)}`
     return { outcome: 'stopped', summary: `${name} is ${stop}, and ${where}.` }
   }
   const committed = rows.filter(each => each.state === 'committed')
   const failed = rows.filter(each => each.state === 'failed').map(each => each.peer)
   const failedAt = failed.length > 2 ? plural(failed.length, 'peer') : failed.map(shortPeer).join(' and ')
-  const isOver = rows.every(each => !each.reachable || each.state === 'committed' || each.state === 'failed')
+  // In an update, a peer that has not opted in counts as stopped, and one that restarts is silent for a while.
+  const takesPart = (row: Row): boolean =>
+    update ? row.state !== 'stopped' && (row.reachable || row.state !== 'waiting') : row.reachable
+  const isOver = rows.every(each => !takesPart(each) || each.state === 'committed' || each.state === 'failed')
   // The failure and the pause must come from different peers, so that one liar cannot raise the alarm.
   const waitsForFailures = ({ announced, reachable, state }: Row): boolean =>
     reachable &&
@@ -179,18 +196,19 @@ function outcomeOf(
   return { outcome: 'complete', summary: `${name} is committed at ${where}${failures}.` }
 }
 
-function termsOf({ classes, version, createdAt }: Descriptor): RollOut['upgrades'] {
+function termsOf({ classes, version, createdAt, instar }: Descriptor): RollOut['upgrades'] {
+  const row = (name: string, { strategy, deadline }: Schedule, words: Pick<UpgradeWords, 'health' | 'back'>) => ({
+    class: name,
+    schedule: strategyWords(strategy),
+    deadline: `${durationWords(Math.max(0, Date.parse(deadline) - Date.parse(createdAt)))} after a peer is ready`,
+    trial: words.health,
+    back: words.back
+  })
+  if (instar !== undefined) return [row('Instar', instar.schedule, updateWords(instar))]
   return classes
     .filter(each => each.oldClass !== undefined)
     .map(upgrade => {
       const words = upgradeWords(upgrade, { old: `version ${startOf(upgrade, version)}`, new: `version ${version}` })
-      const { strategy, deadline } = upgrade.schedule
-      return {
-        class: upgrade.newClass,
-        schedule: strategyWords(strategy),
-        deadline: `${durationWords(Math.max(0, Date.parse(deadline) - Date.parse(createdAt)))} after a peer is ready`,
-        trial: words.health,
-        back: words.back
-      }
+      return row(upgrade.newClass, upgrade.schedule, words)
     })
 }

@@ -14,7 +14,8 @@ import {
   type ClassUpgrade,
   type Group,
   type PeerState,
-  type VersionState
+  type VersionState,
+  updateAt
 } from '@instar/core'
 
 /** A member, and where a version stands there. */
@@ -42,6 +43,13 @@ export function wavesOf(
   const { chainId } = entryOf(log, version)
   const indexes = new Map<string, number>()
   let endMs = nowMs
+  const update = updateAt(log, version)
+  if (update !== undefined) {
+    const peers = participants.filter(each => each.state !== 'stopped').map(each => toShownPeer(each, version, chainId))
+    const waves = sortIntoWaves(upgradeOrderOf(update.schedule.strategy), peers)
+    for (const [index, wave] of waves.entries()) for (const { peer } of wave) indexes.set(peer, index)
+    return { indexes, endMs: endOf(waves, update, slots.signed, nowMs) }
+  }
   const byUpgrade = Map.groupBy(participants, ({ announced }) => {
     const lineage = findLineage(log, announced.class, announced.running.version)
     return lineage && upgradeAt(log, lineage, version)
@@ -87,7 +95,7 @@ function toShownPeer({ announced, ...member }: Participant, version: number, cha
 /** Adds one trial for each wave that is left, or more if the limit of a group lets only a part of the wave go at once. */
 function endOf(
   waves: readonly ShownPeer[][],
-  { stableMs, program, schedule }: ClassUpgrade,
+  { stableMs, program, schedule }: Pick<ClassUpgrade, 'stableMs' | 'program' | 'schedule'>,
   groups: readonly Group[],
   fromMs: number
 ): number {

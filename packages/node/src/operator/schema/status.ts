@@ -58,6 +58,10 @@ const versionStatusSchema = z.object({
   reason: z.string().optional().describe('Why the version waits or has failed.'),
   doubt,
   since: isoTime.describe('When the phase began at this peer.'),
+  instar: z
+    .string()
+    .optional()
+    .describe('For an update of Instar: its release. The phase then describes its installation.'),
   held: z.boolean().describe('Whether the operator holds the version.'),
   progress: z
     .object({
@@ -223,6 +227,7 @@ export const neighbourStatusSchema = z.object({
   name,
   labels,
   instar: z.string().describe('The release of Instar that the peer has announced.'),
+  selfUpdate: z.literal(true).optional().describe('Set if the peer has opted in to updates of Instar.'),
   epoch: z.int().min(1).describe('Increases with each start of the peer.'),
   running: version,
   floor: version,
@@ -293,6 +298,7 @@ export const peerStatusSchema = z.object({
   name,
   labels,
   instar: z.string().describe('The release of Instar that this peer runs.'),
+  selfUpdate: z.literal(true).optional().describe('Set if the peer has opted in to updates of Instar.'),
   epoch: z.int().min(1).describe('Increases with each start of this peer.'),
   addresses: z.array(z.string()),
   reach: z

@@ -66,6 +66,8 @@ export interface PeerOptions {
   readonly timing?: Partial<Timing>
   /** Lifts the connection limits for peers that share one IP address. Default: true if the peer listens only on loopback. */
   readonly sameMachine?: boolean
+  /** Set by the `instar` command, which can restart the peer as another release. Says which release this is. Without it, a peer takes no updates. */
+  readonly runsAs?: 'installed' | 'current' | 'candidate'
   /** For tests: kills the process at a chosen moment; see `parseFaults`. Default: the environment variable INSTAR_FAULTS. */
   readonly faults?: string
 }
@@ -89,6 +91,7 @@ export interface PeerConfiguration {
   readonly dev: StoredConfig['dev']
   readonly archive: boolean
   readonly shareOutput: boolean
+  readonly selfUpdate: boolean
   readonly bundleMbits: NonNullable<StoredConfig['bundleMbits']>
   readonly isVisitor: boolean
   readonly sandbox: StoredConfig['sandbox']
@@ -175,7 +178,7 @@ export async function settleConfig(options: PeerOptions, seed: string | undefine
     invitation: invited?.bearer,
     ...{ policy: next.policy ?? {}, dev: next.dev },
     archive: next.archive ?? false,
-    shareOutput: next.shareOutput ?? false,
+    ...{ shareOutput: next.shareOutput ?? false, selfUpdate: next.selfUpdate === true && options.runsAs !== undefined },
     ...{ bundleMbits: next.bundleMbits ?? {}, isVisitor: options.visitor !== undefined },
     sandbox: options.visitor === undefined ? next.sandbox : false,
     programLimits: next.programLimits ?? {},

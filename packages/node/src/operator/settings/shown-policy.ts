@@ -28,7 +28,7 @@ export function shownPolicy(state: Readonly<PeerState>, file: object): readonly 
 /** Refuses an immediate upgrade to a version that is on hold or above the highest allowed version. @throws InstarError BadInput */
 export function assertMayGoNow(state: Readonly<PeerState>, version: number): void {
   const { hold, highestVersion } = effectivePolicy(state)
-  const isHeld = hold || state.versions.get(version)?.held === true
+  const isHeld = hold || (state.update.versions.get(version) ?? state.versions.get(version))?.held === true
   const isAbove = highestVersion !== undefined && version > highestVersion
   if (!isHeld && !isAbove) return
   const why = isHeld

@@ -38,6 +38,8 @@ const settingsSchema = z.strictObject({
   policy: policyFileSchema.optional(),
   /** Whether to keep all bundles for ever, so that peers with very old versions can still fetch them (§14). */
   archive: z.boolean().optional(),
+  /** Whether the peer installs the updates of Instar that the authors publish. */
+  selfUpdate: z.boolean().optional(),
   /** Whether members and authors may read the errors and the last output of a version that has failed here. */
   shareOutput: z.boolean().optional(),
   bundleMbits: z.partialRecord(z.enum(['up', 'down']), z.number().min(0.1)).optional(),

@@ -1,6 +1,7 @@
 import { defined, setNewest, type PeerState, type Phase } from '@instar/core'
 import type { ControlEvent } from '../schema/events.js'
 import type { NeighbourStatus, PeerStatus } from '../schema/status.js'
+import { shownVersions } from './updates-shown.js'
 
 /** All changes within this interval are combined into one status event. */
 const statusEveryMs = 100
@@ -74,7 +75,7 @@ export class EventFeed {
   }
 
   #reportPhases(areReasonsDue: boolean): void {
-    for (const { version, phase, reason } of this.#init.state().versions.values()) {
+    for (const { version, phase, reason } of shownVersions(this.#init.state())) {
       const reported = this.#phases.get(version)
       if (reported?.phase === phase && (reported.reason === reason || !areReasonsDue)) continue
       if (reported?.phase === phase) this.#reasonsDueMs = this.#init.monoMs() + reasonsEveryMs

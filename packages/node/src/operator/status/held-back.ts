@@ -1,6 +1,5 @@
 import {
   alarmingFailures,
-  bundlesOfUpgrade,
   deadlineOf,
   doubtWords,
   stuckPeers,
@@ -18,7 +17,8 @@ import {
   type Now,
   type PeerState,
   type VersionProgress,
-  toClause
+  toClause,
+  bundlesOfVersion
 } from '@instar/core'
 import type { FetchProgress } from '@instar/network'
 import { revokeCommand } from './silent-peers.js'
@@ -52,7 +52,7 @@ export function bundleProblems(
     const reason = fetch?.isStalled === true ? fetch.reason : cause
     if (status !== 'fetching' || isArriving || reason === undefined) return []
     const missing = `Bundle ${bundle.slice(0, 12)}… is not here yet: ${toClause(reason)}.`
-    const user = log.find(({ descriptor }) => descriptor.classes.flatMap(bundlesOfUpgrade).includes(bundle))
+    const user = log.find(({ descriptor }) => bundlesOfVersion(descriptor).includes(bundle))
     if (user === undefined) return missing
     return `${missing} If no peer has it, run \`instar peer add-bundle <path>\` with the code of version ${user.version}.`
   })

@@ -13,12 +13,15 @@ import {
   type RosterEntry,
   shortPeer,
   isLive,
-  silentForMs
+  silentForMs,
+  canRun,
+  updateAt
 } from '@instar/core'
 import type { Contacts } from '@instar/network'
 import { certificateStatus } from './admission-status.js'
 import type { PeerQuery } from '../schema/control-types.js'
 import type { NeighbourStatus, PeerCounts, PeerPage, VersionStatus } from '../schema/status.js'
+import { shownVersions } from './updates-shown.js'
 
 /** The maximum number of peers listed in the status. The rest are only counted, to keep the status small. */
 const namedMax = 40
@@ -52,7 +55,7 @@ export function surveyPeers(
   contacts: Contacts,
   awaited: ReadonlySet<string>
 ): PeerSurvey {
-  const { roster, versions } = state
+  const { roster } = state
   const { connected } = contacts
   const isWaitedFor = waitedFor(state, awaited)
 
@@ -70,7 +73,7 @@ export function surveyPeers(
   const countOf = (kind: Kind): number => byKind.get(kind)?.length ?? 0
   const counts = { admitted: roster.size - countOf('stranger'), failing: countOf('failing'), silent: 0, connected: 0 }
   const spread = new Map<number, Spread>()
-  for (const { version, phase } of versions.values())
+  for (const { version, phase } of shownVersions(state))
     if (phase !== 'retired') spread.set(version, { known: 0, running: 0, failing: 0 })
   for (const [kind, entries] of byKind) {
     for (const entry of entries) {
@@ -105,8 +108,10 @@ function waitedFor(
 /** Returns the versions that a peer announces. Its past failures are included as long as they can block an upgrade or a commit here. */
 function versionsShown(
   { log, running }: Readonly<PeerState>,
-  { versions, pastFailures }: Announcement
+  { versions: ofService, pastFailures, updates }: Announcement
 ): readonly Pick<Announcement['versions'][number], 'version' | 'phase' | 'reason' | 'hasFailed' | 'doubt'>[] {
+  const versions =
+    updates === undefined ? ofService : [...ofService.filter(each => !updateAt(log, each.version)), ...updates.versions]
   if (pastFailures === undefined) return versions
   const failures = pastFailures.filter(
     ({ version }) => version === running || (version > running && supersederOf(log, version) === undefined)
@@ -119,7 +124,8 @@ function addTo(spread: ReadonlyMap<number, Spread>, state: Readonly<PeerState>, 
   const [{ running }, versions] = [announcement, versionsShown(state, announcement)]
   for (const [version, counts] of spread) {
     const progress = versions.find(each => each.version === version)
-    if (running.version >= version) counts.running++
+    const update = updateAt(state.log, version)
+    if (update ? canRun(`>=${update.release}`, announcement.instar) : running.version >= version) counts.running++
     if (running.version >= version || progress !== undefined) counts.known++
     if (progress !== undefined && reportsFailure(progress)) counts.failing++
   }
@@ -193,6 +199,7 @@ function neighbourStatus(
     groups: [...announcement.groups],
     labels: { ...announcement.labels },
     instar: announcement.instar,
+    ...(announcement.updates && { selfUpdate: true }),
     epoch: announcement.epoch,
     running: announcement.running.version,
     floor: announcement.floor,

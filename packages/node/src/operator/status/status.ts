@@ -25,12 +25,13 @@ import {
   type PeerState,
   type RehearsedState,
   type TrialReport,
-  bundlesOfUpgrade,
   isRollbackRefused,
   refusedProgram,
   type VersionProgress,
   phaseWords,
-  toClause
+  toClause,
+  bundlesOfVersion,
+  updateAt
 } from '@instar/core'
 import { fallbackProblems } from '@instar/host'
 import type { FetchProgress, BannedPeer, Contacts } from '@instar/network'
@@ -54,6 +55,7 @@ import type { StateRehearsals } from '../../engine/state-rehearsals.js'
 import { neededVersions } from './needed-versions.js'
 import { supersededWords } from './status-words.js'
 import { stopProblems } from './stops-shown.js'
+import { shownVersions, updateProblems } from './updates-shown.js'
 
 /** The status data that comes from outside the core. */
 export interface StatusSources {
@@ -104,6 +106,7 @@ export function statusOf(state: Readonly<PeerState>, from: StatusSources): PeerS
     ...defined({ limits: limitsOf(state, now) }),
     labels: { ...config.labels },
     instar: config.instar,
+    ...(config.updates && { selfUpdate: true }),
     epoch: Math.max(state.epoch, 1),
     addresses: [...from.addresses],
     ...defined({ reach: from.reach, unreachable: from.contacts.failures?.slice() }),
@@ -117,9 +120,8 @@ export function statusOf(state: Readonly<PeerState>, from: StatusSources): PeerS
     admission: from.admission,
     expiries: from.expiries,
     audit: { ...from.audit },
-    versions: [...state.versions.values()]
+    versions: shownVersions(state)
       .filter(({ phase }) => phase !== 'retired')
-      .sort((a, b) => a.version - b.version)
       .map(progress => versionStatus(state, progress, from, spread.get(progress.version))),
     needed,
     ...defined({ keeps: keptForMember(state) }),
@@ -130,6 +132,7 @@ export function statusOf(state: Readonly<PeerState>, from: StatusSources): PeerS
     problems: [
       ...problemsOf(state, from),
       ...fallbackProblems(state),
+      ...updateProblems(state),
       ...heldBackProblems(state, now),
       ...groupProblems(state, now),
       ...stuckPeerProblems(state, now, held.waits),
@@ -163,7 +166,7 @@ function versionStatus(
     version,
     title: entryOf(state.log, version).descriptor.title,
     phase,
-    ...defined({ reason, doubt: doubtOf(progress) }),
+    ...defined({ reason, doubt: doubtOf(progress), instar: updateAt(state.log, version)?.release }),
     since: new Date(progress.sinceWallMs).toISOString(),
     held: progress.held || effectivePolicy(state).hold !== false,
     ...defined({ progress: shown, trial: trial && toTrialStatus(trial), lastPauseMs: pause }),
@@ -199,10 +202,8 @@ function progressShown(
   const [fetch] = (
     from.fetches.size === 0 || (phase !== 'fetching' && version !== state.running)
       ? []
-      : entryOf(state.log, version).descriptor.classes
-  )
-    .flatMap(bundlesOfUpgrade)
-    .flatMap(id => from.fetches.get(id) ?? [])
+      : bundlesOfVersion(entryOf(state.log, version).descriptor)
+  ).flatMap(id => from.fetches.get(id) ?? [])
   if (fetch !== undefined) {
     const { done, total, bytesPerSecond, leftMs } = fetch
     return { stage: 'downloading', ...(total !== undefined && defined({ done, total, bytesPerSecond, leftMs })) }

@@ -6,10 +6,12 @@ import {
   snapshotRevertOf,
   supersederOf,
   type PeerState,
-  toClause
+  toClause,
+  updateAt
 } from '@instar/core'
 import { decisionsOf, forksOf, haltsOf, type TrustState } from '@instar/signer'
 import type { TrustStatus } from '../schema/status.js'
+import { isOutdatedUpdate } from './updates-shown.js'
 
 type Stops = Pick<TrustStatus, 'forks' | 'forkSides' | 'halts' | 'decisions'>
 
@@ -42,6 +44,7 @@ export function stopProblems(state: Readonly<PeerState>, stops: Stops): string[]
     ...stops.forks.map(version => forkProblem(version, stops)),
     ...stops.halts
       .filter(({ version }) => version === state.running || supersederOf(state.log, version) === undefined)
+      .filter(({ version }) => !isOutdatedUpdate(state.log, version))
       .map(halt => haltProblem(state, halt))
   ]
 }
@@ -91,9 +94,9 @@ function haltProblem(
 }
 
 /** Says what the halt of a version means for this peer. */
-function haltEffect({ versions, running }: Readonly<PeerState>, version: number): string {
+function haltEffect({ versions, running, log }: Readonly<PeerState>, version: number): string {
   const phase = versions.get(version)?.phase
-  if (version > running || phase === 'rollingBack')
+  if (version > running || phase === 'rollingBack' || updateAt(log, version) !== undefined)
     return `The halt lasts until \`instar resume ${version} --reason <text> --keys <dir>\`.`
   if (version < running) return 'This peer runs a later version.'
   if (phase === 'trial') return 'Its trial here cannot be rolled back, so it stays and is not committed.'

@@ -27,7 +27,9 @@ import {
   type VersionProgress,
   durationWords,
   phaseWords,
-  silentForMs
+  silentForMs,
+  pendingUpdates,
+  serviceHaltOf
 } from '@instar/core'
 import { type Fault, fallbackReason } from '@instar/host'
 import { isNewcomer } from './admission-status.js'
@@ -35,6 +37,7 @@ import type { FacadeReason, FaultReason, GateReason, VersionReason, Why } from '
 import { leaveCommand } from './group-status.js'
 import { revokeCommand, until } from './silent-peers.js'
 import { shownPhase, toTrialStatus } from './status.js'
+import { shownVersions } from './updates-shown.js'
 import { untilOf, waitChain } from './wait-chain.js'
 
 /**
@@ -56,15 +59,16 @@ export function whyOf(
 }
 
 function whyHere(state: Readonly<PeerState>, now: Now, faults: readonly Fault[], own: Admission, limit: number): Why {
-  const versions = [...state.versions.values()]
+  const versions = shownVersions(state)
     .filter(({ version, phase }) => phase !== 'retired' && !(phase === 'committed' && version === state.running))
-    .sort((a, b) => a.version - b.version)
     .map(progress => reasonHere(state, progress, now, limit))
   const stranger =
     own.by === 'nothing' && !isNewcomer(state)
       ? ` It is not admitted (${own.reason}), so other peers ignore its announcements. They send it no code.`
       : ''
-  const summary = `${summaryHere(state, versions)}${stranger}`
+  const { release } = pendingUpdates(state).at(-1) ?? {}
+  const update = release === undefined ? '' : ` It has not committed the update to Instar ${release}.`
+  const summary = `${summaryHere(state, versions)}${update}${stranger}`
   const facades = facadesHere(state)
   return { peer: state.config.peer, self: true, summary, facades, versions, faults: faults.map(toReason) }
 }
@@ -135,12 +139,15 @@ function summaryHere(state: Readonly<PeerState>, versions: readonly VersionReaso
 function reasonHere(state: Readonly<PeerState>, progress: VersionProgress, now: Now, limit: number): VersionReason {
   const { version } = progress
   const { phase, reason } = shownPhase(state, progress)
+  const { title, instar } = entryOf(state.log, version).descriptor
+  if (instar !== undefined)
+    return { version, title, phase, summary: reason ?? `It is ${phaseWords(phase)}.`, gates: [] }
   const back = rollbackTerms(state, progress)
   const trial = trialReport(state, version, now.monoMs)
   const deadline = deadlineOf(state, progress, now)
   return {
     version,
-    title: entryOf(state.log, version).descriptor.title,
+    title,
     phase,
     ...back,
     ...defined({ trial: trial && toTrialStatus(trial) }),
@@ -164,7 +171,7 @@ function blockedWords(state: Readonly<PeerState>, { version, phase, reason }: Ve
     if (progress === undefined || progress.phase === 'committed' || supersederOf(state.log, earlier) !== undefined)
       continue
     const hasFailed = isFailurePhase(progress.phase) || progress.trial?.failure !== undefined
-    if (hasFailed || state.halted.has(earlier))
+    if (hasFailed || serviceHaltOf(state, earlier) !== undefined)
       return `It is blocked by version ${earlier}, which ${hasFailed ? 'has failed here' : 'is halted'}. The authors can supersede both with \`instar release\`, or try again with \`instar resume ${earlier}\`.`
     if (earlier > state.running && reason === undefined && state.walk === undefined)
       return `Version ${earlier} comes first (${progress.reason ?? phaseWords(progress.phase)}).`
@@ -235,18 +242,20 @@ function whyThere(state: Readonly<PeerState>, now: Now, peer: string): Why {
   const stranger =
     strange === undefined ? '' : ` It is not admitted (${strange}): this peer ignores its announcements in decisions.`
   const lastHeardMs = silentForMs(entry, now.monoMs)
-  const versions = announcement.versions.map(({ version, phase, reason }): VersionReason => {
-    const title = state.log[version - 1]?.descriptor.title ?? 'not known here'
-    return {
-      version,
-      title,
-      phase,
-      summary:
-        reason ??
-        (isFailurePhase(phase) ? `It failed there (${phaseWords(phase)}).` : `It is ${phaseWords(phase)} there.`),
-      gates: []
+  const versions = [...announcement.versions, ...(announcement.updates?.versions ?? [])].map(
+    ({ version, phase, reason }): VersionReason => {
+      const title = state.log[version - 1]?.descriptor.title ?? 'not known here'
+      return {
+        version,
+        title,
+        phase,
+        summary:
+          reason ??
+          (isFailurePhase(phase) ? `It failed there (${phaseWords(phase)}).` : `It is ${phaseWords(phase)} there.`),
+        gates: []
+      }
     }
-  })
+  )
   const silence = lastHeardMs === 0 ? 'it is up' : `it has been silent for ${durationWords(lastHeardMs)}`
   const summary = `It has announced that it runs version ${announcement.running.version} and knows versions up to ${announcement.newest}; ${silence}.${stranger}`
   return { peer: announcement.peer, self: false, lastHeardMs, summary, facades: [], versions, faults: [] }

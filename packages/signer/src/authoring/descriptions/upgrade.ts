@@ -13,7 +13,8 @@ import {
   type Program,
   sizeWords,
   plural,
-  durationWords
+  durationWords,
+  updateWords
 } from '@instar/core'
 import type { JsonObject } from '../../metadata/canonical.js'
 import { readTargets, type TargetsMetadata } from '../../metadata/targets.js'
@@ -32,12 +33,27 @@ export function describeUpgrade(trusted: TrustState, change: UpgradeChange, body
     ...(descriptor.supersedes.length === 0 ? [] : [describeSuperseding(descriptor)]),
     ...(descriptor.withoutUpgradeFrom ?? []).map(start => describeMissingStart(start, descriptor)),
     ...descriptor.classes.flatMap(each => describeClass(each, change)),
+    ...describeUpdate(descriptor),
     ...(descriptor.notes === '' ? [] : [`notes: ${descriptor.notes}`]),
     ...describeVersions(
       trusted,
       others(trusted.targets?.model.upgrades ?? new Map()),
       others(readTargets(body).upgrades)
     )
+  ]
+}
+
+function describeUpdate({ instar, createdAt }: Descriptor): readonly string[] {
+  if (instar === undefined) return []
+  const { release, files, schedule } = instar
+  const words = updateWords(instar)
+  const latest = durationWords(Math.max(0, Date.parse(schedule.deadline) - Date.parse(createdAt)), 'exact')
+  return [
+    `UPDATES INSTAR to ${release}: at each peer that has opted in, this code runs OUTSIDE the sandbox, with all rights of the peer's user`,
+    ...Object.entries(files).map(([platform, bundle]) => `  files (${platform}): bundle ${bundle}`),
+    `  schedule: ${strategyWords(schedule.strategy)}; at the latest ${latest} after a peer is ready, spread over ${durationWords(schedule.deadlineSpreadMs, 'exact')}`,
+    `  trial: ${words.health}`,
+    `  rollback: ${words.back}`
   ]
 }
 

@@ -1,0 +1,95 @@
+import { readFile } from 'node:fs/promises'
+import { join, resolve } from 'node:path'
+import type { ProgramFiles } from '@instar/bundler'
+import {
+  type Descriptor,
+  InstarError,
+  appendVersion,
+  entryOf,
+  isLaterRelease,
+  messageOf,
+  soakMsOf,
+  toClause
+} from '@instar/core'
+import type { Io } from '../io.js'
+import type { UpgradeOptions } from '../options/upgrade.js'
+import { buildSchedule, flawOfSchedule } from './build-schedule.js'
+import type { BuiltUpgrade, NetworkView } from './build-upgrade.js'
+
+/**
+ * Builds the next version as an update of Instar. Runs nothing of the archives, and writes no files.
+ *
+ * @param paths the archives of `npm run pack server`, one for each platform
+ * @throws InstarError BadInput, BundleBuildFailed
+ */
+export async function buildUpdate(
+  paths: readonly string[],
+  { trust, log, status }: NetworkView,
+  options: UpgradeOptions & { readonly title?: string },
+  io: Io
+): Promise<BuiltUpgrade> {
+  const { admissionOf, nextVersionFields, propose } = await import('@instar/signer')
+  const archives: Archive[] = []
+  for (const path of paths) archives.push(await loadArchive(resolve(io.cwd, path)))
+  const release = archives[0]?.release ?? ''
+  const files = Object.fromEntries(archives.map(each => [each.platform, each.bundle]))
+  if (archives.some(each => each.release !== release) || Object.keys(files).length < archives.length)
+    throw new InstarError(
+      'BadInput',
+      `The archives contain ${archives.map(each => `${each.release} for ${each.platform}`).join(', ')}: name one release, and each platform once.`
+    )
+  const { strategy } = await buildSchedule(options.schedule, io)
+  const [nowMs, trusted] = [io.now(), trust.trusted.state]
+  const schedule = {
+    strategy,
+    deadline: new Date(nowMs + options.deadline).toISOString(),
+    deadlineSpreadMs: options.deadlineSpread
+  }
+  const stableMs = Math.max(options.stable, soakMsOf(strategy))
+  const descriptor: Descriptor = {
+    format: 1,
+    ...nextVersionFields(trusted),
+    title: options.title ?? `Instar ${release}`,
+    notes: options.notes,
+    createdAt: new Date(nowMs).toISOString(),
+    // Peers that do not update must be able to pass this version.
+    runtime: entryOf(log, 1).descriptor.runtime,
+    supersedes: [],
+    instar: { release, files, schedule, stableMs },
+    classes: []
+  }
+  const proposal = propose('upgrade', { descriptor, manifests: [] }, { trusted, nowMs })
+  const flaw = flawOfSchedule(schedule, {
+    nowMs,
+    stableMs,
+    classes: [],
+    groups: [...admissionOf(trusted).groups.values()]
+  })
+  if (flaw !== undefined) throw new InstarError('BadInput', flaw)
+  const peers = [...(status.joined ? [status] : []), ...status.peers.filter(each => each.admitted)]
+  if (peers.length > 0 && peers.every(({ instar }) => isLaterRelease(instar, release)))
+    throw new InstarError(
+      'BadInput',
+      `All members run a later release than Instar ${release}, and no peer goes back: pack a release with a higher number.`
+    )
+  return { descriptor, log: appendVersion(log, descriptor), proposal, bundles: [], programFiles: archives, hints: [] }
+}
+
+type Archive = ProgramFiles & { readonly release: string; readonly platform: string }
+
+async function loadArchive(source: string): Promise<Archive> {
+  const { readProgramFiles, withReleaseFolder } = await import('@instar/bundler')
+  return withReleaseFolder(source, async folder => {
+    const files = await readProgramFiles(folder)
+    const paths = files.manifest.files.map(each => each.path)
+    const [platform] = paths.flatMap(path => /^node_modules\/node-(\w+-\w+)\/bin\/node$/.exec(path)?.[1] ?? [])
+    if (platform === undefined || !paths.includes('bin/instar')) throw new Error('it lacks bin/instar or its own Node')
+    const { version } = JSON.parse(await readFile(join(folder, 'packages/cli/package.json'), 'utf8')) as {
+      version: string
+    }
+    return { ...files, source, platform, release: version }
+  }).catch((cause: unknown) => {
+    const message = `${source} is not an archive of Instar (${toClause(messageOf(cause))}): make one with npm run pack server.`
+    throw new InstarError('BadInput', message, { cause })
+  })
+}

@@ -1,0 +1,73 @@
+// Which releases of Instar this peer needs, and how far each peer has come with them.
+
+import type { Announcement, AnnouncementContent } from '../announcement/announcement.js'
+import type { InstarUpdate } from '../descriptor/descriptor.js'
+import { canRun, isLaterRelease, seriesOf } from '../descriptor/runtime.js'
+import type { PeerState } from '../state/state.js'
+import { updateStopOf } from '../state/stop.js'
+import { type VersionLog } from '../version-log/version-log.js'
+
+/** An update of Instar with its version. */
+export type PublishedUpdate = InstarUpdate & { readonly version: number }
+
+type Listed = Announcement['versions'][number]
+
+/** Newcomers may start from an old installation, so peers keep this many series even if no member needs them. */
+const keptSeriesMin = 3
+
+/** The rules ask in every step, and a log never changes. */
+const updatesByLog = new WeakMap<VersionLog, readonly PublishedUpdate[]>()
+
+/** Returns all updates of a log, the oldest release first. */
+export function publishedUpdates(log: VersionLog): readonly PublishedUpdate[] {
+  const updates =
+    updatesByLog.get(log) ??
+    log
+      .flatMap(({ version, descriptor: { instar } }) => (instar === undefined ? [] : { ...instar, version }))
+      .sort((a, b) => Number(isLaterRelease(a.release, b.release)) - Number(isLaterRelease(b.release, a.release)))
+  updatesByLog.set(log, updates)
+  return updates
+}
+
+/** Returns the release that this peer runs, or during a trial the one before it. */
+export function committedRelease({ update, config }: Readonly<PeerState>): string {
+  return update.launch.trial?.previous ?? config.instar
+}
+
+/** Returns the updates that are newer than the committed release. A replay of an older Instar is never among them. */
+export function pendingUpdates(state: Readonly<PeerState>): readonly PublishedUpdate[] {
+  return publishedUpdates(state.log).filter(({ release }) => isLaterRelease(release, committedRelease(state)))
+}
+
+/** Returns the bundles of the releases that this peer may start, and of those through which other peers can catch up. */
+export function neededReleases(state: Readonly<PeerState>): readonly string[] {
+  const usable = publishedUpdates(state.log).filter(({ version }) => updateStopOf(state, version) === undefined)
+  const recent = [...new Set(usable.map(({ release }) => seriesOf(release)))].slice(-keptSeriesMin)
+  const isAwaited = (release: string): boolean =>
+    isLaterRelease(release, committedRelease(state)) ||
+    [...state.roster.values()].some(
+      ({ admission, announcement }) => admission.by !== 'nothing' && isLaterRelease(release, announcement.instar)
+    )
+  const newest = new Map<string, string>()
+  for (const { release, files } of usable)
+    if (recent.includes(seriesOf(release)) || isAwaited(release))
+      for (const [platform, bundle] of Object.entries(files)) newest.set(`${seriesOf(release)} ${platform}`, bundle)
+  // A halted update can be resumed.
+  const halted = publishedUpdates(state.log)
+    .slice(-1)
+    .filter(({ version }) => state.halted.has(version))
+  const kept = halted.flatMap(({ files }) => Object.values(files)).filter(bundle => state.bundles.has(bundle))
+  return [...state.update.launch.bundles, ...newest.values(), ...kept]
+}
+
+/** Reads from an announcement how far its peer is with an update. Passing the version is no commit: only the release counts. */
+export function updateProgressIn(
+  { updates, instar }: Pick<AnnouncementContent, 'updates' | 'instar'>,
+  { version, release }: Pick<PublishedUpdate, 'version' | 'release'>
+): Listed {
+  const of = { version, chainId: '' }
+  if (canRun(`>=${release}`, updates?.committed ?? instar)) return { ...of, phase: 'committed' }
+  if (updates !== undefined) return updates.versions.find(each => each.version === version) ?? { ...of, phase: 'known' }
+  const reason = `Instar ${release} is available, but the peer has not opted in: install it by hand, or start the peer with --set selfUpdate=true`
+  return { ...of, phase: 'halted', reason }
+}

@@ -1,0 +1,45 @@
+import type { CallFigures } from '../health/error-rate.js'
+import type { Phase } from '../phase.js'
+
+/** What the launcher has done before this process started. */
+export interface Launch {
+  /** The bundles of the releases that the launcher may start. */
+  readonly bundles: readonly string[]
+  /** Set while this process is a candidate on trial. `previous` is the release to which the peer would return. */
+  readonly trial?: { readonly version: number; readonly previous: string } | undefined
+  /** Why the launcher has given up a candidate, if it has. */
+  readonly failure?: string | undefined
+}
+
+/** What the journal keeps of one update of Instar. */
+export interface UpdateRecord {
+  readonly version: number
+  readonly chainId: string
+  phase: Phase
+  approved: boolean
+  held: boolean
+  goNow: boolean
+  passesPause: boolean
+  cause?: string | undefined
+  readyMs?: number | undefined
+  /** The id of the newest signed resume order, and whether the update had failed here before it. */
+  afterResume?: string | undefined
+  isExcused?: true | undefined
+  /** How the peer did under the previous release. The candidate need not do better. */
+  before?: { readonly hadContact: boolean; readonly wasServing: boolean; readonly calls: CallFigures } | undefined
+}
+
+/**
+ * One step of an update of Instar.
+ *
+ * - `rehearse`: let the candidate open a copy of the peer's data.
+ * - `restart`: name the candidate to the launcher, and stop.
+ * - `prove`: fetch one of these bundles from its peer, even if it is already here.
+ * - `commit`: make the launcher start this release from now on.
+ * - `leave`: make the launcher forget the candidate, and stop.
+ */
+export type UpdateTask = { readonly version: number } & (
+  | { readonly step: 'rehearse' | 'restart'; readonly release: string; readonly bundle: string }
+  | { readonly step: 'prove'; readonly sources: ReadonlyArray<{ readonly peer: string; readonly bundle: string }> }
+  | { readonly step: 'commit' | 'leave' }
+)

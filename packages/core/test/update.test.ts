@@ -1,0 +1,133 @@
+import { expect, it } from 'vitest'
+import { sha256Hex } from '../src/codec/hash.js'
+import { encodeDescriptor, parseDescriptor, type Descriptor, type InstarUpdate } from '../src/descriptor/descriptor.js'
+import { skipsSeries } from '../src/descriptor/runtime.js'
+import { committedRelease, neededReleases } from '../src/hosting/releases.js'
+import { appendVersion } from '../src/version-log/version-log.js'
+import { classUpgrade, descriptor, versions } from './descriptors.js'
+import { crashHost } from './one-peer.js'
+import { Simulation, type SimulatedPeer, type SimulationOptions } from './simulation.js'
+
+const { schedule } = classUpgrade(2)
+
+function update(release: string, over: Partial<InstarUpdate> = {}): Partial<Descriptor> {
+  return {
+    classes: [],
+    instar: { release, files: { 'linux-x64': sha256Hex(release) }, schedule, stableMs: 5000, ...over }
+  }
+}
+const serviceRelease = { classes: [classUpgrade(2)] }
+
+function start(options: Partial<SimulationOptions> = {}) {
+  const config = () => ({ updates: { platform: 'linux-x64' } })
+  const simulation = new Simulation({ peers: 1, seed: 1, compact: true, asksOperators: true, config, ...options })
+  const { peers } = simulation
+  let log = versions(1)
+  simulation.publish(log[0]!.descriptor)
+  for (const each of peers) each.boot()
+  simulation.run(() => peers.every(each => each.state.host.status === 'up'))
+  function publish(...all: ReadonlyArray<Partial<Descriptor>>): void {
+    for (const over of all) {
+      log = appendVersion(log, descriptor(log, over))
+      for (const each of peers) each.learn(log.at(-1)!.descriptor, 0)
+    }
+  }
+  function settle(): void {
+    const endMs = simulation.nowMs + 120_000
+    simulation.run(() => simulation.nowMs > endMs)
+  }
+  return { simulation, peers, peer: peers[0]!, publish, settle }
+}
+const progressAt = (peer: SimulatedPeer, version = 2) => peer.state.update.versions.get(version)
+
+it.each([
+  ['0.3.7', '0.2.0', false],
+  ['0.4.0', '0.2.9', true],
+  ['1.0.2', '0.9.0', false],
+  ['1.1.0', '0.9.0', true],
+  ['0.2.0', '0.9.0', false]
+])('Instar %s skips a series after %s: %s', (release, other, skips) => {
+  expect(skipsSeries(release, other)).toBe(skips)
+})
+
+it('refuses an update that also changes a class', () => {
+  const verdictOf = (over: Partial<Descriptor>) =>
+    parseDescriptor(encodeDescriptor(descriptor(versions(1), over))).verdict
+  expect([update('0.1.0'), { ...update('0.1.0'), ...serviceRelease }].map(verdictOf)).toEqual(['accept', 'reject'])
+})
+
+it('takes the newest release of each series, keeps these, and ignores a replay of an older one', () => {
+  const { peer, publish, settle } = start()
+  publish(update('0.1.0'), update('0.1.1'), update('0.2.0'))
+  settle()
+  publish(update('0.1.0'))
+  settle()
+  expect([committedRelease(peer.state), peer.disk.epoch]).toEqual(['0.2.0', 3])
+  expect(new Set(neededReleases(peer.state))).toEqual(new Set(['0.1.1', '0.2.0'].map(each => sha256Hex(each))))
+})
+
+it.each<[string, Partial<InstarUpdate>, ((peer: SimulatedPeer) => void)?]>([
+  ['no archive for linux-x64', { files: { 'linux-arm64': sha256Hex('arm') } }],
+  ['install it by hand', { release: '0.2.0' }],
+  ['is halted', {}, peer => peer.trust({ fact: 'halt', version: 2, unload: true, reason: 'bad' })],
+  ['on hold', {}, peer => peer.input({ fact: 'operator', word: 'hold', version: 2 })],
+  ['it hung', {}]
+])("installs the service's next release beside an update that says: %s", (words, over, act) => {
+  const { simulation, peer, publish, settle } = start({ faults: { candidate: () => true } })
+  publish(update('0.1.0', over))
+  simulation.run(() => peer.state.log.length === 2)
+  act?.(peer)
+  settle()
+  peer.boot()
+  publish(serviceRelease)
+  settle()
+  expect([peer.state.config.instar, peer.announced?.floor]).toEqual(['0.0.0', 3])
+  expect(progressAt(peer)?.reason).toContain(words)
+})
+
+it('waits for an approval and for a maintenance window, even after the deadline', () => {
+  const { simulation, peer, publish, settle } = start()
+  publish(
+    update('0.1.0', {
+      schedule: { strategy: { type: 'manual' }, deadline: '2026-01-01T00:00:01.000Z', deadlineSpreadMs: 0 }
+    })
+  )
+  settle()
+  expect(progressAt(peer)).toMatchObject({ phase: 'waiting', isRehearsed: false })
+  peer.input({
+    fact: 'policy',
+    set: { windows: [{ days: ['thu'], from: '01:00', to: '02:00', zone: 'UTC' }] },
+    unset: []
+  })
+  peer.input({ fact: 'operator', word: 'approve', version: 2 })
+  simulation.run(() => committedRelease(peer.state) === '0.1.0', 7_200_000)
+  expect(simulation.nowMs).toBeGreaterThan(3_600_000)
+})
+
+it.each<[string, (peer: SimulatedPeer) => void]>([
+  ['the service does not run', peer => [1, 2].forEach(() => crashHost(peer))],
+  ['of the calls failed', peer => peer.input({ fact: 'calls', figures: { calls: 20, errors: 10 } })],
+  ['an operator requested', peer => peer.input({ fact: 'operator', word: 'rollBack', version: 2 })]
+])('ends a trial because: %s, and tries again after a signed resume', (words, act) => {
+  const { simulation, peer, publish, settle } = start()
+  publish(update('0.1.0'))
+  simulation.run(() => progressAt(peer)?.phase === 'trial')
+  act(peer)
+  settle()
+  expect([peer.state.config.instar, progressAt(peer)?.cause]).toEqual(['0.0.0', expect.stringContaining(words)])
+  peer.trust({ fact: 'resume', version: 2, order: 'first' })
+  settle()
+  expect(committedRelease(peer.state)).toBe('0.1.0')
+})
+
+it('takes one member of a group down at a time, also beside an upgrade of the service', () => {
+  const { simulation, peers, publish } = start({ peers: 3 })
+  const groups = [{ group: 'all', limit: 1, members: peers.map(each => each.id).sort() }]
+  for (const each of peers) each.input({ fact: 'groups', groups: (each.disk.groups = groups) })
+  publish(update('0.1.0'), serviceRelease)
+  simulation.run(() => {
+    const trials = peers.flatMap(({ disk, state }) => [disk.launch?.trial, state.versions.get(3)?.trial])
+    expect(trials.filter(Boolean).length).toBeLessThan(2)
+    return peers.every(each => each.announced?.floor === 3 && committedRelease(each.state) === '0.1.0')
+  })
+})

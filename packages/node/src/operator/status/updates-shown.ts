@@ -1,0 +1,68 @@
+// Every peer passes the version of an update at once. Users must see how far the installation of its release has come instead.
+
+import {
+  type AnnouncementContent,
+  type PeerState,
+  type VersionLog,
+  type VersionProgress,
+  entryOf,
+  isFailurePhase,
+  isStopped,
+  newProgress,
+  pendingUpdates,
+  publishedUpdates,
+  toClause,
+  updateAt,
+  updateProgressIn,
+  updateStopOf
+} from '@instar/core'
+
+/** Returns the progress of all versions at this peer, in ascending order. Retired versions are included. */
+export function shownVersions(state: Readonly<PeerState>): VersionProgress[] {
+  const shown = new Map(state.versions)
+  const { announced = { instar: state.config.instar } } = state
+  const pending = pendingUpdates(state)
+  for (const update of publishedUpdates(state.log)) {
+    const { version } = update
+    const passed = shown.get(version)
+    if (!pending.includes(update)) continue
+    const own = state.config.updates && state.update.versions.get(version)
+    const { phase, reason } = updateStopOf(state, version) ?? updateProgressIn(announced, update)
+    const createdMs = Date.parse(entryOf(state.log, version).descriptor.createdAt)
+    shown.set(version, own ?? { ...newProgress(version, phase, passed?.sinceWallMs ?? createdMs), reason })
+  }
+  return [...shown.values()].sort((a, b) => a.version - b.version)
+}
+
+/** If a version is an update, returns an announcement whose list of versions has only that update. */
+export function withUpdate<Content extends AnnouncementContent>(
+  log: VersionLog,
+  announced: Content,
+  version: number
+): Content {
+  const update = updateAt(log, version)
+  return update ? { ...announced, versions: [updateProgressIn(announced, { ...update, version })] } : announced
+}
+
+/** Whether a version is an update, and a newer release has been published. Its failures and its halt then need no person. */
+export function isOutdatedUpdate(log: VersionLog, version: number): boolean {
+  return updateAt(log, version) !== undefined && publishedUpdates(log).at(-1)?.version !== version
+}
+
+/** Reports the updates that have failed at this peer, are paused, or cannot be installed on this machine. */
+export function updateProblems({ update, config }: Readonly<PeerState>): string[] {
+  if (config.updates === undefined) return []
+  const all = [...update.versions.values()]
+  const newestBegun = Math.max(
+    ...all.filter(({ phase }) => phase !== 'known' && !isStopped(phase)).map(each => each.version)
+  )
+  return all.flatMap(({ version, phase, cause, reason, wait }) => {
+    const name = `The update of Instar in version ${version}`
+    if (version < newestBegun) return []
+    if (isFailurePhase(phase))
+      return `${name} has failed here: ${toClause(cause ?? 'no cause is known')}. \`instar resume --local ${version}\` tries it again.`
+    if (wait?.kind === 'failures')
+      return `${name} waits: ${reason}. Release another update, or go on with \`instar resume ${version}\`.`
+    return phase === 'waiting' && cause !== undefined ? `${name} is blocked at this peer: ${cause}.` : []
+  })
+}

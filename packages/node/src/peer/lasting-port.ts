@@ -1,0 +1,34 @@
+import { once } from 'node:events'
+import { mkdir, writeFile } from 'node:fs/promises'
+import { createServer, type AddressInfo } from 'node:net'
+import { join } from 'node:path'
+import { onDisk, type DataPaths } from '@instar/disk'
+import { textOf } from '../storage/launcher-files.js'
+
+/**
+ * Replaces port 0 in the first such address with the port of the last start, if that is free. An update restarts peers without their
+ * operators. With new ports, tickets would stop working, and peers that restart together would lose each other.
+ */
+export async function withLastingPort(listen: readonly string[], { launcher }: DataPaths): Promise<readonly string[]> {
+  const open = listen.find(each => each.endsWith('/tcp/0'))
+  if (open === undefined) return listen
+  const [path, host] = [join(launcher, 'port'), open.split('/')[2]]
+  const last = Number(await textOf(path))
+  const port = (await maybeFreePort(host, last)) ?? (await maybeFreePort(host, 0)) ?? 0
+  if (port !== last)
+    await onDisk(path, () => mkdir(launcher, { recursive: true, mode: 0o700 }).then(() => writeFile(path, `${port}\n`)))
+  return listen.with(listen.indexOf(open), open.replace(/0$/, String(port)))
+}
+
+async function maybeFreePort(host: string | undefined, port: number): Promise<number | undefined> {
+  const server = createServer(socket => socket.destroy())
+  try {
+    await once(server.listen(port, host), 'listening')
+    return (server.address() as AddressInfo).port
+  } catch {
+    // The port is taken. If the address itself is wrong, the start of the network reports that.
+    return undefined
+  } finally {
+    server.close()
+  }
+}

@@ -1,0 +1,207 @@
+import { execFile } from 'node:child_process'
+import { copyFile, mkdir, rename, rm, writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { promisify } from 'node:util'
+import {
+  type Launch,
+  type UpdateTask,
+  instarVersion,
+  messageOf,
+  toClause,
+  toOneLine,
+  unlessMissing
+} from '@instar/core'
+import { dataPaths, isDiskFull, isThere, removeDirectory, replaceFile, syncPath, type DataPaths } from '@instar/disk'
+import { BundleExchange } from '@instar/network'
+import { BundleStore, markRelease } from '@instar/network/store'
+import { copyStore } from '../backup/copy-peer.js'
+import { installationProblem } from '../installation.js'
+import { textOf, deliveredIn, encodeDelivered } from '../storage/launcher-files.js'
+import type { Foundation } from './foundation.js'
+import { thisPlatform } from './machine.js'
+import type { ObjectParts } from './object-parts.js'
+import { summariseData } from './summarise-data.js'
+
+type UpdaterInit = Foundation & Pick<ObjectParts, 'bundles' | 'rpc'>
+type Candidate = Extract<UpdateTask, { readonly bundle: string }>
+
+const heartbeatMs = 1000
+const fetchMsMax = 30_000
+const rehearsalMsMax = 600_000
+
+/** Carries out the core's steps of an update of Instar, and keeps the launcher's files. */
+export class Updater {
+  readonly #init: UpdaterInit
+  readonly #paths: DataPaths & Readonly<Record<'attempts' | 'ping' | 'work', string>>
+  readonly #started = Promise.withResolvers<undefined>()
+  /** How long this process took to start. Undefined until it has started. */
+  #startMs: number | undefined
+  #heartbeat: NodeJS.Timeout | undefined
+
+  constructor(init: UpdaterInit) {
+    const { paths } = init.directory
+    const inFolder = (name: string): string => join(paths.launcher, name)
+    this.#init = init
+    this.#paths = { ...paths, attempts: inFolder('attempts'), ping: inFolder('ping'), work: inFolder('work') }
+    init.signal.addEventListener('abort', () => clearInterval(this.#heartbeat))
+    init.events.on('effect', effect => {
+      if (effect.effect === 'updateInstar') void this.#perform(effect.id, effect.task)
+    })
+  }
+
+  /** Reads what the launcher has done. */
+  async launch(): Promise<Launch> {
+    const [candidate, current] = await Promise.all([this.#paths.candidate, this.#paths.currentRelease].map(deliveredIn))
+    const bundles = [candidate, current].flatMap(each => each?.bundle ?? [])
+    if (this.#init.options.runsAs === 'candidate') return { bundles, trial: candidate }
+    const failures: Record<string, string> = { 2: 'it did not start, or crashed twice', hung: 'it hung' }
+    return { bundles, failure: candidate && failures[await textOf(this.#paths.attempts)] }
+  }
+
+  /** Call this when the peer has started. The journal then holds the failure of an earlier candidate, so its files can go. */
+  async start(): Promise<void> {
+    const { candidate, currentRelease, attempts, ping, work } = this.#paths
+    const { options, log } = this.#init
+    if (options.runsAs === 'candidate')
+      this.#heartbeat = setInterval(() => {
+        rm(ping, { force: true }).catch((err: unknown) => log.warn({ err }, 'could not answer the launcher'))
+        this.#reportCalls()
+      }, heartbeatMs).unref()
+    else
+      for (const path of [candidate, attempts, work, ...(options.runsAs === 'current' ? [] : [currentRelease])])
+        await rm(path, { force: true, recursive: true })
+    this.#startMs = performance.now()
+    this.#started.resolve(undefined)
+  }
+
+  /** Call this after an orderly stop, which the launcher must not count as a crash. */
+  async stop(): Promise<void> {
+    if (this.#startMs !== undefined) await rm(this.#paths.attempts, { force: true })
+  }
+
+  async #perform(id: number, task: UpdateTask): Promise<void> {
+    const { input, signal, log } = this.#init
+    await this.#started.promise
+    const failure = await this.#run(task).then(
+      cause => (cause === undefined ? undefined : { cause, transient: false }),
+      (thrown: unknown) => ({ cause: toClause(messageOf(thrown)), transient: true })
+    )
+    if (signal.aborted) return
+    log.info({ task, failure }, 'a step of an update of Instar has ended')
+    input({
+      fact: 'done',
+      id,
+      outcome: { of: 'updateInstar', ...(failure ? { ok: false, ...failure } : { ok: true }) }
+    })
+  }
+
+  /** Returns a cause if the candidate is at fault, and throws if a retry may help. */
+  async #run(task: UpdateTask): Promise<string | undefined> {
+    const { candidate, launcher, work } = this.#paths
+    switch (task.step) {
+      case 'rehearse':
+        return this.#rehearse(task).finally(() => removeDirectory(work))
+      case 'restart':
+        await this.#restart(task)
+        break
+      case 'prove':
+        await this.#prove(task.sources).finally(() => removeDirectory(work))
+        break
+      case 'commit':
+        await this.#commit()
+        break
+      case 'leave':
+        await rm(candidate, { force: true })
+        await syncPath(launcher)
+        this.#init.events.emit('restartRequested')
+    }
+    return undefined
+  }
+
+  /** Lets the candidate open a copy of the data. This release then opens the same copy, which shows that the peer could return. */
+  async #rehearse(task: Candidate): Promise<string | undefined> {
+    const { bundles, directory, signal } = this.#init
+    const command = join(await bundles.programFolder(task.bundle), 'bin/instar')
+    const copy = dataPaths(this.#paths.work)
+    await mkdir(copy.launcher, { recursive: true, mode: 0o700 })
+    for (const name of ['journal', 'config', 'serviceConfig', 'release'] as const)
+      await copyFile(this.#paths[name], copy[name]).catch(unlessMissing)
+    await copyStore(directory, copy, signal)
+    await writeFile(copy.candidate, this.#describe(task))
+    const summary = await summariseData(copy.root)
+    this.#reportCalls()
+    try {
+      const env = { ...process.env, INSTAR_RUNS_AS: 'rehearsal' }
+      const limits = { signal, timeout: rehearsalMsMax, killSignal: 'SIGKILL' } as const
+      const { stdout } = await promisify(execFile)(command, ['peer', 'start', '--data', copy.root], { env, ...limits })
+      const [found, expected] = [stdout.trim().slice(-200), `Instar ${task.release} ${summary}`]
+      if (!stdout.includes(expected)) return `it misreads the peer's data: "${found}" instead of "${expected}"`
+      const after = await summariseData(copy.root).catch(messageOf)
+      if (isDiskFull(copy.root)) throw new Error('the disk is full')
+      return after === summary ? undefined : `it writes data that Instar ${instarVersion} cannot read: ${after}`
+    } catch (thrown) {
+      const { syscall, stderr = '' } = thrown as { syscall?: string; stderr?: string }
+      // No process could be created, for example on a disk that is mounted with `noexec`.
+      if (syscall !== undefined || isDiskFull(copy.root)) throw thrown
+      const line = /^.*(instar:|error).*$/im.exec(stderr)?.[0] ?? (stderr || 'it gave no answer')
+      return `it does not start on a copy of the peer's data: ${toOneLine(line.slice(0, 300))}`
+    }
+  }
+
+  /** The peer's last announcement says that it tries the update, so it keeps its place in the waves while it is silent. */
+  async #restart(task: Candidate): Promise<void> {
+    const { bundles, events, signal } = this.#init
+    const problem = installationProblem()
+    if (problem !== undefined) throw new Error(problem)
+    await bundles.programFolder(task.bundle)
+    signal.throwIfAborted()
+    await rm(this.#paths.attempts, { force: true })
+    await replaceFile(this.#paths.candidate, this.#describe(task), 0o600)
+    await syncPath(this.#paths.root)
+    events.emit('restartRequested')
+  }
+
+  #describe(task: Candidate): string {
+    // A start checks the whole state, so it can take long.
+    const silenceMs = this.#init.config.timing.updateSilenceMs + 2 * (this.#startMs ?? 0)
+    const silenceSeconds = Math.ceil(silenceMs / 1000)
+    return encodeDelivered({ ...task, silenceSeconds, platform: thisPlatform, previous: instarVersion })
+  }
+
+  /** Downloads a bundle into an empty store, with the code that would download a repair. */
+  async #prove(sources: Extract<UpdateTask, { readonly step: 'prove' }>['sources']): Promise<void> {
+    const { overlay } = this.#init
+    await removeDirectory(this.#paths.work)
+    const store = new BundleStore({ directory: this.#paths.work })
+    await store.start()
+    const never = (): boolean => false
+    const exchange = new BundleExchange({
+      store,
+      overlay,
+      isAdmitted: () => true,
+      mayDownload: never,
+      isPublished: never
+    })
+    const signal = AbortSignal.any([this.#init.signal, AbortSignal.timeout(fetchMsMax)])
+    const fetches = [...Map.groupBy(sources, each => each.bundle)].map(([bundle, holders]) =>
+      exchange.fetch(bundle, { providers: () => holders.map(each => each.peer), signal })
+    )
+    await Promise.any(fetches).finally(() => exchange.stop())
+  }
+
+  async #commit(): Promise<void> {
+    const { candidate, currentRelease, attempts, launcher, root } = this.#paths
+    if (await isThere(candidate)) await rename(candidate, currentRelease)
+    await rm(attempts, { force: true })
+    await syncPath(launcher)
+    clearInterval(this.#heartbeat)
+    // The rename was the commit. If the disk is full now, the next start writes the mark.
+    await markRelease(root).catch(() => undefined)
+  }
+
+  #reportCalls(): void {
+    const counts = Object.values(this.#init.rpc.received.perVersion())
+    const sum = (field: 'calls' | 'errors'): number => counts.reduce((total, each) => total + each[field], 0)
+    this.#init.input({ fact: 'calls', figures: { calls: sum('calls'), errors: sum('errors') } })
+  }
+}

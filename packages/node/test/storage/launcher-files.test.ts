@@ -1,0 +1,22 @@
+import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { instarVersion } from '@instar/core'
+import { expect, it, onTestFinished } from 'vitest'
+import { needsLauncher } from '../../src/storage/launcher-files.js'
+
+const here = `${process.platform}-${process.arch}`
+
+it.each([
+  ['a newer delivered release runs, whatever else it has written into config.json', `99.0.0 ${here}`, [], true],
+  ['the installed release runs once it is as new as the delivered one', `${instarVersion} ${here}`, [], false],
+  ['the installed release runs after an opt-out', `99.0.0 ${here}`, ['selfUpdate='], false],
+  ['the installed release runs after a restore on another platform', '99.0.0 linux-other', [], false]
+])('%s', async (_, delivered, settings, expected) => {
+  const dataDirectory = await mkdtemp(join(tmpdir(), 'instar-'))
+  onTestFinished(() => rm(dataDirectory, { recursive: true }))
+  await mkdir(join(dataDirectory, 'launcher'))
+  await writeFile(join(dataDirectory, 'config.json'), '{ "selfUpdate": true, "novelty": 1 }')
+  await writeFile(join(dataDirectory, 'launcher/current'), `${'a'.repeat(64)} 120 ${delivered} 2 0.2.0\n`)
+  expect(await needsLauncher({ dataDirectory, settings })).toBe(expected)
+})

@@ -1,0 +1,175 @@
+import { readdir, readFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { instarVersion } from '@instar/core'
+import { runInstar } from '@instar/local-network'
+import { expect, test } from 'vitest'
+import { fixtureModule } from '../fixtures/modules.js'
+import { network } from '../fixtures/network.js'
+import {
+  archiveOf,
+  instarAt,
+  laterRelease,
+  optedIn,
+  patiently,
+  releaseUpdate,
+  setFault,
+  signAt,
+  startsAt,
+  startUnderCalls,
+  statusAt,
+  untilAt
+} from './updates.js'
+
+const next = laterRelease(1)
+const timeout = 1_800_000
+
+test(
+  'a peer that is killed at each step of an update starts as one of the two releases, and goes on',
+  { timeout },
+  async () => {
+    const { peers, finish } = await startUnderCalls()
+    const [a, b, c] = peers
+    await b.stop()
+    await c.stop()
+    await releaseUpdate(a, next, '--schedule', 'manual', '--no-wait')
+    await b.start()
+    // A start fails if the fault strikes before the peer is ready.
+    const startWith = (faults: string) => c.start({ faults }).catch(() => undefined)
+    for (const moment of ['before:update', 'after:fetchBundle']) {
+      await startWith(`kill-all:${moment}`)
+      await c.ended()
+    }
+    await c.start()
+    await untilAt(c, instarVersion, 2, 'waiting')
+    await c.stop()
+    await startWith('kill-all:after:rehearseInstar')
+    await instarAt(c, 'peer', 'approve', '2').catch(() => undefined)
+    await c.ended()
+    await startWith('kill-all:before:restartInstar')
+    await c.ended()
+    expect(c.output.filter(line => line.includes('takes effect'))).toHaveLength(4)
+
+    // A power cut ends the launcher too. This one comes between the two releases.
+    const cutPower = (line: string) => void (line.includes('"restarts":true') && process.kill(-c.pid!, 'SIGKILL'))
+    await c.start({ ownGroup: true, onLine: cutPower })
+    await c.ended()
+    for (const step of ['prove', 'commit']) {
+      await startWith(`kill-all:before:${step}Instar`)
+      if (step === 'commit') await instarAt(c, 'resume', '--local', '2')
+      await untilAt(c, instarVersion, 2, 'crashed twice')
+      expect(c.output.join()).toContain(`${step}Instar takes effect`)
+      await c.stop()
+    }
+    // One crash is forgiven. This one races with the commit.
+    const cutAtCommit = (line: string) => void (line.includes('takes effect') && process.kill(-c.pid!, 'SIGKILL'))
+    await c.start({ ownGroup: true, faults: 'kill-hosts:after:commitInstar', onLine: cutAtCommit })
+    await instarAt(c, 'resume', '--local', '2')
+    await c.ended()
+    await c.start()
+    await untilAt(c, next, 2, 'committed')
+    // The peer does not outlive its launcher.
+    await c.kill()
+    await c.start()
+    await untilAt(c, next, 2, 'committed')
+    await finish()
+  }
+)
+
+test('a halt during the trial brings back the previous release, which knows the halt', { timeout }, async () => {
+  const { peers, finish } = await startUnderCalls()
+  const [a, b, c] = peers
+  await releaseUpdate(a, next, '--schedule', 'manual', '--stable', '1h', '--no-wait')
+  await untilAt(c, instarVersion, 2, 'waiting')
+  await setFault('rehearsal crashes')
+  await instarAt(c, 'peer', 'approve', '2')
+  await untilAt(c, instarVersion, 2, "does not start on a copy of the peer's data")
+  await setFault('rehearsal converts')
+  await instarAt(c, 'resume', '--local', '2')
+  await untilAt(c, instarVersion, 2, `writes data that Instar ${instarVersion} cannot read`)
+  await setFault('')
+  await instarAt(c, 'resume', '--local', '2')
+  await untilAt(c, next, 2, 'its trial must last')
+  expect((await runInstar(['peer', 'start', '--data', c.dataDirectory])).err).toContain('is in use')
+
+  // Neither `instar peer stop` nor Ctrl-C in a terminal counts as a crash.
+  await instarAt(c, 'peer', 'stop')
+  await c.ended()
+  await c.start({ ownGroup: true })
+  process.kill(-c.pid!, 'SIGINT')
+  await c.ended()
+  expect([c.lastEnd?.code, c.output.at(-1)]).toEqual([0, '{"stopped":true}'])
+  await c.start()
+  await untilAt(c, next, 2, 'its trial must last')
+  expect(await readFile(join(c.dataDirectory, 'release.json'), 'utf8')).toContain(instarVersion)
+
+  // Only the candidate hears the halt.
+  await Promise.all([a.stop(), b.stop()])
+  await signAt(c, 'halt', '2', '--reason', 'a test', '--wait', '0s')
+  await untilAt(c, instarVersion, 2, 'halted: version 2 is halted: a test')
+  await Promise.all([a.start(), b.start()])
+  await signAt(c, 'release', fixtureModule('counter'), '--schedule', 'eager', '--stable', '0s', '--health', 'off')
+  for (const peer of peers) await untilAt(peer, instarVersion, 3, 'committed')
+  await finish()
+})
+
+test('a peer that returns three updates late and a newcomer both end on the newest', { timeout }, async () => {
+  const { peers, finish } = await startUnderCalls()
+  const [a, b, late] = peers
+  const [patch, newest] = [laterRelease(1, 1), laterRelease(2)]
+  await late.stop()
+  for (const [i, release] of [next, patch, newest].entries()) {
+    await releaseUpdate(a, release, '--schedule', 'eager', '--no-wait')
+    for (const peer of [a, b]) await untilAt(peer, release, i + 2, 'committed')
+  }
+  await expect.poll(() => instarAt(a, 'peer', 'gc'), patiently).toBeDefined()
+  await instarAt(b, 'peer', 'gc')
+  // The tests' client of the control API knows only the secret of one start.
+  await a.stop()
+  await a.start()
+  const newcomer = network.addPeer('d')
+  await Promise.all([late.start(), newcomer.start({ words: optedIn })])
+  for (const peer of [late, newcomer]) {
+    await untilAt(peer, newest, 4, 'committed')
+    expect((await startsAt(peer)).filter(each => each.startsWith('candidate'))).toEqual([
+      `candidate ${patch}`,
+      `candidate ${newest}`
+    ])
+  }
+  await finish()
+})
+
+test(
+  "a peer that has not opted in runs nothing of the archive, and installs the service's next release",
+  { timeout },
+  async () => {
+    const { peers, finish } = await startUnderCalls()
+    const [a, b, c] = peers
+    await c.stop()
+    await c.start({ words: ['--set', 'selfUpdate=false', '--listen', c.addresses[0]!.replace(/\/p2p.*/, '')] })
+    await a.until('sees that', status => status.peers.some(each => each.selfUpdate === undefined))
+    expect(await releaseUpdate(a, next)).toMatch(/Not opted in[^]*is committed at 2 of 3 peers/)
+    expect(await instarAt(a, 'proposal', 'show', '2', await archiveOf(next))).toMatch(/Files of Instar .*: match/)
+    expect(await instarAt(c, 'status', '--check')).toContain(`Instar ${next} is available`)
+    await signAt(a, 'release', fixtureModule('counter'), '--schedule', 'eager', '--stable', '0s', '--health', 'off')
+    await untilAt(c, instarVersion, 3, 'committed')
+    expect(await startsAt(c)).toEqual([])
+
+    // It opts in late.
+    await c.stop()
+    await c.start({ words: optedIn })
+    await untilAt(c, next, 2, 'committed')
+    await finish()
+
+    // A backup brings its release along, and a peer that opts out runs the installed release again.
+    await instarAt(b, 'peer', 'backup', 'b.backup')
+    await b.stop()
+    await instarAt(b, 'peer', 'restore', 'b.backup', '--yes')
+    await b.start({ words: ['--label', 'was=restored', '--online-keys', network.keysDirectory] })
+    await expect.poll(() => b.output.join(), patiently).toContain('code that reads these keys')
+    expect(await statusAt(b)).toMatchObject({ instar: next, labels: { was: 'restored' } })
+    await b.stop()
+    await b.start({ words: ['--set', 'selfUpdate=false'] })
+    expect(await statusAt(b)).toMatchObject({ instar: instarVersion })
+    expect(await readdir(join(b.dataDirectory, 'launcher'))).not.toContain('current')
+  }
+)

@@ -1,0 +1,169 @@
+// Real archives of later releases of Instar, and a network of peers that take them.
+
+import { readdirSync } from 'node:fs'
+import { appendFile, copyFile, mkdir, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { setTimeout as pause } from 'node:timers/promises'
+import { runCaptured } from '@instar/cli'
+import { instarVersion } from '@instar/core'
+import type { LocalPeer } from '@instar/local-network'
+import type { PeerStatus } from '@instar/node/control'
+import { afterAll, expect, onTestFinished } from 'vitest'
+import { counter } from '../fixtures/counter.js'
+import { fixtureModule } from '../fixtures/modules.js'
+import { createNetwork, network } from '../fixtures/network.js'
+import { run } from './home.js'
+import { clone } from './installation.js'
+
+export const patiently = { timeout: 400_000, interval: 500 }
+export const optedIn = ['--set', 'selfUpdate=true']
+
+/** Returns the number of a release that is some series ahead of this one. */
+export function laterRelease(series: number, patch = 0): string {
+  const [major, minor] = instarVersion.split('.').map(Number)
+  return `${major}.${minor! + series}.${patch}`
+}
+
+/** Runs first in each process of a candidate. It logs the start, and obeys the file `fault` beside the peer's data directory. */
+const prelude = String.raw`
+const [fs, net] = ['fs', 'net'].map(name => process.getBuiltinModule(name))
+const [, home, peer] = /^(.*)\/(peer-\d+)\//.exec(import.meta.filename)
+const role = process.env.INSTAR_RUNS_AS
+fs.appendFileSync(home + '/starts', [peer, role, RELEASE].join(' ') + '\n')
+const has = fault => fs.existsSync(home + '/fault') && fs.readFileSync(home + '/fault', 'utf8') === role + ' ' + fault
+if (has('crashes')) throw new Error('a test has broken this release')
+if (has('hangs')) Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0)
+if (has('converts')) process.on('exit', () => fs.writeFileSync(process.argv.at(-1) + '/config.json', '{"novelty":1}'))
+if (has('is cut off')) {
+  const { write } = net.Socket.prototype
+  net.Socket.prototype.write = function (...given) {
+    return this.remotePort === undefined ? write.apply(this, given) : !this.destroy()
+  }
+}
+`
+
+const ownNode = `node_modules/node-${process.platform}-${process.arch}/bin/node`
+
+/** A lean archive lacks the files that a peer never loads, because its programs are bundled. Its Node is a script that starts ours. */
+const leftOut = [
+  ...['*.ts', '*.md', 'docs', 'deps', 'packages/*/dist/[!b]*/*', 'chunk-*', 'prebuilds/[!l]*', ownNode],
+  ...readdirSync(join(clone, 'node_modules'))
+    .filter(name => !/^(\.bin|@instar|@napi-rs|(classic-)?level|node-.*|@?msgpackr-extract|detect-libc)$/.test(name))
+    .map(name => `node_modules/${name}`)
+]
+
+let packed: Promise<string> | undefined
+afterAll(async () => rm((await packed) ?? '', { recursive: true, force: true }))
+
+/** Packs this clone. The file `open.tgz` lacks the two blocks that end an archive, so that further entries can replace earlier ones. */
+async function pack(isWhole: boolean): Promise<string> {
+  const folder = await mkdtemp(join(tmpdir(), 'instar-archives-'))
+  const options = ['--blocking-factor=1', ...(isWhole ? [] : leftOut.map(each => `--exclude=${each}`))]
+  const script = `import { packServer } from ${JSON.stringify(join(clone, 'scripts/pack-server.mjs'))}
+    const whole = fs.readFileSync(packServer(process.cwd(), ${JSON.stringify(options)}))
+    fs.writeFileSync('open.tgz', zlib.gzipSync(whole.subarray(0, -1024), { level: 0 }))`
+  await run(process.execPath, ['--input-type=module', '--eval', script], { cwd: folder })
+  if (isWhole) return folder
+  await mkdir(join(folder, 'instar', ownNode, '..'), { recursive: true })
+  await writeFile(join(folder, 'instar', ownNode), `#!/bin/sh\nexec '${process.execPath}' "$@"\n`, { mode: 0o755 })
+  return folder
+}
+
+/** Returns the archive of this clone under a later number. The first call of a test file decides whether it has all files. */
+export async function archiveOf(release: string, isWhole = false): Promise<string> {
+  const folder = await (packed ??= pack(isWhole))
+  const edits: Record<string, (text: string) => string> = {
+    'package.json': text => text.replace(`"version": "${instarVersion}"`, `"version": "${release}"`),
+    'bin/instar.js': text => text.replace('\n', () => `\n{${prelude.replace('RELEASE', `'${release}'`)}}\n`),
+    'dist/bundled/peer.cjs': text =>
+      text.replaceAll('\\\n', '').replace(/(instarVersion=\s*)"[\d.]+"/, `$1"${release}"`)
+  }
+  const changed = join(folder, 'instar/packages/cli')
+  for (const [path, edit] of Object.entries(edits)) {
+    await mkdir(join(changed, path, '..'), { recursive: true })
+    await writeFile(join(changed, path), edit(await readFile(join(clone, 'packages/cli', path), 'utf8')))
+  }
+  await run('tar', ['-czf', 'changed.tgz', 'instar'], { cwd: folder })
+  const archive = join(folder, `${release}.tgz`)
+  await copyFile(join(folder, 'open.tgz'), archive)
+  await appendFile(archive, await readFile(join(folder, 'changed.tgz')))
+  return archive
+}
+
+export function setFault(fault: string): Promise<void> {
+  return writeFile(join(network.directory, 'fault'), fault)
+}
+
+/** Lists each start of delivered code at a peer, as "<role> <release>". */
+export async function startsAt({ dataDirectory }: LocalPeer): Promise<string[]> {
+  const lines = (await readFile(join(network.directory, 'starts'), 'utf8').catch(() => '')).split('\n')
+  return lines
+    .map(line => line.split(' '))
+    .flatMap(([name, ...rest]) => (dataDirectory.endsWith(`/${name}`) ? rest.join(' ') : []))
+}
+
+/** Runs a command of the installed release. Rejects with its output if it fails. */
+export async function instarAt(peer: LocalPeer, ...words: string[]): Promise<string> {
+  const { code, out, err } = await runCaptured([...words, '--data', peer.dataDirectory], { cwd: network.directory })
+  if (code !== 0) throw new Error(out + err)
+  return out
+}
+
+/** Like `instarAt`, for a command that signs. */
+export function signAt(peer: LocalPeer, ...words: string[]): Promise<string> {
+  return instarAt(peer, ...words, '--keys', network.keysDirectory, '--yes', '--timeout', '3m')
+}
+
+export async function releaseUpdate(peer: LocalPeer, release: string, ...words: string[]): Promise<string> {
+  return signAt(peer, 'release', '--instar', await archiveOf(release), '--stable', '1s', ...words)
+}
+
+export async function statusAt(peer: LocalPeer): Promise<PeerStatus> {
+  return JSON.parse(await instarAt(peer, 'status', '--json')) as PeerStatus
+}
+
+/** Waits, across restarts, until a peer runs a release, and "<phase>: <reason>" of a version contains some words. */
+export async function untilAt(peer: LocalPeer, release: string, version: number, words: string): Promise<void> {
+  const look = async () => {
+    const { instar, versions, newest } = await statusAt(peer)
+    // The status leaves out an old update whose release the peer has.
+    const { phase = newest < version ? 'unknown' : 'committed', reason } =
+      versions.find(each => each.version === version) ?? {}
+    return [instar, `${phase}: ${reason}`]
+  }
+  await expect.poll(look, patiently).toEqual([release, expect.stringContaining(words)])
+}
+
+/** Starts three peers of a counter, and keeps calling each. `finish` checks that no acknowledged call was lost or ran twice. */
+export async function startUnderCalls(...words: string[]) {
+  await createNetwork({ classes: [fixtureModule('counter')] })
+  const peers = (await network.startPeers(['a', 'b', 'c'], { words: [...optedIn, ...words] })) as [
+    LocalPeer,
+    LocalPeer,
+    LocalPeer
+  ]
+  for (const peer of peers)
+    await peer.until(
+      'knows the others',
+      status => status.peers.filter(each => each.admitted && each.served).length === 2
+    )
+  const client = await network.client()
+  const calling = new AbortController()
+  onTestFinished(() => calling.abort())
+  const callers = Promise.all(
+    peers.map(async ({ addresses }) => {
+      const object = client.object(counter, addresses[0]!, { version: 1, deadlineMs: 1_500_000 })
+      let count = 0
+      for (; !calling.signal.aborted; await pause(200)) expect(await object.increment()).toBe(++count)
+      expect(await object.increment()).toBe(count + 1)
+    })
+  )
+  // `finish` reports the error.
+  callers.catch(() => undefined)
+  async function finish(): Promise<void> {
+    calling.abort()
+    await callers
+  }
+  return { peers, finish }
+}
