@@ -100,9 +100,9 @@ async function measureDownloads(context: SuiteContext, subjects: Subject[], isCh
     ...{ subjects, caseOf, rounds, warmUps: 1 },
     async measure({ url, cpuMs }) {
       const beforeMs = cpuMs()
-      const throughput = await download(`${url}/${isChunked ? 'chunked' : 'download'}/${bytes}`, bytes)
-      return { throughput, cpu: cpuMs() - beforeMs }
+      const speed = await download(`${url}/${isChunked ? 'chunked' : 'download'}/${bytes}`, bytes)
+      return { speed, 'total cpu': cpuMs() - beforeMs }
     }
   })
-  compare({ suite: 'http', samples, units: { throughput: 'MB/s', cpu: 'ms' }, baselines, caseOf }).forEach(report)
+  compare({ suite: 'http', samples, units: { speed: 'MB/s', 'total cpu': 'ms' }, baselines, caseOf }).forEach(report)
 }

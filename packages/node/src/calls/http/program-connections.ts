@@ -5,8 +5,11 @@ import { InFlightMap } from '@instar/core'
 const host = '127.0.0.1'
 /** Shorter than the timeouts of servers, so that a POST is not sent on a connection just as the program closes it. */
 const idleMs = 750
-/** All connections read into this buffer. Node would allocate 64 KiB for each read. A slow caller can hold two reads in memory. */
-const readBuffer = Buffer.allocUnsafeSlow(256 * 1024)
+/** All connections read into this buffer. Node would allocate 64 KiB for each read. */
+const readBuffer = Buffer.allocUnsafeSlow(1024 * 1024)
+const smallReadBuffer = readBuffer.subarray(0, 64 * 1024)
+/** Large reads save processor time, but each slow caller holds two reads in memory. With more connections than this, reads are small. */
+const largeReadersMax = 32
 
 /**
  * The keep-alive connections to one port of a program. Node's HTTP client writes and parses the messages, and uses this class as its agent.
@@ -50,7 +53,8 @@ export class ProgramConnections {
       if (!socket.emit('data', readBuffer.subarray(0, bytes))) socket.destroy()
       return true
     }
-    const socket = connect({ host, port: this.port, noDelay: true, onread: { buffer: readBuffer, callback: onRead } })
+    const buffer = (): Buffer => (this.#open.size > largeReadersMax ? smallReadBuffer : readBuffer)
+    const socket = connect({ host, port: this.port, noDelay: true, onread: { buffer, callback: onRead } })
     const closeIfIdle = (): void => {
       const at = this.#idle.indexOf(socket)
       if (at >= 0) this.#idle.splice(at, 1)[0]?.destroy()
