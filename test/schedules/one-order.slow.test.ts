@@ -17,6 +17,15 @@ it('the only peer of a network starts a patch without a further input', () => {
   rollOut.until(() => rollOut.count('trial') === 1, 2000)
 })
 
+it.each(['probation', 'trial'] as const)('a peer that goes silent during its %s keeps its place', phase => {
+  const rollOut = new RollOut(3, waves)
+  rollOut.until(() => rollOut.count(phase) === 1)
+  rollOut.pass(5000)
+  rollOut.line[0]!.kill()
+  rollOut.pass(8 * minute)
+  expect(rollOut.reached(phase)).toEqual([0])
+})
+
 describe('peers that were passed over', () => {
   it('go one after the other when a long first trial has passed', () => {
     const rollOut = new RollOut(5, waves, { ...asPatch, stableMs: 15 * minute })

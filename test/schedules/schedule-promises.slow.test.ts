@@ -68,7 +68,7 @@ function mostAtOnce(
 
 /** Makes another peer announce that it does not serve version 2 yet. The upgrade waits until that peer has been silent for an hour. */
 function delay(peer: SimulatedPeer): void {
-  hear(peer, { ...claim(peer, 'late', 2, 'fetching'), served: [1, 1] }, certificate)
+  hear(peer, { ...claim(peer, 'late', 2, 'fetching'), served: [1, 1], hasStopped: true }, certificate)
 }
 
 it('a release that is published after its deadline keeps its schedule, and its time until the retirement', () => {

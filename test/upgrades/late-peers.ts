@@ -6,7 +6,7 @@ import { decodeJournal } from '@instar/core'
 import type { LocalPeer } from '@instar/local-network'
 
 /** How long the other peers wait for a peer that is down (§1). The default is ten minutes. */
-export const timing = { introduceGraceMs: 1_000, lookEveryMs: 500 }
+export const timing = { introduceGraceMs: 1_000, lostAfterMs: 1500, lookEveryMs: 500 }
 export const deadlineMs = 60_000
 
 export async function recordsOf(peer: LocalPeer, ...types: readonly string[]) {

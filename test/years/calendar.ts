@@ -45,7 +45,7 @@ export class Calendar {
     return peer
   }
 
-  /** Stops all peers, and starts these on another day. Only a restart makes a peer count the skipped time as silence of the others. */
+  /** Stops all peers, and starts these on another day. */
   async goTo(day: number, running: readonly LocalPeer[] = this.network.peers): Promise<void> {
     await Promise.all(this.network.peers.map(peer => peer.stop()))
     await this.clock.setDays(day)
@@ -53,7 +53,7 @@ export class Calendar {
     for (const peer of running)
       await peer.until(
         'has heard the others',
-        ({ peers }) => peers.filter(each => each.lastHeardMs < 3_600_000).length >= running.length - 1
+        ({ peers }) => peers.filter(each => each.reachable).length >= running.length - 1
       )
   }
 

@@ -91,7 +91,7 @@ Options:
   --quick         short runs, to try out a suite; the results are less precise
   --json          one JSON object per line: suite, case, metric, unit, value, baseline, ratio
   --peers <n,…>   sizes of the networks of the suites spread (default: 5,10), fleet (10,40) and roster (1000,10000,100000)
-  --against <dir> suites rpc, http, peer, fleet, spread, switch: also measure another clone of Instar, for example an older commit
+  --against <dir> suites rpc, http, peer, fleet, idle, spread, switch: also measure another clone of Instar, for example an older commit
   -h, --help      this text
 
 How to read the results: each run measures all subjects one after the other, so that other work on the machine affects all of them.

@@ -27,6 +27,8 @@ const streamBytes = 2 * (3 * frameBytes + 36 + headerBytes)
 const keepAliveMs = 90_000
 const syncMs = 60_000
 
+type Compress = (plain: Uint8Array, bytesMax: number) => Uint8Array
+
 interface Pings {
   readonly everyMs: number
   /** Builds that repeat their announcements have neither of these. */
@@ -72,7 +74,11 @@ async function syncBytes(specimen: Specimen, ids: string[], connections: number,
         { known: [[ids.at(-1), 1, 9, true]], announcements: [envelope], digest: [randomBytes(9).toString('base64')] },
         { known: [], announcements: [], digest: [] }
       ]
-  return both.reduce((sum, each) => sum + messageBytes + build.encodeMessage({ ...hello, ...each }).length, streamBytes)
+  const { compress } = repeats
+    ? { compress: (plain: Uint8Array) => plain }
+    : await importFrom<{ compress: Compress }>(clone, 'network/dist/overlay/compression.js')
+  const sizes = both.map(each => compress(build.encodeMessage({ ...hello, ...each }), Infinity).length)
+  return sizes.reduce((sum, size) => sum + messageBytes + size, streamBytes)
 }
 
 /** Returns the daily bytes of an older build's repeats. Each goes to the rest of the mesh, and is offered to all other neighbours. */
