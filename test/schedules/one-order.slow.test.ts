@@ -17,13 +17,16 @@ it('the only peer of a network starts a patch without a further input', () => {
   rollOut.until(() => rollOut.count('trial') === 1, 2000)
 })
 
-it.each(['probation', 'trial'] as const)('a peer that goes silent during its %s keeps its place', phase => {
+it.each([
+  ['probation', 'rehearsing'],
+  ['trial', 'waiting']
+] as const)('a peer that goes silent during its %s keeps its place', (phase, before) => {
   const rollOut = new RollOut(3, waves)
   rollOut.until(() => rollOut.count(phase) === 1)
   rollOut.pass(5000)
   rollOut.line[0]!.kill()
   rollOut.pass(8 * minute)
-  expect(rollOut.reached(phase)).toEqual([0])
+  expect(rollOut.line.map(peer => phaseOf(peer, 2))).toEqual([phase, before, before])
 })
 
 describe('peers that were passed over', () => {

@@ -138,7 +138,7 @@ export function schedulePeers(
   now: Now
 ) {
   const others = peersAt(state, progress.version, now).flatMap(entry => factsOf(state, progress, entry, now) ?? [])
-  const first = new Set(firstOfEachClass(self, others))
+  const first = new Set(firstOfEachClass(state, now, self, others))
   const placed = <T extends PeerFacts | SelfFacts>(each: T): T => (first.has(each) ? { ...each, place: 0 } : each)
   const isMember = (each: PeerFacts): boolean =>
     each.class === self.class && (isWholeClass || each.groups.some(group => self.groups.includes(group)))
@@ -149,11 +149,22 @@ export function schedulePeers(
   }
 }
 
-function firstOfEachClass(self: SelfFacts, others: readonly PeerFacts[]): Array<PeerFacts | SelfFacts> {
+function firstOfEachClass(
+  state: Readonly<PeerState>,
+  now: Now,
+  self: SelfFacts,
+  others: readonly PeerFacts[]
+): Array<PeerFacts | SelfFacts> {
+  const isOnProbation = ({ peer, phase }: PeerFacts) =>
+    (phase === 'introducing' || phase === 'probation') &&
+    isReachable(state.roster.get(peer)!, now.monoMs, state.config.timing.introduceGraceMs)
   const first = new Map<string, PeerFacts | SelfFacts>([[self.class, self]])
   for (const each of others)
     if (
-      (each.reachable || occupiesLimit(each.phase ?? 'known') || isFailurePhase(each.phase ?? 'known')) &&
+      (each.reachable ||
+        isOnProbation(each) ||
+        occupiesLimit(each.phase ?? 'known') ||
+        isFailurePhase(each.phase ?? 'known')) &&
       each.place < (first.get(each.class)?.place ?? 1)
     )
       first.set(each.class, each)

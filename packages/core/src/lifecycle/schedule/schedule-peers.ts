@@ -67,10 +67,11 @@ export function expandSamples(
   return [...peers]
 }
 
-/** A silent peer gives up its position only if it has not tried the version. */
-function keepsPlace({ isReachable, announcement }: CountedPeer, version: number): boolean {
+/** A silent peer gives up its position only if it has not tried the version. A probation keeps it for `introduceGraceMs`. */
+function keepsPlace({ isReachable, isInGrace, announcement }: CountedPeer, version: number): boolean {
   const phase = phaseAt(announcement, version) ?? 'known'
-  return isReachable || occupiesLimit(phase) || isFailurePhase(phase)
+  const isOnProbation = isInGrace && (phase === 'introducing' || phase === 'probation')
+  return isReachable || isOnProbation || occupiesLimit(phase) || isFailurePhase(phase)
 }
 
 /** Returns the other peers that get roll-out position 0: the first peer of each class. */
