@@ -34,15 +34,21 @@ export async function readBundle(dir: string): Promise<Bundle> {
   return { ...verified, files }
 }
 
-/** Verifies every file of the bundle in a folder, without keeping the files in memory. @throws InstarError BundleInvalid */
-export async function verifyBundle(dir: string): Promise<Omit<Bundle, 'files'>> {
+/** Loads the manifest of the bundle in a folder, without looking at its files. @throws InstarError BundleInvalid */
+export async function loadManifest(dir: string): Promise<Omit<Bundle, 'files'>> {
   const manifestBytes = await readFile(join(dir, 'manifest.json')).catch(
     failWith(`${dir} holds no bundle: it has no manifest.json.`)
   )
   const parsed = parseManifest(manifestBytes)
   if (parsed.verdict !== 'accept')
     throw new InstarError('BundleInvalid', `The manifest in ${dir} is not valid: ${parsed.detail}.`)
-  for (const file of parsed.value.files) {
+  return { bundle: sha256(manifestBytes), manifest: parsed.value, manifestBytes }
+}
+
+/** Verifies every file of the bundle in a folder, without keeping the files in memory. @throws InstarError BundleInvalid */
+export async function verifyBundle(dir: string): Promise<Omit<Bundle, 'files'>> {
+  const loaded = await loadManifest(dir)
+  for (const file of loaded.manifest.files) {
     const found = await hashFile(join(dir, 'files', file.path)).catch(
       failWith(`The bundle in ${dir} lacks its file ${file.path}.`)
     )
@@ -51,7 +57,7 @@ export async function verifyBundle(dir: string): Promise<Omit<Bundle, 'files'>> 
     if (found.chunks.join() !== file.chunks.join())
       throw new InstarError('BundleInvalid', `The manifest in ${dir} has chunk digests that do not match its files.`)
   }
-  return { bundle: sha256(manifestBytes), manifest: parsed.value, manifestBytes }
+  return loaded
 }
 
 function mismatch(dir: string, path: string): InstarError {

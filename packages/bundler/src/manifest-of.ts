@@ -1,4 +1,4 @@
-import { createHash } from 'node:crypto'
+import { createHash, hash } from 'node:crypto'
 import { closeSync, fstatSync, openSync, readSync } from 'node:fs'
 import { setImmediate } from 'node:timers/promises'
 import { chunkBytes, type Manifest, type ManifestFile } from '@instar/core'
@@ -11,28 +11,33 @@ export function manifestOf(path: string, bytes: Uint8Array): Manifest {
   return { format: 1, files: [{ path, bytes: bytes.byteLength, sha256: sha256(bytes), chunks }] }
 }
 
+const pauseEveryMs = 20
+let pausedMs = 0
+
 /** Returns the size and the hashes of a file. Keeps only one chunk in memory. */
 export async function hashFile(
   path: string,
   onChunk?: (chunk: Buffer) => void
 ): Promise<Pick<ManifestFile, 'bytes' | 'sha256' | 'chunks'>> {
-  // Synchronous calls are much faster for thousands of small files. The pause after each chunk lets the process react to Ctrl-C.
+  // Synchronous calls are much faster for thousands of small files. The pauses let the process react to Ctrl-C.
   const file = openSync(path, 'r')
   try {
     const { size } = fstatSync(file)
     const buffer = Buffer.allocUnsafe(Math.min(size, chunkBytes))
-    const whole = createHash('sha256')
+    const whole = size > chunkBytes ? createHash('sha256') : undefined
     const chunks = []
     for (let from = 0; from < size; from += chunkBytes) {
       const chunk = buffer.subarray(0, size - from)
       const bytesRead = readSync(file, chunk, 0, chunk.byteLength, from)
       if (bytesRead < chunk.byteLength) throw new Error(`${path} changed while it was read`)
-      if (size > chunkBytes) whole.update(chunk)
+      whole?.update(chunk)
       chunks.push(sha256(chunk))
       onChunk?.(chunk)
+      if (performance.now() - pausedMs < pauseEveryMs) continue
       await setImmediate()
+      pausedMs = performance.now()
     }
-    return { bytes: size, sha256: (size > chunkBytes ? undefined : chunks[0]) ?? whole.digest('hex'), chunks }
+    return { bytes: size, sha256: whole?.digest('hex') ?? chunks[0] ?? sha256(buffer), chunks }
   } finally {
     closeSync(file)
   }
@@ -40,5 +45,5 @@ export async function hashFile(
 
 /** Returns the SHA-256 hash as hexadecimal text. For large files, this is twenty times faster than the function in the core package. */
 export function sha256(bytes: Uint8Array): string {
-  return createHash('sha256').update(bytes).digest('hex')
+  return hash('sha256', bytes)
 }

@@ -1,6 +1,6 @@
-import { constants, copyFileSync, mkdirSync, statSync } from 'node:fs'
-import { readdir, realpath, rm, stat, writeFile } from 'node:fs/promises'
-import { dirname, join, relative, resolve, sep } from 'node:path'
+import { constants, copyFileSync, mkdirSync, readdirSync, statSync } from 'node:fs'
+import { realpath, rm, stat, writeFile } from 'node:fs/promises'
+import { dirname, join, resolve, sep } from 'node:path'
 import {
   bundleBytesMax,
   bundleFilesMax,
@@ -62,7 +62,8 @@ export async function readProgramFiles(named: string, module?: string): Promise<
     if (parsed.verdict !== 'accept') throw new Error(parsed.detail)
     const paths = [...manifest.files, ...(manifest.links ?? [])].map(each => each.path)
     // The folders of an archive have not kept their modes.
-    const isShut = (each: string) => ownerOnly.has(each) || (isFolder && isInPrivateFolder(source, each))
+    const isInPrivateFolder = privateFolderCheck(source)
+    const isShut = (each: string) => ownerOnly.has(each) || (isFolder && isInPrivateFolder(each))
     // Under a strict umask, all files are owner-only, and their modes say nothing.
     const isOpen = ownerOnly.size < manifest.files.length || (module !== undefined && isReadByOthers(module))
     const privatePaths = paths.filter(each => environmentFile.test(each) || (isOpen && isShut(each)))
@@ -90,10 +91,16 @@ export async function writeProgramFiles(dir: string, { manifest, manifestBytes, 
   await writeFile(join(dir, 'manifest.json'), manifestBytes)
 }
 
-/** Whether only the owner can read a folder between `root` and this relative path. */
-function isInPrivateFolder(root: string, path: string): boolean {
-  const parent = dirname(path)
-  return parent !== '.' && (!isReadByOthers(join(root, parent)) || isInPrivateFolder(root, parent))
+/** Returns a function that checks whether only the owner can read a folder between `root` and a relative path. */
+function privateFolderCheck(root: string): (path: string) => boolean {
+  const known = new Map([['.', false]])
+  const check = (path: string): boolean => {
+    const parent = dirname(path)
+    const answer = known.get(parent) ?? (!isReadByOthers(join(root, parent)) || check(parent))
+    known.set(parent, answer)
+    return answer
+  }
+  return check
 }
 
 async function scanFolder(
@@ -105,9 +112,10 @@ async function scanFolder(
   const folders: string[] = []
   const files: Manifest['files'] = []
   const links: NonNullable<Manifest['links']> = []
-  const nameOf = (path: string): string => relative(folder, path).replaceAll(sep, '/')
+  const prefix = join(folder, sep)
+  const nameOf = (path: string): string => path.slice(prefix.length).replaceAll(sep, '/')
   let bytes = 0
-  for await (const { at, isLink } of entriesBelow(folder)) {
+  for (const { at, isLink } of entriesBelow(folder)) {
     const path = nameOf(at)
     if (files.length + links.length + folders.length >= bundleFilesMax)
       throw new Error(`there are more than ${bundleFilesMax} files; leave out those that the program does not need`)
@@ -129,7 +137,7 @@ async function scanFolder(
     if (flaw !== undefined) throw new Error(flaw)
     bytes += found.size
     if (bytes > bundleBytesMax) throw new Error(`they have more than ${bundleBytesMax / 1024 ** 3} GiB together`)
-    if (!isReadByOthers(at)) ownerOnly.add(path)
+    if (!isReadByOthers(at, found)) ownerOnly.add(path)
     const hashes = await hashFile(at, search.inFile(path))
     files.push({ path, ...hashes, ...((found.mode & 0o100) === 0 ? {} : { executable: true }) })
   }
@@ -142,8 +150,8 @@ async function scanFolder(
 }
 
 /** Yields all files, links and empty folders. */
-async function* entriesBelow(folder: string): AsyncGenerator<{ readonly at: string; readonly isLink: boolean }> {
-  const entries = (await readdir(folder, { withFileTypes: true })).filter(each => !skippedNames.has(each.name))
+function* entriesBelow(folder: string): Generator<{ readonly at: string; readonly isLink: boolean }> {
+  const entries = readdirSync(folder, { withFileTypes: true }).filter(each => !skippedNames.has(each.name))
   if (entries.length === 0) yield { at: folder, isLink: false }
   for (const entry of entries) {
     const at = join(folder, entry.name)

@@ -70,8 +70,8 @@ function projectOf(folder: string): string {
 }
 
 /** Whether the group or all users may read a file. */
-export function isReadByOthers(path: string): boolean {
-  return (statSync(path).mode & 0o044) !== 0
+export function isReadByOthers(path: string, { mode } = statSync(path)): boolean {
+  return (mode & 0o044) !== 0
 }
 
 export function isWithin(folder: string, path: string): boolean {

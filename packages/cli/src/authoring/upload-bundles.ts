@@ -1,12 +1,15 @@
 import { createReadStream, existsSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
-import type { Bundle } from '@instar/bundler'
+import type { Bundle, ProgramFiles } from '@instar/bundler'
 import {
   chunkBytes,
   classesAt,
   startOf,
   type Manifest,
   InstarError,
+  messageOf,
+  toClause,
+  errorCodeOf,
   type Descriptor,
   type VersionLog,
   bundlesOfVersion,
@@ -51,8 +54,32 @@ function withId<Read extends Pick<Bundle, 'bundle'>>(id: string, folder: string,
   return read
 }
 
+/** Uploads a program's files from the folder or archive in which the build found them. @throws InstarError BundleInvalid if they have changed */
+export async function uploadProgramFiles(client: ControlClient, files: ProgramFiles): Promise<void> {
+  const { withReleaseFolder } = await import('@instar/bundler')
+  await withReleaseFolder(files.source, folder => uploadFiles(client, files, folder)).catch((cause: unknown) => {
+    if (!['BundleInvalid', 'ENOENT'].includes(errorCodeOf(cause))) throw cause
+    const message = `${files.source} could not be uploaded as it was built (${toClause(messageOf(cause))}): release it again, and do not change it meanwhile.`
+    throw new InstarError('BundleInvalid', message, { cause })
+  })
+}
+
 async function uploadBundle(client: ControlClient, id: string, folder: string): Promise<number> {
-  const { manifest, manifestBytes } = await verifyNamedBundle(id, folder)
+  const { loadManifest } = await import('@instar/bundler')
+  const loaded = withId(id, folder, await loadManifest(folder))
+  return uploadFiles(client, loaded, join(folder, 'files')).catch(async (thrown: unknown) => {
+    // If a file is wrong, this names it and its folder.
+    await verifyNamedBundle(id, folder)
+    throw thrown
+  })
+}
+
+/** Returns how many files the peer lacked. The peer verifies every byte, so the command does not. */
+async function uploadFiles(
+  client: ControlClient,
+  { bundle: id, manifest, manifestBytes }: Omit<Bundle, 'files'>,
+  folder: string
+): Promise<number> {
   const missing = new Set((await client.putManifest(id, manifestBytes)).missing)
   if (missing.size > 0) await client.putFiles(id, contentOf(manifest, folder))
   if (!(await client.bundle(id)).complete)
@@ -66,8 +93,8 @@ async function* contentOf({ files }: Manifest, folder: string): AsyncGenerator<U
   for (const { path, bytes } of files) {
     const isLarge = bytes > chunkBytes
     if (isLarge || small.length === 64) yield Buffer.concat(small.splice(0))
-    if (isLarge) yield* createReadStream(join(folder, 'files', path), { highWaterMark: chunkBytes })
-    else small.push(readFileSync(join(folder, 'files', path)))
+    if (isLarge) yield* createReadStream(join(folder, path), { highWaterMark: chunkBytes })
+    else small.push(readFileSync(join(folder, path)))
   }
   yield Buffer.concat(small)
 }

@@ -141,15 +141,21 @@ function programLines({ program }: Descriptor['classes'][number], { programFiles
   })
 }
 
+/** Copies the files of an upgrade's programs to the folder of its proposal. */
+export async function writePrograms(out: string, { programFiles }: Pick<BuiltUpgrade, 'programFiles'>): Promise<void> {
+  const { writeProgramFiles } = await import('@instar/bundler')
+  for (const files of programFiles) await writeProgramFiles(join(out, 'bundles', files.bundle), files)
+}
+
 /** Writes the proposal, the descriptor and the bundles to a folder. */
 export async function writeBuilt(
   out: string,
   { proposal, descriptor, bundles, programFiles }: BuiltUpgrade
 ): Promise<void> {
-  const { writeBundle, writeProgramFiles } = await import('@instar/bundler')
+  const { writeBundle } = await import('@instar/bundler')
   for (const { bundle, manifest, files } of bundles)
     await writeBundle(join(out, 'bundles', bundle), { manifestBytes: encodeManifest(manifest), files })
-  for (const files of programFiles) await writeProgramFiles(join(out, 'bundles', files.bundle), files)
+  await writePrograms(out, { programFiles })
   await writeAtomically(join(out, 'descriptor.json'), encodeDescriptor(descriptor))
   await writeProposal(join(out, 'proposal.json'), proposal)
 }

@@ -6,7 +6,8 @@ import { checksOf } from '../authoring/check-record.js'
 import { fileChangesOf, fileChangesText } from '../authoring/file-changes.js'
 import { peerPlanText, planUpgrade } from '../authoring/plan-upgrade.js'
 import { askIfIrreversible } from '../authoring/rollback.js'
-import { writeBuilt } from '../authoring/write-upgrade.js'
+import { uploadProgramFiles } from '../authoring/upload-bundles.js'
+import { writeBuilt, writePrograms } from '../authoring/write-upgrade.js'
 import { withPeer, acrossRestarts } from '../control/connect.js'
 import { SignaturesNeeded } from '../exit-code.js'
 import type { Io } from '../io.js'
@@ -14,7 +15,7 @@ import type { ReleaseOptions } from '../options/upgrade.js'
 import type { OpenKeys } from '../trust/keystore.js'
 import { writeProposal, readTrust } from '../trust/read-trust.js'
 import { followRollOut, assertCodeIsHeld, assertNotBlocked } from '../trust/roll-out.js'
-import { awaitTimestamp, handOver, publishProposals } from './publish-proposals.js'
+import { awaitTimestamp, handOver, publishProposals, type Finished } from './publish-proposals.js'
 import { addSignatures, askToSign, availableSigners, missingSignatures } from './sign-proposal.js'
 import type { VisitOptions } from './visit-network.js'
 
@@ -32,7 +33,7 @@ export async function releaseUpgrade(
   options: OpenedOptions,
   io: Io
 ): Promise<void> {
-  const { isComplete } = await import('@instar/signer')
+  const { thresholdOf } = await import('@instar/signer')
   const { descriptor, log } = built
   const { version, instar } = descriptor
   const out = resolve(io.cwd, options.out)
@@ -42,8 +43,38 @@ export async function releaseUpgrade(
     return
   }
 
-  await writeBuilt(out, built)
-  if (!(await askIfIrreversible(descriptor, options, io, 'sign'))) await askToSign(options, io)
+  // The code must outlive this command before it is signed. A copy beside the proposal takes long, so the peer keeps it where possible.
+  const { state } = view.trust.trusted
+  const signers = await availableSigners(built.proposal, state, options.keystore)
+  const isDirect = options.isVisitor !== true && signers.length >= thresholdOf(state, 'targets')
+  await writeBuilt(out, isDirect ? { ...built, programFiles: [] } : built)
+  let finished: Finished
+  try {
+    if (!(await askIfIrreversible(descriptor, options, io, 'sign'))) await askToSign(options, io)
+    for (const files of isDirect ? built.programFiles : [])
+      await withPeer(options, io, client => uploadProgramFiles(client, files), 'endless')
+    finished = await signAndHandOver(built, out, options, io)
+  } catch (thrown) {
+    // With the copy, the author can continue with `instar proposal`. The first error is more useful than one of the copy.
+    if (isDirect) await writePrograms(out, built).catch(() => undefined)
+    throw thrown
+  }
+  // The files of a program would fill the folder release by release. Modules stay for `instar peer add-bundle`, because only the same
+  // release of Instar can build them again.
+  for (const id of [instar, ...descriptor.classes.map(each => each.program)].flatMap(each =>
+    Object.values(each?.files ?? {})
+  ))
+    await rm(join(out, 'bundles', id), { recursive: true, force: true })
+  const stamped = () => awaitTimestamp(finished, options, options.timeout, io)
+  await (instar === undefined ? stamped() : acrossRestarts(stamped, io))
+  if (options.wait) await followRollOut(log, options, io)
+  else io.line(`To see its progress: instar status ${version}`)
+}
+
+async function signAndHandOver(built: BuiltUpgrade, out: string, options: OpenedOptions, io: Io): Promise<Finished> {
+  const { isComplete } = await import('@instar/signer')
+  const { descriptor, log } = built
+  const { version, instar } = descriptor
   // The build and the question take time, in which a version can fail or another author can publish.
   const trusted = await withPeer(options, io, async client => {
     await client.catchUp()
@@ -72,22 +103,12 @@ export async function releaseUpgrade(
     throw new SignaturesNeeded(`Version ${version} is not published yet, because it needs ${missing}.`)
   }
 
-  const finished = await publishProposals([{ proposal, path }], { ...options, irreversible: true, wait: 0 }, io)
+  return publishProposals([{ proposal, path }], { ...options, irreversible: true, wait: 0 }, io)
     .then(published => handOver(descriptor, options, options.timeout, io).then(() => published))
     .catch((thrown: unknown) => {
       io.line(`Version ${version} is signed. To try again: ${publish}`)
       throw thrown
     })
-  // The files of a program would fill the folder release by release. Modules stay for `instar peer add-bundle`, because only the same
-  // release of Instar can build them again.
-  for (const id of [instar, ...descriptor.classes.map(each => each.program)].flatMap(each =>
-    Object.values(each?.files ?? {})
-  ))
-    await rm(join(out, 'bundles', id), { recursive: true, force: true })
-  const stamped = () => awaitTimestamp(finished, options, options.timeout, io)
-  await (instar === undefined ? stamped() : acrossRestarts(stamped, io))
-  if (options.wait) await followRollOut(log, options, io)
-  else io.line(`To see its progress: instar status ${version}`)
 }
 
 async function showPlan(

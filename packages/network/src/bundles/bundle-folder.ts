@@ -1,7 +1,18 @@
-import { createHash } from 'node:crypto'
-import { closeSync, constants, lstatSync, openSync, read, readSync, write, writeSync, type Stats } from 'node:fs'
+import { createHash, hash } from 'node:crypto'
+import {
+  closeSync,
+  constants,
+  fstatSync,
+  lstatSync,
+  openSync,
+  read,
+  readSync,
+  write,
+  writeSync,
+  type Stats
+} from 'node:fs'
 import { open, readlink } from 'node:fs/promises'
-import { join, posix, resolve, sep } from 'node:path'
+import { posix } from 'node:path'
 import { setImmediate } from 'node:timers/promises'
 import { promisify } from 'node:util'
 import { chunkBytes, closing, invariant, unlessMissing, type Manifest, type ManifestFile } from '@instar/core'
@@ -63,16 +74,16 @@ export function createTurns(): InTurn {
   }
 }
 
+const escapingPath = /(^|[/\\])\.{0,2}([/\\]|$)/
+
 /** Returns the path of a file in a bundle's folder. Rejects paths that escape the folder, as a second check after the manifest parser (R19). */
 export function pathInside(folder: string, path: string): string {
-  const files = join(folder, 'files')
-  const target = resolve(files, path)
-  invariant(target.startsWith(files + sep), `the path ${path} leaves the folder of its bundle`)
-  return target
+  invariant(!escapingPath.test(path), `the path ${path} leaves the folder of its bundle`)
+  return `${folder}/files/${path}`
 }
 
 export function sha256(bytes: Uint8Array): string {
-  return createHash('sha256').update(bytes).digest('hex')
+  return hash('sha256', bytes)
 }
 
 /** Reads a chunk from disk without verifying it. Undefined if the file is missing or too short. */
@@ -89,18 +100,19 @@ export async function readChunkAt(
   return bytesRead === bytes ? into : undefined
 }
 
-/** Writes a chunk, and creates its file if necessary. */
+/** Writes a chunk, and creates its file if necessary. Returns the file's new change time. */
 export function writeChunkAt(
   folder: string,
   { path, offset }: ChunkRef,
   bytes: Uint8Array,
   mode: number
-): Promise<void> {
+): Promise<number> {
   return withFile(pathInside(folder, path), constants.O_WRONLY | constants.O_CREAT, mode, async file => {
     for (let at = 0; at < bytes.byteLength;) {
       const rest = [file, bytes, at, bytes.byteLength - at, offset + at] as const
       at += bytes.byteLength <= smallBytesMax ? writeSync(...rest) : (await promisify(write)(...rest)).bytesWritten
     }
+    return fstatSync(file).ctimeMs
   })
 }
 
@@ -172,12 +184,18 @@ async function firstFlawOfFiles(
   return undefined
 }
 
+/** Whether a chunk's hash also proves its whole file. */
+export function isWholeFile(ref: ChunkRef, file: ManifestFile | undefined): boolean {
+  return ref.bytes === file?.bytes && ref.sha256 === file.sha256
+}
+
+/** The hash of the file covers every byte. The hashes of its chunks were checked when the chunks arrived. */
 async function flawOfBytes(folder: string, file: ManifestFile): Promise<string | undefined> {
   const whole = createHash('sha256')
+  const buffer = Buffer.allocUnsafe(Math.min(file.bytes, chunkBytes))
   for (const ref of chunksOf(file)) {
-    const bytes = await readChunkAt(folder, ref)
-    if (bytes === undefined || sha256(bytes) !== ref.sha256) return `chunk ${ref.chunk} of ${file.path} is damaged`
-    if (ref.bytes === file.bytes && ref.sha256 === file.sha256) return undefined
+    const bytes = await readChunkAt(folder, ref, buffer.subarray(0, ref.bytes))
+    if (bytes === undefined) break
     whole.update(bytes)
   }
   return whole.digest('hex') === file.sha256 ? undefined : `${file.path} does not match its digest`

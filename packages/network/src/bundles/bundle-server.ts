@@ -34,6 +34,8 @@ export class BundleServer {
   readonly #offers = new WeakMap<HeldBundle, Offers>()
   /** Compression uses one thread, so that the service and the journal keep the others. */
   readonly #inTurn = createTurns()
+  /** The peer of each piece that is not packed yet, oldest first. */
+  readonly #packingFor: string[] = []
   readonly #quotas: CallerQuotas
   readonly #channels = new Map<string, Set<Channel>>()
 
@@ -93,14 +95,26 @@ export class BundleServer {
       case 'offer':
         return this.#offer(bundle, request.chunks, request.takesDelta, signal)
       case 'piece':
-        return this.#inTurn(async () =>
-          signal.aborted ? undefined : (await this.#offersOf(bundle))?.pack(request.chunks)
-        )
+        return this.#piece(peer, bundle, request.chunks, signal)
       case 'delta':
         return (await store.held(bundle))?.deltas.read(request.first)
       case 'copy':
         return encodeBundleMessage(copy(bundle, request.keep ? peer : undefined))
     }
+  }
+
+  /** If a peer's pieces wait for each other, its line is faster than the compression. Quick compression then delivers them sooner. */
+  #piece(
+    peer: string,
+    bundle: string,
+    chunks: readonly number[],
+    signal: AbortSignal
+  ): Promise<Uint8Array | undefined> {
+    const isQuick = this.#packingFor.includes(peer) && this.#init.rate === undefined
+    this.#packingFor.push(peer)
+    return this.#inTurn(async () =>
+      signal.aborted ? undefined : (await this.#offersOf(bundle))?.pack(chunks, isQuick)
+    ).finally(() => this.#packingFor.shift())
   }
 
   async #offer(bundle: string, wanted: readonly number[], takesDelta: boolean, signal: AbortSignal) {

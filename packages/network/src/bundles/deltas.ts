@@ -73,24 +73,43 @@ type NumberedChunk = ChunkRef & { readonly number: number }
 /** A delta finds content that has moved by up to this many chunks within its file. */
 const nearbyChunks = 16
 /** A delta is dropped if it has more than this share of the bytes of an ordinary piece. */
-const worthwhileShare = 0.8
+const worthwhileShare = 0.75
+/** A delta with less than this share of its plain bytes is kept without that comparison. */
+const smallShare = 0.1
+/** Changes up to this size get thorough compression. For larger ones, it would delay the release more than it shortens the download. */
+const thoroughBytesMax = 2 * 1024 * 1024
 
 /** Makes and stores the deltas that lead from `base` to `target`. A second call continues an interrupted one. */
 export async function makeDeltas(target: HeldBundle, base: ChunkSource, signal: AbortSignal): Promise<void> {
   if (!(await hasDictionaries())) return
   const covered = new Set((await target.deltas.list()).flatMap(each => each.chunks))
-  const groups = groupsOf(changesOf(target, base).filter(({ ref }) => !covered.has(ref.number)))
-  for (const group of groups) {
+  const changes = changesOf(target, base).filter(({ ref }) => !covered.has(ref.number))
+  const isQuick = bytesOf(changes.map(({ ref }) => ref)) > thoroughBytesMax
+  // Two halves use two of Node's four threads, so the service and the journal keep the others.
+  const parts = isQuick ? [changes.splice(0, changes.length >> 1), changes] : [changes]
+  await Promise.all(parts.map(part => packChanges(part, { target, base, isQuick, signal })))
+}
+
+async function packChanges(
+  changes: readonly Change[],
+  { target, base, isQuick, signal }: { target: HeldBundle; base: ChunkSource; isQuick: boolean; signal: AbortSignal }
+): Promise<void> {
+  const { unpackedBytesMax, pieceBytesMax } = bundleLimits
+  for (let done = 0, bytesMax: number = unpackedBytesMax; done < changes.length;) {
     signal.throwIfAborted()
-    const chunks = group.map(({ ref }) => ref.number)
-    const similar = [...new Set(group.flatMap(each => each.similar.map(ref => ref.number)))].sort((a, b) => a - b)
-    const [delta, ordinary] = await Promise.all([
-      packPiece(target, chunks, { source: base, chunks: similar }),
-      packPiece(target, chunks)
-    ])
-    if (delta === undefined || delta.byteLength > worthwhileShare * (ordinary?.byteLength ?? 0)) continue
-    if (delta.byteLength <= bundleLimits.pieceBytesMax) await target.deltas.add(delta)
-    else groups.push(group.slice(0, group.length >> 1), group.slice(group.length >> 1))
+    const { chunks, similar, bytes } = firstGroupOf(changes.slice(done, done + runsMax), bytesMax)
+    const delta = await packPiece(target, chunks, { base: { source: base, chunks: similar }, isQuick })
+    const ordinaryBytes = async () => (await packPiece(target, chunks, { isQuick }))?.byteLength ?? 0
+    if (
+      delta !== undefined &&
+      (delta.byteLength < smallShare * bytes || delta.byteLength < worthwhileShare * (await ordinaryBytes()))
+    ) {
+      // The next group probably shrinks like this one. If this delta is too large, its chunks are packed again in a smaller group.
+      bytesMax = Math.min(unpackedBytesMax, (0.75 * bytes * pieceBytesMax) / delta.byteLength)
+      if (delta.byteLength > pieceBytesMax) continue
+      await target.deltas.add(delta)
+    }
+    done += chunks.length
   }
 }
 
@@ -134,23 +153,17 @@ function filesOf({ chunks }: ChunkSource): ReadonlyMap<string, readonly Numbered
   return files
 }
 
-/** Divides changes into the largest groups that the limits of a piece allow. */
-function groupsOf(changes: readonly Change[]): Change[][] {
-  const emptyGroup = () => ({ changes: [] as Change[], bytes: 0, dictionary: new Set<ChunkRef>(), dictionaryBytes: 0 })
-  let group = emptyGroup()
-  const groups = [group]
-  const addedBytes = ({ similar }: Change): number => bytesOf(similar.filter(ref => !group.dictionary.has(ref)))
-  for (const change of changes) {
-    if (
-      group.changes.length === runsMax ||
-      group.bytes + change.ref.bytes > bundleLimits.unpackedBytesMax ||
-      group.dictionaryBytes + addedBytes(change) > bundleLimits.dictionaryBytesMax
-    )
-      groups.push((group = emptyGroup()))
-    group.changes.push(change)
-    group.bytes += change.ref.bytes
-    group.dictionaryBytes += addedBytes(change)
-    for (const ref of change.similar) group.dictionary.add(ref)
+/** Returns the chunk numbers for one delta: as many of the first changes as the limits allow, and at least one. */
+function firstGroupOf(changes: readonly Change[], bytesMax: number) {
+  const chunks: number[] = []
+  const dictionary = new Set<number>()
+  let [bytes, dictionaryBytes] = [0, 0]
+  for (const { ref, similar } of changes) {
+    dictionaryBytes += bytesOf(similar.filter(each => !dictionary.has(each.number)))
+    if (bytes > 0 && (bytes + ref.bytes > bytesMax || dictionaryBytes > bundleLimits.dictionaryBytesMax)) break
+    chunks.push(ref.number)
+    bytes += ref.bytes
+    for (const each of similar) dictionary.add(each.number)
   }
-  return changes.length === 0 ? [] : groups.map(each => each.changes)
+  return { chunks, similar: [...dictionary].sort((a, b) => a - b), bytes }
 }

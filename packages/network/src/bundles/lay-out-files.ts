@@ -5,6 +5,7 @@ import { bundleBytes, errorCodeOf, InstarError, type Manifest, type ManifestFile
 import { syncTree } from '@instar/disk'
 import {
   chunksOf,
+  isWholeFile,
   linkText,
   maybeYield,
   modeOf,
@@ -13,7 +14,8 @@ import {
   pathInside,
   readChunkAt,
   sha256,
-  type ChunkRef
+  type ChunkRef,
+  type VerifiedFiles
 } from './bundle-folder.js'
 
 /** A local file that a new bundle can use instead of downloading it. */
@@ -28,6 +30,12 @@ export type LocalCopies = ReadonlyMap<string, LocalCopy>
 
 /** The chunks that a download still needs, by path and chunk number. A complete file has no entry. */
 export type MissingChunks = Map<string, Map<number, ChunkRef>>
+
+/** The files of a download. A file in `verified` is read again at the end only if it has changed. */
+export interface Layout {
+  readonly missing: MissingChunks
+  readonly verified: VerifiedFiles
+}
 
 /** The disk space that must stay free for the running service while the peer downloads a program. */
 const spareBytes = 16 * 1024 ** 2
@@ -46,19 +54,25 @@ export async function assertRoom(folder: string, manifest: Manifest): Promise<vo
 }
 
 /** Creates the folders and links of a download, and the files that need no download. Keeps the correct chunks that are already there, and returns the missing ones. */
-export async function layOutFiles(folder: string, manifest: Manifest, copies: LocalCopies): Promise<MissingChunks> {
+export async function layOutFiles(folder: string, manifest: Manifest, copies: LocalCopies): Promise<Layout> {
   const { files, links = [], folders = [] } = manifest
+  const isContinued = existsSync(join(folder, 'files'))
   const parents = [...files, ...links].map(({ path }) => dirname(pathInside(folder, path)))
   for (const parent of new Set([...parents, ...folders.map(path => pathInside(folder, path))])) {
     await maybeYield()
     mkdirSync(parent, { recursive: true, mode: 0o700 })
   }
   const missing: MissingChunks = new Map(files.map(({ path }) => [path, new Map<number, ChunkRef>()]))
+  const verified: VerifiedFiles = new Map()
   for (const file of files) {
-    const hasContent = await prepareFile(pathInside(folder, file.path), file, copies.get(file.sha256))
+    const [path, copy] = [pathInside(folder, file.path), copies.get(file.sha256)]
+    const mayHaveContent = isContinued || copy !== undefined || file.bytes === 0
+    const found = mayHaveContent && (await prepareFile(path, file, copy)) ? await statOf(path) : undefined
     for (const ref of chunksOf(file)) {
-      const bytes = hasContent ? await readChunkAt(folder, ref) : undefined
-      if (bytes === undefined || sha256(bytes) !== ref.sha256) missing.get(file.path)?.set(ref.chunk, ref)
+      const bytes = found && (await readChunkAt(folder, ref))
+      if (found === undefined || bytes === undefined || sha256(bytes) !== ref.sha256)
+        missing.get(file.path)?.set(ref.chunk, ref)
+      else if (isWholeFile(ref, file)) verified.set(file.path, found.ctimeMs)
     }
     if (missing.get(file.path)?.size === 0) missing.delete(file.path)
   }
@@ -67,7 +81,7 @@ export async function layOutFiles(folder: string, manifest: Manifest, copies: Lo
     await rm(pathInside(folder, link.path), { force: true })
     await symlink(linkText(link), pathInside(folder, link.path))
   }
-  return missing
+  return { missing, verified }
 }
 
 /** Gives a bundle its own copy of each file that it shares with another bundle. A program may run only in such a bundle. */

@@ -29,11 +29,15 @@ export class Offers {
   }
 
   /** Packs these chunks, or only the first ones if the piece would be too large. */
-  async pack(chunks: readonly number[]): Promise<Uint8Array | undefined> {
-    const piece = chunks.every(chunk => this.#held.holds(chunk)) ? await packPiece(this.#held, chunks) : undefined
+  async pack(chunks: readonly number[], isQuick: boolean): Promise<Uint8Array | undefined> {
+    const piece = chunks.every(chunk => this.#held.holds(chunk))
+      ? await packPiece(this.#held, chunks, { isQuick })
+      : undefined
     if (piece === undefined) return undefined
     this.#ratio = Math.max(1, this.#bytesOf(chunks) / piece.byteLength)
-    return piece.byteLength > bundleLimits.pieceBytesMax ? this.pack(chunks.slice(0, chunks.length >> 1)) : piece
+    return piece.byteLength > bundleLimits.pieceBytesMax
+      ? this.pack(chunks.slice(0, chunks.length >> 1), isQuick)
+      : piece
   }
 
   async #delta(wanted: ReadonlySet<number>): Promise<Offer | undefined> {

@@ -5,6 +5,7 @@ import { onDisk, replaceFile, syncPath, syncTree } from '@instar/disk'
 import {
   firstFlawOfProgram,
   chunksOf,
+  isWholeFile,
   modeOf,
   writeChunkAt,
   sha256,
@@ -12,7 +13,7 @@ import {
   type VerifiedFiles
 } from './bundle-folder.js'
 import { Deltas, type HeldBundle } from './deltas.js'
-import { assertRoom, layOutFiles, type LocalCopies } from './lay-out-files.js'
+import { assertRoom, layOutFiles, type Layout, type LocalCopies } from './lay-out-files.js'
 
 export interface PartialBundleInit {
   readonly manifest: Manifest
@@ -37,10 +38,11 @@ export class PartialBundle implements HeldBundle {
   readonly #init: PartialBundleInit
   readonly #files: ReadonlyMap<string, ManifestFile>
   readonly #missingByFile: Map<string, Map<number, ChunkRef>>
+  readonly #verified: VerifiedFiles
   #missingBytes: number
   #finishing: Promise<void> | undefined
 
-  private constructor(init: PartialBundleInit, bundle: string, missingByFile: Map<string, Map<number, ChunkRef>>) {
+  private constructor(init: PartialBundleInit, bundle: string, { missing, verified }: Layout) {
     this.bundle = bundle
     this.bytesTotal = bundleBytes(init.manifest)
     this.#init = init
@@ -48,7 +50,8 @@ export class PartialBundle implements HeldBundle {
     this.chunks = init.manifest.files.flatMap(chunksOf)
     this.deltas = new Deltas(this.folder)
     this.#files = new Map(init.manifest.files.map(file => [file.path, file]))
-    this.#missingByFile = missingByFile
+    this.#missingByFile = missing
+    this.#verified = verified
     this.#missingBytes = this.missing().reduce((sum, ref) => sum + ref.bytes, 0)
   }
 
@@ -56,13 +59,13 @@ export class PartialBundle implements HeldBundle {
     const { manifest, manifestBytes, partials } = init
     const bundle = sha256(manifestBytes)
     const folder = join(partials, bundle)
-    const missingByFile = await onDisk(folder, async () => {
+    const layout = await onDisk(folder, async () => {
       await assertRoom(folder, manifest)
       await mkdir(folder, { recursive: true, mode: 0o700 })
       await replaceFile(join(folder, 'manifest.json'), manifestBytes, 0o600)
       return layOutFiles(folder, manifest, init.copies)
     })
-    return new PartialBundle(init, bundle, missingByFile)
+    return new PartialBundle(init, bundle, layout)
   }
 
   file(path: string): ManifestFile | undefined {
@@ -105,7 +108,9 @@ export class PartialBundle implements HeldBundle {
   /** Writes a chunk that the caller has verified, if it is still missing. @throws InstarError DiskFull */
   async writeVerified(ref: ChunkRef, bytes: Uint8Array): Promise<void> {
     if (!this.#lacks(ref)) return
-    await onDisk(this.folder, () => writeChunkAt(this.folder, ref, bytes, modeOf(this.file(ref.path))))
+    const file = this.file(ref.path)
+    const ctimeMs = await onDisk(this.folder, () => writeChunkAt(this.folder, ref, bytes, modeOf(file)))
+    if (isWholeFile(ref, file)) this.#verified.set(ref.path, ctimeMs)
     const chunks = this.#missingByFile.get(ref.path)
     if (chunks?.delete(ref.chunk) === true) this.#missingBytes -= ref.bytes
     if (chunks?.size === 0) this.#missingByFile.delete(ref.path)
@@ -129,15 +134,23 @@ export class PartialBundle implements HeldBundle {
     const { manifest, partials, directory, onFinished } = this.#init
     const { bundle } = this
     const folder = this.folder
-    const verified: VerifiedFiles = new Map()
-    const flaw = await onDisk(folder, () => firstFlawOfProgram(folder, manifest, verified))
+    const verified = this.#verified
+    // Some file systems take two such paths for one file, whose change time may be too coarse to show the second write.
+    if (new Set(manifest.files.map(({ path }) => path.normalize().toLowerCase())).size < manifest.files.length)
+      verified.clear()
+    // The disk works while the processor verifies. A flaw counts before a failed sync, which a missing file would also cause.
+    const synced = syncTree(folder)
+    const [flaw] = await Promise.all([
+      onDisk(folder, () => firstFlawOfProgram(folder, manifest, verified)),
+      Promise.allSettled([synced])
+    ])
     if (flaw !== undefined) {
       await rm(folder, { recursive: true, force: true })
       onFinished(bundle)
       throw new InstarError('BundleInvalid', `The bundle ${bundle} cannot be used: ${flaw}.`, { detail: { bundle } })
     }
     await onDisk(folder, async () => {
-      await syncTree(folder)
+      await synced
       await rm(join(directory, bundle), { recursive: true, force: true })
       await rename(folder, join(directory, bundle))
       await syncPath(partials)

@@ -8,7 +8,7 @@ import zlib from 'node:zlib'
 import { bundleBytesMax, bundleFilesMax, chunkBytes, parseBoundedJson } from '@instar/core'
 import * as z from 'zod'
 import { bundleLimits } from '../overlay/limits.js'
-import { bytesOf, readChunkAt, sha256, type ChunkRef } from './bundle-folder.js'
+import { bytesOf, maybeYield, readChunkAt, sha256, type ChunkRef } from './bundle-folder.js'
 
 /** A message names at most this many runs of consecutive chunks. */
 export const runsMax = 2000
@@ -75,17 +75,24 @@ export function decodePiece(bytes: Uint8Array): Piece | undefined {
   return header && { ...header, frame: bytes.subarray(end + 1) }
 }
 
+/** How to compress a piece. The receiver needs to know only the base. */
+interface Packing {
+  readonly base?: { readonly source: ChunkSource; readonly chunks: readonly number[] }
+  /** Takes a fifth of the time. An ordinary piece grows by about a quarter, and a delta by a tenth or less. */
+  readonly isQuick?: boolean
+}
+
 /** Packs chunks into a piece, or into a delta if a base is given. Returns undefined if the chunks are missing or too many. */
 export async function packPiece(
   source: ChunkSource,
   chunks: readonly number[],
-  base?: { readonly source: ChunkSource; readonly chunks: readonly number[] }
+  { base, isQuick }: Packing = {}
 ): Promise<Uint8Array | undefined> {
   const plain = await joinChunks(source, chunks, bundleLimits.unpackedBytesMax)
   const dictionary = base && (await dictionaryOf(base.source, base.chunks))
   if (plain === undefined || (base !== undefined && dictionary === undefined)) return undefined
   const header = { chunks: toRuns(chunks), base: base && { bundle: base.source.bundle, chunks: toRuns(base.chunks) } }
-  return Buffer.concat([Buffer.from(`${JSON.stringify(header)}\n`), await compress(plain, dictionary)])
+  return Buffer.concat([Buffer.from(`${JSON.stringify(header)}\n`), await compress(plain, dictionary, isQuick)])
 }
 
 /** Unpacks a piece, and verifies its chunks. Returns undefined unless all of them match the manifest. */
@@ -101,17 +108,21 @@ export async function unpackPiece(
   if (plain === undefined) return undefined
   let at = 0
   const chunks = new Map(refs.map(ref => [ref, plain.subarray(at, (at += ref.bytes))]))
-  return [...chunks].every(([ref, bytes]) => sha256(bytes) === ref.sha256) ? chunks : undefined
+  for (const [ref, bytes] of chunks) {
+    await maybeYield()
+    if (sha256(bytes) !== ref.sha256) return undefined
+  }
+  return chunks
 }
 
 /** Compresses bytes in a background thread. */
-export function compress(plain: Uint8Array, dictionary?: Uint8Array): Promise<Uint8Array> {
+export function compress(plain: Uint8Array, dictionary?: Uint8Array, isQuick = false): Promise<Uint8Array> {
   const { ZSTD_c_compressionLevel, ZSTD_c_windowLog, ZSTD_c_hashLog } = zlib.constants
   const params = {
-    [ZSTD_c_compressionLevel]: 9,
+    [ZSTD_c_compressionLevel]: isQuick ? 1 : 9,
     [ZSTD_c_windowLog]: windowLog,
-    // With the level's own small hash table, zstd forgets most of a large dictionary.
-    ...(dictionary && { [ZSTD_c_hashLog]: 23 })
+    // zstd indexes only 8 bytes of a dictionary for each entry of its hash table, and the level's own table is small.
+    ...(dictionary && { [ZSTD_c_hashLog]: Math.log2(bundleLimits.dictionaryBytesMax / 8) })
   }
   const options = { params, dictionary, pledgedSrcSize: plain.byteLength, chunkSize: chunkBytes }
   return promisify(zlib.zstdCompress)(plain, options)

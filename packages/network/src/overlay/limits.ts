@@ -174,7 +174,7 @@ export const bundleLimits = limits({
   /** The maximum size of a piece of a bundle: as it travels, unpacked, and the part of an older bundle that a delta may use. */
   pieceBytesMax: mebibyte,
   unpackedBytesMax: 8 * mebibyte,
-  dictionaryBytesMax: 20 * mebibyte,
+  dictionaryBytesMax: 16 * mebibyte,
   /** If a peer sends wrong bytes, no bundles are requested from it for this long. */
   liarMs: 10 * 60_000
 })

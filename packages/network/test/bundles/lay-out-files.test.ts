@@ -63,6 +63,16 @@ describe('the files of a program', () => {
     expect([...(await store.openPartial(second[0])).missingByFile.keys()]).toEqual(['moved', 'serve'])
   })
 
+  it.each(['moved', 'serve'])('are not stored if the verified file %s changes before the download ends', async name => {
+    const partial = await store.openPartial(second[0])
+    await partial.write(partial.missing()[0]!, Buffer.from('two'))
+    const path = join(partial.folder, 'files', name)
+    const { ctimeMs, size } = await stat(path)
+    // The clock of a file system advances in steps of some milliseconds.
+    while ((await stat(path)).ctimeMs === ctimeMs) await writeFile(path, 'x'.repeat(size))
+    await expect(partial.finish()).rejects.toThrow(`${name} does not match`)
+  })
+
   it('stay usable when the program adds a file', async () => {
     await writeFile(join(folder, 'cache'), 'x')
     expect(await store.programFolder(id)).toBe(folder)
