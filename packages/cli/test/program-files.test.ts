@@ -226,6 +226,11 @@ describe('a folder or an archive', () => {
   })
 })
 
+it('leaves a complete proposal if a release ends before it is signed', async () => {
+  expect((await instar('release v2.ts --keys keys -o unsigned')).err).toContain('--yes')
+  expect(await instar('proposal show unsigned/proposal.json v2.ts x64 arm64')).toMatchObject({ code: 0 })
+})
+
 describe('the list of files for signers', () => {
   it('comes from the signed manifests, for the author and for a second signer', async () => {
     shell(

@@ -26,6 +26,9 @@ export interface ChunkRef {
   readonly sha256: string
 }
 
+/** Consecutive bytes of a file. */
+export type FileRange = Pick<ChunkRef, 'path' | 'offset' | 'bytes'>
+
 /** Maps the path of each verified file to its change time (`ctime`) at the moment of verification. */
 export type VerifiedFiles = Map<string, number>
 
@@ -86,10 +89,10 @@ export function sha256(bytes: Uint8Array): string {
   return hash('sha256', bytes)
 }
 
-/** Reads a chunk from disk without verifying it. Undefined if the file is missing or too short. */
+/** Reads chunks from disk without verifying them. Undefined if the file is missing or too short. */
 export async function readChunkAt(
   folder: string,
-  { path, offset, bytes }: ChunkRef,
+  { path, offset, bytes }: FileRange,
   into: Uint8Array = Buffer.allocUnsafe(bytes)
 ): Promise<Uint8Array | undefined> {
   const bytesRead = await withFile(pathInside(folder, path), constants.O_RDONLY, undefined, async file =>

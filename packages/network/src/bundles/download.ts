@@ -73,6 +73,8 @@ export class Download {
   #partial: PartialBundle | undefined
   /** The peers whose deltas were of no use. */
   readonly #withoutDeltas = new Set<string>()
+  /** The chunks that were missing at the last look. */
+  #missing: readonly number[] | undefined
   #receivedBytes = 0
   #samples: { atMs: number; received: number; missing: number }[] = []
   #advancedMs = performance.now()
@@ -262,7 +264,8 @@ export class Download {
 
   /** Returns the missing chunks without a claim. If there are none, returns those that only slow peers or strangers have claimed. */
   #wantedFrom(provider: Provider, partial: PartialBundle): readonly number[] {
-    const missing = [...partial.chunks.keys()].filter(chunk => !partial.holds(chunk))
+    const missing = (this.#missing ?? [...partial.chunks.keys()]).filter(chunk => !partial.holds(chunk))
+    this.#missing = missing
     const without = (claims: readonly Claim[]): number[] => {
       const claimed = new Set(claims.flatMap(each => each.chunks))
       return missing.filter(chunk => !claimed.has(chunk))

@@ -8,7 +8,7 @@ import zlib from 'node:zlib'
 import { bundleBytesMax, bundleFilesMax, chunkBytes, parseBoundedJson } from '@instar/core'
 import * as z from 'zod'
 import { bundleLimits } from '../overlay/limits.js'
-import { bytesOf, maybeYield, readChunkAt, sha256, type ChunkRef } from './bundle-folder.js'
+import { bytesOf, maybeYield, readChunkAt, sha256, type ChunkRef, type FileRange } from './bundle-folder.js'
 
 /** A message names at most this many runs of consecutive chunks. */
 export const runsMax = 2000
@@ -124,7 +124,8 @@ export function compress(plain: Uint8Array, dictionary?: Uint8Array, isQuick = f
     // zstd indexes only 8 bytes of a dictionary for each entry of its hash table, and the level's own table is small.
     ...(dictionary && { [ZSTD_c_hashLog]: Math.log2(bundleLimits.dictionaryBytesMax / 8) })
   }
-  const options = { params, dictionary, pledgedSrcSize: plain.byteLength, chunkSize: chunkBytes }
+  const chunkSize = outputBytesFor(Math.min(plain.byteLength, bundleLimits.pieceBytesMax))
+  const options = { params, dictionary, pledgedSrcSize: plain.byteLength, chunkSize }
   return promisify(zlib.zstdCompress)(plain, options)
 }
 
@@ -135,8 +136,13 @@ export function decompress(
   dictionary?: Uint8Array
 ): Promise<Uint8Array | undefined> {
   const params = { [zlib.constants.ZSTD_d_windowLogMax]: windowLog }
-  const options = { params, dictionary, maxOutputLength: bytesMax, chunkSize: chunkBytes }
+  const options = { params, dictionary, maxOutputLength: bytesMax, chunkSize: outputBytesFor(bytesMax) }
   return promisify(zlib.zstdDecompress)(frame, options).catch(() => undefined)
+}
+
+/** Returns the size of a buffer that does not fill up. After each full buffer, zstd would wait for the main thread. */
+function outputBytesFor(bytes: number): number {
+  return bytes + 1024
 }
 
 /** Whether this Node can make and apply deltas. Node 23, and Node 24 before 24.6, ignore a dictionary without an error. */
@@ -154,9 +160,17 @@ async function joinChunks(source: ChunkSource, numbers: readonly number[], bytes
   const refs = refsOf(source, numbers, bytesMax)
   if (refs === undefined) return undefined
   const joined = Buffer.allocUnsafe(bytesOf(refs))
+  // Consecutive chunks of a file need only one read.
+  const ranges: FileRange[] = []
+  for (const ref of refs) {
+    const last = ranges.at(-1)
+    if (last?.path !== ref.path || last.offset + last.bytes !== ref.offset) ranges.push(ref)
+    else ranges[ranges.length - 1] = { ...last, bytes: last.bytes + ref.bytes }
+  }
   let at = 0
-  for (const ref of refs)
-    if ((await readChunkAt(source.folder, ref, joined.subarray(at, (at += ref.bytes)))) === undefined) return undefined
+  for (const range of ranges)
+    if ((await readChunkAt(source.folder, range, joined.subarray(at, (at += range.bytes)))) === undefined)
+      return undefined
   return joined
 }
 

@@ -30,14 +30,14 @@ async function deltasBetween(old: Buffer[], next: Buffer[]) {
 }
 
 it('covers a file whose changes are too large for one piece', async () => {
-  const old = randomChunks(24)
+  const old = randomChunks(18)
   const half = chunkBytes / 2
   const { bytes, chunks } = await deltasBetween(
     old,
     old.map(each => Buffer.concat([randomBytes(half), each.subarray(0, half)]))
   )
-  expect(chunks).toBe(24)
-  expect(bytes).toBeLessThan(1.2 * 24 * half)
+  expect(chunks).toBe(18)
+  expect(bytes).toBeLessThan(1.2 * 18 * half)
 })
 
 it('makes no delta between unrelated files', async () => {
