@@ -11,12 +11,12 @@
 #   attempts   is 1, 2 or "hung". The candidate removes it when it commits, or stops in order.
 #   ping       is created here, and removed by a candidate that is alive.
 #
-# A peer exits with 75 to be started again.
+# A peer exits with 75 to be started again. The script finds its tools with `command -p`, so it works with any PATH.
 
 data=$1 node=$2 installed=$3
 shift 3
 files=$data/launcher
-stopping= peer=
+stopping= peer= code=0
 export INSTAR_LAUNCHER=$$ INSTAR_RUNS_AS
 
 # Ctrl-C also reaches the peer directly. With a signal of its own, the peer does not take the copy for a second Ctrl-C.
@@ -29,12 +29,13 @@ choose() {
 
 # Fails if the candidate has had its attempts, or if the attempt cannot be counted.
 count_attempt() {
-  case $(cat "$files/attempts" 2>/dev/null) in
+  case $(command -p cat "$files/attempts" 2>/dev/null) in
     '') attempt=1 ;;
     1) attempt=2 ;;
     *) return 1 ;;
   esac
-  echo $attempt >"$files/attempts" && sync "$files/attempts" "$files"
+  echo $attempt >"$files/attempts" || return 1
+  command -p sync "$files/attempts" "$files" || true
 }
 
 watch_candidate() {
@@ -45,7 +46,7 @@ watch_candidate() {
       echo hung >"$files/attempts"
       kill -KILL "$peer"
     fi
-    sleep 1
+    command -p sleep 1
   done
 }
 
@@ -73,5 +74,5 @@ while [ -z "$stopping" ]; do
 done
 
 # A start that the operator has interrupted is no crash.
-[ $INSTAR_RUNS_AS != candidate ] || [ "$(cat "$files/attempts" 2>/dev/null)" = hung ] || rm -f "$files/attempts"
+[ $INSTAR_RUNS_AS != candidate ] || [ "$(command -p cat "$files/attempts" 2>/dev/null)" = hung ] || command -p rm -f "$files/attempts"
 [ $code != 1 ]

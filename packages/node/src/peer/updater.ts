@@ -105,8 +105,7 @@ export class Updater {
         await this.#restart(task)
         break
       case 'prove':
-        await this.#prove(task.sources).finally(() => removeDirectory(work))
-        break
+        return this.#prove(task.sources).finally(() => removeDirectory(work))
       case 'commit':
         await this.#commit()
         break
@@ -120,13 +119,9 @@ export class Updater {
 
   /** Lets the candidate open a copy of the data. This release then opens the same copy, which shows that the peer could return. */
   async #rehearse(task: Candidate): Promise<string | undefined> {
-    const { bundles, directory, signal } = this.#init
+    const { bundles, signal } = this.#init
     const command = join(await bundles.programFolder(task.bundle), 'bin/instar')
-    const copy = dataPaths(this.#paths.work)
-    await mkdir(copy.launcher, { recursive: true, mode: 0o700 })
-    for (const name of ['journal', 'config', 'serviceConfig', 'release'] as const)
-      await copyFile(this.#paths[name], copy[name]).catch(unlessMissing)
-    await copyStore(directory, copy, signal)
+    const copy = await this.#copyData()
     await writeFile(copy.candidate, this.#describe(task))
     const summary = await summariseData(copy.root)
     this.#reportCalls()
@@ -146,6 +141,17 @@ export class Updater {
       const line = /^.*(instar:|error).*$/im.exec(stderr)?.[0] ?? (stderr || 'it gave no answer')
       return `it does not start on a copy of the peer's data: ${toOneLine(line.slice(0, 300))}`
     }
+  }
+
+  async #copyData(): Promise<DataPaths> {
+    const { directory, signal } = this.#init
+    const copy = dataPaths(this.#paths.work)
+    await removeDirectory(copy.root)
+    await mkdir(copy.launcher, { recursive: true, mode: 0o700 })
+    for (const name of ['journal', 'config', 'serviceConfig', 'release'] as const)
+      await copyFile(this.#paths[name], copy[name]).catch(unlessMissing)
+    await copyStore(directory, copy, signal)
+    return copy
   }
 
   /** The peer's last announcement says that it tries the update, so it keeps its place in the waves while it is silent. */
@@ -168,8 +174,8 @@ export class Updater {
     return encodeDelivered({ ...task, silenceSeconds, platform: thisPlatform, previous: instarVersion })
   }
 
-  /** Downloads a bundle into an empty store, with the code that would download a repair. */
-  async #prove(sources: Extract<UpdateTask, { readonly step: 'prove' }>['sources']): Promise<void> {
+  /** Runs the code that a repair would need: downloads a bundle into an empty store, and prepares a rehearsal. */
+  async #prove(sources: Extract<UpdateTask, { readonly step: 'prove' }>['sources']): Promise<string | undefined> {
     const { overlay } = this.#init
     await removeDirectory(this.#paths.work)
     const store = new BundleStore({ directory: this.#paths.work })
@@ -187,6 +193,12 @@ export class Updater {
       exchange.fetch(bundle, { providers: () => holders.map(each => each.peer), signal })
     )
     await Promise.any(fetches).finally(() => exchange.stop())
+    try {
+      await summariseData((await this.#copyData()).root)
+      return undefined
+    } catch (thrown) {
+      return `it could not prepare the test of a later update: ${toOneLine(messageOf(thrown).slice(0, 300))}`
+    }
   }
 
   async #commit(): Promise<void> {

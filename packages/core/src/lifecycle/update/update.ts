@@ -196,7 +196,8 @@ export function updateTaskDone(turn: Turn, id: number, outcome: LoadOutcome): vo
     if (task.step === 'commit') update.launch = { bundles: update.launch.bundles }
     return
   }
-  if (!outcome.transient) return moveUpdate(turn, progress, 'failed', outcome.cause)
+  if (!outcome.transient)
+    return moveUpdate(turn, progress, task.step === 'prove' ? 'rollingBack' : 'failed', outcome.cause)
   if (task.step === 'restart') moveUpdate(turn, progress, 'waiting')
   if (progress.phase === 'waiting') progress.cause = outcome.cause
   progress.retryMonoMs = turn.now.monoMs + backoffMs(config.timing, task.step === 'prove' ? 1 : ++progress.attempt)
