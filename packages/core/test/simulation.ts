@@ -793,6 +793,7 @@ function describeEntry(entry: JournalEntry): string {
     case 'began':
       return 'began'
     case 'phase':
+    case 'update':
       return `v${entry.version} ${entry.phase}`
     case 'walk':
       return `walks from ${entry.from} to ${entry.version}`

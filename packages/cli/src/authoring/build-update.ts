@@ -83,7 +83,8 @@ async function loadArchive(source: string): Promise<Archive> {
     const files = await readProgramFiles(folder)
     const paths = files.manifest.files.map(each => each.path)
     const [platform] = paths.flatMap(path => /^node_modules\/node-(\w+-\w+)\/bin\/node$/.exec(path)?.[1] ?? [])
-    if (platform === undefined || !paths.includes('bin/instar')) throw new Error('it lacks bin/instar or its own Node')
+    if (platform === undefined || !paths.includes('bin/instar'))
+      throw new Error('it lacks its own Node or the file bin/instar')
     const { version } = JSON.parse(await readFile(join(folder, 'packages/cli/package.json'), 'utf8')) as {
       version: string
     }

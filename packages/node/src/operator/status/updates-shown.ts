@@ -20,12 +20,10 @@ import {
 /** Returns the progress of all versions at this peer, in ascending order. Retired versions are included. */
 export function shownVersions(state: Readonly<PeerState>): VersionProgress[] {
   const shown = new Map(state.versions)
-  const { announced = { instar: state.config.instar } } = state
-  const pending = pendingUpdates(state)
-  for (const update of publishedUpdates(state.log)) {
+  for (const update of pendingUpdates(state)) {
+    const { announced = { instar: state.config.instar } } = state
     const { version } = update
     const passed = shown.get(version)
-    if (!pending.includes(update)) continue
     const own = state.config.updates && state.update.versions.get(version)
     const { phase, reason } = updateStopOf(state, version) ?? updateProgressIn(announced, update)
     const createdMs = Date.parse(entryOf(state.log, version).descriptor.createdAt)

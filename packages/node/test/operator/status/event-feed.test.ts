@@ -9,7 +9,7 @@ function watchedFeed() {
   const events: ControlEvent[] = []
   const peer = { status: someStatus, looks: 0, versions: new Map<number, object>() }
   const feed = new EventFeed({
-    state: () => ({ versions: peer.versions, roster: new Map() }) as never,
+    state: () => ({ log: [], versions: peer.versions, roster: new Map() }) as never,
     status: () => {
       peer.looks++
       return peer.status
