@@ -105,7 +105,8 @@ export class RollCall {
     const round = this.#round
     if (round !== undefined && round.ticksLeft > 0 && present.length > 0) {
       round.isAnswered = true
-      round.sinceMs = Math.min(round.sinceMs, nowMs - (ageMs ?? 0))
+      // This peer passes the age on. Without a limit, a liar could make it too large for a valid message.
+      round.sinceMs = Math.min(round.sinceMs, nowMs - Math.min(ageMs ?? 0, routineRollCallMs))
       const skipped = this.#askers.get(from)?.skipped
       for (const name of present) {
         if (ageMs === undefined) this.excuse(name)

@@ -1,5 +1,6 @@
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
+import { decodeRollCall, encodeRollCall } from '../../src/liveness/roll-call-streams.js'
 import { RollCall, type RollCallMessage } from '../../src/liveness/roll-call.js'
 
 type Link = readonly [number, number]
@@ -131,6 +132,20 @@ test('a lying member can make no other member silent, and causes at most three r
       expect(at(2).sent.filter(({ asks, to }) => asks && to === idOf(3)).length).toBeLessThanOrEqual(17)
     })
   )
+})
+
+test('a false age neither spoils the answers of honest peers, nor keeps the roll calls going', () => {
+  for (let seconds = 1; seconds < 60; seconds++) {
+    const { at, pass, takeSent } = createNetwork(6, chain(6))
+    pass(seconds, () => {
+      at(1).rollCall.receive(idOf(0), { asks: true, present: [idOf(0)], ageMs: Number.MAX_SAFE_INTEGER })
+      at(3).rollCall.suspect()
+    })
+    pass(180)
+    expect(takeSent().filter(each => decodeRollCall(encodeRollCall(each)).verdict !== 'accept')).toEqual([])
+    pass(120)
+    expect(takeSent()).toEqual([])
+  }
 })
 
 test('a stranger learns who is live, but can neither begin a roll call nor answer for a dead member', () => {
