@@ -1,5 +1,6 @@
 import type { Strategy } from '@instar/core'
 import { describe, expect, it } from 'vitest'
+import { claim, hear } from '../../packages/core/test/claims.js'
 import { asPatch } from '../../packages/core/test/descriptors.js'
 import { phaseOf } from '../../packages/core/test/one-peer.js'
 import type { SimulatedPeer } from '../../packages/core/test/simulation.js'
@@ -27,6 +28,21 @@ it.each([
   rollOut.line[0]!.kill()
   rollOut.pass(8 * minute)
   expect(rollOut.line.map(peer => phaseOf(peer, 2))).toEqual([phase, before, before])
+})
+
+it('a peer that dies before it has announced its probation keeps its place, but not forever', () => {
+  const rollOut = new RollOut(3, waves)
+  const [first, ...others] = rollOut.line
+  rollOut.until(() => rollOut.count('probation') === 1)
+  first!.kill()
+  for (const peer of others) {
+    const { announcement, admission } = peer.state.roster.get(first!.id)!
+    const { versions } = claim(peer, 'first', 2, 'rehearsing')
+    hear(peer, { ...announcement, seq: announcement.seq + 100, served: [1, 1], versions }, admission)
+  }
+  rollOut.pass(8 * minute)
+  expect(others.map(peer => phaseOf(peer, 2))).toEqual(['rehearsing', 'rehearsing'])
+  rollOut.until(() => rollOut.count('committed') === 2)
 })
 
 describe('peers that were passed over', () => {

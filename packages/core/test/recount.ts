@@ -156,7 +156,7 @@ function firstOfEachClass(
   others: readonly PeerFacts[]
 ): Array<PeerFacts | SelfFacts> {
   const isOnProbation = ({ peer, phase }: PeerFacts) =>
-    (phase === 'introducing' || phase === 'probation') &&
+    (phase === 'rehearsing' || phase === 'introducing' || phase === 'probation') &&
     isReachable(state.roster.get(peer)!, now.monoMs, state.config.timing.introduceGraceMs)
   const first = new Map<string, PeerFacts | SelfFacts>([[self.class, self]])
   for (const each of others)

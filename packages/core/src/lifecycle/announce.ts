@@ -31,8 +31,8 @@ export function floorOf(state: PeerState): number {
 }
 
 /**
- * Announces the state of this peer if it has changed. The calling code removes the service's output, adds the sequence number, limits the
- * rate and repeats the announcement (§13).
+ * Announces the state of this peer if it has changed. The calling code removes the service's output, adds the sequence number and limits
+ * the rate (§13).
  */
 export function announce(turn: Turn): void {
   const { state } = turn

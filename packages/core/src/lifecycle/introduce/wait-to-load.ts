@@ -11,7 +11,7 @@ import {
   type WaveStatus
 } from '../../gates/waves.js'
 import { comparePhases, isFailurePhase, isStopped } from '../../phase.js'
-import { serves } from '../../roster/entry.js'
+import { isReachable, serves } from '../../roster/entry.js'
 import type { PeerFacts, WaveWait } from '../../state/schedule-inputs.js'
 import type { LoadingWait, VersionProgress } from '../../state/state.js'
 import { newWaited, wakeAtMono, type Turn } from '../../state/turn.js'
@@ -76,7 +76,10 @@ function decide(
     if (isBlocked || waitedMs(waited, peer, now.monoMs) > allowedMs) return 'gone'
     // A peer that goes silent during its probation keeps its place, because the version may be the cause (R18).
     if (phase === 'introducing' || phase === 'probation') return 'trying'
-    return reachable ? 'waiting' : 'gone'
+    // A probation is announced late (§13), so the version may also have killed a peer that still seems to rehearse.
+    const entry = phase === 'rehearsing' ? state.roster.get(peer) : undefined
+    const mayHaveBegun = entry !== undefined && isReachable(entry, now.monoMs, state.config.timing.introduceGraceMs)
+    return reachable || mayHaveBegun ? 'waiting' : 'gone'
   }
 
   // A canary that never returns delays the others only until the deadline.

@@ -70,7 +70,8 @@ export function expandSamples(
 /** A silent peer gives up its position only if it has not tried the version. A probation keeps it for `introduceGraceMs`. */
 function keepsPlace({ isReachable, isInGrace, announcement }: CountedPeer, version: number): boolean {
   const phase = phaseAt(announcement, version) ?? 'known'
-  const isOnProbation = isInGrace && (phase === 'introducing' || phase === 'probation')
+  // A probation is announced late, so it may have begun at a peer that still seems to rehearse.
+  const isOnProbation = isInGrace && (phase === 'rehearsing' || phase === 'introducing' || phase === 'probation')
   return isReachable || isOnProbation || occupiesLimit(phase) || isFailurePhase(phase)
 }
 

@@ -106,7 +106,6 @@ function needProblem(needs: readonly Need[], silent: Silent): Awaited[] {
 function countProblem(admitted: readonly RosterEntry[], silent: Silent, awaited: readonly Awaited[]): string[] {
   if (silent.size < Math.max(1, silentShare * admitted.length)) return []
   const named = new Set(awaited.flatMap(each => each.peers))
-  // Skip connected peers. They are alive even if their announcements look old, for example because of a wrong clock.
   const peers = [...silent.keys()].filter(peer => !named.has(peer))
   if (peers.length === 0) return []
   const theyDo = peers.length === 1 ? 'it does' : 'they do'
