@@ -50,8 +50,10 @@ test(
     expect(c.output.filter(line => line.includes('takes effect'))).toHaveLength(4)
 
     // A power cut ends the launcher too. This one comes between the two releases.
-    const cutPower = (line: string) => void (line.includes('"restarts":true') && process.kill(-c.pid!, 'SIGKILL'))
-    await c.start({ ownGroup: true, onLine: cutPower })
+    const cutPowerAt = (words: string) => (line: string) => {
+      if (line.includes(words)) process.kill(-c.pid!, 'SIGKILL')
+    }
+    await c.start({ ownGroup: true, onLine: cutPowerAt('"restarts":true') })
     await c.ended()
     for (const step of ['prove', 'commit']) {
       await startWith(`kill-all:before:${step}Instar`)
@@ -61,8 +63,7 @@ test(
       await c.stop()
     }
     // One crash is forgiven. This one races with the commit.
-    const cutAtCommit = (line: string) => void (line.includes('takes effect') && process.kill(-c.pid!, 'SIGKILL'))
-    await c.start({ ownGroup: true, faults: 'kill-hosts:after:commitInstar', onLine: cutAtCommit })
+    await c.start({ ownGroup: true, faults: 'kill-hosts:after:commitInstar', onLine: cutPowerAt('takes effect') })
     await instarAt(c, 'resume', '--local', '2')
     await c.ended()
     await c.start()

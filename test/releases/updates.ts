@@ -155,7 +155,10 @@ export async function startUnderCalls(...words: string[]) {
     peers.map(async ({ addresses }) => {
       const object = client.object(counter, addresses[0]!, { version: 1, deadlineMs: 1_500_000 })
       let count = 0
-      for (; !calling.signal.aborted; await pause(200)) expect(await object.increment()).toBe(++count)
+      while (!calling.signal.aborted) {
+        expect(await object.increment()).toBe(++count)
+        await pause(200)
+      }
       expect(await object.increment()).toBe(count + 1)
     })
   )

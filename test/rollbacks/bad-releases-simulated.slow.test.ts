@@ -15,7 +15,6 @@ import { inWaves } from '../../packages/scheduler/src/strategies/waves.js'
 
 const seed = 1
 const minute = 60_000
-const hour = 60 * minute
 const pastDeadline = 30 * minute
 const call = { caller: 'http:(local)', method: 'add', revision: 1 }
 const resume = { fact: 'resume', version: 2, order: '2026-01-01T00:30:00.000Z' } as const

@@ -28,6 +28,8 @@ function isAt(peer: SimulatedPeer, place: Place): boolean {
 function bring(simulation: Simulation, stands: readonly Place[], bad: Descriptor): void {
   const { peers } = simulation
   for (const [i, peer] of peers.entries()) {
+    // The later peers do not know the version yet, and this one would wait for them.
+    peer.input({ fact: 'silence', peers: peers.slice(i + 1).map(each => each.id), silentMs: 1 })
     peer.learn(bad, 0)
     simulation.run(() => peer.state.log.length === 2)
     if (stands[i] === 'below') peer.input({ fact: 'operator', word: 'hold', version: 2 })

@@ -82,8 +82,10 @@ async function measureRequests(context: SuiteContext, subjects: Subject[], load:
   const samples = await measureCases(context, {
     ...{ subjects, caseOf, rounds, warmUps: 1 },
     async measure(subject, isWarmUp) {
-      for (let sent = 0; isWarmUp && !quick && sent < warmUpRequests; context.signal.throwIfAborted())
+      for (let sent = 0; isWarmUp && !quick && sent < warmUpRequests;) {
+        context.signal.throwIfAborted()
         sent += (await runWrk(folder, subject, load, 2)).calls
+      }
       const beforeMs = subject.cpuMs()
       const sample = await runWrk(folder, subject, load, quick ? 1 : 2)
       return { ...sample, cpu: ((subject.cpuMs() - beforeMs) * 1000) / sample.calls }

@@ -21,7 +21,10 @@ export async function launchPeer(io: Io, options: PeerOptions, keyWords: readonl
   const { isOptedIn, needsLauncher, summariseData } = await import('@instar/node')
   const { dataDirectory, onlineKeys, ...remembered } = options
   const { INSTAR_RUNS_AS: role, INSTAR_OPTIONS: passed = '{}', [passphraseVariable]: passphrase, ...others } = io.env
-  if (role === 'rehearsal') return io.out(`Instar ${instarVersion} ${await summariseData(dataDirectory)}`)
+  if (role === 'rehearsal') {
+    io.out(`Instar ${instarVersion} ${await summariseData(dataDirectory)}`)
+    return
+  }
   if (role === 'installed' || role === 'current' || role === 'candidate')
     return runPeer(io, { ...(JSON.parse(passed) as object), ...options, runsAs: role }, () => io.exit(restartExitCode))
   const { becomeScript } = io

@@ -65,7 +65,7 @@ const restartMsMax = 15 * 60_000
 
 /** Repeats an operation while the local peer restarts for an update of Instar. The operation must be safe to repeat. */
 export async function acrossRestarts<T>(operation: () => Promise<T>, io: Io): Promise<T> {
-  for (let sinceMs: number | undefined; ; await setTimeout(500))
+  for (let sinceMs: number | undefined; ;)
     try {
       return await operation()
     } catch (thrown) {
@@ -74,5 +74,6 @@ export async function acrossRestarts<T>(operation: () => Promise<T>, io: Io): Pr
       if (!isAway || io.now() - (sinceMs ?? Infinity) > restartMsMax) throw thrown
       if (sinceMs === undefined) io.line('Waiting for the local peer to restart…')
       sinceMs ??= io.now()
+      await setTimeout(500)
     }
 }

@@ -202,7 +202,8 @@ async function awaitUpdate(
     if (outcome === 'complete') {
       const others = states.committed < rollOut.peers.length ? ` For the others, see instar status ${version}.` : ''
       progress.close()
-      return io.result({ ...counts, done: true }, () => io.style('green', summary + others))
+      io.result({ ...counts, done: true }, () => io.style('green', summary + others))
+      return
     }
     await setTimeout(300 + status.peers.length)
   }

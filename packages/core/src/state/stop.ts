@@ -50,7 +50,7 @@ export function serviceHaltOf({ log, halted }: Readonly<PeerState>, version: num
   return updateAt(log, version) === undefined ? halted.get(version) : undefined
 }
 
-/** Like {@link stopOf}, for the installation of an update of Instar. */
+/** Like `stopOf`, for the installation of an update of Instar. */
 export function updateStopOf(state: Readonly<PeerState>, version: number): Stop | undefined {
   if (supersederOf(state.log, version) !== undefined) return stopOf(state, version)
   return haltOrForkOf(state, version, state.halted.get(version))

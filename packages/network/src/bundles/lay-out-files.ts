@@ -29,7 +29,7 @@ export interface LocalCopy {
 export type LocalCopies = ReadonlyMap<string, LocalCopy>
 
 /** The chunks that a download still needs, by path and chunk number. A complete file has no entry. */
-export type MissingChunks = Map<string, Map<number, ChunkRef>>
+type MissingChunks = Map<string, Map<number, ChunkRef>>
 
 /** The files of a download. A file in `verified` is read again at the end only if it has changed. */
 export interface Layout {

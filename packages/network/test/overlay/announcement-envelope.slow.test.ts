@@ -50,7 +50,7 @@ test('a member gossips its certificate once, and a receiver keeps whole envelope
   for (const version of [1, 2]) {
     sender.announcements.announce(contentAt(version))
     await until(() => received.length === version, 'the member announces')
-    await pubsub.publish(topic, received.at(-1)!)
+    await pubsub.publish(topic, received.at(-1))
     await until(() => receiver.statements.get(sender.id)?.floor === version, 'the receiver accepts the announcement')
   }
   expect(compress(received[1]!, Infinity).length).toBeLessThan(260)

@@ -31,7 +31,8 @@ test('a caller that does not read holds the program back, and ends the download 
   const [[, response], answer] = await Promise.all([once(server, 'request') as Promise<Arrival>, begin('GET /a')])
   const part = Buffer.alloc(2 ** 20)
   let mebibytes = 0
-  for (let turn = 0; turn < 2000; turn++, await nextTurn()) {
+  for (let turn = 0; turn < 2000; turn++) {
+    await nextTurn()
     if (response.writableNeedDrain) continue
     response.write(part)
     mebibytes++
