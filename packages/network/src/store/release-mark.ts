@@ -6,10 +6,10 @@ import { dataPaths, isThere, onDisk, replaceFile } from '@instar/disk'
 import * as z from 'zod'
 
 /** Raise this number if an older release would misread the directory. Write the new format only after `markRelease` has recorded it. */
-const format = 2
+const format = 3
 
 /** The oldest format that this release reads. It must not be above the format of the series before this one. */
-const formatMin = 2
+const formatMin = 3
 
 const markSchema = z.object({ format: z.int(), instar: z.string() })
 
