@@ -123,7 +123,7 @@ describe('size', () => {
   const wordsOf = (page: string): number => read(page).trim().split(/\s+/).length
 
   test('the README has at most 1,200 words', () => {
-    expect(wordsOf('README.md')).toBeLessThanOrEqual(1200)
+    expect(wordsOf('README.md')).toBeLessThanOrEqual(1100)
   })
 
   test('the hand-written pages have at most 70,000 words', () => {
