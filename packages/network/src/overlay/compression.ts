@@ -8,6 +8,9 @@ const marker = 0xc1
 /** A message grows at most by this factor. Otherwise a few bytes could cause much work, and evade the rate limits. */
 const growthMax = 16
 
+/** A compressed message has at least this size, because each call of zlib has a fixed cost. */
+const packedBytesMin = 128
+
 /**
  * Text that messages often contain, with the most frequent last. It is a part of the wire format, so never edit it. A new field needs no
  * entry: it only takes a few more bytes.
@@ -40,12 +43,13 @@ const dictionary = Buffer.from(
 export function compress(plain: Uint8Array, bytesMax: number): Uint8Array {
   if (plain.length > bytesMax) return plain
   const packed = Buffer.concat([Buffer.of(marker), deflateRawSync(plain, { dictionary })])
-  return packed.length < plain.length && plain.length <= packed.length * growthMax ? packed : plain
+  const isAllowed = packed.length >= packedBytesMin && plain.length <= packed.length * growthMax
+  return isAllowed && packed.length < plain.length ? packed : plain
 }
 
 /** Reverses {@link compress}. Never throws: damaged or oversized data stays unchanged, and the reader of the message then rejects it. */
 export function decompress(bytes: Uint8Array, bytesMax: number): Uint8Array {
-  if (bytes[0] !== marker) return bytes
+  if (bytes[0] !== marker || bytes.length < packedBytesMin) return bytes
   try {
     const maxOutputLength = Math.min(bytesMax, bytes.length * growthMax)
     const plain = inflateRawSync(bytes.subarray(1), { dictionary, maxOutputLength })

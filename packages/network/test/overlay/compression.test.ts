@@ -18,9 +18,11 @@ test('a message arrives unchanged and never grows, however long or repetitive it
 
 const hex = Buffer.from(randomBytes(bytesMax).toString('hex'))
 const packed = compress(hex.subarray(0, 1000), bytesMax)
+const packByHand = (plain: Buffer) => Buffer.concat([packed.subarray(0, 1), deflateRawSync(plain)])
 
 test.each([
-  ['grows too much', Buffer.concat([packed.subarray(0, 1), deflateRawSync(Buffer.alloc(bytesMax))])],
+  ['grows too much', packByHand(Buffer.concat([randomBytes(200)], bytesMax))],
+  ['is tiny', packByHand(Buffer.alloc(40))],
   ['is above the limit', compress(hex, Infinity)],
   ['is padded', Buffer.concat([packed, Buffer.alloc(1000)])],
   ['is cut short', packed.subarray(0, -1)]
