@@ -122,7 +122,7 @@ describe('size', () => {
   /** Counts like `wc -w`, so code and tables count too. */
   const wordsOf = (page: string): number => read(page).trim().split(/\s+/).length
 
-  test('the README has at most 1,200 words', () => {
+  test('the README has at most 1,100 words', () => {
     expect(wordsOf('README.md')).toBeLessThanOrEqual(1100)
   })
 

@@ -27,6 +27,9 @@ function isAt(peer: SimulatedPeer, place: Place): boolean {
 
 function bring(simulation: Simulation, stands: readonly Place[], bad: Descriptor): void {
   const { peers } = simulation
+  const hasHeard = (peer: SimulatedPeer, other: SimulatedPeer) =>
+    peer === other || peer.state.roster.get(other.id)?.announcement.seq === other.announced?.seq
+  simulation.run(() => peers.every(peer => peers.every(other => hasHeard(peer, other))))
   for (const [i, peer] of peers.entries()) {
     // The later peers do not know the version yet, and this one would wait for them.
     peer.input({ fact: 'silence', peers: peers.slice(i + 1).map(each => each.id), silentMs: 1 })
