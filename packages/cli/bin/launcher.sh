@@ -11,13 +11,22 @@
 #   attempts   is 1, 2 or "hung". The candidate removes it when it commits, or stops in order.
 #   ping       is created here, and removed by a candidate that is alive.
 #
+# The peer gets these variables:
+#
+#   INSTAR_RUNS_AS   is "installed", "current" or "candidate".
+#   INSTAR_LAUNCHER  is the id of this process, which passes SIGINT and SIGTERM on as SIGUSR2.
+#   INSTAR_OPTIONS   has the operator's options as JSON, in the form of the installed release.
+#
 # A peer exits with 75 to be started again. The script finds its tools with `command -p`, so it works with any PATH.
 
 data=$1 node=$2 installed=$3
 shift 3
 files=$data/launcher
-stopping= peer= code=0
-export INSTAR_LAUNCHER=$$ INSTAR_RUNS_AS
+stopping= peer= code=1
+export INSTAR_LAUNCHER=$$ INSTAR_RUNS_AS=installed
+
+# A shell that cannot fork exits with 2, after which systemd would not start the peer again.
+trap 'exit $code' EXIT
 
 # Ctrl-C also reaches the peer directly. With a signal of its own, the peer does not take the copy for a second Ctrl-C.
 trap 'stopping=1 signalled=1; kill -USR2 $peer 2>/dev/null' INT TERM
@@ -27,9 +36,15 @@ choose() {
   [ -f "$files/$1" ] && read -r bundle seconds _ <"$files/$1" && program=$data/bundles/$bundle/files/bin/instar
 }
 
+read_attempts() {
+  attempt=
+  [ ! -f "$files/attempts" ] || read -r attempt <"$files/attempts"
+}
+
 # Fails if the candidate has had its attempts, or if the attempt cannot be counted.
 count_attempt() {
-  case $(command -p cat "$files/attempts" 2>/dev/null) in
+  read_attempts
+  case $attempt in
     '') attempt=1 ;;
     1) attempt=2 ;;
     *) return 1 ;;
@@ -64,15 +79,22 @@ while [ -z "$stopping" ]; do
     peer=$!
   fi
   [ -z "$stopping" ] || kill -USR2 $peer
-  # The peer stores the options of its first start.
-  unset INSTAR_OPTIONS
 
   # A signal interrupts the wait.
   while signalled=; wait $peer; code=$?; [ -n "$signalled" ]; do :; done
   peer=
-  [ $code = 75 ] || { [ $INSTAR_RUNS_AS = candidate ] && [ -f "$files/attempts" ]; } || [ -n "$stopping" ] || exit $code
+  if [ $code = 75 ]; then
+    # Only now is it certain that the peer has stored the options.
+    unset INSTAR_OPTIONS
+  elif [ -z "$stopping" ] && ! { [ $INSTAR_RUNS_AS = candidate ] && [ -f "$files/attempts" ]; }; then
+    # If the previous release refuses the options too, the candidate was not at fault.
+    [ $code != 2 ] || command -p rm -f "$files/attempts"
+    exit $code
+  fi
 done
 
 # A start that the operator has interrupted is no crash.
-[ $INSTAR_RUNS_AS != candidate ] || [ "$(command -p cat "$files/attempts" 2>/dev/null)" = hung ] || command -p rm -f "$files/attempts"
-[ $code != 1 ]
+read_attempts
+[ $INSTAR_RUNS_AS != candidate ] || [ "$attempt" = hung ] || command -p rm -f "$files/attempts"
+# 130 follows a second Ctrl-C. The signal itself ends a peer that has only just started, which is no failure.
+case $code in 1 | 130) ;; *) code=0 ;; esac
