@@ -34,7 +34,8 @@ import {
   isRollingBack,
   livePeersOf,
   type PeerProgress,
-  pollStatus
+  pollStatus,
+  serviceVersionAt
 } from '../trust/roll-out.js'
 
 /** The data on which the old release of a program can run, and what each choice means. */
@@ -45,13 +46,15 @@ const ways = {
 }
 type Way = keyof typeof ways
 
+const passedUpdate = 'no peer rolls its data back across an update of Instar'
+
 type Options = OpenedOptions & { readonly reason: string; readonly on?: Way }
 
 export function addRevert(program: Command): void {
   const command = program
     .command('revert')
     .description(
-      "Halts the newest release, so that peers on trial roll back. If a peer has committed the release, the command also publishes the previous code as a repair, and follows its roll-out. It takes that code from your peer, so you need no old source. If the release has changed the layout of the state, committed peers go back by its reverse transform or its twin. Without either, a program needs --on, and for a class the command says what to write. A program's layout counts as changed unless it was released with --back exact."
+      "Halts the service's newest release, so that peers on trial roll back. If a peer has committed the release, the command also publishes the previous code as a repair, and follows its roll-out. It takes that code from your peer, so you need no old source. If the release has changed the layout of the state, committed peers go back by its reverse transform or its twin. Without either, a program needs --on, and for a class the command says what to write. A program's layout counts as changed unless it was released with --back exact."
     )
     .option('--reason <text>', 'your reason, shown to all operators', 'reverted by its authors')
     .addOption(
@@ -73,11 +76,10 @@ export function addRevert(program: Command): void {
 
 async function revert(options: Options, io: Io): Promise<void> {
   const { log, status } = await readNetwork(options, io)
-  const version = log.length
-  if (updateAt(log, version) !== undefined)
-    throw new InstarError(
-      'BadInput',
-      `Version ${version} is an update of Instar: stop it with instar halt ${version}. To take back an earlier version, release the code before it with --supersedes.`
+  const version = serviceVersionAt(log, log.length)
+  if (version < log.length)
+    io.line(
+      `Version ${log.length} updates Instar, so this command looks at version ${version}. To stop the update instead, run instar halt ${log.length}.`
     )
   const { on } = options
   const lowest = version === 1 ? 1 : lowestStartOf(log, badVersionsOf(log, status)[0]?.version ?? version)
@@ -89,12 +91,12 @@ async function revert(options: Options, io: Io): Promise<void> {
       'BadInput',
       `There is nothing to revert, because version ${version} is ${version === 1 ? 'the first version' : 'already a revert'}: publish other code with instar release.`
     )
-  if (on !== undefined) assertPossible(on, log, lowest)
-  if (haltOf(status, version) === undefined) await halt(log, options, io)
+  if (on !== undefined) assertPossible(on, log, lowest, status)
+  if (haltOf(status, version) === undefined) await halt(log, version, options, io)
   if (options.dryRun !== true) await awaitRollbacks(version, options, io)
 
   const view = await readNetwork(options, io)
-  if (view.log.length !== version)
+  if (view.log.length !== log.length)
     throw new InstarError('ProposalOutdated', `Version ${view.log.length} was published meanwhile: see instar status.`)
   const kept = admittedPeersOf(view.status).filter(
     each => !isRollingBack(each) && isBadCode(log, each.class, each.running, lowest)
@@ -112,7 +114,8 @@ async function revert(options: Options, io: Io): Promise<void> {
     classesAt(log, running).get(first.class)?.program === undefined
       ? 'reverse transform and no twin that is still served'
       : 'reverse migration'
-  const error = `Version ${running} stays at ${plural(kept.length, 'peer')}, such as ${shortPeer(peer)}: its state may have another layout, and it has no ${lacks}`
+  const cause = updateAt(log, running) === undefined ? `it has no ${lacks}` : passedUpdate
+  const error = `Version ${serviceVersionAt(log, running)} stays at ${plural(kept.length, 'peer')}, such as ${shortPeer(peer)}: its state may have another layout, and ${cause}`
   const offers = waysFrom(log, first.class, running, lowest).map(way => `instar revert --on ${way} ${ways[way]}.`)
   const next =
     offers.join(' ') ||
@@ -129,7 +132,7 @@ function isBadCode(log: VersionLog, name: string, version: number, lowest: numbe
   if (version <= lowest || version > log.length) return false
   const [good, now] = [lowest, version].map(each => classesAt(log, each).get(name))
   const isOldCode = isSameJson([now?.bundle, now?.program?.files], [good?.bundle, good?.program?.files])
-  return now !== good && !(entryOf(log, version).descriptor.reverts !== undefined && isOldCode)
+  return now !== good && !(entryOf(log, serviceVersionAt(log, version)).descriptor.reverts !== undefined && isOldCode)
 }
 
 /** Returns the values of `--on` that work for the peers that run a class at `version`. */
@@ -138,12 +141,20 @@ function waysFrom(log: VersionLog, name: string, version: number, lowest: number
   if (now?.program === undefined || !isBadCode(log, name, version, lowest)) return []
   const works = {
     current: good?.program !== undefined && good.contract === now.contract,
-    snapshot: isRevertibleToSnapshot(now)
+    snapshot: isRevertibleToSnapshot(now) && updateAt(log, version) === undefined
   }
   return (['current', 'snapshot'] as const).filter(way => works[way])
 }
 
-function assertPossible(on: Way, log: VersionLog, lowest: number): void {
+function assertPossible(on: Way, log: VersionLog, lowest: number, status: PeerStatus): void {
+  if (
+    on === 'snapshot' &&
+    livePeersOf(status).some(({ running }) => running > lowest && updateAt(log, running) !== undefined)
+  )
+    throw new InstarError(
+      'BadInput',
+      `--on snapshot does not work, because ${passedUpdate}: run instar revert without --on.`
+    )
   for (const version of versionsAbove(log, lowest))
     for (const name of classesAt(log, version).keys()) if (waysFrom(log, name, version, lowest).includes(on)) return
   const which =
@@ -153,9 +164,9 @@ function assertPossible(on: Way, log: VersionLog, lowest: number): void {
   throw new InstarError('BadInput', `--on ${on} works only for a program ${which}: run instar revert without --on.`)
 }
 
-async function halt(log: VersionLog, options: Options, io: Io): Promise<void> {
+async function halt(log: VersionLog, version: number, options: Options, io: Io): Promise<void> {
   const { orderFor, propose } = await import('@instar/signer')
-  const { version, classes } = entryOf(log, log.length).descriptor
+  const { classes } = entryOf(log, version).descriptor
   // Only a future simulation object runs the release's code before the upgrade.
   const unload = classes.some(each => each.future !== undefined)
   const make: MakeProposal = async init => {
@@ -183,6 +194,7 @@ async function awaitRollbacks(version: number, options: Options, io: Io): Promis
 
 function canGoBack(log: VersionLog, { class: name, running, served }: PeerProgress, lowest: number): boolean {
   if (layoutOf(log, name, running) === layoutOf(log, name, lowest)) return true
+  if (updateAt(log, running) !== undefined) return false
   const upgrade = classesAt(log, running).get(name)
   return upgrade !== undefined && isRevertible(upgrade) && (upgrade.past !== 'twin' || served?.[0] !== running)
 }

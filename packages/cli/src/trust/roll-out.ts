@@ -77,6 +77,11 @@ export function haltOf({ trust }: PeerStatus, version: number): string | undefin
   return halt && `Version ${version} is halted: ${halt.reason}`
 }
 
+/** Returns the newest version, up to this one, that is not an update of Instar. */
+export function serviceVersionAt(log: VersionLog, version: number): number {
+  return updateAt(log, version) === undefined ? version : serviceVersionAt(log, version - 1)
+}
+
 /** A version that is halted, has failed or is in doubt. `cause` is a sentence without a full stop. */
 export interface BadVersion {
   readonly version: number
@@ -88,7 +93,7 @@ export function badVersionsOf(log: VersionLog, status: PeerStatus): readonly Bad
   // A failure still counts if its peer has gone silent, because the version may be the cause.
   const peers = admittedPeersOf(status)
   const floor = status.joined ? status.floor : peers.reduce((high, each) => Math.max(high, each.floor), 0)
-  return log.slice(Math.max(1, floor - 1)).flatMap(({ version, descriptor }) => {
+  return log.slice(Math.max(1, serviceVersionAt(log, floor) - 1)).flatMap(({ version, descriptor }) => {
     if (descriptor.instar !== undefined) return []
     const cause =
       haltOf(status, version) ?? [failureAt, doubtAt].flatMap(at => peers.map(each => at(each, version))).find(Boolean)
