@@ -33,8 +33,9 @@ export const idleSuite: Suite = {
 async function measure(context: SuiteContext, fleets: readonly IdleFleet[], count: number): Promise<void> {
   const { quick, against, only, report } = context
   function show(name: string, units: Record<string, string>, results: ReadonlyArray<Record<string, number>>): void {
-    const samples = new Map(results.map((sample, i) => [i === 0 ? name : ofOtherBuild(name), [sample]]))
-    compare({ suite: 'idle', samples, units, baselines: [ofOtherBuild(name)] }).forEach(report)
+    const samples = new Map(results.map((sample, i) => [i === 0 ? name : 'other build', [sample]]))
+    const caseOf = (subject: string) => (subject === name ? name : ofOtherBuild(name))
+    compare({ suite: 'idle', samples, units, baselines: ['other build'], caseOf }).forEach(report)
   }
   if (only?.test('bytes') ?? true) {
     // Older builds repeat their announcements every ten minutes.

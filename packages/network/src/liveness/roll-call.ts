@@ -38,7 +38,7 @@ export const rollCallTicks = { patience: 10, answers: 20 }
 /** The bytes of a roll call grow with the network, so the time between two roll calls grows too. */
 const restTicksPerMember = 0.03
 /** A rare roll call without a suspicion corrects any mistake on which all peers agree. */
-const routineRollCallMs = 6 * 3_600_000
+export const routineRollCallMs = 6 * 3_600_000
 /** A short name is the end of a peer id. If two members share one, the dead one looks alive, and never the other way round. */
 export const shortNameLength = 6
 const shortNameOf = (peer: string): string => peer.slice(-shortNameLength)

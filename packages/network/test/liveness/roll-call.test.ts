@@ -1,7 +1,7 @@
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { decodeRollCall, encodeRollCall } from '../../src/liveness/roll-call-streams.js'
-import { RollCall, type RollCallMessage } from '../../src/liveness/roll-call.js'
+import { RollCall, routineRollCallMs, type RollCallMessage } from '../../src/liveness/roll-call.js'
 
 type Link = readonly [number, number]
 
@@ -172,4 +172,18 @@ test("a member's announcement during a roll call counts as its answer", () => {
   at(0).rollCall.suspect()
   pass(60, second => second === 20 && at(0).rollCall.excuse(idOf(2)))
   expect(at(0).silent).toEqual([3])
+})
+
+test('without a suspicion, only the routine roll call sends anything', () => {
+  let nowMs = 0
+  const asked: string[] = []
+  const rollCall = new RollCall({
+    ...{ self: 'a', tickMs: 1000, monoMs: () => nowMs, known: () => ['b'], neighbours: () => new Set('b') },
+    ...{ isMember: () => true, isLive: () => true, send: peer => asked.push(peer), onResult: () => undefined }
+  })
+  for (; nowMs < routineRollCallMs; nowMs += 1000) rollCall.tick()
+  expect(asked).toEqual([])
+  nowMs += 60_000
+  rollCall.tick()
+  expect(asked).toEqual(['b'])
 })
