@@ -4,7 +4,7 @@
 //   npm run vectors [-- <another folder>]
 
 import { execFileSync } from 'node:child_process'
-import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { basename, join } from 'node:path'
 import { gzipSync } from 'node:zlib'
@@ -14,7 +14,12 @@ import { readControlAccess } from '@instar/node/control'
 import { encodeHello } from '@instar/rpc'
 import { headsOf, restoreTrust } from '@instar/signer'
 import { encodeValue } from '@instar/simulator-runtime/codec'
-import { shortenEnvelope } from '../packages/network/dist/overlay/announcement-envelope.js'
+import { privateKeyFromProtobuf } from '@libp2p/crypto/keys'
+import {
+  readStoredAnnouncement,
+  sealAnnouncement,
+  shortenEnvelope
+} from '../packages/network/dist/overlay/announcement-envelope.js'
 import { compress } from '../packages/network/dist/overlay/compression.js'
 import { composeHeadMessage } from '../packages/network/dist/overlay/head-message.js'
 import { encodeMessage } from '../packages/network/dist/sync/messages.js'
@@ -67,6 +72,7 @@ async function messagesOf({ network, peer, addresses, running: { version, chainI
   const call = { version, chainId: chainId.slice(0, 16), className: 'Tally', method: 'add', remainingMs: 5000 }
   return [
     ['announcement', envelope],
+    ['announcement', await withOptionalFields(envelope)],
     ['shortAnnouncement', shortenEnvelope(envelope, envelope)],
     ['compressed', compress(envelope, Infinity)],
     ['compressed', compress(composeHeadMessage(trusted), Infinity)],
@@ -85,6 +91,26 @@ async function messagesOf({ network, peer, addresses, running: { version, chainI
     ['value', encodeValue([42, 'text', { at: new Date(0), bytes: new Uint8Array(3) }])],
     ['failure', encodeFailure(new CallError('Retired', { message: 'gone', executed: 'no', served: [2, 2] }))]
   ]
+}
+
+/** Adds the fields that a peer announces only in a cluster, during a roll-out or an update of Instar, or when it stops. */
+function withOptionalFields(envelope) {
+  const statement = readStoredAnnouncement(envelope)
+  const { chainId } = statement.running
+  const failure = { phase: 'rolledBack', hasFailed: true }
+  const wait = { kind: 'peers', untilMs: 7, for: [statement.peer] }
+  const fields = {
+    slot: { standing: 'up', lists: ['a1'], request: 'b2', cedes: 5, grants: ['c3'] },
+    labels: { zone: 'north' },
+    load: 7,
+    hasStopped: true,
+    pastFailures: [{ version: 3, ...failure }],
+    updates: { committed: instarVersion, versions: [{ version: 4, chainId, ...failure, reason: 'it hangs' }] },
+    versions: [{ version: 5, chainId, phase: 'introduced', wait, doubt: 'it is slow', isBlocked: true }],
+    newest: 5
+  }
+  const identity = privateKeyFromProtobuf(readFileSync(join(home, statement.name, 'identity.key')))
+  return sealAnnouncement({ ...statement, ...fields }, identity)
 }
 
 /** The directories go into an archive, because git would lose their modes and ignore the files `*.log` of LevelDB. */

@@ -1,5 +1,6 @@
 import { spawnSync } from 'node:child_process'
-import { mkdir, mkdtemp, rm, symlink, writeFile } from 'node:fs/promises'
+import { hash } from 'node:crypto'
+import { mkdir, mkdtemp, readFile, rm, symlink, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { expect, it, onTestFinished } from 'vitest'
@@ -21,6 +22,13 @@ async function prepareTrial(candidate: string, installed: string) {
   }
   return { data, launch }
 }
+
+// No update replaces an installed launcher. If this one changed, the tests would no longer run the launcher that users have.
+it('is the launcher of 0.2.0', async () => {
+  expect(hash('sha256', await readFile(launcher))).toBe(
+    'db0d58aad6cc6392cd77dd1ca89ecd577c10f760bcb71017ce9e4910fdf68247'
+  )
+})
 
 it("keeps the operator's options when a candidate crashes, and gives it no third attempt", async () => {
   const { launch } = await prepareTrial('exit 1', 'exit 0')
