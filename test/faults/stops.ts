@@ -76,6 +76,8 @@ export function useRepairedLedger(): void {
     version2 = await network.buildUpgrade(peer, {
       modules: [fixtureModule('ledger/v2-back')],
       back: 'transform',
+      // Without a probation, the peer would never stand in that phase.
+      probation: '500ms',
       // The trial is long enough for one test to trigger a rollback, and short enough for another test to wait for the commit.
       stable: '8s',
       retireAfter: '1h'
