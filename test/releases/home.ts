@@ -14,7 +14,7 @@ export const vectors = join(import.meta.dirname, 'vectors')
 /** All releases of Instar, oldest first. */
 export const releases = readdirSync(vectors).sort((a, b) => a.localeCompare(b, 'en', { numeric: true }))
 
-/** The releases whose data directories and upgrades this build refuses. Formats may change until 0.2.0, and nothing converts them. */
+/** The releases whose data directories and upgrades this build refuses. Nothing converts the formats from before 0.2.0. */
 export const refusedReleases = ['0.1.0']
 
 /** Creates a folder for the running test. When the test ends, its peers stop and the folder is removed. */
