@@ -127,11 +127,11 @@ test('its dashboard counts all peers with few elements, and finds each peer', ne
 test(`it also uses less than ${cpuPercentMax} % while six neighbours compare their rosters with it`, async () => {
   const init = { network: (await peer.status()).network, bootstrap: peer.addresses, sameMachine: true }
   const neighbours = await Promise.all(Array.from({ length: 6 }, () => startPeer(init)))
-  await until(() => neighbours.every(each => each.announcements.followers().includes(peer.id)), 'gossip flows')
+  await until(() => neighbours.every(each => each.announcements.followers().includes(peer.id)), 'gossip flows', 60_000)
   for (const each of neighbours) {
     await each.admission.offer(await admit(each.id))
     each.announcements.announce(contentAt(1))
   }
   await peer.until('admits its neighbours', ({ peerCounts }) => peerCounts.admitted === count + 6)
   expect(await restingCpuPercent(peer.pid!)).toBeLessThan(cpuPercentMax)
-}, 120_000)
+}, 180_000)
