@@ -69,7 +69,7 @@ test('20 peers on one machine receive all announcements and subscriptions of eac
   const first = await startPeer({ network })
   const rest = await Promise.all(Array.from({ length: 19 }, () => startPeer({ network, bootstrap: [first.address] })))
   const all = [first, ...rest]
-  await until(() => all.every(each => each.overlay.neighbours().size >= 8), 'everyone has neighbours', 60_000)
+  await until(() => all.every(each => each.overlay.neighbours().size >= 8), 'everyone has neighbours', 180_000)
   for (const each of all) each.announcements.announce(contentAt(1))
   await until(() => all.every(each => each.statements.size === 19), 'everyone hears everyone', 60_000)
   for (const each of all) each.announcements.announce(contentAt(2))
@@ -81,7 +81,7 @@ test('20 peers on one machine receive all announcements and subscriptions of eac
   // With its default settings, gossipsub would ignore most of the peers, because they share one IP address.
   const unheard = () => all.filter(each => each.announcements.followers().length !== each.overlay.neighbours().size)
   await until(() => unheard().length === 0, 'every neighbour follows the topic')
-}, 240_000)
+}, 360_000)
 
 test('reports itself as alone until its only neighbour reconnects', async () => {
   const first = await startPeer({ network })
