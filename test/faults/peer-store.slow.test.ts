@@ -40,5 +40,5 @@ it('the trust documents that are stored after a full disk are there at the next 
 
 const window = 'the introduction of a twin'
 describeFailingCalls(window, windows[window]!, rows =>
-  rows.filter(({ call, path = '' }) => call === 'fdatasync' && path.includes('/store/')).slice(0, 1)
+  ['/store/', '/audit/'].map(folder => rows.find(({ call, path }) => call.endsWith('sync') && path?.includes(folder))!)
 )

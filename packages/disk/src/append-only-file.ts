@@ -1,6 +1,6 @@
 import type { FileHandle } from 'node:fs/promises'
-import { errorCodeOf, InstarError, messageOf } from '@instar/core'
-import { toDiskError } from './disk-errors.js'
+import { InstarError } from '@instar/core'
+import { onDisk, toDiskError } from './disk-errors.js'
 import { writeSynced } from './durable-file.js'
 
 /**
@@ -14,8 +14,9 @@ export class AppendOnlyFile {
   /** The size of the file, counting only writes that have succeeded. */
   bytes = 0
   #handle: FileHandle | undefined
-  /** Set when the end of the valid data is unknown. Further appends are refused, because they could land after unreadable bytes. */
-  #broken: InstarError | undefined
+  /** Whether a failed write may have left bytes at the end of the file. */
+  #isTorn = false
+  #isClosed = false
   #last: Promise<unknown> = Promise.resolve()
 
   /** @param name - the name for error messages, such as "The journal" */
@@ -23,10 +24,11 @@ export class AppendOnlyFile {
     this.#name = name
   }
 
-  /** Runs an operation after all earlier ones. @throws InstarError if the file is broken or closed, or if the operation throws */
+  /** Runs an operation after all earlier ones. @throws InstarError if the file is closed, or if the disk or the operation fails */
   inOrder(operation: () => Promise<void>): Promise<void> {
     const run = async () => {
-      if (this.#broken !== undefined) throw this.#broken
+      if (this.#isClosed) throw new InstarError('Stopped', `${this.#name} is closed.`)
+      await this.#removeFailedWrite()
       await operation()
     }
     const result = this.#last.then(run, run)
@@ -43,7 +45,9 @@ export class AppendOnlyFile {
     try {
       await writeSynced(this.#handle, bytes)
     } catch (thrown) {
-      await this.#removePartialWrite(this.#handle, thrown)
+      this.#isTorn = true
+      // If this fails too, the next operation tries again.
+      await this.#removeFailedWrite().catch(() => undefined)
       throw toDiskError(this.path, thrown)
     }
     this.bytes += bytes.length
@@ -64,25 +68,19 @@ export class AppendOnlyFile {
   /** Waits for all earlier operations, and closes the file. Later operations are refused. */
   async close(): Promise<void> {
     await this.#last
-    this.#broken = new InstarError('Stopped', `${this.#name} is closed.`)
+    this.#isClosed = true
     await this.#handle?.close()
     this.#handle = undefined
   }
 
-  async #removePartialWrite(handle: FileHandle, thrown: unknown): Promise<void> {
-    try {
-      await writeSynced(handle, () => handle.truncate(this.bytes))
-      // After an I/O error, refuse further writes until a restart. The file's content is unknown, because the kernel may report lost data
-      // as written.
-      if (errorCodeOf(thrown) === 'EIO') this.#broken = unknownContent(this.path, thrown)
-    } catch {
-      // The partial write could not be removed. The peer truncates it at the next startup.
-      this.#broken = unknownContent(this.path, thrown)
-    }
+  /**
+   * After a failed flush, the kernel may report lost bytes as written. All earlier writes were flushed, so only the last one is in doubt,
+   * and the file is sound again without it.
+   */
+  async #removeFailedWrite(): Promise<void> {
+    const handle = this.#handle
+    if (!this.#isTorn || handle === undefined) return
+    await onDisk(this.path, () => writeSynced(handle, () => handle.truncate(this.bytes)))
+    this.#isTorn = false
   }
-}
-
-function unknownContent(path: string, cause: unknown): InstarError {
-  const message = `A write to ${path} failed, and it is unknown what the disk has stored (${messageOf(cause)}): start the peer again.`
-  return new InstarError('DataDirectoryDamaged', message, { detail: { path }, cause })
 }
