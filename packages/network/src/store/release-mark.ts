@@ -13,11 +13,21 @@ const formatMin = 3
 
 const markSchema = z.object({ format: z.int(), instar: z.string() })
 
-/** Refuses a directory that this release must not open. Changes nothing. `name` stands for it in the message. @throws InstarError OtherRelease */
+/**
+ * Refuses a directory that this release must not open. Changes nothing. `name` stands for it in the message.
+ *
+ * @throws InstarError OtherRelease, DataDirectoryDamaged
+ */
 export async function assertKnownFormat(root: string, name = root): Promise<void> {
   const mark = await markOf(root)
   if (mark === undefined || (formatMin <= mark.format && mark.format <= format)) return
   const { instar } = mark
+  if (instar === instarVersion)
+    throw new InstarError(
+      'DataDirectoryDamaged',
+      `${dataPaths(name).release} names format ${mark.format}, but Instar ${instar} writes format ${format}: if no other build has used the directory, remove this damaged file.`,
+      { detail: { path: dataPaths(root).release } }
+    )
   if (mark.format > format) throw needsUpdate(name, instar)
   throw new InstarError(
     'OtherRelease',
