@@ -1,4 +1,13 @@
-import { InstarError, parseDescriptor, type Descriptor, type ErrorDetail, type Verdict, ignore } from '@instar/core'
+import { setImmediate as nextTurn } from 'node:timers/promises'
+import {
+  InstarError,
+  messageOf,
+  parseDescriptor,
+  type Descriptor,
+  type ErrorDetail,
+  type Verdict,
+  ignore
+} from '@instar/core'
 import {
   documentsMissingFrom,
   documentsOf,
@@ -36,6 +45,11 @@ export interface TrustServiceInit {
   onUnreadable?(what: string): void
 }
 
+/** A document that was accepted, with the trust state after it. */
+interface Accepted extends Pick<ReturnType<typeof trust>, 'state' | 'facts'> {
+  readonly info: DocumentInfo
+}
+
 /** Verifies and stores all trust documents and descriptors, regardless of their source (§5). */
 export class TrustService {
   readonly #init: TrustServiceInit
@@ -44,6 +58,7 @@ export class TrustService {
   #last: Promise<unknown> = Promise.resolve()
   readonly #listeners = new Set<(info: DocumentInfo, from: string) => void>()
   readonly #now: () => number
+  #problem: string | undefined
 
   constructor(init: TrustServiceInit) {
     this.#init = init
@@ -68,11 +83,24 @@ export class TrustService {
    *
    * If the result is `accept`, the caller should relay the document. A known document gives `ignore` with the code `Known`.
    */
-  submit(document: Uint8Array, from: string): Promise<Verdict<DocumentInfo>> {
-    const judge = () => this.#judge(document, from)
-    const verdict = this.#last.then(judge, judge)
-    this.#last = verdict.catch(() => undefined)
-    return verdict
+  async submit(document: Uint8Array, from: string): Promise<Verdict<DocumentInfo>> {
+    const [verdict] = await this.submitTogether([document], from)
+    return verdict as Verdict<DocumentInfo>
+  }
+
+  /**
+   * Like {@link submit} for each document in turn, but stores the valid ones in one atomic write. A crash therefore never leaves half of a
+   * publication, whose other half only its author has.
+   */
+  submitTogether(documents: readonly Uint8Array[], from: string): Promise<readonly Verdict<DocumentInfo>[]> {
+    const verdicts = this.#last.then(() => this.#judge(documents, from))
+    this.#last = verdicts.catch(() => undefined)
+    return verdicts
+  }
+
+  /** Says why the last valid documents could not be stored, until a later write succeeds. */
+  problem(): string | undefined {
+    return this.#problem
   }
 
   /** Returns the trusted documents. Functions of the signer package such as `trustedUpgrades` and `propose` need them. */
@@ -186,35 +214,61 @@ export class TrustService {
       throw wrongNetwork(this.#init.network, 'its first root is missing')
   }
 
-  async #judge(document: Uint8Array, from: string): Promise<Verdict<DocumentInfo>> {
-    const { verdict, state, facts } = trust(this.#trusted, document, this.#now())
-    if (verdict.verdict !== 'accept') {
-      const { code, detail } = verdict
-      // The right keys have signed it, so a newer release can probably read it. Its sender is not at fault (§16).
-      if (code === 'BadMetadata') {
-        this.#init.onUnreadable?.('the newest signed documents of the network')
-        return ignore('NeedsNewerInstar', `${detail}; update Instar at this peer`)
-      }
-      // A rejected document can never become valid, so log its sender. The overlay bans a peer that sends several rejected documents.
-      if (verdict.verdict === 'reject') {
-        this.#init.log.warn({ from, code, detail }, 'a trust document was refused')
-        this.#init.audit.refused(from, code, detail)
-      } else if (code !== 'Known') this.#init.log.debug({ from, code, detail }, 'a trust document was ignored')
-      return verdict
+  async #judge(documents: readonly Uint8Array[], from: string): Promise<Verdict<DocumentInfo>[]> {
+    const verdicts: Verdict<DocumentInfo>[] = []
+    const accepted: Accepted[] = []
+    for (const document of documents) {
+      // An import can bring a long history, and calls must not wait for all of it.
+      if (verdicts.length > 0) await nextTurn()
+      const { verdict, state, facts } = trust(accepted.at(-1)?.state ?? this.#trusted, document, this.#now())
+      if (verdict.verdict === 'accept') accepted.push({ info: verdict.value, state, facts })
+      verdicts.push(verdict.verdict === 'accept' ? verdict : this.#refuse(verdict, from))
     }
-    // Store the document before this peer acts on it or sends it on (R19). If the write fails, nothing has changed.
-    const set = await this.#init.store.writeTrust(toStored(state))
-    const { role, version, hash, as } = verdict.value
-    await this.#init.audit.append(
-      { event: 'trusted', role, number: version, document: hash, as, from, set, ...newestOf(state) },
-      ...facts.flatMap(fact => auditOf(fact, state))
-    )
+    // Store the documents before this peer acts on them or sends them on (R19).
+    await this.#store(accepted, from)
+    for (const each of accepted) this.#adopt(each, from)
+    return verdicts
+  }
+
+  #refuse(verdict: Exclude<Verdict<DocumentInfo>, { verdict: 'accept' }>, from: string): Verdict<DocumentInfo> {
+    const { code, detail } = verdict
+    // The right keys have signed it, so a newer release can probably read it. Its sender is not at fault (§16).
+    if (code === 'BadMetadata') {
+      this.#init.onUnreadable?.('the newest signed documents of the network')
+      return ignore('NeedsNewerInstar', `${detail}; update Instar at this peer`)
+    }
+    // A rejected document can never become valid, so log its sender. The overlay bans a peer that sends several rejected documents.
+    if (verdict.verdict === 'reject') {
+      this.#init.log.warn({ from, code, detail }, 'a trust document was refused')
+      this.#init.audit.refused(from, code, detail)
+    } else if (code !== 'Known') this.#init.log.debug({ from, code, detail }, 'a trust document was ignored')
+    return verdict
+  }
+
+  async #store(accepted: readonly Accepted[], from: string): Promise<void> {
+    const last = accepted.at(-1)
+    if (last === undefined) return
+    try {
+      const set = await this.#init.store.writeTrust(toStored(last.state))
+      const entries = accepted.flatMap(({ info: { role, version, hash, as }, state, facts }) => [
+        { event: 'trusted' as const, role, number: version, document: hash, as, from, set, ...newestOf(state) },
+        ...facts.flatMap(fact => auditOf(fact, state))
+      ])
+      await this.#init.audit.append(...entries)
+      this.#problem = undefined
+    } catch (thrown) {
+      this.#problem = `This peer could not store new trust documents, so it may have missed a release or a halt. ${messageOf(thrown)}`
+      throw thrown
+    }
+  }
+
+  #adopt({ info, state, facts }: Accepted, from: string): void {
+    const { role, version, hash, as } = info
     const before = this.#trusted
     this.#trusted = state
     this.#init.log.info({ role, version, hash, as, from }, 'a trust document was accepted')
     this.#news.report(facts, before, state)
-    for (const listener of this.#listeners) listener(verdict.value, from)
-    return verdict
+    for (const listener of this.#listeners) listener(info, from)
   }
 }
 

@@ -1,4 +1,4 @@
-import { afterEach, expect, test } from 'vitest'
+import { afterEach, expect, test, vi } from 'vitest'
 import { encodeDescriptor } from '@instar/core'
 import { descriptorOf, makeNetwork } from '../authors.js'
 import { haltOf, rotationOf, twinOf } from '../orders.js'
@@ -33,11 +33,31 @@ test('reports versions in order, each once, and again after a restart', async ()
 test('stores a document before it returns the verdict', async () => {
   const { network, documents, next } = await makeNetwork()
   const peer = await startPeer({ network, documents })
-  const stored: number[] = []
-  peer.trust.onChange(() => void peer.directory.store.readTrust().then(set => stored.push(set!.documents.length)))
   for (const document of await next()) await peer.trust.submit(document, 'x')
   const set = await peer.directory.store.readTrust()
   expect(set).toMatchObject({ version: 2, chainId: peer.trust.newest().chainId })
+})
+
+test('stores a whole publication in one write, even with a bad document in its middle', async () => {
+  const { network, documents, next } = await makeNetwork()
+  const peer = await startPeer({ network, documents })
+  const { set } = (await peer.directory.store.readTrust())!
+  const verdicts = await peer.trust.submitTogether((await next()).toSpliced(1, 0, Buffer.from('garbage')), 'x')
+  expect(verdicts.map(each => each.verdict)).toEqual(['accept', 'reject', 'accept', 'accept', 'accept'])
+  expect(await peer.directory.store.readTrust()).toMatchObject({ version: 2, set: set + 1 })
+  expect(peer.versions()).toEqual([1, 2])
+})
+
+test('acts on nothing that it could not store, and reports that until it can', async () => {
+  const { network, documents, next } = await makeNetwork()
+  const { trust, directory } = await startPeer({ network, documents })
+  const [before, publication] = [trust.heads(), await next()]
+  vi.spyOn(directory.audit, 'append').mockRejectedValueOnce(new Error('The disk is full.'))
+  await expect(trust.submitTogether(publication, 'x')).rejects.toThrow('The disk is full.')
+  expect(trust.heads()).toEqual(before)
+  expect(trust.problem()).toContain('may have missed a release or a halt. The disk is full.')
+  await trust.submitTogether(publication, 'x')
+  expect([trust.newest().version, trust.problem()]).toEqual([2, undefined])
 })
 
 test('accepts its first documents in any order, and refuses those of another network', async () => {

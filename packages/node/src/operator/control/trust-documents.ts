@@ -15,20 +15,18 @@ export function trustDocumentsOf(state: TrustState): TrustDocuments {
   }
 }
 
-/** Submits documents one after the other. They are verified like documents from neighbours. */
+/** Submits documents. They are verified like documents from neighbours, and stored together. */
 export async function submitAll(
-  trust: Pick<TrustService, 'submit'>,
+  trust: Pick<TrustService, 'submitTogether'>,
   { documents, descriptor }: Submission
 ): Promise<readonly DocumentVerdict[]> {
-  const verdicts: DocumentVerdict[] = []
-  for (const [i, bytes] of [...documents, ...(descriptor === undefined ? [] : [descriptor])].entries()) {
-    const verdict = await trust.submit(bytes, 'operator')
+  const verdicts = await trust.submitTogether(descriptor ? [...documents, descriptor] : documents, 'operator')
+  return verdicts.map((verdict, i) => {
     const isDescriptor = i === documents.length
     const accepted = ({ role, version }: DocumentInfo) =>
       isDescriptor ? `descriptor of version ${version}` : `${role} ${version}`
-    verdicts.push(toDocumentVerdict(verdict, accepted, isDescriptor ? 'descriptor' : `document ${i + 1}`))
-  }
-  return verdicts
+    return toDocumentVerdict(verdict, accepted, isDescriptor ? 'descriptor' : `document ${i + 1}`)
+  })
 }
 
 /** Converts a verdict for the control API. An accepted document is named by its content, and a refused one by `refused`. */

@@ -130,6 +130,7 @@ export class StatusReporter {
       callsPerVersion: rpc.received.perVersion(),
       problems: [
         init.audit.problem,
+        trust.problem(),
         host.broken()?.message,
         problem,
         init.renewal?.status().problem,
