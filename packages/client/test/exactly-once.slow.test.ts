@@ -64,7 +64,7 @@ class World {
   readonly #fates = new Map<string, Fate[]>()
   #strangers = 0
   #phase: 'old' | 'trial' | 'new' = 'old'
-  /** The hosts that have crashed. Their late answers are discarded. */
+  /** The hosts that have crashed. They still run in this process, so they get no more requests, and their late answers are discarded. */
   readonly #dead = new Set<unknown>()
   hadCrowd = false
   rolledBack = false
@@ -108,6 +108,7 @@ class World {
   #lineOf(caller: string): CallerInit['reach'] {
     const arrive = async ({ version, method, ...header }: CallHeader, body: Uint8Array): Promise<Uint8Array> => {
       const { host } = this.#object
+      if (this.#dead.has(host)) throw broken()
       const answer = await this.#object.call(version, method, decodeValue(body) as unknown[], { ...header, caller })
       if (this.#dead.has(host)) throw broken()
       return encodeValue(answer)
