@@ -9,7 +9,7 @@ import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { needs } from '../fixtures/needs.js'
 import { hostsOf } from '../fixtures/processes.js'
 import { randomOf, seed } from './seed.js'
-import { createStage, type Stage } from './stage.js'
+import { createStage, rehearsalMs, type Stage } from './stage.js'
 import { inject, trace, type Injection, type TracedCall } from './strace.js'
 import { openAndRecover, type Window } from './windows.js'
 
@@ -81,7 +81,7 @@ export function describeFailingCalls(name: string, window: Window, select = (row
       const load = callers.start(peer, 2)
       // Ignore errors, because the test uses a deliberately failing call to make the peer roll back.
       await window.open(stage.peer, stage.publish).catch(() => undefined)
-      await peer.until('is through', window.closed)
+      await peer.until('is through', window.closed, rehearsalMs)
       await load.stop()
       const traced = await tracing.end()
       await callers.check(peer, name)

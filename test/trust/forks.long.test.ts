@@ -25,7 +25,8 @@ describe('two conflicting descriptors for version 2', () => {
   test('stop every peer that sees both; after the root role decides, a peer that committed the rejected one is diverged until it is reset', async () => {
     futures = await makeTwoFutures({ first: '0s', second: '0s' })
     const { network, first, second, third, descriptors } = futures
-    await startTogether([second, third, first])
+    // The third peer starts last. If it heard of only one descriptor for some seconds, it would upgrade.
+    await startTogether([second, first, third])
 
     for (const peer of [first, second, third]) await peer.until('sees both', isForked)
     const { trust, problems } = await third.status()

@@ -27,13 +27,16 @@ function kindOf({ found, needs }: Mistake): string {
   return needs ?? [found.kind].flat().join(' or ')
 }
 
+/** With the default time limit, the result would depend on the speed of the machine. */
+const timeMs = 600_000
+
 /** Checks one half of the mistakes. Each half has its own test file, because test files run in parallel. */
 export function findsEvery(half: 'first' | 'second'): void {
   const middle = Math.ceil(selected.length / 2)
   const these = half === 'first' ? selected.slice(0, middle) : selected.slice(middle)
-  describe('with its default budget the checker finds', { timeout: 120_000 }, () => {
+  describe('with its default number of histories the checker finds', { timeout: 2 * timeMs }, () => {
     it.each(these)('$name: $planted', async ({ wrong, found }) => {
-      const report = await checkUpgrade({ ...wrong, seed: 1 })
+      const report = await checkUpgrade({ ...wrong, seed: 1, budget: { timeMs } })
       expect(report.failure?.transcript, describeReport(report)).toMatch(found.naming)
       expect([found.kind].flat(), describeReport(report)).toContain(report.failure?.kind)
     })
