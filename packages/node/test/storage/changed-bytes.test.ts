@@ -114,7 +114,7 @@ test('a changed bit in any file is reported with the name of the file, or has no
       }
     }),
     // The examples lower and raise the number of the format, which must not pass for the data of another release.
-    { numRuns: propertyRuns(27), examples: [0, 2].map(bit => [{ name: 'release.json', at: 10, bit }] as const) }
+    { numRuns: propertyRuns(27), examples: [0, 2].map(bit => [{ name: 'release.json', at: 10, bit }]) }
   )
   expect(counts.named).toBeGreaterThan(10)
 })
