@@ -1,6 +1,14 @@
 // These tests run the real core and the default schedule on ten peers, in simulated time. They check the rules of docs/concepts/health.md.
 // `bad-releases.ts` repeats the most important cases with real peers.
-import { reportsFailure, timeIn, type ClassUpgrade, type PeerFacts, type PeerState, type Phase } from '@instar/core'
+import {
+  reportsFailure,
+  timeIn,
+  type ClassUpgrade,
+  type PeerFacts,
+  type PeerState,
+  type Phase,
+  toReason
+} from '@instar/core'
 import { evaluate } from '@instar/scheduler'
 import { describe, expect, it } from 'vitest'
 import { placeOf } from '../../packages/core/src/roster/roll-out-position.js'
@@ -105,7 +113,14 @@ class RollOut {
 
 function crash(peer: SimulatedPeer): void {
   const { plan, object } = peer.state.host.plan!
-  peer.input({ fact: 'hostExited', plan, cause: 'it exited', crash: true, suspect: object.revision, by: call })
+  peer.input({
+    fact: 'hostExited',
+    plan,
+    cause: toReason('hostEnded', 'it exited'),
+    crash: true,
+    suspect: object.revision,
+    by: call
+  })
 }
 
 /** The core's sources and its build declare the same type twice. */
@@ -143,7 +158,8 @@ describe(`a good version (seed ${seed})`, () => {
     ['its peer is killed', peer => peer.boot()],
     [
       'its host is killed',
-      peer => peer.input({ fact: 'hostExited', plan: peer.state.host.plan!.plan, cause: 'SIGKILL' })
+      peer =>
+        peer.input({ fact: 'hostExited', plan: peer.state.host.plan!.plan, cause: toReason('hostEnded', 'SIGKILL') })
     ],
     ['the disk is full', peer => peer.input({ fact: 'machineFault' })]
   ])('neither fails nor commits while %s again and again', (_, fault) => {
@@ -187,7 +203,10 @@ describe('a bad version runs at one peer only, even after its deadline,', () => 
   it.each(['OutOfContract', 'DeadlineExceeded'] as const)('if it has no traffic, and its probe ends with %s', code => {
     const rollOut = new RollOut(
       { health: { probe: { method: 'size', everyMs: minute } } },
-      { probe: (_, { version }) => (version === 2 ? { of: 'probe', ok: false, code, cause: code } : undefined) }
+      {
+        probe: (_, { version }) =>
+          version === 2 ? { of: 'probe', ok: false, code, cause: toReason('probe', code) } : undefined
+      }
     )
     rollOut.traffic = () => undefined
     expectStoppedAtFirstPeer(rollOut, /missed 3 probes/)

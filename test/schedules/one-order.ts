@@ -1,5 +1,5 @@
 // These tests run the real core and the real scheduler in simulated time. They check that the introduction and the upgrade follow one order.
-import { timeIn, type ClassUpgrade, type Phase, type Strategy } from '@instar/core'
+import { timeIn, type ClassUpgrade, type Phase, type Strategy, toReason } from '@instar/core'
 import { evaluate } from '@instar/scheduler'
 import { expect, it } from 'vitest'
 import { placeOf } from '../../packages/core/src/roster/roll-out-position.js'
@@ -87,7 +87,7 @@ export class RollOut {
         peer.input({
           fact: 'hostExited',
           plan,
-          cause: 'it exited',
+          cause: toReason('hostEnded', 'it exited'),
           crash: true,
           suspect: phase === 'trial' ? object.revision : 2
         })

@@ -1,6 +1,6 @@
 // These tests run the real core and the real scheduler in simulated time. They check that delays, deadlines and strangers never make
 // a peer upgrade earlier than its schedule allows (docs/internals/protocol/claims.md).
-import { defined, timeIn, type ClassUpgrade, type PeerState, type Strategy } from '@instar/core'
+import { defined, timeIn, type ClassUpgrade, type PeerState, type Strategy, wholeWords } from '@instar/core'
 import { evaluate } from '@instar/scheduler'
 import { describe, expect, it } from 'vitest'
 import { placeOf } from '../../packages/core/src/roster/roll-out-position.js'
@@ -354,7 +354,7 @@ it.each([
   hear(peer, later(peer), certificate)
   wait(simulation, hour)
   expect(peer.state.running).toBe(1)
-  expect(peer.state.versions.get(2)?.reason).toContain('2 peers have given up version 2')
+  expect(wholeWords(peer.state.versions.get(2)?.reason)).toContain('2 peers have given up version 2')
   peer.input({ fact: 'operator', word: 'resume', version: 2 })
   simulation.run(() => peer.state.running === 2)
 })
@@ -426,7 +426,7 @@ describe('failures at peers that already know a repair', () => {
     for (const name of ['a', 'b']) hear(peer, afterRepair(peer, name), certificate)
     for (let i = 0; i < 20; i++) hear(peer, { ...claim(peer, `p${i}`, 3, 'committed'), class: 'Counter2' }, certificate)
     wait(simulation, hour)
-    expect(peer.state.versions.get(2)?.reason).toContain('failed at 2 of 2 peers')
+    expect(wholeWords(peer.state.versions.get(2)?.reason)).toContain('failed at 2 of 2 peers')
   })
 
   it('count although the version was resumed before them', () => {
@@ -436,7 +436,7 @@ describe('failures at peers that already know a repair', () => {
     for (const name of ['a', 'b']) hear(peer, afterRepair(peer, name, order), certificate)
     peer.trust({ fact: 'resume', version: 2, order })
     wait(simulation, hour)
-    expect(peer.state.versions.get(2)?.reason).toContain('version 2 failed at 2 of 2 peers')
+    expect(wholeWords(peer.state.versions.get(2)?.reason)).toContain('version 2 failed at 2 of 2 peers')
   })
 
   it('pause a staged roll-out', () => {

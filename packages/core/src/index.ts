@@ -11,13 +11,24 @@ export {
   epochMax,
   parseAnnouncement,
   decisivePartOf,
+  reportsFailedRollback,
   reportsFailure,
   type Announcement,
   type AnnouncementContent,
   type VersionRef,
   waitKinds
 } from './announcement/announcement.js'
-export { toPublicContent, withoutQuotation } from './announcement/public-words.js'
+export {
+  inSentence,
+  ownWords,
+  reasonCodeOf,
+  reasonOfError,
+  toReason,
+  wholeWords,
+  type FailureCode,
+  type Reason,
+  type Words
+} from './reason.js'
 export { flawOfLabels, flawOfPeerName, toPeerName, type Labels } from './descriptor/labels.js'
 export {
   chooseRun,
@@ -224,7 +235,7 @@ export { isJournalEntry, type JournalEntry, type OperatorCommand } from './state
 export { floorOf } from './lifecycle/announce.js'
 export { isAdmittedPeer, differsFrom, stoppingShare } from './gates/count.js'
 export { alarmingFailures, isPaused } from './gates/pause.js'
-export { downtimeGate, evaluatingReason, lacksApproval } from './gates/schedule-gate.js'
+export { downtimeGate, lacksApproval } from './gates/schedule-gate.js'
 export { guides, hasSyncedWithMember, waitsForTicketPeer, waitsForUnknownVersion, isAlone } from './lifecycle/join.js'
 export { compactEntries } from './lifecycle/start/compact.js'
 export { divergedAt } from './state/history.js'

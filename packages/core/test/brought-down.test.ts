@@ -2,6 +2,7 @@ import { describe, expect, it } from 'vitest'
 import { onePeer, phaseOf } from './one-peer.js'
 import type { Simulation, SimulatedPeer } from './simulation.js'
 import { defined } from '../src/primitives/defined.js'
+import { toReason } from '../src/index.js'
 
 const twin = { future: 'twin', past: 'twin', transform: 'mapping', back: 'exact' } as const
 const cause = 'its event loop was blocked for 10000 ms, so it was killed, while Counter version 2, add ran'
@@ -9,7 +10,7 @@ const cause = 'its event loop was blocked for 10000 ms, so it was killed, while 
 /** Reports a crash of the host process, and waits until a new one runs. @param suspect the contract revision whose code crashed */
 function crashHost(simulation: Simulation, peer: SimulatedPeer, suspect: number | undefined): void {
   const plan = peer.state.host.plan!.plan
-  peer.input({ fact: 'hostExited', plan, cause, ...defined({ suspect }), crash: true })
+  peer.input({ fact: 'hostExited', plan, cause: toReason('hostEnded', cause), ...defined({ suspect }), crash: true })
   expect(peer.state.host.status).toBe('down')
   simulation.run(() => peer.state.host.switching === undefined && peer.state.host.status === 'up')
 }

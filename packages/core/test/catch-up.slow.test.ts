@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import { routesOf, type ClassUpgrade, type Effect } from '../src/index.js'
+import { routesOf, type ClassUpgrade, type Effect, toReason } from '../src/index.js'
 import { asPatch, classUpgrade, repair, twinUpgrade, versions } from './descriptors.js'
 import { phaseOf } from './one-peer.js'
 import { Simulation, type SimulatedPeer, type SimulationOptions } from './simulation.js'
@@ -362,7 +362,13 @@ describe('a peer that returns after the others have upgraded', () => {
       if (history.includes('unloaded')) {
         simulation.run(() => away.served()?.[1] === 4)
         const by = { caller: 'stranger', method: 'add', revision: 1 }
-        away.input({ fact: 'simulationFailed', plan: away.state.host.plan!.plan, revision: 3, cause: 'it threw', by })
+        away.input({
+          fact: 'simulationFailed',
+          plan: away.state.host.plan!.plan,
+          revision: 3,
+          cause: toReason('simulation', 'it threw'),
+          by
+        })
         away.input({ fact: 'operator', word: 'resume' })
       }
       simulation.run(() => phaseOf(away, 4) === 'trial')
@@ -408,7 +414,12 @@ describe('a peer that returns after the others have upgraded', () => {
     simulation.run(() => phaseOf(away, 2) === 'probation')
     away.input({ fact: 'operator', word: 'resume' })
     simulation.run(() => phaseOf(away, 3) === 'trial')
-    away.input({ fact: 'hostExited', plan: away.state.host.plan!.plan, cause: 'it exited', crash: true })
+    away.input({
+      fact: 'hostExited',
+      plan: away.state.host.plan!.plan,
+      cause: toReason('hostEnded', 'it exited'),
+      crash: true
+    })
     expect([runsOf(away), phaseOf(away, 2)]).toEqual([[3], 'known'])
   })
 

@@ -1,7 +1,7 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { propertyRuns } from '../../../test/property-budget.js'
-import type { Effect, HostPlan } from '../src/index.js'
+import { type Effect, type HostPlan, wholeWords } from '../src/index.js'
 import { twinUpgrade, versions } from './descriptors.js'
 import { crashHost } from './one-peer.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
@@ -164,7 +164,9 @@ describe('a faulty version', () => {
     for (const { descriptor } of versions(2)) simulation.publish(descriptor)
     simulation.run(() => peer.state.versions.get(2)?.phase === 'introduceFailed')
     expect(peer.served()).toEqual([1, 1])
-    expect(peer.announced?.versions).toMatchObject([{ version: 2, phase: 'introduceFailed', reason: 'it throws' }])
+    expect(peer.state.announcedWithOutput?.versions).toMatchObject([
+      { version: 2, phase: 'introduceFailed', reason: 'it throws' }
+    ])
   })
 
   it('is retried with backoff if its transform fails, then abandoned until the operator resumes it', () => {
@@ -279,7 +281,9 @@ describe('the health gate', () => {
           .length === 2
     )
     for (const peer of [c, d]) peer.learn(log[1]!.descriptor, 1)
-    simulation.run(() => [c, d].every(peer => peer.state.versions.get(2)?.reason?.includes('failed at 2 of') === true))
+    simulation.run(() =>
+      [c, d].every(peer => wholeWords(peer.state.versions.get(2)?.reason)?.includes('failed at 2 of') === true)
+    )
     expect(d.served()).toEqual([1, 1])
   })
 })

@@ -3,7 +3,7 @@
 // stopped upgrade.
 
 import { describe, expect, it } from 'vitest'
-import type { ClassUpgrade, Descriptor, HostPlan } from '../src/index.js'
+import { type ClassUpgrade, type Descriptor, type HostPlan, toReason } from '../src/index.js'
 import { classUpgrade, repair, twinUpgrade, versions } from './descriptors.js'
 import { phaseOf } from './one-peer.js'
 import { Simulation, type SimulatedPeer, type SimulationOptions } from './simulation.js'
@@ -123,7 +123,12 @@ const journeys: Readonly<Record<string, Journey>> = {
   'a host that dies on its probation': {
     log: twoVersions,
     meanwhile: whenever('probation', peer =>
-      peer.input({ fact: 'hostExited', plan: peer.state.host.plan?.plan ?? 0, cause: 'exit code 7', crash: true })
+      peer.input({
+        fact: 'hostExited',
+        plan: peer.state.host.plan?.plan ?? 0,
+        cause: toReason('hostEnded', 'exit code 7'),
+        crash: true
+      })
     ),
     isOver: isIn('introduceFailed'),
     mend: resume,

@@ -1,5 +1,5 @@
 import { expect, it, vi } from 'vitest'
-import { admittedMax, type Phase } from '../src/index.js'
+import { admittedMax, type Phase, wholeWords } from '../src/index.js'
 import { schedulePeers } from '../src/lifecycle/schedule/schedule-peers.js'
 import { talliesOf } from '../src/gates/count.js'
 import { certificate, claim, hear } from './claims.js'
@@ -34,9 +34,9 @@ function amongMany() {
 it('closes the health gate as soon as an announcement reaches the failure limit', () => {
   const { peer, announce } = amongMany()
   for (let i = 0; i < 50; i++) announce(i, 'failed')
-  expect(peer.state.versions.get(2)?.reason).toContain('950 peers do not serve')
+  expect(wholeWords(peer.state.versions.get(2)?.reason)).toContain('950 peers do not serve')
   announce(50, 'failed')
-  expect(peer.state.versions.get(2)?.reason).toContain('failed at 51 of 51')
+  expect(wholeWords(peer.state.versions.get(2)?.reason)).toContain('failed at 51 of 51')
 })
 
 it('does not read the entry of one peer when other peers announce', () => {

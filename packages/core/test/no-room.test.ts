@@ -1,10 +1,10 @@
 import { describe, expect, it } from 'vitest'
-import type { HostPlan } from '../src/index.js'
+import { type HostPlan, toReason, wholeWords } from '../src/index.js'
 import { versions } from './descriptors.js'
 import { phaseOf } from './one-peer.js'
 import { Simulation } from './simulation.js'
 
-const cause = 'No process could be started for the host of Counter 1: spawn EMFILE.'
+const cause = 'No process could be started for the host of Counter 1: spawn EMFILE'
 
 /**
  * Creates a peer on a machine that sometimes cannot start another process. `isShort` selects the hosts that cannot start, and `times` is
@@ -31,7 +31,7 @@ describe('a machine that cannot start another process', () => {
     simulation.run(() => left() <= 0)
     simulation.run(() => peer.state.host.switching === undefined)
     expect(phaseOf(peer, 2)).toBe('introducing')
-    expect(peer.state.versions.get(2)?.reason).toContain(cause)
+    expect(wholeWords(peer.state.versions.get(2)?.reason)).toContain(cause)
     expect(peer.state.host.retryMonoMs - simulation.nowMs).toBeGreaterThan(500)
     expect(peer.served()).toEqual([1, 1])
     simulation.run(() => peer.isSettledAt(2))
@@ -44,7 +44,7 @@ describe('a machine that cannot start another process', () => {
     peer.input({ fact: 'operator', word: 'hold' })
     simulation.run(() => phaseOf(peer, 2) === 'waiting')
     isRestart = true
-    peer.input({ fact: 'hostExited', plan: peer.state.host.plan!.plan, cause: 'exit code 1' })
+    peer.input({ fact: 'hostExited', plan: peer.state.host.plan!.plan, cause: toReason('hostEnded', 'exit code 1') })
     simulation.run(() => left() <= 0 && peer.state.host.status === 'up')
     expect(peer.served()).toEqual([1, 2])
   })

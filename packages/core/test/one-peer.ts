@@ -1,4 +1,4 @@
-import { defined, type ClassUpgrade } from '../src/index.js'
+import { defined, type ClassUpgrade, toReason } from '../src/index.js'
 import { classUpgrade, versions } from './descriptors.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
 
@@ -30,5 +30,11 @@ export function phaseOf(peer: SimulatedPeer, version: number): string | undefine
 export function crashHost(peer: SimulatedPeer, suspect?: number): void {
   peer.simulation.run(() => peer.state.host.status === 'up' && peer.state.host.switching === undefined)
   const { plan } = peer.state.host.plan!
-  peer.input({ fact: 'hostExited', plan, cause: 'it was ended by SIGSEGV', crash: true, ...defined({ suspect }) })
+  peer.input({
+    fact: 'hostExited',
+    plan,
+    cause: toReason('hostEnded', 'it was ended by SIGSEGV'),
+    crash: true,
+    ...defined({ suspect })
+  })
 }

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
 import { canRunOn } from '../src/descriptor/needs.js'
-import type { ClassUpgrade, MachineFacts } from '../src/index.js'
+import { type ClassUpgrade, type MachineFacts, wholeWords } from '../src/index.js'
 import { classUpgrade, twinUpgrade, versions } from './descriptors.js'
 import { phaseOf } from './one-peer.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
@@ -22,7 +22,7 @@ function peerOn(machine: () => Partial<MachineFacts>, upgrade: ClassUpgrade): [S
   return [simulation, peer]
 }
 
-const reasonOf = (peer: SimulatedPeer): string => peer.state.versions.get(2)?.reason ?? ''
+const reasonOf = (peer: SimulatedPeer): string => wholeWords(peer.state.versions.get(2)?.reason) ?? ''
 const effects = (peer: SimulatedPeer): number => peer.state.lastEffect
 
 describe('an upgrade on a machine that lacks a resource', () => {

@@ -5,7 +5,9 @@ import {
   refusedProgram,
   sha256Hex,
   type ClassUpgrade,
-  type PeerConfig
+  type PeerConfig,
+  toReason,
+  wholeWords
 } from '../src/index.js'
 import { classUpgrade, descriptor, repair, versions } from './descriptors.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
@@ -45,7 +47,7 @@ it.for([
   ['is ignored if the old version missed it too', { replicated: false, unreadyFrom: 1, phase: 'committed' }],
   ['is no probe for a replicated program', { replicated: true, unreadyFrom: 2, phase: 'committed' }]
 ] as const)('on trial, the `ready` check %s', ([, { replicated, unreadyFrom, phase }]) => {
-  const missed = { of: 'probe', ok: false, code: 'Failed', cause: 'no answer' } as const
+  const missed = { of: 'probe', ok: false, code: 'Failed', cause: toReason('probe', 'no answer') } as const
   const simulation = new Simulation({
     peers: 1,
     seed: 1,
@@ -80,7 +82,7 @@ describe('a peer that allows programs', () => {
   it('keeps its version and gives the reason if the next one lacks its platform', () => {
     const { state } = peerWith(() => onArm, program(1), program(2, ['linux-x64']))
     expect(state.host).toMatchObject({ status: 'up', plan: { object: { version: 1 } } })
-    expect(state.versions.get(2)?.reason).toContain('files for linux-x64, but this machine is linux-arm64')
+    expect(wholeWords(state.versions.get(2)?.reason)).toContain('files for linux-x64, but this machine is linux-arm64')
   })
 })
 

@@ -32,7 +32,7 @@ function start(
 }
 
 const announcedReason = (peer: SimulatedPeer): string | undefined =>
-  peer.announced?.versions.find(each => each.version === 2)?.reason
+  peer.state.announcedWithOutput?.versions.find(each => each.version === 2)?.reason
 
 describe('an upgrade with a transform', () => {
   it('does not start if its rehearsal fails: the old version keeps running, and the peer announces the reason', () => {

@@ -1,6 +1,13 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import { floorOf, servedOldVersions, type Admission, type Announcement, type PeerState } from '../src/index.js'
+import {
+  floorOf,
+  servedOldVersions,
+  type Admission,
+  type Announcement,
+  type PeerState,
+  toReason
+} from '../src/index.js'
 import { classUpgrade, descriptor, network, repair, twinUpgrade, versions } from './descriptors.js'
 import { onePeer, phaseOf } from './one-peer.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
@@ -72,7 +79,7 @@ describe('the time since a version was last called (§14)', () => {
     simulation.run(() => peer.isCommittedAt(2))
     pass(simulation, 20 * hour)
     isBroken = true
-    peer.input({ fact: 'hostExited', plan: peer.state.host.plan!.plan, cause: failure.cause })
+    peer.input({ fact: 'hostExited', plan: peer.state.host.plan!.plan, cause: toReason('hostEnded', failure.cause) })
     pass(simulation, day)
     isBroken = false
     pass(simulation, 3 * hour)

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest'
-import { sha256Hex, previewCleanUp, type ScheduleInputs, type Strategy } from '../src/index.js'
+import { sha256Hex, previewCleanUp, type ScheduleInputs, type Strategy, wholeWords } from '../src/index.js'
 import { certificate, claim, hear } from './claims.js'
 import { classUpgrade, versions } from './descriptors.js'
 import { Simulation, type SimulationOptions } from './simulation.js'
@@ -38,7 +38,7 @@ function publish(
   const change = (): void =>
     hear(peer, { ...claim(peer, 'other', 2, 'waiting', ++seq), labels: { seq: `${seq}` } }, certificate)
   const pauses = (): number[] => asked.slice(1).map(({ nowMs }, i) => nowMs - asked[i]!.nowMs - 1)
-  return { simulation, peer, asked, change, pauses, reason: () => peer.state.versions.get(2)?.reason }
+  return { simulation, peer, asked, change, pauses, reason: () => wholeWords(peer.state.versions.get(2)?.reason) }
 }
 
 it.each([

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import { routesOf } from '../src/index.js'
+import { routesOf, toReason } from '../src/index.js'
 import { onePeer, phaseOf } from './one-peer.js'
 import { classUpgrade, versions } from './descriptors.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
@@ -16,17 +16,17 @@ describe('a simulation object that fails', () => {
     simulation.run(() => futures(peer).length === 2 && phaseOf(peer, 3) === 'introduced')
     // The host may report one failure twice. After the first failure, the peer loads the simulation object again.
     for (let times = 0; times < 2; times++)
-      peer.input({ fact: 'simulationFailed', plan: planOf(peer), revision: 2, cause })
+      peer.input({ fact: 'simulationFailed', plan: planOf(peer), revision: 2, cause: toReason('simulation', cause) })
     expect(peer.served()).toEqual([1, 1])
     simulation.run(() => peer.served()?.[1] === 3)
-    peer.input({ fact: 'simulationFailed', plan: planOf(peer), revision: 2, cause })
+    peer.input({ fact: 'simulationFailed', plan: planOf(peer), revision: 2, cause: toReason('simulation', cause) })
     expect(phaseOf(peer, 2)).toBe('introduceFailed')
     simulation.run(() => peer.state.host.switching === undefined)
     expect(futures(peer)).toEqual([])
     expect(peer.served()).toEqual([1, 1])
     expect(peer.announced?.versions.find(each => each.version === 2)).toMatchObject({
       phase: 'introduceFailed',
-      reason: `it crashed 2 times: ${cause}`
+      reason: 'it crashed 2 times'
     })
     // When the operator resumes the version, the peer rebuilds the simulation object's state from scratch.
     peer.input({ fact: 'operator', word: 'resume', version: 2 })
@@ -41,8 +41,17 @@ describe('a simulation object that fails', () => {
     for (let times = 1; times <= 4; times++) {
       simulation.run(() => peer.state.host.building.size > 0)
       expect(phaseOf(peer, 2)).toBe('introducing')
-      peer.input({ fact: 'simulationFailed', plan: planOf(peer), revision: 2, cause, transient: true })
-      expect(peer.state.versions.get(2)).toMatchObject({ phase: 'rehearsing', reason: `an attempt failed: ${cause}` })
+      peer.input({
+        fact: 'simulationFailed',
+        plan: planOf(peer),
+        revision: 2,
+        cause: toReason('simulation', cause),
+        transient: true
+      })
+      expect(peer.state.versions.get(2)).toMatchObject({
+        phase: 'rehearsing',
+        reason: { withOutput: `an attempt failed: ${cause}` }
+      })
       expect(peer.state.host.switching).toBeUndefined()
       expect(peer.served()).toEqual([1, 1])
       const since = simulation.nowMs
@@ -69,7 +78,13 @@ describe('a simulation object that fails', () => {
       simulation.publish(descriptor)
     simulation.run(() => peer.state.host.building.size > 0)
     freeDiskBytes = 1000
-    peer.input({ fact: 'simulationFailed', plan: planOf(peer), revision: 2, cause, transient: true })
+    peer.input({
+      fact: 'simulationFailed',
+      plan: planOf(peer),
+      revision: 2,
+      cause: toReason('simulation', cause),
+      transient: true
+    })
     const until = simulation.nowMs + 30_000
     simulation.run(() => simulation.nowMs > until)
     expect(peer.state.versions.get(2)).toMatchObject({
@@ -87,12 +102,12 @@ describe('a simulation object that fails', () => {
   it('is ignored if its host was already replaced, or if the failure was already reported', () => {
     const [simulation, peer] = onePeer(2, undefined, true)
     simulation.run(() => phaseOf(peer, 2) === 'waiting')
-    peer.input({ fact: 'simulationFailed', plan: planOf(peer) - 1, revision: 2, cause })
+    peer.input({ fact: 'simulationFailed', plan: planOf(peer) - 1, revision: 2, cause: toReason('simulation', cause) })
     expect(phaseOf(peer, 2)).toBe('waiting')
     const plan = planOf(peer)
-    peer.input({ fact: 'simulationFailed', plan, revision: 2, cause })
+    peer.input({ fact: 'simulationFailed', plan, revision: 2, cause: toReason('simulation', cause) })
     const entries = peer.disk.journal.length
-    peer.input({ fact: 'simulationFailed', plan, revision: 2, cause })
+    peer.input({ fact: 'simulationFailed', plan, revision: 2, cause: toReason('simulation', cause) })
     expect(peer.disk.journal.length).toBe(entries)
   })
 
@@ -100,10 +115,10 @@ describe('a simulation object that fails', () => {
     const [simulation, peer] = onePeer(3, () => ({ retirement: { quietMs: 1_000_000 } }))
     simulation.run(() => phaseOf(peer, 3) === 'committed')
     expect(pasts(peer)).toEqual([2, 1])
-    peer.input({ fact: 'simulationFailed', plan: planOf(peer), revision: 1, cause })
+    peer.input({ fact: 'simulationFailed', plan: planOf(peer), revision: 1, cause: toReason('simulation', cause) })
     simulation.run(() => peer.state.host.switching === undefined)
     expect(pasts(peer)).toEqual([2])
-    peer.input({ fact: 'simulationFailed', plan: planOf(peer), revision: 2, cause })
+    peer.input({ fact: 'simulationFailed', plan: planOf(peer), revision: 2, cause: toReason('simulation', cause) })
     simulation.run(() => peer.state.host.switching === undefined)
     expect(pasts(peer)).toEqual([])
     peer.kill()
@@ -111,8 +126,8 @@ describe('a simulation object that fails', () => {
     simulation.run(() => peer.served() !== undefined)
     expect(peer.served()).toEqual([3, 3])
     expect(routesOf(peer.state).entries).toMatchObject([
-      { state: 'retired', cause },
-      { state: 'retired', cause },
+      { state: 'retired', cause: 'its simulation object failed' },
+      { state: 'retired', cause: 'its simulation object failed' },
       { state: 'served' }
     ])
   })
@@ -121,7 +136,7 @@ describe('a simulation object that fails', () => {
     for (const back of ['copy', 'none'] as const) {
       const [simulation, peer] = onePeer(2, () => ({ back }))
       simulation.run(() => phaseOf(peer, 2) === 'trial')
-      peer.input({ fact: 'simulationFailed', plan: planOf(peer), revision: 1, cause })
+      peer.input({ fact: 'simulationFailed', plan: planOf(peer), revision: 1, cause: toReason('simulation', cause) })
       simulation.run(() => peer.state.host.switching === undefined)
       expect([phaseOf(peer, 2), peer.state.running]).toEqual(back === 'copy' ? ['rolledBack', 1] : ['trial', 2])
       expect(peer.served()).toEqual(back === 'copy' ? [1, 1] : [2, 2])
@@ -133,9 +148,9 @@ it('a second failure while the peer rolls back does not retire the old version',
   const [simulation, peer] = onePeer(2, () => ({ back: 'copy' }))
   simulation.run(() => phaseOf(peer, 2) === 'trial')
   const plan = planOf(peer)
-  peer.input({ fact: 'simulationFailed', plan, revision: 1, cause })
+  peer.input({ fact: 'simulationFailed', plan, revision: 1, cause: toReason('simulation', cause) })
   expect(phaseOf(peer, 2)).toBe('rollingBack')
-  peer.input({ fact: 'simulationFailed', plan, revision: 1, cause })
+  peer.input({ fact: 'simulationFailed', plan, revision: 1, cause: toReason('simulation', cause) })
   simulation.run(() => phaseOf(peer, 2) === 'rolledBack')
   expect(peer.served()).toEqual([1, 1])
   peer.kill()

@@ -27,7 +27,9 @@ import {
   type ScheduleDecision,
   type StateMeta,
   type SwitchStage,
-  type Timing
+  type Timing,
+  toReason,
+  wholeWords
 } from '../src/index.js'
 import { network } from './descriptors.js'
 import { defined } from '../src/primitives/defined.js'
@@ -64,7 +66,7 @@ type TrustWord = Extract<Fact, { fact: 'halt' | 'resume' | 'forked' | 'decided' 
 const stalledFetch = {
   of: 'fetchBundle',
   ok: false,
-  cause: 'no peer has it',
+  cause: toReason('notFetched', 'no peer has it'),
   transient: true,
   isStalled: true
 } as const
@@ -348,7 +350,7 @@ export class SimulatedPeer {
   #updateInstar({ id, task }: Extract<Effect, { effect: 'updateInstar' }>): void {
     const { disk } = this
     if (task.step === 'restart' && this.simulation.options.faults?.candidate?.(this) === true)
-      disk.launch = { bundles: [], failure: 'it hung' }
+      disk.launch = { bundles: [], failure: { code: 'notStarted', words: 'it hung' } }
     else if (task.step === 'restart') {
       disk.launch = { bundles: [task.bundle], trial: { version: task.version, previous: this.state.config.instar } }
       disk.instar = task.release
@@ -458,7 +460,9 @@ export class SimulatedPeer {
         return simulation.later(this, 20, () =>
           this.done(
             effect.id,
-            cause === undefined ? { of: 'rehearse', ok: true } : { of: 'rehearse', ok: false, cause, ...why }
+            cause === undefined
+              ? { of: 'rehearse', ok: true }
+              : { of: 'rehearse', ok: false, cause: toReason('failed', cause), ...why }
           )
         )
       }
@@ -473,7 +477,7 @@ export class SimulatedPeer {
             of: 'rehearseState',
             ...(fault === undefined
               ? { ok: true, rehearsed: { ...rehearsed, ...tested, ...untested, stateVersion, atMs: simulation.nowMs } }
-              : { ok: false, ...fault })
+              : { ok: false, ...fault, cause: toReason('rehearsal', fault.cause) })
           })
         )
       }
@@ -482,7 +486,7 @@ export class SimulatedPeer {
           const { evaluate, asksOperators } = simulation.options
           const decision = evaluate?.(effect) ?? (asksOperators === true ? decisionOf(effect) : eager)
           if (decision instanceof Error)
-            this.done(effect.id, { of: 'evaluateSchedule', ok: false, cause: decision.message })
+            this.done(effect.id, { of: 'evaluateSchedule', ok: false, cause: toReason('failed', decision.message) })
           else this.done(effect.id, { of: 'evaluateSchedule', ok: true, decision })
         })
       case 'switchHost':
@@ -498,7 +502,10 @@ export class SimulatedPeer {
         const result = simulation.options.faults?.member?.(this)
         const of = 'checkMember'
         return simulation.later(this, 5, () =>
-          this.done(effect.id, result === undefined ? { of, ok: true } : { of, ok: false, result, cause: result })
+          this.done(
+            effect.id,
+            result === undefined ? { of, ok: true } : { of, ok: false, result, cause: toReason('programCheck', result) }
+          )
         )
       }
       case 'cancelRehearsal':
@@ -532,7 +539,12 @@ export class SimulatedPeer {
       const isAnywhere = simulation.peers.some(each => each.disk.bundles.has(bundle))
       if (!isAnywhere) throw new Error(`${this.index} needs ${bundle.slice(0, 8)}, which no peer has any more`)
       if (!simulation.peers.some(each => each.isUp && each.disk.bundles.has(bundle)))
-        return this.done(id, { of: 'fetchBundle', ok: false, cause: 'no running peer has it', transient: true })
+        return this.done(id, {
+          of: 'fetchBundle',
+          ok: false,
+          cause: toReason('notFetched', 'no running peer has it'),
+          transient: true
+        })
     }
     disk.bundles.add(bundle)
     this.done(id, { of: 'fetchBundle', ok: true })
@@ -620,7 +632,7 @@ export class SimulatedPeer {
       this.done(id, {
         of: 'switchHost',
         ok: false,
-        cause,
+        cause: toReason('failed', cause),
         transient,
         wasKilled: fault?.wasKilled === true,
         programFailed: fault?.programFailed === true,
@@ -706,7 +718,7 @@ export class SimulatedPeer {
 
   describe(): string {
     const phases = [...this.state.versions.values()].map(
-      ({ version, phase, reason, cause }) => `v${version} ${phase} (${reason ?? cause ?? ''})`
+      ({ version, phase, reason, cause }) => `v${version} ${phase} (${wholeWords(reason ?? cause) ?? ''})`
     )
     return `${this.index} ${this.isUp ? 'up' : 'down'} runs ${this.state.running}: ${phases.join(', ')} host ${this.state.host.status} ${this.state.host.lastError ?? ''} ${this.state.damage ?? ''}`
   }
@@ -744,7 +756,7 @@ function describeFact(fact: Fact): string {
     case 'switchStage':
       return `switch ${fact.stage}`
     case 'done':
-      return `${fact.outcome.of} ${fact.outcome.ok ? 'done' : `failed: ${fact.outcome.cause}`}`
+      return `${fact.outcome.of} ${fact.outcome.ok ? 'done' : `failed: ${wholeWords(fact.outcome.cause)}`}`
     case 'operator':
       return `operator: ${fact.word} ${fact.version ?? 'all'}`
     case 'halt':

@@ -2,6 +2,7 @@ import { describe, expect, it } from 'vitest'
 import { classUpgrade, descriptor, repair, versions } from './descriptors.js'
 import { phaseOf } from './one-peer.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
+import { wholeWords } from '../src/index.js'
 
 const cause = 'its reverse transform threw'
 const log = versions(2, version => ({ classes: [classUpgrade(version, version > 1 ? { back: 'copy' } : {})] }))
@@ -22,7 +23,7 @@ function rollingBack(failures: number): [Simulation, SimulatedPeer] {
   for (const { descriptor } of log) simulation.publish(descriptor)
   simulation.run(() => phaseOf(peer, 2) === 'trial')
   peer.input({ fact: 'operator', word: 'rollBack', version: 2 })
-  if (failures > 0) simulation.run(() => peer.state.versions.get(2)?.reason?.includes(cause) === true)
+  if (failures > 0) simulation.run(() => wholeWords(peer.state.versions.get(2)?.reason)?.includes(cause) === true)
   return [simulation, peer]
 }
 
@@ -30,7 +31,7 @@ describe('a rollback that fails', () => {
   it('is announced, and tried again while the version keeps serving', () => {
     const [simulation, peer] = rollingBack(3)
     expect([phaseOf(peer, 2), peer.state.host.status, peer.served()]).toEqual(['rollingBack', 'up', [1, 2]])
-    expect(peer.announced?.versions[0]).toMatchObject({
+    expect(peer.state.announcedWithOutput?.versions[0]).toMatchObject({
       phase: 'rollingBack',
       reason: `an operator requested a rollback; the rollback failed: ${cause}; it is retried`
     })

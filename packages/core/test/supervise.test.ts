@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import { crashLoopOf, type HostPlan } from '../src/index.js'
+import { crashLoopOf, type HostPlan, toReason, wholeWords } from '../src/index.js'
 import { classUpgrade, repair, versions } from './descriptors.js'
 import { crashHost, phaseOf } from './one-peer.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
@@ -56,7 +56,12 @@ describe('a host that cannot write to its disk any more', () => {
     simulation.run(() => peer.state.host.switching?.purpose === 'upgrade')
     const { plan, switching } = peer.state.host
     peer.input({ fact: 'hostSpent', plan: plan!.plan })
-    const failure = { ok: false, cause: 'the disk is full', transient: true, restored: true } as const
+    const failure = {
+      ok: false,
+      cause: toReason('diskFull', 'the disk is full'),
+      transient: true,
+      restored: true
+    } as const
     peer.done(switching!.effect, { of: 'switchHost', stage: 'loaded', stateVersion: 1, ...failure })
     simulation.run(() => peer.state.host.switching !== undefined)
     expect(peer.state.host.switching?.purpose).toBe('renew')
@@ -74,11 +79,11 @@ describe('a host that crashes in a committed version', () => {
       return simulation.nowMs - sinceMs
     })
     expect(downMs[4]).toBeGreaterThan(downMs[1]!)
-    expect(loopOf(peer)).toEqual({ crashes: 5, cause })
+    expect(loopOf(peer)).toEqual({ crashes: 5, cause: toReason('hostEnded', cause) })
     expect(peer.announced?.versions[0]).toMatchObject({
       version: 1,
       phase: 'committed',
-      reason: `its host process keeps crashing: ${cause}`
+      reason: 'its host process keeps crashing'
     })
     for (let minute = 0; minute < 11; minute++) waitFor(simulation, 60_000)
     expect(loopOf(peer)).toBeUndefined()
@@ -114,7 +119,7 @@ it('a failed trial without a rollback is a crash loop if it keeps crashing, so t
   for (const { descriptor } of log) simulation.publish(descriptor)
   simulation.run(() => phaseOf(peer, 2) === 'trial')
   for (let times = 0; times < 7; times++) crashHost(peer, 2)
-  expect([phaseOf(peer, 2), loopOf(peer)?.cause]).toEqual(['trial', cause])
+  expect([phaseOf(peer, 2), wholeWords(loopOf(peer)?.cause)]).toEqual(['trial', cause])
   expect(peer.announced?.versions).toMatchObject([{ version: 2, phase: 'trial', hasFailed: true, keepsCrashing: true }])
   simulation.publish(repair(log, 1))
   simulation.run(() => peer.isCommittedAt(3))
@@ -156,7 +161,13 @@ describe('the repair of a version whose host keeps crashing', () => {
     simulation.run(() => peers.every(peer => peer.isCommittedAt(2)))
     isBroken = true
     for (const peer of peers)
-      peer.input({ fact: 'hostExited', plan: peer.state.host.plan!.plan, cause, suspect: 2, crash: true })
+      peer.input({
+        fact: 'hostExited',
+        plan: peer.state.host.plan!.plan,
+        cause: toReason('hostEnded', cause),
+        suspect: 2,
+        crash: true
+      })
     simulation.run(() => peers.every(peer => loopOf(peer) !== undefined))
     return { simulation, peers, log }
   }

@@ -5,7 +5,9 @@ import {
   type CallFigures,
   type ClassUpgrade,
   type Effect,
-  type Outcome
+  type Outcome,
+  toReason,
+  wholeWords
 } from '../src/index.js'
 import { certificate, claim, hear } from './claims.js'
 import { classUpgrade, repair, versions } from './descriptors.js'
@@ -76,7 +78,7 @@ describe('a version that fails on trial', () => {
       later(simulation, 50_000)
       restart(peer)
       later(simulation, 50_000)
-      expect([phaseOf(peer, 2), peer.announced!.versions[0]?.reason]).toEqual([
+      expect([phaseOf(peer, 2), peer.state.announcedWithOutput!.versions[0]?.reason]).toEqual([
         'trial',
         expect.stringMatching(/^it is held on trial because it failed: 30 %/)
       ])
@@ -91,13 +93,13 @@ describe('a version that fails on trial', () => {
     const patch = { compatible: true, future: undefined, past: undefined, transform: 'none', back: 'exact' } as const
     const [simulation, peer] = onTrial(patch)
     const plan = peer.state.host.plan!.plan
-    peer.input({ fact: 'unreadable', plan: plan - 1, cause: 'a report of an earlier host' })
-    peer.input({ fact: 'unreadable', plan, cause })
+    peer.input({ fact: 'unreadable', plan: plan - 1, cause: toReason('unreadable', 'a report of an earlier host') })
+    peer.input({ fact: 'unreadable', plan, cause: toReason('unreadable', cause) })
     reportCalls(peer, bad)
     later(simulation, 50_000)
     restart(peer)
     later(simulation, 50_000)
-    const reason = (): string | undefined => peer.announced!.versions[0]?.reason
+    const reason = (): string | undefined => peer.state.announcedWithOutput!.versions[0]?.reason
     expect([phaseOf(peer, 2), reason()]).toEqual(['trial', expect.stringMatching(/; it is held.*30 %/)])
     expect(reason()).toContain(`it does not roll back by itself: ${cause}`)
     peer.input({ fact: 'operator', word: 'rollBack', version: 2 })
@@ -111,7 +113,7 @@ describe('a version that fails on trial', () => {
     restart(peer)
     later(simulation, 7_200_000)
     expect(peer.announced).toMatchObject({ floor: 1, versions: [{ phase: 'trial' }] })
-    expect(peer.state.versions.get(2)?.reason).toMatch(/held.*30 %.*cannot be rolled back/)
+    expect(wholeWords(peer.state.versions.get(2)?.reason)).toMatch(/held.*30 %.*cannot be rolled back/)
     if (end === 'a repair') peer.learn(repair(peer.state.log, 1), 0)
     else peer.input({ fact: 'operator', word: 'approve', version: 2 })
     simulation.run(() => peer.isCommittedAt(end === 'a repair' ? 3 : 2))
@@ -224,7 +226,7 @@ describe('the number and duration of trials', () => {
     const health = { idleCommitMs: 100_000, timeoutMs: 30_000 }
     const [simulation, peer] = onTrial({ health })
     simulation.run(() => phaseOf(peer, 2) === 'rolledBack')
-    expect(peer.announced!.versions[0]?.reason).toMatch(
+    expect(peer.state.announcedWithOutput!.versions[0]?.reason).toMatch(
       /could not be committed within 30 s: not committed yet: fewer than 20 calls/
     )
     const [stale, other] = onTrial({ health })
@@ -270,7 +272,7 @@ it('a version on trial rolls back if it is killed at every start, as when it nee
   isKilled = true
   crashHost(peer, 2)
   simulation.run(() => phaseOf(peer, 2) === 'rolledBack')
-  expect(peer.announced!.versions[0]?.reason).toBe('it does not start: SIGKILL')
+  expect(peer.state.announcedWithOutput!.versions[0]?.reason).toBe('it does not start: SIGKILL')
 })
 
 it('failures at other peers delay the commit, but never roll a trial back', () => {
@@ -292,7 +294,7 @@ describe('the outgoing calls of a version', () => {
     const [simulation, peer] = onTrial()
     reportOutgoing(peer, bad, usual)
     simulation.run(() => phaseOf(peer, 2) === 'rolledBack')
-    expect(peer.announced!.versions[0]?.reason).toBe(
+    expect(peer.state.announcedWithOutput!.versions[0]?.reason).toBe(
       '30 % of its outgoing calls failed (27 of 90; before: 0 %), last in keep at …12345678 with InvalidInput'
     )
   })
@@ -311,7 +313,7 @@ describe('the outgoing calls of a version', () => {
     restart(peer)
     reportOutgoing(peer, none)
     later(simulation, 400_000)
-    expect(peer.state.versions.get(2)?.reason).toContain('outgoing calls have failed, but too few')
+    expect(wholeWords(peer.state.versions.get(2)?.reason)).toContain('outgoing calls have failed, but too few')
     reportOutgoing(peer, usual)
     expect(phaseOf(peer, 2)).toBe('committed')
   })
@@ -333,7 +335,7 @@ describe('the same judge unloads a simulation object', () => {
   })
 
   it('that misses three probes', () => {
-    const missed = { of: 'probe', ok: false, code: 'OutOfContract', cause: 'it threw' } as const
+    const missed = { of: 'probe', ok: false, code: 'OutOfContract', cause: toReason('probe', 'it threw') } as const
     const simulation = new Simulation({
       peers: 1,
       seed: 1,
@@ -345,12 +347,12 @@ describe('the same judge unloads a simulation object', () => {
     for (const { descriptor } of versions(2, version => ({ classes: [classUpgrade(version, probed)] })))
       simulation.publish(descriptor)
     simulation.run(() => phaseOf(peer, 2) === 'introduceFailed')
-    expect(peer.announced!.versions[0]?.reason).toBe('it missed 3 probes of size in a row: it threw')
+    expect(peer.state.announcedWithOutput!.versions[0]?.reason).toBe('it missed 3 probes of size in a row: it threw')
   })
 })
 
 describe('a probe', () => {
-  const missed: Outcome = { of: 'probe', ok: false, code: 'OutOfContract', cause: 'it threw' }
+  const missed: Outcome = { of: 'probe', ok: false, code: 'OutOfContract', cause: toReason('probe', 'it threw') }
   const probed = (version: number): Partial<ClassUpgrade> =>
     version === 1 ? {} : { back: 'copy', probationMs: 0, health: { probe: { method: 'size', everyMs: 500 } } }
   type Answer = (probe: Extract<Effect, { effect: 'probe' }>) => Extract<Outcome, { of: 'probe' }> | undefined
@@ -376,7 +378,7 @@ describe('a probe', () => {
     const [simulation, peer, asked] = world(({ version }) => (version === 2 ? missed : undefined))
     simulation.run(() => phaseOf(peer, 2) === 'rolledBack')
     expect(asked.filter(version => version === 2)).toHaveLength(3)
-    expect(peer.announced!.versions[0]?.reason).toBe('it missed 3 probes of size in a row: it threw')
+    expect(peer.state.announcedWithOutput!.versions[0]?.reason).toBe('it missed 3 probes of size in a row: it threw')
   })
 
   it('that the previous version also missed is ignored', () => {
@@ -420,14 +422,24 @@ describe('a probe', () => {
   })
 
   it('that the previous version does not support still applies to the new version', () => {
-    const unknown: Outcome = { of: 'probe', ok: false, code: 'UnknownMethod', cause: 'no such method' }
+    const unknown: Outcome = {
+      of: 'probe',
+      ok: false,
+      code: 'UnknownMethod',
+      cause: toReason('probe', 'no such method')
+    }
     const [simulation, peer] = world(({ version }) => (version === 2 ? missed : unknown))
     simulation.run(() => phaseOf(peer, 2) === 'rolledBack')
     expect(peer.state.running).toBe(1)
   })
 
   it('that finds no running host does not count as missed', () => {
-    const down: Outcome = { of: 'probe', ok: false, code: 'Upgrading', cause: 'no host process accepts calls now' }
+    const down: Outcome = {
+      of: 'probe',
+      ok: false,
+      code: 'Upgrading',
+      cause: toReason('probe', 'no host process accepts calls now')
+    }
     let times = 0
     const [simulation, peer] = world(({ version }) => (version === 2 && ++times < 9 ? down : undefined))
     simulation.run(() => phaseOf(peer, 2) === 'committed')

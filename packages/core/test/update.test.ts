@@ -7,6 +7,7 @@ import { appendVersion } from '../src/version-log/version-log.js'
 import { classUpgrade, descriptor, versions } from './descriptors.js'
 import { crashHost } from './one-peer.js'
 import { Simulation, type SimulatedPeer, type SimulationOptions } from './simulation.js'
+import { wholeWords } from '../src/index.js'
 
 const { schedule } = classUpgrade(2)
 
@@ -82,7 +83,7 @@ it.each<[string, Partial<InstarUpdate>, ((peer: SimulatedPeer) => void)?]>([
   publish(serviceRelease)
   settle()
   expect([peer.state.config.instar, peer.announced?.floor]).toEqual(['0.0.0', 3])
-  expect(progressAt(peer)?.reason).toContain(words)
+  expect(wholeWords(progressAt(peer)?.reason)).toContain(words)
 })
 
 it('waits for an approval and for a maintenance window, even after the deadline', () => {
@@ -114,7 +115,10 @@ it.each<[string, (peer: SimulatedPeer) => void]>([
   simulation.run(() => progressAt(peer)?.phase === 'trial')
   act(peer)
   settle()
-  expect([peer.state.config.instar, progressAt(peer)?.cause]).toEqual(['0.0.0', expect.stringContaining(words)])
+  expect([peer.state.config.instar, wholeWords(progressAt(peer)?.cause)]).toEqual([
+    '0.0.0',
+    expect.stringContaining(words)
+  ])
   peer.trust({ fact: 'resume', version: 2, order: 'first' })
   settle()
   expect(committedRelease(peer.state)).toBe('0.1.0')

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import { compactEntries, comparePhases, sha256Hex } from '../src/index.js'
+import { compactEntries, comparePhases, sha256Hex, toReason, wholeWords } from '../src/index.js'
 import { classUpgrade, versions } from './descriptors.js'
 import { phaseOf } from './one-peer.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
@@ -34,7 +34,13 @@ function hasPassed(peer: SimulatedPeer): boolean {
 function crash(peer: SimulatedPeer): void {
   const { status, switching, plan } = peer.state.host
   if (status === 'up' && switching === undefined)
-    peer.input({ fact: 'hostExited', plan: plan!.plan, cause: 'it exited', crash: true, suspect: 1 })
+    peer.input({
+      fact: 'hostExited',
+      plan: plan!.plan,
+      cause: toReason('hostEnded', 'it exited'),
+      crash: true,
+      suspect: 1
+    })
 }
 
 function crashOften(simulation: Simulation, peers: readonly SimulatedPeer[]): void {
@@ -49,7 +55,13 @@ function failSimulationObject(peer: SimulatedPeer): void {
   const { plan, switching } = peer.state.host
   const by = { caller: 'stranger', method: 'add', revision: 1 }
   if (phaseOf(peer, 2) === 'probation' && switching === undefined && plan!.future.length > 0)
-    peer.input({ fact: 'simulationFailed', plan: plan!.plan, revision: 2, cause: 'its shadow threw', by })
+    peer.input({
+      fact: 'simulationFailed',
+      plan: plan!.plan,
+      revision: 2,
+      cause: toReason('simulation', 'its shadow threw'),
+      by
+    })
 }
 
 /** Runs until a second peer loads version 2. Returns for how long the first peer has had the version on probation meanwhile. */
@@ -127,7 +139,7 @@ describe('the introduction of a version in waves (§2b)', () => {
         if (isTrying(peer) && !tried.has(peer.index)) tried.set(peer.index, simulation.nowMs)
         const plan = peer.state.host.plan?.plan
         if (phaseOf(peer, 2) === 'probation' && plan !== undefined)
-          peer.input({ fact: 'hostExited', plan, cause: 'it ran out of memory', crash: true })
+          peer.input({ fact: 'hostExited', plan, cause: toReason('hostEnded', 'it ran out of memory'), crash: true })
       }
       return simulation.nowMs > 60 * minute
     }, 90 * minute)
@@ -207,5 +219,5 @@ describe('the introduction of a version in waves (§2b)', () => {
 })
 
 function reasonOf(peer: SimulatedPeer): string {
-  return peer.state.versions.get(2)?.reason ?? ''
+  return wholeWords(peer.state.versions.get(2)?.reason) ?? ''
 }

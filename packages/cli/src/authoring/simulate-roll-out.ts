@@ -22,7 +22,8 @@ import {
   type Group,
   type PeerFacts,
   type ScheduleDecision,
-  type ScheduleInputs
+  type ScheduleInputs,
+  wholeWords
 } from '@instar/core'
 import { evaluateSchedule } from '@instar/node/schedule'
 import { wait } from '@instar/scheduler'
@@ -194,7 +195,7 @@ class Simulation {
     const { strategy } = planned.upgrade.schedule
     this.#work += peers.length + sandboxWork * functionsOf(strategy).length
     const outcome = await evaluateSchedule(strategy, this.#inputs(planned, self, peers), this.#init.decide)
-    if (!outcome.ok) return wait(`the schedule fails: ${outcome.cause}`)
+    if (!outcome.ok) return wait(`the schedule fails: ${wholeWords(outcome.cause)}`)
     const { decision } = outcome
     if (decision.decision === 'upgrade') return undefined
     // With `or`, the peer has a way that needs no approval.

@@ -6,6 +6,7 @@ import {
   InstarError,
   isRevertibleToSnapshot,
   lacksUpgrade,
+  reportsFailedRollback,
   reportsFailure,
   supersederOf,
   type Descriptor,
@@ -68,7 +69,7 @@ function doubtAt({ peer, versions }: PeerProgress, version: number): string | un
 
 /** Whether a peer is rolling back, and no attempt has failed so far. */
 export function isRollingBack({ versions }: PeerProgress): boolean {
-  return versions.some(({ phase, reason = '' }) => phase === 'rollingBack' && !reason.includes('the rollback failed'))
+  return versions.some(each => each.phase === 'rollingBack' && !reportsFailedRollback(each))
 }
 
 /** Describes the halt of a version, or returns undefined. */

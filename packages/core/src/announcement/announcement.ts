@@ -5,7 +5,9 @@ import { isFailurePhase, phases } from '../phase.js'
 import { accept, ignore, reject, type Verdict } from '../verdict.js'
 import { labelsSchema, peerNamePattern } from '../descriptor/labels.js'
 import { isNewerInstar } from '../descriptor/runtime.js'
+import { defined } from '../primitives/defined.js'
 import { runSchema } from './duplicate-run.js'
+import { reasonCodeOf, type Words } from '../reason.js'
 
 /**
  * What a schedule is waiting for, in machine-readable form.
@@ -58,6 +60,8 @@ const progressSchema = z.object({
 const pendingSchema = progressSchema.extend({
   chainId: chainIdPrefix,
   reason: z.string().max(300).optional(),
+  /** The `ReasonCode` of `reason`, if it has one. A later release may send codes that this one does not know. */
+  code: z.string().max(40).optional().catch(undefined),
   /** Set if the host process keeps crashing on this version, and the version is not committed. See `announcesCrashLoop`. */
   keepsCrashing: z.literal(true).optional(),
   /** Set if the peer cannot go on for a reason of its own, such as a hold or a full disk. Other peers do not wait for it. */
@@ -176,6 +180,31 @@ export type VersionRef = Readonly<z.infer<typeof versionRef>>
 /** Whether a peer reports that a version has failed there. The version may still run. */
 export function reportsFailure({ phase, hasFailed }: Pick<AnnouncedProgress, 'phase' | 'hasFailed'>): boolean {
   return isFailurePhase(phase) || phase === 'rollingBack' || hasFailed === true
+}
+
+/** Whether a peer has tried to roll a version back, and has failed. */
+export function reportsFailedRollback({
+  code,
+  reason
+}: {
+  code?: string | undefined
+  reason?: string | undefined
+}): boolean {
+  // Instar 0.2.0 sends no code, and marks this case with fixed words.
+  return code === undefined ? reason?.includes('; the rollback failed') === true : code === 'rollbackFailed'
+}
+
+/** The length limit of an announced `reason` or `doubt`. */
+const reasonCharactersMax = 300
+
+/** Turns a reason into text: `ownWords` for other peers, or `wholeWords` for the operator. */
+export type ShowWords = (words: Words) => string
+
+/** Returns the fields of an announced version that explain it. */
+export function explanationOf(show: ShowWords, reason: Words | undefined, doubt?: Words) {
+  const text = (words: Words | undefined) =>
+    words === undefined ? undefined : show(words).slice(0, reasonCharactersMax)
+  return defined({ reason: text(reason), code: reasonCodeOf(reason), doubt: text(doubt) })
 }
 
 /** If failures have paused the upgrade at the announcing peer, returns the first of the failed peers. */

@@ -1,4 +1,3 @@
-import { toClause } from '../words.js'
 import { isFailurePhase, type Phase, phaseWords } from '../phase.js'
 import { hasFailedWidely } from '../health/judge.js'
 import type { Now } from '../now.js'
@@ -11,6 +10,7 @@ import { byId, type RosterQuery } from '../roster/tally.js'
 import { trialPolicy } from '../state/policy.js'
 import { supersederOf, upgradeAt, type VersionLog } from '../version-log/version-log.js'
 import { closed, namePeers, open, type GateState } from '../state/gate.js'
+import { inSentence } from '../reason.js'
 
 const untried: ReadonlySet<Phase> = new Set<Phase>([
   'known',
@@ -41,7 +41,11 @@ export function healthGate(state: PeerState, version: number, now: Now): GateSta
     return closed(
       'health',
       '§1',
-      `version ${version} failed here (${phaseWords(own.phase)}): ${toClause(cause)}; \`instar resume --local ${version}\` tries it again`,
+      inSentence(
+        cause,
+        clause =>
+          `version ${version} failed here (${phaseWords(own.phase)}): ${clause}; \`instar resume --local ${version}\` tries it again`
+      ),
       [state.config.peer],
       { kind: 'failures' }
     )

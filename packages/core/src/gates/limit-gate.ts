@@ -16,6 +16,7 @@ import type { PeerState } from '../state/state.js'
 import type { Turn } from '../state/turn.js'
 import { durationWords } from '../words.js'
 import { scheduleOf } from './schedule-gate.js'
+import { inSentence } from '../reason.js'
 
 /** A peer uses no grants of an older request, because their members may have failed since. The limit itself needs no clock. */
 export const requestAgeMsMax = 15_000
@@ -33,7 +34,8 @@ export function limitGate(state: Readonly<PeerState>, purpose: Purpose, now: Now
   if (full !== undefined) return fullGate(full)
   if (view.self.slot.standing !== 'recovering') return open
   const cause = state.slots.check.last?.cause
-  return closed('limit', 'R17', `this member must catch up with its group first${cause ? `: ${cause}` : ''}`)
+  const words = 'this member must catch up with its group first'
+  return closed('limit', 'R17', cause === undefined ? words : inSentence(cause, clause => `${words}: ${clause}`))
 }
 
 /** Asks the groups of this peer for a slot. If the result is open, the peer may go down in this step. Ask in each step until then. */

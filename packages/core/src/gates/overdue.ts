@@ -5,6 +5,7 @@ import { firstClosed } from './all-gates.js'
 import { isPaused } from './pause.js'
 import { downtimeGate, lacksApproval, overdueFromMs, policyGate, scheduleOf } from './schedule-gate.js'
 import { doubtOf } from '../hosting/in-doubt.js'
+import { wholeWords } from '../reason.js'
 
 /** A version whose deadline has passed, and the reason why this peer has not upgraded to it. */
 export interface Overdue {
@@ -25,7 +26,7 @@ export function overdueVersions(state: Readonly<PeerState>, now: Now): readonly 
     if (schedule === undefined) return []
     const sinceMs = overdueFromMs(state, schedule, version)
     const gate = now.wallMs < sinceMs ? undefined : firstClosed(state, progress, now)
-    return gate === undefined ? [] : [{ version, sinceMs, reason: gate.reason }]
+    return gate === undefined ? [] : [{ version, sinceMs, reason: wholeWords(gate.why) }]
   })
 }
 

@@ -19,6 +19,7 @@ import { isInWindow, nextOpeningMs } from '../descriptor/maintenance-window.js'
 import { isPausedBySchedule, mayBePaused } from './pause.js'
 import { placeOf } from '../roster/roll-out-position.js'
 import { doubtOf } from '../hosting/in-doubt.js'
+import { inSentence, type Reason } from '../reason.js'
 
 /**
  * Whether the schedule lets this peer upgrade now (§1). The operator's policy always applies. Normally, all other peers must also serve the
@@ -237,18 +238,22 @@ function isOnItsWay({ announcement }: RosterEntry, version: number): boolean {
 }
 
 /** The reason of the short wait before each decision of a schedule. */
-export const evaluatingReason = 'the schedule is being evaluated'
+const evaluating: Reason = { code: 'evaluating', words: 'the schedule is being evaluated' }
 
 /** Returns the schedule's latest decision. If the inputs have changed since then, the gate is closed until a new decision arrives. */
 export function strategyGate(state: PeerState, { schedule }: VersionProgress, now: Now): GateState {
-  if (schedule === undefined) return closed('schedule', 'R15', evaluatingReason)
+  if (schedule === undefined) return closed('schedule', 'R15', evaluating)
   if (schedule.decision === 'wait') {
     const { reason, waitsFor, blockedBy = [], cause } = schedule
     // A wait without a timeout has only `blockedBy`. The status must still report these peers if they are silent.
     return closed('schedule', 'R15', reason, waitsFor.length > 0 ? waitsFor : blockedBy, cause)
   }
   if (schedule.rosterRevision !== state.rosterRevision && now.monoMs >= schedule.keptUntilMonoMs) {
-    return closed('schedule', 'R15', `${evaluatingReason}: its inputs have changed`)
+    return closed(
+      'schedule',
+      'R15',
+      inSentence(evaluating, clause => `${clause}: its inputs have changed`)
+    )
   }
   return open
 }

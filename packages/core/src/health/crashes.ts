@@ -1,3 +1,5 @@
+import { toReason, wholeWords, type Reason } from '../reason.js'
+
 /** A version "keeps crashing" if it has crashed this often within this time. */
 export const keepsCrashing = { times: 3, withinMs: 10 * 60_000 } as const
 
@@ -7,17 +9,17 @@ export const loopFrom = 5
 /** Describes a running version that keeps crashing. */
 export interface CrashLoop {
   readonly crashes: number
-  readonly cause: string
+  readonly cause: Reason
 }
 
 /** The crashes that a peer remembers, whether or not a version is on trial. */
 export interface CrashCounts {
   /** The last few crashes of the running code, oldest first. */
-  objectCrashes: ReadonlyArray<{ readonly monoMs: number; readonly cause: string }>
+  objectCrashes: ReadonlyArray<{ readonly monoMs: number; readonly cause: Reason }>
   /** The number of failed starts and of exits outside any call, in a row; see `isLooping`. */
   loopCrashes: number
   /** The cause of the last of these crashes. */
-  loopCause: string | undefined
+  loopCause: Reason | undefined
 }
 
 /** The part of a peer's state that the rules for crashes read. */
@@ -25,7 +27,7 @@ interface Watched {
   readonly host: CrashCounts & {
     readonly status: string
     readonly upMonoMs: number
-    readonly lastError: string | undefined
+    readonly lastError: Reason | undefined
   }
   readonly config: { readonly timing: { readonly retryMaxMs: number } }
 }
@@ -38,7 +40,7 @@ export function crashLoopOf(state: Watched, monoMs: number): CrashLoop | undefin
 }
 
 /** Counts a crash of the running code. */
-export function recordObjectCrash(host: CrashCounts, monoMs: number, cause: string): void {
+export function recordObjectCrash(host: CrashCounts, monoMs: number, cause: Reason): void {
   host.objectCrashes = [...host.objectCrashes, { monoMs, cause }].slice(-keepsCrashing.times)
 }
 
@@ -51,12 +53,13 @@ export function recentCrashes({ host }: Watched, monoMs: number): CrashCounts['o
 export function restartLoopOf({ host, config }: Watched, monoMs: number): CrashLoop | undefined {
   const { loopCrashes: crashes, lastError } = host
   if (crashes < loopFrom || lastCrashIsOver(host, config.timing.retryMaxMs, monoMs)) return undefined
-  return { crashes, cause: host.loopCause ?? lastError ?? 'unknown' }
+  return { crashes, cause: host.loopCause ?? lastError ?? toReason('failed', 'unknown') }
 }
 
 /** Describes a crash loop in words, for people. */
-export function crashLoopWords({ cause }: CrashLoop): string {
-  return `its host process keeps crashing: ${cause}`
+export function crashLoopWords({ cause }: CrashLoop): Reason {
+  const words = 'its host process keeps crashing'
+  return { code: 'crashLoop', words, withOutput: `${words}: ${wholeWords(cause)}` }
 }
 
 /** Whether the host has run long enough since its last crash. */

@@ -13,6 +13,7 @@ import {
   type FailedOutgoingCall
 } from './error-rate.js'
 import type { AnswerFigures, TrialDoubt } from './doubt.js'
+import { wholeWords, inSentence, type Reason, type Words } from '../reason.js'
 
 // Judges a version that is not committed yet (docs/concepts/health.md). The same judge watches a simulation object before the upgrade, and
 // the object on trial. It reads crashes, probes, and the error rates of incoming and of outgoing calls. Each signal is compared with the
@@ -36,7 +37,7 @@ const noCallSignals = { figures: undefined, lastError: undefined, before: undefi
 export interface HealthSignals extends CallSignals<FailedCall> {
   /** Stalls, full memory and failed simulation objects count as crashes. */
   crashes: number
-  lastCrash: { readonly cause: string; readonly call: FailedCall | undefined } | undefined
+  lastCrash: { readonly cause: Reason; readonly call: FailedCall | undefined } | undefined
   /** How often the previous version had crashed recently. */
   crashesBefore: number
   readonly probes: ProbeCounts
@@ -56,9 +57,9 @@ export interface TrialWatch extends HealthSignals {
   /** The number of successful calls since the trial began. */
   answered: number
   /** Why the trial failed. Used if the peer keeps running the failed version instead of rolling back. */
-  failure: string | undefined
+  failure: Reason | undefined
   /** Describes a state entry that the previous version cannot read. While this is set, the peer does not roll back automatically (§8). */
-  unreadable: string | undefined
+  unreadable: Reason | undefined
   /** Whether an operator has approved the version, which turns off the trial's health checks. */
   approved: boolean
   /** Increases each time an operator restarts the trial's health check. Results from earlier rounds are ignored. */
@@ -108,7 +109,7 @@ export function createTrialWatch({ wallMs, monoMs }: Now): TrialWatch {
 export const crashesMax = 2
 
 /** Returns why the version has failed, or undefined if it has not. */
-export function judgeHealth(signals: HealthSignals, policy: HealthPolicy): string | undefined {
+export function judgeHealth(signals: HealthSignals, policy: HealthPolicy): Reason | undefined {
   if (policy.off) return undefined
   return (
     crashCause(signals) ??
@@ -123,15 +124,18 @@ export function keptCrashingBefore({ crashesBefore }: HealthSignals): boolean {
   return crashesBefore >= keepsCrashing.times
 }
 
-function crashCause(signals: HealthSignals): string | undefined {
+function crashCause(signals: HealthSignals): Reason | undefined {
   const { crashes, crashesBefore, lastCrash } = signals
   if (crashes < crashesMax || crashes <= crashesBefore || keptCrashingBefore(signals)) return undefined
-  return `it crashed ${crashes} times${callWords(lastCrash?.call)}: ${lastCrash?.cause ?? 'no cause is known'}`
+  const words = `it crashed ${crashes} times`
+  const cause = wholeWords(lastCrash?.cause ?? 'no cause is known')
+  return { code: 'crashes', words, withOutput: `${words}${callWords(lastCrash?.call)}: ${cause}` }
 }
 
-function probeCause({ probes, missedBefore }: HealthSignals, { probe }: HealthPolicy): string | undefined {
+function probeCause({ probes, missedBefore }: HealthSignals, { probe }: HealthPolicy): Reason | undefined {
   if (probe === undefined || missedBefore || probes.missed < probe.missesMax) return undefined
-  return `it missed ${probes.missed} probes of ${probe.method} in a row: ${probes.cause ?? 'no cause is known'}`
+  const words = `it missed ${probes.missed} probes of ${probe.method} in a row`
+  return { code: 'missedProbes', words, withOutput: `${words}: ${wholeWords(probes.cause ?? 'no cause is known')}` }
 }
 
 function errorCause<Call>(
@@ -139,12 +143,17 @@ function errorCause<Call>(
   policy: HealthPolicy,
   noun: string,
   describe: (call: Call | undefined) => string
-): string | undefined {
+): Reason | undefined {
   if (figures === undefined || before === undefined) return undefined
   const { calls, errors } = figures
   if (calls < policy.minCalls || errors < errorsMin || !hasRisen(figures, before, policy)) return undefined
   const usual = before.calls === 0 ? 'no calls' : `${errorPercentOf(before)} %`
-  return `${errorPercentOf(figures)} % of its ${noun} failed (${errors} of ${calls}; before: ${usual})${describe(lastError)}`
+  const words = `${errorPercentOf(figures)} % of its ${noun} failed`
+  return {
+    code: 'errorRate',
+    words,
+    withOutput: `${words} (${errors} of ${calls}; before: ${usual})${describe(lastError)}`
+  }
 }
 
 function callWords(call: FailedCall | undefined): string {
@@ -161,14 +170,18 @@ export function isSuspect({ figures, before }: CallSignals, policy: HealthPolicy
 }
 
 /** Returns what a trial that has not failed still lacks for its commit. The calling code checks the trial's minimum duration. */
-export function missingEvidence(watch: TrialWatch, policy: HealthPolicy, elapsedMs: number): string | undefined {
+export function missingEvidence(watch: TrialWatch, policy: HealthPolicy, elapsedMs: number): Words | undefined {
   if (policy.off || watch.approved) return undefined
   return missingProbe(watch, policy) ?? missingCalls(watch, policy, elapsedMs)
 }
 
-function missingProbe({ probes, missedBefore }: TrialWatch, { probe }: HealthPolicy): string | undefined {
+function missingProbe({ probes, missedBefore }: TrialWatch, { probe }: HealthPolicy): Words | undefined {
   if (probe === undefined || missedBefore) return undefined
-  if (probes.missed > 0) return `its last probe of ${probe.method} was missed: ${probes.cause ?? 'no cause is known'}`
+  if (probes.missed > 0)
+    return inSentence(
+      probes.cause ?? 'no cause is known',
+      clause => `its last probe of ${probe.method} was missed: ${clause}`
+    )
   return probes.answered === 0 ? `its first probe of ${probe.method} has not been answered` : undefined
 }
 

@@ -1,4 +1,5 @@
 import type { CallErrorCode } from '../call/call-error.js'
+import type { Reason } from '../reason.js'
 
 /** The result of one call to the health probe (§15). */
 export type ProbeOutcome =
@@ -7,14 +8,14 @@ export type ProbeOutcome =
       readonly of: 'probe'
       readonly ok: false
       readonly code: CallErrorCode
-      readonly cause: string
+      readonly cause: Reason
     }
 
 /** The number of probes missed in a row, the number of all answered probes, and the last error. */
 export interface ProbeCounts {
   missed: number
   answered: number
-  cause: string | undefined
+  cause: Reason | undefined
 }
 
 /** These errors come from the peer rather than the object, so they do not count as missed probes. */

@@ -1,12 +1,13 @@
 import type { PeerState, VersionProgress } from '../state/state.js'
 import { upgradeAt } from '../version-log/version-log.js'
+import { inSentence, type Words } from '../reason.js'
 
 /** Returns the evidence if a version's rehearsal or trial is in doubt, so that the peer waits for its operator. A failure comes first. */
 export function doubtOf({
   phase,
   trial,
   rehearsal
-}: Pick<VersionProgress, 'phase' | 'trial' | 'rehearsal'>): string | undefined {
+}: Pick<VersionProgress, 'phase' | 'trial' | 'rehearsal'>): Words | undefined {
   if (phase === 'introduced' || phase === 'waiting') return rehearsal.doubt
   return phase === 'trial' && trial?.failure === undefined && trial?.approved === false
     ? trial.doubt?.evidence
@@ -14,14 +15,18 @@ export function doubtOf({
 }
 
 /** Completes the sentence "The version is …" with the evidence and the operator's choices. Undefined if it is not in doubt. */
-export function doubtWords({ log, lineage }: Readonly<PeerState>, progress: VersionProgress): string | undefined {
+export function doubtWords({ log, lineage }: Readonly<PeerState>, progress: VersionProgress): Words | undefined {
   const { version, phase } = progress
   const evidence = doubtOf(progress)
   if (evidence === undefined) return undefined
   const approve = `\`instar peer approve ${version}\``
   if (phase !== 'trial')
-    return `in doubt: ${evidence}; remove the cause and run \`instar peer rehearse\`, or run ${approve} if only the isolation is the cause`
+    return inSentence(
+      evidence,
+      clause =>
+        `in doubt: ${clause}; remove the cause and run \`instar peer rehearse\`, or run ${approve} if only the isolation is the cause`
+    )
   const hasRollback = lineage !== undefined && upgradeAt(log, lineage, version)?.back !== 'none'
   const back = hasRollback ? `, \`instar halt --local ${version}\` rolls it back` : ''
-  return `in doubt: ${evidence}; ${approve} keeps it${back}, a repair replaces it`
+  return inSentence(evidence, clause => `in doubt: ${clause}; ${approve} keeps it${back}, a repair replaces it`)
 }

@@ -4,6 +4,7 @@ import type { PeerState, VersionProgress } from '../state/state.js'
 import { crashesMax, judgeHealth } from '../health/judge.js'
 import { trialPolicy } from '../state/policy.js'
 import { setPhase, type Turn } from '../state/turn.js'
+import type { Reason } from '../reason.js'
 
 // Watches the simulation object of a new version, from its loading until the upgrade. The judge is that of the trial. If the version fails,
 // the host unloads it.
@@ -18,7 +19,7 @@ function judgeSimulation(turn: Turn, { version, probation }: VersionProgress): v
   if (cause !== undefined) failIntroduction(turn, version, cause)
 }
 
-export function failIntroduction(turn: Turn, version: number, cause: string): void {
+export function failIntroduction(turn: Turn, version: number, cause: Reason): void {
   setPhase(turn, version, 'introduceFailed', { cause, reason: cause })
 }
 
@@ -30,7 +31,7 @@ export function failIntroduction(turn: Turn, version: number, cause: string): vo
 export function simulationCrashed(
   turn: Turn,
   version: number,
-  { cause, by }: { readonly cause: string; readonly by?: FailedCall },
+  { cause, by }: { readonly cause: Reason; readonly by?: FailedCall },
   isDropped: boolean
 ): void {
   const progress = turn.state.versions.get(version)

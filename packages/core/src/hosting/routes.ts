@@ -5,6 +5,7 @@ import { isKeptOut, keptOutReason } from '../state/stop.js'
 import { comparePhases, isFailurePhase, occupiesLimit } from '../phase.js'
 import { newestKnown, type PeerState } from '../state/state.js'
 import { defined } from '../primitives/defined.js'
+import { ownWords } from '../reason.js'
 
 /** How the peer answers calls at one version (R2, R3). */
 export interface VersionRoute {
@@ -21,6 +22,7 @@ export interface VersionRoute {
   readonly isProvisional?: true
   /** The version that superseded this one. Only with `superseded`. */
   readonly by?: number
+  /** Why the version is halted or retired. Callers get this text, so it quotes no output. */
   readonly cause?: string
 }
 
@@ -86,7 +88,7 @@ export function routesOf(state: PeerState): Routes {
       if (served === undefined || version > served[1])
         return { ...base, state: version < state.lowest ? 'retired' : 'notYet' }
       if (version < served[0]) {
-        const cause = state.versions.get(version)?.cause
+        const cause = ownWords(state.versions.get(version)?.cause)
         return { ...base, state: 'retired', ...defined({ cause }) }
       }
       const isProvisional = isChanging || at.revision > classAt(log, lineage, state.running).revision || undefined

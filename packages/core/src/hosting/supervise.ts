@@ -4,6 +4,7 @@ import { isSwitching, type Phase } from '../phase.js'
 import type { PeerState } from '../state/state.js'
 import { lastCrashIsOver, loopFrom, restartLoopOf } from '../health/crashes.js'
 import { setPhase, wakeAtMono, type Turn } from '../state/turn.js'
+import type { Reason } from '../reason.js'
 
 /** Resets the crash count after the host has run long enough without a crash. */
 export function watchCrashLoop(turn: Turn): void {
@@ -30,7 +31,7 @@ export function goalNow(turn: Turn): Goal | undefined {
 }
 
 /** Counts a crash or a failed start of the host towards a crash loop. Nothing is counted during a trial, because the peer can roll back. */
-export function countHostCrash(turn: Turn, cause: string): void {
+export function countHostCrash(turn: Turn, cause: Reason): void {
   const { state } = turn
   const { host } = state
   if (!isObjectCommitted(state) && !isHeldOnTrial(state)) {

@@ -1,9 +1,11 @@
 import {
+  explanationOf,
   loadMax,
   pastFailuresMax,
   reportsFailure,
   type Announcement,
-  type AnnouncementContent
+  type AnnouncementContent,
+  type ShowWords
 } from '../announcement/announcement.js'
 import { isSameJson } from '../codec/json.js'
 import { chainIdPrefix, classAt, supersederOf, type Lineage } from '../version-log/version-log.js'
@@ -20,8 +22,8 @@ import { crashLoopOf, crashLoopWords } from '../health/crashes.js'
 import type { Turn } from '../state/turn.js'
 import { doubtOf } from '../hosting/in-doubt.js'
 import { announcedUpdates } from './update/update-progress.js'
+import { ownWords, wholeWords, inSentence } from '../reason.js'
 
-const reasonCharactersMax = 300
 const versionsMax = 16
 
 /** The lowest version that this peer can still run. During a trial, this is the version that the peer would roll back to (§13). */
@@ -30,35 +32,34 @@ export function floorOf(state: PeerState): number {
   return phase === 'trial' || phase === 'rollingBack' ? rollbackTargetOf(state, state.running) : state.running
 }
 
-/**
- * Announces the state of this peer if it has changed. The calling code removes the service's output, adds the sequence number and limits
- * the rate (§13).
- */
+/** Announces the state of this peer if it has changed. The calling code adds the sequence number and limits the rate (§13). */
 export function announce(turn: Turn): void {
   const { state } = turn
   if (state.lineage === undefined) return
-  const content = contentOf(state, state.lineage, turn.now)
-  if (isSameJson(content, state.announced)) return
+  const withOutput = contentOf(state, state.lineage, turn.now, words => wholeWords(words))
+  if (isSameJson(withOutput, state.announcedWithOutput)) return
+  const content = contentOf(state, state.lineage, turn.now, words => ownWords(words))
+  state.announcedWithOutput = withOutput
   state.announced = content
   turn.effects.push({ effect: 'announce', content })
 }
 
-function contentOf(state: PeerState, lineage: Lineage, now: Now): AnnouncementContent {
+function contentOf(state: PeerState, lineage: Lineage, now: Now, show: ShowWords): AnnouncementContent {
   const { log } = state
   const served = servedRange(state)
   return {
     class: classAt(log, lineage, state.running).className,
-    ...defined({ name: state.config.name, slot: state.slots.own, updates: announcedUpdates(state) }),
+    ...defined({ name: state.config.name, slot: state.slots.own, updates: announcedUpdates(state, show) }),
     groups: [...state.config.groups],
     ...defined({ labels: Object.keys(state.config.labels).length === 0 ? undefined : { ...state.config.labels } }),
     ...loadOf(state),
     running: { version: state.running, chainId: chainIdPrefix(log, state.running) ?? '' },
     floor: floorOf(state),
     ...defined({ served: served && ([...served] as [number, number]) }),
-    versions: [...supersededUpToFloor(state), ...withCrashLoop(state, now.monoMs, unsettled(state, now))].slice(
-      0,
-      versionsMax
-    ),
+    versions: [
+      ...supersededUpToFloor(state),
+      ...withCrashLoop(state, now.monoMs, unsettled(state, now, show), show)
+    ].slice(0, versionsMax),
     ...pastFailuresOf(state),
     newest: Math.max(state.trusted.length, 1),
     instar: state.config.instar
@@ -96,17 +97,22 @@ function isSettled(phase: Phase): boolean {
  * Marks the running version in the list if its host process keeps crashing. This is the only case in which an announcement lists a
  * committed version.
  */
-function withCrashLoop(state: PeerState, monoMs: number, listed: Announcement['versions']): Announcement['versions'] {
+function withCrashLoop(
+  state: PeerState,
+  monoMs: number,
+  listed: Announcement['versions'],
+  show: ShowWords
+): Announcement['versions'] {
   const loop = crashLoopOf(state, monoMs)
   if (loop === undefined) return listed
   const version = state.running
-  const reason = crashLoopWords(loop).slice(0, reasonCharactersMax)
+  const why = explanationOf(show, crashLoopWords(loop))
   // A version on trial must keep its phase. Other peers would take `committed` for a success, and start the next stage.
   if (listed.some(each => each.version === version))
-    return listed.map(each => (each.version === version ? { ...each, reason, keepsCrashing: true } : each))
+    return listed.map(each => (each.version === version ? { ...each, ...why, keepsCrashing: true } : each))
   const failure = trialPolicy(state, version).off ? {} : { hasFailed: true as const, ...resumeMarksOf(state, version) }
   return [
-    { version, chainId: chainIdPrefix(state.log, version) ?? '', phase: 'committed', reason, ...failure },
+    { version, chainId: chainIdPrefix(state.log, version) ?? '', phase: 'committed', ...why, ...failure },
     ...listed
   ]
 }
@@ -138,7 +144,7 @@ function pastFailuresOf({ versions }: PeerState): Pick<AnnouncementContent, 'pas
   return { pastFailures: failures.sort((a, b) => a.version - b.version).slice(-pastFailuresMax) }
 }
 
-function unsettled(state: PeerState, now: Now): Announcement['versions'] {
+function unsettled(state: PeerState, now: Now, show: ShowWords): Announcement['versions'] {
   const { walk } = state
   return (
     [...state.versions.values()]
@@ -148,9 +154,12 @@ function unsettled(state: PeerState, now: Now): Announcement['versions'] {
       .sort((a, b) => a.version - b.version)
       .slice(0, versionsMax)
       .map(({ version, phase, reason, cause, wait, trial, rehearsal }) => {
-        const doubt = doubtOf({ phase, trial, rehearsal })?.slice(0, reasonCharactersMax)
         const hasFailed = trial?.failure !== undefined || undefined
-        const text = reason ?? (reportsFailure({ phase, hasFailed }) ? cause : cause && `an attempt failed: ${cause}`)
+        const text =
+          reason ??
+          (reportsFailure({ phase, hasFailed })
+            ? cause
+            : cause && inSentence(cause, clause => `an attempt failed: ${clause}`))
         // A peer that waits for a slot to restart cannot load a version meanwhile.
         const isBlocked =
           isBlockedHere(state, version, now) ||
@@ -160,7 +169,8 @@ function unsettled(state: PeerState, now: Now): Announcement['versions'] {
           version,
           chainId: chainIdPrefix(state.log, version) ?? '',
           phase,
-          ...defined({ reason: text?.slice(0, reasonCharactersMax), wait, isBlocked, hasFailed, doubt }),
+          ...explanationOf(show, text, doubtOf({ phase, trial, rehearsal })),
+          ...defined({ wait, isBlocked, hasFailed }),
           ...(reportsFailure({ phase, hasFailed }) && resumeMarksOf(state, version))
         }
       })

@@ -1,6 +1,7 @@
 import { firstOf, type Sequence } from '../roster/sorted-list.js'
 import type { WaitKind } from './schedule-inputs.js'
 import { shortPeer } from '../words.js'
+import { ownWords, type Words } from '../reason.js'
 
 /** A gate is a check that can block an upgrade. An upgrade can begin only while all four gates are open (§1). */
 export const gates = ['trust', 'health', 'limit', 'schedule'] as const
@@ -14,7 +15,10 @@ export type GateState =
       readonly open: false
       readonly gate: GateName
       readonly rule: string
+      /** Instar's own words. */
       readonly reason: string
+      /** The same reason with its code, and with any output that it quotes. */
+      readonly why: Words
       /**
        * The peers that this peer waits for. The list can be huge, so it is not copied. Read it before the next call of `step` changes it.
        */
@@ -34,11 +38,11 @@ export const open: GateState = Object.freeze({ open: true })
 export function closed(
   gate: GateName,
   rule: string,
-  reason: string,
+  why: Words,
   waitsFor: Sequence<string> = [],
   cause: WaitCause = { kind: waitsFor.length > 0 ? 'peers' : 'condition' }
 ): GateState {
-  return { open: false, gate, rule, reason, waitsFor, cause }
+  return { open: false, gate, rule, reason: ownWords(why), why, waitsFor, cause }
 }
 
 /** Formats a list of peer ids for display: the last eight characters of the first three ids, then the number of remaining peers. */

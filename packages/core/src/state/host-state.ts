@@ -1,5 +1,6 @@
 import type { CrashCounts } from '../health/crashes.js'
 import type { HostPlan, SwitchStage } from '../host-plan/host-plan.js'
+import type { Reason } from '../reason.js'
 
 /**
  * The versions that the host must serve. `object` is the version that its object runs, and `low` and `high` are the lowest and highest
@@ -46,7 +47,7 @@ export interface HostState extends CrashCounts {
         /** Set once the core has cancelled the switch. An unsuccessful result is then not treated as a failure. */
         isCancelled: boolean
         /** Why the previous version cannot read the state, if the new host reported this before the switch finished. */
-        unreadable?: string
+        unreadable?: Reason
       }
     | undefined
   /** The number of consecutive crashes and failed starts, which determines the restart backoff. */
@@ -60,7 +61,7 @@ export interface HostState extends CrashCounts {
   /** Crashes since the start of the peer. */
   crashes: number
   retryMonoMs: number
-  lastError: string | undefined
+  lastError: Reason | undefined
 }
 
 export function createHostState(): HostState {

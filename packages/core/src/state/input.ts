@@ -13,6 +13,7 @@ import type { ProbeOutcome } from '../health/probes.js'
 import type { Now } from '../now.js'
 import type { AnswerFigures } from '../health/doubt.js'
 import type { Launch } from './update.js'
+import type { Reason } from '../reason.js'
 
 /**
  * The version of the stored state, from its `meta` record (§10). After an interrupted upgrade through several versions, `walkedTo` is the
@@ -111,7 +112,7 @@ export type Fact =
   | {
       readonly fact: 'hostExited'
       readonly plan: number
-      readonly cause: string
+      readonly cause: Reason
       readonly suspect?: number
       readonly crash?: true
       readonly by?: FailedCall
@@ -128,12 +129,12 @@ export type Fact =
       readonly fact: 'simulationFailed'
       readonly plan: number
       readonly revision: number
-      readonly cause: string
+      readonly cause: Reason
       readonly transient?: boolean
       readonly by?: FailedCall
     }
   /** The version on trial has written a state entry that the previous version would be unable to read after a rollback (§8). */
-  | { readonly fact: 'unreadable'; readonly plan: number; readonly cause: string }
+  | { readonly fact: 'unreadable'; readonly plan: number; readonly cause: Reason }
   /** A simulation object with its own complete state (a twin) has finished building that state, so its version can be served (§8). */
   | { readonly fact: 'simulationBuilt'; readonly plan: number; readonly revision: number }
   /**
@@ -187,7 +188,7 @@ export type LoadOutcome =
       /** Whether a fetch has ended because no peer sent anything for a while. */
       readonly isStalled?: boolean
       readonly ok: false
-      readonly cause: string
+      readonly cause: Reason
       readonly transient: boolean
       /** A configuration value is missing or invalid. */
       readonly needsConfig?: boolean
@@ -215,7 +216,7 @@ export type SwitchOutcome =
   | {
       readonly of: 'switchHost'
       readonly ok: false
-      readonly cause: string
+      readonly cause: Reason
       /** The code is not at fault, because the machine lacked disk space or memory. A retry can help. */
       readonly transient?: boolean
       /** A configuration value is missing or invalid. */
@@ -237,11 +238,11 @@ export type SwitchOutcome =
 export type RehearsalOutcome =
   | { readonly of: 'rehearseState'; readonly ok: true; readonly rehearsed: RehearsedState }
   /** `transient` means that the rehearsal could not run, so the transform is not at fault. */
-  | { readonly of: 'rehearseState'; readonly ok: false; readonly cause: string; readonly transient: boolean }
+  | { readonly of: 'rehearseState'; readonly ok: false; readonly cause: Reason; readonly transient: boolean }
 
 export type ScheduleOutcome =
   | { readonly of: 'evaluateSchedule'; readonly ok: true; readonly decision: ScheduleDecision }
-  | { readonly of: 'evaluateSchedule'; readonly ok: false; readonly cause: string }
+  | { readonly of: 'evaluateSchedule'; readonly ok: false; readonly cause: Reason }
 
 /** The result of a program's checks: `ready` has failed (`unready`), `caughtUp` has failed (`behind`), or the peer could not check. */
 export type MemberOutcome =
@@ -250,7 +251,7 @@ export type MemberOutcome =
       readonly of: 'checkMember'
       readonly ok: false
       readonly result: 'unready' | 'behind' | 'unknown'
-      readonly cause: string
+      readonly cause: Reason
     }
 
 /** An event with the time at which it arrived. */

@@ -5,6 +5,7 @@ import type { PolicyOverrides } from '../config.js'
 import type { Lineage } from '../version-log/version-log.js'
 import type { AnswerFigures, RehearsalDoubt, TrialDoubt } from '../health/doubt.js'
 import type { UpdateRecord } from './update.js'
+import type { StoredReason } from '../reason.js'
 
 /**
  * An entry of the journal. The peer writes each entry to disk before acting on it (§11), and rebuilds its state from the entries after a
@@ -21,7 +22,7 @@ export type JournalEntry =
   | { readonly type: 'served'; readonly low: number }
   /**
    * A version has changed phase.
-   * - `cause` describes the last failure.
+   * - `cause` is the whole text of the last failure, and `reason` is its public part.
    * - `attempt` counts the failed attempts of the current transition.
    * - `readyMs` is when the peer became ready to upgrade.
    * - `pastFailure` says how a superseded version had failed.
@@ -33,6 +34,7 @@ export type JournalEntry =
       readonly chainId: string
       readonly phase: Phase
       readonly cause?: string
+      readonly reason?: StoredReason
       readonly attempt?: number
       readonly readyMs?: number
       readonly pastFailure?: PastFailure
@@ -65,6 +67,8 @@ export type JournalEntry =
       readonly outgoing?: { readonly before?: CallFigures; readonly wasSuspect?: boolean }
       /** Why the trial failed. Used if the peer keeps the failed version instead of rolling back. An empty string clears the failure. */
       readonly failure?: string
+      /** The public part of `failure`. */
+      readonly reason?: StoredReason
       /** Why the previous version cannot use the current state (§8). */
       readonly unreadable?: string
       /** An operator has approved the version. */

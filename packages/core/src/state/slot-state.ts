@@ -1,6 +1,7 @@
 import type { AnnouncedSlot } from '../announcement/announcement.js'
 import type { Group } from '../roster/slots.js'
 import type { MemberOutcome } from './input.js'
+import type { Reason } from '../reason.js'
 
 /** This peer's part in the limits of its groups (§3). None of it needs to survive a restart. */
 export interface SlotState {
@@ -31,7 +32,7 @@ interface MemberCheck {
   relapses?: { readonly count: number; readonly firstMonoMs: number; readonly lastMonoMs: number } | undefined
   last?: {
     readonly result: 'passed' | Extract<MemberOutcome, { ok: false }>['result']
-    readonly cause: string | undefined
+    readonly cause: Reason | undefined
     /** Since when all checks have had this result. */
     readonly sinceMonoMs: number
     readonly monoMs: number

@@ -12,6 +12,7 @@ import { createSlotState, type SlotState } from './slot-state.js'
 import type { RehearsedState } from './rehearsed-state.js'
 import type { RehearsalDoubt } from '../health/doubt.js'
 import type { Launch, UpdateRecord, UpdateTask } from './update.js'
+import type { Reason, Words } from '../reason.js'
 
 /**
  * Everything that one peer knows and has decided. Only `step` changes it. `step` can modify this object in place, so callers must continue
@@ -116,6 +117,8 @@ export interface PeerState {
   clean: { effect: number | undefined; isAsked: boolean; dueMonoMs: number }
 
   announced: AnnouncementContent | undefined
+  /** The same content with the output that its reasons quote. It is for the operator and for `shareOutput`, and is never announced. */
+  announcedWithOutput: AnnouncementContent | undefined
 }
 
 /** A signed order that stops the roll-out of one version (§4). */
@@ -171,11 +174,11 @@ export interface VersionProgress {
   /** For a superseded version: how it had failed here. The peer keeps announcing this, for peers that do not know the repair yet. */
   pastFailure: PastFailure | undefined
   /** Why the version is still in its current phase, worded so that it can be embedded in a sentence (R18). */
-  reason: string | undefined
+  reason: Words | undefined
   /** The machine-readable form of `reason`. Set only while a gate is closed. */
   wait: AnnouncedWait | undefined
   /** The last failure. */
-  cause: string | undefined
+  cause: Reason | undefined
   /** How many attempts of the current transition have failed. */
   attempt: number
   retryMonoMs: number
@@ -210,7 +213,7 @@ export interface VersionProgress {
   /** The resources that this machine lacked at the last check for the next step. */
   lack: Lack | undefined
   /** A message that lists the configuration values that the rehearsal lacked. The upgrade is paused until the operator changes a value. */
-  neededConfig: string | undefined
+  neededConfig: Reason | undefined
   /** The monotonic time since which the version has been monitored: the start of its probation, or of its trial's `stableMs` period. */
   watchedMonoMs: number
   rehearsal: StateRehearsal
@@ -239,7 +242,7 @@ export type UpdateProgress = VersionProgress & Omit<UpdateRecord, keyof VersionP
 
 interface ScheduleAnswer {
   readonly decision: 'upgrade' | 'wait'
-  readonly reason: string
+  readonly reason: Words
   /** When to evaluate the schedule again. The monotonic time is a fallback in case the wall clock is set back. */
   readonly lookAgainAtMs: number
   readonly lookAgainMonoMs: number
@@ -271,10 +274,10 @@ export interface StateRehearsal {
   /** How many times in a row the rehearsal could not run or was in doubt. `cause` is why it last could not run. */
   attempt: number
   retryMonoMs: number
-  cause: string | undefined
+  cause: Reason | undefined
   passed: RehearsedState | undefined
   /** The evidence, while the rehearsal is in doubt. After a restart, the peer rehearses again. */
-  doubt: string | undefined
+  doubt: Reason | undefined
   /** Whether the operator has approved the version during such a doubt. */
   passesDoubt: boolean
 }
@@ -312,7 +315,7 @@ export interface BundleState {
   effect: number | undefined
   attempt: number
   retryMonoMs: number
-  cause: string | undefined
+  cause: Reason | undefined
 }
 
 /** Returns the state that a peer has before its first input. */
@@ -362,7 +365,8 @@ export function createPeerState(config: PeerConfig): PeerState {
     callsPerSecond: 0,
     machine: { measuring: undefined, facts: undefined, measuredMonoMs: -Infinity },
     clean: { effect: undefined, isAsked: false, dueMonoMs: Number.POSITIVE_INFINITY },
-    announced: undefined
+    announced: undefined,
+    announcedWithOutput: undefined
   }
 }
 

@@ -8,6 +8,7 @@ import { isFailurePhase, isIntroduced, occupiesLimit, type PastFailure, type Pha
 import type { PeerState, StateRehearsal, VersionProgress, Waited } from './state.js'
 import { createHealthSignals } from '../health/judge.js'
 import { defined } from '../primitives/defined.js'
+import { wholeWords, toStoredReason, type Reason, type Words } from '../reason.js'
 
 /**
  * The working context of one call of `step`. Lifecycle rules change `state` and append journal entries and effects, which `step` returns.
@@ -118,7 +119,7 @@ export function setPhase(
   turn: Turn,
   version: number,
   phase: Phase,
-  why: { reason?: string; cause?: string; wait?: AnnouncedWait; pastFailure?: PastFailure } = {}
+  why: { reason?: Words; cause?: Reason; wait?: AnnouncedWait; pastFailure?: PastFailure } = {}
 ): void {
   const progress = progressOf(turn.state, version)
   progress.reason = why.reason
@@ -149,7 +150,8 @@ export function setPhase(
     chainId: chainIdPrefix(turn.state.log, version) ?? '',
     phase,
     ...defined({
-      cause: why.cause,
+      cause: wholeWords(why.cause),
+      reason: toStoredReason(why.cause),
       attempt: progress.attempt === 0 ? undefined : progress.attempt,
       readyMs: progress.readyMs,
       pastFailure: progress.pastFailure,

@@ -1,5 +1,6 @@
 import type { CallFigures } from '../health/error-rate.js'
 import type { Phase } from '../phase.js'
+import type { Reason, StoredReason } from '../reason.js'
 
 /** What the launcher has done before this process started. */
 export interface Launch {
@@ -8,7 +9,7 @@ export interface Launch {
   /** Set while this process is a candidate on trial. `previous` is the release to which the peer would return. */
   readonly trial?: { readonly version: number; readonly previous: string } | undefined
   /** Why the launcher has given up a candidate, if it has. */
-  readonly failure?: string | undefined
+  readonly failure?: Reason | undefined
 }
 
 /** What the journal keeps of one update of Instar. */
@@ -20,7 +21,9 @@ export interface UpdateRecord {
   held: boolean
   goNow: boolean
   passesPause: boolean
+  /** The whole text of the last failure, and its public part. */
   cause?: string | undefined
+  reason?: StoredReason | undefined
   readyMs?: number | undefined
   /** The id of the newest signed resume order, and whether the update had failed here before it. */
   afterResume?: string | undefined

@@ -6,7 +6,8 @@ import {
   type Effect,
   type Json,
   type MemberOutcome,
-  type ProbeOutcome
+  type ProbeOutcome,
+  toReason
 } from '@instar/core'
 import { encodeValue } from '@instar/simulator-runtime/codec'
 import type { HostPort } from '../protocol/host-port.js'
@@ -59,15 +60,18 @@ export async function checkMember(programs: Pick<ProgramRunner, 'check'>): Promi
   const of = 'checkMember'
   try {
     const unready = await programs.check()
-    if (unready !== undefined) return { of, ok: false, result: 'unready', cause: unready.words }
+    if (unready !== undefined)
+      return { of, ok: false, result: 'unready', cause: toReason('programCheck', unready.words) }
     const behind = await programs.check(readyCheckMs, 'caughtUp')
-    return behind === undefined ? { of, ok: true } : { of, ok: false, result: 'behind', cause: behind.words }
+    return behind === undefined
+      ? { of, ok: true }
+      : { of, ok: false, result: 'behind', cause: toReason('programCheck', behind.words) }
   } catch (thrown) {
-    return { of, ok: false, result: 'unknown', cause: messageOf(thrown, 200) }
+    return { of, ok: false, result: 'unknown', cause: toReason('programCheck', messageOf(thrown, 200)) }
   }
 }
 
 function failed(thrown: unknown): ProbeOutcome {
   const code = thrown instanceof CallError ? thrown.code : 'Failed'
-  return { of: 'probe', ok: false, code, cause: messageOf(thrown, 200) }
+  return { of: 'probe', ok: false, code, cause: toReason('probe', messageOf(thrown, 200)) }
 }

@@ -135,8 +135,8 @@ async function awaitReady(
   const how = describeProcessExit(exit)
   const [what, detail] =
     over.signal.reason === 'late'
-      ? [`was not ready within ${readyMs} ms: ${answer}`, { timeoutMs: readyMs }]
-      : [`ended before it was ready: ${how}`, { how }]
+      ? [`was not ready within ${readyMs} ms: ${answer}`, { timeoutMs: readyMs, reason: 'programLate' }]
+      : [`ended before it was ready: ${how}`, { how, reason: 'programEnded' }]
   const code = mentionsFullDisk(exit) ? 'DiskFull' : 'HostFailed'
   throw new InstarError(code, `The program of version ${job.version} ${what}.`, {
     detail: { ...detail, programFailed: true }
@@ -206,7 +206,8 @@ async function untilSuccess(job: ProgramJob, command: RunningCommand): Promise<v
   reportFailure(job, 'migration', exit)
   throw new InstarError(
     mentionsFullDisk(exit) ? 'DiskFull' : 'TransformFailed',
-    `The migration of version ${version} failed: ${describeProcessExit(exit)}. Its changes are undone.`
+    `The migration of version ${version} failed: ${describeProcessExit(exit)}. Its changes are undone.`,
+    { detail: { reason: 'migration' } }
   )
 }
 

@@ -1,4 +1,4 @@
-import { CallError, defined, toCallError, withoutQuotation } from '@instar/core'
+import { CallError, defined, toCallError } from '@instar/core'
 import type { Cancellation, Channel } from '@instar/rpc'
 import type { HealthWatch } from '../health/health-watch.js'
 import { CallQueue, type HoldLimits, type PendingCall } from './call-queue.js'
@@ -40,7 +40,7 @@ interface UnsettledCalls {
   /** Calls that timed out since the host last responded. The host may still be running them. */
   readonly overrun: HostCallHeader[]
   /** Why the host ended. Undefined until that is known. */
-  ending: { readonly didCrashHost: (call: HostCallHeader) => boolean; readonly cause: string } | undefined
+  ending: { readonly didCrashHost: (call: HostCallHeader) => boolean; readonly words: string } | undefined
 }
 
 const overrunMax = 64
@@ -117,9 +117,9 @@ export class CallGate {
    * Decides the outcome of the calls that were running when `host` exited. Calls that caused the exit fail. Other calls are resent if
    * resending is safe.
    */
-  ended(host: HostChannel, didCrashHost: (call: HostCallHeader) => boolean, cause: string): void {
+  ended(host: HostChannel, didCrashHost: (call: HostCallHeader) => boolean, words: string): void {
     const unsettled = this.#unsettledOf(host)
-    unsettled.ending = { didCrashHost, cause }
+    unsettled.ending = { didCrashHost, words }
     for (const { call, error } of unsettled.interrupted.splice(0)) this.#settle(call, host, error, unsettled.ending)
   }
 
@@ -263,7 +263,7 @@ export class CallGate {
       return
     }
     const { className, method } = call.header
-    const message = `${className}.${method} crashed its host process: ${withoutQuotation(ending.cause)}`
+    const message = `${className}.${method} crashed its host process: ${ending.words}`
     call.reject(new CallError('OutOfContract', { message, executed: 'unknown' }))
   }
 

@@ -20,6 +20,8 @@ export interface RunningCall extends Running {
 export interface HostEnding {
   /** A human-readable sentence without a full stop. It says what happened, and which class, version and method were running. */
   readonly cause: string
+  /** The same sentence without the output of the process. Callers get this one. */
+  readonly words: string
   /** How the process failed. Undefined if it was killed from outside, for example by an operator. */
   readonly kind: 'stalled' | 'memory' | 'crashed' | undefined
   readonly blame: Blame | undefined
@@ -37,7 +39,14 @@ export interface HostExit extends ProcessExit {
 
 /** Describes a host that the peer has ended itself, and could not replace. */
 export function blamelessExit(plan: HostPlan, cause: string): HostExit {
-  const ending = { cause, kind: undefined, blame: undefined, by: undefined, culprit: undefined }
+  const ending = {
+    cause,
+    words: 'the peer has stopped it',
+    kind: undefined,
+    blame: undefined,
+    by: undefined,
+    culprit: undefined
+  }
   return { code: null, signal: null, lastStderr: '', uptimeMs: 0, plan, ending }
 }
 
@@ -65,19 +74,19 @@ export function judge(
   if (exit.program !== undefined) return programEnding(exit.program, plan)
   const kind = kindOf(exit)
   if (kind === undefined)
-    return { cause: sentenceOf(exit, plan, underWay), kind, blame: undefined, by: undefined, culprit: undefined }
+    return { ...sentenceOf(exit, plan, underWay), kind, blame: undefined, by: undefined, culprit: undefined }
   const snapshot = snapshotOf(exit)
   const reported = snapshot?.call
   const inFacades = fromStack(snapshot?.frames ?? [], facades)
   if (kind === 'memory' && wasIdle(snapshot, inFacades, underWay))
-    return { cause: sentenceOf(exit, plan, []), kind, blame: undefined, by: undefined, culprit: undefined }
+    return { ...sentenceOf(exit, plan, []), kind, blame: undefined, by: undefined, culprit: undefined }
   const calls = reported === undefined ? underWay : []
   const ran = reported === undefined || reported === null ? calls : [nameCall(reported, facades)]
   const blame = inFacades ?? fromCalls(kind, plan, facades, methodsOf(ran))
   const suspects = reported === undefined && blame !== undefined ? calls.filter(each => isOf(blame, each)) : calls
   const call = reported === undefined ? onlyCall(suspects) : (reported ?? undefined)
   return {
-    cause: sentenceOf(exit, plan, blame === undefined || blame.method === '' ? methodsOf(ran) : [blame]),
+    ...sentenceOf(exit, plan, blame === undefined || blame.method === '' ? methodsOf(ran) : [blame]),
     kind,
     blame,
     by: call,
@@ -88,7 +97,7 @@ export function judge(
 /** Describes the exit of a program. The peer cannot tell which request caused the exit, so it blames the version and bans no call. */
 function programEnding(cause: string, { className, object: { revision } }: HostPlan): HostEnding {
   const blame = { className, revision, role: 'object', method: '', entries: [] } as const
-  return { cause, kind: 'crashed', blame, by: undefined, culprit: undefined }
+  return { cause, words: 'its program ended', kind: 'crashed', blame, by: undefined, culprit: undefined }
 }
 
 /** Whether the host ran out of memory outside any call. If so, earlier calls may have filled the memory, and pending calls are not blamed. */
@@ -219,14 +228,15 @@ function fromCalls(
 const namedMax = 3
 
 /** Says how a host process ended, and which methods were running. The sentence has no full stop. */
-function sentenceOf(exit: ProcessExit, plan: HostPlan, ran: readonly Running[]): string {
+function sentenceOf(exit: ProcessExit, plan: HostPlan, ran: readonly Running[]): Pick<HostEnding, 'cause' | 'words'> {
   const names = ran
     .slice(0, namedMax)
     .map(each => `${each.className} version ${versionShown(each.revision, plan)}, ${each.method}`)
     .join('; ')
   const more = ran.length > namedMax ? ` and ${ran.length - namedMax} more` : ''
   const during = names === '' ? '' : `, while ${names}${more} ran`
-  return `${whatHappened(exit, plan)}${during}`
+  const [what, output = ''] = whatHappened(exit, plan)
+  return { cause: `${what}${output === '' ? '' : `: ${output}`}${during}`, words: what + during }
 }
 
 /** Returns the version by which users know the code of a contract revision. A patch changes the object's version, but not its revision. */
@@ -234,13 +244,13 @@ export function versionShown(revision: number, plan: HostPlan | undefined): numb
   return revision === plan?.object.revision ? plan.object.version : revision
 }
 
-function whatHappened(exit: ProcessExit, { limits }: HostPlan): string {
+function whatHappened(exit: ProcessExit, { limits }: HostPlan): [words: string, output?: string] {
   const { watch, code, signal } = exit
-  if (watch?.type === 'stalled') return `its event loop was blocked for ${watch.silentMs} ms, so it was killed`
+  if (watch?.type === 'stalled') return [`its event loop was blocked for ${watch.silentMs} ms, so it was killed`]
   if (watch?.type === 'memory')
-    return `it used ${watch.usedMiB} MiB of memory, more than its limit of ${watch.limitMiB} MiB, so it was killed`
-  if (isHeapFull(exit)) return `it ran out of memory (a heap of ${limits.heapMiB} MiB)`
+    return [`it used ${watch.usedMiB} MiB of memory, more than its limit of ${watch.limitMiB} MiB, so it was killed`]
+  if (isHeapFull(exit)) return [`it ran out of memory (a heap of ${limits.heapMiB} MiB)`]
   const how = signal === null ? `it exited with code ${code ?? 'unknown'}` : `it was ended by ${signal}`
   const output = exit.reported ?? exit.lastStderr.trim().split('\n').at(-1) ?? ''
-  return output === '' ? how : `${how}: ${output.split('\n')[0] ?? ''}`
+  return [how, output.split('\n')[0] ?? '']
 }

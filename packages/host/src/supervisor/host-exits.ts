@@ -1,12 +1,4 @@
-import {
-  type HostPlan,
-  CallError,
-  originalCaller,
-  setNewest,
-  type FailedCall,
-  isAnonymousCaller,
-  withoutQuotation
-} from '@instar/core'
+import { type HostPlan, CallError, originalCaller, setNewest, type FailedCall, isAnonymousCaller } from '@instar/core'
 import type { CallGate } from './call-gate.js'
 import type { FaultReporter } from './fault-record.js'
 import { didCrashHost, judge, type HostEnding } from './host-ending.js'
@@ -54,9 +46,9 @@ export class HostExits {
     // Ignore the exit of a host that was not serving calls. The peer stopped that host, so the service's code is not at fault.
     if (wasServing) {
       this.#faults.hostEnded(ending, host)
-      if (ending.culprit !== undefined) this.bans.add(ending.culprit, ending.cause)
+      if (ending.culprit !== undefined) this.bans.add(ending.culprit, ending.words)
     }
-    this.#gate.ended(channel, call => didCrashHost(ending, call), ending.cause)
+    this.#gate.ended(channel, call => didCrashHost(ending, call), ending.words)
     this.#endings.set(host, ending)
     return ending
   }
@@ -101,7 +93,7 @@ export class MethodBans {
     if (ban === undefined || !this.#init.isCommitted(call.revision)) return undefined
     const retryAfterMs = Math.ceil(ban.until - this.#init.now())
     if (retryAfterMs <= 0) return undefined
-    const message = `${call.method} is banned for this caller for ${Math.ceil(retryAfterMs / 1000)} s, because its last call ended the host process: ${withoutQuotation(ban.cause)}`
+    const message = `${call.method} is banned for this caller for ${Math.ceil(retryAfterMs / 1000)} s, because its last call ended the host process: ${ban.cause}`
     return new CallError('MethodBanned', { message, retryAfterMs })
   }
 

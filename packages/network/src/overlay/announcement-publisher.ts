@@ -5,7 +5,6 @@ import {
   ignore,
   comparePhases,
   messageOf,
-  toPublicContent,
   type Phase,
   type Announcement,
   type AnnouncementContent,
@@ -92,7 +91,7 @@ export class AnnouncementPublisher {
   }
 
   announce(content: AnnouncementContent): void {
-    this.#content = toPublicContent(content)
+    this.#content = content
     this.#plan()
   }
 

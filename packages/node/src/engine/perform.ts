@@ -2,6 +2,7 @@ import { readFile } from 'node:fs/promises'
 import {
   defined,
   messageOf,
+  reasonOfError,
   type CodeRef,
   type AnnouncementContent,
   type Effect,
@@ -14,7 +15,8 @@ import {
   type Outcome,
   type ProbeOutcome,
   type ScheduleDecision,
-  type ScheduleInputs
+  type ScheduleInputs,
+  toReason
 } from '@instar/core'
 import type { HostManager, RehearsalResult, StageDetail } from '@instar/host'
 import type { BundleExchange, FetchProgress, Announcements } from '@instar/network'
@@ -157,7 +159,7 @@ export class Performer {
       this.#done(id, { of: 'fetchBundle', ok: true })
     } catch (thrown) {
       const isStalled = stall.signal.aborted
-      const cause = messageOf(isStalled ? stall.signal.reason : thrown)
+      const cause = toReason('notFetched', messageOf(isStalled ? stall.signal.reason : thrown))
       this.#done(id, { of: 'fetchBundle', ok: false, cause, transient: true, isStalled })
     } finally {
       clearInterval(watch)
@@ -264,11 +266,11 @@ const transient: ReadonlySet<ErrorCode> = new Set([
 
 /** Describes a failed rehearsal or switch for the core. */
 function failureOf(error: InstarError, machineProblem: string | undefined) {
-  if (machineProblem !== undefined) return { cause: machineProblem, transient: true }
-  const { code, message, detail } = error
+  if (machineProblem !== undefined) return { cause: toReason('machine', machineProblem), transient: true }
+  const { code, detail } = error
   const wasKilled = /^SIG(KILL|TERM)/.test(String(detail['how']))
   return {
-    cause: message,
+    cause: reasonOfError(error),
     wasKilled,
     programFailed: detail['programFailed'] === true,
     transient: transient.has(code),

@@ -3,11 +3,13 @@ import {
   defined,
   doubtWords,
   InstarError,
+  reasonOfError,
   nextVersion,
   rehearsalPlan,
   type PeerState,
   type RehearsedPlans,
-  type RehearsalOutcome
+  type RehearsalOutcome,
+  wholeWords
 } from '@instar/core'
 import type { StateRehearsalProgress, StateRehearsalResult, StateRehearsalReport } from '@instar/host'
 import { assertKnown } from './operator-commands.js'
@@ -135,7 +137,7 @@ export async function rehearseForOperator(
   await engine.kept()
   const progress = engine.state.versions.get(version)
   const doubt = progress && doubtWords(engine.state, progress)
-  if (doubt !== undefined) throw new InstarError('TransformFailed', `Version ${version} is ${doubt}.`)
+  if (doubt !== undefined) throw new InstarError('TransformFailed', `Version ${version} is ${wholeWords(doubt)}.`)
   return { version, ...result.report }
 }
 
@@ -146,7 +148,13 @@ export function isStopped(state: Readonly<PeerState>, version: number): boolean 
 
 /** Converts the result of a rehearsal to the form that the core expects. */
 export function toOutcome(result: StateRehearsalResult, wallMs: number): RehearsalOutcome {
-  if (!result.ok) return { of: 'rehearseState', ok: false, cause: result.error.message, transient: result.transient }
+  if (!result.ok)
+    return {
+      of: 'rehearseState',
+      ok: false,
+      cause: reasonOfError(result.error, 'rehearsal'),
+      transient: result.transient
+    }
   const { stateVersion, pauseMs, transformMs, entries, files, bytesBefore, bytesAfter, diskBytes } = result.report
   const { roundTrip, skipped, doubt } = result.report
   const rounded = { pauseMs: Math.ceil(pauseMs), transformMs: Math.ceil(transformMs) }

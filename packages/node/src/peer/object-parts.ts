@@ -6,7 +6,8 @@ import {
   type CodeRef,
   type HostPlan,
   invariant,
-  bundlesOfVersion
+  bundlesOfVersion,
+  toReason
 } from '@instar/core'
 import { isDiskFull, ScratchFolder } from '@instar/disk'
 import {
@@ -146,7 +147,7 @@ function createHostParts(foundation: Foundation, { run, trust, admission }: Netw
       input({
         fact: 'hostExited',
         plan: plan.plan,
-        cause,
+        cause: toReason('hostEnded', cause),
         ...(isCrash && { crash: true, ...defined({ suspect: blame?.revision, by }) })
       })
     },
@@ -169,10 +170,10 @@ function createHostParts(foundation: Foundation, { run, trust, admission }: Netw
     },
     onSimulationFailed: ({ plan }, { revision, cause, machine, by }) => {
       const why = defined({ transient: machine === undefined ? undefined : true, by })
-      input({ fact: 'simulationFailed', plan, revision, cause, ...why })
+      input({ fact: 'simulationFailed', plan, revision, cause: toReason('simulation', cause), ...why })
       if (machine === 'StateDamaged') events.emit('stateDamaged', plan)
     },
-    onUnreadable: ({ plan }, cause) => input({ fact: 'unreadable', plan, cause }),
+    onUnreadable: ({ plan }, cause) => input({ fact: 'unreadable', plan, cause: toReason('unreadable', cause) }),
     onTimers: revisions => events.emit('timers', revisions),
     onBuilt: (plan, revision) => input({ fact: 'simulationBuilt', plan: plan.plan, revision }),
     dieAfterCommand: faults?.hostDiesAfterCommand

@@ -9,7 +9,9 @@ import {
   messageOf,
   toClause,
   toOneLine,
-  unlessMissing
+  unlessMissing,
+  toReason,
+  type Reason
 } from '@instar/core'
 import { dataPaths, isDiskFull, isThere, removeDirectory, replaceFile, syncPath, type DataPaths } from '@instar/disk'
 import { BundleExchange } from '@instar/network'
@@ -54,7 +56,10 @@ export class Updater {
     const [candidate, current] = await Promise.all([this.#paths.candidate, this.#paths.currentRelease].map(deliveredIn))
     const bundles = [candidate, current].flatMap(each => each?.bundle ?? [])
     if (this.#init.options.runsAs === 'candidate') return { bundles, trial: candidate }
-    const failures: Record<string, string> = { 2: 'it did not start, or crashed twice', hung: 'it hung' }
+    const failures: Record<string, Reason> = {
+      2: { code: 'notStarted', words: 'it did not start, or crashed twice' },
+      hung: { code: 'notStarted', words: 'it hung' }
+    }
     return { bundles, failure: candidate && failures[await textOf(this.#paths.attempts)] }
   }
 
@@ -84,7 +89,7 @@ export class Updater {
     await this.#started.promise
     const failure = await this.#run(task).then(
       cause => (cause === undefined ? undefined : { cause, transient: false }),
-      (thrown: unknown) => ({ cause: toClause(messageOf(thrown)), transient: true })
+      (thrown: unknown) => ({ cause: toReason('machine', toClause(messageOf(thrown))), transient: true })
     )
     if (signal.aborted) return
     log.info({ task, failure }, 'a step of an update of Instar has ended')
@@ -96,7 +101,7 @@ export class Updater {
   }
 
   /** Returns a cause if the candidate is at fault, and throws if a retry may help. */
-  async #run(task: UpdateTask): Promise<string | undefined> {
+  async #run(task: UpdateTask): Promise<Reason | undefined> {
     const { candidate, launcher, work } = this.#paths
     switch (task.step) {
       case 'rehearse':
@@ -118,7 +123,7 @@ export class Updater {
   }
 
   /** Lets the candidate open a copy of the data. This release then opens the same copy, which shows that the peer could return. */
-  async #rehearse(task: Candidate): Promise<string | undefined> {
+  async #rehearse(task: Candidate): Promise<Reason | undefined> {
     const { bundles, signal } = this.#init
     const command = join(await bundles.programFolder(task.bundle), 'bin/instar')
     const copy = await this.#copyData()
@@ -130,16 +135,20 @@ export class Updater {
       const limits = { signal, timeout: rehearsalMsMax, killSignal: 'SIGKILL' } as const
       const { stdout } = await promisify(execFile)(command, ['peer', 'start', '--data', copy.root], { env, ...limits })
       const [found, expected] = [stdout.trim().slice(-200), `Instar ${task.release} ${summary}`]
-      if (!stdout.includes(expected)) return `it misreads the peer's data: "${found}" instead of "${expected}"`
+      if (!stdout.includes(expected))
+        return toReason('misreadsData', `it misreads the peer's data: "${found}" instead of "${expected}"`)
       const after = await summariseData(copy.root).catch(messageOf)
       if (isDiskFull(copy.root)) throw new Error('the disk is full')
-      return after === summary ? undefined : `it writes data that Instar ${instarVersion} cannot read: ${after}`
+      return after === summary
+        ? undefined
+        : toReason('writesNewerData', `it writes data that Instar ${instarVersion} cannot read: ${after}`)
     } catch (thrown) {
       const { syscall, stderr = '' } = thrown as { syscall?: string; stderr?: string }
       // No process could be created, for example on a disk that is mounted with `noexec`.
       if (syscall !== undefined || isDiskFull(copy.root)) throw thrown
       const line = /^.*(instar:|error).*$/im.exec(stderr)?.[0] ?? (stderr || 'it gave no answer')
-      return `it does not start on a copy of the peer's data: ${toOneLine(line.slice(0, 300))}`
+      const words = "it does not start on a copy of the peer's data"
+      return { code: 'notStarted', words, withOutput: `${words}: ${toOneLine(line.slice(0, 300))}` }
     }
   }
 
@@ -175,7 +184,7 @@ export class Updater {
   }
 
   /** Runs the code that a repair would need: downloads a bundle into an empty store, and prepares a rehearsal. */
-  async #prove(sources: Extract<UpdateTask, { readonly step: 'prove' }>['sources']): Promise<string | undefined> {
+  async #prove(sources: Extract<UpdateTask, { readonly step: 'prove' }>['sources']): Promise<Reason | undefined> {
     const { overlay } = this.#init
     await removeDirectory(this.#paths.work)
     const store = new BundleStore({ directory: this.#paths.work })
@@ -197,7 +206,8 @@ export class Updater {
       await summariseData((await this.#copyData()).root)
       return undefined
     } catch (thrown) {
-      return `it could not prepare the test of a later update: ${toOneLine(messageOf(thrown).slice(0, 300))}`
+      const words = 'it could not prepare the test of a later update'
+      return { code: 'rehearsal', words, withOutput: `${words}: ${toOneLine(messageOf(thrown).slice(0, 300))}` }
     }
   }
 

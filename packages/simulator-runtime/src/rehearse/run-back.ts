@@ -60,7 +60,7 @@ export async function runBack(init: RunBackInit): Promise<BackRun> {
     signal.throwIfAborted()
     if (!(error instanceof InstarError) || !error.code.startsWith('Transform')) throw error
     const what = `If the trial failed, this peer could not roll back to version ${plan.object.version}: ${messageOf(error)}`
-    throw new InstarError(error.code, what, { cause: error })
+    throw new InstarError(error.code, what, { cause: error, detail: { reason: 'rollbackTest' } })
   }
 }
 

@@ -9,6 +9,7 @@ import type { PeerState } from '../../state/state.js'
 import { recordObjectCrash } from '../../health/crashes.js'
 import { crashedOnTrial, rollBack } from '../trial/trial.js'
 import { setPhase, type Turn } from '../../state/turn.js'
+import { inSentence, type Reason } from '../../reason.js'
 
 /**
  * Handles a failed simulation object (§7, P2). Before the commit, the failure counts as a crash of the new version. If the peer cannot roll
@@ -59,7 +60,7 @@ export function pastCrashed(turn: Turn, revision: number, { cause, by }: HostExi
  * Handles a twin (a simulation object with a full state) that lacked the resources to build its state, such as disk space. The version is
  * not at fault (§1). The peer runs without the twin, and retries after a pause once the machine has enough resources.
  */
-function postpone(turn: Turn, version: number, cause: string): void {
+function postpone(turn: Turn, version: number, cause: Reason): void {
   const { state, now } = turn
   const { host } = state
   const progress = state.versions.get(version)
@@ -70,14 +71,14 @@ function postpone(turn: Turn, version: number, cause: string): void {
   progress.isRehearsed = true
   // Discard the measurement of free resources, because it was taken before the failed attempt.
   state.machine.facts = undefined
-  setPhase(turn, version, 'rehearsing', { cause, reason: `an attempt failed: ${cause}` })
+  setPhase(turn, version, 'rehearsing', { cause, reason: inSentence(cause, clause => `an attempt failed: ${clause}`) })
   if (host.plan === undefined || host.goal === undefined) return
   host.plan = { ...host.plan, future: host.plan.future.filter(each => each.revision < version) }
   host.goal = { ...host.goal, high: Math.min(host.goal.high, version - 1) }
   host.building = new Set([...host.building].filter(each => each < version))
 }
 
-function pastFailed(turn: Turn, lineage: Lineage, revision: number, cause: string): void {
+function pastFailed(turn: Turn, lineage: Lineage, revision: number, cause: Reason): void {
   const { state } = turn
   if (isOnTrialWithRollback(state, lineage)) {
     rollBack(turn, state.running, cause)

@@ -1,7 +1,7 @@
 import { requiredConfigOf } from '../../descriptor/databases.js'
 import { waitsForMax } from '../../announcement/announcement.js'
 import { isOnSameState, type ClassUpgrade } from '../../descriptor/descriptor.js'
-import { durationWords, toClause } from '../../words.js'
+import { durationWords } from '../../words.js'
 import type { HostPlan } from '../../host-plan/host-plan.js'
 import { loadingGates } from '../../gates/all-gates.js'
 import { classAt, supersederOf, upgradeAt } from '../../version-log/version-log.js'
@@ -22,6 +22,7 @@ import { recentCrashes } from '../../health/crashes.js'
 import { isStuckRollingBack } from '../trial/trial.js'
 import type { PeerState, VersionProgress } from '../../state/state.js'
 import { nextEffectId, setPhase, wakeAtMono, type Turn } from '../../state/turn.js'
+import { inSentence, type Words } from '../../reason.js'
 
 /**
  * Moves each pending version from `known` to `introduced`, so that the peer serves it before upgrading (§2). The peer fetches the code,
@@ -101,7 +102,7 @@ function introduce(turn: Turn, progress: VersionProgress): void {
     progress.reason =
       missing?.cause === undefined
         ? 'its bundle is being fetched'
-        : `its bundle could not be fetched: ${toClause(missing.cause)}; trying other peers`
+        : inSentence(missing.cause, clause => `its bundle could not be fetched: ${clause}; trying other peers`)
     if (missing === undefined)
       setPhase(
         turn,
@@ -118,7 +119,7 @@ function introduce(turn: Turn, progress: VersionProgress): void {
       progress.reason = `this peer does not run the program of version ${refused.version}`
     else if (progress.isRehearsed) maybeBegin(turn, progress, upgrade)
     else if (progress.neededConfig !== undefined)
-      progress.reason = `it waits for its configuration: ${progress.neededConfig}`
+      progress.reason = inSentence(progress.neededConfig, clause => `it waits for its configuration: ${clause}`)
     else if (isUndecided(state, version)) progress.reason = 'waiting for the switch to a superseded version to end'
     else if (now.monoMs >= progress.retryMonoMs) rehearse(turn, progress)
     else wakeAtMono(turn, progress.retryMonoMs)
@@ -170,13 +171,13 @@ function maybeBegin(turn: Turn, progress: VersionProgress, upgrade: ClassUpgrade
   if (!loads) progress.loading = undefined
   progress.wait = wait && { kind: wait.kind, for: wait.waitsFor.slice(0, waitsForMax) }
   const reason = gate ?? wait?.reason
-  if (reason !== undefined) progress.reason = `its rehearsal passed: ${reason}`
+  if (reason !== undefined) progress.reason = inSentence(reason, clause => `its rehearsal passed: ${clause}`)
   else if (isClear(turn, progress, 'introduce')) setPhase(turn, progress.version, 'introducing')
 }
 
-function closedGate({ state, now }: Turn, version: number): string | undefined {
+function closedGate({ state, now }: Turn, version: number): Words | undefined {
   const gates = loadingGates(state, version, now).map(each => each.state)
-  return gates.find(each => !each.open)?.reason
+  return gates.find(each => !each.open)?.why
 }
 
 /** Whether the machine has enough resources for the next step. If not, records the shortage as the reason for the delay (R18). */
@@ -233,7 +234,7 @@ export function rehearsed(turn: Turn, progress: VersionProgress, outcome: LoadOu
   } else if (!isFinalFailure(turn.state.config.timing, progress.attempt + 1, outcome)) {
     progress.attempt++
     progress.cause = outcome.cause
-    progress.reason = `its rehearsal could not run: ${toClause(outcome.cause)}; it is retried`
+    progress.reason = inSentence(outcome.cause, clause => `its rehearsal could not run: ${clause}; it is retried`)
     progress.retryMonoMs = turn.now.monoMs + backoffMs(turn.state.config.timing, progress.attempt)
   } else {
     failIntroduction(turn, progress.version, outcome.cause)
@@ -241,9 +242,9 @@ export function rehearsed(turn: Turn, progress: VersionProgress, outcome: LoadOu
 }
 
 /** Returns a reason to wait if the host's last start failed and the retry delay has not passed yet. */
-function pauseOfHost({ state: { host }, now }: Turn): string | undefined {
+function pauseOfHost({ state: { host }, now }: Turn): Words | undefined {
   if (now.monoMs >= host.retryMonoMs || host.lastError === undefined) return undefined
-  return `its host process restarts after a delay: ${host.lastError}`
+  return inSentence(host.lastError, clause => `its host process restarts after a delay: ${clause}`)
 }
 
 function watch(turn: Turn, progress: VersionProgress, probationMs: number): void {

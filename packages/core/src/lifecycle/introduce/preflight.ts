@@ -177,11 +177,7 @@ function lostBundles(turn: Turn, version: number, step: PreflightStep): string[]
   if (step !== 'upgrade') return []
   return bundlesOf(planToCome(turn.state, version)).flatMap(id => {
     const bundle = ensureBundle(turn, id)
-    return bundle.status === 'ready'
-      ? []
-      : [
-          `the bundle ${id.slice(0, 12)}… is missing; fetching it again${bundle.cause === undefined ? '' : ` (${bundle.cause})`}`
-        ]
+    return bundle.status === 'ready' ? [] : [`the bundle ${id.slice(0, 12)}… is missing; fetching it again`]
   })
 }
 

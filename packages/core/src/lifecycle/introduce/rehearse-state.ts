@@ -1,6 +1,6 @@
 import { healthGate } from '../../gates/health-gate.js'
 import { trustGate } from '../../gates/trust-gate.js'
-import { durationWords, plural, toClause } from '../../words.js'
+import { durationWords, plural } from '../../words.js'
 import type { HostPlan, SwitchStage } from '../../host-plan/host-plan.js'
 import { chainIdPrefix, upgradeAt } from '../../version-log/version-log.js'
 import { backoffMs } from '../../config.js'
@@ -20,6 +20,7 @@ import { healthPolicyOf } from '../../health/policy.js'
 import { isSwitching } from '../../phase.js'
 import type { RehearsalDoubt } from '../../health/doubt.js'
 import { doubtWords } from '../../hosting/in-doubt.js'
+import { toReason, wholeWords, inSentence, type Words } from '../../reason.js'
 
 // A transform can fail on a single entry among a million. So the peer first rehearses the whole transform on a copy of its real state (R13,
 // P2), while the host keeps serving. The stored result stays valid until the state's version changes.
@@ -38,13 +39,13 @@ const doubtRetries = { retryMinMs: 60_000, retryMaxMs: 3_600_000 }
  * Starts a dry run of the version's transform if one is needed, and returns why the upgrade must wait for it. Returns undefined if no dry
  * run is needed, or if the trust or health gate blocks the upgrade anyway.
  */
-export function rehearseBeforeUpgrade(turn: Turn, progress: VersionProgress): string | undefined {
+export function rehearseBeforeUpgrade(turn: Turn, progress: VersionProgress): Words | undefined {
   const reason = maybeRehearse(turn, progress)
   const doubt = doubtWords(turn.state, progress)
-  return doubt === undefined ? reason : `it is ${doubt}`
+  return doubt === undefined ? reason : inSentence(doubt, clause => `it is ${clause}`)
 }
 
-function maybeRehearse(turn: Turn, progress: VersionProgress): string | undefined {
+function maybeRehearse(turn: Turn, progress: VersionProgress): Words | undefined {
   const { state, now } = turn
   const { version, rehearsal } = progress
   if (!needsRehearsal(state, version) || rehearsalOf(state, progress) !== undefined) return undefined
@@ -58,7 +59,7 @@ function maybeRehearse(turn: Turn, progress: VersionProgress): string | undefine
   const tried =
     rehearsal.cause === undefined
       ? undefined
-      : `${subject} could not be tried yet: ${toClause(rehearsal.cause)}; it is retried`
+      : inSentence(rehearsal.cause, clause => `${subject} could not be tried yet: ${clause}; it is retried`)
   if (now.monoMs < rehearsal.retryMonoMs) {
     wakeAtMono(turn, rehearsal.retryMonoMs)
     return tried
@@ -164,7 +165,8 @@ export function stateRehearsed(turn: Turn, progress: VersionProgress, outcome: R
     const { doubt, skipped } = outcome.rehearsed
     if (doubt !== undefined && doubt !== state.isolationCauses && !rehearsal.passesDoubt) {
       const retryMonoMs = now.monoMs + backoffMs(doubtRetries, ++rehearsal.attempt)
-      Object.assign(rehearsal, { retryMonoMs, cause: undefined, doubt: skipped, passed: undefined })
+      rehearsal.doubt = skipped === undefined ? undefined : toReason(doubt, skipped)
+      Object.assign(rehearsal, { retryMonoMs, cause: undefined, passed: undefined })
       return
     }
     // A later attempt that tests nothing does not answer a doubt.
@@ -187,8 +189,9 @@ export function stateRehearsed(turn: Turn, progress: VersionProgress, outcome: R
     rehearsal.cause = outcome.cause
     rehearsal.retryMonoMs = now.monoMs + backoffMs(state.config.timing, rehearsal.attempt)
   } else if (isDue(progress)) {
-    const reason = `its rehearsal on a copy of the state failed: ${outcome.cause}`
-    setPhase(turn, version, 'failed', { cause: outcome.cause, reason })
+    const { cause } = outcome
+    const withOutput = `its rehearsal on a copy of the state failed: ${wholeWords(cause)}`
+    setPhase(turn, version, 'failed', { cause, reason: { ...cause, withOutput } })
   }
 }
 
@@ -228,9 +231,9 @@ function isDue({ phase }: VersionProgress): boolean {
 }
 
 /** Extends a status text with how long calls will have to wait during the upgrade (§8). */
-export function withPause(state: Readonly<PeerState>, progress: VersionProgress, reason: string): string {
+export function withPause(state: Readonly<PeerState>, progress: VersionProgress, reason: Words): Words {
   const pause = pauseReason(state, progress).reason
-  return pause === undefined ? reason : `${toClause(reason)}; ${pause}`
+  return pause === undefined ? reason : inSentence(reason, clause => `${clause}; ${pause}`)
 }
 
 /** Describes how long calls will wait during the upgrade, if a rehearsal has measured that pause. The peer announces the text in advance. */

@@ -41,7 +41,7 @@ export function applyOperatorOrder(turn: Turn, word: OperatorCommand, version: n
   progress.schedule = undefined
   applyOrder(progress, word)
   if (word === 'approve' || endsDoubt) approveTrial(turn, progress)
-  if (word === 'rollBack') rollBack(turn, version, 'an operator requested a rollback')
+  if (word === 'rollBack') rollBack(turn, version, { code: 'operator', words: 'an operator requested a rollback' })
   if (word !== 'resume' || endsOnlyHold) return
   restartTrialChecks(turn, progress)
   progress.attempt = 0
@@ -67,7 +67,7 @@ function orderUpdate(turn: Turn, word: OperatorCommand, version: number): void {
   turn.state.rosterRevision++
   if (word === 'resume' && isFailurePhase(progress.phase)) moveUpdate(turn, progress, 'known')
   else if (word === 'rollBack' && progress.phase === 'trial')
-    moveUpdate(turn, progress, 'rollingBack', 'an operator requested a rollback')
+    moveUpdate(turn, progress, 'rollingBack', { code: 'operator', words: 'an operator requested a rollback' })
   else turn.entries.push(toUpdateEntry(progress))
 }
 

@@ -13,6 +13,7 @@ import { newProgress, progressOf, setPhase, type Turn } from '../../state/turn.j
 import { rollbackTargetOf } from '../../state/history.js'
 import { snapshotRevertOf } from '../../state/snapshot-revert.js'
 import { isLeftBehind } from '../../state/stop.js'
+import { inSentence, type Reason } from '../../reason.js'
 
 /**
  * Rolls back the running version if its repair has no upgrade from it (§4). The peer then installs the repair from the version before.
@@ -23,7 +24,11 @@ export function maybeRollBackForRepair(turn: Turn): void {
   const repair = nextVersion(state)
   if (repair === undefined || !isLeftBehind(state, repair) || !trustGate(state, repair, now).open) return
   const phase = state.versions.get(state.running)?.phase
-  if (phase === 'trial') rollBack(turn, state.running, `version ${repair} supersedes it, and has no upgrade from it`)
+  if (phase === 'trial')
+    rollBack(turn, state.running, {
+      code: 'replaced',
+      words: `version ${repair} supersedes it, and has no upgrade from it`
+    })
   else if (
     phase === 'committed' &&
     entryOf(state.log, repair).descriptor.reverts !== undefined &&
@@ -55,13 +60,16 @@ function maybeRevert(turn: Turn, repair: number): void {
   if (upgrade?.past === 'twin' && target < state.lowest) return
   const limit = askForSlot(turn, 'restart')
   if (!limit.open) {
-    progressOf(state, repair).reason = `version ${running} is rolled back first, but ${limit.reason}`
+    progressOf(state, repair).reason = inSentence(
+      limit.why,
+      clause => `version ${running} is rolled back first, but ${clause}`
+    )
     return
   }
-  const cause = `version ${repair} reverts it`
+  const cause: Reason = { code: 'replaced', words: `version ${repair} reverts it` }
   // The commit has deleted the states of the simulation objects that the running version cannot serve.
   const lowestIntact = Math.min(target, lowestServable(log, lineage, running))
-  retireBelow(turn, lowestIntact, `it has missed the commands of version ${running}`)
+  retireBelow(turn, lowestIntact, { code: 'missedCommands', words: `it has missed the commands of version ${running}` })
   if (!state.versions.has(target)) state.versions.set(target, newProgress(target, 'retired', now.wallMs))
   setPhase(turn, target, 'committed')
   state.lowest = Math.min(state.lowest, target)

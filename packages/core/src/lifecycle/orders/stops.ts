@@ -69,8 +69,6 @@ function appliesTo(state: PeerState, { version, phase }: VersionProgress, stop: 
   return stop.phase !== 'halted' || !isIntroduced || unloads
 }
 
-const haltedPrefix = 'it was halted: '
-
 /**
  * Rolls back from a trial if the version is halted or the root key holders have rejected it. During an unresolved fork, the trial continues
  * (R20).
@@ -81,8 +79,8 @@ function endTrial(turn: Turn): void {
   if (state.versions.get(running)?.phase !== 'trial') return
   const at = conflictAt(state)
   const halt = serviceHaltOf(state, running)
-  if (at !== undefined && at <= running) rollBack(turn, running, decisionWords(state, at))
-  else if (halt !== undefined) rollBack(turn, running, haltedPrefix + halt.reason)
+  if (at !== undefined && at <= running) rollBack(turn, running, { code: 'rejected', words: decisionWords(state, at) })
+  else if (halt !== undefined) rollBack(turn, running, { code: 'halted', words: `it was halted: ${halt.reason}` })
 }
 
 /** Marks a committed version as `diverged` if the root key holders have rejected it. Clears the mark if they reverse their decision. */
@@ -142,8 +140,8 @@ export function foldResumed(state: PeerState, entry: Extract<JournalEntry, { typ
 
 function hasFailedHere({ state, now }: Turn, version: number): boolean {
   if (version === state.running && crashLoopOf(state, now.monoMs) !== undefined) return true
-  const { phase = 'known', cause = '', trial } = state.versions.get(version) ?? {}
+  const { phase = 'known', cause, trial } = state.versions.get(version) ?? {}
   // A trial that a halt has ended has not shown anything about the version.
-  if (isFailurePhase(phase) || phase === 'rollingBack') return !cause.startsWith(haltedPrefix)
+  if (isFailurePhase(phase) || phase === 'rollingBack') return cause?.code !== 'halted'
   return trial?.failure !== undefined
 }

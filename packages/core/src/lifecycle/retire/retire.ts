@@ -16,6 +16,7 @@ import type { PeerState } from '../../state/state.js'
 import { newProgress, setPhase, wakeAtMono, wakeAtWall, type Turn } from '../../state/turn.js'
 import { defined } from '../../primitives/defined.js'
 import { durationWords, plural } from '../../words.js'
+import type { Reason } from '../../reason.js'
 
 /**
  * Stops serving old versions, lowest first (§14). A version is retired when all of these conditions hold:
@@ -51,7 +52,7 @@ export function retireVersions(turn: Turn): void {
 }
 
 /** Retires all versions below `low` at once, because the peer can no longer answer their calls correctly. */
-export function retireBelow(turn: Turn, low: number, cause: string): void {
+export function retireBelow(turn: Turn, low: number, cause: Reason): void {
   const { state } = turn
   for (let version = state.lowest; version < low; version++) {
     if (passSkipped(turn, version)) continue

@@ -6,6 +6,7 @@ import type { PeerState } from '../../state/state.js'
 import { compactTrial } from '../trial/trial-journal.js'
 import { defined } from '../../primitives/defined.js'
 import { toUpdateEntry } from '../update/update-progress.js'
+import { wholeWords, toStoredReason } from '../../reason.js'
 
 /** Returns the shortest journal that leads to the same state after a restart (§11). Compaction replaces the old journal with it. */
 export function compactEntries(state: Readonly<PeerState>, now: Now): readonly JournalEntry[] {
@@ -45,7 +46,8 @@ export function compactEntries(state: Readonly<PeerState>, now: Now): readonly J
       version,
       chainId: chainId(version),
       phase,
-      ...defined({ cause, attempt: attempt === 0 ? undefined : attempt, readyMs, missedProbation }),
+      ...defined({ cause: wholeWords(cause), reason: toStoredReason(cause) }),
+      ...defined({ attempt: attempt === 0 ? undefined : attempt, readyMs, missedProbation }),
       ...defined({ pastFailure: progress.pastFailure })
     })
     const of = { version, chainId: chainId(version) }

@@ -18,6 +18,7 @@ import { foldResumed } from '../orders/stops.js'
 import { foldTrial } from '../trial/trial-journal.js'
 import { abortWalk, isWalkStopped, walkTo } from '../upgrade/multi-version-upgrade.js'
 import { endWalk, newProgress, newRehearsal, setPhase, type Turn } from '../../state/turn.js'
+import { fromStoredReason } from '../../reason.js'
 
 /**
  * Starts a peer: rebuilds its state from the journal, and compares it with the state database (§11). The next step depends on the last
@@ -113,7 +114,7 @@ function fold(state: PeerState, entry: Exclude<JournalEntry, { type: 'update' }>
     case 'phase': {
       const progress = state.versions.get(entry.version) ?? newProgress(entry.version, entry.phase, wallMs)
       progress.phase = entry.phase
-      progress.cause = entry.cause
+      progress.cause = fromStoredReason(entry.cause, entry.reason)
       progress.attempt = entry.attempt ?? 0
       progress.readyMs = entry.readyMs
       progress.pastFailure = entry.pastFailure

@@ -7,6 +7,7 @@ import type { PeerState } from '../../state/state.js'
 import type { Turn } from '../../state/turn.js'
 import { upgradeAt } from '../../version-log/version-log.js'
 import { note } from './trial-journal.js'
+import type { Words } from '../../reason.js'
 
 /** Begins or ends the doubt of a trial after a report on its answers. The journal keeps the doubt and its baseline. */
 export function recordAnswers(turn: Turn, trial: TrialWatch, report: Extract<Fact, { fact: 'health' }>): void {
@@ -38,7 +39,7 @@ export function whyRollbackNeedsPerson(
   state: Readonly<PeerState>,
   version: number,
   trial: TrialWatch
-): string | undefined {
+): Words | undefined {
   if (trial.unreadable !== undefined || trial.doubtedMs < longDoubtMs) return trial.unreadable
   const upgrade = state.lineage && upgradeAt(state.log, state.lineage, version)
   if (upgrade === undefined || upgrade.back === 'none') return undefined

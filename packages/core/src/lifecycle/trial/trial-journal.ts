@@ -7,6 +7,7 @@ import type { PeerState, VersionProgress } from '../../state/state.js'
 import { trialPolicy } from '../../state/policy.js'
 import { wakeAtMono, type Turn } from '../../state/turn.js'
 import { defined } from '../../primitives/defined.js'
+import { toReason, wholeWords, toStoredReason, fromStoredReason } from '../../reason.js'
 
 // The journal stores when a trial began, its baseline, its crashes and all decisions (§11). It does not store the calls and probes during
 // the trial, so these are counted from zero after a restart.
@@ -84,8 +85,8 @@ export function foldTrial(state: PeerState, entry: Extract<JournalEntry, { type:
   if (entry.wasSuspect !== undefined) trial.wasSuspect = entry.wasSuspect
   Object.assign(trial.outgoing, entry.outgoing)
   if (entry.crashes !== undefined) trial.crashes = entry.crashes
-  if (failure !== undefined) trial.failure = failure === '' ? undefined : failure
-  if (entry.unreadable !== undefined) trial.unreadable = entry.unreadable
+  if (failure !== undefined) trial.failure = failure === '' ? undefined : fromStoredReason(failure, entry.reason)
+  if (entry.unreadable !== undefined) trial.unreadable = toReason('unreadable', entry.unreadable)
   if (entry.approved === true) trial.approved = true
   if (entry.doubt !== undefined) trial.doubt = entry.doubt || undefined
   const { answersBefore, doubtedMs, wasInTime } = entry
@@ -123,6 +124,7 @@ export function compactTrial(trial: TrialWatch, { monoMs }: Now): TrialNote {
     ...durationsOf(trial, monoMs),
     ...defined({ doubt: trial.doubt, wasInTime: trial.wasInTime || undefined }),
     ...callNoteOf(trial),
-    ...defined({ failure: trial.failure, unreadable: trial.unreadable, approved: trial.approved || undefined })
+    ...defined({ failure: wholeWords(trial.failure), reason: toStoredReason(trial.failure) }),
+    ...defined({ unreadable: wholeWords(trial.unreadable), approved: trial.approved || undefined })
   }
 }

@@ -4,6 +4,7 @@ import { keptCrashingBefore, type TrialWatch } from '../../health/judge.js'
 import type { PeerState } from '../../state/state.js'
 import { trialPolicy } from '../../state/policy.js'
 import { defined } from '../../primitives/defined.js'
+import { wholeWords } from '../../reason.js'
 
 /** Describes a trial to people (R18). */
 export interface TrialReport {
@@ -59,7 +60,7 @@ export function trialReport(state: Readonly<PeerState>, version: number, nowMono
       idleLeftMs: trial.answered >= policy.minCalls || idleLeftMs === 0 ? undefined : idleLeftMs
     }),
     remarks: policy.off ? ['its authors have turned off the health checks'] : remarksOf(trial),
-    ...defined({ failure })
+    ...defined({ failure: wholeWords(failure) })
   }
 }
 
@@ -71,7 +72,7 @@ function remarksOf(trial: TrialWatch): readonly string[] {
   const { approved, missedBefore, unreadable } = trial
   if (approved) return ['an operator has approved it, so its health is not checked']
   return [
-    ...(unreadable === undefined ? [] : [`it does not roll back by itself: ${unreadable}`]),
+    ...(unreadable === undefined ? [] : [`it does not roll back by itself: ${wholeWords(unreadable)}`]),
     ...(keptCrashingBefore(trial) ? ['its crashes are ignored: the previous version kept crashing too'] : []),
     ...(missedBefore ? ['its probes are ignored: the previous version missed them too'] : [])
   ]

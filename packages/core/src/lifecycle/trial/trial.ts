@@ -22,8 +22,18 @@ import { stopOf } from '../../state/stop.js'
 import { callNoteOf, compactTrial, note, rememberTrial } from './trial-journal.js'
 import { trialPolicy } from '../../state/policy.js'
 import { setPhase, wakeAtMono, type Turn } from '../../state/turn.js'
+import { defined } from '../../primitives/defined.js'
 import { doubtWords } from '../../hosting/in-doubt.js'
 import { countTimeInDoubt, recordAnswers, whyRollbackNeedsPerson } from './trial-doubt.js'
+import {
+  ownWords,
+  wholeWords,
+  inSentence,
+  reasonCodeOf,
+  toStoredReason,
+  type Reason,
+  type Words
+} from '../../reason.js'
 
 /**
  * Decides the outcome of the current trial (§15).
@@ -44,15 +54,24 @@ export function endTrials(turn: Turn): void {
   if (missing === '') return
   const { trial } = progress
   const obstacle = whyRollbackNeedsPerson(state, progress.version, trial)
-  progress.reason = obstacle === undefined ? missing : `it does not roll back by itself: ${obstacle}; ${missing}`
+  progress.reason = obstacle === undefined ? missing : withObstacle(obstacle, missing)
   rememberTrial(turn, progress, trial)
   const { timeoutMs, idleCommitMs } = trialPolicy(state, progress.version)
   for (const atMs of [timeoutMs, idleCommitMs].map(ms => trial.begunMonoMs + ms))
     if (atMs > now.monoMs) wakeAtMono(turn, atMs)
 }
 
+function withObstacle(obstacle: Words, missing: Words): Words {
+  const lead = 'it does not roll back by itself'
+  const code = reasonCodeOf(missing) ?? reasonCodeOf(obstacle)
+  const words = `${lead}: ${ownWords(obstacle)}; ${ownWords(missing)}`
+  return code === undefined
+    ? words
+    : { code, words, withOutput: `${lead}: ${wholeWords(obstacle)}; ${wholeWords(missing)}` }
+}
+
 /** Explains why the version cannot be committed yet. Returns undefined if it is ready, or an empty string if the trial is over. */
-function missingForCommit(turn: Turn, progress: VersionProgress, watch: TrialWatch): string | undefined {
+function missingForCommit(turn: Turn, progress: VersionProgress, watch: TrialWatch): Words | undefined {
   const { state, now } = turn
   const { version } = progress
   const upgrade = state.lineage === undefined ? undefined : upgradeAt(state.log, state.lineage, version)
@@ -70,7 +89,7 @@ function missingForCommit(turn: Turn, progress: VersionProgress, watch: TrialWat
   const evidence = upgrade && missingEvidence(watch, policy, elapsedMs)
   const missing =
     missingHere(turn, progress, (upgrade?.stableMs ?? 0) + policy.waitMs) ??
-    (evidence && `not committed yet: ${evidence}`)
+    (evidence && inSentence(evidence, clause => `not committed yet: ${clause}`))
   const doubt = doubtWords(state, progress)
   if (missing === undefined && doubt !== undefined && !watch.wasInTime) {
     watch.wasInTime = true
@@ -78,14 +97,18 @@ function missingForCommit(turn: Turn, progress: VersionProgress, watch: TrialWat
   }
   const isInTime = policy.timeoutMs === 0 || elapsedMs < policy.timeoutMs || watch.approved || watch.wasInTime
   if (missing === undefined || isInTime)
-    return doubt === undefined ? (missing ?? missingWithoutTimeout(turn, version)) : `it is ${doubt}`
-  failTrial(turn, progress, `it could not be committed within ${durationWords(policy.timeoutMs)}: ${missing}`)
+    return doubt === undefined
+      ? (missing ?? missingWithoutTimeout(turn, version))
+      : inSentence(doubt, clause => `it is ${clause}`)
+  const words = `it could not be committed within ${durationWords(policy.timeoutMs)}`
+  failTrial(turn, progress, { code: 'trialTimeout', words, withOutput: `${words}: ${wholeWords(missing)}` })
   return progress.phase === 'trial' ? missing : ''
 }
 
-function missingHere(turn: Turn, progress: VersionProgress, stableMs: number): string | undefined {
+function missingHere(turn: Turn, progress: VersionProgress, stableMs: number): Words | undefined {
   const { state, now } = turn
-  if (state.host.status !== 'up') return `host process is down: ${state.host.lastError ?? 'it is starting'}`
+  if (state.host.status !== 'up')
+    return inSentence(state.host.lastError ?? 'it is starting', clause => `host process is down: ${clause}`)
   const stableAt = progress.watchedMonoMs + stableMs
   if (now.monoMs >= stableAt) return undefined
   wakeAtMono(turn, stableAt)
@@ -105,14 +128,14 @@ function missingWithoutTimeout({ state, now }: Turn, version: number): string | 
  * Handles a failed trial. The peer either rolls back, or keeps the new version and reports the failure. If the old version cannot read
  * the current state, the peer leaves the decision to the operator, because a rollback would make even more calls fail.
  */
-export function failTrial(turn: Turn, progress: VersionProgress, cause: string): void {
+export function failTrial(turn: Turn, progress: VersionProgress, cause: Reason): void {
   const { state } = turn
   const { version, trial: watch } = progress
   if (watch === undefined) return
   if (rollsBackByItself(state, version, watch)) return rollBack(turn, version, cause)
   if (watch.failure !== undefined) return
   watch.failure = progress.cause = cause
-  note(turn, version, { failure: cause })
+  note(turn, version, defined({ failure: wholeWords(cause), reason: toStoredReason(cause) }))
 }
 
 function rollsBackByItself(state: PeerState, version: number, watch: TrialWatch): boolean {
@@ -120,15 +143,16 @@ function rollsBackByItself(state: PeerState, version: number, watch: TrialWatch)
   return trialPolicy(state, version).onFailure === 'back' && canRollBack(state, version)
 }
 
-function heldWords(state: PeerState, version: number, cause: string): string {
+function heldWords(state: PeerState, version: number, cause: Reason): Reason {
   const remedies = canRollBack(state, version)
     ? `\`instar halt --local ${version}\` rolls it back, \`instar peer approve ${version}\` keeps it`
     : `it cannot be rolled back, so publish a repair; \`instar peer approve ${version}\` keeps it`
-  return `it is held on trial because it failed: ${toClause(cause)}; it needs a person: ${remedies}, \`resume ${version}\` checks again`
+  const withOutput = `it is held on trial because it failed: ${toClause(wholeWords(cause))}; it needs a person: ${remedies}, \`resume ${version}\` checks again`
+  return { code: cause.code, words: `${cause.words}; it needs a person`, withOutput }
 }
 
 /** Starts to roll back from a trial if the upgrade allows it (§8). Otherwise the peer keeps the version and reports the failure. */
-export function rollBack(turn: Turn, version: number, cause: string): void {
+export function rollBack(turn: Turn, version: number, cause: Reason): void {
   const { state } = turn
   const progress = state.versions.get(version)
   if (progress?.phase !== 'trial' || version !== state.running || state.lineage === undefined) return
@@ -137,7 +161,10 @@ export function rollBack(turn: Turn, version: number, cause: string): void {
   // A version that did not change the class can always be rolled back, because only the version number changes.
   if (!canRollBack(state, version)) {
     progress.cause = cause
-    progress.reason = `the upgrade cannot be rolled back, so it runs until another version replaces it: ${cause}`
+    progress.reason = inSentence(
+      cause,
+      clause => `the upgrade cannot be rolled back, so it runs until another version replaces it: ${clause}`
+    )
     return
   }
   // The old version starts at once, even if crashes of the new one have delayed the next restart.
@@ -149,19 +176,20 @@ export function rollBack(turn: Turn, version: number, cause: string): void {
  * Handles and reports a failed attempt to roll back (R18). The new version keeps serving until a retry succeeds. A failure caused by the
  * machine rather than the code does not increase the attempt count.
  */
-export function rollbackFailed(turn: Turn, cause: string, isResourceShortage: boolean): void {
+export function rollbackFailed(turn: Turn, cause: Reason, isResourceShortage: boolean): void {
   const { state } = turn
   const progress = state.versions.get(state.running)
   if (progress?.phase !== 'rollingBack') return
   if (!isResourceShortage) progress.attempt++
-  progress.reason = `${toClause(progress.cause ?? 'it rolls back')}; the rollback failed: ${toClause(cause)}`
-  if (!isRollbackRefused(state)) {
-    progress.reason += '; it is retried'
-    return
-  }
+  const first = progress.cause ?? 'it rolls back'
+  const isRetried = !isRollbackRefused(state)
+  const withOutput = `${toClause(wholeWords(first))}; the rollback failed: ${toClause(wholeWords(cause))}${isRetried ? '; it is retried' : ''}`
+  const reason = { code: 'rollbackFailed', words: `${ownWords(first)}; the rollback failed` } as const
+  progress.reason = { ...reason, withOutput }
+  if (isRetried) return
   const { version, phase, attempt } = progress
   const chainId = chainIdPrefix(state.log, version) ?? ''
-  turn.entries.push({ type: 'phase', version, chainId, phase, attempt, cause: progress.reason })
+  turn.entries.push({ type: 'phase', version, chainId, phase, attempt, cause: withOutput, reason })
 }
 
 /** Calls off the rollback of a program that does not start, because the old program does not start either. Returns whether it did. */
@@ -193,7 +221,7 @@ function canRollBack({ lineage, log }: PeerState, version: number): boolean {
 }
 
 /** Records that the version on trial has written data that the previous version cannot read (§8). */
-export function recordUnreadableData(turn: Turn, plan: number, cause: string): void {
+export function recordUnreadableData(turn: Turn, plan: number, cause: Reason): void {
   const { versions, running, host } = turn.state
   const progress = versions.get(running)
   // The report can arrive before the host switch finishes and the trial begins. Keep it until then.
@@ -201,7 +229,7 @@ export function recordUnreadableData(turn: Turn, plan: number, cause: string): v
   if (host.plan?.plan !== plan || progress?.phase !== 'trial' || progress.trial === undefined) return
   if (progress.trial.unreadable !== undefined) return
   progress.trial.unreadable = cause
-  note(turn, running, { unreadable: cause })
+  note(turn, running, { unreadable: wholeWords(cause) })
 }
 
 /** Stores the latest call statistics of a version. Also writes the baseline of a trial to the journal, once. */
@@ -238,7 +266,7 @@ function signalsOf<Call>({ figures, lastError, before = noCalls }: CallReport<Ca
 }
 
 /** Counts a crash against the version on trial, and starts its `stableMs` period again. Does nothing if the trial ignores crashes. */
-export function crashedOnTrial(turn: Turn, cause: string, call?: FailedCall): void {
+export function crashedOnTrial(turn: Turn, cause: Reason, call?: FailedCall): void {
   const { state } = turn
   const trial = state.versions.get(state.running)?.trial
   if (trial === undefined || trial.approved || trial.failure !== undefined) return

@@ -23,6 +23,7 @@ import { isStillAsking } from '../join.js'
 import { restMsOf, selfFacts } from '../schedule/schedule-inputs.js'
 import { beginMs, noteWaits, waitedMs } from '../schedule/wait-times.js'
 import { isEarly } from '../upgrade/upgrade.js'
+import { inSentence } from '../../reason.js'
 
 /** Returns the first gate that keeps this peer from running the candidate. The caller asks for the slot afterwards. */
 export function updateTurnGate(turn: Turn, progress: UpdateProgress, update: PublishedUpdate): GateState {
@@ -43,7 +44,11 @@ function ownGate(turn: Turn, progress: UpdateProgress, { version, schedule }: Pu
   wakeAtWall(turn, nextWindowMs(state, now))
   if (now.monoMs < progress.retryMonoMs) {
     wakeAtMono(turn, progress.retryMonoMs)
-    return closed('limit', '§1', `this machine cannot install it now: ${progress.cause ?? 'no cause is known'}`)
+    return closed(
+      'limit',
+      '§1',
+      inSentence(progress.cause ?? 'no cause is known', clause => `this machine cannot install it now: ${clause}`)
+    )
   }
   if (isChangingVersion(state))
     return closed('limit', 'R17', 'it waits until the upgrade of the service has ended here')

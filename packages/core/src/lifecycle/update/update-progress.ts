@@ -1,6 +1,6 @@
 // Stores, restores and announces the progress of updates of Instar.
 
-import { type AnnouncementContent, updatesMax } from '../../announcement/announcement.js'
+import { type AnnouncementContent, type ShowWords, explanationOf, updatesMax } from '../../announcement/announcement.js'
 import { chainIdPrefix } from '../../version-log/version-log.js'
 import { committedRelease } from '../../hosting/releases.js'
 import { type Phase, isStopped, occupiesLimit } from '../../phase.js'
@@ -9,6 +9,7 @@ import type { JournalEntry } from '../../state/journal-entries.js'
 import type { PeerState, UpdateProgress } from '../../state/state.js'
 import { type Turn, newProgress, newWaited, nextEffectId, wakeAtMono } from '../../state/turn.js'
 import type { Launch, UpdateTask } from '../../state/update.js'
+import { wholeWords, toStoredReason, fromStoredReason, type Reason } from '../../reason.js'
 
 /** Returns the progress of an update, and creates it if there is none. */
 export function updateProgressOf({ state, now }: Turn, version: number): UpdateProgress {
@@ -21,7 +22,7 @@ export function updateProgressOf({ state, now }: Turn, version: number): UpdateP
 }
 
 /** Changes the phase of an update, and writes it to the journal. `cause` is given only for a failure. */
-export function moveUpdate({ entries, now }: Turn, progress: UpdateProgress, phase: Phase, cause?: string): void {
+export function moveUpdate({ entries, now }: Turn, progress: UpdateProgress, phase: Phase, cause?: Reason): void {
   if (progress.phase === phase) return
   Object.assign(progress, { phase, cause, reason: cause, wait: undefined, sinceWallMs: now.wallMs })
   Object.assign(progress, { isRehearsed: false, schedule: undefined, freeSinceMs: undefined, waited: newWaited() })
@@ -33,7 +34,14 @@ export function moveUpdate({ entries, now }: Turn, progress: UpdateProgress, pha
 export function toUpdateEntry(progress: UpdateProgress): JournalEntry {
   const { version, chainId, phase, approved, held, goNow, passesPause } = progress
   const { cause, readyMs, afterResume, isExcused, before } = progress
-  const optional = defined({ cause, readyMs, afterResume, isExcused, before })
+  const optional = defined({
+    cause: wholeWords(cause),
+    reason: toStoredReason(cause),
+    readyMs,
+    afterResume,
+    isExcused,
+    before
+  })
   return { type: 'update', version, chainId, phase, approved, held, goNow, passesPause, ...optional }
 }
 
@@ -44,7 +52,8 @@ export function restoreUpdates(turn: Turn, entries: readonly JournalEntry[], lau
   for (const { type: _, ...record } of entries.filter(each => each.type === 'update')) {
     if (record.chainId !== chainIdPrefix(log, record.version)) continue
     const empty = newProgress(record.version, record.phase, turn.now.wallMs)
-    update.versions.set(record.version, { ...empty, ...record, reason: record.cause })
+    const cause = fromStoredReason(record.cause, record.reason)
+    update.versions.set(record.version, { ...empty, ...record, cause, reason: cause })
   }
   for (const progress of update.versions.values()) {
     if (!occupiesLimit(progress.phase) || progress.version === launch.trial?.version) continue
@@ -63,7 +72,7 @@ export function maybeStartTask(turn: Turn, progress: UpdateProgress, task: Updat
 }
 
 /** Returns the part of this peer's announcement on updates. Undefined if the peer has not opted in. */
-export function announcedUpdates(state: PeerState): AnnouncementContent['updates'] {
+export function announcedUpdates(state: PeerState, show: ShowWords): AnnouncementContent['updates'] {
   if (state.config.updates === undefined) return undefined
   const versions = [...state.update.versions.values()]
     .sort((a, b) => Number(isStopped(a.phase)) - Number(isStopped(b.phase)) || b.version - a.version)
@@ -74,7 +83,8 @@ export function announcedUpdates(state: PeerState): AnnouncementContent['updates
         version,
         chainId,
         phase,
-        ...defined({ reason: reason?.slice(0, 300), wait, afterResume, isExcused, isBlocked })
+        ...explanationOf(show, reason),
+        ...defined({ wait, afterResume, isExcused, isBlocked })
       }
     })
   return { committed: committedRelease(state), versions }

@@ -10,7 +10,6 @@ import { backoffMs } from '../../config.js'
 import { skipsSeries } from '../../descriptor/runtime.js'
 import { peersWhere } from '../../gates/count.js'
 import { askForSlot } from '../../gates/limit-gate.js'
-import { evaluatingReason } from '../../gates/schedule-gate.js'
 import { recentCrashes } from '../../health/crashes.js'
 import { errorPercentOf, errorsMin, hasRisen } from '../../health/error-rate.js'
 import { type PublishedUpdate, pendingUpdates } from '../../hosting/releases.js'
@@ -23,11 +22,12 @@ import type { PeerState, UpdateProgress } from '../../state/state.js'
 import { updateStopOf } from '../../state/stop.js'
 import { type Turn, wakeAtMono } from '../../state/turn.js'
 import { classesAt, updateAt } from '../../version-log/version-log.js'
-import { durationWords, toClause } from '../../words.js'
+import { durationWords } from '../../words.js'
 import { ensureBundle } from '../introduce/bundles.js'
 import { announcedWait } from '../upgrade/upgrade.js'
 import { updateTurnGate } from './update-gates.js'
 import { maybeStartTask, moveUpdate, updateProgressOf } from './update-progress.js'
+import { toReason, inSentence, reasonCodeOf, type Reason } from '../../reason.js'
 
 /** Moves the updates of Instar on. Call it before `driveSlots`. */
 export function driveUpdates(turn: Turn): void {
@@ -95,13 +95,15 @@ function prepare(turn: Turn, progress: UpdateProgress, update: PublishedUpdate, 
   moveUpdate(turn, progress, status === 'ready' ? 'waiting' : 'fetching')
   if (status !== 'ready') {
     progress.reason =
-      cause === undefined ? 'its archive is being fetched' : `its archive could not be fetched: ${toClause(cause)}`
+      cause === undefined
+        ? 'its archive is being fetched'
+        : inSentence(cause, clause => `its archive could not be fetched: ${clause}`)
     return
   }
   const isOpen = (gate: GateState): boolean => {
     // The short wait for each decision of the schedule is not worth an announcement.
-    if (!gate.open && !gate.reason.startsWith(evaluatingReason))
-      Object.assign(progress, { reason: gate.reason, wait: announcedWait(gate) })
+    if (!gate.open && reasonCodeOf(gate.why) !== 'evaluating')
+      Object.assign(progress, { reason: gate.why, wait: announcedWait(gate) })
     return gate.open
   }
   if (!isOpen(updateTurnGate(turn, progress, update))) return
@@ -138,22 +140,30 @@ function judgeCandidate(turn: Turn, progress: UpdateProgress): void {
   maybeStartTask(turn, progress, { step: 'leave', version })
 }
 
-function failureOfCandidate(turn: Turn, { version, before }: UpdateProgress): string | undefined {
+function failureOfCandidate(turn: Turn, { version, before }: UpdateProgress): Reason | undefined {
   const { state, now } = turn
   const { host, update, config, startedMonoMs } = state
   const { updateSilenceMs, transformMs } = config.timing
   const elapsedMs = now.monoMs - startedMonoMs
   if (elapsedMs < updateSilenceMs) wakeAtMono(turn, startedMonoMs + updateSilenceMs)
   else if (before?.hadContact === true && !update.hasProof)
-    return `it could not sync with another member and fetch from it within ${durationWords(updateSilenceMs)}`
+    return {
+      code: 'trialTimeout',
+      words: `it could not sync with another member and fetch from it within ${durationWords(updateSilenceMs)}`
+    }
   if (before?.wasServing !== true) return undefined
   // A program may take long for its first start.
   const downMs = host.status === 'down' ? elapsedMs : 0
   if (host.crashes >= 2 || downMs >= (host.failures > 1 ? updateSilenceMs : transformMs))
-    return `the service does not run under it: ${toClause(host.lastError ?? 'it does not start')}`
+    return inSentence(
+      host.lastError ?? toReason('notStarted', 'it does not start'),
+      clause => `the service does not run under it: ${clause}`
+    )
   const hasMoreErrors =
     update.calls.errors >= errorsMin && hasRisen(update.calls, before.calls, trialPolicy(state, version))
-  return hasMoreErrors ? `${errorPercentOf(update.calls)} % of the calls failed under it` : undefined
+  return hasMoreErrors
+    ? { code: 'errorRate', words: `${errorPercentOf(update.calls)} % of the calls failed under it` }
+    : undefined
 }
 
 function maybeCommit(turn: Turn, progress: UpdateProgress, stableMs: number): void {

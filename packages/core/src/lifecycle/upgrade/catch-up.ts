@@ -18,6 +18,7 @@ import { isLooping } from '../../hosting/supervise.js'
 import type { PeerState, VersionProgress, Walk } from '../../state/state.js'
 import { nextEffectId, progressOf, setPhase, wakeAtMono, type Turn } from '../../state/turn.js'
 import { maybeEvaluateSchedule } from './upgrade.js'
+import type { Words } from '../../reason.js'
 
 // A peer that has fallen behind upgrades through several versions in one host switch, which the code calls a *walk* (§14). A walk has one
 // rehearsal, and only its last version gets a trial. This is safe because other peers have already committed all of these versions.
@@ -57,7 +58,7 @@ export function catchUp(turn: Turn): boolean {
 }
 
 /** Prepares a multi-version upgrade. Returns a description of what is still missing, or undefined if the host switch can begin. */
-function prepareWalk(turn: Turn, walk: Walk): string | undefined {
+function prepareWalk(turn: Turn, walk: Walk): Words | undefined {
   const { state, now } = turn
   const steps = stepsTo(state, walk.to)
   for (const { progress } of steps) {
@@ -79,7 +80,7 @@ function prepareWalk(turn: Turn, walk: Walk): string | undefined {
   }
   const gates = steps.map(({ progress, upgrade }) => timeGate(state, progress, upgrade, now))
   const gate = gates.find(each => !each.open) ?? askForSlot(turn, walk.to)
-  return gate.open ? undefined : gate.reason
+  return gate.open ? undefined : gate.why
 }
 
 /** Whether a switch or a trial is in progress. If so, no other upgrade begins (§4). */

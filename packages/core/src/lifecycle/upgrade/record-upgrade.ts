@@ -9,6 +9,7 @@ import { resetCrashCounts } from '../../hosting/supervise.js'
 import { inheritProbeBaseline } from '../trial/probe.js'
 import { beginTrial } from '../trial/trial-journal.js'
 import { newProgress, progressOf, setPhase, type Turn } from '../../state/turn.js'
+import type { Reason } from '../../reason.js'
 
 // These functions change the running version after an upgrade or after a rollback. They run when a host switch finishes, when a restart
 // finds a finished switch, or when a version needs no switch because the class is unchanged.
@@ -48,7 +49,10 @@ export function leave(turn: Turn, version: number): void {
   const progress = progressOf(state, version)
   const { cause } = progress
   const { lineage } = state
-  const missed = `it has missed the commands of the trial of version ${version}`
+  const missed: Reason = {
+    code: 'missedCommands',
+    words: `it has missed the commands of the trial of version ${version}`
+  }
   if (lineage !== undefined) retireBelow(turn, lowestAfterRollback(state, lineage), missed)
   progress.attempt = 0
   state.running = rollbackTargetOf(state, version)

@@ -1,4 +1,4 @@
-import { durationWords, toClause } from '../../words.js'
+import { durationWords } from '../../words.js'
 import { readyMsDefault } from '../../descriptor/program.js'
 import { healthGate } from '../../gates/health-gate.js'
 import { askForSlot } from '../../gates/limit-gate.js'
@@ -29,6 +29,7 @@ import type { PeerState } from '../../state/state.js'
 import { nextEffectId, progressOf, setPhase, wakeAtMono, type Turn } from '../../state/turn.js'
 import { abortWalk, isWalkStopped, walkFailed, walkTo } from './multi-version-upgrade.js'
 import { compareWithRealStart } from '../introduce/rehearse-state.js'
+import { toReason, wholeWords, inSentence, type Words } from '../../reason.js'
 
 /**
  * Starts or replaces the host process whenever a phase change alters the versions that it must serve. Only one `switchHost` effect runs at
@@ -201,7 +202,10 @@ export function switched(turn: Turn, outcome: SwitchOutcome): void {
   }
   host.lastError = outcome.cause
   if (outcome.programFailed === true && !outcome.restored)
-    host.lastError += ' If it needs a server that is down, bring it back; the peer keeps trying.'
+    host.lastError = {
+      ...outcome.cause,
+      withOutput: `${wholeWords(outcome.cause)} If it needs a server that is down, bring it back; the peer keeps trying.`
+    }
   if (outcome.stateVersion !== undefined) host.stateVersion = outcome.stateVersion
   if (!outcome.restored) host.status = 'down'
   switchFailed(turn, switching, outcome)
@@ -270,7 +274,8 @@ function failsWithOld({ host }: PeerState, { object: { program } }: HostPlan): b
 }
 
 function excused(outcome: SwitchFailure): SwitchFailure {
-  return { ...outcome, transient: true, cause: `${toClause(outcome.cause)}; the old version does not start either.` }
+  const cause = inSentence(outcome.cause, clause => `${clause}; the old version does not start either`)
+  return { ...outcome, transient: true, cause: { ...cause, withOutput: `${wholeWords(cause)}.` } }
 }
 
 /** If the host fails to start twice, the newest uncommitted code in it has failed. This holds even if its health checks are off. */
@@ -288,7 +293,8 @@ function startFailed(turn: Turn, plan: HostPlan, outcome: SwitchFailure): void {
     return
   if (future === undefined) {
     const { trial } = progress
-    failTrial(turn, progress, `it does not start: ${cause}`)
+    const withOutput = `it does not start: ${wholeWords(cause)}`
+    failTrial(turn, progress, cause.code === 'failed' ? toReason('notStarted', withOutput) : { ...cause, withOutput })
     // After an exact rollback, the old program may fail on the files of the new one.
     if (progress.phase === 'rollingBack' && outcome.programFailed === true && plan.rollback?.by !== 'exact')
       progress.unstartedTrial = trial
@@ -325,6 +331,7 @@ function upgradeFailed(turn: Turn, version: number, outcome: SwitchFailure): voi
   setPhase(turn, version, 'waiting', { reason: retryReason(timing, progress.attempt, cause) })
 }
 
-export function retryReason(timing: Timing, attempt: number, cause: string): string {
-  return `attempt ${attempt} failed: ${toClause(cause)}; it is retried after ${durationWords(backoffMs(timing, attempt))}`
+export function retryReason(timing: Timing, attempt: number, cause: Words): Words {
+  const pause = durationWords(backoffMs(timing, attempt))
+  return inSentence(cause, clause => `attempt ${attempt} failed: ${clause}; it is retried after ${pause}`)
 }

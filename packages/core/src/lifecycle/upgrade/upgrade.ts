@@ -1,6 +1,6 @@
 import { waitsForMax, type AnnouncedWait } from '../../announcement/announcement.js'
 import { defined } from '../../primitives/defined.js'
-import { durationWords, toClause } from '../../words.js'
+import { durationWords } from '../../words.js'
 import { functionsOf, type Schedule } from '../../descriptor/schedule.js'
 import { mayBypassStrategy, nextWindowMs, overdueFromMs, scheduleOf } from '../../gates/schedule-gate.js'
 import { firstClosed } from '../../gates/all-gates.js'
@@ -27,6 +27,7 @@ import type { PeerState, VersionProgress } from '../../state/state.js'
 import { nextEffectId, progressOf, setPhase, wakeAtMono, wakeAtWall, type Turn } from '../../state/turn.js'
 import { restMsOf, scheduleInputs } from '../schedule/schedule-inputs.js'
 import { noteWaits } from '../schedule/wait-times.js'
+import { inSentence } from '../../reason.js'
 
 /**
  * Begins the upgrade to the next version if all four checks (trust, health, limit and schedule) allow it. Otherwise records the reason for
@@ -67,7 +68,7 @@ export function decideUpgrade(turn: Turn): void {
   const rehearsal = rehearseBeforeUpgrade(turn, progress)
   const closed = firstClosed(state, progress, now)
   const gate = closed?.gate === 'limit' ? undefined : closed
-  const reason = rehearsal ?? (gate === undefined ? undefined : withPause(state, progress, gate.reason))
+  const reason = rehearsal ?? (gate === undefined ? undefined : withPause(state, progress, gate.why))
   if (reason !== undefined) {
     const wait = rehearsal === undefined && gate !== undefined ? { wait: announcedWait(gate) } : {}
     setPhase(turn, version, 'waiting', { reason, ...wait })
@@ -80,7 +81,10 @@ export function decideUpgrade(turn: Turn): void {
     return
   }
   if (host.switching === undefined && host.status === 'down' && !isLooping(turn)) {
-    const reason = `the host process is down: ${toClause(host.lastError ?? 'it is starting')}; the upgrade waits for it`
+    const reason = inSentence(
+      host.lastError ?? 'it is starting',
+      clause => `the host process is down: ${clause}; the upgrade waits for it`
+    )
     setPhase(turn, version, 'waiting', { reason })
     return
   }
@@ -109,7 +113,7 @@ function beginUpgrade(turn: Turn, progress: VersionProgress): void {
     return
   }
   const limit = askForSlot(turn, version)
-  if (!limit.open) return setPhase(turn, version, 'waiting', { reason: limit.reason, wait: announcedWait(limit) })
+  if (!limit.open) return setPhase(turn, version, 'waiting', { reason: limit.why, wait: announcedWait(limit) })
   setPhase(turn, version, 'preparing', pauseReason(state, progress))
   // The restart backoff applies only to the old version's host, so the new version's host starts immediately.
   if (host.status === 'down') host.retryMonoMs = now.monoMs
@@ -212,7 +216,10 @@ export function scheduleEvaluated(turn: Turn, progress: VersionProgress, outcome
     const pauseMs = backoffMs(turn.state.config.timing, failuresCount)
     progress.schedule = {
       decision: 'wait',
-      reason: `the schedule could not be evaluated: ${toClause(outcome.cause)}; retrying after ${durationWords(pauseMs)}`,
+      reason: inSentence(
+        outcome.cause,
+        clause => `the schedule could not be evaluated: ${clause}; retrying after ${durationWords(pauseMs)}`
+      ),
       lookAgainAtMs: wallMs + pauseMs,
       lookAgainMonoMs: monoMs + pauseMs,
       keptUntilMonoMs: monoMs + pauseMs,

@@ -8,8 +8,7 @@ import {
   type CallErrorDetail,
   type VersionRoute,
   type Token,
-  type CallerIdentity,
-  withoutQuotation
+  type CallerIdentity
 } from '@instar/core'
 import type { HostPort } from '@instar/host'
 import type { CallHeader, Cancellation } from '@instar/rpc'
@@ -163,7 +162,7 @@ function byState(route: VersionRoute, routes: Routes, retryAfterMs: number): Rou
       return { refusal: notYet(message, routes, retryAfterMs), news: false }
     }
     case 'retired': {
-      const cause = route.cause && withoutQuotation(route.cause)
+      const { cause } = route
       const why = cause === undefined ? '' : `, because ${cause}`
       const message = `version ${version} of ${className} is retired here${why}: ${servedText(routes)}`
       const detail = { ...describe(routes, message), ...defined({ reason: cause }) }

@@ -4,7 +4,9 @@ import {
   type CodeRef,
   type ScheduleDecision,
   type ScheduleInputs,
-  type Strategy
+  type Strategy,
+  toReason,
+  type Reason
 } from '@instar/core'
 import { evaluate, wait } from '@instar/scheduler'
 
@@ -13,7 +15,7 @@ export { ScheduleSandbox } from './sandbox.js'
 /** The decision of a schedule, or why it has none. */
 export type Evaluated = { readonly of: 'evaluateSchedule' } & (
   | { readonly ok: true; readonly decision: ScheduleDecision }
-  | { readonly ok: false; readonly cause: string }
+  | { readonly ok: false; readonly cause: Reason }
 )
 
 const unanswered = wait('the scheduling function has not answered')
@@ -52,8 +54,8 @@ export async function evaluateSchedule(
     const decision = evaluate(strategy, inputs, timeIn, code => answers.get(code) ?? unanswered)
     return cause === undefined || decision.decision === 'upgrade' || decision.kind === 'failures'
       ? { of, ok: true, decision }
-      : { of, ok: false, cause }
+      : { of, ok: false, cause: toReason('failed', cause) }
   } catch (thrown) {
-    return { of, ok: false, cause: messageOf(thrown) }
+    return { of, ok: false, cause: toReason('failed', messageOf(thrown)) }
   }
 }

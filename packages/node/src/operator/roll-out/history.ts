@@ -6,7 +6,6 @@ import {
   announcedProgress,
   entryOf,
   errorCodeOf,
-  evaluatingReason,
   isAdmitted,
   reportsFailure,
   stateOf,
@@ -138,7 +137,7 @@ export class HistoryRecorder {
   withSteps(content: AnnouncementContent): AnnouncementContent {
     const { peer } = this.#init.state().config
     this.changed()
-    this.#record(peer, content)
+    this.#record(peer, this.#init.state().announcedWithOutput ?? content)
     const movedMs = ({ version }: Release): number => this.movedMs(peer, version) ?? 0
     const latest = this.#releases.toSorted((a, b) => movedMs(a) - movedMs(b)).at(-1)
     const steps = latest?.peers.get(peer) ?? []
@@ -207,9 +206,10 @@ export class HistoryRecorder {
       const before = peers.get(peer) ?? []
       if (before.length === 0 && (running > version || peers.size >= peersOfReleaseMax)) continue
       const steps = withAnnouncedSteps(before, announced, entryOf(log, version).descriptor, nowMs)
-      const { kind, detail: reason = '' } = standingIn(log, withUpdate(log, announced, version), version)
+      const shown = withUpdate(log, announced, version)
+      const { kind, detail: reason = '' } = standingIn(log, shown, version)
       // Almost every wait ends with this reason, which would hide the real one.
-      const detail = reason.startsWith(evaluatingReason) ? '' : reason
+      const detail = shown.versions.some(each => each.version === version && each.code === 'evaluating') ? '' : reason
       const last = steps.at(-1)
       if (last?.[1] === kind)
         steps[steps.length - 1] = [last[0], kind, running > version ? last[2] : running, detail || last[3]]

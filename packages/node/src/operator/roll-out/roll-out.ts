@@ -118,7 +118,7 @@ function membersOf({ state, now }: Knowledge): Member[] {
     announced: entry.announcement,
     reachable: isLive(entry)
   }))
-  const { announced, config } = state
+  const { announcedWithOutput: announced, config } = state
   return announced === undefined ? others : [{ peer: config.peer, announced, reachable: true }, ...others]
 }
 

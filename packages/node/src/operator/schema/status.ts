@@ -56,6 +56,7 @@ const versionStatusSchema = z.object({
   title: z.string(),
   phase: z.enum(phases),
   reason: z.string().optional().describe('Why the version waits or has failed.'),
+  code: z.string().optional().describe('The kind of `reason`, such as `migration`. Most waits have none.'),
   doubt,
   since: isoTime.describe('When the phase began at this peer.'),
   instar: z
@@ -237,6 +238,7 @@ export const neighbourStatusSchema = z.object({
       version,
       phase: z.enum(phases),
       reason: z.string().optional(),
+      code: z.string().optional(),
       doubt,
       hasFailed: z
         .literal(true)

@@ -1,6 +1,6 @@
 import { once } from 'node:events'
 import { isDeepStrictEqual } from 'node:util'
-import { defined, foldersOf, InstarError, limitGate, type PeerState } from '@instar/core'
+import { defined, foldersOf, InstarError, limitGate, type PeerState, wholeWords } from '@instar/core'
 import { endpointBoundBy, type HostManager } from '@instar/host'
 import type { Logger } from 'pino'
 import type { FolderVolumes } from '@instar/simulator-runtime/host'
@@ -107,6 +107,6 @@ function whyPending(state: Readonly<PeerState>): string | undefined {
   if (host.switching !== undefined) return 'A new host process is starting.'
   const limit = limitGate(state, 'restart', readNow())
   if (host.status === 'up' && host.lastError === undefined && !limit.open)
-    return `It restarts with the new values when its group allows that: ${limit.reason}.`
-  return host.lastError ?? 'No host process has started with the stored values.'
+    return `It restarts with the new values when its group allows that: ${wholeWords(limit.why)}.`
+  return wholeWords(host.lastError) ?? 'No host process has started with the stored values.'
 }

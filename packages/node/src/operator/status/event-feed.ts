@@ -1,4 +1,4 @@
-import { defined, setNewest, type PeerState, type Phase } from '@instar/core'
+import { defined, setNewest, type PeerState, type Phase, wholeWords } from '@instar/core'
 import type { ControlEvent } from '../schema/events.js'
 import type { NeighbourStatus, PeerStatus } from '../schema/status.js'
 import { shownVersions } from './updates-shown.js'
@@ -75,7 +75,8 @@ export class EventFeed {
   }
 
   #reportPhases(areReasonsDue: boolean): void {
-    for (const { version, phase, reason } of shownVersions(this.#init.state())) {
+    for (const { version, phase, reason: why } of shownVersions(this.#init.state())) {
+      const reason = wholeWords(why)
       const reported = this.#phases.get(version)
       if (reported?.phase === phase && (reported.reason === reason || !areReasonsDue)) continue
       if (reported?.phase === phase) this.#reasonsDueMs = this.#init.monoMs() + reasonsEveryMs

@@ -8,7 +8,8 @@ import {
   toClause,
   type Group,
   type Now,
-  type PeerState
+  type PeerState,
+  wholeWords
 } from '@instar/core'
 import type { PeerStatus } from '../schema/status.js'
 import { admissionCommand, isLost } from './silent-peers.js'
@@ -38,7 +39,7 @@ export function groupProblems(state: Readonly<PeerState>, now: Now): string[] {
     return `${stopped} If that is for good, ${leaveCommand(group, lost)} lets the others go on.`
   })
   if (view.self.slot.standing !== 'behind') return problems
-  const cause = toClause(state.slots.check.last?.cause ?? 'its checks pass and fail by turns')
+  const cause = toClause(wholeWords(state.slots.check.last?.cause) ?? 'its checks pass and fail by turns')
   return [...problems, `The program does not catch up with its cluster, so this member counts as down: ${cause}.`]
 }
 

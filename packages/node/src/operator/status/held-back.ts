@@ -18,7 +18,8 @@ import {
   type PeerState,
   type VersionProgress,
   toClause,
-  bundlesOfVersion
+  bundlesOfVersion,
+  wholeWords
 } from '@instar/core'
 import type { FetchProgress } from '@instar/network'
 import { revokeCommand } from './silent-peers.js'
@@ -49,7 +50,7 @@ export function bundleProblems(
   return [...bundles].flatMap(([bundle, { status, cause }]) => {
     const fetch = fetches.get(bundle)
     const isArriving = fetch !== undefined && fetch.done > 0 && fetch.reason === undefined
-    const reason = fetch?.isStalled === true ? fetch.reason : cause
+    const reason = fetch?.isStalled === true ? fetch.reason : wholeWords(cause)
     if (status !== 'fetching' || isArriving || reason === undefined) return []
     const missing = `Bundle ${bundle.slice(0, 12)}… is not here yet: ${toClause(reason)}.`
     const user = log.find(({ descriptor }) => bundlesOfVersion(descriptor).includes(bundle))
@@ -71,7 +72,7 @@ function inDoubt(state: Readonly<PeerState>, progress: VersionProgress): string[
   // No answer of the operator would let a halted version go on.
   if (progress.phase !== 'trial' && haltOrForkOf(state, progress.version) !== undefined) return []
   const words = doubtWords(state, progress)
-  return words === undefined ? [] : [`Version ${progress.version} is ${words}.`]
+  return words === undefined ? [] : [`Version ${progress.version} is ${wholeWords(words)}.`]
 }
 
 /** Reports a version that is blocked at this peer because too many other peers have left it (§1). */

@@ -109,7 +109,7 @@ function waitedFor(
 function versionsShown(
   { log, running }: Readonly<PeerState>,
   { versions: ofService, pastFailures, updates }: Announcement
-): readonly Pick<Announcement['versions'][number], 'version' | 'phase' | 'reason' | 'hasFailed' | 'doubt'>[] {
+): readonly Pick<Announcement['versions'][number], 'version' | 'phase' | 'reason' | 'code' | 'hasFailed' | 'doubt'>[] {
   const versions =
     updates === undefined ? ofService : [...ofService.filter(each => !updateAt(log, each.version)), ...updates.versions]
   if (pastFailures === undefined) return versions
@@ -204,10 +204,10 @@ function neighbourStatus(
     running: announcement.running.version,
     floor: announcement.floor,
     ...defined({ served: announcement.served }),
-    versions: versionsShown(state, announcement).map(({ version, phase, reason, hasFailed, doubt }) => ({
+    versions: versionsShown(state, announcement).map(({ version, phase, reason, code, hasFailed, doubt }) => ({
       version,
       phase,
-      ...defined({ reason, hasFailed, doubt })
+      ...defined({ reason, code, hasFailed, doubt })
     })),
     lastHeardMs: silentForMs(entry, now.monoMs),
     reachable: isLive(entry),

@@ -3,8 +3,11 @@ import type { SharedOutput, Sync } from '@instar/network'
 import type { Why } from '../schema/why.js'
 
 /** Returns the whole reasons of this peer and the last lines of its failed program, for a member that asks. */
-export function sharedOutputOf({ announced, running }: Readonly<PeerState>, output: Why['output']): SharedOutput {
-  const reasons = (announced?.versions ?? []).flatMap(({ version, reason, doubt }) => {
+export function sharedOutputOf(
+  { announcedWithOutput, running }: Readonly<PeerState>,
+  output: Why['output']
+): SharedOutput {
+  const reasons = (announcedWithOutput?.versions ?? []).flatMap(({ version, reason, doubt }) => {
     const text = doubt ?? reason
     return text === undefined ? [] : { version, text }
   })

@@ -1,4 +1,4 @@
-import { defined } from '@instar/core'
+import { defined, wholeWords } from '@instar/core'
 import {
   type HostManager,
   type StateRehearsalProgress,
@@ -121,7 +121,7 @@ export class StatusReporter {
             })),
         uptimeMs: hostStats?.uptimeMs ?? 0,
         heldCalls: hostStats?.held.calls ?? 0,
-        ...defined({ stateBytes, unready: init.watchdog.problem, lastError: hostState.lastError })
+        ...defined({ stateBytes, unready: init.watchdog.problem, lastError: wholeWords(hostState.lastError) })
       },
       endpoints: init.endpoints.status(),
       programLimits: config.allowPrograms ? init.launcher.status() : undefined,

@@ -31,7 +31,9 @@ import {
   phaseWords,
   toClause,
   bundlesOfVersion,
-  updateAt
+  updateAt,
+  wholeWords,
+  reasonCodeOf
 } from '@instar/core'
 import { fallbackProblems } from '@instar/host'
 import type { FetchProgress, BannedPeer, Contacts } from '@instar/network'
@@ -166,7 +168,12 @@ function versionStatus(
     version,
     title: entryOf(state.log, version).descriptor.title,
     phase,
-    ...defined({ reason, doubt: doubtOf(progress), instar: updateAt(state.log, version)?.release }),
+    ...defined({
+      reason,
+      code: reasonCodeOf(progress.reason ?? progress.cause),
+      doubt: wholeWords(doubtOf(progress)),
+      instar: updateAt(state.log, version)?.release
+    }),
     since: new Date(progress.sinceWallMs).toISOString(),
     held: progress.held || effectivePolicy(state).hold !== false,
     ...defined({ progress: shown, trial: trial && toTrialStatus(trial), lastPauseMs: pause }),
@@ -181,7 +188,9 @@ export function shownPhase(
   { version, phase, reason, cause }: VersionProgress
 ): Pick<VersionStatus, 'phase' | 'reason'> {
   const replaced = phase === 'committed' && version < running ? supersededWords(log, version) : undefined
-  return replaced === undefined ? { phase, reason: reason ?? cause } : { phase: 'superseded', reason: replaced }
+  return replaced === undefined
+    ? { phase, reason: wholeWords(reason ?? cause) }
+    : { phase: 'superseded', reason: replaced }
 }
 
 /** Copies the report of a trial. The types of the control API need mutable arrays. */
@@ -241,7 +250,7 @@ function buildingShown(build: BuildProgress | undefined): VersionStatus['progres
 
 function crashLoopStatus(state: Readonly<PeerState>): Pick<HostStatus, 'crashLoop'> {
   const loop = crashLoopOf(state, monoMs())
-  return defined({ crashLoop: loop && crashLoopWords(loop) })
+  return defined({ crashLoop: loop && wholeWords(crashLoopWords(loop)) })
 }
 
 function problemsOf(state: Readonly<PeerState>, from: StatusSources): string[] {
@@ -255,11 +264,11 @@ function problemsOf(state: Readonly<PeerState>, from: StatusSources): string[] {
   if (loop !== undefined) {
     const standing = state.versions.get(state.running)?.phase === 'trial' ? 'on trial' : 'committed'
     problems.push(
-      `Version ${state.running} is ${standing}, and ${crashLoopWords(loop)}. Release a repair, or run \`instar revert\`.`
+      `Version ${state.running} is ${standing}, and ${wholeWords(crashLoopWords(loop))}. Release a repair, or run \`instar revert\`.`
     )
   }
-  if (host.status === 'down' && host.lastError !== undefined && host.lastError !== loop?.cause)
-    problems.push(`The host process is not running: ${host.lastError}`)
+  if (host.status === 'down' && host.lastError !== undefined && wholeWords(host.lastError) !== wholeWords(loop?.cause))
+    problems.push(`The host process is not running: ${wholeWords(host.lastError)}`)
   problems.push(...bundleProblems(state, from.fetches))
   for (const { version, phase, cause, lack, trial, attempt, reason, leftOut } of state.versions.values()) {
     if (version > state.running && leftOut === 'untilUpgrade')
@@ -268,23 +277,23 @@ function problemsOf(state: Readonly<PeerState>, from: StatusSources): string[] {
       )
     if (phase === 'introduceFailed' || phase === 'failed' || phase === 'rolledBack') {
       problems.push(
-        `Version ${version} does not work here (${phaseWords(phase)}): ${toClause(cause ?? 'no cause is known')}. \`instar resume --local ${version}\` tries it again.`
+        `Version ${version} does not work here (${phaseWords(phase)}): ${toClause(wholeWords(cause) ?? 'no cause is known')}. \`instar resume --local ${version}\` tries it again.`
       )
     } else if (phase === 'rollingBack' && attempt > 0) {
       const help = isRollbackRefused(state)
         ? ` The peer has given up, and keeps running it. Release a version with \`--supersedes ${version}\`, or try again with \`instar resume --local ${version}\`.`
         : ''
       problems.push(
-        `Version ${version} cannot be rolled back here: ${toClause(reason ?? cause ?? 'no cause is known')}.${help}`
+        `Version ${version} cannot be rolled back here: ${toClause(wholeWords(reason ?? cause) ?? 'no cause is known')}.${help}`
       )
     } else if (trial?.failure !== undefined) {
       problems.push(
-        `Version ${version} is on trial here and failed: ${trial.failure}. It needs a person: \`instar halt --local ${version}\` rolls it back if that is possible; \`instar peer approve ${version}\` keeps it; a repair replaces it.`
+        `Version ${version} is on trial here and failed: ${wholeWords(trial.failure)}. It needs a person: \`instar halt --local ${version}\` rolls it back if that is possible; \`instar peer approve ${version}\` keeps it; a repair replaces it.`
       )
     } else if (lack !== undefined) {
       problems.push(`Version ${version} is blocked at this peer: ${lack.words}.`)
     } else if (phase === 'waiting' && cause !== undefined) {
-      problems.push(`The last attempt to upgrade to version ${version} failed: ${cause}`)
+      problems.push(`The last attempt to upgrade to version ${version} failed: ${wholeWords(cause)}`)
     }
   }
   return problems

@@ -14,7 +14,8 @@ import {
   toClause,
   updateAt,
   updateProgressIn,
-  updateStopOf
+  updateStopOf,
+  wholeWords
 } from '@instar/core'
 
 /** Returns the progress of all versions at this peer, in ascending order. Retired versions are included. */
@@ -58,9 +59,9 @@ export function updateProblems({ update, config }: Readonly<PeerState>): string[
     const name = `The update of Instar in version ${version}`
     if (version < newestBegun) return []
     if (isFailurePhase(phase))
-      return `${name} has failed here: ${toClause(cause ?? 'no cause is known')}. \`instar resume --local ${version}\` tries it again.`
+      return `${name} has failed here: ${toClause(wholeWords(cause) ?? 'no cause is known')}. \`instar resume --local ${version}\` tries it again.`
     if (wait?.kind === 'failures')
-      return `${name} waits: ${reason}. Release another update, or go on with \`instar resume ${version}\`.`
-    return phase === 'waiting' && cause !== undefined ? `${name} is blocked at this peer: ${cause}.` : []
+      return `${name} waits: ${wholeWords(reason)}. Release another update, or go on with \`instar resume ${version}\`.`
+    return phase === 'waiting' && cause !== undefined ? `${name} is blocked at this peer: ${wholeWords(cause)}.` : []
   })
 }

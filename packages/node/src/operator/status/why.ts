@@ -29,7 +29,8 @@ import {
   phaseWords,
   silentForMs,
   pendingUpdates,
-  serviceHaltOf
+  serviceHaltOf,
+  wholeWords
 } from '@instar/core'
 import { type Fault, fallbackReason } from '@instar/host'
 import { isNewcomer } from './admission-status.js'
@@ -174,7 +175,7 @@ function blockedWords(state: Readonly<PeerState>, { version, phase, reason }: Ve
     if (hasFailed || serviceHaltOf(state, earlier) !== undefined)
       return `It is blocked by version ${earlier}, which ${hasFailed ? 'has failed here' : 'is halted'}. The authors can supersede both with \`instar release\`, or try again with \`instar resume ${earlier}\`.`
     if (earlier > state.running && reason === undefined && state.walk === undefined)
-      return `Version ${earlier} comes first (${progress.reason ?? phaseWords(progress.phase)}).`
+      return `Version ${earlier} comes first (${wholeWords(progress.reason) ?? phaseWords(progress.phase)}).`
   }
   return undefined
 }
@@ -191,7 +192,7 @@ function gateReason(gate: GateReason['gate'], state: GateState, progress: Versio
   return {
     gate,
     open: false,
-    reason: state.reason,
+    reason: wholeWords(state.why),
     kind: state.cause.kind,
     ...untilOf(state.cause),
     waitsForCount: state.waitsFor.length,
