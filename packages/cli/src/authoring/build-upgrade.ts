@@ -1,259 +1,29 @@
-import type { BuiltBundle, ProgramFiles } from '@instar/bundler'
-import {
-  defined,
-  toIsoEnd,
-  appendVersion,
-  classesAt,
-  InstarError,
-  soakMsOf,
-  type ClassUpgrade,
-  type Descriptor,
-  type VersionLog,
-  builtRuntime,
-  updateAt
-} from '@instar/core'
-import { type PeerStatus } from '@instar/node/control'
+import { classesAt, InstarError } from '@instar/core'
 import type { Proposal } from '@instar/signer'
-import type { UpgradeTerms } from '../options/upgrade.js'
 import type { ReadTrust } from '../trust/read-trust.js'
-import { admittedPeersOf, assertNotBlocked, livePeersOf } from '../trust/roll-out.js'
-import { assertCallsServed, lowestServedOf } from './affected-callers.js'
-import { withoutUpgrade, type PublishedClasses } from './build-class.js'
-import { type BuiltSchedule, flawOfSchedule } from './build-schedule.js'
-import { changeOf, healthOf, patchOf, type ClassChange } from './class-change.js'
-import { assertNotRepeated, contractHash, linkContracts } from './link-contracts.js'
-import { routelessBundle, routelessClass } from './program-folder.js'
-import { rollbackModeOf } from './rollback.js'
-import {
-  assertNotOlderCode,
-  assignStarts,
-  startsWithoutUpgrade,
-  versionsAbove,
-  type BuiltStart,
-  type StartModule
-} from './superseding.js'
-import { twinHints } from './twin-hints.js'
+import { flawOfSchedule } from './build-schedule.js'
+import type { Draft, Knowledge } from './draft-upgrade.js'
 
 /** What the local peer knows about the network. */
-export interface NetworkView {
+export interface NetworkView extends Knowledge {
   readonly trust: ReadTrust
-  readonly log: VersionLog
-  readonly status: PeerStatus
-  readonly published: Pick<PublishedClasses, 'at'>
 }
 
-export interface UpgradeInit extends UpgradeTerms, NetworkView {
-  readonly title: string
-  readonly schedule: BuiltSchedule
-  readonly nowMs: number
-  /** Whether the new version only brings back earlier code. */
-  readonly reverts?: Descriptor['reverts']
-  readonly modules: readonly StartModule[]
-  /** The lowest version from which peers upgrade. The new version supersedes all later ones (§4). */
-  readonly lowest: number
-}
-
-export interface BuiltUpgrade {
-  readonly descriptor: Descriptor
-  /** All versions, with the new one as the last. */
-  readonly log: VersionLog
+export interface BuiltUpgrade extends Draft {
   readonly proposal: Proposal
-  readonly bundles: readonly BuiltBundle[]
-  readonly programFiles: readonly ProgramFiles[]
-  readonly hints: readonly string[]
 }
 
-/** Builds the bundles, descriptor and proposal of the version after the peer's newest trusted version. Writes no files. */
-export async function buildUpgrade(init: UpgradeInit): Promise<BuiltUpgrade> {
-  const { admissionOf, nextVersionFields, propose } = await import('@instar/signer')
-  const { log, lowest, status } = init
-  const { trusted } = init.trust
-  const { version } = nextVersionFields(trusted.state)
-  const built = await assignStarts(init.modules, init, async (module, start) => {
-    const change = await changeAt(module, start, init)
-    const health = healthOf(module, change, init.health)
-    return { ...change, hints: [...module.hints, ...change.hints], ...defined({ health }) }
-  })
-  await assertOneContract(init.modules)
-  const missing = startsWithoutUpgrade(built, log, lowest)
-  const draft: Descriptor = {
-    format: 1,
-    ...nextVersionFields(trusted.state),
-    title: init.title,
-    notes: init.notes,
-    createdAt: new Date(init.nowMs).toISOString(),
-    runtime: builtRuntime,
-    supersedes: versionsAbove(log, lowest),
-    ...defined({
-      withoutUpgradeFrom: missing.length === 0 ? undefined : missing,
-      reverts: init.reverts
-    }),
-    classes: built.map(({ start, module, change }) => ({
-      ...defined({ from: start === log.length ? undefined : start }),
-      ...classUpgradeOf(module, change, classesAt(log, start), init)
-    }))
-  }
-  const descriptor = withContracts(draft, built, init)
-  const extended = appendVersion(log, descriptor)
-  assertCallsServed(extended, admittedPeersOf(status))
-  assertNotBlocked(extended, status)
-  const around = {
-    nowMs: init.nowMs,
-    classes: [...classesAt(extended, version).keys()],
-    groups: [...admissionOf(trusted.state).groups.values()]
-  }
+/** Checks the schedules of a draft against the signed groups, and adds the proposal. Writes no files. @throws InstarError BadInput */
+export async function proposeDraft(draft: Draft, trust: ReadTrust): Promise<BuiltUpgrade> {
+  const { admissionOf, propose } = await import('@instar/signer')
+  const { descriptor, log, bundles } = draft
+  const [trusted, nowMs] = [trust.trusted.state, Date.parse(descriptor.createdAt)]
+  const classes = [...classesAt(log, descriptor.version).keys()]
+  const groups = [...admissionOf(trusted).groups.values()]
   for (const { schedule, stableMs } of descriptor.classes) {
-    const flaw = flawOfSchedule(schedule, { ...around, stableMs })
+    const flaw = flawOfSchedule(schedule, { nowMs, classes, groups, stableMs })
     if (flaw !== undefined) throw new InstarError('BadInput', flaw)
   }
-  const code = [...built.map(each => each.module.built), ...init.schedule.bundles]
-  const bundles = [...new Map(code.map(each => [each.bundle, each])).values()]
   const manifests = bundles.map(each => each.manifest)
-  const proposal = propose('upgrade', { descriptor, manifests }, { trusted: trusted.state, nowMs: init.nowMs })
-  const files = init.modules.flatMap(each => each.builtProgram?.bundles ?? [])
-  const programFiles = [...new Map(files.map(each => [each.bundle, each])).values()]
-  const lowestServed = livePeersOf(status).reduce(
-    (low, each) => Math.min(low, each.served?.[0] ?? low),
-    status.joined ? status.running.version : log.length
-  )
-  const hints = [
-    ...built.flatMap(({ change }) => change.hints),
-    ...missing.map(
-      each =>
-        `No live peer runs version ${each}, so the new code gets the state of version ${lowest}, without the changes of version ${each}.`
-    ),
-    ...descriptor.supersedes
-      .filter(each => updateAt(log, each) !== undefined)
-      .map(
-        each =>
-          `This also supersedes the update of Instar in version ${each}. If peers still need it, release it again.`
-      ),
-    ...twinHints(extended, lowestServed),
-    ...init.schedule.hints
-  ]
-  return { descriptor, log: extended, proposal, bundles, programFiles, hints: [...new Set(hints)] }
-}
-
-/** Adds the called contracts to a descriptor. This comes last, because a class may call a contract of the same release. */
-function withContracts(draft: Descriptor, built: readonly BuiltStart[], { log, status }: NetworkView): Descriptor {
-  const drafted = appendVersion(log, draft)
-  const classes = draft.classes.map((upgrade, i) => {
-    const lowest = lowestServedOf(drafted, upgrade.newClass, admittedPeersOf(status))
-    return linkContracts(drafted, upgrade, (built[i] as BuiltStart).module, lowest)
-  })
-  return { ...draft, classes }
-}
-
-/** All peers must serve the same contract at the new version, whichever version they come from. */
-async function assertOneContract(modules: readonly StartModule[]): Promise<void> {
-  const { compareContracts } = await import('@instar/bundler')
-  for (const module of modules) {
-    const first = modules.find(each => each.facts.newClass === module.facts.newClass) ?? module
-    const { difference } = compareContracts(first.facts.contract, module.facts.contract)
-    if (difference !== undefined)
-      throw new InstarError(
-        'BadInput',
-        `${module.source} must lead to the same contract as ${first.source}, but ${difference}.`
-      )
-  }
-}
-
-/** Determines what a module changes for the peers that run version `start`. */
-async function changeAt(module: StartModule, start: number, init: UpgradeInit): Promise<ClassChange> {
-  const { log, published } = init
-  const { facts } = module
-  const known = new Map([...classesAt(log, start)].map(([name, { state }]) => [name, state]))
-  const isNamed = module.from !== undefined
-  const patch = async (code: StartModule): Promise<ClassChange> => {
-    const change = await patchOf(code, { ...(await published.at(facts.newClass, start)).facts, version: start })
-    if (!isNamed) assertNotOlderCode(code, log, start)
-    return change
-  }
-  const isFirstContract =
-    facts.program !== undefined &&
-    classesAt(log, start).get(routelessClass)?.bundle === (await routelessBundle()).bundle &&
-    (known.size === 1 || (facts.oldClass ?? facts.newClass) === routelessClass)
-  // The first module of a program that began as a folder only describes routes that the program already has, and names the class.
-  if (isFirstContract) {
-    const compatible = facts.kind === 'class' || facts.compatible
-    return changeOf({ ...module, facts: { ...facts, oldClass: routelessClass, compatible } }, known)
-  }
-  if (facts.kind === 'class' && known.has(facts.newClass)) return patch(module)
-  if (await isInstalled(module, start, init)) {
-    const change = await patch(withoutUpgrade(module))
-    const hint = `Version ${start} already has the contract to which ${module.source} leads. So its peers get the module as a patch, and no transform runs.`
-    return { ...change, hints: [hint, ...change.hints] }
-  }
-  if (module.from === undefined) assertNotRepeated(log, module, start)
-  return changeOf(module, known, start === log.length ? undefined : start)
-}
-
-/**
- * Whether version `start` already has the contract to which an upgrade leads, instead of the one from which it starts. False if the local
- * peer lacks the code for the comparison.
- *
- * @throws InstarError BadInput if the version has neither contract
- */
-async function isInstalled(
-  { facts, source, from }: StartModule,
-  start: number,
-  { log, published }: UpgradeInit
-): Promise<boolean> {
-  const { compareContracts } = await import('@instar/bundler')
-  const { oldContract, contract } = facts
-  const name = [oldContract?.name, contract.name].find(each => classesAt(log, start).has(each ?? ''))
-  if (oldContract === undefined || name === undefined) return false
-  const running = await published.at(name, start).catch((thrown: unknown) => {
-    if (thrown instanceof InstarError && thrown.code === 'BundleUnavailable') return undefined
-    throw thrown
-  })
-  if (running === undefined) return false
-  const { difference } = compareContracts(running.facts.contract, oldContract)
-  if (difference === undefined) return false
-  if (compareContracts(running.facts.contract, contract).difference === undefined) return true
-  if (from !== undefined) return false
-  throw new InstarError(
-    'BadInput',
-    `${source} does not start from the contract of version ${start}: ${difference}. Correct its \`from\`, or add --from ${start}=<module> with an upgrade from version ${start}.`
-  )
-}
-
-function classUpgradeOf(
-  { built: { bundle, entry }, facts: { config, contract } }: StartModule,
-  change: ClassChange,
-  known: ReadonlyMap<string, ClassUpgrade>,
-  init: UpgradeInit
-): ClassUpgrade {
-  const { oldClass, newClass, program } = change.fields
-  const before = known.get(oldClass ?? newClass)
-  // Without the flag, a rollback would give a member of the cluster an old copy of its files.
-  if (before?.program?.replicated === true && program !== undefined && program.replicated === undefined)
-    throw new InstarError(
-      'BadInput',
-      `The running version of ${newClass} is a replicated program, but the new one does not say so: add \`replicated: true\`, or \`replicated: false\` if it has left its cluster.`
-    )
-  return {
-    ...change.fields,
-    bundle,
-    entry,
-    contract: contractHash(contract),
-    // Callers rely on the current durability, so keep it unless the author chooses another one.
-    durability: init.durability ?? before?.durability ?? 'os',
-    ...rollbackModeOf(change, init.back),
-    schedule: {
-      strategy: init.schedule.strategy,
-      deadline: new Date(init.nowMs + init.deadline).toISOString(),
-      deadlineSpreadMs: init.deadlineSpread,
-      ...defined({ beforeLast: init.beforeLast })
-    },
-    probationMs: init.probation,
-    ...defined({ needs: config === undefined ? init.needs : { ...init.needs, config } }),
-    // The next roll-out stage starts when this stage's trials end. So each trial must last at least the schedule's soak time.
-    stableMs: Math.max(init.stable, soakMsOf(init.schedule.strategy)),
-    ...defined({ health: change.health }),
-    retirement: {
-      quietMs: init.retireAfter,
-      ...defined({ notAfter: toIsoEnd(init.nowMs + (init.retireBy ?? Infinity)) })
-    }
-  }
+  return { ...draft, proposal: propose('upgrade', { descriptor, manifests }, { trusted, nowMs }) }
 }

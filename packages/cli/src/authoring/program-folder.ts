@@ -20,23 +20,22 @@ export async function routelessBundle(): Promise<BuiltBundle> {
   return bundleOf('program.mjs', new TextEncoder().encode(code))
 }
 
-/**
- * Builds a class from a program's folder.
- *
- * @param previous the class that the folder replaces. Absent for version 1
- * @throws InstarError `BadInput`, `BundleBuildFailed`
- */
-export async function buildFolder(folder: string, given: ProgramSettings, previous?: BuiltClass): Promise<BuiltClass> {
+/** Builds the first class of a network from a program's folder. @throws InstarError `BadInput`, `BundleBuildFailed` */
+export async function buildFolder(folder: string, given: ProgramSettings): Promise<BuiltClass> {
+  const builtProgram = await buildProgramFolder(programOf(folder, given), folder)
+  const { built, facts } = await inspectClass(await routelessBundle(), folder)
+  return { built, facts, builtProgram, source: folder, hints: builtProgram.hints }
+}
+
+/** Completes the settings of the command line with those of an earlier release, and with the defaults. @throws InstarError BadInput */
+export function programOf(folder: string, given: ProgramSettings, earlier?: Program): Program {
   const defaults = { run: [], ready: 'port', config: [], files: { any: '0'.repeat(64) } } satisfies Program
-  const earlier = previous?.builtProgram?.program
   // A new volume must not silently take an earlier one out of rollbacks and backups.
   const volumes = given.volumes && { volumes: { ...earlier?.volumes, ...given.volumes } }
   const program: Program = { ...defaults, ...earlier, ...given, ...volumes }
   const flaw = flawOfProgram(program) ?? flawOfFolder(program)
   if (flaw !== undefined) throw new InstarError('BadInput', `The program in ${folder} cannot be built: ${flaw}.`)
-  const builtProgram = await buildProgramFolder(program, folder)
-  const { built, facts } = previous ?? (await inspectClass(await routelessBundle(), folder))
-  return { built, facts, builtProgram, source: folder, hints: builtProgram.hints }
+  return program
 }
 
 function flawOfFolder({ files, run, ready, migrate, config, endpoints = {} }: Program): string | undefined {

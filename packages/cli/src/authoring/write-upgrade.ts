@@ -1,11 +1,10 @@
 import { join, resolve } from 'node:path'
 import {
   bundleBytes,
-  classesAt,
   encodeDescriptor,
   encodeManifest,
-  InstarError,
   type Descriptor,
+  type Program,
   sizeWords,
   plural
 } from '@instar/core'
@@ -17,15 +16,14 @@ import { dataDirectoryOf, type PeerOptions } from '../options/global.js'
 import type { ProgramSettings } from '../options/program.js'
 import type { RepairOptions, UpgradeOptions } from '../options/upgrade.js'
 import { writeProposal, readTrust } from '../trust/read-trust.js'
-import { badVersionsOf } from '../trust/roll-out.js'
 import { buildClass, type BuiltClass, PublishedClasses } from './build-class.js'
-import { assertNoSecrets } from './build-program.js'
+import { assertNoSecrets, buildProgramFolder, type BuiltProgram } from './build-program.js'
 import { buildSchedule } from './build-schedule.js'
-import { buildUpgrade, type BuiltUpgrade, type NetworkView } from './build-upgrade.js'
+import { proposeDraft, type BuiltUpgrade, type NetworkView } from './build-upgrade.js'
+import { draftRelease, type Source } from './draft-release.js'
 import { fileChangesOf, fileChangesText } from './file-changes.js'
-import { assertOutside, buildFolder } from './program-folder.js'
+import { assertOutside } from './program-folder.js'
 import { functionsIn } from './schedule-code.js'
-import { lowestStartOf, type StartModule } from './superseding.js'
 
 export interface BuildOptions extends UpgradeOptions, RepairOptions {
   readonly title: string
@@ -78,44 +76,26 @@ export async function buildNext(
   options: BuildOptions,
   io: Io
 ): Promise<BuiltUpgrade> {
-  const { log, status } = view
-  const { supersedes, from = [], program = {} } = options
-  const bad = supersedes === undefined ? badVersionsOf(log, status)[0] : undefined
-  const lowest = lowestStartOf(log, supersedes === 'none' ? undefined : (supersedes ?? bad?.version))
   const privateFolders = [dataDirectoryOf(options, io), resolve(io.cwd, keysDirectoryOf(options, io))]
-  const modules: StartModule[] = []
-  for (const { entry, version } of [...paths.map(path => ({ entry: path, version: undefined })), ...from]) {
-    const start = version ?? lowest
-    if (start < lowest || start > log.length)
-      throw new InstarError(
-        'BadInput',
-        `No peer upgrades from version ${start}, because this release starts from ${lowest === log.length ? `version ${lowest}` : `the versions ${lowest} to ${log.length}`}: correct --from or --supersedes.`
-      )
+  const named = [...paths.map(entry => ({ entry, version: undefined })), ...(options.from ?? [])]
+  const sources = named.map(({ entry, version: from }): Source => {
     const path = resolve(io.cwd, entry)
-    if (isFolderOrArchive(path)) assertOutside(path, privateFolders)
-    else if (version === undefined && Object.keys(program).length > 0)
-      throw new InstarError(
-        'BadInput',
-        `Options such as --ready, --config and --migrate work only with a program's folder: set them in ${entry}.`
-      )
-    const module = isFolderOrArchive(path)
-      ? await buildFolder(path, program, await onlyProgram(view, lowest, entry))
-      : await buildClass(path)
-    assertNoSecrets(module.builtProgram, options.public)
-    modules.push({ ...module, from: version })
-  }
+    async function readModule(): Promise<BuiltClass> {
+      const module = await buildClass(path)
+      assertNoSecrets(module.builtProgram, options.public)
+      return module
+    }
+    async function readFolder(program: Program): Promise<BuiltProgram> {
+      const built = await buildProgramFolder(program, path)
+      assertNoSecrets(built, options.public)
+      return built
+    }
+    if (!isFolderOrArchive(path)) return { entry, from, readModule }
+    assertOutside(path, privateFolders)
+    return { entry, from, readFolder }
+  })
   const schedule = await buildSchedule(options.schedule, io)
-  const built = await buildUpgrade({ ...options, ...view, modules, lowest, schedule, nowMs: io.now() })
-  return bad === undefined ? built : { ...built, hints: [`${bad.cause}. This release supersedes it.`, ...built.hints] }
-}
-
-function onlyProgram({ log, published }: NetworkView, version: number, folder: string): Promise<BuiltClass> {
-  const [first, ...others] = [...classesAt(log, version).values()].filter(each => each.program !== undefined)
-  if (first !== undefined && others.length === 0) return published.at(first.newClass, version)
-  throw new InstarError(
-    'BadInput',
-    `${folder} is not a module, but the network has ${first === undefined ? 'no program' : 'several programs'}: name a module instead.`
-  )
+  return proposeDraft(await draftRelease(sources, { ...options, schedule, nowMs: io.now() }, view), view.trust)
 }
 
 function classWords(each: Descriptor['classes'][number]): string {

@@ -3,7 +3,8 @@ import { join } from 'node:path'
 import { invariant } from '@instar/core'
 import { finishProposals, loadKeystore } from '@instar/signer'
 import type { BuiltClass } from '../authoring/build-class.js'
-import { buildUpgrade } from '../authoring/build-upgrade.js'
+import { proposeDraft } from '../authoring/build-upgrade.js'
+import { draftUpgrade } from '../authoring/draft-upgrade.js'
 import { lowestStartOf } from '../authoring/superseding.js'
 import { newBundlesOf, uploadBundles } from '../authoring/upload-bundles.js'
 import { writeBuilt } from '../authoring/write-upgrade.js'
@@ -58,14 +59,15 @@ export class Publisher {
     const trust = await readTrust(client, io.now())
     const { log, trusted } = trust
     const [status, keystore] = await Promise.all([client.status(), loadKeystore(join(this.#directory, 'keys'), {})])
-    const built = await buildUpgrade({
-      ...{ ...terms, title, modules, trust, log, status },
+    const draft = await draftUpgrade({
+      ...{ ...terms, title, modules, log, status },
       published: { at: async name => this.#classNamed(name) },
       lowest: lowestStartOf(log, after < log.length ? after + 1 : undefined),
       // For a way back, the new host would also load the old code, and repeat its output.
       ...(staysOnTrial ? { stable: dayMs } : { stable: 0, back: 'none' }),
       nowMs: io.now()
     })
+    const built = await proposeDraft(draft, trust)
     const out = join(this.#directory, 'upgrade')
     await rm(out, { recursive: true, force: true })
     await writeBuilt(out, built)

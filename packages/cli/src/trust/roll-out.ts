@@ -221,9 +221,9 @@ async function awaitEnd(log: VersionLog, progress: RollOutProgress, options: Pee
   for await (const status of pollStatus(options, io)) {
     progress.show(await withPeer(options, io, client => client.rollOut(version)), livePeersOf(status), io.now())
     const peers = livePeersOf(status)
-    const pending = peers.filter(each => each.floor < version || failureAt(each, version) !== undefined)
+    const pending = pendingPeersOf(status, version)
     const counts = { version, committed: peers.length - pending.length, peers: peers.length }
-    const obstacle = obstacleOf(log, status, pending)
+    const obstacle = obstacleOf(log, status)
     if (obstacle === undefined) unhinderedAtMs = io.now()
     else if (obstacle.isSettled || io.now() - unhinderedAtMs > options.timeout) {
       const { peer, error, next } = await withWholeError(obstacle, status, options, io)
@@ -244,6 +244,11 @@ async function awaitEnd(log: VersionLog, progress: RollOutProgress, options: Pee
       return
     }
   }
+}
+
+/** Returns the live peers that have not committed a version, or at which it has failed since. */
+export function pendingPeersOf(status: PeerStatus, version: number): readonly PeerProgress[] {
+  return livePeersOf(status).filter(each => each.floor < version || failureAt(each, version) !== undefined)
 }
 
 interface Obstacle {
@@ -268,8 +273,10 @@ async function withWholeError(obstacle: Obstacle, status: PeerStatus, options: P
   return { ...obstacle, next: `${where} ${next}` }
 }
 
-function obstacleOf(log: VersionLog, status: PeerStatus, pending: readonly PeerProgress[]): Obstacle | undefined {
+/** Returns what keeps the last version of the log from reaching all live peers, if a person must act. */
+export function obstacleOf(log: VersionLog, status: PeerStatus): Obstacle | undefined {
   const version = log.length
+  const pending = pendingPeersOf(status, version)
   if (
     pending.some(({ versions }) => versions.some(each => each.version === version && each.phase === 'superseded')) &&
     status.newest > version

@@ -36,7 +36,7 @@ import { EventFeed } from './event-feed.js'
 import { expiriesOf, expiryProblems, unsignedProblems } from './expiries.js'
 import { HostStatsCache } from './host-stats-cache.js'
 import { outboxProblems } from './outbox-status.js'
-import { statusOf } from './status.js'
+import { statusOf, type StatusSources } from './status.js'
 import type { EndpointListeners } from '../../calls/endpoint-listeners.js'
 import { trustStatus, type RenewalSource } from './trust-status.js'
 import { sandboxWarnings, sharedDatabaseWarnings, upgradeWarnings } from './upgrade-warnings.js'
@@ -99,7 +99,7 @@ export class StatusReporter {
       ...upgradeWarnings(engine.state, host.traces),
       ...sharedDatabaseWarnings(init.serviceConfig.values)
     ]
-    return statusOf(engine.state, {
+    const sources: StatusSources = {
       network: config.network,
       addresses: overlay.addresses(),
       reach: overlay.reach(),
@@ -154,7 +154,8 @@ export class StatusReporter {
       transform: this.#stageDetail.transform,
       snapshotBytes: this.#stageDetail.snapshotBytes,
       rehearsal: init.stateRehearsals.underWay
-    })
+    }
+    return statusOf(engine.state, sources, readNow())
   }
 
   #setAside(): PeerStatus['setAside'] {

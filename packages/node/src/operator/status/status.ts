@@ -22,6 +22,7 @@ import {
   servedRange,
   trialReport,
   classAt,
+  type Now,
   type PeerState,
   type RehearsedState,
   type TrialReport,
@@ -48,7 +49,6 @@ import type {
   VersionStatus
 } from '../schema/status.js'
 import type { CallRecord } from '../../calls/rpc/call-record.js'
-import { monoMs, readNow } from '../../clock.js'
 import { groupProblems, limitsOf } from './group-status.js'
 import { bundleProblems, heldBackProblems, stuckPeerProblems } from './held-back.js'
 import { surveyPeers } from './known-peers.js'
@@ -89,12 +89,11 @@ export interface StatusSources {
 }
 
 /** Creates the status that `instar status` shows. */
-export function statusOf(state: Readonly<PeerState>, from: StatusSources): PeerStatus {
+export function statusOf(state: Readonly<PeerState>, from: StatusSources, now: Now): PeerStatus {
   const { config, lineage, log } = state
   const running = Math.max(state.running, 1)
   const served = servedRange(state)
   const diverged = divergedAt(state)
-  const now = readNow()
   const held = { waits: peerWaits(state, now), needs: servedOldVersions(state, now) }
   const needed = neededVersions(state, now, from.callers, held.needs)
   const awaited = new Set([...held.waits, ...needed.flatMap(({ peers }) => peers)].map(({ peer }) => peer))
@@ -124,15 +123,20 @@ export function statusOf(state: Readonly<PeerState>, from: StatusSources): PeerS
     audit: { ...from.audit },
     versions: shownVersions(state)
       .filter(({ phase }) => phase !== 'retired')
-      .map(progress => versionStatus(state, progress, from, spread.get(progress.version))),
+      .map(progress => versionStatus(state, progress, from, now, spread.get(progress.version))),
     needed,
     ...defined({ keeps: keptForMember(state) }),
-    host: { ...from.host, plan: state.host.plan?.plan ?? 0, restarts: state.host.crashes, ...crashLoopStatus(state) },
+    host: {
+      ...from.host,
+      plan: state.host.plan?.plan ?? 0,
+      restarts: state.host.crashes,
+      ...crashLoopStatus(state, now)
+    },
     ...defined({ endpoints: from.endpoints }),
     ...defined({ programLimits: from.programLimits, setAside: from.setAside, warnings: from.warnings }),
     ...others,
     problems: [
-      ...problemsOf(state, from),
+      ...problemsOf(state, from, now),
       ...fallbackProblems(state),
       ...updateProblems(state),
       ...heldBackProblems(state, now),
@@ -156,12 +160,13 @@ function versionStatus(
   state: Readonly<PeerState>,
   progress: VersionProgress,
   from: StatusSources,
+  now: Now,
   spread: VersionStatus['spread'] = { known: 0, running: 0, failing: 0 }
 ): VersionStatus {
   const { version } = progress
   const pause = from.pausesMs.get(version)
   const shown = progressShown(state, progress, from)
-  const trial = trialReport(state, version, monoMs())
+  const trial = trialReport(state, version, now.monoMs)
   const { phase, reason } = shownPhase(state, progress)
   const { passed } = progress.rehearsal
   return {
@@ -248,19 +253,19 @@ function buildingShown(build: BuildProgress | undefined): VersionStatus['progres
   }
 }
 
-function crashLoopStatus(state: Readonly<PeerState>): Pick<HostStatus, 'crashLoop'> {
-  const loop = crashLoopOf(state, monoMs())
+function crashLoopStatus(state: Readonly<PeerState>, now: Now): Pick<HostStatus, 'crashLoop'> {
+  const loop = crashLoopOf(state, now.monoMs)
   return defined({ crashLoop: loop && wholeWords(crashLoopWords(loop)) })
 }
 
-function problemsOf(state: Readonly<PeerState>, from: StatusSources): string[] {
+function problemsOf(state: Readonly<PeerState>, from: StatusSources, now: Now): string[] {
   const problems = [...from.problems]
   if (state.damage !== undefined) problems.push(state.damage)
-  if (state.lineage === undefined) problems.push(whyNotJoined(state))
+  if (state.lineage === undefined) problems.push(whyNotJoined(state, now))
   const { host } = state
   const refused = refusedProgram(state)
   if (refused !== undefined) problems.push(refused.words)
-  const loop = crashLoopOf(state, monoMs())
+  const loop = crashLoopOf(state, now.monoMs)
   if (loop !== undefined) {
     const standing = state.versions.get(state.running)?.phase === 'trial' ? 'on trial' : 'committed'
     problems.push(
@@ -299,7 +304,7 @@ function problemsOf(state: Readonly<PeerState>, from: StatusSources): string[] {
   return problems
 }
 
-function whyNotJoined(state: Readonly<PeerState>): string {
+function whyNotJoined(state: Readonly<PeerState>, now: Now): string {
   if (state.log.length === 0 && state.synced)
     return `It has no version yet, and only members get the versions of a program. Unless its ticket has admitted it, a holder of an admission key must run \`instar member admit ${state.config.peer} --keys <dir>\`.`
   if (state.log.length === 0) return 'It has no trust documents yet: it waits for a neighbour to send them.'
@@ -307,7 +312,6 @@ function whyNotJoined(state: Readonly<PeerState>): string {
     return 'It has not joined yet: it waits for the first complete exchange with a neighbour.'
   if (!isAlone(state) && waitsForTicketPeer(state))
     return 'It has not joined yet: it waits for a peer that its ticket names. If those peers are gone, stop this peer and run `instar join` with a new ticket.'
-  const now = readNow()
   if (!isAlone(state) && guides(state, now).length === 0)
     return 'It has not joined yet: no admitted peer has announced which version it runs. Check that the peers of the network have valid certificates (`instar status` at one of them).'
   if (!isAlone(state) && !hasSyncedWithMember(state, now))
