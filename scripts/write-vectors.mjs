@@ -103,6 +103,8 @@ function withOptionalFields(envelope) {
     slot: { standing: 'up', lists: ['a1'], request: 'b2', cedes: 5, grants: ['c3'] },
     labels: { zone: 'north' },
     load: 7,
+    untested: 2,
+    tested: 1,
     hasStopped: true,
     pastFailures: [{ version: 3, ...failure }],
     updates: { committed: instarVersion, versions: [{ version: 4, chainId, ...failure, reason: 'it hangs' }] },

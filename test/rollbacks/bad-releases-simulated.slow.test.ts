@@ -1,6 +1,7 @@
 // These tests run the real core and the default schedule on ten peers, in simulated time. They check the rules of docs/concepts/health.md.
 // `bad-releases.ts` repeats the most important cases with real peers.
 import {
+  judgedVersionOf,
   reportsFailure,
   timeIn,
   type ClassUpgrade,
@@ -13,7 +14,7 @@ import { evaluate } from '@instar/scheduler'
 import { describe, expect, it } from 'vitest'
 import { placeOf } from '../../packages/core/src/roster/roll-out-position.js'
 import { certificate, claim, hear } from '../../packages/core/test/claims.js'
-import { classUpgrade, repair, versions } from '../../packages/core/test/descriptors.js'
+import { classUpgrade, descriptor, repair, versions } from '../../packages/core/test/descriptors.js'
 import { phaseOf } from '../../packages/core/test/one-peer.js'
 import { Simulation, type SimulatedPeer, type SimulationOptions } from '../../packages/core/test/simulation.js'
 import { heldBackProblems } from '../../packages/node/src/operator/status/held-back.js'
@@ -394,5 +395,176 @@ describe('among 1,000 peers', () => {
     rollOut.traffic = peer => rollOut.answer(peer, 30)
     expect(first.state.roster.size).toBe(999)
     expectStoppedAtFirstPeer(rollOut, /% of its calls failed/)
+  })
+})
+
+/** Reports 100 calls, if the peer wants figures. The previous version has accepted 100 of 100, unless `wasBad` is set. */
+function report(peer: SimulatedPeer, kind: 'accepts' | 'refuses' | 'throws', wasBad = false): void {
+  const judged = judgedVersionOf(stateOf(peer))
+  if (judged === undefined) return
+  const errors = kind === 'throws' ? 100 : 0
+  const answers = (isAccepted: boolean) => ({ count: 100, accepted: isAccepted ? 100 : 0, timed: 100, medianMs: 5 })
+  peer.input({
+    fact: 'health',
+    ...judged,
+    ...{ figures: { calls: 100, errors }, answered: 100 - errors, answers: answers(kind === 'accepts') },
+    ...{ before: { calls: 100, errors: wasBad ? 100 : 0 }, answersBefore: answers(!wasBad) }
+  })
+}
+
+describe(`a trial in doubt (seed ${seed})`, () => {
+  /** Lets the deadline pass, and the time after which a slow peer is passed over. The peers before `place` get no calls. */
+  function inDoubtAt(place: number): RollOut {
+    const rollOut = new RollOut()
+    rollOut.traffic = peer => (peer === rollOut.line[place] ? report(peer, 'refuses') : undefined)
+    rollOut.pass(2 * pastDeadline)
+    return rollOut
+  }
+
+  it('holds later waves past the deadline, and is a problem at every peer, until the figures recover', () => {
+    const rollOut = inDoubtAt(0)
+    expect(rollOut.ran).toEqual([0])
+    for (const peer of rollOut.line.slice(1))
+      expect(problemsAt(peer)).toMatch(/in doubt at .*accepted only 0 of 100.*`instar resume 2`/)
+    rollOut.traffic = peer => report(peer, 'accepts')
+    rollOut.pass(3 * minute)
+    expect([rollOut.committed(), rollOut.line.map(problemsAt).join('')]).toEqual([10, ''])
+  })
+
+  it('is not outvoted by idle peers, but by one peer that passes with real calls', () => {
+    const rollOut = inDoubtAt(5)
+    expect(rollOut.ran).toEqual([0, 1, 2, 3, 4, 5, 6])
+    expect(problemsAt(rollOut.line[0])).toContain('in doubt at')
+    report(rollOut.line[0], 'accepts')
+    rollOut.pass(3 * minute)
+    expect([rollOut.committed(), problemsAt(rollOut.line[0])]).toEqual([9, ''])
+  })
+
+  it('holds nobody after a signed resume, although the next doubt does', () => {
+    const rollOut = inDoubtAt(0)
+    rollOut.traffic = peer => report(peer, 'refuses')
+    for (const peer of rollOut.line) peer.input(resume)
+    rollOut.pass(pastDeadline)
+    const { ran } = rollOut
+    expect(ran.length).toBeLessThan(4)
+    expect(problemsAt(rollOut.line[9]!)).toContain('in doubt at')
+    for (const peer of rollOut.line) peer.input({ ...resume, order: '2026-01-01T02:00:00.000Z' })
+    rollOut.traffic = () => undefined
+    rollOut.pass(5 * minute)
+    expect([ran.length > 1, rollOut.committed()]).toEqual([true, 10 - ran.length])
+  })
+
+  it('holds no peer whose operator approves, and nobody once it is silent', () => {
+    const rollOut = inDoubtAt(0)
+    rollOut.line[9]!.input({ fact: 'operator', word: 'approve', version: 2 })
+    rollOut.pass(3 * minute)
+    expect(rollOut.ran).toEqual([0, 9])
+    rollOut.traffic = () => undefined
+    rollOut.line[0].kill()
+    rollOut.pass(10 * minute)
+    expect(rollOut.ran).toHaveLength(10)
+  })
+
+  it('cannot be claimed by a peer of a later wave to stop the earlier waves', () => {
+    const passed = Array.from({ length: 6 }, (_, i) => other(`peer ${i}`, 'committed', { place: i / 10 }))
+    const members = [
+      ...passed,
+      other('peer 7', 'waiting', { place: 0.85 }),
+      other('peer 8', 'trial', { place: 0.9, isInDoubt: true })
+    ]
+    const decide = (place: number) =>
+      ask(inWaves([{ type: 'rolling', maxUnavailable: 2 }]), self('m', { place }), members)
+    expect(decide(0.8)).toMatchObject({ decision: 'upgrade' })
+    expect(decide(0.95)).toMatchObject({ decision: 'wait', kind: 'failures', waitsFor: ['peer 8'] })
+  })
+})
+
+describe.each([false, true])('a version that an idle peer has committed (compacted journal: %s)', compact => {
+  /** Returns the first peer after its commit, while the second wave is on trial. */
+  function idle(over: Partial<ClassUpgrade> = {}, peers = 1) {
+    const rollOut = new RollOut(over, { compact, peers })
+    rollOut.traffic = () => undefined
+    rollOut.pass(1.5 * minute)
+    const [peer] = rollOut.line
+    expect(phaseOf(peer, 2)).toBe('committed')
+    const restart = (): void => {
+      peer.kill()
+      peer.boot()
+      rollOut.pass(5000)
+    }
+    const verdict = () => {
+      const { untested, tested, versions } = peer.announced!
+      return { untested, tested, bad: versions.find(each => each.failsCalls && each.hasFailed)?.version }
+    }
+    return { rollOut, peer, restart, verdict }
+  }
+
+  it('is untested, and no problem, until enough calls have succeeded', () => {
+    const { peer, restart, verdict } = idle()
+    restart()
+    peer.input({ fact: 'health', version: 2, round: 0, figures: { calls: 19, errors: 0 }, answered: 19 })
+    expect([verdict(), peer.announced?.versions, problemsAt(peer)]).toEqual([{ untested: 2 }, [], ''])
+    report(peer, 'accepts')
+    restart()
+    expect([verdict(), judgedVersionOf(stateOf(peer))]).toEqual([{ tested: 2 }, undefined])
+  })
+
+  it.each(['throws', 'refuses'] as const)('is a problem while it %s, also after a restart, and keeps running', kind => {
+    const { peer, restart, verdict } = idle()
+    restart()
+    report(peer, kind)
+    restart()
+    expect([verdict(), peer.state.running]).toEqual([{ bad: 2 }, 2])
+    expect(problemsAt(peer)).toContain('Version 2 is committed here, and then failed with real calls')
+    report(peer, 'accepts')
+    expect([verdict(), problemsAt(peer)]).toEqual([{ tested: 2 }, ''])
+  })
+
+  it.each([
+    ['resume', { untested: 2 }],
+    ['approve', {}]
+  ] as const)('loses its bad verdict by the command %s', (word, expected) => {
+    const { peer, restart, verdict } = idle()
+    report(peer, 'throws')
+    peer.input({ fact: 'operator', word, version: 2 })
+    restart()
+    expect(verdict()).toEqual(expected)
+  })
+
+  it('is not judged with --health off', () => {
+    const { peer, verdict } = idle({ health: { off: true } })
+    expect([verdict(), judgedVersionOf(stateOf(peer))]).toEqual([{}, undefined])
+  })
+
+  it('is still judged under a later version that does not change the class', () => {
+    const { rollOut, peer, restart, verdict } = idle()
+    rollOut.simulation.publish(descriptor(peer.state.log, { classes: [classUpgrade(1, { newClass: 'Other' })] }))
+    rollOut.pass(minute)
+    restart()
+    report(peer, 'throws')
+    expect([peer.state.running, verdict()]).toEqual([3, { bad: 2 }])
+  })
+
+  it.each([
+    ['accepts', { tested: 3 }],
+    ['throws', { bad: 3 }]
+  ] as const)('is followed by a plain release that %s, which must be better to end the alarm', (kind, expected) => {
+    const { rollOut, peer, verdict } = idle()
+    report(peer, 'throws')
+    rollOut.traffic = () => (peer.state.running === 3 ? report(peer, kind, true) : undefined)
+    rollOut.simulation.publish(descriptor(peer.state.log, { classes: [classUpgrade(3, patch)] }))
+    rollOut.pass(3 * minute)
+    expect([rollOut.committed(3), verdict()]).toEqual([1, expected])
+  })
+
+  it('pauses later waves past the deadline with a bad verdict, and a plain release still reaches every peer', () => {
+    const { rollOut, peer } = idle({}, 10)
+    report(peer, 'throws')
+    rollOut.pass(pastDeadline)
+    expect(rollOut.ran).toEqual([0, 1, 2])
+    expect(problemsAt(rollOut.line[9]!)).toContain('Version 2 has failed at')
+    rollOut.simulation.publish(descriptor(peer.state.log, { classes: [classUpgrade(3, patch)] }))
+    rollOut.pass(2 * pastDeadline)
+    expect(rollOut.committed(3)).toBe(10)
   })
 })

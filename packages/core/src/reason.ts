@@ -41,6 +41,8 @@ export type ReasonCode =
   | 'crashLoop'
   | 'missedProbes'
   | 'errorRate'
+  | 'refusals'
+  | 'slowness'
   | 'trialTimeout'
   | 'halted'
   | 'operator'

@@ -830,7 +830,15 @@ function describeEntry(entry: JournalEntry): string {
   }
 }
 
-function describeTrial({ version, beganAtMs, before, failure, approved }: Extract<JournalEntry, { type: 'trial' }>) {
+function describeTrial({
+  version,
+  beganAtMs,
+  before,
+  failure,
+  approved,
+  verdict
+}: Extract<JournalEntry, { type: 'trial' }>) {
+  if (verdict !== undefined) return `verdict on the calls of v${version}: ${verdict}`
   const words = [
     ...(beganAtMs === undefined ? [] : ['begins']),
     ...(before === undefined ? [] : [`has ${before.calls} calls to compare with`]),

@@ -45,7 +45,7 @@ export type {
   StepKind,
   SuggestedCommand
 } from './operator/schema/roll-out.js'
-export { detailOf, reachWords, trialSummary, versionWords } from './operator/status/status-words.js'
+export { detailOf, reachWords, trialSummary, untestedWords, versionWords } from './operator/status/status-words.js'
 export type { ShownTimer, TimerTarget } from './operator/schema/timers.js'
 export { createTokenSecret, tokenKeyOf } from '@instar/rpc/token'
 export type { ControlEvent } from './operator/schema/events.js'

@@ -25,7 +25,7 @@ export function addUpgradeOptions(command: Command): Command {
     )
     .duration(
       '--deadline <duration>',
-      'a peer that has been ready for this long upgrades regardless of the schedule; this replaces no manual approval, and ends no pause after a failure',
+      'a peer that has been ready for this long upgrades regardless of the schedule; this replaces no manual approval, and ends no pause after a failure or a doubt',
       '7d'
     )
     .duration(

@@ -14,6 +14,7 @@ import {
   detailOf,
   reachWords,
   trialSummary,
+  untestedWords,
   versionWords,
   type NeighbourStatus,
   type Overview,
@@ -96,6 +97,7 @@ function peerLines(status: PeerStatus, output: Output, historyMax: number): Line
     `peer     ${status.name === undefined ? '' : `${status.name}  `}${status.peer}  ${status.class}${groups}${labels.join('')}`,
     `network  ${status.network.slice(0, 16)}…  newest v${status.newest}  trust ${freshness}`,
     `runs     ${status.joined ? `v${status.running.version}  serves ${served(status.served)}` : 'nothing yet'}  instar ${status.instar}${status.selfUpdate ? ' (updates itself)' : ''}`,
+    ...(status.untested === undefined ? [] : [`untested v${status.untested}: ${untestedWords}`]),
     `host     ${host.pid === undefined ? (host.isIdle ? 'idle (the program runs)' : output.style('red', 'not running')) : `pid ${host.pid}, up ${durationWords(host.uptimeMs)}`}, plan ${host.plan}, ${host.restarts} restarts, ${host.heldCalls} calls queued${host.stateBytes === undefined ? '' : `, state ${sizeWords(host.stateBytes)}`}`,
     ...(status.endpoints ?? []).map(endpointLine),
     `calls    ${shortened(calls.toReversed(), historyMax, '').join('; ') || 'none yet'}`,
@@ -264,7 +266,7 @@ export function peerTable(peers: readonly NeighbourStatus[], output: Output, { w
     each.versions
       .map(
         ({ version, phase, hasFailed, doubt }) =>
-          `v${version} ${hasFailed ? output.style('red', 'failed on trial') : stateText(phase, output)}${doubt === undefined ? '' : ' (in doubt)'}`
+          `v${version} ${hasFailed ? output.style('red', phase === 'committed' ? 'failed after its commit' : 'failed on trial') : stateText(phase, output)}${doubt === undefined ? '' : ' (in doubt)'}`
       )
       .join(', '),
     reachability(each, output),

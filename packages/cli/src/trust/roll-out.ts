@@ -31,7 +31,7 @@ import { RollOutProgress } from '../output/roll-out-progress.js'
 /** The progress of one peer, in the form in which peers announce it. */
 export type PeerProgress = Pick<
   NeighbourStatus,
-  'peer' | 'class' | 'running' | 'floor' | 'served' | 'versions' | 'reachable'
+  'peer' | 'class' | 'running' | 'floor' | 'served' | 'versions' | 'reachable' | 'untested'
 >
 
 /** Returns the local peer and all admitted peers. Announcements of other peers do not count (R21). */
@@ -45,6 +45,9 @@ export function admittedPeersOf(status: PeerStatus): readonly PeerProgress[] {
       ? [{ version, phase, reason: crashLoop, hasFailed: true }]
       : []
   })
+  const bad = status.failsCalls
+  if (bad !== undefined && !versions.some(each => each.version === bad.version))
+    versions.unshift({ version: bad.version, phase: 'committed', reason: bad.cause, hasFailed: true, failsCalls: true })
   const self = { ...status, running, versions, reachable: true }
   return [...(status.joined ? [self] : []), ...status.peers.filter(each => each.admitted)]
 }
@@ -92,7 +95,11 @@ export interface BadVersion {
 /** Returns the bad versions that no version supersedes, lowest first. A version no longer counts once the local peer is past it. */
 export function badVersionsOf(log: VersionLog, status: PeerStatus): readonly BadVersion[] {
   // A failure still counts if its peer has gone silent, because the version may be the cause.
-  const peers = admittedPeersOf(status)
+  // A bad verdict after the commit makes no release supersede, because any caller can cause it.
+  const peers = admittedPeersOf(status).map(peer => ({
+    ...peer,
+    versions: peer.versions.filter(each => !each.failsCalls)
+  }))
   const floor = status.joined ? status.floor : peers.reduce((high, each) => Math.max(high, each.floor), 0)
   return log.slice(Math.max(1, serviceVersionAt(log, floor) - 1)).flatMap(({ version, descriptor }) => {
     if (descriptor.instar !== undefined) return []
@@ -237,10 +244,11 @@ async function awaitEnd(log: VersionLog, progress: RollOutProgress, options: Pee
       throw new InstarError('Unreachable', `No member answers any more: see instar status ${version} at one of them.`)
     if (pending.length === 0) {
       const silent = admittedPeersOf(status).filter(each => !each.reachable && each.floor < version).length
+      const untested = peers.filter(each => each.untested === version).length
       const later = silent === 0 ? '' : ` ${plural(silent, 'silent peer')} will get it later.`
-      const words = `Version ${version} is committed at ${peers.length} of ${peers.length} live peers.${later}`
+      const words = `Version ${version} is committed at ${peers.length} of ${peers.length} live peers.${later}${untestedNote(untested, peers.length)}`
       progress.close()
-      io.result({ ...counts, done: true, silent }, () => io.style('green', words))
+      io.result({ ...counts, done: true, silent, untested }, () => io.style('green', words))
       return
     }
   }
@@ -249,6 +257,12 @@ async function awaitEnd(log: VersionLog, progress: RollOutProgress, options: Pee
 /** Returns the live peers that have not committed a version, or at which it has failed since. */
 export function pendingPeersOf(status: PeerStatus, version: number): readonly PeerProgress[] {
   return livePeersOf(status).filter(each => each.floor < version || failureAt(each, version) !== undefined)
+}
+
+function untestedNote(untested: number, peers: number): string {
+  if (untested === 0) return ''
+  const [where, who] = untested < peers ? [`At ${untested} of them, no`, 'those peers'] : ['No', 'the peers']
+  return ` ${where} call has tested it yet, or too few for a verdict, so ${who} go on judging it.`
 }
 
 interface Obstacle {

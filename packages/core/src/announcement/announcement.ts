@@ -14,7 +14,7 @@ import { reasonCodeOf, type Words } from '../reason.js'
  *
  * - `time`: a specific time has not come yet.
  * - `peers`: other peers must act first.
- * - `failures`: the version has failed at other peers.
+ * - `failures`: the version has failed at other peers, or is in doubt there.
  * - `load`: this peer is too busy.
  * - `approval`: the operator has not approved the version.
  * - `condition`: any other reason.
@@ -49,11 +49,11 @@ const waitSchema = z.object({
 const progressSchema = z.object({
   version: versionNumber,
   phase: z.enum(phases),
-  /** Set if the version has failed, but the peer still runs it: its trial has failed, or it is committed and keeps crashing. */
+  /** Set if the version has failed, but the peer still runs it: its trial has failed, or it is committed and keeps crashing or fails its calls. */
   hasFailed: z.literal(true).optional(),
-  /** For a failure: the id of the newest signed resume order that the peer had applied before the version failed (§1). */
+  /** For a failure or a doubt: the id of the newest signed resume order that the peer had applied before the version failed (§1). */
   afterResume: z.string().max(80).optional(),
-  /** For a failure: set if the version had already failed at the peer before a signed resume order. The failure then does not count. */
+  /** For a failure or a doubt: set if the version had already failed at the peer before a signed resume order. The failure then does not count. */
   isExcused: z.literal(true).optional()
 })
 
@@ -64,6 +64,8 @@ const pendingSchema = progressSchema.extend({
   code: z.string().max(40).optional().catch(undefined),
   /** Set if the host process keeps crashing on this version, and the version is not committed. See `announcesCrashLoop`. */
   keepsCrashing: z.literal(true).optional(),
+  /** Set if the failure of a committed version is a bad verdict on its calls, and not a crash loop. */
+  failsCalls: z.literal(true).optional(),
   /** Set if the peer cannot go on for a reason of its own, such as a hold or a full disk. Other peers do not wait for it. */
   isBlocked: z.literal(true).optional(),
   /** The evidence, if the rehearsal or the trial is in doubt. */
@@ -135,6 +137,10 @@ const announcementSchema = z.object({
    * superseded it. `reason` explains a delay or a failure (R18).
    */
   versions: z.array(pendingSchema).max(16),
+  /** A committed version that has had too few calls for a verdict. It is not in `versions`, where it would mean a crash loop. */
+  untested: versionNumber.optional(),
+  /** The newest committed version that has passed at the peer with real calls. */
+  tested: versionNumber.optional(),
   /** Present if the peer takes updates of Instar: the release that it has committed, and its progress with later ones. */
   updates: z.object({ committed: z.string().max(40), versions: z.array(pendingSchema).max(updatesMax) }).optional(),
   /** The newest superseded versions that had failed at this peer. A peer that does not know the repair yet still needs these reports. */
@@ -180,6 +186,13 @@ export type VersionRef = Readonly<z.infer<typeof versionRef>>
 /** Whether a peer reports that a version has failed there. The version may still run. */
 export function reportsFailure({ phase, hasFailed }: Pick<AnnouncedProgress, 'phase' | 'hasFailed'>): boolean {
   return isFailurePhase(phase) || phase === 'rollingBack' || hasFailed === true
+}
+
+/** Whether a peer reports a failure or a trial in doubt. Both can pause a roll-out, until a resume excuses them. */
+export function reportsTrouble(
+  progress: Pick<AnnouncedProgress, 'phase' | 'hasFailed'> & { doubt?: unknown }
+): boolean {
+  return reportsFailure(progress) || (progress.phase === 'trial' && progress.doubt !== undefined)
 }
 
 /** Whether a peer has tried to roll a version back, and has failed. */

@@ -1,19 +1,25 @@
-import { reportsFailure } from '../announcement/announcement.js'
+import { reportsFailure, reportsTrouble } from '../announcement/announcement.js'
 import { defined } from '../primitives/defined.js'
 import type { PastFailure } from '../phase.js'
 import type { PeerState } from '../state/state.js'
 import { upgradeAt } from '../version-log/version-log.js'
-import type { CountedPeer } from '../roster/counted-peer.js'
+import { classKey, type CountedPeer } from '../roster/counted-peer.js'
+import type { TrialDoubt } from '../health/doubt.js'
+import type { Now } from '../now.js'
+import type { Sequence, SortedList } from '../roster/sorted-list.js'
+import { countPeers } from './count.js'
 import { announcedProgress } from '../roster/entry.js'
 import { byId, type RosterQuery } from '../roster/tally.js'
 
-/** Says which reported failures of one version count. The health gate, the schedules and the status all use it. */
+/** Says which reported failures and doubts of one version count. The health gate, the schedules and the status all use it. */
 export interface Failures {
   /** Changes whenever the answers can change. Use it as the `parameter` of a roster query. */
   readonly parameter: unknown
   /** Whether the peer reports a failure that counts. */
   readonly hasFailed: (peer: CountedPeer) => boolean
-  /** Whether the peer reports a failure, but a resume has taken the peer out of the count. */
+  /** Whether the peer is live, and reports a trial in doubt that counts. */
+  readonly isInDoubt: (peer: CountedPeer) => boolean
+  /** Whether the peer reports a failure or a doubt, but a resume has taken the peer out of the count. */
   readonly isExcused: (peer: CountedPeer) => boolean
 }
 
@@ -22,17 +28,19 @@ export function failuresOf({ log, resumedHere }: Readonly<PeerState>, version: n
   const order = resumed?.isByOperator === false ? resumed.order : undefined
   const reportOf = ({ entry, announcement, objectsAs }: CountedPeer) => {
     const progress = announcedProgress(announcement, version)
-    if (progress === undefined || !reportsFailure(progress)) return 'none'
+    if (progress === undefined || !reportsTrouble(progress)) return 'none'
     // A version has no code that could fail at a class that it does not change.
     if (objectsAs === undefined || upgradeAt(log, objectsAs, version) === undefined) return 'none'
     if (progress.isExcused === true) return 'excused'
+    const report = reportsFailure(progress) ? 'failed' : 'inDoubt'
     // A peer that was offline learns of a resume late, possibly after the failures that have followed that resume.
-    if (resumed === undefined || (order !== undefined && progress.afterResume === order)) return 'failed'
-    return (entry.troubleMonoMs.get(version) ?? Infinity) > resumed.monoMs ? 'failed' : 'excused'
+    if (resumed === undefined || (order !== undefined && progress.afterResume === order)) return report
+    return (entry.troubleMonoMs.get(version) ?? Infinity) > resumed.monoMs ? report : 'excused'
   }
   return {
     parameter: resumed,
     hasFailed: peer => reportOf(peer) === 'failed',
+    isInDoubt: peer => peer.isReachable && reportOf(peer) === 'inDoubt',
     isExcused: peer => reportOf(peer) === 'excused'
   }
 }
@@ -49,8 +57,39 @@ export function whoFailed(state: Readonly<PeerState>, version: number): RosterQu
   }
 }
 
-/** Returns the fields by which other peers know whether a resume order covers a failure at this peer. */
-export function resumeMarksOf({ resumedHere }: PeerState, version: number): Omit<PastFailure, 'phase'> {
+/** Returns the live peers whose trial of a version is in doubt, by class. It omits a class in which a peer has passed with real calls. */
+export function holdingDoubts(state: Readonly<PeerState>, version: number, now: Now): Map<string, SortedList<string>> {
+  const { parameter, isInDoubt, hasFailed } = failuresOf(state, version)
+  const select = (name: string, matches: (peer: CountedPeer) => boolean) =>
+    countPeers(state, now, {
+      name,
+      version,
+      parameter,
+      keyOf: peer => (matches(peer) ? peer.objectsIn : undefined),
+      listing: byId
+    })
+  const doubts = new Map(select('in doubt', isInDoubt))
+  if (doubts.size === 0) return doubts
+  const passed = select(
+    'tested',
+    peer => Math.min(peer.announcement.tested ?? 0, peer.committed) >= version && !hasFailed(peer)
+  )
+  for (const key of passed.keys()) doubts.delete(key)
+  if (state.lineage !== undefined && (state.tested ?? 0) >= version) doubts.delete(classKey(state.lineage))
+  return doubts
+}
+
+/** Returns the peers of this peer's class whose trial in doubt holds the later waves. */
+export function doubtsOfOwnClass(state: Readonly<PeerState>, version: number, now: Now): Sequence<string> {
+  return (state.lineage && holdingDoubts(state, version, now).get(classKey(state.lineage))) ?? []
+}
+
+/** Returns the fields by which other peers know whether a resume order covers a failure at this peer, or else this `doubt`. */
+export function resumeMarksOf(
+  { resumedHere }: PeerState,
+  version: number,
+  doubt?: TrialDoubt
+): Omit<PastFailure, 'phase'> {
   const { order, isExcused } = resumedHere.get(version) ?? {}
-  return defined({ afterResume: order, isExcused: isExcused === true || undefined })
+  return defined({ afterResume: order, isExcused: isExcused === true || doubt?.isExcused })
 }

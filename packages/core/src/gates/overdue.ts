@@ -51,7 +51,12 @@ export function deadlineOf(state: Readonly<PeerState>, progress: VersionProgress
   const policy = policyGate(state, { ...progress, goNow: true }, schedule, now)
   if (!policy.open) return { version, atMs, then: `nothing changes: ${policy.reason}`, needsApproval: false }
   if (isPaused(state, progress, now))
-    return { version, atMs, then: 'nothing changes: only people end a pause after a failure', needsApproval: false }
+    return {
+      version,
+      atMs,
+      then: 'nothing changes: the deadline ends no pause after a failure or a doubt',
+      needsApproval: false
+    }
   if (
     lacksApproval(state, progress, schedule) ||
     !downtimeGate(state, progress).open ||

@@ -3,28 +3,31 @@ import type { Now } from '../now.js'
 import { isFailurePhase } from '../phase.js'
 import type { PeerState, VersionProgress } from '../state/state.js'
 import { countPeers, stoppingClasses } from './count.js'
-import { whoFailed } from './failures.js'
-import { joined, type Sequence } from '../roster/sorted-list.js'
+import { doubtsOfOwnClass, holdingDoubts, whoFailed } from './failures.js'
+import { joined, type Sequence, type SortedList } from '../roster/sorted-list.js'
 import { byId } from '../roster/tally.js'
 import { healthGate } from './health-gate.js'
 
-// Failures at other peers pause a roll-out through the schedule or through the health gate. Only people end such a pause.
+// Failures at other peers pause a roll-out through the schedule or through the health gate. A trial in doubt pauses the later
+// waves of its class in the same way. The deadline ends no such pause.
 
-/** Whether failures at other peers keep this peer from upgrading to a version, or from committing it. */
+/** Whether failures or doubts at other peers keep this peer from upgrading to a version, or from committing it. */
 export function isPaused(state: PeerState, progress: VersionProgress, now: Now): boolean {
   if (isFailurePhase(progress.phase)) return false
   const gate = healthGate(state, progress.version, now)
   return (!gate.open && gate.cause.kind === 'failures') || isPausedBySchedule(progress)
 }
 
-/** Whether the last decision of the schedule, or of the introduction's waves, was to wait because of failures. */
+/** Whether the last decision of the schedule, or of the introduction's waves, was to wait because of failures or doubts. */
 export function isPausedBySchedule({ schedule, loading }: VersionProgress): boolean {
   return (schedule?.decision === 'wait' ? schedule.cause : loading?.wait)?.kind === 'failures'
 }
 
 /** Whether the schedule has paused the roll-out, or may do so once it has seen the newest announcements. */
 export function mayBePaused(state: PeerState, progress: VersionProgress, now: Now): boolean {
-  if (countPeers(state, now, whoFailed(state, progress.version)).size === 0) return false
+  const { version } = progress
+  const failed = countPeers(state, now, whoFailed(state, version))
+  if (failed.size === 0 && doubtsOfOwnClass(state, version, now).length === 0) return false
   return progress.schedule?.rosterRevision !== state.rosterRevision || isPausedBySchedule(progress)
 }
 
@@ -36,6 +39,22 @@ export function alarmingFailures(state: Readonly<PeerState>, version: number, no
   const query = whoFailed(state, version)
   const failed = [...countPeers(state, now, query).values()]
   if (failed.length === 0) return []
+  return hasPaused(state, version, now, failed) || stoppingClasses(state, now, query).length > 0 ? joined(failed) : []
+}
+
+/** Returns the other peers whose trial of a version is in doubt, if that has paused the roll-out at some peer. Otherwise the list is empty. */
+export function alarmingDoubts(state: Readonly<PeerState>, version: number, now: Now): Sequence<string> {
+  const doubts = [...holdingDoubts(state, version, now).values()]
+  return doubts.length > 0 && hasPaused(state, version, now, doubts) ? joined(doubts) : []
+}
+
+/** Whether the roll-out is paused here, or another peer announces a pause because of one of these peers. */
+function hasPaused(
+  state: Readonly<PeerState>,
+  version: number,
+  now: Now,
+  causes: ReadonlyArray<SortedList<string>>
+): boolean {
   const named = countPeers(state, now, {
     name: 'paused by',
     version,
@@ -46,9 +65,8 @@ export function alarmingFailures(state: Readonly<PeerState>, version: number, no
     listing: byId
   })
   const own = state.versions.get(version)
-  const isAlarming =
+  return (
     ((own?.phase === 'waiting' || own?.phase === 'rehearsing') && isPausedBySchedule(own)) ||
-    [...named.keys()].some(peer => failed.some(peers => peers.has(peer))) ||
-    stoppingClasses(state, now, query).length > 0
-  return isAlarming ? joined(failed) : []
+    [...named.keys()].some(peer => causes.some(peers => peers.has(peer)))
+  )
 }

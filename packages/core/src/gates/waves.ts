@@ -22,10 +22,21 @@ export type WaveOrder = ReadonlyArray<
  * - `late`: the others pass the peer over, so it moves to the end of its stage.
  * - `gone`: the peer is in no wave, for example because it is silent.
  * - `stuck`: the peer has been trying the version for too long.
+ * - `inDoubt`: the peer is live, its trial is in doubt, and no peer has passed with real calls.
  * - `failing`: the version has failed, but the peer has not rolled it back.
  * - `unfit`: the version has failed before the peer could start, for example in a rehearsal. That can happen long before its wave.
  */
-export type WaveStatus = 'waiting' | 'late' | 'gone' | 'trying' | 'stuck' | 'passed' | 'failing' | 'failed' | 'unfit'
+export type WaveStatus =
+  | 'waiting'
+  | 'late'
+  | 'gone'
+  | 'trying'
+  | 'stuck'
+  | 'inDoubt'
+  | 'passed'
+  | 'failing'
+  | 'failed'
+  | 'unfit'
 
 /** What the order reads of a peer. */
 export interface WavePeer {
@@ -118,7 +129,8 @@ export function sortIntoWaves<Peer extends WavePeer>(order: WaveOrder, peers: re
 
 /**
  * Returns why a peer must wait, or undefined if it may start. A wave starts when 80 % of the peers before it have passed, and a peer starts
- * only while the current wave has room. The roll-out pauses if failures keep the next wave from ever starting.
+ * only while the current wave has room. The roll-out pauses if failures keep the next wave from ever starting, or if a
+ * peer of an earlier wave is in doubt.
  *
  * @param self `isPunctual` says that no peer can have passed it over. It then ignores what the peers behind it claim
  */
@@ -133,14 +145,23 @@ export function waitForWave(
   const ahead = line.slice(0, line.indexOf(own))
   // A failure and a pause must come from different peers, so that one liar cannot announce both.
   const blamed = new Set(others.map(({ peer, pausedBy }) => (pausedBy === peer ? undefined : pausedBy)))
-  const isBlamed = (each: WavePeer): boolean => hasFailed(each) && blamed.has(each.peer)
-  const failed = line.filter(each => (hasFailed(each) && each.status !== 'unfit') || isBlamed(each))
+  const isBlamed = (each: WavePeer): boolean => isInTrouble(each) && blamed.has(each.peer)
+  const failed = line.filter(each => (isInTrouble(each) && each.status !== 'unfit') || isBlamed(each))
   const busy = busyAmong(line)
   // Peers that have begun fill the waves from the front, wherever they stand. Their claims can only add a reason to wait.
   const filled = new Set([...line.filter(hasPassed), ...failed, ...busy, ...ahead])
   const waits = [
     self.isPunctual && !failed.some(isBlamed) ? undefined : waitBehind([...filled], waves),
     waitBehind(ahead, waves),
+    pauseFor(
+      waves
+        .slice(
+          0,
+          waves.findIndex(wave => wave.includes(own))
+        )
+        .flat()
+        .filter(isInDoubt)
+    ),
     ...limitsOf(order, own).map(limit => waitForLimit(limit, line, ahead))
   ].filter(each => each !== undefined)
   if (waits.length === 0) return undefined
@@ -209,11 +230,19 @@ function waitBehind(ahead: readonly WavePeer[], waves: readonly WavePeer[][]): W
   }
   if (current === undefined) return undefined
   const begun = ahead.slice(0, current.end)
-  const failed = begun.filter(hasFailed)
-  if (begun.length - failed.length < passedShare * begun.length)
-    return waitFor('failures', 'the roll-out is paused, because the version failed at', failed)
-  const left = begun.filter(each => !hasPassed(each) && !hasFailed(each))
+  const failed = begun.filter(isInTrouble)
+  if (begun.length - failed.length < passedShare * begun.length) return pauseFor(failed)
+  const left = begun.filter(each => !hasPassed(each) && !isInTrouble(each))
   return waitFor('peers', `wave ${current.index + 1} waits for`, left)
+}
+
+/** Returns the pause that these peers cause, if there are any. A failure is named before a doubt. */
+function pauseFor(peers: readonly WavePeer[]): WaveWait | undefined {
+  const failed = peers.filter(hasFailed)
+  if (failed.length > 0) return waitFor('failures', 'the roll-out is paused, because the version failed at', failed)
+  return peers.length === 0
+    ? undefined
+    : waitFor('failures', 'the roll-out is paused, because the trial is in doubt at', peers)
 }
 
 type Rolling = Extract<SimpleStrategy, { type: 'rolling' }>
@@ -232,6 +261,8 @@ function isLimitedBy({ group }: Rolling, { groups }: WavePeer): boolean {
 /** Waves overlap, because only 80 % must have passed. So `rolling` also counts the peers that are busy, or that go before this one. */
 function waitForLimit(limit: Rolling, line: readonly WavePeer[], ahead: readonly WavePeer[]): WaveWait | undefined {
   const busy = busyAmong(line.filter(each => isLimitedBy(limit, each)))
+  const doubts = busy.filter(isInDoubt)
+  if (doubts.length >= limit.maxUnavailable) return pauseFor(doubts)
   const room = Math.max(0, limit.maxUnavailable - busy.length)
   const next = ahead.filter(each => each.status === 'waiting' && isLimitedBy(limit, each)).slice(0, room)
   if (next.length < room) return undefined
@@ -241,7 +272,8 @@ function waitForLimit(limit: Rolling, line: readonly WavePeer[], ahead: readonly
 function busyAmong(peers: readonly WavePeer[]): readonly WavePeer[] {
   const areManyStuck = peers.filter(each => each.status === 'stuck').length >= stuckShare * peers.length
   return peers.filter(
-    ({ status }) => status === 'trying' || status === 'failing' || (status === 'stuck' && areManyStuck)
+    ({ status }) =>
+      status === 'trying' || status === 'inDoubt' || status === 'failing' || (status === 'stuck' && areManyStuck)
   )
 }
 
@@ -259,6 +291,14 @@ function waitFor(kind: WaveWait['kind'], words: string, peers: readonly WavePeer
 
 function hasPassed({ status }: WavePeer): boolean {
   return status === 'passed'
+}
+
+function isInDoubt({ status }: WavePeer): boolean {
+  return status === 'inDoubt'
+}
+
+function isInTrouble(peer: WavePeer): boolean {
+  return hasFailed(peer) || isInDoubt(peer)
 }
 
 function hasFailed({ status }: WavePeer): boolean {

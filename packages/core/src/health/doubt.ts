@@ -2,7 +2,7 @@ import { durationWords } from '../words.js'
 
 // A check ends as passed, failed or in doubt (docs/concepts/health.md). In doubt, the peer changes nothing and asks its operator.
 //
-// Refusals and slow answers cannot fail a trial, because any caller can cause them. They only delay its commit.
+// Refusals and slow answers cannot fail a trial, because any caller can cause them. They only delay its commit and the later waves.
 
 /** How a version has answered its recent calls. */
 export interface AnswerFigures {
@@ -18,6 +18,8 @@ export interface AnswerFigures {
 export interface TrialDoubt {
   readonly kind: 'refusals' | 'slowness'
   readonly evidence: string
+  /** Set once the authors have signed a resume during this doubt. It then holds no other peer. */
+  readonly isExcused?: true
 }
 
 /**

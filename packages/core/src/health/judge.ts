@@ -111,9 +111,12 @@ export const crashesMax = 2
 /** Returns why the version has failed, or undefined if it has not. */
 export function judgeHealth(signals: HealthSignals, policy: HealthPolicy): Reason | undefined {
   if (policy.off) return undefined
+  return crashCause(signals) ?? probeCause(signals, policy) ?? judgeCalls(signals, policy)
+}
+
+/** Returns why the error rate of the incoming or outgoing calls is too high, or undefined if it is not. */
+export function judgeCalls(signals: HealthSignals, policy: HealthPolicy): Reason | undefined {
   return (
-    crashCause(signals) ??
-    probeCause(signals, policy) ??
     errorCause(signals, policy, 'calls', callWords) ??
     errorCause(signals.outgoing, policy, 'outgoing calls', outgoingWords)
   )
@@ -167,6 +170,20 @@ function outgoingWords(call: FailedOutgoingCall | undefined): string {
 /** Whether the error rate is too high so far, even if the calls are too few for a verdict. */
 export function isSuspect({ figures, before }: CallSignals, policy: HealthPolicy): boolean {
   return figures !== undefined && before !== undefined && hasRisen(figures, before, policy)
+}
+
+/** Whether enough calls have succeeded for a good verdict, and no figure speaks against the version. */
+export function hasPassedCalls(watch: TrialWatch, policy: HealthPolicy): boolean {
+  const looksBad = watch.doubt !== undefined || isSuspect(watch, policy) || isSuspect(watch.outgoing, policy)
+  return watch.answered >= policy.minCalls && !looksBad
+}
+
+/** Begins a new round, in which the calls are counted from zero. The baseline stays. */
+export function restartCallCounts(watch: TrialWatch): void {
+  watch.round++
+  watch.figures = watch.outgoing.figures = undefined
+  watch.wasSuspect = watch.outgoing.wasSuspect = false
+  watch.answered = 0
 }
 
 /** Returns what a trial that has not failed still lacks for its commit. The calling code checks the trial's minimum duration. */

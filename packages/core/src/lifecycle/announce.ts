@@ -3,13 +3,14 @@ import {
   loadMax,
   pastFailuresMax,
   reportsFailure,
+  reportsTrouble,
   type Announcement,
   type AnnouncementContent,
   type ShowWords
 } from '../announcement/announcement.js'
 import { isSameJson } from '../codec/json.js'
 import { chainIdPrefix, classAt, supersederOf, type Lineage } from '../version-log/version-log.js'
-import { divergedAt, rollbackTargetOf } from '../state/history.js'
+import { divergedAt, floorOf } from '../state/history.js'
 import { defined } from '../primitives/defined.js'
 import { isBlockedHere } from '../gates/schedule-gate.js'
 import type { Now } from '../now.js'
@@ -21,16 +22,11 @@ import type { PeerState } from '../state/state.js'
 import { crashLoopOf, crashLoopWords } from '../health/crashes.js'
 import type { Turn } from '../state/turn.js'
 import { doubtOf } from '../hosting/in-doubt.js'
+import { badVerdictOf, untestedVersionOf } from '../hosting/judged-version.js'
 import { announcedUpdates } from './update/update-progress.js'
 import { ownWords, wholeWords, inSentence } from '../reason.js'
 
 const versionsMax = 16
-
-/** The lowest version that this peer can still run. During a trial, this is the version that the peer would roll back to (§13). */
-export function floorOf(state: PeerState): number {
-  const phase = state.versions.get(state.running)?.phase
-  return phase === 'trial' || phase === 'rollingBack' ? rollbackTargetOf(state, state.running) : state.running
-}
 
 /** Announces the state of this peer if it has changed. The calling code adds the sequence number and limits the rate (§13). */
 export function announce(turn: Turn): void {
@@ -58,9 +54,10 @@ function contentOf(state: PeerState, lineage: Lineage, now: Now, show: ShowWords
     ...defined({ served: served && ([...served] as [number, number]) }),
     versions: [
       ...supersededUpToFloor(state),
-      ...withCrashLoop(state, now.monoMs, unsettled(state, now, show), show)
+      ...withBadVerdict(state, withCrashLoop(state, now.monoMs, unsettled(state, now, show), show), show)
     ].slice(0, versionsMax),
     ...pastFailuresOf(state),
+    ...defined({ untested: untestedVersionOf(state), tested: state.tested }),
     newest: Math.max(state.trusted.length, 1),
     instar: state.config.instar
   }
@@ -93,10 +90,21 @@ function isSettled(phase: Phase): boolean {
   return phase === 'committed' || phase === 'retired' || phase === 'superseded'
 }
 
-/**
- * Marks the running version in the list if its host process keeps crashing. This is the only case in which an announcement lists a
- * committed version.
- */
+/** Adds a committed version whose calls have got a bad verdict. A crash loop of that version comes first. */
+function withBadVerdict(state: PeerState, listed: Announcement['versions'], show: ShowWords): Announcement['versions'] {
+  const bad = badVerdictOf(state)
+  if (bad === undefined || listed.some(each => each.version === bad.version)) return listed
+  const { version, cause } = bad
+  const failure = {
+    hasFailed: true,
+    failsCalls: true,
+    ...resumeMarksOf(state, version),
+    ...explanationOf(show, cause)
+  } as const
+  return [{ version, chainId: chainIdPrefix(state.log, version) ?? '', phase: 'committed', ...failure }, ...listed]
+}
+
+/** Marks the running version in the list if its host process keeps crashing. A healthy peer lists no committed version. */
 function withCrashLoop(
   state: PeerState,
   monoMs: number,
@@ -154,6 +162,7 @@ function unsettled(state: PeerState, now: Now, show: ShowWords): Announcement['v
       .sort((a, b) => a.version - b.version)
       .slice(0, versionsMax)
       .map(({ version, phase, reason, cause, wait, trial, rehearsal }) => {
+        const doubt = doubtOf({ phase, trial, rehearsal })
         const hasFailed = trial?.failure !== undefined || undefined
         const text =
           reason ??
@@ -169,9 +178,10 @@ function unsettled(state: PeerState, now: Now, show: ShowWords): Announcement['v
           version,
           chainId: chainIdPrefix(state.log, version) ?? '',
           phase,
-          ...explanationOf(show, text, doubtOf({ phase, trial, rehearsal })),
+          ...explanationOf(show, text, doubt),
           ...defined({ wait, isBlocked, hasFailed }),
-          ...(reportsFailure({ phase, hasFailed }) && resumeMarksOf(state, version))
+          ...(reportsTrouble({ phase, hasFailed, doubt }) &&
+            resumeMarksOf(state, version, hasFailed ? undefined : trial?.doubt))
         }
       })
   )

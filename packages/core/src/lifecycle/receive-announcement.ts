@@ -61,10 +61,23 @@ function readBySchedules(entry: RosterEntry | undefined): readonly unknown[] {
     served,
     versions,
     pastFailures,
+    tested,
     updates
   } = entry.announcement
   const phases = [versions.map(decisivePartOf), updates?.committed, updates?.versions.map(decisivePartOf)]
-  return [phases, pastFailures, className, groups, labels, running, floor, served, entry.admission, isLive(entry)]
+  return [
+    phases,
+    pastFailures,
+    tested,
+    className,
+    groups,
+    labels,
+    running,
+    floor,
+    served,
+    entry.admission,
+    isLive(entry)
+  ]
 }
 
 /** Re-evaluates the schedules when a certificate becomes valid or expires, because no message signals those events. */

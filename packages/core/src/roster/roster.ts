@@ -1,6 +1,6 @@
 import { isSameJson } from '../codec/json.js'
 import type { Now } from '../now.js'
-import { reportsFailure } from '../announcement/announcement.js'
+import { reportsTrouble } from '../announcement/announcement.js'
 import type { Admission } from './admission.js'
 import { isSameViewpoint, silenceLimitsMs, type Viewpoint } from './counted-peer.js'
 import { isNewer, isReachable, silentFromMonoMs, type RosterEntry } from './entry.js'
@@ -77,7 +77,7 @@ export class Roster {
     const known = this.get(announcement.peer)
     const isFull = admission.by !== 'nothing' && this.size - this.#strangers.length >= admittedMax
     if (known === undefined ? isFull && !isNamed : !isNewer(announcement, known.announcement)) return undefined
-    const trouble = [...(announcement.pastFailures ?? []), ...announcement.versions].filter(reportsFailure)
+    const trouble = [...(announcement.pastFailures ?? []), ...announcement.versions].filter(reportsTrouble)
     const since = trouble.map(({ version }) => [version, known?.troubleMonoMs.get(version) ?? learnedMonoMs] as const)
     const entry = {
       announcement: this.#shared.copyOf(announcement, known?.announcement),

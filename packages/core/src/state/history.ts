@@ -101,6 +101,12 @@ export function rollbackTargetOf({ versions, joinedAt, walk }: Readonly<PeerStat
   return joinedAt
 }
 
+/** The lowest version that this peer can still run. During a trial, this is the version that the peer would roll back to (§13). */
+export function floorOf(state: Readonly<PeerState>): number {
+  const phase = state.versions.get(state.running)?.phase
+  return phase === 'trial' || phase === 'rollingBack' ? rollbackTargetOf(state, state.running) : state.running
+}
+
 /** Switches this peer to the network's version history as soon as the peer no longer runs code from a rejected history. */
 export function followTrusted(turn: Turn): void {
   const { state } = turn

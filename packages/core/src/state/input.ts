@@ -138,7 +138,7 @@ export type Fact =
   /** A simulation object with its own complete state (a twin) has finished building that state, so its version can be served (§8). */
   | { readonly fact: 'simulationBuilt'; readonly plan: number; readonly revision: number }
   /**
-   * Call statistics for a version that is not committed, sent about once a second while they change.
+   * Call statistics for a simulation object, or for the version that `judgedVersionOf` names. They are sent about once a second while they change.
    *
    * `round` increases when an operator restarts the health checks, so that stale statistics can be ignored.
    */

@@ -78,6 +78,8 @@ export type JournalEntry =
       readonly answersBefore?: AnswerFigures
       readonly doubtedMs?: number
       readonly wasInTime?: true
+      /** What the calls have shown about a committed version. The peer goes on judging while this is `open`. */
+      readonly verdict?: 'open' | 'passed' | 'waived'
     }
   /** The object now runs this version, after an upgrade or after a rollback. */
   | { readonly type: 'running'; readonly version: number; readonly chainId: string }

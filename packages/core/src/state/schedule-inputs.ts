@@ -30,7 +30,7 @@ interface CommonFacts {
   readonly running: number
   /** The phase of the version at the described peer. Absent if that peer has not announced a phase. */
   readonly phase?: Phase
-  /** Set if the version has failed at the peer, but still runs there. A committed version has failed if it keeps crashing. */
+  /** Set if the version has failed at the peer, but still runs there. A committed version has failed if it keeps crashing or fails its calls. */
   readonly hasFailed?: true
   /**
    * The peer's position in the roll-out order, from 0 to 1, evenly distributed by a hash. The first reachable peer of each class gets
@@ -65,6 +65,8 @@ export interface PeerFacts extends CommonFacts {
   readonly overstays: boolean
   /** Set if the peer cannot upgrade for a reason of its own, such as a hold, a full disk or a failed rehearsal. */
   readonly isBlocked?: true
+  /** Set if the peer's trial is in doubt, and no peer of its class has passed with real calls. */
+  readonly isInDoubt?: true
   /** If failures have paused the roll-out at the peer: the id of one of the failed peers. */
   readonly pausedBy?: string
 }

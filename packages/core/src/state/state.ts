@@ -99,6 +99,10 @@ export interface PeerState {
   oneByOne: { readonly first: number; readonly last: number } | undefined
   /** The doubt that the isolation alone raises at this peer: the program failed a rehearsal in this way, and then started for real. */
   isolationCauses: RehearsalDoubt | undefined
+  /** The last version that was committed with too few calls for a verdict (§15); see `afterCommitOf`. */
+  afterCommit: AfterCommit | undefined
+  /** The newest committed version that has passed here with real calls. */
+  tested: number | undefined
 
   host: HostState
   readonly slots: SlotState
@@ -119,6 +123,12 @@ export interface PeerState {
   announced: AnnouncementContent | undefined
   /** The same content with the output that its reasons quote. It is for the operator and for `shareOutput`, and is never announced. */
   announcedWithOutput: AnnouncementContent | undefined
+}
+
+/** A committed version whose calls the peer still judges. The `failure` of its watch is a bad verdict. */
+export interface AfterCommit {
+  readonly version: number
+  readonly watch: TrialWatch
 }
 
 /** A signed order that stops the roll-out of one version (§4). */
@@ -353,6 +363,8 @@ export function createPeerState(config: PeerConfig): PeerState {
     walk: undefined,
     oneByOne: undefined,
     isolationCauses: undefined,
+    afterCommit: undefined,
+    tested: undefined,
     host: createHostState(),
     slots: createSlotState(),
     restoring: undefined,

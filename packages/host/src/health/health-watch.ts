@@ -2,6 +2,7 @@ import {
   classAt,
   isErrorStatus,
   isInHost,
+  judgedVersionOf,
   slowCallMs,
   trialPolicy,
   type AnswerFigures,
@@ -34,7 +35,7 @@ export interface CallFailure {
 interface Measured {
   readonly version: number
   readonly round: number
-  readonly isTrial: boolean
+  readonly isJudged: boolean
 }
 
 /** The calls that a version answers, and the calls that it makes. */
@@ -51,14 +52,14 @@ const errorDelayMs = 100
 /** A call that misses its deadline counts as an error if it has run this long. A shorter deadline is the caller's own choice. */
 const hangMs = 5000
 
-/** Counts the service's incoming and outgoing calls. Reports the numbers of each uncommitted version to the core, which judges them. */
+/** Counts the service's incoming and outgoing calls. Reports the numbers to the core for as long as the core judges a version. */
 export class HealthWatch {
   readonly #init: HealthWatchInit
   /** Counts the calls of the running version and of older ones. */
   #running: Windows
   /** Counts the calls of each newer version that a simulation object serves. */
   readonly #simulated = new Map<number, Windows>()
-  /** The running version. Undefined before the first call of `changed`. */
+  /** The version of the running code. Undefined before the first call of `changed`. */
   #measured: Measured | undefined
   #before: Baseline | undefined
   #revision = 0
@@ -155,12 +156,14 @@ export class HealthWatch {
       if (!isInHost(phase)) this.#simulated.delete(version)
       else if (!this.#simulated.has(version)) this.#simulated.set(version, createWindows(this.#init.now()))
     }
-    const trial = versions.get(running)?.trial
-    const next = { version: running, round: trial?.round ?? 0, isTrial: trial !== undefined }
+    const { codeVersion, revision } = classAt(log, lineage, running)
+    const judged = judgedVersionOf(this.#init.state())
+    const next = { version: codeVersion, round: judged?.round ?? 0, isJudged: judged !== undefined }
     const measured = this.#measured
-    if (measured?.version === next.version && measured.round === next.round && measured.isTrial === next.isTrial) return
-    this.#revision = classAt(log, lineage, running).revision
-    if (measured?.version === next.version && !next.isTrial) this.#measured = next
+    if (measured?.version === next.version && measured.round === next.round && measured.isJudged === next.isJudged)
+      return
+    this.#revision = revision
+    if (measured?.version === next.version && !next.isJudged) this.#measured = next
     else this.#measure(next)
   }
 
@@ -193,7 +196,7 @@ export class HealthWatch {
     for (const [version, windows] of this.#simulated)
       if ((windows.incoming.lastError ?? windows.outgoing.lastError) !== undefined)
         send(version, 0, windows, toBaseline(this.#running))
-    if (this.#measured?.isTrial === true)
+    if (this.#measured?.isJudged === true)
       send(this.#measured.version, this.#measured.round, this.#running, this.#before)
   }
 
@@ -204,13 +207,13 @@ export class HealthWatch {
   /** Starts counting calls for another version or trial attempt. After an upgrade, the old version's counts are kept for comparison. */
   #measure(next: Measured): void {
     const isSuccessor = this.#measured !== undefined && next.version > this.#measured.version
-    if (next.isTrial && isSuccessor) this.#before = toBaseline(this.#running)
+    if (next.isJudged && isSuccessor) this.#before = toBaseline(this.#running)
     else if (this.#measured?.version !== next.version) this.#before = undefined
     this.#measured = next
     this.#running = createWindows(this.#init.now())
     const { waitMs } = trialPolicy(this.#init.state(), next.version)
-    this.#countFromMs = next.isTrial && waitMs > 0 ? this.#init.now() + waitMs : 0
-    if (next.isTrial) this.#reportSoon(0)
+    this.#countFromMs = next.isJudged && waitMs > 0 ? this.#init.now() + waitMs : 0
+    if (next.isJudged) this.#reportSoon(0)
   }
 }
 

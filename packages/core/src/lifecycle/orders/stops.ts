@@ -16,6 +16,8 @@ import {
   serviceHaltOf
 } from '../../state/stop.js'
 import { restartTrialChecks, rollBack } from '../trial/trial.js'
+import { excuseDoubt } from '../trial/trial-doubt.js'
+import { badVerdictOf } from '../../hosting/judged-version.js'
 import { newProgress, newWaited, setPhase, type Turn } from '../../state/turn.js'
 import { defined } from '../../primitives/defined.js'
 import { maybeRollBackForRepair } from './revert.js'
@@ -121,7 +123,9 @@ export function recordResume(turn: Turn, version: number, order?: string): void 
   // The failed peers leave the inputs of the schedule. New waiting times also make the roster list its members anew.
   state.rosterRevision++
   progress.waited = newWaited()
-  if (progress.trial?.failure !== undefined) restartTrialChecks(turn, progress)
+  if (order !== undefined) excuseDoubt(turn, progress)
+  if (badVerdictOf(state)?.version === version || progress.trial?.failure !== undefined)
+    restartTrialChecks(turn, progress)
   if (version > state.running && givenUp.has(progress.phase)) startAgain(turn, progress)
 }
 
@@ -140,6 +144,7 @@ export function foldResumed(state: PeerState, entry: Extract<JournalEntry, { typ
 
 function hasFailedHere({ state, now }: Turn, version: number): boolean {
   if (version === state.running && crashLoopOf(state, now.monoMs) !== undefined) return true
+  if (badVerdictOf(state)?.version === version) return true
   const { phase = 'known', cause, trial } = state.versions.get(version) ?? {}
   // A trial that a halt has ended has not shown anything about the version.
   if (isFailurePhase(phase) || phase === 'rollingBack') return cause?.code !== 'halted'

@@ -59,6 +59,13 @@ export function compactEntries(state: Readonly<PeerState>, now: Now): readonly J
     if (rehearsal.passesDoubt) entries.push({ type: 'operator', word: 'passDoubt', ...of })
     if (held) entries.push({ type: 'operator', word: 'hold', ...of })
   }
+  const { tested, afterCommit } = state
+  if (tested !== undefined)
+    entries.push({ type: 'trial', version: tested, chainId: chainId(tested), verdict: 'passed' })
+  if (afterCommit !== undefined) {
+    const { version, watch } = afterCommit
+    entries.push({ type: 'trial', version, chainId: chainId(version), ...compactTrial(watch, now), verdict: 'open' })
+  }
   for (const [version, quiet] of state.quiet) {
     // Copy only the idle time that the old journal already records. Later idle time is added by the next regular write.
     if (quiet.writtenMs > quiet.writtenFromMs) entries.push(unusedTimeEntry(state, version, quiet))

@@ -3,7 +3,7 @@ import { effectiveBack } from '../../hosting/goal.js'
 import type { TrialWatch } from '../../health/judge.js'
 import type { Fact } from '../../state/input.js'
 import { trialPolicy } from '../../state/policy.js'
-import type { PeerState } from '../../state/state.js'
+import type { PeerState, VersionProgress } from '../../state/state.js'
 import type { Turn } from '../../state/turn.js'
 import { upgradeAt } from '../../version-log/version-log.js'
 import { note } from './trial-journal.js'
@@ -46,4 +46,11 @@ export function whyRollbackNeedsPerson(
   return effectiveBack(state, version, upgrade) !== 'exact' || !upgrade.compatible
     ? 'it was in doubt for an hour, and a rollback would set writes aside'
     : undefined
+}
+
+/** Marks the current doubt of a trial after a signed resume, so that it holds no other peer. A later doubt holds them again. */
+export function excuseDoubt(turn: Turn, { version, trial }: VersionProgress): void {
+  if (trial?.doubt === undefined) return
+  trial.doubt = { ...trial.doubt, isExcused: true }
+  note(turn, version, { doubt: trial.doubt })
 }

@@ -79,6 +79,8 @@ export function foldTrial(state: PeerState, entry: Extract<JournalEntry, { type:
     progress.trial = { ...createTrialWatch({ wallMs: beganAtMs, monoMs }), crashesBefore, missedBefore }
   }
   const { trial } = progress
+  // After the commit, `state.afterCommit` has the same watch, so that later entries reach it.
+  if (entry.verdict !== undefined) applyVerdict(state, entry.version, entry.verdict, trial)
   if (trial === undefined) return
   if (lastedMs !== undefined) trial.begunMonoMs = monoMs - lastedMs
   if (before !== undefined) trial.before = before
@@ -91,6 +93,19 @@ export function foldTrial(state: PeerState, entry: Extract<JournalEntry, { type:
   if (entry.doubt !== undefined) trial.doubt = entry.doubt || undefined
   const { answersBefore, doubtedMs, wasInTime } = entry
   Object.assign(trial, defined({ answersBefore, doubtedMs, wasInTime }))
+}
+
+/** Stores what the calls have shown about a committed version. An `open` verdict needs the watch. */
+export function applyVerdict(
+  state: PeerState,
+  version: number,
+  verdict: TrialNote['verdict'],
+  watch?: TrialWatch
+): void {
+  state.afterCommit = verdict === 'open' && watch !== undefined ? { version, watch } : undefined
+  if (verdict === 'passed') state.tested = version
+  // After the restore of a backup, the peer can commit a version for the second time.
+  else if (version <= (state.tested ?? 0)) state.tested = undefined
 }
 
 /** The shortest time between two journal entries about the length of a trial. */

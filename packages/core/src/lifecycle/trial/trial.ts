@@ -9,6 +9,7 @@ import {
   judgeHealth,
   keptCrashingBefore,
   missingEvidence,
+  restartCallCounts,
   type CallSignals,
   type TrialWatch
 } from '../../health/judge.js'
@@ -24,6 +25,8 @@ import { trialPolicy } from '../../state/policy.js'
 import { setPhase, wakeAtMono, type Turn } from '../../state/turn.js'
 import { defined } from '../../primitives/defined.js'
 import { doubtWords } from '../../hosting/in-doubt.js'
+import { badVerdictOf, judgedVersionOf } from '../../hosting/judged-version.js'
+import { judgeAfterCommit, judgeAgain, keepJudging, stopJudging } from './after-commit.js'
 import { countTimeInDoubt, recordAnswers, whyRollbackNeedsPerson } from './trial-doubt.js'
 import {
   ownWords,
@@ -50,9 +53,12 @@ export function endTrials(turn: Turn): void {
   if (isSwitchingToLater(state)) return
   countTimeInDoubt(turn, progress.trial)
   const missing = missingForCommit(turn, progress, progress.trial)
-  if (missing === undefined) return setPhase(turn, state.running, 'committed')
   if (missing === '') return
   const { trial } = progress
+  if (missing === undefined) {
+    setPhase(turn, state.running, 'committed')
+    return keepJudging(turn, state.running, trial)
+  }
   const obstacle = whyRollbackNeedsPerson(state, progress.version, trial)
   progress.reason = obstacle === undefined ? missing : withObstacle(obstacle, missing)
   rememberTrial(turn, progress, trial)
@@ -237,13 +243,12 @@ export function recordCallFigures(turn: Turn, fact: Extract<Fact, { fact: 'healt
   const { state } = turn
   const { version, round, outgoing = { figures: noCalls } } = fact
   const progress = state.versions.get(version)
-  if (progress === undefined) return
-  if (version > state.running) {
+  if (progress !== undefined && version > state.running) {
     Object.assign(progress.probation, signalsOf(fact))
     Object.assign(progress.probation.outgoing, signalsOf(outgoing))
   }
-  const watch = progress.trial
-  if (version !== state.running || watch === undefined) return
+  const watch = progress?.trial ?? state.afterCommit?.watch
+  if (version !== judgedVersionOf(state)?.version || watch === undefined) return
   /** Stores the report on one direction, and returns whether the journal must learn of it. */
   const record = <Call>(signals: CallSignals<Call>, report: CallReport<Call>): boolean => {
     const { before, wasSuspect } = signals
@@ -259,6 +264,7 @@ export function recordCallFigures(turn: Turn, fact: Extract<Fact, { fact: 'healt
   recordAnswers(turn, watch, fact)
   if (round === watch.round) watch.answered = fact.answered
   if ([record(watch, fact), record(watch.outgoing, outgoing)].includes(true)) note(turn, version, callNoteOf(watch))
+  if (progress?.trial === undefined) judgeAfterCommit(turn, version, watch)
 }
 
 function signalsOf<Call>({ figures, lastError, before = noCalls }: CallReport<Call>): Partial<CallSignals<Call>> {
@@ -285,11 +291,8 @@ export function restartStablePeriod({ state, now }: Turn): void {
 /** Restarts the trial's health checks after a `resume`. */
 export function restartTrialChecks(turn: Turn, progress: VersionProgress): void {
   const { trial, version } = progress
-  if (progress.phase !== 'trial' || trial === undefined) return
-  trial.round++
-  trial.figures = trial.outgoing.figures = undefined
-  trial.wasSuspect = trial.outgoing.wasSuspect = false
-  trial.answered = 0
+  if (progress.phase !== 'trial' || trial === undefined) return judgeAgain(turn, version)
+  restartCallCounts(trial)
   trial.crashes = 0
   trial.probes.missed = 0
   trial.begunMonoMs = turn.now.monoMs
@@ -301,6 +304,7 @@ export function restartTrialChecks(turn: Turn, progress: VersionProgress): void 
 
 export function approveTrial(turn: Turn, progress: VersionProgress): void {
   const { trial, version } = progress
+  if (badVerdictOf(turn.state)?.version === version) stopJudging(turn)
   if (progress.phase !== 'trial' || trial === undefined) return
   trial.approved = true
   trial.failure = undefined

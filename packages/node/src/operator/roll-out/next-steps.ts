@@ -1,4 +1,5 @@
 import {
+  badVerdictOf,
   doubtOf,
   downtimeGate,
   effectivePolicy,
@@ -41,6 +42,10 @@ export function actionsFor(state: Readonly<PeerState>, version: number, now: Now
 
   if (version === state.running && isRollbackRefused(state))
     offer('Try again', 'resume', 'This peer tries the rollback once more.')
+  if (badVerdictOf(state)?.version === version) {
+    offer('Try again', 'resume', 'This peer forgets the failed calls, and counts anew.')
+    offer('Keep', 'approve', 'This peer accepts the figures, and stops judging the version.', risky)
+  }
   const progress = state.versions.get(version)
   if (progress === undefined || state.lineage === undefined) return actions
   const upgrade = upgradeAt(state.log, state.lineage, version)
@@ -65,7 +70,12 @@ export function actionsFor(state: Readonly<PeerState>, version: number, now: Now
   else if (stateOf(progress.phase) === 'waiting' && !isStopped && version <= highestVersion) {
     const skip = { ...risky, body: { version, now: true } }
     if (isPaused(state, progress, now))
-      offer('Upgrade anyway', 'approve', 'This peer upgrades, although the version has failed at other peers.', risky)
+      offer(
+        'Upgrade anyway',
+        'approve',
+        'This peer upgrades, although the version has failed or is in doubt at other peers.',
+        risky
+      )
     else if (doubtOf(progress) !== undefined)
       offer('Upgrade anyway', 'approve', 'This peer stops the service, although it may not start again.', risky)
     else if (!downtimeGate(state, progress).open)

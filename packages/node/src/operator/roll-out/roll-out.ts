@@ -22,7 +22,7 @@ import {
 import { strategyWords } from '@instar/signer'
 import type { Overview, RollOut, RollOutPeer } from '../schema/roll-out.js'
 import type { PeerStatus } from '../schema/status.js'
-import { reachWords, supersededWords, versionWords } from '../status/status-words.js'
+import { reachWords, supersededWords, untestedWords, versionWords } from '../status/status-words.js'
 import { withUpdate } from '../status/updates-shown.js'
 import { standingIn, type HistoryRecorder } from './history.js'
 import { actionsFor, commandsFor } from './next-steps.js'
@@ -101,7 +101,7 @@ export function overviewOf(knowledge: Knowledge): Overview {
   }
 }
 
-/** Returns the versions whose roll-out failures have paused. */
+/** Returns the versions whose roll-out failures or doubts have paused. */
 export function pausedVersions(knowledge: Knowledge): number[] {
   const members = membersOf(knowledge)
   const { state, status } = knowledge
@@ -133,7 +133,7 @@ function rowsOf({ state: { log }, status, history }: Knowledge, members: readonl
       ...{ peer, announced, class: announced.class, running: announced.running.version, state, reachable },
       sinceMs: history.movedMs(peer, version),
       ...defined({
-        detail: own || detail || undefined,
+        detail: own || detail || (state === 'committed' && announced.untested === version ? untestedWords : undefined),
         waitsFor: state === 'waiting' ? waitWords(announced, version) : undefined
       })
     }
@@ -175,8 +175,8 @@ function outcomeOf(
     return { outcome: 'stopped', summary: `${name} is ${stop}, and ${where}.` }
   }
   const committed = rows.filter(each => each.state === 'committed')
-  const failed = rows.filter(each => each.state === 'failed').map(each => each.peer)
-  const failedAt = failed.length > 2 ? plural(failed.length, 'peer') : failed.map(shortPeer).join(' and ')
+  const failed = rows.filter(each => each.state === 'failed')
+  const failedAt = namesOf(failed)
   // In an update, a peer that has not opted in counts as stopped, and one that restarts is silent for a while.
   const takesPart = (row: Row): boolean =>
     update ? row.state !== 'stopped' && (row.reachable || row.state !== 'waiting') : row.reachable
@@ -188,12 +188,22 @@ function outcomeOf(
     announced.versions.some(each => each.version === version && each.wait?.kind === 'failures')
   if (failed.length > 0 && rows.some(waitsForFailures))
     return { outcome: 'paused', summary: `${name} has failed at ${failedAt}, so its roll-out is paused.` }
+  const doubts = rows.filter(
+    each =>
+      each.state === 'trial' && each.announced.versions.some(one => one.version === version && one.doubt !== undefined)
+  )
+  if (doubts.length > 0 && rows.some(each => each.state === 'waiting' && waitsForFailures(each)))
+    return { outcome: 'paused', summary: `${name} is in doubt at ${namesOf(doubts)}, so its roll-out is paused.` }
   const failures = failed.length === 0 ? '' : `, and has failed at ${failedAt}`
   if (!isOver)
     return { outcome: 'underWay', summary: `${name} is rolling out: it is committed at ${of(committed)}${failures}.` }
   if (failed.length > committed.length) return { outcome: 'paused', summary: `${name} has failed at ${failedAt}.` }
   const where = committed.length === rows.length && rows.length > 1 ? `all ${rows.length} peers` : of(committed)
   return { outcome: 'complete', summary: `${name} is committed at ${where}${failures}.` }
+}
+
+function namesOf(rows: readonly Row[]): string {
+  return rows.length > 2 ? plural(rows.length, 'peer') : rows.map(each => shortPeer(each.peer)).join(' and ')
 }
 
 function termsOf({ classes, version, createdAt, instar }: Descriptor): RollOut['upgrades'] {

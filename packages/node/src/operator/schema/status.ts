@@ -221,6 +221,10 @@ const labels = z
   .record(z.string(), z.string())
   .describe('Labels that the operator has set for the peer. Schedules can read them.')
 
+const untested = version
+  .optional()
+  .describe('A committed version that has had no calls, or too few for a verdict. The peer goes on judging it.')
+
 export const neighbourStatusSchema = z.object({
   peer: z.string(),
   class: z.string(),
@@ -233,6 +237,7 @@ export const neighbourStatusSchema = z.object({
   running: version,
   floor: version,
   served: z.tuple([version, version]).optional(),
+  untested,
   versions: z.array(
     z.object({
       version,
@@ -240,10 +245,11 @@ export const neighbourStatusSchema = z.object({
       reason: z.string().optional(),
       code: z.string().optional(),
       doubt,
-      hasFailed: z
+      failsCalls: z
         .literal(true)
         .optional()
-        .describe('Set if the trial has failed, but the peer keeps running the version.')
+        .describe('Set if the failure is a bad verdict on the calls after the commit.'),
+      hasFailed: z.literal(true).optional().describe('Set if the version has failed, but the peer keeps running it.')
     })
   ),
   lastHeardMs: z.number().describe('How long the peer has been silent, in milliseconds. 0 while it is up.'),
@@ -329,6 +335,11 @@ export const peerStatusSchema = z.object({
   newest: version.describe('The newest version whose descriptor this peer trusts.'),
   floor: version,
   served: z.tuple([version, version]).optional(),
+  untested,
+  failsCalls: z
+    .object({ version, cause: z.string() })
+    .optional()
+    .describe('A bad verdict on the calls of a committed version, until the figures recover.'),
   diverged: version
     .optional()
     .describe(

@@ -1,5 +1,7 @@
 import {
+  alarmingDoubts,
   alarmingFailures,
+  badVerdictOf,
   deadlineOf,
   doubtWords,
   stuckPeers,
@@ -32,8 +34,11 @@ export function heldBackProblems(state: Readonly<PeerState>, now: Now): string[]
   const versions = [...state.versions.values()]
   return [
     ...versions.flatMap(progress => inDoubt(state, progress)),
+    ...badVerdict(state),
     ...versions.flatMap(progress => stoppedByPeers(state, progress, now)),
-    ...state.log.slice(Math.max(0, state.running - 1)).flatMap(({ version }) => failedElsewhere(state, version, now)),
+    ...state.log
+      .slice(Math.max(0, state.running - 1))
+      .flatMap(({ version }) => [...failedElsewhere(state, version, now), ...inDoubtElsewhere(state, version, now)]),
     ...versions.flatMap(progress => deadlineNear(state, progress, now)),
     ...overdueVersions(state, now).map(
       ({ version, sinceMs, reason }) =>
@@ -75,6 +80,15 @@ function inDoubt(state: Readonly<PeerState>, progress: VersionProgress): string[
   return words === undefined ? [] : [`Version ${progress.version} is ${wholeWords(words)}.`]
 }
 
+function badVerdict(state: Readonly<PeerState>): string[] {
+  const bad = badVerdictOf(state)
+  if (bad === undefined) return []
+  const { version, cause } = bad
+  return [
+    `Version ${version} is committed here, and then failed with real calls: ${toClause(wholeWords(cause))}. This ends when the figures recover. Release a repair, or run \`instar revert\`. If you have removed the cause, \`instar resume --local ${version}\` counts the calls anew. If the figures are normal, \`instar peer approve ${version}\` accepts them.`
+  ]
+}
+
 /** Reports a version that is blocked at this peer because too many other peers have left it (§1). */
 function stoppedByPeers(state: Readonly<PeerState>, { version, phase }: VersionProgress, now: Now): string[] {
   const isPending = version > state.running ? !isFailurePhase(phase) && !isStopped(phase) : phase === 'trial'
@@ -91,6 +105,18 @@ function failedElsewhere(state: Readonly<PeerState>, version: number, now: Now):
   const announced = state.roster.get(first)?.announcement.versions.find(each => each.version === version)
   return [
     `Version ${version} has failed at ${namePeers(peers)}: ${announcedClause(announced?.reason)}. \`instar why\` there shows the whole error. Release a repair, run \`instar revert\`, or go on with \`instar resume ${version}\`. If the reports are false, ${revokeCommand(version, [...peers])} excludes all of them.`
+  ]
+}
+
+/** Reports a trial in doubt at other peers, while it holds the roll-out. */
+function inDoubtElsewhere(state: Readonly<PeerState>, version: number, now: Now): string[] {
+  const isOver = supersederOf(state.log, version) !== undefined || haltOrForkOf(state, version) !== undefined
+  const peers = isOver ? [] : alarmingDoubts(state, version, now)
+  const [first] = firstOf(peers, 1)
+  if (first === undefined) return []
+  const announced = state.roster.get(first)?.announcement.versions.find(each => each.version === version)
+  return [
+    `Version ${version} is in doubt at ${namePeers(peers)}, so later waves wait: ${announcedClause(announced?.doubt)}. Release a repair, run \`instar revert\`, or go on with \`instar resume ${version}\`.`
   ]
 }
 

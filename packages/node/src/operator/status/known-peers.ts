@@ -109,7 +109,10 @@ function waitedFor(
 function versionsShown(
   { log, running }: Readonly<PeerState>,
   { versions: ofService, pastFailures, updates }: Announcement
-): readonly Pick<Announcement['versions'][number], 'version' | 'phase' | 'reason' | 'code' | 'hasFailed' | 'doubt'>[] {
+): readonly Pick<
+  Announcement['versions'][number],
+  'version' | 'phase' | 'reason' | 'code' | 'hasFailed' | 'doubt' | 'failsCalls'
+>[] {
   const versions =
     updates === undefined ? ofService : [...ofService.filter(each => !updateAt(log, each.version)), ...updates.versions]
   if (pastFailures === undefined) return versions
@@ -203,12 +206,14 @@ function neighbourStatus(
     epoch: announcement.epoch,
     running: announcement.running.version,
     floor: announcement.floor,
-    ...defined({ served: announcement.served }),
-    versions: versionsShown(state, announcement).map(({ version, phase, reason, code, hasFailed, doubt }) => ({
-      version,
-      phase,
-      ...defined({ reason, code, hasFailed, doubt })
-    })),
+    ...defined({ served: announcement.served, untested: announcement.untested }),
+    versions: versionsShown(state, announcement).map(
+      ({ version, phase, reason, code, hasFailed, doubt, failsCalls }) => ({
+        version,
+        phase,
+        ...defined({ reason, code, hasFailed, doubt, failsCalls })
+      })
+    ),
     lastHeardMs: silentForMs(entry, now.monoMs),
     reachable: isLive(entry),
     connected: contacts.connected.has(announcement.peer),

@@ -13,6 +13,9 @@ import {
 } from '@instar/core'
 import type { PeerStatus, VersionStatus } from '../schema/status.js'
 
+/** Describes a committed version that the peer still judges. */
+export const untestedWords = 'no call has tested it yet, or too few for a verdict'
+
 /** Describes the progress of a version at this peer, and why it waits. Empty if its state says it all. */
 export function versionWords({ phase, reason, progress, trial }: VersionStatus): string {
   return [

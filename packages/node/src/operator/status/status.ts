@@ -1,6 +1,8 @@
 import {
   defined,
+  badVerdictOf,
   doubtOf,
+  untestedVersionOf,
   haltOrForkOf,
   chainIdPrefix,
   crashLoopOf,
@@ -94,6 +96,7 @@ export function statusOf(state: Readonly<PeerState>, from: StatusSources, now: N
   const running = Math.max(state.running, 1)
   const served = servedRange(state)
   const diverged = divergedAt(state)
+  const bad = badVerdictOf(state)
   const held = { waits: peerWaits(state, now), needs: servedOldVersions(state, now) }
   const needed = neededVersions(state, now, from.callers, held.needs)
   const awaited = new Set([...held.waits, ...needed.flatMap(({ peers }) => peers)].map(({ peer }) => peer))
@@ -116,6 +119,7 @@ export function statusOf(state: Readonly<PeerState>, from: StatusSources, now: N
     newest: Math.max(log.length, 1),
     floor: Math.max(lineage === undefined ? 1 : floorOf(state), 1),
     ...defined({ served: served && ([...served] as [number, number]), diverged }),
+    ...defined({ untested: untestedVersionOf(state), failsCalls: bad && { ...bad, cause: wholeWords(bad.cause) } }),
     clock: from.clock,
     trust: from.trust,
     admission: from.admission,

@@ -1,0 +1,39 @@
+import type { Reason } from '../reason.js'
+import { floorOf } from '../state/history.js'
+import type { AfterCommit, PeerState } from '../state/state.js'
+import { classAt } from '../version-log/version-log.js'
+
+/**
+ * Returns the committed version whose calls this peer still judges, if its code runs here or a rollback would return to it. A later
+ * version that does not change the class leaves this as it is.
+ */
+export function afterCommitOf(state: Readonly<PeerState>): AfterCommit | undefined {
+  const { afterCommit, log, lineage } = state
+  if (afterCommit === undefined || lineage === undefined) return undefined
+  return classAt(log, lineage, floorOf(state)).codeVersion === afterCommit.version ? afterCommit : undefined
+}
+
+/**
+ * Returns the version and the round that a `health` fact about the running code must name. Undefined if the peer needs no such facts now.
+ * The caller counts from zero whenever the version or the round changes.
+ */
+export function judgedVersionOf(state: Readonly<PeerState>): { version: number; round: number } | undefined {
+  const { log, lineage, running, versions, afterCommit } = state
+  if (lineage === undefined) return undefined
+  const version = classAt(log, lineage, running).codeVersion
+  const watch = versions.get(version)?.trial ?? (afterCommit?.version === version ? afterCommit.watch : undefined)
+  return watch && { version, round: watch.round }
+}
+
+/** Returns the committed version that has had too few calls for a verdict here, if there is one. */
+export function untestedVersionOf(state: Readonly<PeerState>): number | undefined {
+  const judged = afterCommitOf(state)
+  return judged?.watch.failure === undefined ? judged?.version : undefined
+}
+
+/** Returns the bad verdict on the calls of a committed version, until the figures recover. */
+export function badVerdictOf(state: Readonly<PeerState>): { version: number; cause: Reason } | undefined {
+  const judged = afterCommitOf(state)
+  const cause = judged?.watch.failure
+  return judged === undefined || cause === undefined ? undefined : { version: judged.version, cause }
+}

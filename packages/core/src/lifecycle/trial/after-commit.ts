@@ -1,0 +1,65 @@
+import { hasPassedCalls, judgeCalls, restartCallCounts, type TrialWatch } from '../../health/judge.js'
+import { afterCommitOf } from '../../hosting/judged-version.js'
+import { trialPolicy } from '../../state/policy.js'
+import type { Turn } from '../../state/turn.js'
+import { upgradeAt } from '../../version-log/version-log.js'
+import { applyVerdict, compactTrial, note } from './trial-journal.js'
+
+// An idle peer commits a version that no call has tested. It then keeps the watch of the trial, and goes on judging the calls (§15).
+// A good verdict ends this. A bad verdict is announced as a failure until the figures recover, and starts no rollback.
+
+/** Keeps the watch of a trial that has just been committed, unless its calls need no further verdict. */
+export function keepJudging(turn: Turn, version: number, watch: TrialWatch): void {
+  const { state } = turn
+  if (state.lineage === undefined || upgradeAt(state.log, state.lineage, version) === undefined) return
+  const policy = trialPolicy(state, version)
+  if (policy.off || watch.approved) return stopJudging(turn)
+  const earlier = state.afterCommit
+  if (earlier?.watch.failure !== undefined && earlier.version < version) {
+    // The trial has only shown that the version is no worse than a bad one. That must not end the alarm.
+    watch.before = earlier.watch.before
+    watch.outgoing.before = earlier.watch.outgoing.before
+    watch.answersBefore = earlier.watch.answersBefore
+    restartCallCounts(watch)
+  } else if (hasPassedCalls(watch, policy)) return decide(turn, version, 'passed')
+  keep(turn, version, watch)
+}
+
+/** Judges the newest figures of a committed version. Refusals and slow answers count too, because no rollback follows. */
+export function judgeAfterCommit(turn: Turn, version: number, watch: TrialWatch): void {
+  const policy = trialPolicy(turn.state, version)
+  if (hasPassedCalls(watch, policy)) return decide(turn, version, 'passed')
+  // The first figures stay, so that the announcement does not change with each call.
+  if (watch.failure !== undefined) return
+  const { doubt } = watch
+  const failure = judgeCalls(watch, policy) ?? (doubt && { code: doubt.kind, words: doubt.evidence })
+  if (failure === undefined) return
+  watch.failure = failure
+  keep(turn, version, watch)
+}
+
+/** Stops judging a committed version without a verdict. */
+export function stopJudging(turn: Turn): void {
+  const { afterCommit } = turn.state
+  if (afterCommit !== undefined) decide(turn, afterCommit.version, 'waived')
+}
+
+/** Forgets a bad verdict on this version after a `resume`, and counts its calls from zero. */
+export function judgeAgain(turn: Turn, version: number): void {
+  const judged = afterCommitOf(turn.state)
+  if (judged?.version !== version || judged.watch.failure === undefined) return
+  const { watch } = judged
+  restartCallCounts(watch)
+  watch.failure = watch.doubt = undefined
+  keep(turn, version, watch)
+}
+
+function keep(turn: Turn, version: number, watch: TrialWatch): void {
+  applyVerdict(turn.state, version, 'open', watch)
+  note(turn, version, { ...compactTrial(watch, turn.now), verdict: 'open' })
+}
+
+function decide(turn: Turn, version: number, verdict: 'passed' | 'waived'): void {
+  applyVerdict(turn.state, version, verdict)
+  note(turn, version, { verdict })
+}
