@@ -419,7 +419,8 @@ export class SimulatedPeer {
     if (!this.isUp) return
     const { now } = this
     this.simulation.options.trace?.(`${this.index} < ${describeFact(fact)}`)
-    const { state, effects } = step(this.state, { ...fact, now })
+    const { state, effects, isSettled } = step(this.state, { ...fact, now })
+    if (!isSettled) throw new Error(`the rules do not come to rest: ${this.describe()}`)
     this.state = state
     for (const effect of effects) {
       if (this.killAt?.('before', effect) === true) return this.kill()

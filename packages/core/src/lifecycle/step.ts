@@ -28,6 +28,7 @@ import { endRehearsals, stateRehearsed } from './introduce/rehearse-state.js'
 import { changePolicy } from '../state/policy.js'
 import { simulationFailed } from './crashes/simulation-failed.js'
 import { maybeJoin, recordSyncedPeer } from './join.js'
+import { runRules, type Rule } from './run-rules.js'
 import { startBoot } from './start/start.js'
 import type { PeerState } from '../state/state.js'
 import { applyStops, applyResumeOrders } from './orders/stops.js'
@@ -44,6 +45,8 @@ export interface Step {
   readonly state: PeerState
   /** The caller must start these effects in order. `persist` comes first and must be on disk before the other effects start (§11). */
   readonly effects: readonly Effect[]
+  /** False if the rules still had changes to make when the step ended. They go on at the next `wake`. */
+  readonly isSettled: boolean
 }
 
 /**
@@ -65,19 +68,18 @@ export function step(state: PeerState, input: Input): Step {
   const isAboutPeers = input.fact === 'announcement' || input.fact === 'admissions'
   const isNews =
     !isAboutPeers || isAboutGroup(state, input) || tallies.hasChanged || outdatesSchedule(state, rosterRevision)
+  let isSettled = true
   if (!isNews && input.now.monoMs < state.idleUntilMonoMs) wakeAtMono(turn, state.idleUntilMonoMs)
   else if (state.started) {
     tallies.watchReads(input.now)
-    runRules(turn)
-    // Progress in one rule can unblock a rule that has already run in this step. So after any progress, the next input always runs the
-    // rules again.
-    state.idleUntilMonoMs = turn.entries.length === 0 ? turn.wakeMonoMs : -Infinity
+    isSettled = runRules(turn, rulesOf)
+    state.idleUntilMonoMs = turn.wakeMonoMs
   }
   const persist: Effect[] = turn.entries.length === 0 ? [] : [{ effect: 'persist', entries: turn.entries }]
   const wake: Effect[] = Number.isFinite(turn.wakeMonoMs)
     ? [{ effect: 'wake', afterMs: Math.max(0, Math.ceil(turn.wakeMonoMs - input.now.monoMs)) }]
     : []
-  return { state, effects: [...persist, ...turn.effects, ...wake] }
+  return { state, effects: [...persist, ...turn.effects, ...wake], isSettled }
 }
 
 /** Whether news about other peers can change the slots of this peer's groups. */
@@ -98,52 +100,46 @@ function outdatesSchedule({ versions, rosterRevision }: PeerState, revisionBefor
   return false
 }
 
-/** Runs all lifecycle rules, in the order in which an upgrade needs them. Each rule advances every version as far as possible. */
-function runRules(turn: Turn): void {
-  followTrusted(turn)
-  maybeJoin(turn)
-  if (turn.state.lineage === undefined || turn.state.damage !== undefined) return
-  updateAndStop(turn)
-  judgeSimulations(turn)
-  countStandstill(turn)
-  const isWalking = catchUp(turn)
-  if (!isWalking) {
-    introduceVersions(turn)
-    decideUpgrade(turn)
-  }
-  const decidedCount = turn.entries.length
-  // Judge the trial before a crashed host restarts, so that a version that has failed is not started once more.
-  if (turn.state.host.status === 'down') endTrials(turn)
-  driveHost(turn)
-  endTrials(turn)
-  retireVersions(turn)
-  // A second pass is needed, because the rules above may have unblocked a version, or retired a version that the host can now unload.
-  updateAndStop(turn)
-  if (!isWalking) introduceVersions(turn)
-  driveHost(turn)
-  // The upgrade to a version that was introduced this late is still undecided, and a peer without neighbours gets no other input soon.
-  if (turn.entries.slice(decidedCount).some(each => each.type === 'phase' && each.phase === 'introduced'))
-    wakeAtMono(turn, turn.now.monoMs)
-  driveProbes(turn)
-  driveUpdates(turn)
-  driveSlots(turn)
-  watchCrashLoop(turn)
-  fillArchive(turn)
-  cleanUp(turn)
-  announce(turn)
-  // A version that has become ready after `decideUpgrade` must not wait for the next input.
-  const isReady = turn.entries.slice(decidedCount).some(each => each.type === 'phase' && each.phase === 'introduced')
-  wakeAtMono(turn, turn.now.monoMs + (isReady ? 0 : turn.state.config.timing.lookEveryMs))
+/**
+ * The lifecycle rules, most urgent first. A rule runs only when the rules above it have nothing left to change (see `runRules`). So a stop
+ * comes before any new work (P1), and a failed version is never started once more.
+ */
+const rules: readonly Rule[] = [
+  followTrusted,
+  learnVersions,
+  applyResumeOrders,
+  ({ state }) => updateRanVersions(state),
+  applyStops,
+  endRehearsals,
+  judgeSimulations,
+  countStandstill,
+  turn => (turn.isWalking = catchUp(turn)),
+  unlessWalking(introduceVersions),
+  endTrials,
+  retireVersions,
+  driveHost,
+  // The host must first finish the previous upgrade, because a rehearsal cannot copy the state during a switch.
+  unlessWalking(decideUpgrade),
+  driveProbes,
+  driveUpdates,
+  // The rules from here on change no phase and write nothing to the journal. So each of them runs once in a step.
+  driveSlots,
+  watchCrashLoop,
+  fillArchive,
+  cleanUp,
+  announce,
+  turn => wakeAtMono(turn, turn.now.monoMs + turn.state.config.timing.lookEveryMs)
+]
+
+/** The rules of a peer that has not joined its network yet, or whose data is damaged. */
+const rulesBeforeJoin: readonly Rule[] = [followTrusted, maybeJoin]
+
+function rulesOf({ lineage, damage }: PeerState): readonly Rule[] {
+  return lineage === undefined || damage !== undefined ? rulesBeforeJoin : rules
 }
 
-/** Updates the known versions and stops those that must not continue (P1). This must happen before rules start new work. */
-function updateAndStop(turn: Turn): void {
-  followTrusted(turn)
-  learnVersions(turn)
-  applyResumeOrders(turn)
-  updateRanVersions(turn.state)
-  applyStops(turn)
-  endRehearsals(turn)
+function unlessWalking(rule: Rule): Rule {
+  return turn => (turn.isWalking ? undefined : rule(turn))
 }
 
 function applyFact(turn: Turn, fact: Fact): void {

@@ -20,10 +20,22 @@ export interface Turn {
   readonly effects: Effect[]
   /** The monotonic time at which the lifecycle rules must next run. */
   wakeMonoMs: number
+  /** Counts the changes that can unblock a rule, but may leave no journal entry: a new phase, or a new goal of the host. */
+  changesCount: number
+  /** Whether the peer upgrades through several versions in one switch, and so must not take them one by one. */
+  isWalking: boolean
 }
 
 export function beginTurn(state: PeerState, now: Now): Turn {
-  return { state, now, entries: [], effects: [], wakeMonoMs: Number.POSITIVE_INFINITY }
+  return {
+    state,
+    now,
+    entries: [],
+    effects: [],
+    wakeMonoMs: Number.POSITIVE_INFINITY,
+    changesCount: 0,
+    isWalking: false
+  }
 }
 
 export function nextEffectId(turn: Turn): number {
@@ -126,6 +138,7 @@ export function setPhase(
   progress.wait = why.wait
   if (why.cause !== undefined) progress.cause = why.cause
   if (progress.phase === phase) return
+  turn.changesCount++
   progress.hasFailedEarly = isFailurePhase(phase) && ['rehearsing', 'introduced', 'waiting'].includes(progress.phase)
   progress.phase = phase
   progress.loading = undefined

@@ -125,6 +125,8 @@ export class Engine {
     const result = step(this.#state, { ...fact, now: { wallMs: this.#init.wallMs(), monoMs: this.#init.monoMs() } })
     this.#state = result.state
     this.#routes = undefined
+    if (!result.isSettled)
+      this.#init.log.warn('the versions changed too often for one step; the peer goes on in a moment')
     const entries = result.effects.flatMap(effect => (effect.effect === 'persist' ? effect.entries : []))
     const others = result.effects.filter(effect => effect.effect !== 'persist')
     clearTimeout(this.#wake)

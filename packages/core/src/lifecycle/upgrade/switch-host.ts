@@ -1,4 +1,5 @@
 import { durationWords } from '../../words.js'
+import { isSameJson } from '../../codec/json.js'
 import { readyMsDefault } from '../../descriptor/program.js'
 import { healthGate } from '../../gates/health-gate.js'
 import { askForSlot } from '../../gates/limit-gate.js'
@@ -48,6 +49,7 @@ export function driveHost(turn: Turn): void {
   if (goal === undefined) return
   const plan = planOf(state, goal, host.lastPlan + 1)
   if (host.status === 'up' && !host.isSpent && host.plan !== undefined && isSameHost(plan, host.plan)) {
+    if (!isSameJson(goal, host.goal)) turn.changesCount++
     host.goal = goal
     reached(turn, goal)
     return
