@@ -1,15 +1,19 @@
 #!/bin/sh
-# Runs a peer that updates itself, and returns to the previous release if a candidate fails. `instar peer start` replaces its own process
-# with this script. No update replaces the script, so every later release must work with it.
+# Runs a peer that updates itself, and returns to the previous release if a candidate fails, or if the committed release does not start.
+# `instar peer start` replaces its own process with this script. No update replaces the script, so every later release must work with it.
 #
 #   launcher.sh <data directory> <installed node> <installed instar.js> <arguments of instar>...
 #
 # The files in <data directory>/launcher:
 #
 #   current    names the delivered release that the peer has committed. Without it, the installed release runs.
-#   candidate  names the release on trial. Both files begin with "<bundle> <seconds of silence that are a hang>".
+#   previous   names the delivered release that ran before it, if there was one.
+#   candidate  names the release on trial. These files begin with "<bundle> <seconds of silence that are a hang>".
 #   attempts   is 1, 2 or "hung". The candidate removes it when it commits, or stops in order.
 #   ping       is created here, and removed by a candidate that is alive.
+#   starting   is created here for each start of the committed release, and holds "fallback" while an earlier release starts instead.
+#              The peer removes it once it has started, or if the operator must mend the cause. An earlier release that cannot read the
+#              data refuses to start, and then nothing changes.
 #
 # The peer gets these variables:
 #
@@ -22,7 +26,7 @@
 data=$1 node=$2 installed=$3
 shift 3
 files=$data/launcher
-stopping= peer= code=1
+stopping= peer= code=1 failed=0
 export INSTAR_LAUNCHER=$$ INSTAR_RUNS_AS=installed
 
 # A shell that cannot fork exits with 2, after which systemd would not start the peer again.
@@ -65,14 +69,28 @@ watch_candidate() {
   done
 }
 
+# Runs a release in the background. A full disk must not keep it from starting, and only means that the start is not counted.
+start_counted() {
+  echo "$1" >"$files/starting" || command -p rm -f "$files/starting"
+  shift
+  "$@" &
+  peer=$!
+}
+
+# The committed release gets two starts. Then the previous release gets one, and then the installed one.
 while [ -z "$stopping" ]; do
   if choose candidate && count_attempt; then
     "$program" "$@" &
     peer=$!
     watch_candidate >/dev/null 2>&1 &
-  elif choose current && [ -x "$program" ]; then
-    "$program" "$@" &
-    peer=$!
+  elif [ $failed -lt 2 ] && choose current && [ -x "$program" ]; then
+    start_counted current "$program" "$@"
+  elif [ $failed = 2 ] && choose previous && [ -x "$program" ]; then
+    INSTAR_RUNS_AS=current
+    start_counted fallback "$program" "$@"
+  elif [ $failed -ge 2 ]; then
+    INSTAR_RUNS_AS=installed
+    start_counted fallback "$node" "$installed" "$@"
   else
     INSTAR_RUNS_AS=installed
     "$node" "$installed" "$@" &
@@ -83,9 +101,15 @@ while [ -z "$stopping" ]; do
   # A signal interrupts the wait.
   while signalled=; wait $peer; code=$?; [ -n "$signalled" ]; do :; done
   peer=
+  unstarted=
+  [ ! -f "$files/starting" ] || unstarted=1
+  command -p rm -f "$files/starting"
   if [ $code = 75 ]; then
+    failed=0
     # Only now is it certain that the peer has stored the options.
     unset INSTAR_OPTIONS
+  elif [ -z "$stopping" ] && [ -n "$unstarted" ] && [ $INSTAR_RUNS_AS = current ] && [ $code != 0 ] && [ $code != 2 ]; then
+    failed=$((failed + 1))
   elif [ -z "$stopping" ] && ! { [ $INSTAR_RUNS_AS = candidate ] && [ -f "$files/attempts" ]; }; then
     # If the previous release refuses the options too, the candidate was not at fault.
     [ $code != 2 ] || command -p rm -f "$files/attempts"

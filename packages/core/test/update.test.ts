@@ -3,6 +3,7 @@ import { sha256Hex } from '../src/codec/hash.js'
 import { encodeDescriptor, parseDescriptor, type Descriptor, type InstarUpdate } from '../src/descriptor/descriptor.js'
 import { skipsSeries } from '../src/descriptor/runtime.js'
 import { committedRelease, neededReleases } from '../src/hosting/releases.js'
+import { toReason } from '../src/reason.js'
 import { appendVersion } from '../src/version-log/version-log.js'
 import { classUpgrade, descriptor, versions } from './descriptors.js'
 import { crashHost } from './one-peer.js'
@@ -106,8 +107,8 @@ it('waits for an approval and for a maintenance window, even after the deadline'
 })
 
 it.each<[string, (peer: SimulatedPeer) => void]>([
-  ['the service does not run', peer => [1, 2].forEach(() => crashHost(peer))],
-  ['of the calls failed', peer => peer.input({ fact: 'calls', figures: { calls: 20, errors: 10 } })],
+  ['it crashed 2 times', peer => [1, 2].forEach(() => crashHost(peer))],
+  ['of its calls failed', peer => peer.input({ fact: 'calls', figures: { calls: 20, errors: 10 } })],
   ['an operator requested', peer => peer.input({ fact: 'operator', word: 'rollBack', version: 2 })]
 ])('ends a trial because: %s, and tries again after a signed resume', (words, act) => {
   const { simulation, peer, publish, settle } = start()
@@ -134,4 +135,96 @@ it('takes one member of a group down at a time, also beside an upgrade of the se
     expect(trials.filter(Boolean).length).toBeLessThan(2)
     return peers.every(each => each.announced?.floor === 3 && committedRelease(each.state) === '0.1.0')
   })
+})
+
+const answered = (accepted: number) =>
+  ({
+    fact: 'calls',
+    figures: { calls: 40, errors: 0 },
+    answers: { count: 40, accepted, timed: 40, medianMs: 1 }
+  }) as const
+
+/** Starts the trial of an update under which the service refuses all calls. */
+function startInDoubt() {
+  const started = start()
+  const { simulation, peer, publish, settle } = started
+  peer.input(answered(40))
+  publish(update('0.1.0'))
+  simulation.run(() => progressAt(peer)?.trial !== undefined)
+  peer.input(answered(0))
+  settle()
+  expect(peer.announced?.updates?.versions).toMatchObject([
+    { phase: 'trial', doubt: expect.stringContaining('0 of 40') }
+  ])
+  return started
+}
+
+it.each<[string, (peer: SimulatedPeer) => void]>([
+  ['the figures recover', peer => peer.input(answered(40))],
+  ['the operator approves it', peer => peer.input({ fact: 'operator', word: 'approve', version: 2 })]
+])('commits an update in doubt once %s', (_, act) => {
+  const { peer, settle } = startInDoubt()
+  act(peer)
+  settle()
+  expect(committedRelease(peer.state)).toBe('0.1.0')
+})
+
+it.each([
+  ['a release of the service', serviceRelease, '0.0.0'],
+  ['a later update', update('0.1.1'), '0.1.1']
+])('rolls an update in doubt back for %s', (_, next, release) => {
+  const { peer, publish, settle } = startInDoubt()
+  publish(next)
+  settle()
+  expect([committedRelease(peer.state), peer.announced?.floor]).toEqual([release, 3])
+})
+
+it.each([
+  ['rolls back if only the candidate misses', ['0.1.0'], '0.0.0'],
+  ['commits if both releases miss', ['0.0.0', '0.1.0'], '0.1.0']
+])("%s the service's probe", (_, missing, release) => {
+  const cause = toReason('probe', 'no answer')
+  const { peer, publish, settle } = start({
+    probe: ({ state }) =>
+      missing.includes(state.config.instar)
+        ? { of: 'probe', ok: false, code: 'Failed', cause }
+        : { of: 'probe', ok: true }
+  })
+  publish({ classes: [classUpgrade(2, { health: { probe: { method: 'get' } } })] })
+  settle()
+  publish(update('0.1.0'))
+  settle()
+  expect([committedRelease(peer.state), peer.state.config.instar]).toEqual([release, release])
+})
+
+it('stops an update that has failed at two peers, also past its deadline, until a signed resume', () => {
+  let isBroken = true
+  const { simulation, peers, publish, settle } = start({ peers: 3, faults: { candidate: () => isBroken } })
+  const manual = { strategy: { type: 'manual' }, deadline: '2026-01-01T00:01:00.000Z', deadlineSpreadMs: 0 } as const
+  publish(update('0.1.0', { schedule: manual }))
+  settle()
+  for (const each of peers) {
+    each.input({ fact: 'policy', set: { approve: true }, unset: [] })
+    settle()
+  }
+  const standings = peers.map(each => [progressAt(each)?.phase, progressAt(each)?.wait?.kind, each.announced?.floor])
+  const failed = ['rolledBack', undefined, 2]
+  expect(standings).toEqual([failed, failed, ['waiting', 'failures', 2]])
+  isBroken = false
+  for (const each of peers) each.trust({ fact: 'resume', version: 2, order: 'first' })
+  simulation.run(() => peers.every(each => committedRelease(each.state) === '0.1.0'))
+})
+
+it('takes the repair of a committed update that the launcher has given up', () => {
+  const { peer, publish, settle } = start()
+  publish(update('0.1.0'))
+  settle()
+  peer.kill()
+  Object.assign(peer.disk, { instar: '0.0.0', launch: { bundles: [], unstarted: 2 } })
+  peer.boot()
+  settle()
+  expect(peer.announced?.updates).toMatchObject({ committed: '0.0.0', versions: [{ phase: 'rolledBack' }] })
+  publish(update('0.1.1'))
+  settle()
+  expect(committedRelease(peer.state)).toBe('0.1.1')
 })

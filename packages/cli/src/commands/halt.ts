@@ -119,7 +119,7 @@ function remainingStop(target: HoldTarget, { trust, versions, running }: PeerSta
   if (trust.halts.some(each => each.version === target))
     return `v${target} is still halted in the whole network: run instar resume ${target}.`
   const held = versions
-    .filter(({ version, phase }) => version > running.version && phase !== 'superseded')
+    .filter(({ version, phase }) => version > running.version && phase !== 'superseded' && phase !== 'committed')
     .find(each => each.held && (target === 'all' || each.version === target))
   if (held === undefined) return undefined
   return target === 'all'

@@ -18,15 +18,20 @@ const answerMs = 5000
  * @param keyWords the options for online keys, which the peer does not remember
  */
 export async function launchPeer(io: Io, options: PeerOptions, keyWords: readonly string[]): Promise<void> {
-  const { isOptedIn, needsLauncher, summariseData } = await import('@instar/node')
+  const { isOptedIn, maybeExcuseStart, needsLauncher, summariseData } = await import('@instar/node')
   const { dataDirectory, onlineKeys, ...remembered } = options
   const { INSTAR_RUNS_AS: role, INSTAR_OPTIONS: passed = '{}', [passphraseVariable]: passphrase, ...others } = io.env
   if (role === 'rehearsal') {
     io.out(`Instar ${instarVersion} ${await summariseData(dataDirectory)}`)
     return
   }
-  if (role === 'installed' || role === 'current' || role === 'candidate')
-    return runPeer(io, { ...(JSON.parse(passed) as object), ...options, runsAs: role }, () => io.exit(restartExitCode))
+  if (role === 'installed' || role === 'current' || role === 'candidate') {
+    const all = { ...(JSON.parse(passed) as object), ...options, runsAs: role } as const
+    return runPeer(io, all, () => io.exit(restartExitCode)).catch(async (thrown: unknown) => {
+      await maybeExcuseStart(dataDirectory, thrown)
+      throw thrown
+    })
+  }
   const { becomeScript } = io
   if (becomeScript === undefined || !(await isOptedIn(options))) return runPeer(io, options)
 

@@ -89,7 +89,7 @@ async function introduce(
     `peer     ${peer}`,
     `name     ${name}`,
     status.joined
-      ? `class    ${status.class}, version ${running.version}`
+      ? `class    ${status.class}, version ${status.runs ?? running.version}`
       : 'joining  it asks other peers for the current version',
     ...addresses.map(address => `address  ${address}`),
     ...Object.entries(urls).map(([kind, url]) => `${kind.padEnd(9)}${url}`),

@@ -69,7 +69,9 @@ export function statusText(status: PeerStatus, output: Output, nowMs: number, re
 
 /** Returns the running version, the next one that the peer must install, and the newest ones. */
 function currentVersions({ versions, running }: PeerStatus): PeerStatus['versions'] {
-  const next = versions.find(({ version, phase }) => version > running.version && phase !== 'superseded')
+  const next = versions.find(
+    ({ version, phase }) => version > running.version && phase !== 'superseded' && phase !== 'committed'
+  )
   const update = versions.findLast(({ instar, phase }) => instar !== undefined && phase !== 'committed')
   return versions.filter(
     (each, i) =>
@@ -96,7 +98,7 @@ function peerLines(status: PeerStatus, output: Output, historyMax: number): Line
   return [
     `peer     ${status.name === undefined ? '' : `${status.name}  `}${status.peer}  ${status.class}${groups}${labels.join('')}`,
     `network  ${status.network.slice(0, 16)}…  newest v${status.newest}  trust ${freshness}`,
-    `runs     ${status.joined ? `v${status.running.version}  serves ${served(status.served)}` : 'nothing yet'}  instar ${status.instar}${status.selfUpdate ? ' (updates itself)' : ''}`,
+    `runs     ${status.joined ? `v${status.runs ?? status.running.version}  serves ${served(status.served)}` : 'nothing yet'}  instar ${status.instar}${status.selfUpdate ? ' (updates itself)' : ''}`,
     ...(status.untested === undefined ? [] : [`untested v${status.untested}: ${untestedWords}`]),
     `host     ${host.pid === undefined ? (host.isIdle ? 'idle (the program runs)' : output.style('red', 'not running')) : `pid ${host.pid}, up ${durationWords(host.uptimeMs)}`}, plan ${host.plan}, ${host.restarts} restarts, ${host.heldCalls} calls queued${host.stateBytes === undefined ? '' : `, state ${sizeWords(host.stateBytes)}`}`,
     ...(status.endpoints ?? []).map(endpointLine),
@@ -261,7 +263,7 @@ export function peerTable(peers: readonly NeighbourStatus[], output: Output, { w
     shortPeer(each.peer),
     withIds ? each.peer : '',
     each.class,
-    `v${each.running}`,
+    `v${each.runs ?? each.running}`,
     served(each.served),
     each.versions
       .map(

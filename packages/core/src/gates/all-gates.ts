@@ -2,7 +2,7 @@ import type { Now } from '../now.js'
 import type { PeerState, VersionProgress } from '../state/state.js'
 import { type GateName, type GateState } from '../state/gate.js'
 import { healthGate } from './health-gate.js'
-import { limitGate } from './limit-gate.js'
+import { limitGate, updateLimitGate } from './limit-gate.js'
 import { scheduleGate } from './schedule-gate.js'
 import { trustGate } from './trust-gate.js'
 
@@ -23,8 +23,9 @@ export function loadingGates(state: PeerState, version: number, now: Now): reado
 /** Returns the state of the four checks (gates) that must pass before this peer upgrades to a version (§1). `instar why` shows them. */
 export function gatesOf(state: PeerState, progress: VersionProgress, now: Now): readonly NamedGate[] {
   return [
-    ...loadingGates(state, progress.version, now),
-    { name: 'limit', state: limitGate(state, progress.version, now) },
+    { name: 'trust', state: trustGate(state, progress.version, now) },
+    { name: 'health', state: healthGate(state, progress.version, now, progress) },
+    { name: 'limit', state: progress.isUpdate ? updateLimitGate(state, now) : limitGate(state, progress.version, now) },
     { name: 'schedule', state: scheduleGate(state, progress, now) }
   ]
 }

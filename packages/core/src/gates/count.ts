@@ -7,6 +7,10 @@ import { isAdmitted } from '../roster/entry.js'
 import { firstDifference } from '../roster/same-history.js'
 import { SortedList } from '../roster/sorted-list.js'
 import { byId, type RosterQuery, type Tallies } from '../roster/tally.js'
+import { updateProgressIn } from '../hosting/releases.js'
+import { isStopped } from '../phase.js'
+import { updateAt } from '../version-log/version-log.js'
+import { updatingClass } from '../state/terms.js'
 
 /** How many peers must report a problem to stop an upgrade, as a fraction of the admitted peers. Each class is counted separately. */
 export const stoppingShare = 0.05
@@ -24,6 +28,48 @@ export function countPeers<Item>(
   question: RosterQuery<Item>
 ): ReadonlyMap<string, SortedList<Item>> {
   return talliesOf(state, now).answer(question, state.roster.values(), now)
+}
+
+/**
+ * Like `countPeers`, for a question about the roll-out of a version. If the version is an update of Instar, the question sees only the peers
+ * that take it, as one class, and with the progress of its installation.
+ */
+export function countInRollOut<Item>(
+  state: Readonly<PeerState>,
+  now: Now,
+  question: RosterQuery<Item>
+): ReadonlyMap<string, SortedList<Item>> {
+  const { log } = state
+  const { name, version, keyOf, listing } = question
+  const update = updateAt(log, version)
+  if (update === undefined) return countPeers(state, now, question)
+  const asUpdating = (peer: CountedPeer): CountedPeer | undefined => {
+    const { announcement } = peer
+    const there = updateProgressIn(announcement, { ...update, version })
+    if (announcement.updates === undefined || isStopped(there.phase)) return undefined
+    // The peer may have skipped this release for a repair that is not known here yet.
+    const isUnproven =
+      there.phase === 'committed' && announcement.newest > log.length && announcement.instar !== update.release
+    const versions = [isUnproven ? { ...there, phase: 'waiting' as const } : there]
+    return { ...peer, objectsIn: updatingClass, announcement: { ...announcement, versions, pastFailures: [] } }
+  }
+  const read =
+    <T>(of: (peer: CountedPeer) => T) =>
+    (peer: CountedPeer): T | undefined => {
+      const seen = asUpdating(peer)
+      return seen && of(seen)
+    }
+  return countPeers(state, now, {
+    ...question,
+    name: `${name} of an update`,
+    keyOf: read(keyOf),
+    listing: { ...listing, itemOf: read(peer => listing.itemOf(peer)) }
+  })
+}
+
+/** Returns the key under which this peer counts in the roll-out of a version; see `CountedPeer.objectsIn`. */
+export function ownClassKey({ log, lineage }: Readonly<PeerState>, version: number): string | undefined {
+  return updateAt(log, version) === undefined ? lineage && classKey(lineage) : updatingClass
 }
 
 /** Returns the sorted ids of all peers that match a condition. This is a shortcut for `countPeers`. */
@@ -56,15 +102,15 @@ export function stoppingClasses(
   now: Now,
   objections: RosterQuery<string>
 ): Array<[key: string, peers: SortedList<string>]> {
-  const objecting = countPeers(state, now, objections)
+  const objecting = countInRollOut(state, now, objections)
   if (objecting.size === 0) return []
-  const admitted = countPeers(state, now, {
+  const admitted = countInRollOut(state, now, {
     name: 'admitted',
     version: objections.version,
     keyOf: peer => (peer.isReachable ? peer.objectsIn : undefined),
     listing: byId
   })
-  const own = state.lineage === undefined ? undefined : classKey(state.lineage)
+  const own = ownClassKey(state, objections.version)
   return [...objecting]
     .filter(
       ([key, peers]) => peers.length >= stoppingShare * ((admitted.get(key)?.length ?? 0) + (key === own ? 1 : 0))

@@ -2,14 +2,15 @@ import { reportsFailure, reportsTrouble } from '../announcement/announcement.js'
 import { defined } from '../primitives/defined.js'
 import type { PastFailure } from '../phase.js'
 import type { PeerState } from '../state/state.js'
-import { upgradeAt } from '../version-log/version-log.js'
+import { updateAt } from '../version-log/version-log.js'
 import { classKey, type CountedPeer } from '../roster/counted-peer.js'
 import type { TrialDoubt } from '../health/doubt.js'
 import type { Now } from '../now.js'
 import type { Sequence, SortedList } from '../roster/sorted-list.js'
-import { countPeers } from './count.js'
+import { countInRollOut, ownClassKey } from './count.js'
 import { announcedProgress } from '../roster/entry.js'
 import { byId, type RosterQuery } from '../roster/tally.js'
+import { termsAt } from '../state/terms.js'
 
 /** Says which reported failures and doubts of one version count. The health gate, the schedules and the status all use it. */
 export interface Failures {
@@ -30,7 +31,7 @@ export function failuresOf({ log, resumedHere }: Readonly<PeerState>, version: n
     const progress = announcedProgress(announcement, version)
     if (progress === undefined || !reportsTrouble(progress)) return 'none'
     // A version has no code that could fail at a class that it does not change.
-    if (objectsAs === undefined || upgradeAt(log, objectsAs, version) === undefined) return 'none'
+    if (termsAt(log, objectsAs, version) === undefined) return 'none'
     if (progress.isExcused === true) return 'excused'
     const report = reportsFailure(progress) ? 'failed' : 'inDoubt'
     // A peer that was offline learns of a resume late, possibly after the failures that have followed that resume.
@@ -61,7 +62,7 @@ export function whoFailed(state: Readonly<PeerState>, version: number): RosterQu
 export function holdingDoubts(state: Readonly<PeerState>, version: number, now: Now): Map<string, SortedList<string>> {
   const { parameter, isInDoubt, hasFailed } = failuresOf(state, version)
   const select = (name: string, matches: (peer: CountedPeer) => boolean) =>
-    countPeers(state, now, {
+    countInRollOut(state, now, {
       name,
       version,
       parameter,
@@ -69,7 +70,8 @@ export function holdingDoubts(state: Readonly<PeerState>, version: number, now: 
       listing: byId
     })
   const doubts = new Map(select('in doubt', isInDoubt))
-  if (doubts.size === 0) return doubts
+  // No peer announces whether calls have tested an update of Instar.
+  if (doubts.size === 0 || updateAt(state.log, version) !== undefined) return doubts
   const passed = select(
     'tested',
     peer => Math.min(peer.announcement.tested ?? 0, peer.committed) >= version && !hasFailed(peer)
@@ -81,7 +83,7 @@ export function holdingDoubts(state: Readonly<PeerState>, version: number, now: 
 
 /** Returns the peers of this peer's class whose trial in doubt holds the later waves. */
 export function doubtsOfOwnClass(state: Readonly<PeerState>, version: number, now: Now): Sequence<string> {
-  return (state.lineage && holdingDoubts(state, version, now).get(classKey(state.lineage))) ?? []
+  return holdingDoubts(state, version, now).get(ownClassKey(state, version) ?? '') ?? []
 }
 
 /** Returns the fields by which other peers know whether a resume order covers a failure at this peer, or else this `doubt`. */

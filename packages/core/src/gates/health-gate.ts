@@ -5,10 +5,10 @@ import { newestKnown, type PeerState } from '../state/state.js'
 import type { CountedPeer } from '../roster/counted-peer.js'
 import { phaseAt } from '../roster/entry.js'
 import { whoFailed } from './failures.js'
-import { countPeers, stoppingClasses } from './count.js'
+import { countInRollOut, stoppingClasses } from './count.js'
 import { byId, type RosterQuery } from '../roster/tally.js'
 import { trialPolicy } from '../state/policy.js'
-import { supersederOf, upgradeAt, type VersionLog } from '../version-log/version-log.js'
+import { supersederOf, updateAt, upgradeAt, type VersionLog } from '../version-log/version-log.js'
 import { closed, namePeers, open, type GateState } from '../state/gate.js'
 import { inSentence } from '../reason.js'
 
@@ -34,8 +34,9 @@ const untried: ReadonlySet<Phase> = new Set<Phase>([
  *
  * Failures before a `resume` are ignored. Each version has its own gate, so a failed version does not block the version that fixes it.
  */
-export function healthGate(state: PeerState, version: number, now: Now): GateState {
-  const own = state.versions.get(version)
+export function healthGate(state: PeerState, version: number, now: Now, own = state.versions.get(version)): GateState {
+  // A failed update must not keep a peer from passing its version.
+  if (updateAt(state.log, version) !== undefined && !own?.isUpdate) return open
   if (own !== undefined && isFailurePhase(own.phase)) {
     const cause = own.cause ?? 'no cause is known'
     return closed(
@@ -57,7 +58,7 @@ export function healthGate(state: PeerState, version: number, now: Now): GateSta
     const reason = `version ${version} failed at ${peers.length} of ${tried} peers that tried it (${namePeers(peers)}): waiting for a repair or \`instar resume ${version}\``
     return closed('health', '§1', reason, peers, { kind: 'failures' })
   }
-  if (version <= state.running || own?.goNow === true || state.resumedHere.has(version)) return open
+  if (own?.isUpdate || version <= state.running || own?.goNow === true || state.resumedHere.has(version)) return open
   const left = tooMany(state, now, whoLeft(state, version))
   if (left === undefined) return open
   const reason = `${left.peers.length} peers have given up version ${version}, or have moved to a version that this peer does not know (${namePeers(left.peers)}): waiting for newer trust documents`
@@ -68,7 +69,7 @@ export function healthGate(state: PeerState, version: number, now: Now): GateSta
 function tooMany(state: PeerState, now: Now, objections: RosterQuery<string>) {
   const policy = trialPolicy(state, objections.version)
   for (const [key, peers] of stoppingClasses(state, now, objections)) {
-    const tried = countPeers(state, now, whoTried(state.log, objections)).get(key)?.length ?? 0
+    const tried = countInRollOut(state, now, whoTried(state.log, objections)).get(key)?.length ?? 0
     if (hasFailedWidely(peers.length, tried, policy)) return { peers, tried }
   }
   return undefined

@@ -38,6 +38,12 @@ export function limitGate(state: Readonly<PeerState>, purpose: Purpose, now: Now
   return closed('limit', 'R17', cause === undefined ? words : inSentence(cause, clause => `${words}: ${clause}`))
 }
 
+/** Like `limitGate`, for the restart with an update of Instar. It waits for an upgrade of the service, as `waitsForUpdate` does in reverse. */
+export function updateLimitGate(state: Readonly<PeerState>, now: Now): GateState {
+  if (!isChangingVersion(state)) return limitGate(state, 'restart', now)
+  return closed('limit', 'R17', 'it waits until the upgrade of the service has ended here')
+}
+
 /** Asks the groups of this peer for a slot. If the result is open, the peer may go down in this step. Ask in each step until then. */
 export function askForSlot({ state, now }: Turn, purpose: Purpose): GateState {
   if (waitsForUpdate(state, purpose)) return updateGate

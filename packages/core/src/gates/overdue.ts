@@ -6,6 +6,7 @@ import { isPaused } from './pause.js'
 import { downtimeGate, lacksApproval, overdueFromMs, policyGate, scheduleOf } from './schedule-gate.js'
 import { doubtOf } from '../hosting/in-doubt.js'
 import { wholeWords } from '../reason.js'
+import { isAhead, termsOf } from '../state/terms.js'
 
 /** A version whose deadline has passed, and the reason why this peer has not upgraded to it. */
 export interface Overdue {
@@ -44,8 +45,8 @@ export interface Deadline {
 /** Describes what happens at the deadline of a version (R16). Undefined if the version has no schedule or its upgrade has begun. */
 export function deadlineOf(state: Readonly<PeerState>, progress: VersionProgress, now: Now): Deadline | undefined {
   const { version, phase } = progress
-  const schedule = scheduleOf(state, version)
-  if (version <= state.running || schedule === undefined || comparePhases(phase, 'waiting') > 0) return undefined
+  const schedule = termsOf(state, progress)?.schedule
+  if (!isAhead(state, progress) || schedule === undefined || comparePhases(phase, 'waiting') > 0) return undefined
   const atMs = overdueFromMs(state, schedule, version)
   // Pass `goNow` to ignore the maintenance windows here. A closed window only postpones the upgrade, and does not prevent it.
   const policy = policyGate(state, { ...progress, goNow: true }, schedule, now)

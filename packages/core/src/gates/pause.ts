@@ -2,7 +2,7 @@ import { pausedByOf } from '../announcement/announcement.js'
 import type { Now } from '../now.js'
 import { isFailurePhase } from '../phase.js'
 import type { PeerState, VersionProgress } from '../state/state.js'
-import { countPeers, stoppingClasses } from './count.js'
+import { countInRollOut, stoppingClasses } from './count.js'
 import { doubtsOfOwnClass, holdingDoubts, whoFailed } from './failures.js'
 import { joined, type Sequence, type SortedList } from '../roster/sorted-list.js'
 import { byId } from '../roster/tally.js'
@@ -14,7 +14,7 @@ import { healthGate } from './health-gate.js'
 /** Whether failures or doubts at other peers keep this peer from upgrading to a version, or from committing it. */
 export function isPaused(state: PeerState, progress: VersionProgress, now: Now): boolean {
   if (isFailurePhase(progress.phase)) return false
-  const gate = healthGate(state, progress.version, now)
+  const gate = healthGate(state, progress.version, now, progress)
   return (!gate.open && gate.cause.kind === 'failures') || isPausedBySchedule(progress)
 }
 
@@ -26,7 +26,7 @@ export function isPausedBySchedule({ schedule, loading }: VersionProgress): bool
 /** Whether the schedule has paused the roll-out, or may do so once it has seen the newest announcements. */
 export function mayBePaused(state: PeerState, progress: VersionProgress, now: Now): boolean {
   const { version } = progress
-  const failed = countPeers(state, now, whoFailed(state, version))
+  const failed = countInRollOut(state, now, whoFailed(state, version))
   if (failed.size === 0 && doubtsOfOwnClass(state, version, now).length === 0) return false
   return progress.schedule?.rosterRevision !== state.rosterRevision || isPausedBySchedule(progress)
 }
@@ -37,7 +37,7 @@ export function mayBePaused(state: PeerState, progress: VersionProgress, now: No
  */
 export function alarmingFailures(state: Readonly<PeerState>, version: number, now: Now): Sequence<string> {
   const query = whoFailed(state, version)
-  const failed = [...countPeers(state, now, query).values()]
+  const failed = [...countInRollOut(state, now, query).values()]
   if (failed.length === 0) return []
   return hasPaused(state, version, now, failed) || stoppingClasses(state, now, query).length > 0 ? joined(failed) : []
 }
@@ -55,7 +55,7 @@ function hasPaused(
   now: Now,
   causes: ReadonlyArray<SortedList<string>>
 ): boolean {
-  const named = countPeers(state, now, {
+  const named = countInRollOut(state, now, {
     name: 'paused by',
     version,
     keyOf({ announcement: { peer, versions } }) {

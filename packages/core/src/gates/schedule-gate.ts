@@ -13,13 +13,14 @@ import { announcesCrashLoop, isAdmitted, isBlockedAt, phaseAt, serves, type Rost
 import { stoppingClasses } from './count.js'
 import { joined } from '../roster/sorted-list.js'
 import { byId } from '../roster/tally.js'
-import { classAt, entryOf, upgradeAt } from '../version-log/version-log.js'
+import { classAt, entryOf, updateAt, upgradeAt } from '../version-log/version-log.js'
 import { closed, namePeers, open, type GateState } from '../state/gate.js'
 import { isInWindow, nextOpeningMs } from '../descriptor/maintenance-window.js'
 import { isPausedBySchedule, mayBePaused } from './pause.js'
 import { placeOf } from '../roster/roll-out-position.js'
 import { doubtOf } from '../hosting/in-doubt.js'
 import { inSentence, type Reason } from '../reason.js'
+import { installationOf, termsOf } from '../state/terms.js'
 
 /**
  * Whether the schedule lets this peer upgrade now (§1). The operator's policy always applies. Normally, all other peers must also serve the
@@ -27,7 +28,7 @@ import { inSentence, type Reason } from '../reason.js'
  * deadline passes. The deadline neither replaces the approval that a `manual` schedule needs, nor ends a pause after failures or doubts.
  */
 export function scheduleGate(state: PeerState, progress: VersionProgress, now: Now): GateState {
-  const schedule = scheduleOf(state, progress.version)
+  const schedule = termsOf(state, progress)?.schedule
   const own = policyGate(state, progress, schedule, now)
   const policy = own.open ? downtimeGate(state, progress) : own
   if (schedule === undefined) return policy
@@ -64,13 +65,19 @@ export function isBlockedHere(state: PeerState, version: number, now: Now): bool
     if (isRetrying(state, each) || doubtOf(each) !== undefined) return true
     // A peer on hold still serves the version, and other peers must wait for that.
     if (each.version < version || (each.phase !== 'introduced' && each.phase !== 'waiting')) return false
-    if (!downtimeGate(state, each).open || isLeftOutOfGroups(state, now)) return true
-    if (each.schedule?.cause.kind === 'load') return true
-    const schedule = scheduleOf(state, version)
-    return (
-      schedule !== undefined && (!policyGate(state, each, schedule, now).open || lacksApproval(state, each, schedule))
-    )
+    return cannotTakeTurn(state, each, now)
   })
+}
+
+/** Whether this peer would not switch in its turn although it is ready, for example because of a hold or a missing approval. */
+export function cannotTakeTurn(state: PeerState, progress: VersionProgress, now: Now): boolean {
+  if (!downtimeGate(state, progress).open || isLeftOutOfGroups(state, now)) return true
+  if (progress.schedule?.cause.kind === 'load') return true
+  const schedule = termsOf(state, progress)?.schedule
+  return (
+    schedule !== undefined &&
+    (!policyGate(state, progress, schedule, now).open || lacksApproval(state, progress, schedule))
+  )
 }
 
 /** Whether this peer has tried in vain to fetch a version or to run its rehearsal. */
@@ -183,10 +190,10 @@ export function overdueFromMs(state: PeerState, schedule: Schedule, version: num
  * Converts a time limit of a descriptor to this peer's wall clock time. The peer gets as much time as the authors had left when they
  * built the release, counted from when it is ready to upgrade. So slow signers and a late publication use up none of it.
  */
-export function postponedMs({ log, versions }: PeerState, version: number, time: string): number {
-  const progress = versions.get(version)
+export function postponedMs(state: PeerState, version: number, time: string): number {
+  const progress = installationOf(state, version)
   const fromMs = progress?.readyMs ?? (progress?.phase === 'committed' ? 0 : (progress?.sinceWallMs ?? 0))
-  return Date.parse(time) + Math.max(0, fromMs - Date.parse(entryOf(log, version).descriptor.createdAt))
+  return Date.parse(time) + Math.max(0, fromMs - Date.parse(entryOf(state.log, version).descriptor.createdAt))
 }
 
 /**
@@ -202,7 +209,7 @@ export function postponedMs({ log, versions }: PeerState, version: number, time:
  */
 export function othersServe(state: PeerState, { version, readyMs }: VersionProgress, now: Now): GateState {
   if (state.lineage === undefined || !isServableBefore(state, state.lineage, version)) return open
-  if (keepsContracts(state, version)) return open
+  if (updateAt(state.log, version) !== undefined || keepsContracts(state, version)) return open
   const { introduceGraceMs } = state.config.timing
   const newMs = (readyMs ?? now.wallMs) + introduceGraceMs
   const late = stoppingClasses(state, now, {

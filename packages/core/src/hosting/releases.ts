@@ -5,7 +5,7 @@ import type { InstarUpdate } from '../descriptor/descriptor.js'
 import { canRun, isLaterRelease, seriesOf } from '../descriptor/runtime.js'
 import type { PeerState } from '../state/state.js'
 import { updateStopOf } from '../state/stop.js'
-import { type VersionLog } from '../version-log/version-log.js'
+import { type VersionLog, updateAt } from '../version-log/version-log.js'
 
 /** An update of Instar with its version. */
 export type PublishedUpdate = InstarUpdate & { readonly version: number }
@@ -58,6 +58,14 @@ export function neededReleases(state: Readonly<PeerState>): readonly string[] {
     .filter(({ version }) => state.halted.has(version))
   const kept = halted.flatMap(({ files }) => Object.values(files)).filter(bundle => state.bundles.has(bundle))
   return [...state.update.launch.bundles, ...newest.values(), ...kept]
+}
+
+/** Returns the version whose code answers a peer's calls. That is below `running` if the peer has only passed the version of an update. */
+export function versionInUse(log: VersionLog, running: number, instar: string): number {
+  const update = updateAt(log, running)
+  return update !== undefined && isLaterRelease(update.release, instar)
+    ? versionInUse(log, running - 1, instar)
+    : running
 }
 
 /** Reads from an announcement how far its peer is with an update. Passing the version is no commit: only the release counts. */

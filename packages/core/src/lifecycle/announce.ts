@@ -45,7 +45,7 @@ function contentOf(state: PeerState, lineage: Lineage, now: Now, show: ShowWords
   const served = servedRange(state)
   return {
     class: classAt(log, lineage, state.running).className,
-    ...defined({ name: state.config.name, slot: state.slots.own, updates: announcedUpdates(state, show) }),
+    ...defined({ name: state.config.name, slot: state.slots.own, updates: announcedUpdates(state, now, show) }),
     groups: [...state.config.groups],
     ...defined({ labels: Object.keys(state.config.labels).length === 0 ? undefined : { ...state.config.labels } }),
     ...loadOf(state),

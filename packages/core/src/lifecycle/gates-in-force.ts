@@ -4,14 +4,15 @@ import { isFailurePhase, type Phase } from '../phase.js'
 import { closed } from '../state/gate.js'
 import type { PeerState, VersionProgress } from '../state/state.js'
 import { walkGate } from './upgrade/catch-up.js'
+import { isAhead } from '../state/terms.js'
 
 const gatedPhases: ReadonlySet<Phase> = new Set<Phase>(['introducing', 'introduced', 'waiting', 'halted', 'forked'])
 
 /** Returns the gates that decide about a version in its current phase. `instar member revoke --blocking` excludes the peers that these gates name. */
 export function gatesInForce(state: Readonly<PeerState>, progress: VersionProgress, now: Now): readonly NamedGate[] {
   const { version, phase } = progress
-  if (version <= state.running) return []
-  const inWalk = walkGate(state, progress, now)
+  if (!isAhead(state, progress)) return []
+  const inWalk = progress.isUpdate ? undefined : walkGate(state, progress, now)
   if (inWalk !== undefined)
     return gatesOf(state, progress, now).map(gate => (gate.name === 'schedule' ? { ...gate, state: inWalk } : gate))
   const wait = progress.loading?.wait

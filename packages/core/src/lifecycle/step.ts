@@ -11,7 +11,7 @@ import {
   maybeForgetDeparted,
   watchCertificateValidity
 } from './receive-announcement.js'
-import { driveUpdates, updateTaskDone } from './update/update.js'
+import { driveUpdates, recordUpdateCalls, updateTaskDone } from './update/update.js'
 import { catchUp } from './upgrade/catch-up.js'
 import { decide, followTrusted, learnVersions, trustVersion, updateRanVersions } from '../state/history.js'
 import { simulationBuilt } from './introduce/building.js'
@@ -94,9 +94,10 @@ function isAboutGroup({ slots, config }: PeerState, fact: Fact): boolean {
 }
 
 /** Whether this step has changed the inputs of a schedule, so that the schedule's last decision is out of date. */
-function outdatesSchedule({ versions, rosterRevision }: PeerState, revisionBefore: number): boolean {
+function outdatesSchedule({ versions, update, rosterRevision }: PeerState, revisionBefore: number): boolean {
   if (rosterRevision === revisionBefore) return false
-  for (const { evaluating } of versions.values()) if (evaluating === revisionBefore) return true
+  for (const { evaluating } of [...versions.values(), ...update.versions.values()])
+    if (evaluating === revisionBefore) return true
   return false
 }
 
@@ -238,8 +239,7 @@ function applyFact(turn: Turn, fact: Fact): void {
       state.callsPerSecond = fact.callsPerSecond
       return
     case 'calls':
-      state.update.calls = fact.figures
-      return
+      return recordUpdateCalls(turn, fact)
     case 'oldStates':
       state.oldStates = fact.states
       return
@@ -273,7 +273,9 @@ function done(turn: Turn, id: number, outcome: Outcome): void {
     return
   }
   if (outcome.of === 'probe') {
-    const probed = [...state.versions.values()].find(each => each.probe.effect === id)
+    const probed = [...state.versions.values(), ...state.update.versions.values()].find(
+      each => each.probe.effect === id
+    )
     if (probed !== undefined) probeAnswered(turn, probed, outcome)
     return
   }

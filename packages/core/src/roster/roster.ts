@@ -77,7 +77,11 @@ export class Roster {
     const known = this.get(announcement.peer)
     const isFull = admission.by !== 'nothing' && this.size - this.#strangers.length >= admittedMax
     if (known === undefined ? isFull && !isNamed : !isNewer(announcement, known.announcement)) return undefined
-    const trouble = [...(announcement.pastFailures ?? []), ...announcement.versions].filter(reportsTrouble)
+    const trouble = [
+      ...(announcement.pastFailures ?? []),
+      ...announcement.versions,
+      ...(announcement.updates?.versions ?? [])
+    ].filter(reportsTrouble)
     const since = trouble.map(({ version }) => [version, known?.troubleMonoMs.get(version) ?? learnedMonoMs] as const)
     const entry = {
       announcement: this.#shared.copyOf(announcement, known?.announcement),

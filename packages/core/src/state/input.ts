@@ -8,7 +8,7 @@ import type { Admission } from '../roster/admission.js'
 import type { Group } from '../roster/slots.js'
 import type { RehearsedState } from './rehearsed-state.js'
 import type { PolicyField, PolicyOverrides } from '../config.js'
-import type { CallReport, FailedCall, FailedOutgoingCall, CallFigures } from '../health/error-rate.js'
+import type { CallReport, FailedCall, FailedOutgoingCall } from '../health/error-rate.js'
 import type { ProbeOutcome } from '../health/probes.js'
 import type { Now } from '../now.js'
 import type { AnswerFigures } from '../health/doubt.js'
@@ -160,8 +160,12 @@ export type Fact =
   | { readonly fact: 'stateRehearsed'; readonly version: number; readonly outcome: RehearsalOutcome }
   /** The recent rate of calls to the object, per second. Sent whenever the rate changes. */
   | { readonly fact: 'load'; readonly callsPerSecond: number }
-  /** The results of all calls since the peer's start. Sent before an update of Instar, and during its trial. */
-  | { readonly fact: 'calls'; readonly figures: CallFigures }
+  /** The results of the service's recent calls. Sent before an update of Instar, and during its trial. */
+  | (CallReport<FailedCall> & {
+      readonly fact: 'calls'
+      readonly answers?: AnswerFigures
+      readonly outgoing?: CallReport<FailedOutgoingCall>
+    })
   /** The current list of state backups from earlier versions. Sent whenever the list changes. */
   | { readonly fact: 'oldStates'; readonly states: readonly OldState[] }
   /** The operator asks the peer to remove unneeded bundles and states now. */

@@ -1,4 +1,4 @@
-import { type CallFigures, noCalls } from '../health/error-rate.js'
+import { noCalls } from '../health/error-rate.js'
 import type { PeerCount, WaveWait } from './schedule-inputs.js'
 import type { AnnouncedWait, AnnouncementContent, VersionRef } from '../announcement/announcement.js'
 import type { WaitCause } from './gate.js'
@@ -11,7 +11,7 @@ import type { PastFailure, Phase } from '../phase.js'
 import { createSlotState, type SlotState } from './slot-state.js'
 import type { RehearsedState } from './rehearsed-state.js'
 import type { RehearsalDoubt } from '../health/doubt.js'
-import type { Launch, UpdateRecord, UpdateTask } from './update.js'
+import type { Launch, UpdateBaseline, UpdateRecord, UpdateTask } from './update.js'
 import type { Reason, Words } from '../reason.js'
 
 /**
@@ -170,6 +170,8 @@ export interface Walk {
 /** The progress of one version at this peer. */
 export interface VersionProgress {
   readonly version: number
+  /** Marks the installation of an update of Instar; see terms.ts. */
+  readonly isUpdate?: true
   phase: Phase
   /** Wall clock time of the last change of phase, to show to people. */
   sinceWallMs: number
@@ -241,8 +243,10 @@ interface UpdateState {
   readonly versions: Map<number, UpdateProgress>
   /** The running `updateInstar` effect. There is at most one. */
   work?: { readonly id: number; readonly task: UpdateTask } | undefined
-  /** The calls that this process has answered. */
-  calls: CallFigures
+  /** The last report on the service's recent calls. It is the baseline for the trial of an update. */
+  calls: Pick<UpdateBaseline, 'calls' | 'outgoing' | 'answers'>
+  /** Whether the service's check has passed through each listener of this process. */
+  areListenersChecked?: true
   /** Whether this process has synced with another member, and has fetched a bundle from it. */
   hasProof: boolean
 }
@@ -336,7 +340,7 @@ export function createPeerState(config: PeerConfig): PeerState {
     damage: undefined,
     epoch: 0,
     lastEffect: 0,
-    update: { launch: { bundles: [] }, versions: new Map(), calls: noCalls, hasProof: false },
+    update: { launch: { bundles: [] }, versions: new Map(), calls: { calls: noCalls }, hasProof: false },
     log: [],
     trusted: [],
     freshUntilMs: 0,

@@ -1,3 +1,4 @@
+import type { AnswerFigures } from '../health/doubt.js'
 import type { CallFigures } from '../health/error-rate.js'
 import type { Phase } from '../phase.js'
 import type { Reason, StoredReason } from '../reason.js'
@@ -10,6 +11,18 @@ export interface Launch {
   readonly trial?: { readonly version: number; readonly previous: string } | undefined
   /** Why the launcher has given up a candidate, if it has. */
   readonly failure?: Reason | undefined
+  /** The version of a committed update that did not start, if the launcher has started this earlier release instead. */
+  readonly unstarted?: number | undefined
+}
+
+/** How the peer did under the previous release. The candidate need not do better. Instar 0.2.0 leaves out the optional fields. */
+export interface UpdateBaseline {
+  readonly hadContact: boolean
+  readonly wasServing: boolean
+  readonly calls: CallFigures
+  readonly outgoing?: CallFigures
+  readonly answers?: AnswerFigures
+  readonly hasAnsweredProbe?: boolean
 }
 
 /** What the journal keeps of one update of Instar. */
@@ -28,8 +41,7 @@ export interface UpdateRecord {
   /** The id of the newest signed resume order, and whether the update had failed here before it. */
   afterResume?: string | undefined
   isExcused?: true | undefined
-  /** How the peer did under the previous release. The candidate need not do better. */
-  before?: { readonly hadContact: boolean; readonly wasServing: boolean; readonly calls: CallFigures } | undefined
+  before?: UpdateBaseline | undefined
 }
 
 /**
@@ -37,6 +49,7 @@ export interface UpdateRecord {
  *
  * - `rehearse`: let the candidate open a copy of the peer's data.
  * - `restart`: name the candidate to the launcher, and stop.
+ * - `checkListeners`: send the service's check through each bound listener.
  * - `prove`: fetch one of these bundles from its peer, even if it is already here, and check that a rehearsal could begin.
  * - `commit`: make the launcher start this release from now on.
  * - `leave`: make the launcher forget the candidate, and stop.
@@ -44,5 +57,5 @@ export interface UpdateRecord {
 export type UpdateTask = { readonly version: number } & (
   | { readonly step: 'rehearse' | 'restart'; readonly release: string; readonly bundle: string }
   | { readonly step: 'prove'; readonly sources: ReadonlyArray<{ readonly peer: string; readonly bundle: string }> }
-  | { readonly step: 'commit' | 'leave' }
+  | { readonly step: 'checkListeners' | 'commit' | 'leave' }
 )

@@ -29,12 +29,17 @@ export function PeersView() {
   const { shown, controls, pager } = useFinder(
     [ownPeer(status), ...others.toSorted((a, b) => compareNames(nameOf(a.peer), nameOf(b.peer)))],
     peer => `${nameOf(peer.peer)} ${peer.peer} ${peer.class} ${peer.groups.join(' ')} ${labelsOf(peer)}`,
-    peer => [stateOf(peer), `runs v${peer.running}`, `Instar ${peer.instar}`, ...(peer.reachable ? [] : ['silent'])]
+    peer => [
+      stateOf(peer),
+      `runs v${peer.runs ?? peer.running}`,
+      `Instar ${peer.instar}`,
+      ...(peer.reachable ? [] : ['silent'])
+    ]
   )
   const rows = shown.map(peer => [
     <PeerLink peer={peer.peer} />,
     peer.class,
-    `v${peer.running}`,
+    `v${peer.runs ?? peer.running}`,
     <Badge state={peer.admitted ? stateOf(peer) : 'stopped'} text={stateOf(peer)} />,
     peer.peer === status.peer ? 'this peer' : contactOf(peer),
     ago(peer.lastHeardMs),
@@ -87,7 +92,7 @@ export function PeerView({ id }: { id: string }) {
   const { served, certificate } = peer
   const { pid, isIdle, uptimeMs, restarts, stateBytes } = status.host
   const facts = {
-    Runs: `${peer.class}, version ${peer.running}`,
+    Runs: `${peer.class}, version ${peer.runs ?? peer.running}`,
     Serves: served === undefined ? 'nothing' : [...new Set(served)].map(each => `version ${each}`).join(' to '),
     Reached: why.self ? <Words text={overview.reached} /> : contactOf(peer),
     'Last heard': !why.self && ago(peer.lastHeardMs),

@@ -167,6 +167,13 @@ export class HealthWatch {
     else this.#measure(next)
   }
 
+  /** Reports the recent calls of the running version, by which an update of Instar is judged. */
+  reportRunning(): void {
+    const { incoming, outgoing } = this.#running
+    const calls = { ...reportOn(incoming, undefined), outgoing: reportOn(outgoing, undefined) }
+    this.#init.input({ fact: 'calls', ...calls, answers: incoming.answers() })
+  }
+
   stop(): void {
     clearInterval(this.#timer)
     clearTimeout(this.#soon)

@@ -22,6 +22,6 @@ export async function createParts(init: PartsInit) {
     ...network,
     ...object,
     ...operator,
-    updater: new Updater({ ...foundation, ...object })
+    updater: new Updater({ ...foundation, ...object, ...operator })
   }
 }

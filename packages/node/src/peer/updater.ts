@@ -19,12 +19,12 @@ import { BundleStore, markRelease } from '@instar/network/store'
 import { copyStore } from '../backup/copy-peer.js'
 import { installationProblem } from '../installation.js'
 import { textOf, deliveredIn, encodeDelivered } from '../storage/launcher-files.js'
-import type { Foundation } from './foundation.js'
+import { findBrokenListener, type ListenerParts } from './listener-trial.js'
 import { thisPlatform } from './machine.js'
 import type { ObjectParts } from './object-parts.js'
 import { summariseData } from './summarise-data.js'
 
-type UpdaterInit = Foundation & Pick<ObjectParts, 'bundles' | 'rpc'>
+type UpdaterInit = ListenerParts & Pick<ObjectParts, 'bundles' | 'health'>
 type Candidate = Extract<UpdateTask, { readonly bundle: string }>
 
 const heartbeatMs = 1000
@@ -34,7 +34,7 @@ const rehearsalMsMax = 600_000
 /** Carries out the core's steps of an update of Instar, and keeps the launcher's files. */
 export class Updater {
   readonly #init: UpdaterInit
-  readonly #paths: DataPaths & Readonly<Record<'attempts' | 'ping' | 'work', string>>
+  readonly #paths: DataPaths & Readonly<Record<'attempts' | 'ping' | 'previous' | 'starting' | 'work', string>>
   readonly #started = Promise.withResolvers<undefined>()
   /** How long this process took to start. Undefined until it has started. */
   #startMs: number | undefined
@@ -44,7 +44,14 @@ export class Updater {
     const { paths } = init.directory
     const inFolder = (name: string): string => join(paths.launcher, name)
     this.#init = init
-    this.#paths = { ...paths, attempts: inFolder('attempts'), ping: inFolder('ping'), work: inFolder('work') }
+    this.#paths = {
+      ...paths,
+      attempts: inFolder('attempts'),
+      ping: inFolder('ping'),
+      work: inFolder('work'),
+      previous: inFolder('previous'),
+      starting: inFolder('starting')
+    }
     init.signal.addEventListener('abort', () => clearInterval(this.#heartbeat))
     init.events.on('effect', effect => {
       if (effect.effect === 'updateInstar') void this.#perform(effect.id, effect.task)
@@ -53,28 +60,38 @@ export class Updater {
 
   /** Reads what the launcher has done. */
   async launch(): Promise<Launch> {
-    const [candidate, current] = await Promise.all([this.#paths.candidate, this.#paths.currentRelease].map(deliveredIn))
-    const bundles = [candidate, current].flatMap(each => each?.bundle ?? [])
+    const paths = [this.#paths.candidate, this.#paths.currentRelease, this.#paths.previous]
+    const [candidate, current, previous] = await Promise.all(paths.map(deliveredIn))
+    const bundles = [candidate, current, previous].flatMap(each => each?.bundle ?? [])
     if (this.#init.options.runsAs === 'candidate') return { bundles, trial: candidate }
     const failures: Record<string, Reason> = {
       2: { code: 'notStarted', words: 'it did not start, or crashed twice' },
       hung: { code: 'notStarted', words: 'it hung' }
     }
-    return { bundles, failure: candidate && failures[await textOf(this.#paths.attempts)] }
+    const unstarted = (await this.#isFallback()) ? current?.version : undefined
+    return { bundles, unstarted, failure: candidate && failures[await textOf(this.#paths.attempts)] }
   }
 
-  /** Call this when the peer has started. The journal then holds the failure of an earlier candidate, so its files can go. */
+  /** Whether the launcher has started this release because the committed one does not start. */
+  async #isFallback(): Promise<boolean> {
+    return (await textOf(this.#paths.starting)) === 'fallback'
+  }
+
+  /** Call this when the peer has started. The journal then holds the failure of a release that the launcher has given up, so its files can go. */
   async start(): Promise<void> {
-    const { candidate, currentRelease, attempts, ping, work } = this.#paths
+    const { candidate, currentRelease, previous, starting, attempts, ping, work } = this.#paths
     const { options, log } = this.#init
     if (options.runsAs === 'candidate')
       this.#heartbeat = setInterval(() => {
         rm(ping, { force: true }).catch((err: unknown) => log.warn({ err }, 'could not answer the launcher'))
-        this.#reportCalls()
+        this.#init.health.reportRunning()
       }, heartbeatMs).unref()
-    else
-      for (const path of [candidate, attempts, work, ...(options.runsAs === 'current' ? [] : [currentRelease])])
+    else {
+      const isDelivered = options.runsAs === 'current'
+      if (isDelivered && (await this.#isFallback())) await rename(previous, currentRelease)
+      for (const path of [candidate, attempts, work, ...(isDelivered ? [] : [currentRelease, previous]), starting])
         await rm(path, { force: true, recursive: true })
+    }
     this.#startMs = performance.now()
     this.#started.resolve(undefined)
   }
@@ -109,6 +126,10 @@ export class Updater {
       case 'restart':
         await this.#restart(task)
         break
+      case 'checkListeners': {
+        const failure = await findBrokenListener(this.#init)
+        return failure === undefined ? undefined : toReason('listener', `its listener ${failure}`)
+      }
       case 'prove':
         return this.#prove(task.sources).finally(() => removeDirectory(work))
       case 'commit':
@@ -129,7 +150,7 @@ export class Updater {
     const copy = await this.#copyData()
     await writeFile(copy.candidate, this.#describe(task))
     const summary = await summariseData(copy.root)
-    this.#reportCalls()
+    this.#init.health.reportRunning()
     try {
       const env = { ...process.env, INSTAR_RUNS_AS: 'rehearsal' }
       const limits = { signal, timeout: rehearsalMsMax, killSignal: 'SIGKILL' } as const
@@ -212,18 +233,16 @@ export class Updater {
   }
 
   async #commit(): Promise<void> {
-    const { candidate, currentRelease, attempts, launcher, root } = this.#paths
-    if (await isThere(candidate)) await rename(candidate, currentRelease)
+    const { candidate, currentRelease, previous, attempts, launcher, root } = this.#paths
+    if (await isThere(candidate)) {
+      const current = await deliveredIn(currentRelease)
+      if (current !== undefined) await replaceFile(previous, encodeDelivered(current), 0o600)
+      await rename(candidate, currentRelease)
+    }
     await rm(attempts, { force: true })
     await syncPath(launcher)
     clearInterval(this.#heartbeat)
     // The rename was the commit. If the disk is full now, the next start writes the mark.
     await markRelease(root).catch(() => undefined)
-  }
-
-  #reportCalls(): void {
-    const counts = Object.values(this.#init.rpc.received.perVersion())
-    const sum = (field: 'calls' | 'errors'): number => counts.reduce((total, each) => total + each[field], 0)
-    this.#init.input({ fact: 'calls', figures: { calls: sum('calls'), errors: sum('errors') } })
   }
 }

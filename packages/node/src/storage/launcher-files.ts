@@ -1,11 +1,12 @@
 // The files through which a peer and its launcher talk. packages/cli/bin/launcher.sh describes them. Their format can never change,
 // because the launcher belongs to the installed release.
 
-import { readFile } from 'node:fs/promises'
-import { isNewerInstar, maybeParseJson } from '@instar/core'
+import { readFile, rm } from 'node:fs/promises'
+import { join } from 'node:path'
+import { errorCodeOf, isNewerInstar, maybeParseJson } from '@instar/core'
 import { dataPaths } from '@instar/disk'
 
-/** A delivered release, as the files `current` and `candidate` name it. */
+/** A delivered release, as the files `current`, `previous` and `candidate` name it. */
 export interface Delivered {
   readonly bundle: string
   /** After how many seconds without a sign of life the launcher ends the trial. */
@@ -30,6 +31,19 @@ export async function deliveredIn(path: string): Promise<Delivered | undefined> 
 /** Returns the content of a small file. It is empty if the file cannot be read, which the start of the peer then reports. */
 export async function textOf(path: string): Promise<string> {
   return (await readFile(path, 'utf8').catch(() => '')).trim()
+}
+
+/** These errors say nothing about a release. An earlier one might start only because the cause has gone meanwhile. */
+const operatorErrors: ReadonlySet<unknown> = new Set([
+  ...['PortInUse', 'SocketInUse', 'DataDirectoryInUse', 'DiskFull', 'AccessDenied'],
+  ...['KeyNotFound', 'KeyUnsafe', 'KeyNotAuthorized', 'KeyLocked']
+])
+
+/** Keeps the launcher from counting a failed start against the release, if the operator must mend the cause. */
+export async function maybeExcuseStart(dataDirectory: string, thrown: unknown): Promise<void> {
+  if (!operatorErrors.has(errorCodeOf(thrown))) return
+  // The caller reports the error of the start, which matters more.
+  await rm(join(dataPaths(dataDirectory).launcher, 'starting'), { force: true }).catch(() => undefined)
 }
 
 interface Start {

@@ -4,12 +4,13 @@ import { chainIdPrefix, updateAt } from '../../version-log/version-log.js'
 import { isFailurePhase } from '../../phase.js'
 import { holdAll } from '../../state/policy.js'
 import { stopOf } from '../../state/stop.js'
-import { moveUpdate, toUpdateEntry, updateProgressOf } from '../update/update-progress.js'
+import { toUpdateEntry, updateProgressOf } from '../update/update-progress.js'
 import { recordResume } from './stops.js'
 import { approveTrial, rollBack, restartTrialChecks } from '../trial/trial.js'
 import type { PeerState, VersionProgress } from '../../state/state.js'
 import { newProgress, type Turn } from '../../state/turn.js'
 import { doubtOf } from '../../hosting/in-doubt.js'
+import { isAhead } from '../../state/terms.js'
 
 /**
  * Applies a command from this peer's operator. Commands override the schedule, but not a halt or the availability limit. They persist
@@ -21,20 +22,27 @@ export function applyOperatorOrder(turn: Turn, word: OperatorCommand, version: n
     if (word === 'hold' || word === 'resume') holdAll(turn, word === 'hold')
     return
   }
-  if (updateAt(state.log, version) !== undefined) return orderUpdate(turn, word, version)
-  turn.entries.push({ type: 'operator', word, ...ofVersion(turn, version) })
-  if (state.lineage === undefined) {
-    foldOrder(state, version, word, turn.now.wallMs)
+  if (updateAt(state.log, version) !== undefined) {
+    const update = updateProgressOf(turn, version)
+    obey(turn, update, word)
+    turn.entries.push(toUpdateEntry(update))
     return
   }
+  turn.entries.push({ type: 'operator', word, ...ofVersion(turn, version) })
   const progress = state.versions.get(version)
-  if (progress === undefined) return
+  if (state.lineage === undefined) foldOrder(state, version, word, turn.now.wallMs)
+  else if (progress !== undefined) obey(turn, progress, word)
+}
+
+function obey(turn: Turn, progress: VersionProgress, word: OperatorCommand): void {
+  const { state } = turn
+  const { version } = progress
   // An approval passes only a pause or a doubt that the operator can know of. An earlier approval does not.
   const isApproval = word === 'approve' || word === 'goNow'
   const endsDoubt = isApproval && doubtOf(progress) !== undefined
-  if (endsDoubt && version > state.running) applyOperatorOrder(turn, 'passDoubt', version)
+  if (endsDoubt && isAhead(state, progress)) applyOperatorOrder(turn, 'passDoubt', version)
   if (isApproval && isPaused(state, progress, turn.now)) applyOperatorOrder(turn, 'passPause', version)
-  const endsOnlyHold = progress.held && version > state.running && !isFailurePhase(progress.phase)
+  const endsOnlyHold = progress.held && isAhead(state, progress) && !isFailurePhase(progress.phase)
   // Discard the result of any running schedule evaluation, because it predates the operator's command.
   state.rosterRevision++
   state.schedulesRestMonoMs = -Infinity
@@ -47,7 +55,7 @@ export function applyOperatorOrder(turn: Turn, word: OperatorCommand, version: n
   progress.attempt = 0
   progress.retryMonoMs = progress.rehearsal.retryMonoMs = 0
   // A failed version is retried only after a `resume` (§4), and only if it is not halted.
-  if (version > state.running && stopOf(state, version) === undefined) recordResume(turn, version)
+  if (isAhead(state, progress) && stopOf(state, version) === undefined) recordResume(turn, version)
 }
 
 /**
@@ -58,17 +66,6 @@ export function foldOrder({ versions }: PeerState, version: number, word: Operat
   const progress = versions.get(version) ?? newProgress(version, 'known', wallMs)
   versions.set(version, progress)
   applyOrder(progress, word)
-}
-
-function orderUpdate(turn: Turn, word: OperatorCommand, version: number): void {
-  const progress = updateProgressOf(turn, version)
-  applyOrder(progress, word)
-  if ((word === 'approve' || word === 'goNow') && progress.wait?.kind === 'failures') progress.passesPause = true
-  turn.state.rosterRevision++
-  if (word === 'resume' && isFailurePhase(progress.phase)) moveUpdate(turn, progress, 'known')
-  else if (word === 'rollBack' && progress.phase === 'trial')
-    moveUpdate(turn, progress, 'rollingBack', { code: 'operator', words: 'an operator requested a rollback' })
-  else turn.entries.push(toUpdateEntry(progress))
 }
 
 function applyOrder(progress: VersionProgress, word: OperatorCommand): void {

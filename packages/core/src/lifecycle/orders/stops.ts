@@ -21,6 +21,8 @@ import { badVerdictOf } from '../../hosting/judged-version.js'
 import { newProgress, newWaited, setPhase, type Turn } from '../../state/turn.js'
 import { defined } from '../../primitives/defined.js'
 import { maybeRollBackForRepair } from './revert.js'
+import { installationOf } from '../../state/terms.js'
+import { resumeUpdate } from '../update/update-progress.js'
 
 /** The phases after a failure. A version leaves them only when it is resumed (§4). A halt does not change them. */
 const givenUp: ReadonlySet<Phase> = new Set<Phase>(['introduceFailed', 'failed', 'rolledBack'])
@@ -118,7 +120,7 @@ export function recordResume(turn: Turn, version: number, order?: string): void 
   const entry = { type: 'resumed', version, chainId, atMs: now.wallMs, ...defined({ order, isExcused }) } as const
   turn.entries.push(entry)
   foldResumed(state, entry, now)
-  const progress = state.versions.get(version)
+  const progress = installationOf(state, version)
   if (progress === undefined) return
   // The failed peers leave the inputs of the schedule. New waiting times also make the roster list its members anew.
   state.rosterRevision++
@@ -126,7 +128,8 @@ export function recordResume(turn: Turn, version: number, order?: string): void 
   if (order !== undefined) excuseDoubt(turn, progress)
   if (badVerdictOf(state)?.version === version || progress.trial?.failure !== undefined)
     restartTrialChecks(turn, progress)
-  if (version > state.running && givenUp.has(progress.phase)) startAgain(turn, progress)
+  if (progress.isUpdate) resumeUpdate(turn, version)
+  else if (version > state.running && givenUp.has(progress.phase)) startAgain(turn, progress)
 }
 
 /** Applies the journal entry of a resume to the state. */
@@ -145,7 +148,7 @@ export function foldResumed(state: PeerState, entry: Extract<JournalEntry, { typ
 function hasFailedHere({ state, now }: Turn, version: number): boolean {
   if (version === state.running && crashLoopOf(state, now.monoMs) !== undefined) return true
   if (badVerdictOf(state)?.version === version) return true
-  const { phase = 'known', cause, trial } = state.versions.get(version) ?? {}
+  const { phase = 'known', cause, trial } = installationOf(state, version) ?? {}
   // A trial that a halt has ended has not shown anything about the version.
   if (isFailurePhase(phase) || phase === 'rollingBack') return cause?.code !== 'halted'
   return trial?.failure !== undefined

@@ -1,22 +1,21 @@
 import { defined } from '../../primitives/defined.js'
-import { scheduleOf } from '../../gates/schedule-gate.js'
 import { placeOf } from '../../roster/roll-out-position.js'
 import type { ScheduleInputs, SelfFacts } from '../../state/schedule-inputs.js'
-import type { ClassUpgrade } from '../../descriptor/descriptor.js'
 import { hasWaves, patienceMs } from '../../gates/waves.js'
-import { classNameAt, entryOf } from '../../version-log/version-log.js'
+import { entryOf } from '../../version-log/version-log.js'
 import type { Now } from '../../now.js'
 import { effectivePolicy } from '../../state/policy.js'
 import type { PeerState, VersionProgress } from '../../state/state.js'
 import { expandSamples, schedulePeers } from './schedule-peers.js'
 import { standstillMs } from './standstill.js'
 import { beginMs } from './wait-times.js'
+import { rollOutClassAt, termsOf, type Terms } from '../../state/terms.js'
 
 /** Collects everything that the schedule of a version may read (R15). Reads only its arguments. */
 export function scheduleInputs(
   state: Readonly<PeerState>,
   progress: VersionProgress,
-  { schedule: { strategy }, stableMs }: Pick<ClassUpgrade, 'schedule' | 'stableMs'>,
+  { schedule: { strategy }, stableMs }: Terms,
   now: Now
 ): ScheduleInputs {
   const { version } = progress
@@ -38,7 +37,7 @@ export function waitedForBySchedule(
   progress: VersionProgress,
   now: Now
 ): readonly string[] {
-  const schedule = scheduleOf(state, progress.version)
+  const schedule = termsOf(state, progress)?.schedule
   if (schedule === undefined) return []
   const inputs = { self: selfFacts(state, progress, now), isWholeClass: hasWaves(schedule.strategy) }
   return expandSamples(state, progress, inputs, now)
@@ -58,7 +57,7 @@ export function selfFacts(state: Readonly<PeerState>, progress: VersionProgress,
   const { version, phase, readyMs } = progress
   return {
     peer: config.peer,
-    class: (lineage === undefined ? undefined : classNameAt(log, lineage, version)) ?? '',
+    class: rollOutClassAt(log, lineage, version) ?? '',
     groups: config.groups,
     labels: config.labels,
     running,

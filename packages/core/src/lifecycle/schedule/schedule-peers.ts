@@ -2,18 +2,19 @@ import { pausedByOf } from '../../announcement/announcement.js'
 import { defined } from '../../primitives/defined.js'
 import { isPlacedBefore } from '../../roster/roll-out-position.js'
 import type { PeerFacts, ScheduleInputs, SelfFacts } from '../../state/schedule-inputs.js'
-import { countPeers } from '../../gates/count.js'
+import { countInRollOut } from '../../gates/count.js'
 import { rollOutPositionOf, type CountedPeer } from '../../roster/counted-peer.js'
 import { groupsOf, phaseAt } from '../../roster/entry.js'
 import { doubtsOfOwnClass, failuresOf } from '../../gates/failures.js'
 import { prefixLength, type SortedList } from '../../roster/sorted-list.js'
 import { byId, type RosterQuery } from '../../roster/tally.js'
-import { classNameAt, entryOf } from '../../version-log/version-log.js'
+import { entryOf } from '../../version-log/version-log.js'
 import type { Now } from '../../now.js'
 import { isFailurePhase, occupiesLimit, type Phase } from '../../phase.js'
 import type { PeerState, VersionProgress } from '../../state/state.js'
 import { countsOf, isHeld, rowOf, stepOf, toMember, type First, type Row } from './peer-rows.js'
 import { turnMs, waitedMs } from './wait-times.js'
+import { rollOutClassAt } from '../../state/terms.js'
 
 // Builds a schedule's `members` and `counts` inputs from the cached lists of known peers. Each evaluation adds two things that
 // announcements do not contain: the first peer of each class in the roll-out order, and the peers that are taking too long.
@@ -31,9 +32,9 @@ export function schedulePeers(
   const beginMs = turnMs(state, version, 'waiting')
   const overstays = overstaysIn(state, version)
   const questions = questionsOf(state, progress, { self, isWholeClass })
-  const firsts = firstsOf(self, countPeers(state, now, questions.order))
+  const firsts = firstsOf(self, countInRollOut(state, now, questions.order))
 
-  const members = countPeers(state, now, questions.members).get('members')?.toArray() ?? []
+  const members = countInRollOut(state, now, questions.members).get('members')?.toArray() ?? []
   for (const { peer } of firsts) amend(members, peer, facts => ({ ...facts, place: 0 }))
   for (const peer of doubtsOfOwnClass(state, version, now))
     amend(members, peer, facts => ({ ...facts, isInDoubt: true }))
@@ -43,7 +44,7 @@ export function schedulePeers(
       amend(members, peer, facts => (overstays(facts.phase, ms) ? { ...facts, overstays: true } : facts))
   }
 
-  const counts = countsOf(countPeers(state, now, questions.rows), firsts)
+  const counts = countsOf(countInRollOut(state, now, questions.rows), firsts)
   return { self: firsts.some(each => each.class === self.class) ? self : { ...self, place: 0 }, members, counts }
 }
 
@@ -61,7 +62,7 @@ export function expandSamples(
   const peers = new Set([...waitsFor, ...blockedBy])
   // Use the rows that the schedule has seen. A liar may since have moved to a row of honest peers.
   const sampled = counts.filter(({ count, named }) => count > named.length && named.every(peer => peers.has(peer)))
-  const lists = countPeers(state, now, questionsOf(state, progress, inputs).rows)
+  const lists = countInRollOut(state, now, questionsOf(state, progress, inputs).rows)
   for (const { class: name, groups, labels, running, reachable, place, phase = null, hasFailed } of sampled) {
     const row: Row = [name, groups, labels, running, reachable, place, phase, hasFailed === true]
     for (const peer of lists.get(JSON.stringify(row)) ?? []) peers.add(peer)
@@ -111,8 +112,7 @@ function questionsOf(
   const { chainId } = entryOf(log, version)
   const { parameter, isExcused } = failuresOf(state, version)
   // A resume takes the peers that have failed or are in doubt out of the count, so schedules do not see them.
-  const classOf = (peer: CountedPeer) =>
-    peer.lineage === undefined || isExcused(peer) ? undefined : classNameAt(log, peer.lineage, version)
+  const classOf = (peer: CountedPeer) => (isExcused(peer) ? undefined : rollOutClassAt(log, peer.lineage, version))
   const isMember = (peer: CountedPeer): boolean =>
     (isWholeClass || groupsOf(peer.entry).some(group => self.groups.includes(group))) && classOf(peer) === self.class
   return {

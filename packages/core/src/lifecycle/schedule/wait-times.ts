@@ -1,7 +1,7 @@
-import { upgradeAt } from '../../version-log/version-log.js'
 import { occupiesLimit, type Phase } from '../../phase.js'
 import type { PeerState, Waited } from '../../state/state.js'
 import { trialPolicy } from '../../state/policy.js'
+import { termsAt } from '../../state/terms.js'
 
 // A schedule can make this peer wait until other peers have upgraded. A peer that never upgrades must not delay the roll-out until the
 // deadline. So this peer adds up how long it has waited for each other peer. The schedule then ignores peers that take longer than a normal
@@ -37,7 +37,7 @@ export const beginMs = 10 * 60_000
  * also includes time for the upgrade and the trial.
  */
 export function turnMs(state: Readonly<PeerState>, version: number, phase: Phase | undefined): number {
-  const upgrade = state.lineage === undefined ? undefined : upgradeAt(state.log, state.lineage, version)
+  const upgrade = termsAt(state.log, state.lineage, version)
   if (upgrade === undefined || phase === undefined || !occupiesLimit(phase)) return beginMs
   const { waitMs, idleCommitMs, timeoutMs } = trialPolicy(state, version)
   const { drainMs, loadMs, transformMs } = state.config.timing

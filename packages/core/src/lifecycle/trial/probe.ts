@@ -1,10 +1,11 @@
-import { classAt, upgradeAt } from '../../version-log/version-log.js'
-import { healthPolicyOf, readyProbeMethod } from '../../health/policy.js'
+import { classAt } from '../../version-log/version-log.js'
+import { readyProbeMethod } from '../../health/policy.js'
 import { nextVersion } from '../../hosting/goal.js'
 import { countProbe, isEvidence, type ProbeOutcome } from '../../health/probes.js'
 import type { PeerState, VersionProgress } from '../../state/state.js'
 import { nextEffectId, progressOf, wakeAtMono, type Turn } from '../../state/turn.js'
 import { trialPolicy } from '../../state/policy.js'
+import { judgingPolicy } from '../../state/terms.js'
 
 /**
  * Sends the health probe that the descriptor defines (§15). The probe's target depends on the phase:
@@ -12,13 +13,18 @@ import { trialPolicy } from '../../state/policy.js'
  * - Before the upgrade, the probe calls the running version, so that existing problems are not blamed on the new version.
  * - During probation, once that baseline is known, the probe calls the new version's simulation object.
  * - During the trial, the probe calls the new version.
+ *
+ * For an update of Instar, it calls the running version before the restart and during the trial.
  */
 export function driveProbes(turn: Turn): void {
+  for (const progress of probed(turn)) maybeProbe(turn, progress)
+}
+
+function maybeProbe(turn: Turn, progress: VersionProgress): void {
   const { state, now } = turn
   const { lineage, host } = state
-  const progress = probed(turn)
-  if (lineage === undefined || progress === undefined) return
-  const { probe } = healthPolicyOf(upgradeAt(state.log, lineage, progress.version))
+  if (lineage === undefined) return
+  const { probe } = judgingPolicy(state, progress)
   if (probe === undefined || progress.probe.effect !== undefined) return
   if (host.status !== 'up' || host.switching !== undefined) return
   if (now.monoMs < progress.probe.nextMonoMs) {
@@ -42,14 +48,15 @@ export function driveProbes(turn: Turn): void {
   })
 }
 
-/** Returns the version whose health probe settings apply now: the version on trial, or else the next version. */
-function probed({ state }: Turn): VersionProgress | undefined {
+/** Returns the versions whose probes are sent now: the version on trial or else the next version, and an update that has its turn. */
+function probed({ state }: Turn): readonly VersionProgress[] {
+  const updates = [...state.update.versions.values()].filter(each => each.phase === 'trial' || each.isRehearsed)
   const running = state.versions.get(state.running)
-  if (running?.phase === 'trial') return running
+  if (running?.phase === 'trial') return [running, ...updates]
   const version = nextVersion(state)
   const next = version === undefined ? undefined : state.versions.get(version)
   const isProbed = next?.phase === 'probation' || next?.phase === 'introduced' || next?.phase === 'waiting'
-  return isProbed ? next : undefined
+  return isProbed ? [next, ...updates] : updates
 }
 
 function probesSimulation(state: PeerState, { version, phase, probe }: VersionProgress): boolean {
@@ -65,8 +72,9 @@ function probesSimulation(state: PeerState, { version, phase, probe }: VersionPr
  */
 export function lacksProbeBaseline(turn: Turn, progress: VersionProgress): boolean {
   const { state } = turn
-  if (progress.probe.before !== undefined || state.host.status !== 'up' || probed(turn) !== progress) return false
-  return trialPolicy(state, progress.version).probe !== undefined
+  if (progress.probe.before !== undefined || state.host.status !== 'up' || !probed(turn).includes(progress))
+    return false
+  return judgingPolicy(state, progress).probe !== undefined
 }
 
 /** A repair of a version on trial gets no baseline probe. If that trial ignores the same probe, the trial of the repair does so too. */

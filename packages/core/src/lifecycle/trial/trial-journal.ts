@@ -18,6 +18,8 @@ import { toReason, wholeWords, toStoredReason, fromStoredReason } from '../../re
 type TrialNote = Omit<Extract<Turn['entries'][number], { type: 'trial' }>, 'type' | 'version' | 'chainId'>
 
 export function note(turn: Turn, version: number, fields: TrialNote): void {
+  // The trial of an update of Instar starts over with each start of its candidate.
+  if (turn.state.update.launch.trial?.version === version) return
   turn.entries.push({
     type: 'trial',
     version,

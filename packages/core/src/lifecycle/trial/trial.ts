@@ -1,5 +1,4 @@
 import { durationWords, toClause } from '../../words.js'
-import { healthPolicyOf } from '../../health/policy.js'
 import { healthGate } from '../../gates/health-gate.js'
 import { trustGate } from '../../gates/trust-gate.js'
 import { chainIdPrefix, upgradeAt } from '../../version-log/version-log.js'
@@ -37,6 +36,8 @@ import {
   type Reason,
   type Words
 } from '../../reason.js'
+import { judgingPolicy, termsOf } from '../../state/terms.js'
+import { moveUpdate } from '../update/update-progress.js'
 
 /**
  * Decides the outcome of the current trial (§15).
@@ -77,11 +78,11 @@ function withObstacle(obstacle: Words, missing: Words): Words {
 }
 
 /** Explains why the version cannot be committed yet. Returns undefined if it is ready, or an empty string if the trial is over. */
-function missingForCommit(turn: Turn, progress: VersionProgress, watch: TrialWatch): Words | undefined {
+export function missingForCommit(turn: Turn, progress: VersionProgress, watch: TrialWatch): Words | undefined {
   const { state, now } = turn
   const { version } = progress
-  const upgrade = state.lineage === undefined ? undefined : upgradeAt(state.log, state.lineage, version)
-  const policy = healthPolicyOf(upgrade)
+  const upgrade = termsOf(state, progress)
+  const policy = judgingPolicy(state, progress)
   const elapsedMs = now.monoMs - watch.begunMonoMs
   // A version that does not change the class cannot be unhealthy.
   const cause = upgrade === undefined || watch.approved ? undefined : judgeHealth(watch, policy)
@@ -104,7 +105,7 @@ function missingForCommit(turn: Turn, progress: VersionProgress, watch: TrialWat
   const isInTime = policy.timeoutMs === 0 || elapsedMs < policy.timeoutMs || watch.approved || watch.wasInTime
   if (missing === undefined || isInTime)
     return doubt === undefined
-      ? (missing ?? missingWithoutTimeout(turn, version))
+      ? (missing ?? missingWithoutTimeout(turn, progress))
       : inSentence(doubt, clause => `it is ${clause}`)
   const words = `it could not be committed within ${durationWords(policy.timeoutMs)}`
   failTrial(turn, progress, { code: 'trialTimeout', words, withOutput: `${words}: ${wholeWords(missing)}` })
@@ -113,7 +114,9 @@ function missingForCommit(turn: Turn, progress: VersionProgress, watch: TrialWat
 
 function missingHere(turn: Turn, progress: VersionProgress, stableMs: number): Words | undefined {
   const { state, now } = turn
-  if (state.host.status !== 'up')
+  // An update of Instar need not mend a service that did not run before.
+  const isExcused = progress.isUpdate && progress.trial !== undefined && keptCrashingBefore(progress.trial)
+  if (state.host.status !== 'up' && !isExcused)
     return inSentence(state.host.lastError ?? 'it is starting', clause => `host process is down: ${clause}`)
   const stableAt = progress.watchedMonoMs + stableMs
   if (now.monoMs >= stableAt) return undefined
@@ -125,8 +128,9 @@ function missingHere(turn: Turn, progress: VersionProgress, stableMs: number): W
  * Returns an obstacle to the commit that lies outside this peer: expired trust metadata, or failures at other peers. These waits have no
  * timeout, because no peer rolls back because of a report.
  */
-function missingWithoutTimeout({ state, now }: Turn, version: number): string | undefined {
-  const gate = [healthGate(state, version, now), trustGate(state, version, now)].find(each => !each.open)
+function missingWithoutTimeout({ state, now }: Turn, progress: VersionProgress): string | undefined {
+  const { version } = progress
+  const gate = [healthGate(state, version, now, progress), trustGate(state, version, now)].find(each => !each.open)
   return gate === undefined ? undefined : `not committed yet: ${gate.reason}`
 }
 
@@ -160,6 +164,8 @@ function heldWords(state: PeerState, version: number, cause: Reason): Reason {
 /** Starts to roll back from a trial if the upgrade allows it (§8). Otherwise the peer keeps the version and reports the failure. */
 export function rollBack(turn: Turn, version: number, cause: Reason): void {
   const { state } = turn
+  const update = state.update.versions.get(version)
+  if (update?.phase === 'trial') return moveUpdate(turn, update, 'rollingBack', cause)
   const progress = state.versions.get(version)
   if (progress?.phase !== 'trial' || version !== state.running || state.lineage === undefined) return
   // No rollback is needed if the peer is already upgrading to a later version with a fix (§4).
@@ -241,7 +247,7 @@ export function recordUnreadableData(turn: Turn, plan: number, cause: Reason): v
 /** Stores the latest call statistics of a version. Also writes the baseline of a trial to the journal, once. */
 export function recordCallFigures(turn: Turn, fact: Extract<Fact, { fact: 'health' }>): void {
   const { state } = turn
-  const { version, round, outgoing = { figures: noCalls } } = fact
+  const { version, outgoing = { figures: noCalls } } = fact
   const progress = state.versions.get(version)
   if (progress !== undefined && version > state.running) {
     Object.assign(progress.probation, signalsOf(fact))
@@ -249,6 +255,14 @@ export function recordCallFigures(turn: Turn, fact: Extract<Fact, { fact: 'healt
   }
   const watch = progress?.trial ?? state.afterCommit?.watch
   if (version !== judgedVersionOf(state)?.version || watch === undefined) return
+  recordTrialCalls(turn, watch, fact)
+  if (progress?.trial === undefined) judgeAfterCommit(turn, version, watch)
+}
+
+/** Stores a report on the calls of a trial. */
+export function recordTrialCalls(turn: Turn, watch: TrialWatch, fact: Extract<Fact, { fact: 'health' }>): void {
+  const { state } = turn
+  const { version, round, outgoing = { figures: noCalls } } = fact
   /** Stores the report on one direction, and returns whether the journal must learn of it. */
   const record = <Call>(signals: CallSignals<Call>, report: CallReport<Call>): boolean => {
     const { before, wasSuspect } = signals
@@ -264,7 +278,6 @@ export function recordCallFigures(turn: Turn, fact: Extract<Fact, { fact: 'healt
   recordAnswers(turn, watch, fact)
   if (round === watch.round) watch.answered = fact.answered
   if ([record(watch, fact), record(watch.outgoing, outgoing)].includes(true)) note(turn, version, callNoteOf(watch))
-  if (progress?.trial === undefined) judgeAfterCommit(turn, version, watch)
 }
 
 function signalsOf<Call>({ figures, lastError, before = noCalls }: CallReport<Call>): Partial<CallSignals<Call>> {

@@ -3,20 +3,26 @@
 import { type AnnouncementContent, type ShowWords, explanationOf, updatesMax } from '../../announcement/announcement.js'
 import { chainIdPrefix } from '../../version-log/version-log.js'
 import { committedRelease } from '../../hosting/releases.js'
-import { type Phase, isStopped, occupiesLimit } from '../../phase.js'
+import { type Phase, isFailurePhase, isStopped, occupiesLimit } from '../../phase.js'
 import { defined } from '../../primitives/defined.js'
 import type { JournalEntry } from '../../state/journal-entries.js'
-import type { PeerState, UpdateProgress } from '../../state/state.js'
+import type { PeerState, UpdateProgress, VersionProgress } from '../../state/state.js'
 import { type Turn, newProgress, newWaited, nextEffectId, wakeAtMono } from '../../state/turn.js'
 import type { Launch, UpdateTask } from '../../state/update.js'
 import { wholeWords, toStoredReason, fromStoredReason, type Reason } from '../../reason.js'
+import { resumeMarksOf } from '../../gates/failures.js'
+import { cannotTakeTurn } from '../../gates/schedule-gate.js'
+import { doubtOf } from '../../hosting/in-doubt.js'
+import { isChangingVersion } from '../../hosting/standing.js'
+import type { Now } from '../../now.js'
 
 /** Returns the progress of an update, and creates it if there is none. */
 export function updateProgressOf({ state, now }: Turn, version: number): UpdateProgress {
   const prefix = chainIdPrefix(state.log, version) ?? ''
   const known = state.update.versions.get(version)
   if (known?.chainId === prefix) return known
-  const progress = { ...newProgress(version, 'known', now.wallMs), chainId: prefix }
+  const empty = newProgress(version, 'known', now.wallMs)
+  const progress = { ...empty, ...resumeMarksOf(state, version), chainId: prefix, isUpdate: true } as const
   state.update.versions.set(version, progress)
   return progress
 }
@@ -26,11 +32,25 @@ export function moveUpdate({ entries, now }: Turn, progress: UpdateProgress, pha
   if (progress.phase === phase) return
   Object.assign(progress, { phase, cause, reason: cause, wait: undefined, sinceWallMs: now.wallMs })
   Object.assign(progress, { isRehearsed: false, schedule: undefined, freeSinceMs: undefined, waited: newWaited() })
-  progress.retryMonoMs = 0
+  Object.assign(progress, { trial: undefined, standstill: undefined, retryMonoMs: 0 })
   progress.readyMs = phase === 'waiting' ? now.wallMs : undefined
   entries.push(toUpdateEntry(progress))
 }
 
+/** Tries a failed update again. Its record repeats the marks of the resume, because Instar 0.2.0 reads them there. */
+export function resumeUpdate(turn: Turn, version: number): void {
+  const progress = Object.assign(updateProgressOf(turn, version), resumeMarksOf(turn.state, version))
+  if (isFailurePhase(progress.phase)) moveUpdate(turn, progress, 'known')
+  else turn.entries.push(toUpdateEntry(progress))
+}
+
+/** Whether this peer waits with an update for a reason of its own, so that other peers should pass it over. */
+export function isUpdateBlocked(state: PeerState, progress: VersionProgress, now: Now): boolean {
+  if (progress.phase !== 'waiting') return false
+  return now.monoMs < progress.retryMonoMs || isChangingVersion(state) || cannotTakeTurn(state, progress, now)
+}
+
+/** Returns the journal entry with all that a restart needs of an update. */
 export function toUpdateEntry(progress: UpdateProgress): JournalEntry {
   const { version, chainId, phase, approved, held, goNow, passesPause } = progress
   const { cause, readyMs, afterResume, isExcused, before } = progress
@@ -53,7 +73,11 @@ export function restoreUpdates(turn: Turn, entries: readonly JournalEntry[], lau
     if (record.chainId !== chainIdPrefix(log, record.version)) continue
     const empty = newProgress(record.version, record.phase, turn.now.wallMs)
     const cause = fromStoredReason(record.cause, record.reason)
-    update.versions.set(record.version, { ...empty, ...record, cause, reason: cause })
+    update.versions.set(record.version, { ...empty, ...record, cause, reason: cause, isUpdate: true })
+  }
+  if (launch.unstarted !== undefined && launch.unstarted <= log.length) {
+    const words = `it was committed, but then failed to start twice, so the peer runs Instar ${turn.state.config.instar} again`
+    moveUpdate(turn, updateProgressOf(turn, launch.unstarted), 'rolledBack', { code: 'notStarted', words })
   }
   for (const progress of update.versions.values()) {
     if (!occupiesLimit(progress.phase) || progress.version === launch.trial?.version) continue
@@ -72,18 +96,20 @@ export function maybeStartTask(turn: Turn, progress: UpdateProgress, task: Updat
 }
 
 /** Returns the part of this peer's announcement on updates. Undefined if the peer has not opted in. */
-export function announcedUpdates(state: PeerState, show: ShowWords): AnnouncementContent['updates'] {
+export function announcedUpdates(state: PeerState, now: Now, show: ShowWords): AnnouncementContent['updates'] {
   if (state.config.updates === undefined) return undefined
   const versions = [...state.update.versions.values()]
     .sort((a, b) => Number(isStopped(a.phase)) - Number(isStopped(b.phase)) || b.version - a.version)
     .slice(0, updatesMax)
-    .map(({ version, chainId, phase, reason, wait, afterResume, isExcused, freeSinceMs }) => {
-      const isBlocked = (phase === 'waiting' && (freeSinceMs === undefined || wait?.kind === 'load')) || undefined
+    .map(progress => {
+      const { version, chainId, phase, reason, wait, afterResume } = progress
+      const isExcused = progress.isExcused ?? progress.trial?.doubt?.isExcused
+      const isBlocked = isUpdateBlocked(state, progress, now) || undefined
       return {
         version,
         chainId,
         phase,
-        ...explanationOf(show, reason),
+        ...explanationOf(show, reason, doubtOf(progress)),
         ...defined({ wait, afterResume, isExcused, isBlocked })
       }
     })

@@ -3,6 +3,8 @@
 //   previous release:  fetching → waiting → (rehearsal, slot) → activating → exit
 //   candidate:         trial → commit, or rollingBack → exit
 //
+// The gates, the orders and the judge of the trial are those of the service (terms.ts).
+//
 // The rules here never read which version of the service runs. So it does not matter that a walk or a newcomer skips the version of an
 // update, and the service never waits for an update that has failed. An update is committed when the peer's release is at least as new.
 
@@ -10,24 +12,31 @@ import { backoffMs } from '../../config.js'
 import { skipsSeries } from '../../descriptor/runtime.js'
 import { peersWhere } from '../../gates/count.js'
 import { askForSlot } from '../../gates/limit-gate.js'
-import { recentCrashes } from '../../health/crashes.js'
-import { errorPercentOf, errorsMin, hasRisen } from '../../health/error-rate.js'
+import { keepsCrashing, recentCrashes } from '../../health/crashes.js'
+import { noCalls } from '../../health/error-rate.js'
+import { createTrialWatch, type TrialWatch } from '../../health/judge.js'
 import { type PublishedUpdate, pendingUpdates } from '../../hosting/releases.js'
-import { isUpdatingInstar } from '../../hosting/standing.js'
+import { isChangingVersion, isUpdatingInstar } from '../../hosting/standing.js'
 import { type Phase, isFailurePhase } from '../../phase.js'
 import type { GateState } from '../../state/gate.js'
-import type { LoadOutcome } from '../../state/input.js'
-import { trialPolicy } from '../../state/policy.js'
+import type { Fact, LoadOutcome } from '../../state/input.js'
 import type { PeerState, UpdateProgress } from '../../state/state.js'
 import { updateStopOf } from '../../state/stop.js'
 import { type Turn, wakeAtMono } from '../../state/turn.js'
 import { classesAt, updateAt } from '../../version-log/version-log.js'
 import { durationWords } from '../../words.js'
 import { ensureBundle } from '../introduce/bundles.js'
-import { announcedWait } from '../upgrade/upgrade.js'
-import { updateTurnGate } from './update-gates.js'
+import { announcedWait, maybeEvaluateSchedule } from '../upgrade/upgrade.js'
 import { maybeStartTask, moveUpdate, updateProgressOf } from './update-progress.js'
-import { toReason, inSentence, reasonCodeOf, type Reason } from '../../reason.js'
+import { toReason, inSentence, reasonCodeOf, type Reason, type Words } from '../../reason.js'
+import { firstClosed } from '../../gates/all-gates.js'
+import { healthGate } from '../../gates/health-gate.js'
+import { scheduleOf } from '../../gates/schedule-gate.js'
+import { doubtOf } from '../../hosting/in-doubt.js'
+import { countStandstill } from '../schedule/standstill.js'
+import { lacksProbeBaseline } from '../trial/probe.js'
+import { missingForCommit, recordTrialCalls } from '../trial/trial.js'
+import { defined } from '../../primitives/defined.js'
 
 /** Moves the updates of Instar on. Call it before `driveSlots`. */
 export function driveUpdates(turn: Turn): void {
@@ -41,7 +50,6 @@ export function driveUpdates(turn: Turn): void {
   const next = pending.findLast(each => obstacleTo(state, each, platform) === undefined)
   for (const update of pending) {
     const progress = updateProgressOf(turn, update.version)
-    applyResume(turn, progress)
     if (isFailurePhase(progress.phase)) continue
     if (update === next) prepare(turn, progress, update, update.files[platform] ?? '')
     else {
@@ -78,15 +86,6 @@ function standingBeside(next: PublishedUpdate | undefined, obstacle: Standing | 
   return { phase: 'halted', reason: `${obstacle.reason}, which no version delivers: install it by hand` }
 }
 
-function applyResume(turn: Turn, progress: UpdateProgress): void {
-  const order = turn.state.resumedHere.get(progress.version)?.order
-  if (order === progress.afterResume) return
-  progress.afterResume = order
-  if (isFailurePhase(progress.phase)) progress.isExcused = true
-  turn.state.rosterRevision++
-  moveUpdate(turn, progress, 'known')
-}
-
 /** Fetches the candidate, and restarts the peer in its turn. Even the rehearsal waits for that turn, because it runs outside the sandbox. */
 function prepare(turn: Turn, progress: UpdateProgress, update: PublishedUpdate, bundle: string): void {
   const { state, now } = turn
@@ -106,23 +105,37 @@ function prepare(turn: Turn, progress: UpdateProgress, update: PublishedUpdate, 
       Object.assign(progress, { reason: gate.why, wait: announcedWait(gate) })
     return gate.open
   }
-  if (!isOpen(updateTurnGate(turn, progress, update))) return
+  countStandstill(turn, progress)
+  if (now.monoMs < progress.retryMonoMs) {
+    const why = progress.cause ?? 'no cause is known'
+    Object.assign(progress, {
+      reason: inSentence(why, clause => `this machine cannot install it now: ${clause}`),
+      wait: undefined
+    })
+    return wakeAtMono(turn, progress.retryMonoMs)
+  }
+  maybeEvaluateSchedule(turn, progress)
+  // A full group is left to `askForSlot`, which must run to keep this peer's place in the queue.
+  const gate = firstClosed(state, progress, now)
+  if (gate !== undefined && (gate.gate !== 'limit' || isChangingVersion(state)) && !isOpen(gate)) return
   if (!progress.isRehearsed) {
     Object.assign(progress, { reason: `Instar ${release} is tested on a copy of the peer's data`, wait: undefined })
     return maybeStartTask(turn, progress, { step: 'rehearse', version, release, bundle })
   }
+  if (lacksProbeBaseline(turn, progress)) return
   if (state.host.switching !== undefined || state.update.work !== undefined || !isOpen(askForSlot(turn, 'restart')))
     return
   progress.before = {
     hadContact: sourcesOf(turn).length > 0,
     wasServing: state.host.status === 'up' && recentCrashes(state, now.monoMs).length === 0,
-    calls: state.update.calls
+    hasAnsweredProbe: progress.probe.before === 'answered',
+    ...state.update.calls
   }
   moveUpdate(turn, progress, 'activating')
   maybeStartTask(turn, progress, { step: 'restart', version, release, bundle })
 }
 
-/** Runs in the candidate. The trial always ends by itself, because upgrades of the service wait for it. */
+/** Runs in the candidate. */
 function judgeCandidate(turn: Turn, progress: UpdateProgress): void {
   const { state } = turn
   const { version } = progress
@@ -130,17 +143,19 @@ function judgeCandidate(turn: Turn, progress: UpdateProgress): void {
   if (state.update.work?.task.step === 'commit') return
   if (progress.phase !== 'rollingBack') {
     moveUpdate(turn, progress, 'trial')
-    const cause = failureOfCandidate(turn, progress)
+    const cause = failureToStart(turn, progress)
     if (cause === undefined && update?.release === state.config.instar && updateStopOf(state, version) === undefined)
-      return maybeCommit(turn, progress, update.stableMs)
+      maybeCommit(turn, progress, update.stableMs)
     // A halt shows nothing about the release, so it leaves no cause.
-    moveUpdate(turn, progress, 'rollingBack', cause)
+    else moveUpdate(turn, progress, 'rollingBack', cause)
   }
-  if (state.update.work?.task.step === 'prove') state.update.work = undefined
+  if (progress.phase !== 'rollingBack') return
+  if (state.update.work?.task.step !== 'leave') state.update.work = undefined
   maybeStartTask(turn, progress, { step: 'leave', version })
 }
 
-function failureOfCandidate(turn: Turn, { version, before }: UpdateProgress): Reason | undefined {
+/** Returns why the candidate has not got as far as the previous release: it reaches no member, or the service does not start. */
+function failureToStart(turn: Turn, { before }: UpdateProgress): Reason | undefined {
   const { state, now } = turn
   const { host, update, config, startedMonoMs } = state
   const { updateSilenceMs, transformMs } = config.timing
@@ -151,35 +166,97 @@ function failureOfCandidate(turn: Turn, { version, before }: UpdateProgress): Re
       code: 'trialTimeout',
       words: `it could not sync with another member and fetch from it within ${durationWords(updateSilenceMs)}`
     }
-  if (before?.wasServing !== true) return undefined
   // A program may take long for its first start.
-  const downMs = host.status === 'down' ? elapsedMs : 0
-  if (host.crashes >= 2 || downMs >= (host.failures > 1 ? updateSilenceMs : transformMs))
-    return inSentence(
-      host.lastError ?? toReason('notStarted', 'it does not start'),
-      clause => `the service does not run under it: ${clause}`
-    )
-  const hasMoreErrors =
-    update.calls.errors >= errorsMin && hasRisen(update.calls, before.calls, trialPolicy(state, version))
-  return hasMoreErrors
-    ? { code: 'errorRate', words: `${errorPercentOf(update.calls)} % of the calls failed under it` }
-    : undefined
+  const isLate = host.status === 'down' && elapsedMs >= (host.failures > 1 ? updateSilenceMs : transformMs)
+  // A host that has run and then crashed is left to the judge of the trial.
+  if (before?.wasServing !== true || !isLate || (host.crashes > 0 && host.failures <= 1)) return undefined
+  return inSentence(
+    host.lastError ?? toReason('notStarted', 'it does not start'),
+    clause => `the service does not run under it: ${clause}`
+  )
 }
+
+/** Returns the evidence of the trial. All crashes since the start of this process belong to it. */
+function watchOf({ state: { host, startedMonoMs }, now }: Turn, progress: UpdateProgress): TrialWatch {
+  const { wasServing = false, hasAnsweredProbe = false, calls = noCalls, outgoing, answers } = progress.before ?? {}
+  const watch = (progress.trial ??= {
+    ...createTrialWatch(now),
+    crashesBefore: wasServing ? 0 : keepsCrashing.times,
+    missedBefore: !hasAnsweredProbe,
+    before: calls,
+    answersBefore: answers
+  })
+  watch.outgoing.before ??= outgoing
+  watch.crashes = host.crashes
+  if (host.lastError !== undefined) watch.lastCrash = { cause: host.lastError, call: undefined }
+  progress.watchedMonoMs = wasServing ? host.upMonoMs : startedMonoMs
+  return watch
+}
+
+/** Stores a report on the service's calls: as the baseline before an update, or as evidence in its trial. */
+export function recordUpdateCalls(turn: Turn, report: Extract<Fact, { fact: 'calls' }>): void {
+  const { update } = turn.state
+  const { figures: calls, outgoing, answers } = report
+  update.calls = { calls, ...defined({ outgoing: outgoing?.figures, answers }) }
+  const { version = 0, trial, before } = update.versions.get(update.launch.trial?.version ?? 0) ?? {}
+  if (trial === undefined) return
+  // Without a baseline, failed outgoing calls would count against a candidate that has not caused them.
+  const { outgoing: _, ...incoming } = report
+  const judged = before?.outgoing === undefined ? incoming : report
+  recordTrialCalls(turn, trial, {
+    ...judged,
+    fact: 'health',
+    version,
+    round: trial.round,
+    answered: calls.calls - calls.errors
+  })
+}
+
+/** A trial that could have ended may keep later releases waiting for this long. */
+const overtimeMs = 10 * 60_000
 
 function maybeCommit(turn: Turn, progress: UpdateProgress, stableMs: number): void {
   const { state, now } = turn
+  const { version } = progress
+  const judged = missingForCommit(turn, progress, watchOf(turn, progress))
+  if (progress.phase !== 'trial') return
+  const missing = missingProof(turn, progress) ?? judged
+  if (missing === undefined) return maybeStartTask(turn, progress, { step: 'commit', version })
+  progress.reason = missing
+  // A trial in doubt or in a paused roll-out waits for a person, but no release may wait for it.
+  const isStalled =
+    doubtOf(progress) !== undefined ||
+    !healthGate(state, version, now, progress).open ||
+    now.monoMs >= progress.watchedMonoMs + stableMs + overtimeMs
+  const waiting = isStalled ? versionWaitingFor(state, version) : undefined
+  if (waiting === undefined) return
+  const words = `its trial had not passed when version ${waiting} was waiting for it`
+  moveUpdate(turn, progress, 'rollingBack', { code: 'replaced', words })
+}
+
+/** Starts the checks that only an update needs, and returns what they have not shown yet. */
+function missingProof(turn: Turn, progress: UpdateProgress): Words | undefined {
+  const { state } = turn
   const { version, before } = progress
-  const stableMonoMs = (before?.wasServing === true ? state.host.upMonoMs : state.startedMonoMs) + stableMs
-  if (before?.hadContact === true && !state.update.hasProof) {
-    progress.reason =
-      'it must sync with another member and fetch from it, to prove that it could receive its own repair'
-    const sources = sourcesOf(turn).filter(({ peer }) => state.asked.has(peer))
-    if (sources.length > 0) maybeStartTask(turn, progress, { step: 'prove', version, sources })
-  } else if (before?.wasServing === true && state.host.status === 'down') progress.reason = 'the service is starting'
-  else if (now.monoMs < stableMonoMs) {
-    progress.reason = `its trial must last ${durationWords(stableMs)} before the commit`
-    wakeAtMono(turn, stableMonoMs)
-  } else maybeStartTask(turn, progress, { step: 'commit', version })
+  if (state.host.status === 'up' && !state.update.areListenersChecked) {
+    maybeStartTask(turn, progress, { step: 'checkListeners', version })
+    return "it sends the service's check through each listener"
+  }
+  if (before?.hadContact !== true || state.update.hasProof) return undefined
+  const sources = sourcesOf(turn).filter(({ peer }) => state.asked.has(peer))
+  if (sources.length > 0) maybeStartTask(turn, progress, { step: 'prove', version, sources })
+  return 'it must sync with another member and fetch from it, to prove that it could receive its own repair'
+}
+
+/** Returns a later update, or a version of the service, that is ready to follow the trial of this update. */
+function versionWaitingFor(state: PeerState, update: number): number | undefined {
+  const later = pendingUpdates(state).find(
+    ({ version }) => version > update && updateStopOf(state, version) === undefined
+  )
+  const ready = [...state.versions.values()].find(
+    ({ version, phase }) => (phase === 'introduced' || phase === 'waiting') && scheduleOf(state, version) !== undefined
+  )
+  return (later ?? ready)?.version
 }
 
 /** Lists the connected members, each with a small bundle that it must have: the module of its class. */
@@ -203,11 +280,12 @@ export function updateTaskDone(turn: Turn, id: number, outcome: LoadOutcome): vo
   if (outcome.ok) {
     if (task.step === 'rehearse') Object.assign(progress, { isRehearsed: true, cause: undefined })
     if (task.step === 'prove') update.hasProof = true
+    if (task.step === 'checkListeners') update.areListenersChecked = true
     if (task.step === 'commit') update.launch = { bundles: update.launch.bundles }
     return
   }
   if (!outcome.transient)
-    return moveUpdate(turn, progress, task.step === 'prove' ? 'rollingBack' : 'failed', outcome.cause)
+    return moveUpdate(turn, progress, progress.phase === 'trial' ? 'rollingBack' : 'failed', outcome.cause)
   if (task.step === 'restart') moveUpdate(turn, progress, 'waiting')
   if (progress.phase === 'waiting') progress.cause = outcome.cause
   progress.retryMonoMs = turn.now.monoMs + backoffMs(config.timing, task.step === 'prove' ? 1 : ++progress.attempt)

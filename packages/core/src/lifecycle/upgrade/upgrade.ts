@@ -9,7 +9,7 @@ import { askForSlot } from '../../gates/limit-gate.js'
 import type { GateState } from '../../state/gate.js'
 import type { ScheduleDecision } from '../../state/schedule-inputs.js'
 import { firstOf } from '../../roster/sorted-list.js'
-import { entryOf, upgradeAt } from '../../version-log/version-log.js'
+import { entryOf } from '../../version-log/version-log.js'
 import { backoffMs } from '../../config.js'
 import { isStillAsking } from '../join.js'
 import { retryReason } from './switch-host.js'
@@ -28,6 +28,7 @@ import { nextEffectId, progressOf, setPhase, wakeAtMono, wakeAtWall, type Turn }
 import { restMsOf, scheduleInputs } from '../schedule/schedule-inputs.js'
 import { noteWaits } from '../schedule/wait-times.js'
 import { inSentence } from '../../reason.js'
+import { termsOf } from '../../state/terms.js'
 
 /**
  * Begins the upgrade to the next version if all four checks (trust, health, limit and schedule) allow it. Otherwise records the reason for
@@ -122,7 +123,7 @@ function beginUpgrade(turn: Turn, progress: VersionProgress): void {
 /** Evaluates the schedule again when an input changes, or at the time that the schedule's last decision requested (R15). */
 export function maybeEvaluateSchedule(turn: Turn, progress: VersionProgress): void {
   const { state, now } = turn
-  const upgrade = state.lineage === undefined ? undefined : upgradeAt(state.log, state.lineage, progress.version)
+  const upgrade = termsOf(state, progress)
   if (upgrade === undefined || progress.effect !== undefined) return
   const { schedule } = upgrade
   const overdueMs = overdueFromMs(state, schedule, progress.version)
@@ -194,7 +195,7 @@ export function scheduleEvaluated(turn: Turn, progress: VersionProgress, outcome
     const cause = { kind, ...defined({ untilMs }) }
     const lookAgainAtMs = lookAgainAt(outcome.decision, wallMs)
     const lookAgainMonoMs = monoMs + Math.max(0, lookAgainAtMs - wallMs)
-    const schedule = scheduleOf(turn.state, progress.version)
+    const schedule = termsOf(turn.state, progress)?.schedule
     const hasFunction = schedule !== undefined && functionsOf(schedule.strategy).length > 0
     // Keep a custom scheduling function's decision valid for a while. In a large network, the next announcement would otherwise invalidate
     // the decision at once.
@@ -206,7 +207,7 @@ export function scheduleEvaluated(turn: Turn, progress: VersionProgress, outcome
     const isCounted =
       kind !== 'failures' &&
       waitsFor.length > 0 &&
-      canHaveMembers(turn.state, progress.version) &&
+      canHaveMembers(turn.state, progress) &&
       waitsOnlyForStrategy(turn, progress)
     noteWaits(turn.state, progress.waited, isCounted ? waitsFor : [], monoMs)
   } else {
@@ -238,11 +239,11 @@ export function scheduleEvaluated(turn: Turn, progress: VersionProgress, outcome
 function waitsOnlyForStrategy({ state, now }: Turn, progress: VersionProgress): boolean {
   if (progress.rehearsal.effect !== undefined) return false
   // A planned multi-version upgrade (`walk`) has already passed the other checks, so only the strategy can delay it.
-  return state.walk !== undefined || firstClosed(state, progress, now)?.rule === 'R15'
+  return (state.walk !== undefined && !progress.isUpdate) || firstClosed(state, progress, now)?.rule === 'R15'
 }
 
-function canHaveMembers(state: PeerState, version: number): boolean {
-  const schedule = scheduleOf(state, version)
+function canHaveMembers(state: PeerState, progress: VersionProgress): boolean {
+  const schedule = termsOf(state, progress)?.schedule
   return state.config.groups.length > 0 || (schedule !== undefined && hasWaves(schedule.strategy))
 }
 

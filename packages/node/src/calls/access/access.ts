@@ -10,7 +10,7 @@ import {
 } from '@instar/core'
 import type { Announcer } from '@instar/network'
 import type { Hello } from '@instar/rpc'
-import { isTokenProven, tokenKeyOf } from '@instar/rpc/token'
+import { createTokenSecret, isTokenProven, tokenKeyOf } from '@instar/rpc/token'
 import { admissionOf, latestAdmission, type TrustState } from '@instar/signer'
 
 // Decides who may call this peer, over libp2p and HTTP. A member shows its certificate, and a client shows a token. The admission document
@@ -39,10 +39,14 @@ interface Decision {
   readonly untilMs: number
 }
 
+const ownTokenLifeMs = 86_400_000
+
 /** Checks the credentials of callers. */
 export class Access {
   readonly #init: AccessInit
   #listed: { trusted: TrustState; byKey: Map<string, Listed>; bySecretHash: Map<string, Listed> } | undefined
+  /** The tokens with which this process checks its own listeners, by key. */
+  readonly #own = new Map<string, Listed>()
 
   constructor(init: AccessInit) {
     this.#init = init
@@ -71,15 +75,29 @@ export class Access {
     const digest = hash('sha256', secret)
     let listed = bySecretHash.get(digest)
     if (listed === undefined && tokenSecretPattern.test(secret)) {
-      listed = byKey.get(tokenKeyOf(secret))
+      const key = tokenKeyOf(secret)
+      listed = byKey.get(key)
       if (listed !== undefined) bySecretHash.set(digest, listed)
+      listed ??= this.#own.get(key)
     }
     return this.#ifValid(listed)
   }
 
   /** Returns the valid token with this public key, or the reason for a refusal. */
   tokenWithKey(key: string): Token | CallError {
-    return this.#ifValid(this.#tokens().byKey.get(key))
+    return this.#ifValid(this.#tokens().byKey.get(key) ?? this.#own.get(key))
+  }
+
+  /** Runs a function with the secret of a token that may only read. The token is valid only at this peer, and only meanwhile. */
+  async withOwnToken<T>(use: (secret: string) => Promise<T>): Promise<T> {
+    const secret = createTokenSecret()
+    const key = tokenKeyOf(secret)
+    const expiresMs = this.#init.wallMs() + ownTokenLifeMs
+    this.#own.set(key, {
+      token: { name: 'instar-check', key, expires: toIsoTime(expiresMs), scope: 'read' },
+      expiresMs
+    })
+    return use(secret).finally(() => this.#own.delete(key))
   }
 
   /** Returns the tokens that are not revoked, by name. Some may be invalid until they are renewed. */

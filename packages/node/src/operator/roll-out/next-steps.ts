@@ -5,6 +5,7 @@ import {
   effectivePolicy,
   entryOf,
   haltOrForkOf,
+  isAhead,
   isFailurePhase,
   isPaused,
   isRollbackRefused,
@@ -12,6 +13,7 @@ import {
   snapshotRevertOf,
   stateOf,
   supersederOf,
+  termsOf,
   upgradeAt,
   type Now,
   type PeerState,
@@ -27,40 +29,31 @@ export function actionsFor(state: Readonly<PeerState>, version: number, now: Now
   const offer = (label: string, route: string, effect: string, more: Partial<OperatorAction> = {}) =>
     actions.push({ label, effect, isRisky: false, path: `/v1/${route}`, body: { version }, ...more })
   const risky = { isRisky: true }
-  if (updateAt(state.log, version) !== undefined) {
-    const { phase = 'committed', held = false, wait } = state.update.versions.get(version) ?? {}
-    if (phase === 'trial')
-      offer('Roll back', 'roll-back', 'This peer restarts with its previous release of Instar.', risky)
-    else if (isFailurePhase(phase)) offer('Try again', 'resume', 'This peer tries the update once more.')
-    else if (held || hold) offer('Resume', 'resume', 'This peer ends the hold.', hold ? { body: {} } : {})
-    else if (phase === 'waiting') {
-      if (wait?.kind === 'approval') offer('Approve', 'approve', 'This peer updates when its other checks pass.')
-      offer('Hold', 'hold', 'This peer does not update until you resume it, even after the deadline.')
-    }
-    return actions
-  }
-
   if (version === state.running && isRollbackRefused(state))
     offer('Try again', 'resume', 'This peer tries the rollback once more.')
   if (badVerdictOf(state)?.version === version) {
     offer('Try again', 'resume', 'This peer forgets the failed calls, and counts anew.')
     offer('Keep', 'approve', 'This peer accepts the figures, and stops judging the version.', risky)
   }
-  const progress = state.versions.get(version)
+  // The record that only passes an update offers nothing.
+  const progress = (updateAt(state.log, version) ? state.update.versions : state.versions).get(version)
   if (progress === undefined || state.lineage === undefined) return actions
   const upgrade = upgradeAt(state.log, state.lineage, version)
-  if (version === state.running && progress.phase === 'trial') {
+  const schedule = termsOf(state, progress)?.schedule
+  if (progress.phase === 'trial') {
     if (progress.trial?.failure !== undefined || doubtOf(progress) !== undefined)
       offer('Keep', 'approve', 'This peer keeps the version, and turns off the health checks of its trial.', risky)
     const terms = rollbackTerms(state, progress)
     const loss = terms?.backLosesWrites === true ? 'The old version will lack some writes.' : 'No write is lost.'
     if (terms !== undefined && upgrade?.back !== 'none')
       offer('Roll back', 'roll-back', `${loss} The rollback is ${terms.back}.`, risky)
+    if (progress.isUpdate)
+      offer('Roll back', 'roll-back', 'This peer restarts with its previous release of Instar.', risky)
   }
   if (hold) offer('Resume', 'resume', 'This peer ends its hold on all versions.', { body: {} })
-  if (version <= state.running || supersederOf(state.log, version) !== undefined || hold) return actions
+  if (!isAhead(state, progress) || supersederOf(state.log, version) !== undefined || hold) return actions
 
-  const isStopped = haltOrForkOf(state, version) !== undefined
+  const isStopped = haltOrForkOf(state, version, state.halted.get(version)) !== undefined
   const revert = snapshotRevertOf(state, version)
   if (revert?.isApproved === false && revert.hasSnapshot !== false && !isStopped)
     offer('Approve', 'approve', 'This peer returns to its snapshot, and sets all newer writes aside.', risky)
@@ -80,10 +73,7 @@ export function actionsFor(state: Readonly<PeerState>, version: number, now: Now
       offer('Upgrade anyway', 'approve', 'This peer stops the service, although it may not start again.', risky)
     else if (!downtimeGate(state, progress).open)
       offer('Approve', 'approve', 'This peer upgrades, although that takes longer than callers can wait.', risky)
-    else if (
-      progress.wait?.kind === 'approval' ||
-      (upgrade !== undefined && lacksApproval(state, progress, upgrade.schedule))
-    )
+    else if (progress.wait?.kind === 'approval' || (schedule !== undefined && lacksApproval(state, progress, schedule)))
       offer('Approve', 'approve', 'This peer upgrades when its other checks pass.')
     else if (!progress.goNow)
       offer('Upgrade now', 'approve', 'This peer waits neither for the schedule nor for a maintenance window.', skip)

@@ -17,7 +17,8 @@ import {
   type Schedule,
   type UpgradeWords,
   updateAt,
-  updateWords
+  updateWords,
+  versionInUse
 } from '@instar/core'
 import { strategyWords } from '@instar/signer'
 import type { Overview, RollOut, RollOutPeer } from '../schema/roll-out.js'
@@ -130,7 +131,14 @@ function rowsOf({ state: { log }, status, history }: Knowledge, members: readonl
     // This peer knows more about itself than it announces, such as the progress of a download.
     const own = peer === status.peer && here !== undefined && state !== 'committed' ? versionWords(here) : ''
     return {
-      ...{ peer, announced, class: announced.class, running: announced.running.version, state, reachable },
+      ...{
+        peer,
+        announced,
+        class: announced.class,
+        running: versionInUse(log, announced.running.version, announced.instar),
+        state,
+        reachable
+      },
       sinceMs: history.movedMs(peer, version),
       ...defined({
         detail: own || detail || (state === 'committed' && announced.untested === version ? untestedWords : undefined),

@@ -233,6 +233,11 @@ export const neighbourStatusSchema = z.object({
   labels,
   instar: z.string().describe('The release of Instar that the peer has announced.'),
   selfUpdate: z.literal(true).optional().describe('Set if the peer has opted in to updates of Instar.'),
+  runs: z
+    .int()
+    .min(1)
+    .optional()
+    .describe('The version whose code answers calls, if `running` is an update of Instar that is not installed.'),
   epoch: z.int().min(1).describe('Increases with each start of the peer.'),
   running: version,
   floor: version,
@@ -307,6 +312,11 @@ export const peerStatusSchema = z.object({
   labels,
   instar: z.string().describe('The release of Instar that this peer runs.'),
   selfUpdate: z.literal(true).optional().describe('Set if the peer has opted in to updates of Instar.'),
+  runs: z
+    .int()
+    .min(1)
+    .optional()
+    .describe('The version whose code answers calls, if `running` is an update of Instar that is not installed.'),
   epoch: z.int().min(1).describe('Increases with each start of this peer.'),
   addresses: z.array(z.string()),
   reach: z

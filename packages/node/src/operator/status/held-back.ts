@@ -12,10 +12,12 @@ import {
   firstClosed,
   haltOrForkOf,
   healthGate,
+  isAhead,
   isFailurePhase,
   isStopped,
   overdueVersions,
   toIsoTime,
+  updateAt,
   type Now,
   type PeerState,
   type VersionProgress,
@@ -31,7 +33,7 @@ const warningMs = 86_400_000
 
 /** Describes the obstacles to this peer's upgrade that need action from the operator or the authors, one sentence each. */
 export function heldBackProblems(state: Readonly<PeerState>, now: Now): string[] {
-  const versions = [...state.versions.values()]
+  const versions = [...state.versions.values(), ...state.update.versions.values()]
   return [
     ...versions.flatMap(progress => inDoubt(state, progress)),
     ...badVerdict(state),
@@ -90,16 +92,19 @@ function badVerdict(state: Readonly<PeerState>): string[] {
 }
 
 /** Reports a version that is blocked at this peer because too many other peers have left it (§1). */
-function stoppedByPeers(state: Readonly<PeerState>, { version, phase }: VersionProgress, now: Now): string[] {
-  const isPending = version > state.running ? !isFailurePhase(phase) && !isStopped(phase) : phase === 'trial'
-  const gate = isPending ? healthGate(state, version, now) : undefined
+function stoppedByPeers(state: Readonly<PeerState>, progress: VersionProgress, now: Now): string[] {
+  const { version, phase } = progress
+  const isPending = isAhead(state, progress) ? !isFailurePhase(phase) && !isStopped(phase) : phase === 'trial'
+  const gate = isPending ? healthGate(state, version, now, progress) : undefined
   if (gate === undefined || gate.open || gate.cause.kind === 'failures') return []
   return [`Version ${version} is blocked at this peer: ${toClause(gate.reason)}.`]
 }
 
 /** Reports a roll-out that has failed or is paused. Every peer reports it, even one that has committed the version. */
 function failedElsewhere(state: Readonly<PeerState>, version: number, now: Now): string[] {
-  const peers = supersederOf(state.log, version) === undefined ? alarmingFailures(state, version, now) : []
+  // The peers that wait for an update of Instar report its failures.
+  const isReported = supersederOf(state.log, version) === undefined && updateAt(state.log, version) === undefined
+  const peers = isReported ? alarmingFailures(state, version, now) : []
   const [first] = firstOf(peers, 1)
   if (first === undefined) return []
   const announced = state.roster.get(first)?.announcement.versions.find(each => each.version === version)

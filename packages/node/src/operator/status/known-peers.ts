@@ -21,7 +21,7 @@ import type { Contacts } from '@instar/network'
 import { certificateStatus } from './admission-status.js'
 import type { PeerQuery } from '../schema/control-types.js'
 import type { NeighbourStatus, PeerCounts, PeerPage, VersionStatus } from '../schema/status.js'
-import { shownVersions } from './updates-shown.js'
+import { announcedVersions, runsShown, shownVersions } from './updates-shown.js'
 
 /** The maximum number of peers listed in the status. The rest are only counted, to keep the status small. */
 const namedMax = 40
@@ -108,13 +108,13 @@ function waitedFor(
 /** Returns the versions that a peer announces. Its past failures are included as long as they can block an upgrade or a commit here. */
 function versionsShown(
   { log, running }: Readonly<PeerState>,
-  { versions: ofService, pastFailures, updates }: Announcement
+  announcement: Announcement
 ): readonly Pick<
   Announcement['versions'][number],
   'version' | 'phase' | 'reason' | 'code' | 'hasFailed' | 'doubt' | 'failsCalls'
 >[] {
-  const versions =
-    updates === undefined ? ofService : [...ofService.filter(each => !updateAt(log, each.version)), ...updates.versions]
+  const { pastFailures } = announcement
+  const versions = announcedVersions(log, announcement)
   if (pastFailures === undefined) return versions
   const failures = pastFailures.filter(
     ({ version }) => version === running || (version > running && supersederOf(log, version) === undefined)
@@ -128,8 +128,9 @@ function addTo(spread: ReadonlyMap<number, Spread>, state: Readonly<PeerState>, 
   for (const [version, counts] of spread) {
     const progress = versions.find(each => each.version === version)
     const update = updateAt(state.log, version)
-    if (update ? canRun(`>=${update.release}`, announcement.instar) : running.version >= version) counts.running++
-    if (running.version >= version || progress !== undefined) counts.known++
+    const isRun = update ? canRun(`>=${update.release}`, announcement.instar) : running.version >= version
+    if (isRun) counts.running++
+    if (isRun || running.version >= version || progress !== undefined) counts.known++
     if (progress !== undefined && reportsFailure(progress)) counts.failing++
   }
 }
@@ -205,6 +206,7 @@ function neighbourStatus(
     ...(announcement.updates && { selfUpdate: true }),
     epoch: announcement.epoch,
     running: announcement.running.version,
+    ...runsShown(state.log, announcement.running.version, announcement.instar),
     floor: announcement.floor,
     ...defined({ served: announcement.served, untested: announcement.untested }),
     versions: versionsShown(state, announcement).map(

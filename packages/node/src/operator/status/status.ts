@@ -59,7 +59,7 @@ import type { StateRehearsals } from '../../engine/state-rehearsals.js'
 import { neededVersions } from './needed-versions.js'
 import { supersededWords } from './status-words.js'
 import { stopProblems } from './stops-shown.js'
-import { shownVersions, updateProblems } from './updates-shown.js'
+import { runsShown, shownVersions, updateProblems } from './updates-shown.js'
 
 /** The status data that comes from outside the core. */
 export interface StatusSources {
@@ -116,6 +116,7 @@ export function statusOf(state: Readonly<PeerState>, from: StatusSources, now: N
     ...defined({ reach: from.reach, unreachable: from.contacts.failures?.slice() }),
     joined: lineage !== undefined,
     running: { version: running, chainId: chainIdPrefix(log, running) ?? '' },
+    ...runsShown(log, running, config.instar),
     newest: Math.max(log.length, 1),
     floor: Math.max(lineage === undefined ? 1 : floorOf(state), 1),
     ...defined({ served: served && ([...served] as [number, number]), diverged }),

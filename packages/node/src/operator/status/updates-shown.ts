@@ -15,22 +15,44 @@ import {
   updateAt,
   updateProgressIn,
   updateStopOf,
+  versionInUse,
   wholeWords
 } from '@instar/core'
 
 /** Returns the progress of all versions at this peer, in ascending order. Retired versions are included. */
 export function shownVersions(state: Readonly<PeerState>): VersionProgress[] {
   const shown = new Map(state.versions)
-  for (const update of pendingUpdates(state)) {
+  const pending = pendingUpdates(state)
+  for (const update of publishedUpdates(state.log)) {
     const { announced = { instar: state.config.instar } } = state
     const { version } = update
     const passed = shown.get(version)
+    const createdMs = Date.parse(entryOf(state.log, version).descriptor.createdAt)
+    if (!pending.includes(update)) {
+      // The release is installed, even if an earlier version of the service keeps the peer from passing this one.
+      if (version > state.running && passed?.phase !== 'superseded')
+        shown.set(version, newProgress(version, 'committed', passed?.sinceWallMs ?? createdMs))
+      continue
+    }
     const own = state.config.updates && state.update.versions.get(version)
     const { phase, reason } = updateStopOf(state, version) ?? updateProgressIn(announced, update)
-    const createdMs = Date.parse(entryOf(state.log, version).descriptor.createdAt)
     shown.set(version, own ?? { ...newProgress(version, phase, passed?.sinceWallMs ?? createdMs), reason })
   }
   return [...shown.values()].sort((a, b) => a.version - b.version)
+}
+
+/** Returns the versions that another peer announces. For an update, it has the progress of the installation, unless that is over. */
+export function announcedVersions(log: VersionLog, announced: AnnouncementContent): AnnouncementContent['versions'] {
+  const { versions, updates } = announced
+  // A peer lists a committed version only to report trouble of the service.
+  const ofService = versions.filter(({ version, phase }) => phase === 'committed' || !updateAt(log, version))
+  return [...ofService, ...(updates?.versions ?? [])]
+}
+
+/** Returns the field `runs` of a status. */
+export function runsShown(log: VersionLog, running: number, instar: string): { runs?: number } {
+  const runs = versionInUse(log, running, instar)
+  return runs === running ? {} : { runs }
 }
 
 /** If a version is an update, returns an announcement whose list of versions has only that update. */

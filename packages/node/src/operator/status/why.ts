@@ -30,6 +30,8 @@ import {
   silentForMs,
   pendingUpdates,
   serviceHaltOf,
+  updateAt,
+  versionInUse,
   wholeWords
 } from '@instar/core'
 import { type Fault, fallbackReason } from '@instar/host'
@@ -38,7 +40,7 @@ import type { FacadeReason, FaultReason, GateReason, VersionReason, Why } from '
 import { leaveCommand } from './group-status.js'
 import { revokeCommand, until } from './silent-peers.js'
 import { shownPhase, toTrialStatus } from './status.js'
-import { shownVersions } from './updates-shown.js'
+import { announcedVersions, shownVersions } from './updates-shown.js'
 import { untilOf, waitChain } from './wait-chain.js'
 
 /**
@@ -127,22 +129,21 @@ function summaryHere(state: Readonly<PeerState>, versions: readonly VersionReaso
   if (diverged !== undefined) return `It is diverged: ${divergedWords(state, diverged)}.`
   const refused = refusedProgram(state)
   if (refused?.version === state.running) return refused.words
-  const pending = versions.filter(({ version }) => version > state.running)
+  const runs = versionInUse(state.log, state.running, state.config.instar)
+  const pending = versions.filter(({ version, phase }) => version > runs && phase !== 'committed')
   const onTrial = state.versions.get(state.running)?.phase === 'trial'
-  if (onTrial) return `It runs version ${state.running}, which is still on trial.`
+  if (onTrial) return `It runs version ${runs}, which is still on trial.`
   if (pending.length === 0) {
     const held = effectivePolicy(state).hold ? ' Its operator has put all future versions on hold (policy `hold`).' : ''
-    return `It runs version ${state.running}, the newest that it knows.${held}`
+    return `It runs version ${runs}, the newest that it knows.${held}`
   }
-  return `It runs version ${state.running}; ${pending.length === 1 ? `version ${pending[0]?.version} is` : `${pending.length} versions are`} pending.`
+  return `It runs version ${runs}; ${pending.length === 1 ? `version ${pending[0]?.version} is` : `${pending.length} versions are`} pending.`
 }
 
 function reasonHere(state: Readonly<PeerState>, progress: VersionProgress, now: Now, limit: number): VersionReason {
   const { version } = progress
   const { phase, reason } = shownPhase(state, progress)
-  const { title, instar } = entryOf(state.log, version).descriptor
-  if (instar !== undefined)
-    return { version, title, phase, summary: reason ?? `It is ${phaseWords(phase)}.`, gates: [] }
+  const { title } = entryOf(state.log, version).descriptor
   const back = rollbackTerms(state, progress)
   const trial = trialReport(state, version, now.monoMs)
   const deadline = deadlineOf(state, progress, now)
@@ -166,7 +167,9 @@ function reasonHere(state: Readonly<PeerState>, progress: VersionProgress, now: 
 
 /** Peers install versions in order (R4). Returns which earlier version keeps this one from being installed, if there is one. */
 function blockedWords(state: Readonly<PeerState>, { version, phase, reason }: VersionProgress): string | undefined {
-  if (version <= state.running || isStopped(phase) || isFailurePhase(phase)) return undefined
+  // An update of Instar waits for no earlier version.
+  if (version <= state.running || isStopped(phase) || isFailurePhase(phase) || updateAt(state.log, version))
+    return undefined
   for (let earlier = state.running; earlier < version; earlier++) {
     const progress = state.versions.get(earlier)
     if (progress === undefined || progress.phase === 'committed' || supersederOf(state.log, earlier) !== undefined)
@@ -243,21 +246,19 @@ function whyThere(state: Readonly<PeerState>, now: Now, peer: string): Why {
   const stranger =
     strange === undefined ? '' : ` It is not admitted (${strange}): this peer ignores its announcements in decisions.`
   const lastHeardMs = silentForMs(entry, now.monoMs)
-  const versions = [...announcement.versions, ...(announcement.updates?.versions ?? [])].map(
-    ({ version, phase, reason }): VersionReason => {
-      const title = state.log[version - 1]?.descriptor.title ?? 'not known here'
-      return {
-        version,
-        title,
-        phase,
-        summary:
-          reason ??
-          (isFailurePhase(phase) ? `It failed there (${phaseWords(phase)}).` : `It is ${phaseWords(phase)} there.`),
-        gates: []
-      }
+  const versions = announcedVersions(state.log, announcement).map(({ version, phase, reason }): VersionReason => {
+    const title = state.log[version - 1]?.descriptor.title ?? 'not known here'
+    return {
+      version,
+      title,
+      phase,
+      summary:
+        reason ??
+        (isFailurePhase(phase) ? `It failed there (${phaseWords(phase)}).` : `It is ${phaseWords(phase)} there.`),
+      gates: []
     }
-  )
+  })
   const silence = lastHeardMs === 0 ? 'it is up' : `it has been silent for ${durationWords(lastHeardMs)}`
-  const summary = `It has announced that it runs version ${announcement.running.version} and knows versions up to ${announcement.newest}; ${silence}.${stranger}`
+  const summary = `It has announced that it runs version ${versionInUse(state.log, announcement.running.version, announcement.instar)} and knows versions up to ${announcement.newest}; ${silence}.${stranger}`
   return { peer: announcement.peer, self: false, lastHeardMs, summary, facades: [], versions, faults: [] }
 }

@@ -1,0 +1,88 @@
+// Sends the service's check through each listener, during the trial of an update of Instar.
+//
+// A listener fails only if the service passes the same check without it. So a service that is broken, or that refuses the check, never
+// counts against the update, and the previous release need not have measured anything.
+
+import { once } from 'node:events'
+import { get, type IncomingMessage, type OutgoingHttpHeaders } from 'node:http'
+import { connect } from 'node:net'
+import { setTimeout as pause } from 'node:timers/promises'
+import { isErrorStatus, messageOf } from '@instar/core'
+
+/** A listener, and the way to the service behind it. */
+export interface CheckedListener {
+  /** `http://host:port` or `tcp://host:port`. */
+  readonly url: string
+  /** The path of the check, for HTTP. */
+  readonly path: string
+  /** The version and the token, for HTTP. */
+  readonly headers: OutgoingHttpHeaders
+  /** The address of the program, or a function that says whether the class answers the check. */
+  readonly service: { readonly host: string; readonly port: number } | (() => Promise<boolean>)
+}
+
+const triesMax = 3
+const answerMs = 5000
+/** A TCP server that has neither spoken nor closed the connection after this time waits for its caller. */
+const greetingMs = 1000
+
+/** Returns how the listener has failed three times in a row, or undefined if it works or the service gives no evidence. */
+export async function checkListener(listener: CheckedListener, signal: AbortSignal): Promise<string | undefined> {
+  const { protocol, hostname, port } = new URL(listener.url)
+  const host = { '0.0.0.0': '127.0.0.1', '[::]': '::1' }[hostname] ?? hostname.replace(/^\[|\]$/g, '')
+  const check = protocol === 'tcp:' ? checkTcp : checkHttp
+  for (let tries = 1; ; tries++) {
+    const failure = await check(listener, { host, port: Number(port) })
+    if (failure === undefined || tries === triesMax) return failure
+    await pause(1000, undefined, { signal })
+  }
+}
+
+type Address = Exclude<CheckedListener['service'], () => unknown>
+
+async function checkHttp({ path, headers, service }: CheckedListener, address: Address): Promise<string | undefined> {
+  const isServing = async (): Promise<boolean> =>
+    typeof service === 'function'
+      ? service()
+      : ask(service, path, {}).then(
+          ({ statusCode = 500 }) => !isErrorStatus(statusCode),
+          () => false
+        )
+  // Ask the service first. Its error would otherwise count as a failed call of the trial.
+  if (!(await isServing())) return undefined
+  // The listener adds this header only to the answers of the service.
+  const failure = await ask(address, path, headers).then(
+    answer => ('instar-version' in answer.headers ? undefined : `it answered with status ${answer.statusCode}`),
+    messageOf
+  )
+  return failure !== undefined && (await isServing()) ? failure : undefined
+}
+
+async function ask(address: Address, path: string, headers: OutgoingHttpHeaders): Promise<IncomingMessage> {
+  const request = get({ ...address, path, headers, agent: false, signal: AbortSignal.timeout(answerMs) })
+  try {
+    const [answer] = (await once(request, 'response')) as [IncomingMessage]
+    return answer
+  } finally {
+    // Ending the request early makes it report an error.
+    request.on('error', () => undefined).destroy()
+  }
+}
+
+async function checkTcp({ service }: CheckedListener, address: Address): Promise<string | undefined> {
+  if (typeof service === 'function') return undefined
+  const direct = await greet(service, greetingMs)
+  if (direct === 'closed') return undefined
+  const passed = await greet(address, direct === 'spoke' ? answerMs : greetingMs)
+  if (passed === 'spoke' || passed === direct || (await greet(service, greetingMs)) !== direct) return undefined
+  return passed === 'closed' ? 'it closed the connection' : "it did not pass on the program's greeting"
+}
+
+/** Connects and sends nothing, because the peer does not know the protocol. Returns what the other end did first. */
+function greet(address: Address, waitMs: number): Promise<'spoke' | 'silent' | 'closed'> {
+  const socket = connect({ ...address, timeout: waitMs })
+  return new Promise<'spoke' | 'silent' | 'closed'>(resolve => {
+    socket.on('data', () => resolve('spoke')).on('timeout', () => resolve('silent'))
+    socket.on('error', () => resolve('closed')).on('close', () => resolve('closed'))
+  }).finally(() => socket.destroy())
+}
