@@ -4,7 +4,7 @@ import { Author, http, quickly } from '../fixtures/releases.js'
 
 const files = {
   'one/main.mjs': `(await import('node:http')).createServer((_, response) => response.end('1')).listen(process.argv[2], '127.0.0.1')`,
-  'two/main.mjs': `console.error('no login with db-password'); process.exit(1)`,
+  'two/main.mjs': `throw new Error('The migration of db-password is missing')`,
   'three/main.mjs': `console.error('connecting\\nno login with db-password'); process.exit(1)`
 }
 
@@ -27,7 +27,7 @@ test(
     const atMember = [kind, await first.status(), await first.control.why(canary.id), await first.control.rollOut()]
     expect(JSON.stringify(atMember)).not.toContain('db-password')
     for (const own of [await canary.control.why(), await canary.control.rollOut()])
-      expect(JSON.stringify(own)).toContain('db-password')
+      expect(JSON.stringify(own)).toContain('exit code 1, Error: The migration of db-password is missing')
 
     await canary.stop()
     await canary.start({ words: ['--set', 'shareOutput=true'] })

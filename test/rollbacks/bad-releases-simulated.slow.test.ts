@@ -268,11 +268,11 @@ describe('a pause', () => {
     return rollOut
   }
 
-  it('is explained with the peer, the method and the caller', () => {
+  it('is explained with the peer and the kind of its failure, but without its caller', () => {
     const [first, , third] = paused().line
     const { versions } = whyOf(stateOf(third), third.now, [], certificate, { peer: undefined, limit: 3 })
     expect(versions.at(-1)?.gates.at(-1)?.chain).toMatchObject([
-      { peer: first.id, reason: expect.stringContaining('in add called by http:(local)') as string }
+      { peer: first.id, reason: expect.stringMatching(/^[\d.]+ % of its calls failed$/) as string }
     ])
   })
 

@@ -11,7 +11,7 @@ export {
   epochMax,
   parseAnnouncement,
   decisivePartOf,
-  reportsFailedRollback,
+  announcedCodeOf,
   reportsFailure,
   type Announcement,
   type AnnouncementContent,
@@ -29,6 +29,7 @@ export {
   type Reason,
   type Words
 } from './reason.js'
+export { explainingLine } from './explaining-line.js'
 export { flawOfLabels, flawOfPeerName, toPeerName, type Labels } from './descriptor/labels.js'
 export {
   chooseRun,

@@ -51,6 +51,7 @@ export type ReasonCode =
   | 'rejected'
   | 'missedCommands'
   | 'rollbackFailed'
+  | 'approval'
   | 'evaluating'
 
 /** Why something has failed or waits. */

@@ -200,6 +200,12 @@ describe('an announcement', () => {
     expect(parseAnnouncement(encodeAnnouncement(statement))).toEqual({ verdict: 'accept', value: statement })
   })
 
+  it.each(['aCodeOfALaterRelease', 'x'.repeat(100), { of: 'another form' }])('stays valid with the code %j', code => {
+    const versions = statement.versions.map(each => ({ ...each, code }))
+    const parsed = parseAnnouncement(new TextEncoder().encode(JSON.stringify({ ...statement, versions })))
+    expect(parsed).toMatchObject({ verdict: 'accept', value: { versions: [{ reason: 'why not' }] } })
+  })
+
   it.each([
     ['an unknown phase', { versions: [{ version: 2, chainId: '0123456789abcdef', phase: 'dancing' }] }],
     ['version 0', { running: { version: 0, chainId: '0123456789abcdef' } }],

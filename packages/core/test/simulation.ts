@@ -721,7 +721,7 @@ export class SimulatedPeer {
     const phases = [...this.state.versions.values()].map(
       ({ version, phase, reason, cause }) => `v${version} ${phase} (${wholeWords(reason ?? cause) ?? ''})`
     )
-    return `${this.index} ${this.isUp ? 'up' : 'down'} runs ${this.state.running}: ${phases.join(', ')} host ${this.state.host.status} ${this.state.host.lastError ?? ''} ${this.state.damage ?? ''}`
+    return `${this.index} ${this.isUp ? 'up' : 'down'} runs ${this.state.running}: ${phases.join(', ')} host ${this.state.host.status} ${wholeWords(this.state.host.lastError) ?? ''} ${this.state.damage ?? ''}`
   }
 }
 

@@ -85,6 +85,13 @@ export interface SimulationFailed {
   readonly role: 'past' | 'future'
   /** A one-sentence description of the failure, including class, version and method. */
   readonly cause: string
+  /**
+   * Absent if the code has failed in a call.
+   * - `build`: its state could not be built.
+   * - `opaque`: another version could not describe a change to it.
+   * - `earlier`: an earlier host has withdrawn it, and has reported why.
+   */
+  readonly kind?: 'build' | 'opaque' | 'earlier'
   /** The call that caused the failure. Absent if there was no call, for example if the code failed while its state was built. */
   readonly by?: FailedCall
   /**

@@ -30,13 +30,13 @@ export class Judge {
    * mistake.
    */
   assertSimulated(): void {
-    const failed = this.#history.failures.find(each => !each.cause.includes('opaque'))
+    const failed = this.#history.failures.find(({ kind }) => kind !== 'opaque' && kind !== 'earlier')
     if (failed === undefined) return
     const withdrawn = `the ${failed.role} simulation object of version ${failed.revision}`
     const blame = this.#history.recorder.blame(failed.cause)
     const text =
       blame === undefined ? `${withdrawn} failed: ${failed.cause}` : `${blame}. So a peer would withdraw ${withdrawn}`
-    throw flawed(failed.cause.includes('cannot be built') ? 'transform' : 'simulation', text)
+    throw flawed(failed.kind === 'build' ? 'transform' : 'simulation', text)
   }
 
   /** Throws if the code has thrown an error or given an answer that its contract does not allow (R6). */

@@ -157,8 +157,8 @@ class Runner {
       lowest: node.life.low,
       clockAheadMs: scenario.clocksAheadMs[name] ?? 0,
       overrides: {
-        onSimulationFailed: ({ cause }) => {
-          if (!cause.includes('opaque')) this.#fail({ kind: 'simulation', text: `at ${name}, ${cause}` })
+        onSimulationFailed: ({ cause, kind }) => {
+          if (kind !== 'opaque' && kind !== 'earlier') this.#fail({ kind: 'simulation', text: `at ${name}, ${cause}` })
         },
         // The sender itself refuses some calls, such as an undeclared one, and its code may hide the error.
         onCallEnded: ({ peer, method, outcome }) => {

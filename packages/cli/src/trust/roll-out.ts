@@ -6,7 +6,6 @@ import {
   InstarError,
   isRevertibleToSnapshot,
   lacksUpgrade,
-  reportsFailedRollback,
   reportsFailure,
   supersederOf,
   type Descriptor,
@@ -16,7 +15,8 @@ import {
   shortPeer,
   phaseWords,
   toClause,
-  updateAt
+  updateAt,
+  announcedCodeOf
 } from '@instar/core'
 import type { NeighbourStatus, PeerStatus } from '@instar/node/control'
 import { withPeer, acrossRestarts } from '../control/connect.js'
@@ -72,7 +72,7 @@ function doubtAt({ peer, versions }: PeerProgress, version: number): string | un
 
 /** Whether a peer is rolling back, and no attempt has failed so far. */
 export function isRollingBack({ versions }: PeerProgress): boolean {
-  return versions.some(each => each.phase === 'rollingBack' && !reportsFailedRollback(each))
+  return versions.some(each => each.phase === 'rollingBack' && announcedCodeOf(each) !== 'rollbackFailed')
 }
 
 /** Describes the halt of a version, or returns undefined. */
@@ -314,9 +314,10 @@ export function obstacleOf(log: VersionLog, status: PeerStatus): Obstacle | unde
       if (error !== undefined) return { peer, version: each, error, next, isSettled }
     }
     if (descriptor.reverts === 'snapshot' && isWithoutUpgrade(log, at) && !isRollingBack(at)) {
-      const { reason = 'it has not answered' } = back ?? at.versions.find(each => each.version === version) ?? {}
+      const why = back ?? at.versions.find(each => each.version === version) ?? {}
+      const { reason = 'it has not answered' }: { reason?: string | undefined } = why
       // An operator may take any time to approve, as with a manual schedule.
-      if (reason.includes('instar peer approve')) continue
+      if (announcedCodeOf(why) === 'approval') continue
       return { peer, error: `Peer ${shortPeer(peer)} stays at version ${running}: ${reason}`, next, isSettled: false }
     }
     // A revert's reverse transform can take long, so only a failed attempt counts.

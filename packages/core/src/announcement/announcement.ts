@@ -195,16 +195,15 @@ export function reportsTrouble(
   return reportsFailure(progress) || (progress.phase === 'trial' && progress.doubt !== undefined)
 }
 
-/** Whether a peer has tried to roll a version back, and has failed. */
-export function reportsFailedRollback({
-  code,
-  reason
-}: {
-  code?: string | undefined
-  reason?: string | undefined
-}): boolean {
-  // Instar 0.2.0 sends no code, and marks this case with fixed words.
-  return code === undefined ? reason?.includes('; the rollback failed') === true : code === 'rollbackFailed'
+/** Instar 0.2.0 sends no codes. It marks the two cases that an author's command must recognise with these fixed words. */
+const codesOfOldWords = [
+  ['; the rollback failed', 'rollbackFailed'],
+  ['instar peer approve', 'approval']
+] as const
+
+/** Returns the code of the reason that a peer gives for a version. */
+export function announcedCodeOf(why: Pick<Announcement['versions'][number], 'code' | 'reason'>): string | undefined {
+  return why.code ?? codesOfOldWords.find(([words]) => why.reason?.includes(words) === true)?.[1]
 }
 
 /** The length limit of an announced `reason` or `doubt`. */

@@ -11,6 +11,8 @@ export interface Stop {
   readonly phase: 'halted' | 'forked' | 'superseded'
   readonly rule: string
   readonly reason: string
+  /** Set if an approval of the operator would end the stop. */
+  readonly code?: 'approval'
 }
 
 /**
@@ -22,9 +24,10 @@ export function stopOf(state: Readonly<PeerState>, version: number): Stop | unde
   if (by !== undefined) return { phase: 'superseded', rule: '§4', reason: `version ${by} supersedes it` }
   if (isKeptOut(state, version)) return { phase: 'halted', rule: '§1', reason: keptOutReason }
   if (!isLeftBehind(state, version)) return haltOrForkOf(state, version)
-  const reason =
-    snapshotRevertOf(state, version)?.reason ?? `it has no upgrade from version ${state.running}, which runs here`
-  return { phase: 'halted', rule: '§4', reason }
+  const revert = snapshotRevertOf(state, version)
+  const reason = revert?.reason ?? `it has no upgrade from version ${state.running}, which runs here`
+  const needsApproval = revert?.isApproved === false && revert.hasSnapshot !== false
+  return { phase: 'halted', rule: '§4', reason, ...(needsApproval && { code: 'approval' }) }
 }
 
 /** Whether a repair has no upgrade from the version that this peer runs (§4). */

@@ -48,7 +48,7 @@ export class HostOutput {
   }
 
   lastStderr(): string {
-    return this.#redact(this.#last)
+    return this.#redact(stripVTControlCharacters(this.#last))
   }
 
   /** Returns the last lines of both streams, without secrets and colours. */

@@ -21,7 +21,8 @@ import {
   toClause,
   toDatabaseBinding,
   unlessMissing,
-  type ProgramPlan
+  type ProgramPlan,
+  explainingLine
 } from '@instar/core'
 import { removeDirectory, replaceFile, syncPath } from '@instar/disk'
 import { directoryOf, findDirectory, stateError } from '@instar/simulator-runtime/host'
@@ -276,8 +277,7 @@ function ownDatabasesOf(job: ProgramJob): OwnDatabase[] {
   const { launcher, values, version, signal } = job
   const succeed = async (command: RunningCommand): Promise<void> => {
     const exit = await untilExit(command, signal)
-    // The last line of PostgreSQL's tools is often only a hint.
-    const error = /\berror: +(.{1,300})/i.exec(exit.lastStderr)?.[1]
+    const error = /\berror: +(.+)/i.exec(explainingLine(exit.lastStderr))?.[1]
     if (exit.code !== 0) throw new Error(error ?? describeProcessExit(exit))
   }
   return databasesOf(job.program).flatMap(([name, volume]) => {

@@ -1,6 +1,6 @@
 import { AsyncLocalStorage } from 'node:async_hooks'
 import { writeSync } from 'node:fs'
-import { defined, maybeParseJson, type FailedCall } from '@instar/core'
+import { defined, maybeParseJson, type FailedCall, explainingLine } from '@instar/core'
 
 /** One function on the stack of the host's main thread. `of` is the class of its `this`, if there is one. */
 export interface StackFrame {
@@ -164,17 +164,10 @@ export function describeProcessExit(exit: ProcessExit): string {
   if (exit.watch?.type === 'memory') return `it used more than ${exit.watch.limitMiB} MiB of memory`
   if (exit.watch?.type === 'stalled') return `its event loop was blocked for ${exit.watch.silentMs} ms`
   const how = exit.signal ?? (exit.code === null ? 'it could not be started' : `exit code ${exit.code}`)
-  // After a signal, the last line of stdout is usually an ordinary log line.
-  const printed = exit.signal === null ? exit.lastLines?.at(-1) : undefined
-  const message = exit.reported ?? (lastLine(exit.lastStderr) || lastLine(printed ?? ''))
+  // After a signal, the last lines of stdout are usually ordinary log lines.
+  const printed = exit.signal === null ? exit.lastLines?.join('\n') : undefined
+  const message = exit.reported ?? (explainingLine(exit.lastStderr) || explainingLine(printed ?? ''))
   return `${how}${message === '' ? '' : `, ${message}`}${exit.hint === undefined ? '' : ` (${exit.hint})`}`
-}
-
-function lastLine(text: string): string {
-  const lines = text.split('\n').map(line => line.trim())
-  // V8 and Node print the error first, and then a stack trace and the version.
-  const errorLine = lines.find(line => /^(FATAL )?\w*Error\b|^FATAL ERROR/.test(line))
-  return (errorLine ?? lines.findLast(line => line !== '') ?? '').slice(0, 300)
 }
 
 /** Whether V8 has ended the process because its heap was full. */

@@ -1,4 +1,4 @@
-import type { HostPlan } from '@instar/core'
+import { type HostPlan, explainingLine } from '@instar/core'
 import type { FacadeDescription } from '@instar/simulator-runtime/host'
 import {
   isHeapFull,
@@ -251,6 +251,5 @@ function whatHappened(exit: ProcessExit, { limits }: HostPlan): [words: string, 
     return [`it used ${watch.usedMiB} MiB of memory, more than its limit of ${watch.limitMiB} MiB, so it was killed`]
   if (isHeapFull(exit)) return [`it ran out of memory (a heap of ${limits.heapMiB} MiB)`]
   const how = signal === null ? `it exited with code ${code ?? 'unknown'}` : `it was ended by ${signal}`
-  const output = exit.reported ?? exit.lastStderr.trim().split('\n').at(-1) ?? ''
-  return [how, output.split('\n')[0] ?? '']
+  return [how, exit.reported?.split('\n')[0] ?? explainingLine(exit.lastStderr)]
 }

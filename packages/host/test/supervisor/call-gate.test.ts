@@ -37,7 +37,7 @@ const gone = (): CallError => new CallError('Unreachable', { message: 'the socke
 /** Tells the gate that a host has exited. `guilty` is the method that caused the exit. */
 async function reportEnd(host: HostChannel, guilty?: string): Promise<void> {
   await vi.advanceTimersByTimeAsync(0)
-  gate.ended(host, ({ method }) => method === guilty, 'it stood still: its last output')
+  gate.ended(host, ({ method }) => method === guilty, 'it stood still')
 }
 
 let gate: CallGate

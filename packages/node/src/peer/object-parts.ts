@@ -168,9 +168,10 @@ function createHostParts(foundation: Foundation, { run, trust, admission }: Netw
       events.emit('problem', error.message)
       events.emit('hostBroken')
     },
-    onSimulationFailed: ({ plan }, { revision, cause, machine, by }) => {
+    onSimulationFailed: ({ plan }, { revision, cause, kind, machine, by }) => {
       const why = defined({ transient: machine === undefined ? undefined : true, by })
-      input({ fact: 'simulationFailed', plan, revision, cause: toReason('simulation', cause), ...why })
+      const code = machine === undefined ? (kind === 'build' ? 'transform' : 'simulation') : 'machine'
+      input({ fact: 'simulationFailed', plan, revision, cause: toReason(code, cause), ...why })
       if (machine === 'StateDamaged') events.emit('stateDamaged', plan)
     },
     onUnreadable: ({ plan }, cause) => input({ fact: 'unreadable', plan, cause: toReason('unreadable', cause) }),

@@ -11,7 +11,8 @@ import {
   toOneLine,
   unlessMissing,
   toReason,
-  type Reason
+  type Reason,
+  explainingLine
 } from '@instar/core'
 import { dataPaths, isDiskFull, isThere, removeDirectory, replaceFile, syncPath, type DataPaths } from '@instar/disk'
 import { BundleExchange } from '@instar/network'
@@ -167,9 +168,9 @@ export class Updater {
       const { syscall, stderr = '' } = thrown as { syscall?: string; stderr?: string }
       // No process could be created, for example on a disk that is mounted with `noexec`.
       if (syscall !== undefined || isDiskFull(copy.root)) throw thrown
-      const line = /^.*(instar:|error).*$/im.exec(stderr)?.[0] ?? (stderr || 'it gave no answer')
+      const line = explainingLine(stderr) || 'it gave no answer'
       const words = "it does not start on a copy of the peer's data"
-      return { code: 'notStarted', words, withOutput: `${words}: ${toOneLine(line.slice(0, 300))}` }
+      return { code: 'notStarted', words, withOutput: `${words}: ${line}` }
     }
   }
 

@@ -86,6 +86,7 @@ export class TwinBuilds {
     const failed = (why: string) => ({
       revision: twin.revision,
       role: 'future' as const,
+      kind: 'build' as const,
       cause: `${nameOf(twin)} ${why}`.slice(0, 500)
     })
     const fault = machineFaultIn(error)

@@ -81,10 +81,12 @@ export function withdrawn(chain: Chain, { revision, version }: { revision: numbe
       ? new CallError('NotYet', { message, retryAfterMs: 250 })
       : new CallError('UnknownVersion', { message })
   }
-  const message = `version ${version} is not served any more: ${found.cause}`
+  // The cause quotes an error that another caller's call has produced, so it stays at this peer.
+  const reason = 'its simulation object failed'
+  const message = `version ${version} is not served any more: ${reason}`
   return found.role === 'past'
-    ? new CallError('Retired', { message, reason: found.cause })
-    : new CallError('NotYet', { message, reason: found.cause, retryAfterMs: 1000 })
+    ? new CallError('Retired', { message, reason })
+    : new CallError('NotYet', { message, reason, retryAfterMs: 1000 })
 }
 
 /**

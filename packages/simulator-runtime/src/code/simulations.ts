@@ -46,7 +46,8 @@ export class Simulations {
     this.#served = init
     this.#meta = init.meta
     this.#chain = chainOf(init.code, init.meta)
-    for (const [revision, { role, cause }] of this.#chain.withdrawn) this.#init.onFailed({ revision, role, cause })
+    for (const [revision, { role, cause }] of this.#chain.withdrawn)
+      this.#init.onFailed({ revision, role, cause, kind: 'earlier' })
   }
 
   get chain(): Chain {
@@ -145,7 +146,8 @@ export class Simulations {
       if (facade.role === 'object') continue
       // Name no call if the host has stopped serving an old version, because that affects all calls of the version.
       const by = facade.role === 'past' && !this.endsTrial(failure) ? undefined : failure.by
-      this.#init.onFailed({ revision: revisionOf(facade), role: facade.role, cause, ...defined({ by }) })
+      const kind = failure.lacksEquivalent ? ('opaque' as const) : undefined
+      this.#init.onFailed({ revision: revisionOf(facade), role: facade.role, cause, ...defined({ by, kind }) })
     }
   }
 }

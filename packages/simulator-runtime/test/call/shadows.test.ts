@@ -229,15 +229,17 @@ describe('a shadow that fails', () => {
     expect(failed).toEqual([])
   })
 
-  it('after the commit withdraws the past simulation object, and calls to its version fail with Retired and the cause', async () => {
+  it('after the commit withdraws the past simulation object, and calls to its version fail with Retired, but do not get its error', async () => {
     await middle()
     await put(4, 'throw@2')
     expect(await object.call(3, 'get', ['throw@2'])).toEqual([4])
     await expect(object.call(1, 'get', ['k'])).rejects.toEqual(code('Retired'))
     await expect(put(2, 'k')).rejects.toMatchObject({
       code: 'Retired',
-      detail: { reason: expect.stringContaining('a shadow that throws') as unknown }
+      message: 'version 2 is not served any more: its simulation object failed',
+      detail: { reason: 'its simulation object failed' }
     })
+    expect(failed[0]?.cause).toContain('a shadow that throws')
     expect((await recorded())[5]).toHaveLength(1)
     expect(failed.map(each => [each.role, each.revision])).toEqual([['past', 2]])
   })
@@ -276,6 +278,7 @@ describe('an opaque shadow', () => {
       {
         role: 'future',
         revision: 5,
+        kind: 'opaque',
         cause: expect.stringContaining('cannot follow put3') as unknown,
         by: expect.objectContaining({ caller: 'test', revision: 3 }) as unknown
       }

@@ -51,10 +51,11 @@ function stopOrRelease(turn: Turn, progress: VersionProgress): void {
     if (isStopped(phase)) startAgain(turn, progress)
     return
   }
-  if (phase === stop.phase) progress.reason = stop.reason
+  const reason = stop.code === undefined ? stop.reason : { code: stop.code, words: stop.reason }
+  if (phase === stop.phase) progress.reason = reason
   else if (appliesTo(turn.state, progress, stop)) {
     stopWork(turn, progress)
-    setPhase(turn, version, stop.phase, { reason: stop.reason, ...failureToKeep(turn.state, progress) })
+    setPhase(turn, version, stop.phase, { reason, ...failureToKeep(turn.state, progress) })
   }
 }
 

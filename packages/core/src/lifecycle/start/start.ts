@@ -114,7 +114,11 @@ function fold(state: PeerState, entry: Exclude<JournalEntry, { type: 'update' }>
     case 'phase': {
       const progress = state.versions.get(entry.version) ?? newProgress(entry.version, entry.phase, wallMs)
       progress.phase = entry.phase
-      progress.cause = fromStoredReason(entry.cause, entry.reason)
+      const cause = fromStoredReason(entry.cause, entry.reason)
+      // An attempt in this phase is a failed rollback, even if the entry has only the first cause, or comes from Instar 0.2.0.
+      const isStuck = entry.phase === 'rollingBack' && entry.attempt !== undefined && cause?.code !== 'rollbackFailed'
+      progress.cause =
+        cause && isStuck ? { ...cause, code: 'rollbackFailed', words: `${cause.words}; the rollback failed` } : cause
       progress.attempt = entry.attempt ?? 0
       progress.readyMs = entry.readyMs
       progress.pastFailure = entry.pastFailure

@@ -95,7 +95,7 @@ export class ConfigControl {
  */
 export function configProblems(state: Readonly<PeerState>): string[] {
   const problems = [...state.versions.values()].flatMap(({ version, neededConfig }) =>
-    neededConfig === undefined ? [] : [`Version ${version} waits for its configuration: ${neededConfig}`]
+    neededConfig === undefined ? [] : [`Version ${version} waits for its configuration: ${wholeWords(neededConfig)}`]
   )
   const pending = state.host.status === 'up' && state.host.switching === undefined ? whyPending(state) : undefined
   return pending === undefined ? problems : [...problems, `The service still uses its old configuration. ${pending}`]

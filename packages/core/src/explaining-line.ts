@@ -1,0 +1,34 @@
+import { toOneLine } from './codec/printable.js'
+
+/** Lines that follow an error and explain nothing: stack frames, the runtime's version, and farewells. */
+const noise = [
+  /^\s+(at |File "|\.\.\. \d+ |\d+: |\/\S+:\d+)/,
+  /^(Node\.js v\d|\(Use `node |npm (error|ERR!)|note: run with|goroutine \d|exit (status|code) \d)/i,
+  /^[^\p{L}\p{N}]*$/u,
+  /^([^:]{0,40}: )?(\W*(fatal |error|info)\W*)*(exiting|exited|aborting|aborted|terminated|shutting down|bye)\b[^:]{0,30}$/i
+]
+
+/** The line with which Node.js, V8, Python, Go or Java name an exception. */
+const exception =
+  /^((Uncaught )?[\w.$]*(Error|Exception)(:| \[|$)|FATAL ERROR:|panic:|fatal error:|Caused by:|Exception in thread )/
+
+/** An error in an ordinary log. It may be old and harmless, so it counts only among the last few lines. */
+const loggedError = /\b([Ee]rror|[Ff]atal|emerg)[":\]]|\b(ERROR|FATAL|CRITICAL)\b/
+const recentLines = 5
+const charactersMax = 300
+
+/** Returns the line of a failed process's output that best explains the failure, or an empty string if no line does. */
+export function explainingLine(output: string): string {
+  const all = output.split(/\r?\n/).map(line => line.slice(0, 2 * charactersMax))
+  const lines = all.filter(line => !noise.some(pattern => pattern.test(line)))
+  // Python ends a traceback with the exception, which can have any name.
+  const traceback = lines.findLastIndex(line => line.startsWith('Traceback ('))
+  const raised = traceback === -1 ? -1 : lines.findIndex((line, i) => i > traceback && /^\S/.test(line))
+  const named = lines.findLast(
+    (line, i) =>
+      i === raised ||
+      exception.test(line) ||
+      (i >= lines.length - recentLines && /^\S/.test(line) && loggedError.test(line))
+  )
+  return toOneLine((named ?? lines.at(-1) ?? '').trim().slice(0, charactersMax))
+}
