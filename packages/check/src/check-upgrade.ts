@@ -32,6 +32,9 @@ const rehearsals = 80
  */
 const rehearsalTimeShare = 0.2
 
+/** How often a failed history runs again, before the check ignores its failure. */
+const repeatsMax = 8
+
 /** The input of a check. */
 export interface CheckUpgradeInit {
   /**
@@ -87,12 +90,12 @@ async function checkIn(folder: string, init: CheckUpgradeInit, seed: number): Pr
   init.signal?.addEventListener('abort', stop, { once: true })
   try {
     const counts = { histories: 0, calls: 0, events: 0 }
-    const { failed, coverage } = await examineAll(init, unitsOf(init, hasNetwork), examiners, counts)
+    const { failed, coverage, unrepeated } = await examineAll(init, unitsOf(init, hasNetwork), examiners, counts)
     const failure = failed === undefined ? undefined : await explain(failed)
     init.signal?.throwIfAborted()
     return {
       passed: failure === undefined && (counts.histories > 0 || init.path !== undefined),
-      ...defined({ failure }),
+      ...defined({ failure, unrepeated: failure === undefined ? unrepeated : undefined }),
       seed,
       ...counts,
       unspecified,
@@ -163,11 +166,16 @@ async function examineAll(
   units: readonly Unit[],
   examiners: readonly Examiner[],
   counts: { histories: number; calls: number; events: number }
-): Promise<{ readonly failed: Failed | undefined; readonly coverage: Coverage }> {
+): Promise<{
+  readonly failed: Failed | undefined
+  readonly coverage: Coverage
+  readonly unrepeated: CheckFailure | undefined
+}> {
   const timeMs = init.budget?.timeMs ?? defaultBudget.timeMs
   const startMs = performance.now()
   let next = 0
   let coverage = noCoverage
+  let unrepeated: CheckFailure | undefined
   const failures: Failed[] = []
   await Promise.all(
     examiners.map(async examiner => {
@@ -178,7 +186,9 @@ async function examineAll(
         const unit = units[at] as Unit
         if (unit.kind === 'rehearsal' && usedMs > rehearsalTimeShare * timeMs) continue
         const examined = await examiner.examine(unit)
-        if (examined.failure !== undefined) failures.push({ unit, at, examiner, failure: examined.failure })
+        const { failure } = examined
+        if (failure !== undefined && (await failsAgain(examiner, unit))) failures.push({ unit, at, examiner, failure })
+        else unrepeated ??= failure
         if (unit.kind === 'rehearsal') continue
         coverage = mergeCoverage(coverage, examined.coverage)
         counts.histories++
@@ -188,14 +198,20 @@ async function examineAll(
       }
     })
   )
-  return { failed: failures.sort((a, b) => a.at - b.at)[0], coverage }
+  return { failed: failures.sort((a, b) => a.at - b.at)[0], coverage, unrepeated }
+}
+
+/** A busy machine can fail a history once. A mistake that depends on chance may need several runs to show again. */
+async function failsAgain(examiner: Examiner, unit: Unit): Promise<boolean> {
+  for (let run = 0; run < repeatsMax; run++) if ((await examiner.examine(unit)).failure !== undefined) return true
+  return false
 }
 
 async function explain({ unit, examiner, failure }: Failed): Promise<CheckFailure> {
   const shortest = await examiner.explain(unit)
   if (shortest !== undefined) return shortest
   const note =
-    'The same history did not fail again, so the failure also depends on something else. The history could not be shortened.'
+    'This history does not fail in every run, so the failure also depends on something else. The history could not be shortened.'
   return { ...failure, transcript: `${failure.transcript}\n${note}` }
 }
 

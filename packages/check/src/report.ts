@@ -24,6 +24,8 @@ export interface CheckReport extends CheckCounts {
   /** False if the check found a mistake, or if its budget was too small to run any test. */
   readonly passed: boolean
   readonly failure?: CheckFailure
+  /** The first failure that did not come back when its history ran again. It does not fail the check. */
+  readonly unrepeated?: CheckFailure
   readonly seed: number
   /** Versions whose upgrade has no specification. Rules that require a specification were skipped for these versions. */
   readonly unspecified: readonly number[]
@@ -35,11 +37,15 @@ export interface CheckReport extends CheckCounts {
 
 /** Formats a report for users. */
 export function describeReport(report: CheckReport): string {
-  const { attempts } = report
+  const { attempts, unrepeated } = report
+  const once =
+    unrepeated === undefined
+      ? ''
+      : `\n\nHistory ${unrepeated.path} failed once, and then passed every time: ${unrepeated.text}. The machine may have been busy. If this returns, look for code that uses chance or the real clock.`
   const refused = attempts.length === 0 ? '' : `\n\nReview the code: ${describeAttempts(attempts)}.`
   const gaps = describeGaps(report.gaps).map(line => `\n- ${line}`)
   const unreached = gaps.length === 0 ? '' : `\n\nThe check did not cover everything:${gaps.join('')}`
-  return `${describeResult(report)}${unreached}${refused}`
+  return `${describeResult(report)}${once}${unreached}${refused}`
 }
 
 function describeResult({ passed, failure, histories, calls, events, seed, unspecified }: CheckReport): string {

@@ -67,6 +67,28 @@ describe('the report of a check', { timeout: 60_000 }, () => {
     `)
   })
 
+  it.each([
+    ['ignores a failure that does not repeat', (run: number) => run === 1, true],
+    ['blames a failure that only sometimes repeats', (run: number) => run % 5 === 1, false]
+  ])('%s', async (_, isWrong, passed) => {
+    const lamp = defineContract('Lamp', { watts: query(none, z.int()) })
+    let runs = 0
+    const lampOf = (fails: () => boolean) =>
+      defineClass(
+        lamp,
+        class {
+          watts(): number {
+            return fails() ? 0.5 : 40
+          }
+        }
+      )
+    const flaky = lampOf(() => isWrong(++runs))
+    const report = await checkUpgrade({ versions: [lampOf(() => false), flaky], seed: 1, budget: { histories: 4 } })
+    expect(report.passed, describeReport(report)).toBe(passed)
+    expect((report.failure ?? report.unrepeated)?.text).toContain('watts')
+    expect(describeReport(report).includes('failed once, and then passed every time')).toBe(passed)
+  })
+
   it.each([{ histories: 0 }, { timeMs: 0 }])('does not pass with the budget %o', async budget => {
     const report = await checkUpgrade({ versions, budget })
     expect(() => assertPassed(report)).toThrow(/^The upgrade was not checked, because no history ran/)
