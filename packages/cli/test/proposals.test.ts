@@ -268,6 +268,35 @@ describe('instar proposal publish', () => {
     expect(out).toContain('1 of 1 connected peers did not answer')
     expect(out).toContain('0 of 1 connected peers have received it')
   })
+
+  it.each([
+    [halt, 'can still install and commit version 1. Its operator can run instar halt --local 1'],
+    [['resume', '1', '--keys', 'own'], 'version 1 stays halted'],
+    [['network', 'renew', '--role', 'admission', '-o', 'p.json'], 'still accepts the same peers']
+  ])('names the members that %j has not reached, and what that means', async (words, meaning) => {
+    const [known] = peer.status().peers
+    const member = (name: string, over = {}) => ({ ...known!, peer: `12D3KooW-${name}`, connected: false, ...over })
+    peer.changes.peers = [
+      member('absent', { reachable: false }),
+      member('cutOff'),
+      member('nearby', { connected: true }),
+      member('nobody', { admitted: false })
+    ]
+    const head = { version: 99, hash: '' }
+    const heads = { root: head, targets: head, halt: head, admission: head }
+    peer.neighbours.push({ peer: '12D3KooW-nearby', heads })
+    const isByHand = words.includes('p.json')
+    if (isByHand) await sign(...words.slice(0, -2))
+    const command = isByHand ? ['proposal', 'publish', 'p.json', '--keys', 'own'] : [...words, '--yes']
+    const { code, out } = await instar([...command, '--wait', '1h'])
+    expect(code).toBe(0)
+    expect(out).toMatch(/Not reached: 1 silent member \(\S*absent\)[^]*Not confirmed: 1 live member \(\S*cutOff\)/)
+    expect(out).toContain(meaning)
+    expect(objectsOf((await instar([...halt, '--yes', '--json'])).out)).toContainEqual({
+      ...{ heard: 1, connected: 1 },
+      ...{ silentMembers: ['12D3KooW-absent'], unconfirmedMembers: ['12D3KooW-cutOff'] }
+    })
+  })
 })
 
 it('can renew the targets document after a key rotation has made it invalid', async () => {

@@ -83,7 +83,7 @@ async function halt(log: VersionLog, version: number, options: Options, io: Io):
     return propose('halt', { orders: [order] }, init)
   }
   if (options.dryRun !== true) await mkdir(resolve(io.cwd, options.out), { recursive: true })
-  await signAndPublish(make, { ...options, out: join(options.out, 'halt.json'), wait: 0 }, io).catch(
+  await signAndPublish(make, { ...options, out: join(options.out, 'halt.json'), wait: 0, reachMs: 10_000 }, io).catch(
     (thrown: unknown) => {
       if (thrown instanceof SignaturesNeeded) io.line('When the halt is published, run instar revert again.')
       throw thrown

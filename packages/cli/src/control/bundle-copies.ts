@@ -26,18 +26,21 @@ export async function maybeFetchBundle(
  * Waits until a connected member has a bundle. If none downloads it, for example because all run on another platform, asks one after the
  * other to keep it. Gives up after `patienceMs` without progress, or at once if no member answers.
  *
+ * @param assertWanted runs before each question, and throws to end the wait
  * @returns the last answers of the members
  */
 export function handOverBundle(
   client: ControlClient,
   bundle: string,
   patienceMs: number,
-  io: Io
+  io: Io,
+  assertWanted: () => Promise<void>
 ): Promise<readonly BundleCopy[]> {
   let keeper: string | undefined
   let turns = 0
   let turnBeganMs = performance.now()
   const look = async (): Promise<readonly BundleCopy[]> => {
+    await assertWanted()
     const copies = await client.copies(bundle, keeper)
     if (copies.some(isAdvancing)) turnBeganMs = performance.now()
     else if (performance.now() - turnBeganMs > Math.min(turnMs, patienceMs / 2)) {

@@ -10,7 +10,7 @@ import {
   InstarError,
   bundlesOfVersion
 } from '@instar/core'
-import type { DocumentVerdict, Submission, NeighbourHeads, PeerStatus } from '@instar/node/control'
+import type { DocumentVerdict, Submission, PeerStatus } from '@instar/node/control'
 import type { FinishedProposals, OnlineKeys, Proposal, TrustState } from '@instar/signer'
 import { askIfIrreversible } from '../authoring/rollback.js'
 import { basesOf, newBundlesOf, uploadBundles } from '../authoring/upload-bundles.js'
@@ -23,8 +23,10 @@ import { type PeerOptions, type WriteOptions, dataDirectoryOf } from '../options
 import type { KeystoreOptions } from '../options/keystore.js'
 import type { SpreadingOptions } from '../options/proposal.js'
 import type { IrreversibleOptions } from '../options/upgrade.js'
+import { assertNotForked } from '../trust/forks.js'
 import { maybeOnlineKeysOf, maybeOpenKeystore } from '../trust/keystore.js'
 import { readAnyTrust, readTrustState, readTrustAfter } from '../trust/read-trust.js'
+import { isNeighbourUpToDate, reportReach } from './reach.js'
 import type { VisitOptions } from './visit-network.js'
 
 export interface PublishOptions
@@ -48,11 +50,16 @@ export interface ReadyProposal {
  *
  * @throws InstarError ProposalOutdated, ProposalConflict, NotTrusted, or Timeout if no peer signs a new timestamp in time
  */
-export async function publishProposals(
-  ready: readonly ReadyProposal[],
-  options: PublishOptions,
-  io: Io
-): Promise<Finished> {
+export function publishProposals(ready: readonly ReadyProposal[], options: PublishOptions, io: Io): Promise<Finished> {
+  return publish(ready, options, io).catch(async (thrown: unknown) => {
+    // A fork can make each step of an upgrade fail, and only its own remedy helps. Other proposals may be part of that remedy.
+    if (ready.every(each => each.proposal.kind === 'upgrade'))
+      await withPeer(options, io, client => client.status()).then(assertNotForked, () => undefined)
+    throw thrown
+  })
+}
+
+async function publish(ready: readonly ReadyProposal[], options: PublishOptions, io: Io): Promise<Finished> {
   const { numberOf } = await import('@instar/signer')
   const isDry = options.dryRun === true
   const [missed] = ready.flatMap(({ proposal }) => missedStarts(proposal, io.now()))
@@ -103,7 +110,7 @@ async function awaitDelivery(state: TrustState, options: PeerOptions, io: Io): P
     for (;;) {
       const holders = (await client.catchUp()).filter(each => isNeighbourUpToDate(each, state)).map(each => each.peer)
       if ((await client.wholeStatus()).peers.some(each => each.admitted && holders.includes(each.peer))) return
-      await pause(lookEveryMs)
+      await pause(250)
     }
   }).catch((thrown: unknown) => {
     if ((thrown as { code?: unknown }).code !== 'Timeout') throw thrown
@@ -196,7 +203,7 @@ async function upload(
  * Waits until other members have the bundles of a published version, so that it outlives the local peer. If that peer stays, and no other
  * member is connected, only prints a note.
  *
- * @throws InstarError BundleUnavailable if no member makes progress with a bundle for `patienceMs`
+ * @throws InstarError BundleUnavailable if no member makes progress with a bundle for `patienceMs`, ProposalConflict for a fork
  */
 export function handOver(
   descriptor: Descriptor,
@@ -208,9 +215,11 @@ export function handOver(
   const isStaying = options.isVisitor !== true
   const operation = async (client: ControlClient): Promise<void> => {
     const holders = new Set<string>()
+    // Members that have the other side of a fork never fetch this code.
+    const assertWanted = async (): Promise<void> => assertNotForked(await client.status())
     for (const bundle of new Set(bundlesOfVersion(descriptor))) {
       if (!(await client.bundle(bundle)).complete) continue
-      const copies = await handOverBundle(client, bundle, patienceMs, io)
+      const copies = await handOverBundle(client, bundle, patienceMs, io, assertWanted)
       const holder = copies.find(each => each.complete)?.peer
       if (holder !== undefined) holders.add(holder)
       else if (copies.length === 0 && isStaying && (await client.status()).admission.admitted) {
@@ -252,9 +261,11 @@ async function follow(
   options: PublishOptions,
   io: Io
 ): Promise<void> {
-  const upgrade = ready.map(each => each.proposal).find(each => each.kind === 'upgrade')
-  if (upgrade === undefined) await tellWhoHeard(finished.state, options, io)
-  else await tellWhoKnows(upgrade.change.descriptor.version, options, io)
+  const proposals = ready.map(each => each.proposal)
+  const upgrade = proposals.find(each => each.kind === 'upgrade')
+  if (proposals.some(each => each.kind !== 'upgrade'))
+    await reportReach(proposals, finished.state, options.wait, options, io)
+  if (upgrade !== undefined) await tellWhoKnows(upgrade.change.descriptor.version, options, io)
   for (const { proposal } of ready)
     if (proposal.kind === 'upgrade') await handOver(proposal.change.descriptor, options, options.wait, io)
   await awaitTimestamp(finished, options, options.wait, io)
@@ -266,7 +277,7 @@ async function follow(
  * @throws InstarError Timeout
  */
 export async function awaitTimestamp(
-  { state, joined }: Finished,
+  { state, joined, descriptor }: Finished,
   options: PeerOptions,
   waitMs: number,
   io: Io
@@ -280,25 +291,11 @@ export async function awaitTimestamp(
   }
   // Do not wait for a new timestamp while another required document is still unsigned.
   if (joined || missing.length > 0) return
-  if (!(await watchJoin(options, io, waitMs)))
+  if (!(await watchJoin(options, io, waitMs, descriptor !== undefined)))
     throw new InstarError(
       'Timeout',
       `The proposal is published, but no peer with online keys signed a new timestamp within ${durationWords(waitMs)}. Until then, no upgrade starts. Start a peer with --online-keys, or ask a holder of the online keys to run instar network renew --keys <dir>.`
     )
-}
-
-async function tellWhoHeard(state: TrustState, options: PublishOptions, io: Io): Promise<void> {
-  const { heard, connected } = await pollNeighbourHeads(
-    options,
-    io,
-    peer => isNeighbourUpToDate(peer, state),
-    options.wait
-  )
-  io.result({ heard, connected }, () =>
-    connected === 0
-      ? 'No other peer is connected. Other peers will receive it when they connect.'
-      : `${heard} of ${connected} connected peers have received it.`
-  )
 }
 
 async function tellWhoKnows(version: number, options: PublishOptions, io: Io): Promise<void> {
@@ -343,52 +340,14 @@ function verdictWords({ document, verdict, code, detail }: DocumentVerdict): str
   return `${document}: ${verdict}${why === '' ? '' : ` (${why})`}`
 }
 
-interface Heard {
-  readonly heard: number
-  readonly connected: number
-}
-
-const lookEveryMs = 250
-
-/** Polls the connected peers for their newest trust documents, until all peers satisfy the condition or `waitMs` has passed. */
-async function pollNeighbourHeads(
-  options: PeerOptions,
-  io: Io,
-  isThere: (peer: NeighbourHeads) => boolean,
-  waitMs: number
-): Promise<Heard> {
-  let heard: Heard = { heard: 0, connected: 0 }
-  try {
-    await withPeer({ ...options, timeout: waitMs }, io, async client => {
-      for (;;) {
-        const peers = await client.catchUp()
-        heard = { heard: peers.filter(isThere).length, connected: peers.length }
-        if (heard.heard === heard.connected) return
-        await pause(lookEveryMs)
-      }
-    })
-  } catch (thrown) {
-    // On timeout, return the most recent peer counts.
-    if ((thrown as { code?: unknown }).code !== 'Timeout') throw thrown
-  }
-  return heard
-}
-
-/** Whether a neighbour has the newest `root`, `targets`, `halt` and `admission` documents. */
-function isNeighbourUpToDate({ heads }: NeighbourHeads, state: TrustState): boolean {
-  const newest = { root: state.roots.at(-1), targets: state.targets, halt: state.halt, admission: state.admission }
-  return Object.entries(newest).every(
-    ([role, document]) => document === undefined || (heads?.[role]?.version ?? 0) >= document.version
-  )
-}
-
 /** Waits until a fresh signed timestamp confirms the peer's trust documents. Returns false if that takes longer than `waitMs`. */
-async function watchJoin(options: PeerOptions, io: Io, waitMs: number): Promise<boolean> {
+async function watchJoin(options: PeerOptions, io: Io, waitMs: number, isUpgrade: boolean): Promise<boolean> {
   let isWaiting = false
   try {
     return await withPeer({ ...options, timeout: waitMs }, io, async client => {
       for await (const event of client.events()) {
         if (event.type !== 'status') continue
+        if (isUpgrade) assertNotForked(event.status)
         const { freshUntil } = event.status.trust
         if (freshUntil !== undefined) {
           io.result({ freshUntil }, () => `The trust documents are fresh until ${freshUntil}.`)
@@ -418,6 +377,7 @@ async function watchSpread(options: PeerOptions, io: Io, version: number, waitMs
     await withPeer({ ...options, timeout: waitMs }, io, async client => {
       for await (const event of client.events()) {
         if (event.type !== 'status') continue
+        assertNotForked(event.status)
         spread = spreadOf(event.status, version)
         if (spread.known === spread.peers) return
       }

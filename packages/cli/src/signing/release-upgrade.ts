@@ -12,6 +12,7 @@ import { withPeer, acrossRestarts } from '../control/connect.js'
 import { SignaturesNeeded } from '../exit-code.js'
 import type { Io } from '../io.js'
 import type { ReleaseOptions } from '../options/upgrade.js'
+import { assertNotForked, isFork } from '../trust/forks.js'
 import type { OpenKeys } from '../trust/keystore.js'
 import { writeProposal, readTrust } from '../trust/read-trust.js'
 import { followRollOut, assertCodeIsHeld, assertNotBlocked } from '../trust/roll-out.js'
@@ -79,6 +80,7 @@ async function signAndHandOver(built: BuiltUpgrade, out: string, options: Opened
   const trusted = await withPeer(options, io, async client => {
     await client.catchUp()
     const status = await client.wholeStatus()
+    assertNotForked(status)
     // An update of Instar does not wait behind the versions of the service.
     if (instar === undefined) {
       assertNotBlocked(log, status)
@@ -106,7 +108,7 @@ async function signAndHandOver(built: BuiltUpgrade, out: string, options: Opened
   return publishProposals([{ proposal, path }], { ...options, irreversible: true, wait: 0 }, io)
     .then(published => handOver(descriptor, options, options.timeout, io).then(() => published))
     .catch((thrown: unknown) => {
-      io.line(`Version ${version} is signed. To try again: ${publish}`)
+      if (!isFork(thrown)) io.line(`Version ${version} is signed. To try again: ${publish}`)
       throw thrown
     })
 }

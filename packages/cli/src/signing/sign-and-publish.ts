@@ -15,11 +15,14 @@ import {
 import { maybeOpenKeystore } from '../trust/keystore.js'
 import { writeProposal, readTrustAfter } from '../trust/read-trust.js'
 import { publishProposals, readNewestTrust } from './publish-proposals.js'
+import { reportReach } from './reach.js'
 import { addSignatures, askToSign, availableSigners, assertSigned } from './sign-proposal.js'
 
 export interface SignAndPublishOptions extends OfferOptions, SigningOptions, SpreadingOptions {
   /** Runs when the proposal is in its file, before it is published. */
   readonly onSaved?: () => void
+  /** With `wait: 0`, how long to wait for the neighbours all the same. The command then waits for no timestamp. */
+  readonly reachMs?: number
 }
 
 /**
@@ -61,7 +64,8 @@ export async function signAndPublish(make: MakeProposal, options: SignAndPublish
         ]
   )
   await assertSigned(signed, trusted)
-  await publishProposals([{ proposal: signed, path }], opened, io)
+  const { state } = await publishProposals([{ proposal: signed, path }], opened, io)
+  if (options.reachMs !== undefined) await reportReach([signed], state, options.reachMs, options, io)
 }
 
 const numbersTried = 8
