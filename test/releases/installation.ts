@@ -43,14 +43,14 @@ export class Installation {
   }
 
   /** Starts a peer, or lets it join with a ticket. Resolves when it serves calls. */
-  async start(peer: string, ticket?: string): Promise<void> {
-    await this.launch(peer, ticket)
+  async start(peer: string, ticket?: string, options: readonly string[] = []): Promise<void> {
+    await this.launch(peer, ticket, options)
     await this.until(peer, 'serves', ({ served }) => served !== undefined)
   }
 
   /** Like `start`, but resolves as soon as the peer answers commands. */
-  async launch(peer: string, ticket?: string): Promise<void> {
-    const words = [...(ticket === undefined ? ['peer', 'start'] : ['join', '-']), '--data', peer, '--json']
+  async launch(peer: string, ticket?: string, options: readonly string[] = []): Promise<void> {
+    const words = [...(ticket === undefined ? ['peer', 'start'] : ['join', '-']), '--data', peer, '--json', ...options]
     const child = spawn(join(this.#folder, 'bin/instar'), [...words, '--listen', '/ip4/127.0.0.1/tcp/0'], this.#options)
     child.stdin.on('error', () => undefined).end(ticket)
     const ended = once(child, 'close')

@@ -1,8 +1,13 @@
+import { mkdtempSync } from 'node:fs'
+import { rm } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { instarVersion, messageOf } from '@instar/core'
-import { expect, test } from 'vitest'
+import { afterAll, expect, test } from 'vitest'
 import { createHome, refusedReleases, releases, run, vectors } from './home.js'
 import { clone, Installation } from './installation.js'
+import { createNewerAuthor, novelPatch } from './newer-author.js'
+import { archiveOf, laterRelease, optedIn } from './updates.js'
 
 const release = releases.at(-1)!
 
@@ -25,15 +30,77 @@ async function buildLastRelease(home: string): Promise<string> {
   return join(home, 'last')
 }
 
+const buildFolder = mkdtempSync(join(tmpdir(), 'instar-last-'))
+afterAll(() => rm(buildFolder, { recursive: true, force: true }))
+let built: Promise<string> | undefined
+
+async function installLast(home: string): Promise<Installation> {
+  return new Installation(process.env['INSTAR_LAST_RELEASE'] ?? (await (built ??= buildLastRelease(buildFolder))), home)
+}
+
 const isRefused = refusedReleases.includes(release)
 const relation = isRefused ? "refuse each other's data" : 'share a network, and replace each other in both directions'
 
 test(`the last release and this build ${relation}`, async () => {
   const home = await createHome()
-  const last = new Installation(process.env['INSTAR_LAST_RELEASE'] ?? (await buildLastRelease(home)), home)
+  const last = await installLast(home)
   const current = new Installation(clone, home)
   await (isRefused ? expectRefusals : expectOneNetwork)(last, current)
 }, 1_200_000)
+
+// Right after a release, this build has the same number, so it is no update.
+test.skipIf(release === instarVersion)(
+  'a returning peer of the last release obeys halts and revocations, and updates itself, although it cannot read a version',
+  async () => {
+    const home = await createHome()
+    const [last, current] = [await installLast(home), new Installation(clone, home)]
+    const sign = (...words: string[]) => current.run('one', ...words, '--keys', 'keys')
+    const late = 'peer-1'
+    await current.create('one')
+    await current.start('two', await sign('ticket'))
+    await last.start(late, await sign('ticket'), optedIn)
+    const { peer: revoked } = await current.committed('two', 1)
+    await last.until(late, 'knows both members', ({ peerCounts }) => peerCounts.admitted === 2)
+    await last.call(late, 'add', '7')
+    await last.run(late, 'peer', 'stop')
+
+    const quickly = ['--schedule', 'manual', '--stable', '30s', '--no-wait', '--yes', '--timeout', '3m']
+    await sign('release', '--instar', await archiveOf(instarVersion), ...quickly)
+    const author = await createNewerAuthor(home, 'one')
+    await author.publish(novelPatch(laterRelease(1)))
+    await sign('halt', '3', '--yes')
+    await sign('member', 'revoke', revoked, '--yes')
+    await author.extend('halt')
+    await author.extend('admission')
+    await sign('network', 'renew')
+
+    /** Waits, across restarts, until the late peer runs a release and has a version in a phase. */
+    const reaches = async (instar: string, version: number, phase: string) => {
+      const look = () => last.until(late, 'answers', () => true)
+      const versions = expect.arrayContaining([expect.objectContaining({ version, phase })]) as unknown
+      await expect.poll(look, { timeout: 240_000, interval: 500 }).toMatchObject({ instar, versions })
+    }
+    await last.start(late)
+    const obeying = await last.until(late, 'obeys', ({ trust }) => trust.fresh && trust.halts.length > 0)
+    expect(obeying).toMatchObject({ instar: release, trust: { halts: [{ version: 3 }] } })
+    expect(obeying.peers.filter(each => each.admitted).map(each => each.peer)).not.toContain(revoked)
+
+    // The candidate syncs, and then leaves. The last release must still read all that it has stored.
+    await last.run(late, 'peer', 'approve', '2')
+    await reaches(instarVersion, 2, 'trial')
+    await current.until(late, 'has a neighbour', ({ peerCounts }) => peerCounts.connected > 0)
+    // This command makes the peer sync.
+    await current.run(late, 'halt', '1', '--dry-run', '--keys', 'keys')
+    await current.run(late, 'halt', '--local', '2', '--yes')
+    await reaches(release, 2, 'rolledBack')
+
+    await last.run(late, 'resume', '--local', '2')
+    await reaches(instarVersion, 3, 'halted')
+    expect(await last.call(late, 'total')).toBe(7)
+    for (const peer of ['one', late]) expect(await current.run(peer, 'log')).not.toContain('banned')
+  },
+  1_200_000
+)
 
 async function expectRefusals(last: Installation, current: Installation): Promise<void> {
   await last.create('one')

@@ -98,6 +98,7 @@ export {
   encodeDescriptor,
   isOnSameState,
   parseDescriptor,
+  parseDescriptorOrOutline,
   type ClassUpgrade,
   type Descriptor,
   bundlesOfVersion,
@@ -140,6 +141,8 @@ export {
   type Stage,
   type Strategy
 } from './descriptor/schedule.js'
+export { withRuntime } from './descriptor/features.js'
+export { firstTooNew, needsNewerInstar } from './version-log/needed-instar.js'
 export type { Needs } from './descriptor/needs.js'
 export {
   canRun,
@@ -336,7 +339,13 @@ export { createThrottle } from './primitives/throttle.js'
 export { TokenBuckets, TokenBucket } from './primitives/token-bucket.js'
 export { stepOf } from './lifecycle/schedule/peer-rows.js'
 export { databasesOf, requiredConfigOf, toDatabaseBinding } from './descriptor/databases.js'
-export { updateProgressIn, versionInUse, publishedUpdates, pendingUpdates } from './hosting/releases.js'
+export {
+  committedRelease,
+  updateProgressIn,
+  versionInUse,
+  publishedUpdates,
+  pendingUpdates
+} from './hosting/releases.js'
 export { type Launch, type UpdateTask } from './state/update.js'
 export { newProgress } from './state/turn.js'
 export { isAhead, termsOf } from './state/terms.js'

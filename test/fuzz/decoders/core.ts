@@ -11,6 +11,7 @@ import {
   parseAnnouncement,
   parseBoundedJson,
   parseDescriptor,
+  parseDescriptorOrOutline,
   parseManifest,
   parseScheduleDecision,
   parseTicket,
@@ -68,6 +69,12 @@ export function coreDecoders({ network }: FuzzedNetwork): readonly Decoder[] {
       decode: bytes => parseBoundedJson(bytes, limits)
     },
     { name: 'descriptor', covers: ['core:parseDescriptor'], seeds: descriptors, decode: parseDescriptor },
+    {
+      name: 'outline',
+      covers: ['core:parseDescriptorOrOutline'],
+      seeds: descriptors,
+      decode: parseDescriptorOrOutline
+    },
     {
       name: 'manifest',
       covers: ['core:parseManifest'],

@@ -9,7 +9,8 @@ import {
   type Descriptor,
   type StateKind,
   type Token,
-  builtRuntime
+  builtRuntime,
+  withRuntime
 } from '@instar/core'
 import { createFirstIdentity, storeProgramFiles, writeGenesisSeed } from '@instar/node/control'
 import type { NewProtection } from '@instar/signer'
@@ -87,18 +88,19 @@ export function buildGenesis(init: GenesisInit): Genesis {
     async write(dataDirectory, keysDirectory, protection) {
       const { createKeystore, createNetwork, openAdmissionLedger } = await import('@instar/signer')
       const { withReleaseFolder } = await import('@instar/bundler')
-      const descriptor = (network: string): Descriptor => ({
-        format: 1,
-        network,
-        version: 1,
-        previous: network,
-        title: init.title,
-        notes: '',
-        createdAt: new Date(init.nowMs).toISOString(),
-        runtime: builtRuntime,
-        supersedes: [],
-        classes: classes.map(each => genesisClass(each, init))
-      })
+      const descriptor = (network: string): Descriptor =>
+        withRuntime({
+          format: 1,
+          network,
+          version: 1,
+          previous: network,
+          title: init.title,
+          notes: '',
+          createdAt: new Date(init.nowMs).toISOString(),
+          runtime: builtRuntime,
+          supersedes: [],
+          classes: classes.map(each => genesisClass(each, init))
+        })
       // Create the data directory before the keys. Keys are never overwritten, so a failure after writing them would make a retry
       // impossible.
       await mkdir(dataDirectory, { recursive: true, mode: 0o700 })

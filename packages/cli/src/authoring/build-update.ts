@@ -2,14 +2,14 @@ import { readFile } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
 import type { ProgramFiles } from '@instar/bundler'
 import {
-  type Descriptor,
   InstarError,
   appendVersion,
   entryOf,
   isLaterRelease,
   messageOf,
   soakMsOf,
-  toClause
+  toClause,
+  withRuntime
 } from '@instar/core'
 import type { Io } from '../io.js'
 import type { UpgradeOptions } from '../options/upgrade.js'
@@ -46,7 +46,7 @@ export async function buildUpdate(
     deadlineSpreadMs: options.deadlineSpread
   }
   const stableMs = Math.max(options.stable, soakMsOf(strategy))
-  const descriptor: Descriptor = {
+  const descriptor = withRuntime({
     format: 1,
     ...nextVersionFields(trusted),
     title: options.title ?? `Instar ${release}`,
@@ -57,7 +57,7 @@ export async function buildUpdate(
     supersedes: [],
     instar: { release, files, schedule, stableMs },
     classes: []
-  }
+  })
   const proposal = propose('upgrade', { descriptor, manifests: [] }, { trusted, nowMs })
   const flaw = flawOfSchedule(schedule, {
     nowMs,

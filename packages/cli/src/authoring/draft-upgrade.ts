@@ -11,6 +11,7 @@ import {
   type Descriptor,
   type VersionLog,
   builtRuntime,
+  withRuntime,
   updateAt
 } from '@instar/core'
 import { type PeerStatus } from '@instar/node/control'
@@ -97,7 +98,7 @@ export async function draftUpgrade(init: UpgradeInit): Promise<Draft> {
       ...classUpgradeOf(module, change, classesAt(log, start), init)
     }))
   }
-  const descriptor = withContracts(draft, built, init)
+  const descriptor = withRuntime(withContracts(draft, built, init))
   const extended = appendVersion(log, descriptor)
   assertCallsServed(extended, admittedPeersOf(status))
   assertNotBlocked(extended, status)

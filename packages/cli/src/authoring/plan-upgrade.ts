@@ -43,7 +43,7 @@ import { callerWarnings } from './affected-callers.js'
 import { sandbox } from './build-schedule.js'
 import { functionsIn } from './schedule-code.js'
 import { rollOutText, simulateRollOut, type RollOutPlan } from './simulate-roll-out.js'
-import { newRequirements } from './requirements.js'
+import { neededUpdates, newRequirements } from './requirements.js'
 
 /** What an upgrade will probably do at each peer, according to what the local peer knows now. */
 export interface UpgradePlan {
@@ -109,10 +109,12 @@ export async function planUpgrade({ descriptor, manifests }: UpgradeChange, init
   // Ignore announcements from peers that are not admitted (R21).
   const others = status.peers.filter(each => each.admitted)
   const peers = status.joined ? [self, ...others] : others
+  const halted = status.trust.halts.map(each => each.version)
+  const tooOld = neededUpdates(log, peers, halted)
   return {
     version: descriptor.version,
     title: descriptor.title,
-    ...(descriptor.instar && { update: planUpdate(descriptor.instar, peers) }),
+    ...(descriptor.instar && { update: [...planUpdate(descriptor.instar, peers), ...tooOld] }),
     classes: descriptor.classes.map(each => ({
       ...defined({ oldClass: each.oldClass }),
       newClass: each.newClass,
@@ -134,7 +136,7 @@ export async function planUpgrade({ descriptor, manifests }: UpgradeChange, init
       ...(status.joined ? (status.warnings ?? []) : [])
     ],
     requirements: newRequirements(log, descriptor),
-    blockers: blockersOfAll(status)
+    blockers: [...tooOld, ...blockersOfAll(status)]
   }
 }
 

@@ -15,7 +15,7 @@ import { type Io, keysDirectoryOf } from '../io.js'
 import { dataDirectoryOf, type PeerOptions } from '../options/global.js'
 import type { ProgramSettings } from '../options/program.js'
 import type { RepairOptions, UpgradeOptions } from '../options/upgrade.js'
-import { writeProposal, readTrust } from '../trust/read-trust.js'
+import { assertCanBuildOn, writeProposal, readTrust } from '../trust/read-trust.js'
 import { buildClass, type BuiltClass, PublishedClasses } from './build-class.js'
 import { assertNoSecrets, buildProgramFolder, type BuiltProgram } from './build-program.js'
 import { buildSchedule } from './build-schedule.js'
@@ -65,7 +65,9 @@ export function readNetwork(options: PeerOptions, io: Io): Promise<NetworkView> 
     const published = new PublishedClasses(log, dataDirectoryOf(options, io), bundle =>
       withPeer(options, io, patient => maybeFetchBundle(patient, bundle, options.timeout, io), 'endless')
     )
-    return { trust, log, published, status: await client.wholeStatus() }
+    const status = await client.wholeStatus()
+    assertCanBuildOn(log, status)
+    return { trust, log, published, status }
   })
 }
 

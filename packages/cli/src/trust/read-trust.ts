@@ -3,16 +3,19 @@ import { resolve, join } from 'node:path'
 import {
   appendVersion,
   InstarError,
-  parseDescriptor,
+  instarVersion,
+  parseDescriptorOrOutline,
   type Descriptor,
   type VersionLog,
   errorCodeOf,
   messageOf
 } from '@instar/core'
+import type { PeerStatus } from '@instar/node/control'
 import type { TrustState, Proposal } from '@instar/signer'
 import type { ControlClient } from '../control/control-client.js'
 import { writeAtomically } from '../files.js'
 import type { Io } from '../io.js'
+import { assertNotForked } from './forks.js'
 
 /** The trust documents of the local peer. The command verifies them itself and does not rely on the peer (R19). */
 export interface ReadTrust {
@@ -56,7 +59,7 @@ export async function readAnyTrust(client: ControlClient, nowMs: number): Promis
   const { explainTrust, freshUntilMs, trustedUpgrades } = await import('@instar/signer')
   const state = await readTrustState(client)
   const upgrades = trustedUpgrades(state).map(({ version, descriptorBytes, forked }) => {
-    const descriptor = parseDescriptor(descriptorBytes)
+    const descriptor = parseDescriptorOrOutline(descriptorBytes)
     if (descriptor.verdict !== 'accept')
       throw new InstarError('NotTrusted', `The descriptor of version ${version} cannot be read: ${descriptor.detail}.`)
     return { version, descriptor: descriptor.value, bytes: descriptorBytes, forked }
@@ -70,6 +73,17 @@ export async function readAnyTrust(client: ControlClient, nowMs: number): Promis
     upgrades,
     lines: explainTrust(state, nowMs)
   }
+}
+
+/** Checks that this command can build the next version. @throws InstarError ProposalConflict for a fork, OtherRelease */
+export function assertCanBuildOn(log: VersionLog, status: PeerStatus): void {
+  assertNotForked(status)
+  const unread = log.find(each => each.descriptor.outlineOf !== undefined)?.descriptor
+  if (unread === undefined) return
+  throw new InstarError(
+    'OtherRelease',
+    `Version ${unread.version} needs Instar ${unread.runtime}, and this command belongs to Instar ${instarVersion}: install the newer Instar here. To stop a version, instar halt still works.`
+  )
 }
 
 /**

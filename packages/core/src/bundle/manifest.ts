@@ -17,7 +17,8 @@ export const bundlePathLengthMax = 500
 
 const bundlePath = z.string().max(bundlePathLengthMax)
 
-const manifestSchema = z.strictObject({
+/** The form of a manifest. It never grows, because older releases must read the manifest of an update (§16). */
+export const manifestSchema = z.strictObject({
   /**
    * The kind of bundle. Format 1 contains JavaScript modules, whose names must be valid on every file system. Format 2 contains a program's
    * files.

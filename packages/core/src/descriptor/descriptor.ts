@@ -126,7 +126,8 @@ const updateSchema = z.strictObject({
   stableMs: durationUpTo(1)
 })
 
-const descriptorSchema = z.strictObject({
+/** The form of a descriptor. A new field or value needs a line in `features`. */
+export const descriptorSchema = z.strictObject({
   format: z.literal(1),
   network: hexDigest,
   version: versionNumber,
@@ -153,6 +154,11 @@ const descriptorSchema = z.strictObject({
   classes: z.array(classUpgradeSchema).max(64)
 })
 
+/** These fields keep their form and meaning in all later releases, so that every peer can read them in every descriptor (§16). */
+const outlineSchema = descriptorSchema
+  .pick({ network: true, version: true, previous: true, title: true, createdAt: true, runtime: true, supersedes: true })
+  .strip()
+
 /** A release of Instar, and the terms on which peers update to it. */
 export type InstarUpdate = Readonly<z.infer<typeof updateSchema>>
 
@@ -161,11 +167,15 @@ export type ClassUpgrade = Readonly<z.infer<typeof classUpgradeSchema>>
 /** The signed document that defines one version of the network. */
 export type Descriptor = Readonly<Omit<z.infer<typeof descriptorSchema>, 'classes'>> & {
   readonly classes: readonly ClassUpgrade[]
+  /** Present if this is only the outline of a descriptor: the hash of the whole. A peer never runs or passes such a version. */
+  readonly outlineOf?: string
 }
+
+const bounds = { bytesMax: descriptorBytesMax, depthMax: 12, itemsMax: 8192 }
 
 /** Reads a descriptor from untrusted bytes. Checks its size, format, rules and canonical form. Never throws. */
 export function parseDescriptor(bytes: Uint8Array): Verdict<Descriptor> {
-  const json = parseBoundedJson(bytes, { bytesMax: descriptorBytesMax, depthMax: 12, itemsMax: 8192 })
+  const json = parseBoundedJson(bytes, bounds)
   if (json.verdict !== 'accept') return json
   const parsed = descriptorSchema.safeParse(json.value)
   if (!parsed.success) return reject('NotADescriptor', z.prettifyError(parsed.error).replace(/\n/g, ' ').slice(0, 500))
@@ -177,6 +187,23 @@ export function parseDescriptor(bytes: Uint8Array): Verdict<Descriptor> {
   return flaw === undefined ? accept(descriptor) : reject('NotADescriptor', flaw)
 }
 
+/**
+ * Like {@link parseDescriptor}, but returns the outline of a descriptor that this release cannot read. The outline keeps the version's
+ * place in the history, so that the peer sees the updates of Instar behind it (§16).
+ */
+export function parseDescriptorOrOutline(bytes: Uint8Array): Verdict<Descriptor> {
+  const whole = parseDescriptor(bytes)
+  if (whole.verdict === 'accept') return whole
+  const json = parseBoundedJson(bytes, bounds)
+  const { data } = outlineSchema.safeParse(json.verdict === 'accept' ? json.value : undefined)
+  return data !== undefined && supersedesInOrder(data) ? accept(toOutline(data, sha256Hex(bytes))) : whole
+}
+
+/** Reduces a descriptor to its outline, which changes no class. @param hash the hash of the whole descriptor */
+export function toOutline(whole: z.infer<typeof outlineSchema>, hash: string): Descriptor {
+  return { format: 1, ...outlineSchema.parse(whole), notes: '', classes: [], outlineOf: hash }
+}
+
 /** Encodes a descriptor as canonical JSON. Authors sign the hash of these bytes. */
 export function encodeDescriptor(descriptor: Descriptor): Uint8Array {
   return toCanonicalJson(descriptor as unknown as Json)
@@ -184,7 +211,7 @@ export function encodeDescriptor(descriptor: Descriptor): Uint8Array {
 
 /** Returns the SHA-256 hash of a descriptor as 64 hexadecimal digits. Trust documents and chain ids contain this hash. */
 export function descriptorHash(descriptor: Descriptor): string {
-  return sha256Hex(encodeDescriptor(descriptor))
+  return descriptor.outlineOf ?? sha256Hex(encodeDescriptor(descriptor))
 }
 
 /** Returns all modules that a class upgrade refers to: the class module, then the scheduling functions. */
@@ -211,10 +238,13 @@ export function callsOfUpgrade({
   return [...calls, ...simulationCalls, ...simulations.flatMap(each => each.calls ?? [])]
 }
 
+function supersedesInOrder({ version, supersedes }: Pick<Descriptor, 'version' | 'supersedes'>): boolean {
+  return supersedes.every((each, i) => each === version - 1 - i && each > 1)
+}
+
 function flawOf(descriptor: Descriptor): string | undefined {
-  const { version, supersedes, classes } = descriptor
-  const contiguous = supersedes.every((each, i) => each === version - 1 - i && each > 1)
-  if (!contiguous) return 'superseded versions must lie directly below this one, without a gap'
+  const { version, classes } = descriptor
+  if (!supersedesInOrder(descriptor)) return 'superseded versions must lie directly below this one, without a gap'
   if (version === 1 && classes.some(each => each.oldClass !== undefined))
     return 'the genesis descriptor has no old classes'
   if (version === 1 && descriptor.previous !== descriptor.network)

@@ -2,6 +2,7 @@ import { differsFrom, peersWhere, stoppingShare } from '../gates/count.js'
 import { classKey } from '../roster/counted-peer.js'
 import type { RosterEntry } from '../roster/entry.js'
 import type { SortedList } from '../roster/sorted-list.js'
+import { firstTooNew } from '../version-log/needed-instar.js'
 import { contractIdAt, contractIdOf } from '../version-log/same-contract.js'
 import {
   chainIdPrefix,
@@ -33,7 +34,7 @@ export function maybeJoin(turn: Turn): void {
   // A stranger may have sent old documents. Their newest version can be one that the network has halted and skipped.
   if (committed > newestKnown(state)) return
   const version = newestAllowed(state, lineage.since, committed)
-  if (version === undefined) return
+  if (version === undefined || version >= (firstTooNew(state.log, 0, state.config.instar)?.version ?? Infinity)) return
   state.lineage = lineage
   state.joinedAt = version
   state.running = version

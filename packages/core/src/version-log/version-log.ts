@@ -1,5 +1,11 @@
 import { fromHex, sha256Hex } from '../codec/hash.js'
-import { descriptorHash, type ClassUpgrade, type Descriptor, type InstarUpdate } from '../descriptor/descriptor.js'
+import {
+  descriptorHash,
+  toOutline,
+  type ClassUpgrade,
+  type Descriptor,
+  type InstarUpdate
+} from '../descriptor/descriptor.js'
 import { startOf } from '../descriptor/starts.js'
 import { invariant } from '../errors.js'
 
@@ -45,9 +51,20 @@ export function appendVersion(log: VersionLog, descriptor: Descriptor): VersionL
       version: descriptor.version,
       chainId: chainId(previous, descriptor.version, hash),
       descriptorHash: hash,
-      descriptor
+      descriptor: readableAfter(log, descriptor, hash)
     }
   ]
+}
+
+/** A version of the service builds on earlier ones. If one of those is only an outline, this peer would misread the later one too (§16). */
+function readableAfter(log: VersionLog, descriptor: Descriptor, hash: string): Descriptor {
+  const { version, supersedes, instar, outlineOf } = descriptor
+  if (instar !== undefined || outlineOf !== undefined || log.every(each => each.descriptor.outlineOf === undefined))
+    return descriptor
+  const unread = upgradePathTo(log, { since: 1, className: '' }, version - 1 - supersedes.length)
+    .map(each => entryOf(log, each).descriptor)
+    .findLast(each => each.outlineOf !== undefined)
+  return unread === undefined ? descriptor : toOutline({ ...descriptor, runtime: unread.runtime }, hash)
 }
 
 /** Returns the entry of a version. The version must be in the log. */

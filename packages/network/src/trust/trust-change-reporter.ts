@@ -1,5 +1,5 @@
 import { isDeepStrictEqual } from 'node:util'
-import { parseDescriptor, type Descriptor, type Fact, type Group } from '@instar/core'
+import { parseDescriptorOrOutline, type Descriptor, type Fact, type Group } from '@instar/core'
 import {
   admissionOf,
   decisionsOf,
@@ -105,7 +105,7 @@ export class TrustChangeReporter {
     for (const named of run.slice(this.#reported.length)) {
       const bytes = state.descriptors.get(named.hash)?.bytes
       if (bytes === undefined) return
-      const parsed = parseDescriptor(bytes)
+      const parsed = parseDescriptorOrOutline(bytes)
       const flaw = parsed.verdict === 'accept' ? this.#flawOf(parsed.value, named) : parsed.detail
       if (parsed.verdict !== 'accept' || flaw !== undefined) {
         // The authors signed a descriptor that this release cannot use. The peer does not upgrade to this version, and logs the error after

@@ -1,8 +1,9 @@
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import {
+  canRun,
   InstarError,
   messageOf,
-  parseDescriptor,
+  parseDescriptorOrOutline,
   type Descriptor,
   type ErrorDetail,
   type Verdict,
@@ -43,6 +44,8 @@ export interface TrustServiceInit {
   onFact(fact: TrustFact): void
   /** Runs if this release cannot read a correctly signed document. */
   onUnreadable?(what: string): void
+  /** While an update of Instar is on trial, returns the release to which the peer may return. */
+  previousRelease?(): string | undefined
 }
 
 /** A document that was accepted, with the trust state after it. */
@@ -125,7 +128,7 @@ export class TrustService {
     const { named, descriptors } = this.#trusted
     const counts = new Set(named.run.map(each => each.hash))
     return [...descriptors.values()].flatMap(({ hash, bytes }) => {
-      const parsed = counts.has(hash) ? undefined : parseDescriptor(bytes)
+      const parsed = counts.has(hash) ? undefined : parseDescriptorOrOutline(bytes)
       return parsed?.verdict === 'accept' ? [parsed.value] : []
     })
   }
@@ -220,6 +223,10 @@ export class TrustService {
     for (const document of documents) {
       // An import can bring a long history, and calls must not wait for all of it.
       if (verdicts.length > 0) await nextTurn()
+      if (this.#awaitsCommit(document)) {
+        verdicts.push(ignore('NeedsNewerInstar', 'this peer takes it when it has committed its update of Instar'))
+        continue
+      }
       const { verdict, state, facts } = trust(accepted.at(-1)?.state ?? this.#trusted, document, this.#now())
       if (verdict.verdict === 'accept') accepted.push({ info: verdict.value, state, facts })
       verdicts.push(verdict.verdict === 'accept' ? verdict : this.#refuse(verdict, from))
@@ -228,6 +235,14 @@ export class TrustService {
     await this.#store(accepted, from)
     for (const each of accepted) this.#adopt(each, from)
     return verdicts
+  }
+
+  /** Whether a document is a descriptor that needs more than the previous release. 0.2.0 would not start with it in the store (§16). */
+  #awaitsCommit(document: Uint8Array): boolean {
+    const previous = this.#init.previousRelease?.()
+    if (previous === undefined) return false
+    const parsed = parseDescriptorOrOutline(document)
+    return parsed.verdict === 'accept' && !canRun(parsed.value.runtime, previous)
   }
 
   #refuse(verdict: Exclude<Verdict<DocumentInfo>, { verdict: 'accept' }>, from: string): Verdict<DocumentInfo> {

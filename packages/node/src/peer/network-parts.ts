@@ -33,8 +33,10 @@ export async function createNetworkParts(foundation: Foundation) {
     unreadable.note(what)
     events.emit('statusChanged')
   }
+  const previousRelease = (): string | undefined => engine.state.update.launch.trial?.previous
   const trust = new TrustService({
     onUnreadable,
+    previousRelease,
     network,
     ...defined({ documents: seed && [...seed.documents, seed.descriptor] }),
     store,
@@ -114,6 +116,17 @@ export async function createNetworkParts(foundation: Foundation) {
     refusals,
     log
   })
+  function fetchDescriptors(): void {
+    // This fails only if the peer stops.
+    if (trust.missingDescriptors().length > 0) catchUp({ overlay, sync }, foundation.signal).catch(() => undefined)
+  }
+  // The commit of an update of Instar lets the peer take the descriptors that need it.
+  let wasOnTrial = false
+  events.on('stateChanged', () => {
+    const isOnTrial = previousRelease() !== undefined
+    if (wasOnTrial && !isOnTrial) fetchDescriptors()
+    wasOnTrial = isOnTrial
+  })
   // This circular dependency is unavoidable. The admission service filters announcements, but announcements and syncs also deliver the
   // certificates that the service checks.
   admission.connect({
@@ -123,8 +136,8 @@ export async function createNetworkParts(foundation: Foundation) {
     onOwnChange: () => {
       announcements.certificateChanged()
       events.emit('certificateChanged')
-      // The neighbours have withheld the descriptors of programs so far. This fails only if the peer stops.
-      if (trust.missingDescriptors().length > 0) catchUp({ overlay, sync }, foundation.signal).catch(() => undefined)
+      // The neighbours have withheld the descriptors of programs so far.
+      fetchDescriptors()
     },
     reach: async peer => {
       await sync.pullFrom(peer)

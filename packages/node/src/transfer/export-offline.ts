@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto'
 import { readFile, type FileHandle } from 'node:fs/promises'
 import { join } from 'node:path'
-import { InstarError, parseDescriptor, parseManifest } from '@instar/core'
+import { InstarError, parseDescriptorOrOutline, parseManifest } from '@instar/core'
 import { onDisk, replaceFile } from '@instar/disk'
 import { chunksOf, firstFlaw, readChunkAt } from '@instar/network/store'
 import type { CarriedAnnouncement, TrustDocuments } from '../operator/schema/control-types.js'
@@ -141,6 +141,6 @@ class Writer {
 }
 
 function versionOf(descriptor: Uint8Array): number {
-  const parsed = parseDescriptor(descriptor)
+  const parsed = parseDescriptorOrOutline(descriptor)
   return parsed.verdict === 'accept' ? parsed.value.version : 0
 }

@@ -37,9 +37,10 @@ export interface CertificateParts {
 }
 
 /** `witness` is an index into the witnesses of the invitation. */
-const confirmationSchema = z.strictObject({ witness: z.int().min(0), sig: z.string() }).optional()
+export const confirmationSchema = z.strictObject({ witness: z.int().min(0), sig: z.string() }).optional()
 
-const certificateSchema = z.strictObject({
+/** The form of a certificate. It never grows, because older releases would not admit its owner (§16). */
+export const certificateSchema = z.strictObject({
   _type: z.literal('certificate'),
   ...termsFields,
   peer: peerIdText

@@ -39,7 +39,8 @@ export interface BearerInvitation {
   readonly secret: string
 }
 
-const invitationSchema = z.strictObject({
+/** The form of an invitation. Like that of a certificate, it never grows (§16). */
+export const invitationSchema = z.strictObject({
   _type: z.literal('invitation'),
   ...termsFields,
   key: z.string().regex(/^[0-9a-f]{64}$/),

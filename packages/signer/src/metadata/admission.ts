@@ -38,6 +38,14 @@ export const groupConfigurationSchema = z
   })
   .refine(({ limit, members }) => limit <= members.length, 'its limit is above the number of its members')
 
+/** The forms of all values in an admission document. They never grow, because older releases would then miss revocations (§16). */
+export const admissionSchemas = {
+  revoked: revokedValue,
+  excluded: excludedValue,
+  tokens: tokensValue,
+  group: groupConfigurationSchema
+}
+
 /** The signed and numbered list of a group's members (§3). */
 export type GroupConfiguration = Readonly<z.infer<typeof groupConfigurationSchema>>
 /**

@@ -1,4 +1,13 @@
-import { accept, ignore, parseDescriptor, reject, sha256Hex, type Verdict } from '@instar/core'
+import {
+  accept,
+  canRun,
+  ignore,
+  instarVersion,
+  parseDescriptorOrOutline,
+  reject,
+  sha256Hex,
+  type Verdict
+} from '@instar/core'
 import { field, type JsonObject } from '../metadata/canonical.js'
 import { descriptorMismatch } from './reading.js'
 import type { HeldDescriptor, TrustState } from './state.js'
@@ -16,9 +25,12 @@ export interface JudgedDescriptor {
  * - The descriptor links to the previous version.
  */
 export function judgeDescriptor(state: TrustState, bytes: Uint8Array, shape: JsonObject): Verdict<JudgedDescriptor> {
-  const parsed = parseDescriptor(bytes)
+  const parsed = parseDescriptorOrOutline(bytes)
   if (parsed.verdict !== 'accept') return judgeUnreadable(state, bytes, shape) ?? parsed
-  const { network, version, previous } = parsed.value
+  const { network, version, previous, runtime, outlineOf } = parsed.value
+  // Only a descriptor that asks for a newer release has an excuse for being unreadable.
+  if (outlineOf !== undefined && canRun(runtime, instarVersion))
+    return judgeUnreadable(state, bytes, shape) ?? reject('NotADescriptor', 'the descriptor has an unknown form')
   if (network !== state.network) return reject('WrongNetwork', 'the descriptor belongs to another network')
   // Copy the bytes, because the caller's buffer can be part of a network frame and can be overwritten.
   const held = { version, previous, hash: sha256Hex(bytes), bytes: bytes.slice() }
@@ -57,7 +69,7 @@ function keepDescriptor(state: TrustState, held: HeldDescriptor): TrustState {
  * is worth keeping: after the authors' keys are rotated, the next targets document may list it again.
  */
 export function restoreDescriptor(state: TrustState, bytes: Uint8Array): TrustState {
-  const parsed = parseDescriptor(bytes)
+  const parsed = parseDescriptorOrOutline(bytes)
   if (parsed.verdict !== 'accept' || parsed.value.network !== state.network) return state
   const { version, previous } = parsed.value
   return keepDescriptor(state, { version, previous, hash: sha256Hex(bytes), bytes: bytes.slice() })

@@ -1,4 +1,4 @@
-import { parseDescriptor, plural } from '@instar/core'
+import { parseDescriptorOrOutline, plural } from '@instar/core'
 import { short } from '../text.js'
 import { delegatedRoles, topLevelRoles, type DelegatedRole, type MetadataRole } from '../metadata/document.js'
 import { keepNone } from '../metadata/root.js'
@@ -87,7 +87,7 @@ function haltLines(state: TrustState): readonly string[] {
 
 function versionLines(state: TrustState): readonly string[] {
   const lines = trustedUpgrades(state).map(({ version, descriptorHash, descriptorBytes }) => {
-    const parsed = parseDescriptor(descriptorBytes)
+    const parsed = parseDescriptorOrOutline(descriptorBytes)
     const title = parsed.verdict === 'accept' ? ` "${parsed.value.title}"` : ''
     return `version ${version}${title}, descriptor ${short(descriptorHash)}`
   })

@@ -2,13 +2,14 @@ import type { ClassUpgrade } from '../../descriptor/descriptor.js'
 import { durationWords, sizeWords } from '../../words.js'
 import { canRunOn, type Needs } from '../../descriptor/needs.js'
 import { keepsSnapshot } from '../../descriptor/program.js'
-import { canRun } from '../../descriptor/runtime.js'
 import { codeOfPlan, type HostPlan } from '../../host-plan/host-plan.js'
 import { entryOf, upgradeAt } from '../../version-log/version-log.js'
 import { ensureBundle } from './bundles.js'
 import { backoffMs } from '../../config.js'
 import { bundlesOf, planOf } from '../../hosting/goal.js'
 import { programRefusal } from '../../hosting/programs.js'
+import { committedRelease } from '../../hosting/releases.js'
+import { needsNewerInstar } from '../../version-log/needed-instar.js'
 import { rollbackTargetOf } from '../../state/history.js'
 import type { Lack, MachineFacts, PreflightStep } from '../../state/host-state.js'
 import { rehearsalOf } from './rehearse-state.js'
@@ -43,9 +44,10 @@ function judge(turn: Turn, progress: VersionProgress, step: PreflightStep): Pref
   const { state, now } = turn
   const { version } = progress
   // If the installed Instar release is too old, skip the resource check. The operator must update Instar and restart the peer (§16).
-  const { runtime } = entryOf(state.log, version).descriptor
-  if (!canRun(runtime, state.config.instar))
-    return { lacks: `it needs Instar ${runtime}, and this peer runs ${state.config.instar}: update Instar here` }
+  // A release on trial does not count, because the peer may return from it.
+  const [entry, release] = [entryOf(state.log, version), committedRelease(state)]
+  if (needsNewerInstar(entry, release))
+    return { lacks: `it needs Instar ${entry.descriptor.runtime}, and this peer runs ${release}: update Instar here` }
   const upgrade = state.lineage === undefined ? undefined : upgradeAt(state.log, state.lineage, version)
   const refusal = upgrade && programRefusal(state.config, upgrade)
   if (refusal !== undefined) return { lacks: refusal }

@@ -40,6 +40,7 @@ import { statusOf, type StatusSources } from './status.js'
 import type { EndpointListeners } from '../../calls/endpoint-listeners.js'
 import { trustStatus, type RenewalSource } from './trust-status.js'
 import { sandboxWarnings, sharedDatabaseWarnings, upgradeWarnings } from './upgrade-warnings.js'
+import { tooOldProblem } from './updates-shown.js'
 
 export interface StatusReporterInit {
   readonly config: PeerConfiguration
@@ -136,7 +137,7 @@ export class StatusReporter {
         init.renewal?.status().problem,
         clock === undefined ? undefined : clockProblem(clock),
         init.run.problem(),
-        installationProblem() ?? init.unreadable.problem(),
+        installationProblem() ?? init.unreadable.problem() ?? tooOldProblem(engine.state),
         init.watchdog.problem,
         ...init.endpoints.problems,
         ...outboxProblems(hostStats?.outbox),

@@ -11,6 +11,7 @@ import {
   effectivePolicy,
   entryOf,
   findLineage,
+  firstTooNew,
   floorOf,
   guides,
   hasSyncedWithMember,
@@ -323,6 +324,8 @@ function whyNotJoined(state: Readonly<PeerState>, now: Now): string {
     return 'It has not joined yet: it waits for the first complete exchange with an admitted peer.'
   if (waitsForUnknownVersion(state, now))
     return 'It has not joined yet: other peers run a version that it does not know, so it waits for newer trust documents.'
+  if (firstTooNew(state.log, 0, state.config.instar) !== undefined)
+    return 'It has not joined yet: its Instar is too old for the network, so install a newer one.'
   const block = state.log.map(({ version }) => haltOrForkOf(state, version)).find(each => each !== undefined)
   if (block !== undefined)
     return `It has not joined yet: there is no version to begin with, as ${toClause(block.reason)}.`

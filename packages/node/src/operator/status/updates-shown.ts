@@ -5,7 +5,9 @@ import {
   type PeerState,
   type VersionLog,
   type VersionProgress,
+  committedRelease,
   entryOf,
+  firstTooNew,
   isFailurePhase,
   isStopped,
   newProgress,
@@ -86,4 +88,16 @@ export function updateProblems({ update, config }: Readonly<PeerState>): string[
       return `${name} waits: ${wholeWords(reason)}. Release another update, or go on with \`instar resume ${version}\`.`
     return phase === 'waiting' && cause !== undefined ? `${name} is blocked at this peer: ${wholeWords(cause)}.` : []
   })
+}
+
+/** Reports a version that needs a newer Instar, unless the peer is about to install an update. */
+export function tooOldProblem(state: Readonly<PeerState>): string | undefined {
+  const release = committedRelease(state)
+  const needed = firstTooNew(state.log, state.lineage === undefined ? 0 : state.running, release)?.descriptor
+  if (needed === undefined || state.halted.has(needed.version)) return undefined
+  if ([...state.update.versions.values()].some(({ phase }) => !isStopped(phase) && !isFailurePhase(phase)))
+    return undefined
+  const updatesItself = state.config.updates !== undefined && state.lineage !== undefined
+  const remedy = updatesItself ? ', or ask the authors to publish it with `instar release --instar <archive>`' : ''
+  return `Version ${needed.version} needs Instar ${needed.runtime}, and this peer runs ${release}: install the newer Instar here${remedy}.`
 }

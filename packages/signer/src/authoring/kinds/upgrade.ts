@@ -12,6 +12,7 @@ import {
   parseManifest,
   startOf,
   startsOf,
+  withRuntime,
   type Descriptor,
   type Manifest,
   type Verdict,
@@ -115,6 +116,8 @@ function assertDescriptorFits(descriptor: Descriptor, trusted: TrustState): void
   if (descriptor.previous !== place.previous)
     throw cannotPropose(`its descriptor follows version ${version - 1} of another history`)
   accepted(parseDescriptor(encodeDescriptor(descriptor)))
+  const { runtime } = withRuntime(descriptor)
+  if (runtime !== descriptor.runtime) throw cannotPropose(`its descriptor must name the runtime ${runtime}`)
   const log = trustedLog(trusted)
   const flaw = flawInHistory(log, descriptor)
   if (flaw !== undefined) throw cannotPropose(flaw)
@@ -142,9 +145,10 @@ function trustedLog(trusted: TrustState): VersionLog {
       `The descriptor of version ${upgrades.length + 1} has not arrived here yet: let this peer catch up with the network first.`
     )
   }
-  return upgrades.reduce<VersionLog>((log, { descriptorBytes }) => {
+  return upgrades.reduce<VersionLog>((log, { version, descriptorBytes }) => {
     const parsed = parseDescriptor(descriptorBytes)
-    return parsed.verdict === 'accept' ? appendVersion(log, parsed.value) : log
+    if (parsed.verdict === 'accept') return appendVersion(log, parsed.value)
+    throw new InstarError('OtherRelease', `This command cannot read version ${version}: update Instar here.`)
   }, [])
 }
 

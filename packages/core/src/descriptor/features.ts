@@ -1,0 +1,34 @@
+import type { Descriptor } from './descriptor.js'
+import { canRun } from './runtime.js'
+
+/** A field of descriptors, or some of its values, that older releases of Instar cannot read. */
+export interface Feature {
+  /** The path of the field, such as `classes.program.endpoints.*.kind`. A list adds nothing to a path, and `*` stands for any name. */
+  readonly field: string
+  /** Matches the new values, if older releases know the field. */
+  readonly value?: RegExp
+  /** The first release that reads it. */
+  readonly since: string
+}
+
+/** Everything that descriptors have gained since 0.2.0 (§16). `test/releases/formats.test.ts` fails if a line is missing. */
+export const features: readonly Feature[] = []
+
+/** Raises the `runtime` of a descriptor to the first release that reads all its fields. Call it when the descriptor is complete. */
+export function withRuntime(descriptor: Descriptor, known: readonly Feature[] = features): Descriptor {
+  let { runtime } = descriptor
+  for (const { field, value, since } of known) {
+    const isUsed = valuesAt(descriptor, field.split('.')).some(each => value?.test(String(each)) ?? true)
+    if (isUsed && canRun(runtime, since)) runtime = `>=${since}`
+  }
+  return { ...descriptor, runtime }
+}
+
+function valuesAt(value: unknown, path: readonly string[]): unknown[] {
+  if (value === undefined) return []
+  if (Array.isArray(value)) return value.flatMap(each => valuesAt(each, path))
+  const [name, ...rest] = path
+  if (name === undefined) return [value]
+  if (typeof value !== 'object' || value === null) return []
+  return Object.entries(value).flatMap(([key, each]) => (name === '*' || name === key ? valuesAt(each, rest) : []))
+}

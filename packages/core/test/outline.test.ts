@@ -1,0 +1,45 @@
+import { expect, it } from 'vitest'
+import { sha256Hex } from '../src/codec/hash.js'
+import {
+  encodeDescriptor,
+  parseDescriptor,
+  parseDescriptorOrOutline,
+  type Descriptor
+} from '../src/descriptor/descriptor.js'
+import { appendVersion, type VersionLog } from '../src/version-log/version-log.js'
+import { descriptor, repair, versions } from './descriptors.js'
+import { Simulation } from './simulation.js'
+
+const novel = encodeDescriptor({ ...descriptor(versions(1), { runtime: '>=9.0.0' }), novelty: 1 } as Descriptor)
+const read = parseDescriptorOrOutline(novel)
+const unread = appendVersion(versions(1), (read as { value: Descriptor }).value)
+
+function runAlone(log: VersionLog) {
+  const simulation = new Simulation({ peers: 1, seed: 1 })
+  const peer = simulation.peers[0]!
+  peer.boot()
+  for (const each of log) simulation.publish(each.descriptor)
+  const endMs = simulation.nowMs + 120_000
+  simulation.run(() => simulation.nowMs > endMs)
+  return peer
+}
+
+it('keeps the place and the hash of a descriptor with unknown fields, but none of its classes', () => {
+  expect(parseDescriptor(novel).verdict).toBe('reject')
+  expect(unread[1]).toMatchObject({ descriptorHash: sha256Hex(novel), descriptor: { classes: [], runtime: '>=9.0.0' } })
+})
+
+it('neither passes an outline, nor reads a version that builds on it', () => {
+  const log = appendVersion(unread, descriptor(unread))
+  expect(log[2]?.descriptor).toMatchObject({ classes: [], runtime: '>=9.0.0' })
+  expect(runAlone(log).served()).toEqual([1, 1])
+})
+
+it('takes a repair that supersedes an outline', () => {
+  expect(runAlone(appendVersion(unread, repair(unread, 1))).state.running).toBe(3)
+})
+
+it('lets no newcomer begin at a version that needs a newer Instar', () => {
+  // The simulation reports a peer that has nothing left to do.
+  expect(() => runAlone(versions(1, () => ({ runtime: '>=9.0.0' })))).toThrow('runs 0')
+})

@@ -1,0 +1,107 @@
+// Instar 0.2.0 refuses unknown fields and values in these documents (§16). `fields-of-0.2.0.json` lists all that it reads. Never change
+// that file.
+
+import { readFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { instarVersion, isLaterRelease, withRuntime, type Descriptor } from '@instar/core'
+import { expect, test } from 'vitest'
+import * as z from 'zod'
+import { manifestSchema } from '../../packages/core/src/bundle/manifest.js'
+import { descriptorSchema } from '../../packages/core/src/descriptor/descriptor.js'
+import { features, type Feature } from '../../packages/core/src/descriptor/features.js'
+import { classUpgrade, descriptor } from '../../packages/core/test/descriptors.js'
+import { certificateSchema, confirmationSchema } from '../../packages/signer/src/admission/certificate.js'
+import { invitationSchema } from '../../packages/signer/src/admission/invitation.js'
+import { admissionSchemas } from '../../packages/signer/src/metadata/admission.js'
+import { haltOrderSchema } from '../../packages/signer/src/metadata/halt.js'
+
+type Schema = z.core.JSONSchema.JSONSchema
+
+/** Lists each field as "<path> <limits>", and each allowed word as "<path> =<word>". */
+function fieldsOf(schema: z.ZodType): string[] {
+  return [...new Set(linesOf(z.toJSONSchema(schema, { io: 'input' }), []))].sort()
+}
+
+function linesOf(schema: Schema, path: readonly string[]): string[] {
+  const { properties = {}, additionalProperties, items, anyOf = [], oneOf = [], enum: words, ...rest } = schema
+  const { const: word, $schema: _, description: __, ...limits } = rest
+  const inner = (each: unknown, ...names: string[]) =>
+    typeof each === 'object' ? linesOf(each as Schema, [...path, ...names]) : []
+  const allowed = words ?? (word === undefined ? undefined : [word])
+  const own = allowed?.map(each => `=${String(each)}`) ?? [JSON.stringify(limits).replaceAll('"', '')]
+  return [
+    ...own.filter(each => each !== '{}').map(each => `${path.join('.')} ${each}`),
+    ...Object.entries(properties).flatMap(([name, each]) => inner(each, name)),
+    ...inner(additionalProperties, '*'),
+    ...[items, ...anyOf, ...oneOf].flatMap(each => inner(each))
+  ]
+}
+
+const ofOldest = JSON.parse(readFileSync(join(import.meta.dirname, 'fields-of-0.2.0.json'), 'utf8')) as Record<
+  string,
+  string[]
+>
+
+/** Returns the fields and values that 0.2.0 does not know, and that no feature covers. */
+function undecided(schema: z.ZodType, known: readonly Feature[]): string[] {
+  return fieldsOf(schema).filter(
+    line => !ofOldest['descriptor']!.includes(line) && !known.some(each => covers(each, line))
+  )
+}
+
+function covers({ field, value }: Feature, line: string): boolean {
+  if (value !== undefined && line.startsWith(`${field} =`)) return value.test(line.slice(field.length + 2))
+  return line.startsWith(`${field} `) || line.startsWith(`${field}.`)
+}
+
+test('each field and value that descriptors have gained names the first release that reads it', () => {
+  expect(undecided(descriptorSchema, features), 'Add a line to `features` in features.ts.').toEqual([])
+  for (const feature of features) {
+    expect(
+      fieldsOf(descriptorSchema).some(line => covers(feature, line)),
+      feature.field
+    ).toBe(true)
+    expect(isLaterRelease(feature.since, instarVersion), feature.field).toBe(false)
+  }
+})
+
+test('a new field and a new value are noticed until a feature covers them', () => {
+  const grown = descriptorSchema.extend({
+    channel: z.string().optional(),
+    reverts: z.literal([true, 'all']).optional()
+  })
+  const channel = { field: 'channel', since: '0.3.0' }
+  const reverts = (value: RegExp) => ({ field: 'reverts', value, since: '0.3.0' })
+  expect(undecided(grown, [])).toEqual(['channel {type:string}', 'reverts =all'])
+  expect(undecided(grown, [channel, reverts(/^other$/)])).toEqual(['reverts =all'])
+  expect(undecided(grown, [channel, reverts(/^all$/)])).toEqual([])
+})
+
+test('a descriptor needs the newest release among the features that it uses', () => {
+  const known = [
+    { field: 'classes.program.endpoints.*.kind', value: /^udp$/, since: '0.4.0' },
+    { field: 'classes.program.migrate', since: '0.3.0' }
+  ]
+  const runtimeWith = (more: object): Descriptor['runtime'] => {
+    const program = { files: {}, run: ['x'], config: [], ...more }
+    return withRuntime(descriptor([], { classes: [classUpgrade(1), classUpgrade(1, { program })] }), known).runtime
+  }
+  expect(runtimeWith({ endpoints: { web: { kind: 'tcp' } } })).toBe('>=0.0.0')
+  expect(runtimeWith({ migrate: ['x'] })).toBe('>=0.3.0')
+  expect(runtimeWith({ migrate: ['x'], endpoints: { web: { kind: 'tcp' }, dns: { kind: 'udp' } } })).toBe('>=0.4.0')
+})
+
+const frozen = {
+  halt: haltOrderSchema,
+  ...admissionSchemas,
+  certificate: certificateSchema,
+  confirmation: confirmationSchema,
+  invitation: invitationSchema,
+  manifest: manifestSchema
+}
+
+test.each(Object.entries(frozen))('the form "%s" is the one that 0.2.0 reads', (name, schema) => {
+  const rule =
+    'A peer of 0.2.0 would refuse the whole document. See §16 in docs/internals/formats.md for where new data can go.'
+  expect(fieldsOf(schema), rule).toEqual(ofOldest[name])
+})

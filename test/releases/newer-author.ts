@@ -1,0 +1,65 @@
+// Plays the author of a later release of Instar, whose documents have fields that this build does not know.
+
+import { join } from 'node:path'
+import { type Descriptor, type Json, sha256Hex, toCanonicalJson } from '@instar/core'
+import { readControlAccess } from '@instar/node/control'
+import { loadKeystore, nextVersionFields, type TrustState } from '@instar/signer'
+import { createControlClient } from '../../packages/cli/src/control/control-client.js'
+import { readTrust } from '../../packages/cli/src/trust/read-trust.js'
+
+/** Signs with the keys in `home`, and publishes at a peer there. The caller must renew the timestamp afterwards. */
+export async function createNewerAuthor(home: string, peer: string) {
+  const client = createControlClient(await readControlAccess(join(home, peer)))
+  const keystore = await loadKeystore(join(home, 'keys'))
+
+  /** Signs the next document of a role, with unknown data in the places that §16 allows. */
+  async function signNext(
+    state: TrustState,
+    role: 'targets' | 'halt' | 'admission',
+    targets = {}
+  ): Promise<Uint8Array> {
+    const { version, signed } = state[role]!
+    const before = signed as Record<'targets' | 'instar', object>
+    const body = {
+      ...signed,
+      version: version + 1,
+      instar: { ...before.instar, novelty: 'new' },
+      targets: { ...before.targets, ...targets }
+    } as Json
+    const signer = keystore.keysFor(role)[0]!
+    const sig = Buffer.from(await signer.sign(toCanonicalJson(body))).toString('hex')
+    return toCanonicalJson({ signed: body, signatures: [{ keyid: signer.key.keyId, sig }] })
+  }
+
+  async function submit(submission: Parameters<typeof client.submit>[0]): Promise<void> {
+    const refused = (await client.submit(submission)).find(each => each.verdict !== 'accept')
+    if (refused !== undefined) throw new Error(JSON.stringify(refused))
+  }
+
+  return {
+    /** Publishes the next version. `change` gets the descriptors so far, and returns its fields. */
+    async publish(change: (earlier: readonly Descriptor[]) => object): Promise<void> {
+      const { trusted, upgrades } = await readTrust(client, Date.now())
+      const place = nextVersionFields(trusted.state)
+      const descriptor = toCanonicalJson({ ...change(upgrades.map(each => each.descriptor)), ...place })
+      const entry = { length: descriptor.length, hashes: { sha256: sha256Hex(descriptor) } }
+      const targets = await signNext(trusted.state, 'targets', { [`upgrades/${place.version}`]: entry })
+      await submit({ documents: [targets], descriptor })
+    },
+    /** Signs the current halts or admissions again, with unknown data beside them. */
+    async extend(role: 'halt' | 'admission'): Promise<void> {
+      const { trusted } = await readTrust(client, Date.now())
+      await submit({ documents: [await signNext(trusted.state, role)] })
+    }
+  }
+}
+
+/** Returns a patch of the first version's class that needs a release, and has fields which no release knows. */
+export function novelPatch(release: string): (earlier: readonly Descriptor[]) => object {
+  return ([first]) => ({
+    ...first,
+    runtime: `>=${release}`,
+    novelty: 'new',
+    classes: first!.classes.map(each => ({ ...each, oldClass: each.newClass, compatible: true, novelty: 'new' }))
+  })
+}
