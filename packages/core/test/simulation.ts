@@ -109,7 +109,7 @@ export interface SimulationOptions {
     readonly endlessBuild?: (peer: SimulatedPeer) => boolean
     /** If this returns true, the launcher gives up the candidate of an update of Instar. */
     readonly candidate?: (peer: SimulatedPeer) => boolean
-    readonly rehearse?: (bundleOrVersion: number) => string | undefined
+    readonly rehearse?: (version: number, peer: SimulatedPeer) => string | undefined
     /** Makes the rehearsal of a multi-version upgrade fail. `step` is the version that caused the failure, if the peer can know it. */
     readonly walk?: (plan: HostPlan) => { readonly cause: string; readonly step: number | undefined } | undefined
     readonly rehearseState?: (plan: HostPlan, back?: HostPlan) => { cause: string; transient: boolean } | undefined
@@ -119,7 +119,8 @@ export interface SimulationOptions {
     readonly roundTrip?: () => readonly string[]
     readonly switch?: (
       plan: HostPlan,
-      attempt: number
+      attempt: number,
+      peer: SimulatedPeer
     ) =>
       | {
           cause: string
@@ -456,7 +457,7 @@ export class SimulatedPeer {
       case 'rehearse': {
         const { rehearse, walk } = simulation.options.faults ?? {}
         const failed = walk?.(effect.plans.at(-1)!)
-        const cause = failed?.cause ?? rehearse?.(effect.version)
+        const cause = failed?.cause ?? rehearse?.(effect.version, this)
         const why = { transient: false, ...(failed?.step === undefined ? {} : { step: failed.step }) }
         return simulation.later(this, 20, () =>
           this.done(
@@ -626,7 +627,7 @@ export class SimulatedPeer {
           throw new Error(`${this.index} is to load ${bundle.slice(0, 8)}, which is not here`)
     const switching = { id, cancelled: false }
     this.#switching = switching
-    const fault = simulation.options.faults?.switch?.(plan, ++this.#switches)
+    const fault = simulation.options.faults?.switch?.(plan, ++this.#switches, this)
     const fail = (cause: string, stage: SwitchStage, restored: boolean): void => {
       if (restored) this.disk.walkedTo = undefined
       const transient = fault?.transient === true

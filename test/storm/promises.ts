@@ -1,0 +1,175 @@
+// Checks the promises of docs/internals/rules.md. The checks know what the world has really done, and do not ask the rules that they test.
+import {
+  canRun,
+  reportsFailure,
+  supersederOf,
+  updateAt,
+  upgradeAt,
+  type Descriptor,
+  type Effect,
+  type Fact,
+  type HostPlan
+} from '@instar/core'
+import type { PeerStatus } from '@instar/node/control'
+import type { SimulatedPeer } from '../../packages/core/test/simulation.js'
+import type { Observer, World } from './world.js'
+
+/** A broken promise. */
+export class Breach extends Error {
+  constructor(promise: 'A' | 'B' | 'C' | 'D' | 'E' | 'F' | 'G', words: string) {
+    super(`Promise ${promise} is broken: ${words}.`)
+  }
+}
+
+/** What an operator has said at one peer. */
+export class Operator {
+  readonly held = new Set<number>()
+  holdsAll = false
+  highest = Infinity
+  readonly approved = new Set<number>()
+
+  refuses(version: number): boolean {
+    return this.holdsAll || this.held.has(version) || version > this.highest
+  }
+}
+
+/** A further mistake that a test plants, to show that the storm notices it. */
+export interface Mistake {
+  readonly fact?: (fact: Fact, peer: SimulatedPeer) => Fact | undefined
+  readonly status?: (status: PeerStatus) => PeerStatus
+}
+
+export class Promises implements Observer {
+  readonly operators: readonly Operator[]
+  readonly #world: World
+  readonly #mistake: Mistake
+  /** For each peer and version, the formats to which its data was converted. */
+  readonly #migrations: ReadonlyArray<Map<number, readonly number[]>>
+  /** The versions that have failed or were in doubt since their last resume. */
+  readonly #troubled = new Set<number>()
+  /** The versions that a peer has committed, or that the authors have resumed. */
+  readonly #released = new Set<number>()
+  /** For each peer, the version whose trial has had enough calls to show their errors. */
+  readonly #sawErrors = new Map<SimulatedPeer, number>()
+
+  constructor(world: World, mistake: Mistake) {
+    this.#world = world
+    this.#mistake = mistake
+    this.operators = world.peers.map(() => new Operator())
+    this.#migrations = world.peers.map(() => new Map())
+  }
+
+  input(peer: SimulatedPeer, fact: Fact): Fact | undefined {
+    const { switching } = peer.state.host
+    if (fact.fact === 'done' && fact.id === switching?.effect && fact.outcome.ok) this.#checkData(peer, switching.plan)
+    if (fact.fact === 'health' && fact.figures.errors > 0 && peer.state.versions.get(fact.version)?.phase === 'trial')
+      this.#sawErrors.set(peer, fact.version)
+    if (fact.fact === 'start' || fact.fact === 'resume' || fact.fact === 'operator') this.#sawErrors.delete(peer)
+    return this.#mistake.fact === undefined ? fact : this.#mistake.fact(fact, peer)
+  }
+
+  effect(peer: SimulatedPeer, effect: Effect): void {
+    if (effect.effect === 'switchHost') this.#convert(peer, effect.plan)
+    if (effect.effect === 'updateInstar' && effect.task.step === 'restart') this.#checkNo(peer, effect.task.version)
+    if (effect.effect === 'announce')
+      for (const each of [...effect.content.versions, ...(effect.content.pastFailures ?? [])])
+        if ((reportsFailure(each) || 'doubt' in each) && each.isExcused !== true) this.#troubled.add(each.version)
+    if (effect.effect !== 'persist') return
+    for (const entry of effect.entries) {
+      if (entry.type !== 'phase' || updateAt(peer.state.log, entry.version) !== undefined) continue
+      if (entry.phase === 'preparing') this.#checkUpgrade(peer, entry.version)
+      if (entry.phase === 'committed') this.#checkCommit(peer, entry.version)
+    }
+  }
+
+  resumed(version: number): void {
+    this.#released.add(version)
+    // A peer that has not heard of the resume still announces its failure.
+    if (this.#world.peers.every(peer => this.#world.areConnected(peer, this.#world.peers[0]!) || peer.index === 0))
+      this.#troubled.delete(version)
+  }
+
+  /** A: a release has its author's command, and supersedes no version without a reason. */
+  checkRelease({ classes, supersedes, version }: Descriptor, run: readonly string[], isChosen: boolean): void {
+    for (const { program } of classes)
+      if (program !== undefined && program.run.join() !== run.join())
+        throw new Breach('A', `version ${version} runs "${program.run.join(' ')}", but its author saw "${run.join(' ')}"`)
+    const orders = this.#world.documents.filter(each => 'fact' in each)
+    const isHalted = (bad: number) => orders.findLast(each => each.version === bad)?.fact === 'halt'
+    if (!isChosen && supersedes.length > 0 && !supersedes.some(bad => this.#troubled.has(bad) || isHalted(bad)))
+      throw new Breach('A', `version ${version} supersedes ${supersedes.join(' and ')}, which the authors have resumed`)
+  }
+
+  status(peer: SimulatedPeer): PeerStatus {
+    const status = this.#world.status(peer)
+    return this.#mistake.status?.(status) ?? status
+  }
+
+  /** E and F: the status names the code that answers calls, and reports that its calls fail. */
+  checkStatus(peer: SimulatedPeer): void {
+    const { host, log, config, lineage } = peer.state
+    if (!peer.isUp || lineage === undefined || host.status !== 'up' || host.switching !== undefined) return
+    const { running, versions, problems } = this.status(peer)
+    const code = log.findLast(({ version }) => version <= running.version && updateAt(log, version) === undefined)
+    if (code?.version !== host.plan!.object.version)
+      throw new Breach('F', `peer ${peer.index} runs version ${host.plan!.object.version}, but says ${running.version}`)
+    for (const { version, phase, instar } of versions) {
+      const isOver = instar !== undefined && canRun(`>=${instar}`, config.instar) && peer.disk.launch?.trial === undefined
+      if (instar !== undefined && isOver !== (phase === 'committed') && phase !== 'superseded')
+        throw new Breach('F', `peer ${peer.index} runs Instar ${config.instar}, but version ${version} is ${phase} there`)
+    }
+    const { calls } = this.#world.machineOf(peer)
+    const isJudged = calls.version === running.version && calls.epoch === peer.state.epoch && calls.count > 0
+    if (isJudged && this.#world.flawOf(peer, host.plan!) === 'errors' && problems.length === 0 && !this.#wasApproved(peer))
+      throw new Breach('E', `all calls fail at peer ${peer.index}, and its status has no problem`)
+  }
+
+  #wasApproved(peer: SimulatedPeer): boolean {
+    return this.operators[peer.index]!.approved.size > 0
+  }
+
+  #convert(peer: SimulatedPeer, { steps }: HostPlan): void {
+    const migrations = this.#migrations[peer.index]!
+    for (const step of steps) {
+      const format = step.program?.migrate?.[1] ?? (step.transform === 'none' ? undefined : this.#world.codeOf(step).format)
+      migrations.set(step.to, [...(migrations.get(step.from) ?? []), ...(format === undefined ? [] : [Number(format)])])
+    }
+  }
+
+  /** A: no migration is skipped, and none runs twice. */
+  #checkData(peer: SimulatedPeer, { object }: HostPlan): void {
+    const { log, joinedAt } = peer.state
+    if (object.program === undefined || joinedAt > 1 || log[object.version - 1]?.descriptor.reverts !== undefined) return
+    const formats = this.#migrations[peer.index]!.get(object.version) ?? []
+    if (Math.max(0, ...formats) < this.#world.codeOf(object).format)
+      throw new Breach('A', `peer ${peer.index} runs version ${object.version} on unconverted data`)
+    if (new Set(formats).size < formats.length)
+      throw new Breach('A', `peer ${peer.index} has run a migration twice for version ${object.version}`)
+  }
+
+  #checkNo(peer: SimulatedPeer, version: number): void {
+    if (this.operators[peer.index]!.refuses(version))
+      throw new Breach('D', `peer ${peer.index} installs version ${version}, although its operator has said no`)
+  }
+
+  #checkUpgrade(peer: SimulatedPeer, version: number): void {
+    const { log, lineage, roster, running, halted, forked } = peer.state
+    for (let passed = running + 1; passed <= version; passed++)
+      if (updateAt(log, passed) === undefined && supersederOf(log, passed) === undefined) this.#checkNo(peer, passed)
+    if (supersederOf(log, version) !== undefined || halted.has(version) || [...forked].some(each => each <= version))
+      throw new Breach('E', `peer ${peer.index} installs version ${version}, which is stopped`)
+    const hasWaves = ['waves', 'rolling'].includes(upgradeAt(log, lineage!, version)!.schedule.strategy.type)
+    if (!hasWaves || this.#released.has(version) || this.#wasApproved(peer)) return
+    // Below eight peers, each wave has one peer.
+    for (const { announcement, silentMonoMs } of roster.size < 7 ? roster.values() : [])
+      if (silentMonoMs === undefined && announcement.versions.some(each => each.version === version && each.phase === 'trial' && each.doubt))
+        throw new Breach('E', `peer ${peer.index} installs version ${version}, whose trial is in doubt at a live peer`)
+  }
+
+  #checkCommit(peer: SimulatedPeer, version: number): void {
+    if (version !== peer.state.running) return
+    if (!this.#world.machineOf(peer).isIdle) this.#released.add(version)
+    if (this.#sawErrors.get(peer) === version && !this.#wasApproved(peer))
+      throw new Breach('G', `peer ${peer.index} commits version ${version}, although all calls of its trial have failed`)
+  }
+}

@@ -1,0 +1,380 @@
+// The storm: releases, orders and faults in any order. Afterwards the faults end, and people do only what Instar advises.
+import { canRun, phaseWords, supersederOf, updateAt, type OperatorCommand } from '@instar/core'
+import fc from 'fast-check'
+import { obstacleOf } from '../../packages/cli/src/trust/roll-out.js'
+import type { SimulatedPeer } from '../../packages/core/test/simulation.js'
+import { Author, withAdvice, type Advice, type Change } from './author.js'
+import { Breach, Promises, type Mistake } from './promises.js'
+import { flaws, minuteMs, troubles, World } from './world.js'
+
+/** One step of a storm. `at` selects a peer, and `back` counts versions back from the newest. Some time passes after each step. */
+export type Step = { readonly at?: number; readonly thenMs?: number } & (
+  | ({ readonly does: 'release' } & { readonly change: Change })
+  | { readonly does: 'revert'; readonly on?: 'current' | 'snapshot' | undefined }
+  | { readonly does: 'update'; readonly isBad?: boolean }
+  | { readonly does: (typeof orders)[number]; readonly back?: number }
+  | { readonly does: (typeof events)[number] }
+  | { readonly does: 'trouble'; readonly trouble: (typeof troubles)[number] | undefined }
+)
+
+const orders = [
+  ...(['halt', 'halt --unload', 'resume', 'resume', 'halt --local', 'resume --local'] as const),
+  ...(['peer approve', 'peer approve --now', 'peer policy highest-version'] as const)
+]
+const events = ['crash', 'crash soon', 'leave', 'return', 'cut off', 'split', 'idle', 'hold all', 'a week passes', 'fork'] as const
+
+export interface Scenario {
+  readonly seed: number
+  readonly peersCount: number
+  readonly isProgram: boolean
+  readonly steps: readonly Step[]
+}
+
+const sometimes = <T>(value: fc.Arbitrary<T>, freq = 2) => fc.oneof({ weight: freq - 1, arbitrary: fc.constant(undefined), }, { weight: 1, arbitrary: value })
+const timed = { at: fc.nat(19), thenMs: fc.constantFrom(0, 100, 3000, 40_000, 70_000, 4 * minuteMs, 15 * minuteMs) }
+const step = (weight: number, fields: object) => ({ weight, arbitrary: fc.record({ ...fields, ...timed }) as fc.Arbitrary<Step> })
+const change = fc.record({
+  ...{ flaw: sometimes(fc.constantFrom(...flaws)), flawAt: sometimes(fc.nat(2)) },
+  ...{ migrates: fc.boolean(), hasExtra: fc.boolean(), back: sometimes(fc.constantFrom('exact', 'none'), 4) },
+  schedule: sometimes(fc.constantFrom('eager', 'manual', 'rolling'), 4)
+})
+
+/** Most networks are small, because three peers are enough for most failures, and large networks take long. */
+export const scenarios: fc.Arbitrary<Scenario> = fc.record({
+  seed: fc.nat(),
+  peersCount: fc.oneof({ weight: 30, arbitrary: fc.integer({ min: 3, max: 5 }) }, { weight: 1, arbitrary: fc.integer({ min: 6, max: 20 }) }),
+  isProgram: fc.boolean(),
+  steps: fc.array(
+    fc.oneof(
+      step(7, { does: fc.constant('release'), change }),
+      step(2, { does: fc.constant('revert'), on: sometimes(fc.constantFrom('current', 'snapshot')) }),
+      step(2, { does: fc.constant('update'), isBad: fc.boolean() }),
+      step(6, { does: fc.constantFrom(...orders), back: fc.constantFrom(0, 0, 0, 1, 2) }),
+      step(7, { does: fc.constantFrom(...events) }),
+      step(1, { does: fc.constant('trouble'), trouble: fc.constantFrom(...troubles) })
+    ),
+    { minLength: 1, maxLength: 14, size: 'max' }
+  )
+})
+
+/** After this time without a change of phase, each wait with a timeout below the deadline has ended. */
+const standstillMs = 62 * minuteMs
+
+export class Storm {
+  readonly world: World
+  readonly author: Author
+  readonly promises: Promises
+  /** What people have done and read. */
+  readonly transcript: string[] = []
+  readonly #scenario: Scenario
+  /** The peers that are switched off. Other peers restart by themselves. */
+  readonly #absent = new Set<SimulatedPeer>()
+
+  constructor(scenario: Scenario, mistake: Mistake = {}) {
+    const world = (this.world = new World(scenario.seed, scenario.peersCount))
+    this.#scenario = scenario
+    this.promises = world.observer = new Promises(world, mistake)
+    this.author = new Author(world, scenario.isProgram)
+    this.author.distort = ({ status, ...rest }) => ({ ...rest, status: mistake.status?.(status) ?? status })
+    this.author.onRelease = (published, run, isChosen) => {
+      const { version, supersedes } = published
+      this.#say(`  version ${version}${supersedes.length === 0 ? '' : ` supersedes ${supersedes.join(', ')}`}`)
+      this.promises.checkRelease(published, run, isChosen)
+    }
+    for (const peer of world.peers) peer.boot()
+    this.author.create(world.peers[0]!)
+    world.pass(minuteMs, () => world.peers.every(peer => peer.state.host.status === 'up'))
+  }
+
+  /** Runs the steps and the recovery. @throws Error with the broken promise and the transcript */
+  async run(): Promise<void> {
+    try {
+      for (const each of this.#scenario.steps) await this.take(each)
+      if (this.#scenario.steps.every(isHarmless)) this.#expectNoPerson()
+      this.#settle()
+      this.#checkWaits()
+      this.#heal()
+      await this.#repair()
+    } catch (cause) {
+      const peers = this.world.peers.slice(0, 6).map(peer => `  ${peer.describe()}`)
+      const { peersCount, isProgram } = this.#scenario
+      const head = `${peersCount} peers run a ${isProgram ? 'program' : 'class'}.`
+      throw new Error([(cause as Error).message, head, ...this.transcript, 'In the end:', ...peers].join('\n'), { cause })
+    }
+  }
+
+  /** Takes one step, lets its time pass, and checks the status of all peers. */
+  async take(given: Step): Promise<void> {
+    const { world } = this
+    const { at = 0, thenMs = 0, does, ...details } = given
+    const peer = world.peers[at % world.peers.length]!
+    this.#say(`peer ${peer.index}: ${does} ${JSON.stringify(details).replaceAll('"', '')}, then ${thenMs / 1000} s`)
+    const error = await this.#do(peer, given)
+    if (error !== undefined) this.#say(`  ${error}`)
+    this.#pass(thenMs)
+  }
+
+  async #do(peer: SimulatedPeer, given: Step): Promise<string | undefined> {
+    const { world, author } = this
+    const machine = world.machineOf(peer)
+    const canSign = author.canWorkAt(peer) && peer.state.forked.size === 0
+    switch (given.does) {
+      case 'release':
+        return canSign ? author.release(peer, given.change) : 'skipped'
+      case 'revert':
+        return canSign ? author.revert(peer, given.on) : 'skipped'
+      case 'update':
+        return canSign ? void author.update(peer, given.isBad ?? false) : 'skipped'
+      case 'fork':
+        return canSign && world.log.length > 1 ? void world.sign(peer, { fact: 'forked', version: world.log.length }) : 'skipped'
+      case 'leave':
+        this.#absent.add(peer)
+        return void peer.kill()
+      case 'return':
+        return void this.#bringBack(peer)
+      case 'crash':
+        return void peer.kill()
+      case 'crash soon': {
+        let effectsLeft = world.simulation.random(120)
+        peer.killAt = () => effectsLeft-- === 0
+        return undefined
+      }
+      case 'cut off':
+        return void world.move([peer], 1 + peer.index)
+      case 'split':
+        return void world.move(world.peers.slice(peer.index), -1)
+      case 'idle':
+        machine.isIdle = !machine.isIdle
+        return undefined
+      case 'trouble':
+        machine.trouble = given.trouble
+        return undefined
+      case 'a week passes':
+        world.simulation.wallJumpMs += 8 * 1440 * minuteMs
+        return undefined
+      case 'hold all':
+        return this.#order(peer, 'halt --local', undefined)
+      default:
+        return world.log.length === 1 ? 'skipped' : this.#order(peer, given.does, Math.max(2, world.log.length - (given.back ?? 0)))
+    }
+  }
+
+  /** Runs a command of an author or an operator at a peer. Returns why it has no effect, if so. */
+  #order(peer: SimulatedPeer, command: string, version: number | undefined): string | undefined {
+    const { world, promises } = this
+    const operator = promises.operators[peer.index]!
+    const isSigned = ['halt', 'halt --unload', 'resume', 'network resolve'].includes(command)
+    if (!peer.isUp || (version ?? 0) > peer.state.log.length || (isSigned && !this.author.canWorkAt(peer))) return 'skipped'
+    // The command returns only when the journal has the order.
+    peer.killAt = undefined
+    const give = (word: OperatorCommand): string | undefined => {
+      peer.input({ fact: 'operator', word, ...(version !== undefined && { version }) })
+      return undefined
+    }
+    if (command === 'halt --local' && version === undefined) {
+      peer.input({ fact: 'policy', set: { hold: 'unload' }, unset: [] })
+      operator.holdsAll = true
+    } else if (command === 'resume --local') {
+      const wasHeld = version === undefined ? operator.holdsAll : operator.held.delete(version)
+      operator.holdsAll &&= version !== undefined
+      const obstacle = give('resume')
+      if (obstacle !== undefined && wasHeld) return version === undefined ? void (operator.holdsAll = true) : void operator.held.add(version)
+      return obstacle
+    } else if (command === 'peer policy highest-version') {
+      operator.highest = version ?? Infinity
+      peer.input(version === undefined ? { fact: 'policy', set: {}, unset: ['highestVersion'] } : { fact: 'policy', set: { highestVersion: version }, unset: [] })
+    } else if (version === undefined) return 'skipped'
+    else if (command === 'halt --local') {
+      const { phase } = promises.status(peer).versions.find(each => each.version === version) ?? {}
+      if (phase === 'committed' || phase === undefined) return 'skipped'
+      const obstacle = give(phase === 'trial' ? 'rollBack' : 'hold')
+      if (obstacle === undefined) operator.held.add(version)
+      return obstacle
+    } else if (command.startsWith('peer approve')) {
+      const wasApproved = operator.approved.has(version)
+      operator.approved.add(version)
+      const isAhead = version > peer.state.running
+      const obstacle = give(command.endsWith('--now') ? 'goNow' : 'approve')
+      if (obstacle !== undefined && !wasApproved) operator.approved.delete(version)
+      if (obstacle === undefined && isAhead && operator.refuses(version))
+        throw new Breach('D', `peer ${peer.index} accepts an approval of version ${version}, which can have no effect`)
+      return obstacle
+    } else if (command === 'resume') {
+      this.author.reverted.delete(version)
+      promises.resumed(version)
+      world.sign(peer, { fact: 'resume', version, order: `order ${world.documents.length}` })
+    } else if (command === 'network resolve')
+      world.sign(peer, { fact: 'decided', version, keep: world.log[version - 1]!.descriptorHash })
+    else {
+      this.author.reverted.delete(version)
+      world.sign(peer, { fact: 'halt', version, unload: command.endsWith('--unload'), reason: 'it is bad' })
+    }
+    return undefined
+  }
+
+  /** Lets time pass, in which crashed peers restart. */
+  #pass(durationMs: number, until: () => boolean = () => false): void {
+    const { world } = this
+    const downSince = new Set<SimulatedPeer>()
+    world.pass(durationMs, () => {
+      for (const peer of world.peers) {
+        if (peer.isUp || this.#absent.has(peer)) downSince.delete(peer)
+        else if (downSince.delete(peer)) peer.boot()
+        else downSince.add(peer)
+      }
+      return until()
+    })
+    for (const peer of world.peers) this.promises.checkStatus(peer)
+  }
+
+  #bringBack(peer: SimulatedPeer): void {
+    if (this.#absent.delete(peer) && !peer.isUp) peer.boot()
+    this.world.move([peer], 0)
+  }
+
+  /** Waits until all peers have arrived, or until no peer has made progress for a long time. */
+  #settle(isEnough: () => boolean = () => false): void {
+    const { peers, simulation } = this.world
+    const seen = new Set<string>()
+    let changedMs = simulation.nowMs
+    this.#pass(24 * 60 * minuteMs, () => {
+      const { size } = seen
+      for (const { index, announced } of peers)
+        for (const each of [...(announced?.versions ?? []), ...(announced?.updates?.versions ?? [])]) seen.add(`${index} ${each.version} ${each.phase}`)
+      if (seen.size > size) changedMs = simulation.nowMs
+      const quietMs = simulation.nowMs - changedMs
+      return quietMs > standstillMs || (quietMs > minuteMs && (isEnough() || peers.every(peer => this.#absent.has(peer) || this.#hasArrived(peer))))
+    })
+  }
+
+  #hasArrived(peer: SimulatedPeer): boolean {
+    const { log, badUpdates } = this.world
+    const { config, halted } = peer.state
+    const update = log.findLast(({ version, descriptor }) => descriptor.instar && !supersederOf(log, version))
+    const release = update?.descriptor.instar?.release ?? '0.3.0'
+    const isWanted = config.updates !== undefined && !badUpdates.has(release) && !halted.has(update?.version ?? 0)
+    const isUpdated = !isWanted || (canRun(`>=${release}`, config.instar) && peer.disk.launch?.trial === undefined)
+    return isUpdated && (log.length === 1 || peer.isCommittedAt(log.length))
+  }
+
+  /** G: good releases on healthy machines arrive by themselves. */
+  #expectNoPerson(): void {
+    this.#settle()
+    for (const peer of this.world.peers) {
+      const [problem] = this.promises.status(peer).problems
+      if (!this.#hasArrived(peer) || problem !== undefined) throw new Breach('G', `peer ${peer.index} needs a person: ${problem}`)
+    }
+  }
+
+  /** C: at a standstill, each peer waits for a person's choice or for other peers, or reports a problem. So does `release`. */
+  #checkWaits(): void {
+    const { world, promises } = this
+    const waiting = world.peers.filter(peer => peer.isUp && (peer.announced?.floor ?? Infinity) < peer.state.log.length)
+    const troubled = waiting.filter(peer => !this.#waitsByChoice(peer) && !this.#waitsForPeers(peer))
+    for (const peer of troubled) {
+      const { problems, versions, floor } = promises.status(peer)
+      const { version, phase, reason } = versions.find(each => each.version > floor && each.phase !== 'superseded') ?? versions.at(-1)!
+      if (!problems.some(each => /version|bundle|host process|reaches no other/i.test(each)))
+        throw new Breach('C', `version ${version} is ${phaseWords(phase)} at peer ${peer.index} without a problem: ${reason}`)
+      if (peer.state.forked.size > 0 && !problems.some(each => each.includes('fork')))
+        throw new Breach('F', `peer ${peer.index} does not name the fork`)
+      const isFollowed = this.author.canWorkAt(peer) && updateAt(world.log, world.log.length) === undefined
+      if (isFollowed && obstacleOf(world.log, promises.status(peer)) === undefined)
+        throw new Breach('C', `release waits for ever for peer ${peer.index}: ${reason}`)
+    }
+  }
+
+  #nextOf({ announced }: SimulatedPeer) {
+    return announced?.versions.find(each => each.version > announced.floor && each.phase !== 'superseded')
+  }
+
+  #waitsByChoice(peer: SimulatedPeer): boolean {
+    const { version = 0 } = this.#nextOf(peer) ?? {}
+    const operator = this.promises.operators[peer.index]!
+    const { classes = [], reverts } = peer.state.log[version - 1]?.descriptor ?? {}
+    const asks = reverts === 'snapshot' || classes.some(each => each.schedule.strategy.type === 'manual')
+    return operator.refuses(version) || (asks && !operator.approved.has(version))
+  }
+
+  /** The deadline ends such a wait. */
+  #waitsForPeers(peer: SimulatedPeer): boolean {
+    return this.#nextOf(peer)?.wait?.kind === 'peers'
+  }
+
+  /** Ends all faults. The operators take back what they have chosen. */
+  #heal(): void {
+    const { world, promises } = this
+    this.#say('The faults end.')
+    for (const peer of world.peers) {
+      peer.killAt = undefined
+      Object.assign(world.machineOf(peer), { trouble: undefined, isIdle: false })
+      this.#bringBack(peer)
+    }
+    this.#pass(minuteMs)
+    for (const peer of world.peers) {
+      const { holdsAll, held, highest } = promises.operators[peer.index]!
+      if (highest !== Infinity) this.#order(peer, 'peer policy highest-version', undefined)
+      for (const version of [...(holdsAll ? [undefined] : []), ...held]) this.#order(peer, 'resume --local', version)
+    }
+    this.#pass(minuteMs)
+  }
+
+  /** B: the author releases good code. People then follow the advice of `release` and of the status, until all peers run that code. */
+  async #repair(): Promise<void> {
+    const { world, author, promises } = this
+    const peer = world.peers[this.#scenario.seed % world.peers.length]!
+    const tried = new Set<string>()
+    let advice: Advice | undefined = {}
+    for (let round = 0; round < 8; round++) {
+      this.#pass(10 * minuteMs, () => author.canWorkAt(peer))
+      for (const version of peer.state.forked) this.#order(peer, 'network resolve', version)
+      if (advice !== undefined) {
+        this.#say(`peer ${peer.index}: release of good code ${JSON.stringify(advice).replaceAll('"', '')}`)
+        const error = await author.release(peer, {}, advice)
+        if (error !== undefined) throw new Breach('B', `release refuses good code, and names no option that helps: ${error}`)
+      }
+      const { log } = world
+      const ending = () => (peer.isUp ? obstacleOf(log, promises.status(peer)) : undefined)
+      this.#settle(() => ending() !== undefined)
+      const behind = world.peers.filter(each => !each.isCommittedAt(log.length))
+      if (behind.length === 0) return
+      this.#checkWaits()
+      const obstacle = ending()
+      const words = obstacle === undefined ? '' : `${obstacle.error}. ${obstacle.next}`
+      this.#say(`  ${words || 'release still waits'}`)
+      advice = this.#follow(words, behind, tried)
+    }
+    throw new Breach('B', 'the advice does not bring all peers to a good release')
+  }
+
+  /** Gives the orders that the status of these peers names. If none is new, returns the options for a further release. */
+  #follow(ending: string, behind: readonly SimulatedPeer[], tried: Set<string>): Advice | undefined {
+    const { size } = tried
+    for (const peer of behind.filter(each => each.isUp)) {
+      const { problems, versions } = this.promises.status(peer)
+      const words = [...problems, ...versions.map(each => each.reason)].join(' ')
+      const { version: next = 0, phase } = this.#nextOf(peer) ?? {}
+      // A person approves a version that waits, but does not keep one whose trial looks bad.
+      const command = phase === 'trial' ? undefined : [`peer approve ${next}`, `resume --local ${next}`].find(each => words.includes(`instar ${each}`) && !tried.has(`${peer.index} ${each}`))
+      if (command === undefined) continue
+      tried.add(`${peer.index} ${command}`)
+      this.#say(`peer ${peer.index}: ${command}`)
+      this.#order(peer, command.replace(/ \d+$/, ''), next)
+    }
+    if (tried.size > size) return undefined
+    if (ending !== '') return withAdvice({}, ending)
+    this.#say('A week passes.')
+    this.world.simulation.wallJumpMs += 8 * 1440 * minuteMs
+    return undefined
+  }
+
+  #say(line: string): void {
+    this.transcript.push(line)
+  }
+}
+
+/** Whether a step leaves the machines healthy, and publishes only good code with a schedule that needs no person. */
+function isHarmless(given: Step): boolean {
+  if (given.does === 'release') return given.change.flaw === undefined && given.change.schedule !== 'manual'
+  return given.does === 'update' ? given.isBad !== true : ['idle', 'crash', 'a week passes', 'return'].includes(given.does)
+}

@@ -1,0 +1,289 @@
+// The world of the storm: machines, a network that can split, and code that behaves as its flaw says. The peers run the real core and the
+// real scheduler, and report the real status.
+import {
+  appendVersion,
+  timeIn,
+  toReason,
+  updateAt,
+  type Descriptor,
+  type Effect,
+  type Fact,
+  type HostPlan,
+  type ObjectPlan,
+  type VersionLog
+} from '@instar/core'
+import type { PeerStatus } from '@instar/node/control'
+import { evaluate } from '@instar/scheduler'
+import { certificate } from '../../packages/core/test/claims.js'
+import { Simulation, type SimulatedPeer, type SimulationOptions } from '../../packages/core/test/simulation.js'
+import { configProblems } from '../../packages/node/src/operator/settings/config-control.js'
+import { statusOf, type StatusSources } from '../../packages/node/src/operator/status/status.js'
+import { stopProblems } from '../../packages/node/src/operator/status/stops-shown.js'
+
+export const minuteMs = 60_000
+
+/** How code can be bad. `poison` converts a database that the release has not declared, so that earlier releases no longer start. */
+export const flaws = ['load', 'start', 'crash', 'errors', 'refusals', 'poison'] as const
+
+/** A release as its author has written it. */
+export interface Code {
+  readonly id: number
+  /** The format of the data that the code expects. Only a migration changes the format. */
+  readonly format: number
+  readonly flaw?: (typeof flaws)[number] | undefined
+  /** The only peer at which the flaw shows. By default, it shows everywhere. */
+  readonly flawAt?: number | undefined
+}
+
+/** What can be wrong with a machine. */
+export const troubles = ['fullDisk', 'noDownload', 'noRehearsal', 'slowMigration'] as const
+
+/** A signed document. All peers get the documents in the same order. */
+type Document = Descriptor | Parameters<SimulatedPeer['trust']>[0]
+
+/** What the world knows about a peer's machine. */
+export class Machine {
+  side = 0
+  isIdle = false
+  trouble: (typeof troubles)[number] | undefined
+  documentsCount = 0
+  /** The id of the newest release that has converted the undeclared database. */
+  poisonedBy = 0
+  /** The calls that the running code has had. */
+  calls = { version: 0, epoch: 0, round: 0, count: 0 }
+}
+
+/** Sees each input and each effect of each peer. */
+export interface Observer {
+  /** Returns the input that the peer gets. Only a planted mistake changes it. */
+  input(peer: SimulatedPeer, fact: Fact): Fact | undefined
+  effect(peer: SimulatedPeer, effect: Effect): void
+}
+
+export class World {
+  readonly simulation: Simulation
+  readonly peers: readonly SimulatedPeer[]
+  readonly machines: readonly Machine[]
+  /** The code in each bundle. */
+  readonly codes = new Map<string, Code>()
+  /** The releases of Instar that do not start. */
+  readonly badUpdates = new Set<string>()
+  readonly documents: Document[] = []
+  log: VersionLog = []
+  observer: Observer | undefined
+
+  constructor(seed: number, peersCount: number) {
+    this.machines = Array.from({ length: peersCount }, () => new Machine())
+    const platform = { platform: 'linux-x64' }
+    this.simulation = new Simulation({
+      seed,
+      peers: peersCount,
+      compact: seed % 2 === 0,
+      timing: { retryMinMs: 5000, retryMaxMs: 5 * minuteMs, lookEveryMs: 2 * minuteMs },
+      // Every fourth peer has not opted in to updates of Instar.
+      config: ({ index, disk }) => ({
+        ...{ instar: disk.instar ?? '0.3.0', programs: platform, holdMs: 30_000 },
+        ...(index % 4 < 3 && { updates: platform })
+      }),
+      evaluate: ({ schedule, inputs }) => evaluate(schedule.strategy, inputs, timeIn),
+      faults: this.#faults()
+    })
+    this.peers = this.simulation.peers
+    for (const peer of this.peers) this.#wire(peer)
+  }
+
+  machineOf(peer: SimulatedPeer): Machine {
+    return this.machines[peer.index]!
+  }
+
+  codeOf({ bundle, program }: Pick<ObjectPlan, 'bundle' | 'program'>): Code {
+    return this.codes.get(program?.bundle ?? bundle)!
+  }
+
+  /** Returns the flaw that the code of a host plan shows at a peer. */
+  flawOf(peer: SimulatedPeer, { object }: HostPlan): Code['flaw'] {
+    const { flaw, flawAt = peer.index } = this.codeOf(object)
+    return flawAt === peer.index ? flaw : undefined
+  }
+
+  areConnected(a: SimulatedPeer, b: SimulatedPeer): boolean {
+    return a !== b && a.isUp && b.isUp && this.machineOf(a).side === this.machineOf(b).side
+  }
+
+  /** Gives a document to a peer that has all earlier ones. Gossip takes it from there. */
+  sign(peer: SimulatedPeer, document: Document): void {
+    this.documents.push(document)
+    if ('classes' in document) this.log = appendVersion(this.log, document)
+    this.#catchUp(peer, this.documents.length)
+    this.#gossip()
+  }
+
+  /** Lets time pass. Every ten seconds, callers call the peers that are not idle. */
+  pass(durationMs: number, until: () => boolean = () => false): void {
+    const { simulation } = this
+    const endMs = simulation.nowMs + durationMs
+    while (simulation.nowMs < endMs && !until()) {
+      let isOver = false
+      simulation.always(this.peers[0]!, Math.min(10_000, endMs - simulation.nowMs), () => (isOver = true))
+      let eventsLeft = 50_000
+      simulation.run(() => isOver || --eventsLeft === 0)
+      if (eventsLeft === 0) throw new Error('The peers never rest.')
+      for (const peer of this.peers) this.#call(peer)
+    }
+  }
+
+  /** Moves peers to another side of the network. Peers that meet again exchange all that they know. */
+  move(moved: readonly SimulatedPeer[], side: number): void {
+    const before = this.peers.map(a => this.peers.map(b => this.areConnected(a, b)))
+    for (const peer of moved) this.machineOf(peer).side = side
+    for (const a of this.peers)
+      for (const b of this.peers) {
+        if (this.areConnected(a, b) === before[a.index]![b.index]) continue
+        if (this.areConnected(a, b)) this.#meet(a, b)
+        else this.#lose(a, b)
+      }
+    this.#gossip()
+  }
+
+  /** Returns the status of a running peer, with all other peers. */
+  status(peer: SimulatedPeer): PeerStatus {
+    const { state } = peer
+    const connected = new Set(this.peers.filter(each => this.areConnected(peer, each)).map(each => each.id))
+    const halts = [...state.halted].map(([version, halt]) => ({ version, ...halt, at: 'then', signedBy: [] }))
+    const trust: Parameters<typeof stopProblems>[1] = { halts, forks: [...state.forked], forkSides: [], decisions: [] }
+    const sources = {
+      ...{ trust, contacts: { connected }, problems: configProblems(state), addresses: [], banned: [], building: [] },
+      ...{ fetches: new Map(), pausesMs: new Map(), callers: { callersOf: () => [] } }
+    }
+    return statusOf(state as never, sources as unknown as StatusSources, peer.now)
+  }
+
+  #wire(peer: SimulatedPeer): void {
+    const [input, act, boot] = [peer.input.bind(peer), peer.act.bind(peer), peer.boot.bind(peer)]
+    const isCutOff = (id: string) => this.peers.some(each => each.id === id && !this.areConnected(peer, each))
+    peer.input = fact => {
+      if (!peer.isUp || (fact.fact === 'synced' && isCutOff(fact.peer))) return
+      // The stored announcement of a peer that is out of reach comes with its silence.
+      const isStored = fact.fact === 'announcement' && isCutOff(fact.announcement.peer)
+      const heard = isStored ? { ...fact, silentMs: 0 } : this.#measured(peer, fact)
+      const seen = this.observer === undefined ? heard : this.observer.input(peer, heard)
+      if (seen !== undefined) input(seen)
+    }
+    peer.act = effect => {
+      this.observer?.effect(peer, effect)
+      // A waiting peer repeats its probe every few seconds, which would take most of the storm's time.
+      const isRepeated = effect.effect === 'probe' && [...peer.state.versions.values()].some(each => each.probe.before)
+      if (isRepeated) this.simulation.later(peer, 10 * minuteMs, () => act(effect))
+      else act(effect)
+    }
+    peer.boot = () => {
+      boot()
+      this.#gossip()
+    }
+  }
+
+  /** Adds to an input what depends on the machine. */
+  #measured(peer: SimulatedPeer, fact: Fact): Fact {
+    if (fact.fact !== 'done' || fact.outcome.of !== 'rehearseState') return fact
+    const { outcome } = fact
+    const { trouble } = this.machineOf(peer)
+    if (trouble === 'noRehearsal')
+      return {
+        ...fact,
+        outcome: { of: outcome.of, ok: false, transient: true, cause: toReason('machine', 'no space for the copy') }
+      }
+    if (trouble !== 'slowMigration' || !outcome.ok) return fact
+    return { ...fact, outcome: { ...outcome, rehearsed: { ...outcome.rehearsed, pauseMs: 5 * minuteMs } } }
+  }
+
+  #faults(): NonNullable<SimulationOptions['faults']> {
+    return {
+      delaysMs: (from, to) => (this.areConnected(from, to) ? [1 + this.simulation.random(50)] : []),
+      machine: peer => (this.machineOf(peer).trouble === 'fullDisk' ? { freeDiskBytes: 0 } : {}),
+      lostBundle: peer => this.machineOf(peer).trouble === 'noDownload',
+      candidate: ({ state }) => this.badUpdates.has(updateAt(state.log, state.update.work!.task.version)!.release),
+      rehearse: (version, { index }) => {
+        const { bundle, program } = this.log[version - 1]!.descriptor.classes[0]!
+        const { flaw, flawAt = index } = this.codes.get(program?.files['any'] ?? bundle)!
+        return flaw === 'load' && flawAt === index ? 'it throws' : undefined
+      },
+      switch: (plan, _, peer) => this.#start(peer, plan)
+    }
+  }
+
+  /** Returns why the code of a plan does not start. */
+  #start(peer: SimulatedPeer, plan: HostPlan) {
+    const machine = this.machineOf(peer)
+    const { id } = this.codeOf(plan.object)
+    const flaw = this.flawOf(peer, plan)
+    const programFailed = plan.object.program !== undefined
+    if (flaw === 'poison' && programFailed) machine.poisonedBy = Math.max(machine.poisonedBy, id)
+    if (flaw !== 'start' && flaw !== 'poison' && id > machine.poisonedBy - 1) return undefined
+    const { host } = peer.state
+    const restored = host.status === 'up' && this.codeOf(host.plan!.object).id >= machine.poisonedBy
+    const isTakenOver = host.switching?.purpose === 'commit' || plan.steps.some(each => each.transform === 'mapping')
+    return { cause: 'it exits', stage: isTakenOver ? 'activated' : 'opened', programFailed, restored } as const
+  }
+
+  /** Lets the code of a peer crash or answer calls. */
+  #call(peer: SimulatedPeer): void {
+    const { host, versions, running, epoch } = peer.state
+    if (!peer.isUp || host.status !== 'up' || host.switching !== undefined) return
+    const machine = this.machineOf(peer)
+    const flaw = this.flawOf(peer, host.plan!)
+    if (flaw === 'crash')
+      return peer.input({ fact: 'hostExited', plan: host.plan!.plan, crash: true, cause: toReason('hostEnded', 'boom') })
+    const round = versions.get(running)?.trial?.round ?? 0
+    const { calls } = machine
+    if (calls.version !== running || calls.epoch !== epoch || calls.round !== round)
+      machine.calls = { version: running, epoch, round, count: 0 }
+    // More calls would not change the figures.
+    if (machine.isIdle || machine.calls.count >= 90) return
+    const count = (machine.calls.count += 30)
+    const [errors, accepted] = [flaw === 'errors' ? count : 0, flaw === 'errors' || flaw === 'refusals' ? 0 : count]
+    const answers = { count, accepted, timed: count, medianMs: 5 }
+    peer.input({
+      ...{ fact: 'health', version: running, round, answered: accepted },
+      ...{ figures: { calls: count, errors }, before: { calls: 100, errors: 0 } },
+      ...{ answers, answersBefore: { count: 100, accepted: 100, timed: 100, medianMs: 5 } }
+    })
+  }
+
+  #meet(peer: SimulatedPeer, { id, announced }: SimulatedPeer): void {
+    if (announced !== undefined)
+      peer.input({ fact: 'announcement', announcement: announced, ageMs: 0, admission: certificate })
+    peer.input({ fact: 'silence', peers: [id], silentMs: undefined })
+    peer.input({ fact: 'synced', peer: id })
+  }
+
+  #lose(peer: SimulatedPeer, other: SimulatedPeer): void {
+    const silentMs = peer.state.config.timing.lostAfterMs
+    this.simulation.later(peer, silentMs, () => {
+      if (!this.areConnected(peer, other)) peer.input({ fact: 'silence', peers: [other.id], silentMs })
+    })
+  }
+
+  /** Tells each peer its neighbours, and gives it the documents that they have. */
+  #gossip(): void {
+    for (const peer of this.peers) {
+      const neighbours = this.peers.filter(each => this.areConnected(peer, each))
+      const ids = neighbours.map(each => each.id)
+      if (ids.join() !== peer.state.neighbours?.join()) peer.input({ fact: 'neighbours', peers: ids })
+      const count = Math.max(...neighbours.map(each => this.machineOf(each).documentsCount))
+      if (count > this.machineOf(peer).documentsCount)
+        this.simulation.later(peer, 1 + this.simulation.random(200), () => this.#catchUp(peer, count))
+    }
+  }
+
+  #catchUp(peer: SimulatedPeer, count: number): void {
+    const machine = this.machineOf(peer)
+    const missing = this.documents.slice(machine.documentsCount, count)
+    machine.documentsCount += missing.length
+    // A real peer stores all documents of a sync, and applies the orders first.
+    for (const each of missing) if (!('classes' in each)) peer.trust(each)
+    for (const descriptor of missing.filter(each => 'classes' in each)) {
+      peer.disk.trusted.push(descriptor)
+      peer.input({ fact: 'versionTrusted', descriptor })
+    }
+  }
+}
