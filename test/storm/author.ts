@@ -4,7 +4,8 @@ import type { BuiltClass } from '../../packages/cli/src/authoring/build-class.js
 import { draftRelease, type Source } from '../../packages/cli/src/authoring/draft-release.js'
 import { draftRevert, revertTargetOf, type Way } from '../../packages/cli/src/authoring/draft-revert.js'
 import type { Knowledge, ReleaseTerms } from '../../packages/cli/src/authoring/draft-upgrade.js'
-import { haltOf } from '../../packages/cli/src/trust/roll-out.js'
+import type { Migration } from '../../packages/cli/src/authoring/migrations.js'
+import { haltOf, revertMark } from '../../packages/cli/src/trust/roll-out.js'
 import { classUpgrade, descriptor } from '../../packages/core/test/descriptors.js'
 import type { SimulatedPeer } from '../../packages/core/test/simulation.js'
 import { minuteMs, type Code, type World } from './world.js'
@@ -66,7 +67,9 @@ export class Author {
   /** Whether a peer has all documents. A release at another peer would fork the version. */
   canWorkAt(peer: SimulatedPeer): boolean {
     const world = this.#world
-    return peer.isUp && peer.state.lineage !== undefined && world.machineOf(peer).documentsCount === world.documents.length
+    return (
+      peer.isUp && peer.state.lineage !== undefined && world.machineOf(peer).documentsCount === world.documents.length
+    )
   }
 
   /** Runs `instar release`, and adds the options that its errors name. Returns the last error if the author has to give up. */
@@ -75,11 +78,15 @@ export class Author {
     const base = this.#newestSources()
     const run = change.hasExtra === true && this.#isProgram ? [...base.run, `--flag-${id}`] : base.run
     const code = { id, format: change.migrates === true ? id : base.format, flaw: change.flaw, flawAt: change.flawAt }
-    for (let options = advice; ; ) {
-      const migrate = (change.migrates ?? false) || options.migrates ? ['./migrate', String(code.format)] : undefined
-      const program = { ...(run !== base.run && { run: [...run] }), ...(migrate && { migrate }) }
+    for (let options = advice; ;) {
+      const program = { ...(run !== base.run && { run: [...run] }) }
+      const migrate = this.#migrations(code, change, options)
       const sources = [undefined, ...(options.from ?? [])].map(from => this.#source(code, from, base, change))
-      const choices = { ...this.#terms(change), supersedes: options.supersedes, ...(this.#isProgram && { program }) }
+      const choices = {
+        ...this.#terms(change),
+        supersedes: options.supersedes,
+        ...(this.#isProgram && { program, migrate })
+      }
       const draft = await draftRelease(sources, choices, this.#knowledge(peer)).catch(messageOfError)
       if (typeof draft !== 'string') {
         this.#sources.set(draft.descriptor.version, { format: code.format, run })
@@ -99,15 +106,18 @@ export class Author {
     try {
       const target = revertTargetOf(this.#knowledge(peer), on)
       const { version, lowest } = target
-      if (haltOf(world.status(peer), version) === undefined) {
+      const halt = (): void => {
         const unload = world.log[version - 1]!.descriptor.classes.some(each => each.future !== undefined)
-        world.sign(peer, { fact: 'halt', version, unload, reason: 'reverted by its authors' })
+        world.sign(peer, { fact: 'halt', version, unload, reason: revertMark })
         this.reverted.add(version)
       }
+      if (haltOf(world.status(peer), version) === undefined) halt()
       world.pass(5000)
       if (!this.canWorkAt(peer)) return 'The peer has stopped.'
       const result = await draftRevert(target, { ...this.#terms({}), on }, this.#knowledge(peer))
-      if (result.outcome !== 'publish') return result.outcome === 'stays' ? `${result.error}. ${result.next}` : undefined
+      if (result.outcome === 'done' && !this.reverted.has(version)) halt()
+      if (result.outcome !== 'publish')
+        return result.outcome === 'stays' ? `${result.error}. ${result.next}` : undefined
       this.#sources.set(result.draft.descriptor.version, this.#newestSources(lowest, new Set()))
       world.sign(peer, result.draft.descriptor)
       return undefined
@@ -126,7 +136,18 @@ export class Author {
       deadline: new Date(nowMs + deadline).toISOString()
     }
     const instar = { release, files: { 'linux-x64': sha256Hex(release) }, schedule, stableMs: minuteMs }
-    this.#world.sign(peer, descriptor(this.#world.log, { classes: [], instar, createdAt: new Date(nowMs).toISOString() }))
+    this.#world.sign(
+      peer,
+      descriptor(this.#world.log, { classes: [], instar, createdAt: new Date(nowMs).toISOString() })
+    )
+  }
+
+  /** Answers the question for each start truthfully, once the command has asked. */
+  #migrations({ format }: Code, change: Change, { from = [], migrates }: Advice): Migration[] {
+    const command = format === 0 ? undefined : ['./migrate', String(format)]
+    if (migrates === undefined) return change.migrates === true ? [{ command }] : []
+    const hasRun = (start: number) => this.#newestSources(start, new Set()).format >= format
+    return [{ command }, ...from.map(start => ({ from: start, command: hasRun(start) ? undefined : command }))]
   }
 
   #newestSources(highest = Infinity, without = this.reverted): Sources {
@@ -134,7 +155,11 @@ export class Author {
   }
 
   #terms({ back, schedule }: Change): ReleaseTerms {
-    const strategies = { rolling: { type: 'rolling', maxUnavailable: 1 }, eager: { type: 'eager' }, manual: { type: 'manual' } } as const
+    const strategies = {
+      rolling: { type: 'rolling', maxUnavailable: 1 },
+      eager: { type: 'eager' },
+      manual: { type: 'manual' }
+    } as const
     const strategy: Strategy = schedule === undefined ? { type: 'waves' } : strategies[schedule]
     return {
       ...{ title: 'storm', notes: '', nowMs: this.#world.simulation.wallMs(), back },
@@ -161,7 +186,8 @@ export class Author {
     const entry = `release-${code.id}`
     if (this.#isProgram) {
       const files = { any: this.#bundle(code) }
-      const readFolder = (program: object) => Promise.resolve({ program: { ...program, files }, bundles: [], hints: [] })
+      const readFolder = (program: object) =>
+        Promise.resolve({ program: { ...program, files }, bundles: [], hints: [] })
       return { entry, from, readFolder } as Source
     }
     const { log, codes } = this.#world

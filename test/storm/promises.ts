@@ -93,7 +93,10 @@ export class Promises implements Observer {
   checkRelease({ classes, supersedes, version }: Descriptor, run: readonly string[], isChosen: boolean): void {
     for (const { program } of classes)
       if (program !== undefined && program.run.join() !== run.join())
-        throw new Breach('A', `version ${version} runs "${program.run.join(' ')}", but its author saw "${run.join(' ')}"`)
+        throw new Breach(
+          'A',
+          `version ${version} runs "${program.run.join(' ')}", but its author saw "${run.join(' ')}"`
+        )
     const orders = this.#world.documents.filter(each => 'fact' in each)
     const isHalted = (bad: number) => orders.findLast(each => each.version === bad)?.fact === 'halt'
     if (!isChosen && supersedes.length > 0 && !supersedes.some(bad => this.#troubled.has(bad) || isHalted(bad)))
@@ -114,13 +117,22 @@ export class Promises implements Observer {
     if (code?.version !== host.plan!.object.version)
       throw new Breach('F', `peer ${peer.index} runs version ${host.plan!.object.version}, but says ${running.version}`)
     for (const { version, phase, instar } of versions) {
-      const isOver = instar !== undefined && canRun(`>=${instar}`, config.instar) && peer.disk.launch?.trial === undefined
+      const isOver =
+        instar !== undefined && canRun(`>=${instar}`, config.instar) && peer.disk.launch?.trial === undefined
       if (instar !== undefined && isOver !== (phase === 'committed') && phase !== 'superseded')
-        throw new Breach('F', `peer ${peer.index} runs Instar ${config.instar}, but version ${version} is ${phase} there`)
+        throw new Breach(
+          'F',
+          `peer ${peer.index} runs Instar ${config.instar}, but version ${version} is ${phase} there`
+        )
     }
     const { calls } = this.#world.machineOf(peer)
-    const isJudged = calls.version === running.version && calls.epoch === peer.state.epoch && calls.count > 0
-    if (isJudged && this.#world.flawOf(peer, host.plan!) === 'errors' && problems.length === 0 && !this.#wasApproved(peer))
+    const isJudged = calls.version === code.version && calls.epoch === peer.state.epoch && calls.count > 0
+    if (
+      isJudged &&
+      this.#world.flawOf(peer, host.plan!) === 'errors' &&
+      problems.length === 0 &&
+      !this.#wasApproved(peer)
+    )
       throw new Breach('E', `all calls fail at peer ${peer.index}, and its status has no problem`)
   }
 
@@ -131,7 +143,8 @@ export class Promises implements Observer {
   #convert(peer: SimulatedPeer, { steps }: HostPlan): void {
     const migrations = this.#migrations[peer.index]!
     for (const step of steps) {
-      const format = step.program?.migrate?.[1] ?? (step.transform === 'none' ? undefined : this.#world.codeOf(step).format)
+      const format =
+        step.program?.migrate?.[1] ?? (step.transform === 'none' ? undefined : this.#world.codeOf(step).format)
       migrations.set(step.to, [...(migrations.get(step.from) ?? []), ...(format === undefined ? [] : [Number(format)])])
     }
   }
@@ -139,7 +152,8 @@ export class Promises implements Observer {
   /** A: no migration is skipped, and none runs twice. */
   #checkData(peer: SimulatedPeer, { object }: HostPlan): void {
     const { log, joinedAt } = peer.state
-    if (object.program === undefined || joinedAt > 1 || log[object.version - 1]?.descriptor.reverts !== undefined) return
+    if (object.program === undefined || joinedAt > 1 || log[object.version - 1]?.descriptor.reverts !== undefined)
+      return
     const formats = this.#migrations[peer.index]!.get(object.version) ?? []
     if (Math.max(0, ...formats) < this.#world.codeOf(object).format)
       throw new Breach('A', `peer ${peer.index} runs version ${object.version} on unconverted data`)
@@ -162,7 +176,10 @@ export class Promises implements Observer {
     if (!hasWaves || this.#released.has(version) || this.#wasApproved(peer)) return
     // Below eight peers, each wave has one peer.
     for (const { announcement, silentMonoMs } of roster.size < 7 ? roster.values() : [])
-      if (silentMonoMs === undefined && announcement.versions.some(each => each.version === version && each.phase === 'trial' && each.doubt))
+      if (
+        silentMonoMs === undefined &&
+        announcement.versions.some(each => each.version === version && each.phase === 'trial' && each.doubt)
+      )
         throw new Breach('E', `peer ${peer.index} installs version ${version}, whose trial is in doubt at a live peer`)
   }
 
@@ -170,6 +187,9 @@ export class Promises implements Observer {
     if (version !== peer.state.running) return
     if (!this.#world.machineOf(peer).isIdle) this.#released.add(version)
     if (this.#sawErrors.get(peer) === version && !this.#wasApproved(peer))
-      throw new Breach('G', `peer ${peer.index} commits version ${version}, although all calls of its trial have failed`)
+      throw new Breach(
+        'G',
+        `peer ${peer.index} commits version ${version}, although all calls of its trial have failed`
+      )
   }
 }

@@ -1,7 +1,7 @@
 // The storm: releases, orders and faults in any order. Afterwards the faults end, and people do only what Instar advises.
 import { canRun, phaseWords, supersederOf, updateAt, type OperatorCommand } from '@instar/core'
 import fc from 'fast-check'
-import { obstacleOf } from '../../packages/cli/src/trust/roll-out.js'
+import { obstacleOf } from '../../packages/cli/src/trust/obstacle.js'
 import type { SimulatedPeer } from '../../packages/core/test/simulation.js'
 import { Author, withAdvice, type Advice, type Change } from './author.js'
 import { Breach, Promises, type Mistake } from './promises.js'
@@ -21,7 +21,18 @@ const orders = [
   ...(['halt', 'halt --unload', 'resume', 'resume', 'halt --local', 'resume --local'] as const),
   ...(['peer approve', 'peer approve --now', 'peer policy highest-version'] as const)
 ]
-const events = ['crash', 'crash soon', 'leave', 'return', 'cut off', 'split', 'idle', 'hold all', 'a week passes', 'fork'] as const
+const events = [
+  'crash',
+  'crash soon',
+  'leave',
+  'return',
+  'cut off',
+  'split',
+  'idle',
+  'hold all',
+  'a week passes',
+  'fork'
+] as const
 
 export interface Scenario {
   readonly seed: number
@@ -30,9 +41,13 @@ export interface Scenario {
   readonly steps: readonly Step[]
 }
 
-const sometimes = <T>(value: fc.Arbitrary<T>, freq = 2) => fc.oneof({ weight: freq - 1, arbitrary: fc.constant(undefined), }, { weight: 1, arbitrary: value })
+const sometimes = <T>(value: fc.Arbitrary<T>, freq = 2) =>
+  fc.oneof({ weight: freq - 1, arbitrary: fc.constant(undefined) }, { weight: 1, arbitrary: value })
 const timed = { at: fc.nat(19), thenMs: fc.constantFrom(0, 100, 3000, 40_000, 70_000, 4 * minuteMs, 15 * minuteMs) }
-const step = (weight: number, fields: object) => ({ weight, arbitrary: fc.record({ ...fields, ...timed }) as fc.Arbitrary<Step> })
+const step = (weight: number, fields: object) => ({
+  weight,
+  arbitrary: fc.record({ ...fields, ...timed }) as fc.Arbitrary<Step>
+})
 const change = fc.record({
   ...{ flaw: sometimes(fc.constantFrom(...flaws)), flawAt: sometimes(fc.nat(2)) },
   ...{ migrates: fc.boolean(), hasExtra: fc.boolean(), back: sometimes(fc.constantFrom('exact', 'none'), 4) },
@@ -42,7 +57,10 @@ const change = fc.record({
 /** Most networks are small, because three peers are enough for most failures, and large networks take long. */
 export const scenarios: fc.Arbitrary<Scenario> = fc.record({
   seed: fc.nat(),
-  peersCount: fc.oneof({ weight: 30, arbitrary: fc.integer({ min: 3, max: 5 }) }, { weight: 1, arbitrary: fc.integer({ min: 6, max: 20 }) }),
+  peersCount: fc.oneof(
+    { weight: 30, arbitrary: fc.integer({ min: 3, max: 5 }) },
+    { weight: 1, arbitrary: fc.integer({ min: 6, max: 20 }) }
+  ),
   isProgram: fc.boolean(),
   steps: fc.array(
     fc.oneof(
@@ -99,7 +117,9 @@ export class Storm {
       const peers = this.world.peers.slice(0, 6).map(peer => `  ${peer.describe()}`)
       const { peersCount, isProgram } = this.#scenario
       const head = `${peersCount} peers run a ${isProgram ? 'program' : 'class'}.`
-      throw new Error([(cause as Error).message, head, ...this.transcript, 'In the end:', ...peers].join('\n'), { cause })
+      throw new Error([(cause as Error).message, head, ...this.transcript, 'In the end:', ...peers].join('\n'), {
+        cause
+      })
     }
   }
 
@@ -126,7 +146,9 @@ export class Storm {
       case 'update':
         return canSign ? void author.update(peer, given.isBad ?? false) : 'skipped'
       case 'fork':
-        return canSign && world.log.length > 1 ? void world.sign(peer, { fact: 'forked', version: world.log.length }) : 'skipped'
+        return canSign && world.log.length > 1
+          ? void world.sign(peer, { fact: 'forked', version: world.log.length })
+          : 'skipped'
       case 'leave':
         this.#absent.add(peer)
         return void peer.kill()
@@ -155,7 +177,9 @@ export class Storm {
       case 'hold all':
         return this.#order(peer, 'halt --local', undefined)
       default:
-        return world.log.length === 1 ? 'skipped' : this.#order(peer, given.does, Math.max(2, world.log.length - (given.back ?? 0)))
+        return world.log.length === 1
+          ? 'skipped'
+          : this.#order(peer, given.does, Math.max(2, world.log.length - (given.back ?? 0)))
     }
   }
 
@@ -164,7 +188,8 @@ export class Storm {
     const { world, promises } = this
     const operator = promises.operators[peer.index]!
     const isSigned = ['halt', 'halt --unload', 'resume', 'network resolve'].includes(command)
-    if (!peer.isUp || (version ?? 0) > peer.state.log.length || (isSigned && !this.author.canWorkAt(peer))) return 'skipped'
+    if (!peer.isUp || (version ?? 0) > peer.state.log.length || (isSigned && !this.author.canWorkAt(peer)))
+      return 'skipped'
     // The command returns only when the journal has the order.
     peer.killAt = undefined
     const give = (word: OperatorCommand): string | undefined => {
@@ -178,11 +203,16 @@ export class Storm {
       const wasHeld = version === undefined ? operator.holdsAll : operator.held.delete(version)
       operator.holdsAll &&= version !== undefined
       const obstacle = give('resume')
-      if (obstacle !== undefined && wasHeld) return version === undefined ? void (operator.holdsAll = true) : void operator.held.add(version)
+      if (obstacle !== undefined && wasHeld)
+        return version === undefined ? void (operator.holdsAll = true) : void operator.held.add(version)
       return obstacle
     } else if (command === 'peer policy highest-version') {
       operator.highest = version ?? Infinity
-      peer.input(version === undefined ? { fact: 'policy', set: {}, unset: ['highestVersion'] } : { fact: 'policy', set: { highestVersion: version }, unset: [] })
+      peer.input(
+        version === undefined
+          ? { fact: 'policy', set: {}, unset: ['highestVersion'] }
+          : { fact: 'policy', set: { highestVersion: version }, unset: [] }
+      )
     } else if (version === undefined) return 'skipped'
     else if (command === 'halt --local') {
       const { phase } = promises.status(peer).versions.find(each => each.version === version) ?? {}
@@ -240,10 +270,14 @@ export class Storm {
     this.#pass(24 * 60 * minuteMs, () => {
       const { size } = seen
       for (const { index, announced } of peers)
-        for (const each of [...(announced?.versions ?? []), ...(announced?.updates?.versions ?? [])]) seen.add(`${index} ${each.version} ${each.phase}`)
+        for (const each of [...(announced?.versions ?? []), ...(announced?.updates?.versions ?? [])])
+          seen.add(`${index} ${each.version} ${each.phase}`)
       if (seen.size > size) changedMs = simulation.nowMs
       const quietMs = simulation.nowMs - changedMs
-      return quietMs > standstillMs || (quietMs > minuteMs && (isEnough() || peers.every(peer => this.#absent.has(peer) || this.#hasArrived(peer))))
+      return (
+        quietMs > standstillMs ||
+        (quietMs > minuteMs && (isEnough() || peers.every(peer => this.#absent.has(peer) || this.#hasArrived(peer))))
+      )
     })
   }
 
@@ -262,7 +296,8 @@ export class Storm {
     this.#settle()
     for (const peer of this.world.peers) {
       const [problem] = this.promises.status(peer).problems
-      if (!this.#hasArrived(peer) || problem !== undefined) throw new Breach('G', `peer ${peer.index} needs a person: ${problem}`)
+      if (!this.#hasArrived(peer) || problem !== undefined)
+        throw new Breach('G', `peer ${peer.index} needs a person: ${problem}`)
     }
   }
 
@@ -273,9 +308,13 @@ export class Storm {
     const troubled = waiting.filter(peer => !this.#waitsByChoice(peer) && !this.#waitsForPeers(peer))
     for (const peer of troubled) {
       const { problems, versions, floor } = promises.status(peer)
-      const { version, phase, reason } = versions.find(each => each.version > floor && each.phase !== 'superseded') ?? versions.at(-1)!
+      const { version, phase, reason } =
+        versions.find(each => each.version > floor && each.phase !== 'superseded') ?? versions.at(-1)!
       if (!problems.some(each => /version|bundle|host process|reaches no other/i.test(each)))
-        throw new Breach('C', `version ${version} is ${phaseWords(phase)} at peer ${peer.index} without a problem: ${reason}`)
+        throw new Breach(
+          'C',
+          `version ${version} is ${phaseWords(phase)} at peer ${peer.index} without a problem: ${reason}`
+        )
       if (peer.state.forked.size > 0 && !problems.some(each => each.includes('fork')))
         throw new Breach('F', `peer ${peer.index} does not name the fork`)
       const isFollowed = this.author.canWorkAt(peer) && updateAt(world.log, world.log.length) === undefined
@@ -331,7 +370,8 @@ export class Storm {
       if (advice !== undefined) {
         this.#say(`peer ${peer.index}: release of good code ${JSON.stringify(advice).replaceAll('"', '')}`)
         const error = await author.release(peer, {}, advice)
-        if (error !== undefined) throw new Breach('B', `release refuses good code, and names no option that helps: ${error}`)
+        if (error !== undefined)
+          throw new Breach('B', `release refuses good code, and names no option that helps: ${error}`)
       }
       const { log } = world
       const ending = () => (peer.isUp ? obstacleOf(log, promises.status(peer)) : undefined)
@@ -355,7 +395,12 @@ export class Storm {
       const words = [...problems, ...versions.map(each => each.reason)].join(' ')
       const { version: next = 0, phase } = this.#nextOf(peer) ?? {}
       // A person approves a version that waits, but does not keep one whose trial looks bad.
-      const command = phase === 'trial' ? undefined : [`peer approve ${next}`, `resume --local ${next}`].find(each => words.includes(`instar ${each}`) && !tried.has(`${peer.index} ${each}`))
+      const command =
+        phase === 'trial'
+          ? undefined
+          : [`peer approve ${next}`, `resume --local ${next}`].find(
+              each => words.includes(`instar ${each}`) && !tried.has(`${peer.index} ${each}`)
+            )
       if (command === undefined) continue
       tried.add(`${peer.index} ${command}`)
       this.#say(`peer ${peer.index}: ${command}`)
@@ -376,5 +421,7 @@ export class Storm {
 /** Whether a step leaves the machines healthy, and publishes only good code with a schedule that needs no person. */
 function isHarmless(given: Step): boolean {
   if (given.does === 'release') return given.change.flaw === undefined && given.change.schedule !== 'manual'
-  return given.does === 'update' ? given.isBad !== true : ['idle', 'crash', 'a week passes', 'return'].includes(given.does)
+  return given.does === 'update'
+    ? given.isBad !== true
+    : ['idle', 'crash', 'a week passes', 'return'].includes(given.does)
 }

@@ -2,6 +2,7 @@
 // real scheduler, and report the real status.
 import {
   appendVersion,
+  judgedVersionOf,
   timeIn,
   toReason,
   updateAt,
@@ -152,7 +153,14 @@ export class World {
     const halts = [...state.halted].map(([version, halt]) => ({ version, ...halt, at: 'then', signedBy: [] }))
     const trust: Parameters<typeof stopProblems>[1] = { halts, forks: [...state.forked], forkSides: [], decisions: [] }
     const sources = {
-      ...{ trust, contacts: { connected }, problems: configProblems(state), addresses: [], banned: [], building: [] },
+      ...{
+        trust,
+        contacts: { connected, ...(connected.size === 0 && { aloneSinceMs: 0 }) },
+        problems: configProblems(state),
+        addresses: [],
+        banned: [],
+        building: []
+      },
       ...{ fetches: new Map(), pausesMs: new Map(), callers: { callersOf: () => [] } }
     }
     return statusOf(state as never, sources as unknown as StatusSources, peer.now)
@@ -227,23 +235,28 @@ export class World {
 
   /** Lets the code of a peer crash or answer calls. */
   #call(peer: SimulatedPeer): void {
-    const { host, versions, running, epoch } = peer.state
+    const { host, epoch } = peer.state
     if (!peer.isUp || host.status !== 'up' || host.switching !== undefined) return
     const machine = this.machineOf(peer)
     const flaw = this.flawOf(peer, host.plan!)
     if (flaw === 'crash')
-      return peer.input({ fact: 'hostExited', plan: host.plan!.plan, crash: true, cause: toReason('hostEnded', 'boom') })
-    const round = versions.get(running)?.trial?.round ?? 0
+      return peer.input({
+        fact: 'hostExited',
+        plan: host.plan!.plan,
+        crash: true,
+        cause: toReason('hostEnded', 'boom')
+      })
+    const { version = 0, round = 0 } = judgedVersionOf(peer.state as never) ?? {}
     const { calls } = machine
-    if (calls.version !== running || calls.epoch !== epoch || calls.round !== round)
-      machine.calls = { version: running, epoch, round, count: 0 }
+    if (calls.version !== version || calls.epoch !== epoch || calls.round !== round)
+      machine.calls = { version, epoch, round, count: 0 }
     // More calls would not change the figures.
-    if (machine.isIdle || machine.calls.count >= 90) return
+    if (version === 0 || machine.isIdle || machine.calls.count >= 90) return
     const count = (machine.calls.count += 30)
     const [errors, accepted] = [flaw === 'errors' ? count : 0, flaw === 'errors' || flaw === 'refusals' ? 0 : count]
     const answers = { count, accepted, timed: count, medianMs: 5 }
     peer.input({
-      ...{ fact: 'health', version: running, round, answered: accepted },
+      ...{ fact: 'health', version, round, answered: accepted },
       ...{ figures: { calls: count, errors }, before: { calls: 100, errors: 0 } },
       ...{ answers, answersBefore: { count: 100, accepted: 100, timed: 100, medianMs: 5 } }
     })

@@ -49,11 +49,13 @@ export function changeOf(
 /**
  * Determines what a patch changes. A patch is new code for a class whose contract stays the same (§6).
  *
+ * @param isRepair whether the patch may be meant for a superseded version, and not for `before`
  * @throws InstarError `BadInput` if the contract differs
  */
 export async function patchOf(
   { facts, source, builtProgram }: BuiltClass,
-  before: ModuleFacts & { readonly version: number }
+  before: ModuleFacts & { readonly version: number },
+  isRepair = false
 ): Promise<ClassChange> {
   const { compareContracts } = await import('@instar/bundler')
   const { newClass, contract } = facts
@@ -61,7 +63,7 @@ export async function patchOf(
   if (difference !== undefined)
     throw new InstarError(
       'BadInput',
-      `${source} is not a patch of ${newClass}, because its contract differs from version ${before.version}: ${difference}. A changed contract needs an upgrade (defineUpgrade).`
+      `${source} is not a patch of ${newClass}, because its contract differs from version ${before.version}: ${difference}. A changed contract needs an upgrade (defineUpgrade)${isRepair ? `: release one, or add it with --from ${before.version}=<module>` : ''}.`
     )
   if (facts.state !== before.state)
     throw new InstarError(

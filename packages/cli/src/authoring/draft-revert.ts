@@ -49,7 +49,8 @@ export interface RevertTarget {
 /** Returns what a revert takes back. @throws InstarError BadInput if there is nothing to revert, or `on` does not work */
 export function revertTargetOf({ log, status }: Knowledge, on: Way | undefined): RevertTarget {
   const version = serviceVersionAt(log, log.length)
-  const lowest = version === 1 ? 1 : lowestStartOf(log, badVersionsOf(log, status)[0]?.version ?? version)
+  const lowest =
+    version === 1 ? 1 : lowestStartOf(log, badVersionsOf(log, status).find(each => !each.isResumed)?.version ?? version)
   // One way back can fail at a peer, and the authors then try the other.
   const isSecondTry =
     on !== undefined && admittedPeersOf(status).some(each => isBadCode(log, each.class, each.running, lowest))

@@ -56,6 +56,8 @@ export interface UpgradeInit extends ReleaseTerms, Knowledge {
   readonly modules: readonly StartModule[]
   /** The lowest version from which peers upgrade. The new version supersedes all later ones (§4). */
   readonly lowest: number
+  /** The version from which a class inherits its durability. Default: each start. */
+  readonly base?: number
 }
 
 /** The next version, before it is proposed. */
@@ -159,7 +161,8 @@ async function changeAt(module: StartModule, start: number, init: UpgradeInit): 
   const known = new Map([...classesAt(log, start)].map(([name, { state }]) => [name, state]))
   const isNamed = module.from !== undefined
   const patch = async (code: StartModule): Promise<ClassChange> => {
-    const change = await patchOf(code, { ...(await published.at(facts.newClass, start)).facts, version: start })
+    const before = { ...(await published.at(facts.newClass, start)).facts, version: start }
+    const change = await patchOf(code, before, start < log.length && !isNamed)
     if (!isNamed) assertNotOlderCode(code, log, start)
     return change
   }
@@ -220,6 +223,7 @@ function classUpgradeOf(
 ): ClassUpgrade {
   const { oldClass, newClass, program } = change.fields
   const before = known.get(oldClass ?? newClass)
+  const inherited = init.base === undefined ? undefined : classesAt(init.log, init.base).get(newClass)
   // Without the flag, a rollback would give a member of the cluster an old copy of its files.
   if (before?.program?.replicated === true && program !== undefined && program.replicated === undefined)
     throw new InstarError(
@@ -232,7 +236,7 @@ function classUpgradeOf(
     entry,
     contract: contractHash(contract),
     // Callers rely on the current durability, so keep it unless the author chooses another one.
-    durability: init.durability ?? before?.durability ?? 'os',
+    durability: init.durability ?? (inherited ?? before)?.durability ?? 'os',
     ...rollbackModeOf(change, init.back),
     schedule: {
       strategy: init.schedule.strategy,

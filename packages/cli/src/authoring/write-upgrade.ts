@@ -22,6 +22,7 @@ import { buildSchedule } from './build-schedule.js'
 import { proposeDraft, type BuiltUpgrade, type NetworkView } from './build-upgrade.js'
 import { draftRelease, type Source } from './draft-release.js'
 import { fileChangesOf, fileChangesText } from './file-changes.js'
+import type { Migration } from './migrations.js'
 import { assertOutside } from './program-folder.js'
 import { functionsIn } from './schedule-code.js'
 
@@ -30,6 +31,7 @@ export interface BuildOptions extends UpgradeOptions, RepairOptions {
   readonly keys?: string
   readonly public?: readonly string[]
   readonly program?: ProgramSettings
+  readonly migrate?: readonly Migration[]
 }
 
 /**

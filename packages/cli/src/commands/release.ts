@@ -1,6 +1,6 @@
 import { parse, resolve } from 'node:path'
-import { defined } from '@instar/core'
 import { buildUpdate } from '../authoring/build-update.js'
+import type { Migration } from '../authoring/migrations.js'
 import { buildNext, readNetwork, writeUpgrade } from '../authoring/write-upgrade.js'
 import type { Command } from '../command.js'
 import { archiveSuffix, isFolderOrArchive } from '../files.js'
@@ -20,7 +20,7 @@ import { addTicketOption, maybeVisit, type TicketOptions } from '../signing/visi
 interface SourceOptions extends RepairOptions, ProgramOptions {
   readonly title?: string
   readonly instar?: true
-  readonly migrate?: string[]
+  readonly migrate?: readonly Migration[]
 }
 
 type Words = readonly [string, ...string[]]
@@ -94,10 +94,16 @@ function addSources(command: Command): Command {
     .option('--title <text>', 'the title that operators see (default: the name of the module or folder)')
     .option(
       '--migrate <command>',
-      "for a program's folder: a command in quotes that converts the data before the new release starts; later releases do not repeat it",
-      splitCommand
+      'for a program\'s folder: a command in quotes that converts the data before the new release starts; later releases do not repeat it. In a repair, "none" runs no migration, and 2=<command> or 2=none applies only to the peers that run version 2',
+      collectMigration
     )
   return addRepairOptions(addProgramOptions(command, 'as before'))
+}
+
+function collectMigration(text: string, earlier: readonly Migration[] = []): readonly Migration[] {
+  const [, from, words = ''] = /^(?:(\d+)=)?(.*)$/s.exec(text) ?? []
+  const command = words === 'none' ? undefined : splitCommand(words)
+  return [...earlier, { from: from === undefined ? undefined : Number(from), command }]
 }
 
 function sourcesOf([first, ...rest]: Words, options: SourceOptions, io: Io) {
@@ -105,6 +111,6 @@ function sourcesOf([first, ...rest]: Words, options: SourceOptions, io: Io) {
   const [modules, run, name] = isFolderOrArchive(path)
     ? [[first], rest, parse(path).base.replace(archiveSuffix, '')]
     : [[first, ...rest], [], parse(path).name]
-  const program = { ...programSettingsOf(options, run), ...defined({ migrate: options.migrate }) }
+  const program = programSettingsOf(options, run)
   return { modules, title: options.title ?? name, program }
 }

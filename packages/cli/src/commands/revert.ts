@@ -14,9 +14,10 @@ import { addReleaseOptions, type ReleaseOptions } from '../options/upgrade.js'
 import { releaseUpgrade, type OpenedOptions } from '../signing/release-upgrade.js'
 import { signAndPublish, type MakeProposal } from '../signing/sign-and-publish.js'
 import { withKeystore } from '../trust/keystore.js'
-import { haltOf, livePeersOf, pollStatus } from '../trust/roll-out.js'
+import { pollStatus } from '../trust/follow-roll-out.js'
+import { haltOf, isReverted, livePeersOf, revertMark } from '../trust/roll-out.js'
 
-type Options = OpenedOptions & { readonly reason: string; readonly on?: Way }
+type Options = OpenedOptions & { readonly reason?: string; readonly on?: Way }
 
 export function addRevert(program: Command): void {
   const command = program
@@ -24,7 +25,7 @@ export function addRevert(program: Command): void {
     .description(
       "Halts the service's newest release, so that peers on trial roll back. If a peer has committed the release, the command also publishes the previous code as a repair, and follows its roll-out. It takes that code from your peer, so you need no old source. If the release has changed the layout of the state, committed peers go back by its reverse transform or its twin. Without either, a program needs --on, and for a class the command says what to write. A program's layout counts as changed unless it was released with --back exact."
     )
-    .option('--reason <text>', 'your reason, shown to all operators', 'reverted by its authors')
+    .option('--reason <text>', 'your reason, shown to all operators')
     .addOption(
       new Option(
         '--on <data>',
@@ -62,6 +63,8 @@ async function revert(options: Options, io: Io): Promise<void> {
   if (result.outcome === 'publish')
     return releaseUpgrade(await proposeDraft(result.draft, view.trust), view, options, io)
   if (result.outcome === 'done') {
+    // An ordinary halt would let the next release inherit from the version.
+    if (haltOf(status, version) !== undefined && !isReverted(status, version)) await halt(log, version, options, io)
     const words = `No known peer has committed version ${version}, so the halt is enough. The next release supersedes it.`
     return io.result({ reverted: version, done: true }, () => words)
   }
@@ -78,8 +81,9 @@ async function halt(log: VersionLog, version: number, options: Options, io: Io):
   const { classes } = entryOf(log, version).descriptor
   // Only a future simulation object runs the release's code before the upgrade.
   const unload = classes.some(each => each.future !== undefined)
+  const reason = options.reason === undefined ? revertMark : `${revertMark}: ${options.reason}`
   const make: MakeProposal = async init => {
-    const order = orderFor(init.trusted, { version, order: 'halt', reason: options.reason, unload, nowMs: init.nowMs })
+    const order = orderFor(init.trusted, { version, order: 'halt', reason, unload, nowMs: init.nowMs })
     return propose('halt', { orders: [order] }, init)
   }
   if (options.dryRun !== true) await mkdir(resolve(io.cwd, options.out), { recursive: true })

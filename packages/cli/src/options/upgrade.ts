@@ -123,7 +123,7 @@ export function addRepairOptions(command: Command): Command {
   return command
     .option(
       '--supersedes <version>',
-      'replace this bad version and all later versions, so that peers skip them; or "none" (default: the first version that has failed or is halted)',
+      'replace this bad version and all later versions, so that peers skip them; or "none" (default: the first version that is halted, or has failed or is in doubt and was not resumed)',
       text => (text === 'none' ? text : parseVersion(text))
     )
     .option(

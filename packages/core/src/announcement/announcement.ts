@@ -49,7 +49,7 @@ const waitSchema = z.object({
 const progressSchema = z.object({
   version: versionNumber,
   phase: z.enum(phases),
-  /** Set if the version has failed, but the peer still runs it: its trial has failed, or it is committed and keeps crashing or fails its calls. */
+  /** Set if the version has failed, although its phase does not say so: the peer still runs it, or keeps trying to start it. */
   hasFailed: z.literal(true).optional(),
   /** For a failure or a doubt: the id of the newest signed resume order that the peer had applied before the version failed (§1). */
   afterResume: z.string().max(80).optional(),
@@ -68,6 +68,8 @@ const pendingSchema = progressSchema.extend({
   failsCalls: z.literal(true).optional(),
   /** Set if the peer cannot go on for a reason of its own, such as a hold or a full disk. Other peers do not wait for it. */
   isBlocked: z.literal(true).optional(),
+  /** The kind of the wait, if it needs a person; see `remedyWords`. */
+  needs: z.string().max(40).optional(),
   /** The evidence, if the rehearsal or the trial is in doubt. */
   doubt: z.string().max(300).optional(),
   /** The machine-readable reason why the upgrade is delayed. */
@@ -236,6 +238,7 @@ export function decisivePartOf(progress: Announcement['versions'][number]): read
     isExcused,
     isBlocked,
     pausedByOf(progress),
+    progress.needs,
     progress.doubt !== undefined
   ]
 }

@@ -211,6 +211,12 @@ function awaitsVerdict(signals: CallSignals, policy: HealthPolicy, elapsedMs: nu
   return looksBad && (errors >= errorsMin || elapsedMs < suspectMsMax)
 }
 
+/** Whether so many calls of a trial have failed that it waits for more calls or an approval, however long that takes. */
+export function hasErrorsWithoutVerdict(watch: TrialWatch, policy: HealthPolicy): boolean {
+  if (policy.off || watch.approved || watch.failure !== undefined) return false
+  return [watch, watch.outgoing].some(signals => awaitsVerdict(signals, policy, Infinity))
+}
+
 function missingCalls(watch: TrialWatch, policy: HealthPolicy, elapsedMs: number): string | undefined {
   // The text omits live call counts, because each change would trigger a new announcement.
   const tooFew = 'calls have failed, but too few for a verdict: waiting for more calls or `instar peer approve`'

@@ -1,6 +1,6 @@
 import { desiredGoal } from './goal.js'
 import type { Goal } from '../state/host-state.js'
-import { isSwitching, type Phase } from '../phase.js'
+import { isStopped, isSwitching, type Phase } from '../phase.js'
 import type { PeerState } from '../state/state.js'
 import { lastCrashIsOver, loopFrom, restartLoopOf } from '../health/crashes.js'
 import { setPhase, wakeAtMono, type Turn } from '../state/turn.js'
@@ -22,6 +22,14 @@ export function watchCrashLoop(turn: Turn): void {
  */
 export function isLooping({ state, now }: Turn): boolean {
   return restartLoopOf(state, now.monoMs) !== undefined
+}
+
+/**
+ * Whether a version does not start, and the old version no longer starts either. The cause may be the machine, so the peer keeps trying
+ * both. It may also be the version, so the peer reports a failure meanwhile. That pauses the roll-out, and lets a repair supersede it.
+ */
+export function isDownWithOld({ host, versions }: Readonly<PeerState>, version: number): boolean {
+  return host.downSince === version && !isStopped(versions.get(version)?.phase ?? 'superseded')
 }
 
 /** Returns the versions that the host must serve now. During a crash loop, versions above the running one are left out. */

@@ -23,6 +23,8 @@ import { crashLoopOf, crashLoopWords } from '../health/crashes.js'
 import type { Turn } from '../state/turn.js'
 import { doubtOf } from '../hosting/in-doubt.js'
 import { badVerdictOf, untestedVersionOf } from '../hosting/judged-version.js'
+import { isDownWithOld } from '../hosting/supervise.js'
+import { personNeededFor } from './needs-person.js'
 import { announcedUpdates } from './update/update-progress.js'
 import { ownWords, wholeWords, inSentence } from '../reason.js'
 
@@ -161,9 +163,10 @@ function unsettled(state: PeerState, now: Now, show: ShowWords): Announcement['v
       .filter(({ version }) => !(walk?.isBegun === true && version > walk.from && version < walk.to))
       .sort((a, b) => a.version - b.version)
       .slice(0, versionsMax)
-      .map(({ version, phase, reason, cause, wait, trial, rehearsal }) => {
+      .map(progress => {
+        const { version, phase, reason, cause, wait, trial, rehearsal } = progress
         const doubt = doubtOf({ phase, trial, rehearsal })
-        const hasFailed = trial?.failure !== undefined || undefined
+        const hasFailed = trial?.failure !== undefined || isDownWithOld(state, version) || undefined
         const text =
           reason ??
           (reportsFailure({ phase, hasFailed })
@@ -179,7 +182,7 @@ function unsettled(state: PeerState, now: Now, show: ShowWords): Announcement['v
           chainId: chainIdPrefix(state.log, version) ?? '',
           phase,
           ...explanationOf(show, text, doubt),
-          ...defined({ wait, isBlocked, hasFailed }),
+          ...defined({ wait, isBlocked, hasFailed, needs: personNeededFor(state, progress, now) }),
           ...(reportsTrouble({ phase, hasFailed, doubt }) &&
             resumeMarksOf(state, version, hasFailed ? undefined : trial?.doubt))
         }

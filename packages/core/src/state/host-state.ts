@@ -58,6 +58,8 @@ export interface HostState extends CrashCounts {
   upMonoMs: number
   /** Since when a program may try to come up without blame. Undefined once it has come up; see `isStillStarting`. */
   startingMonoMs: number | undefined
+  /** The version after whose failed start the old version did not start either. Cleared when any version has started. */
+  downSince: number | undefined
   /** Crashes since the start of the peer. */
   crashes: number
   retryMonoMs: number
@@ -81,6 +83,7 @@ export function createHostState(): HostState {
     suspect: undefined,
     upMonoMs: 0,
     startingMonoMs: undefined,
+    downSince: undefined,
     crashes: 0,
     objectCrashes: [],
     loopCrashes: 0,

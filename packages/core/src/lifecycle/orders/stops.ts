@@ -1,6 +1,7 @@
 import { chainIdPrefix } from '../../version-log/version-log.js'
 import type { JournalEntry } from '../../state/journal-entries.js'
 import { resumeMarksOf } from '../../gates/failures.js'
+import { isDownWithOld } from '../../hosting/supervise.js'
 import { crashLoopOf } from '../../health/crashes.js'
 import type { Now } from '../../now.js'
 import { conflictAt, divergedAt, startAgain, stopWork } from '../../state/history.js'
@@ -147,6 +148,7 @@ export function foldResumed(state: PeerState, entry: Extract<JournalEntry, { typ
 }
 
 function hasFailedHere({ state, now }: Turn, version: number): boolean {
+  if (isDownWithOld(state, version)) return true
   if (version === state.running && crashLoopOf(state, now.monoMs) !== undefined) return true
   if (badVerdictOf(state)?.version === version) return true
   const { phase = 'known', cause, trial } = installationOf(state, version) ?? {}

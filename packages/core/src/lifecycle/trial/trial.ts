@@ -214,6 +214,7 @@ export function maybeReturnToTrial(turn: Turn): boolean {
   Object.assign(progress, { trial, cause: undefined, watchedMonoMs: now.monoMs })
   note(turn, state.running, compactTrial(trial, now))
   state.host.startingMonoMs = now.monoMs
+  state.host.downSince = state.running
   return true
 }
 

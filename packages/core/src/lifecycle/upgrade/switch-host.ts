@@ -194,7 +194,7 @@ export function switched(turn: Turn, outcome: SwitchOutcome): void {
       restartStablePeriod(turn)
       host.failures = 0
     }
-    host.startingMonoMs = undefined
+    host.startingMonoMs = host.downSince = undefined
     for (const version of state.foreign) if (version > switching.goal.high) state.foreign.delete(version)
     if (!host.began) turn.entries.push({ type: 'began' })
     host.began = true
@@ -239,7 +239,10 @@ function switchFailed(
     else if (walk !== undefined && switching.isCancelled) abortWalk(turn, walk)
     else if (walk !== undefined) walkFailed(turn, walk, outcome.step)
     else if (switching.isCancelled) setPhase(turn, version, 'introduced')
-    else upgradeFailed(turn, version, failsWithOld(state, switching.plan) ? excused(outcome) : outcome)
+    else if (failsWithOld(state, switching.plan)) {
+      if (outcome.transient !== true) host.downSince = version
+      upgradeFailed(turn, version, excused(outcome))
+    } else upgradeFailed(turn, version, outcome)
   } else if (switching.isCancelled) {
     // The phase needs no update here: the halt or failure that cancelled the switch has already set it.
   } else if (purpose === 'introduce' && version !== undefined && isComplete(turn, switching.plan)) {

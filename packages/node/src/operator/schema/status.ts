@@ -51,7 +51,18 @@ const doubt = z
   .optional()
   .describe('The evidence, if the rehearsal or trial is in doubt and the peer asks its operator.')
 
+/** What a peer announces about a version, besides its phase and its reason. */
+const marks = {
+  hasFailed: z
+    .literal(true)
+    .optional()
+    .describe('Set if the version has failed, but the peer keeps running or trying it.'),
+  isExcused: z.literal(true).optional().describe('Set if a signed resume covers the failure or the doubt.'),
+  needs: z.string().optional().describe('The kind of the wait, such as `config`, if it does not end without a person.')
+}
+
 const versionStatusSchema = z.object({
+  ...marks,
   version,
   title: z.string(),
   phase: z.enum(phases),
@@ -254,7 +265,7 @@ export const neighbourStatusSchema = z.object({
         .literal(true)
         .optional()
         .describe('Set if the failure is a bad verdict on the calls after the commit.'),
-      hasFailed: z.literal(true).optional().describe('Set if the version has failed, but the peer keeps running it.')
+      ...marks
     })
   ),
   lastHeardMs: z.number().describe('How long the peer has been silent, in milliseconds. 0 while it is up.'),

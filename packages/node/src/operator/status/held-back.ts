@@ -8,6 +8,7 @@ import {
   type PeerWait,
   firstOf,
   namePeers,
+  remedyWords,
   supersederOf,
   firstClosed,
   haltOrForkOf,
@@ -37,6 +38,7 @@ export function heldBackProblems(state: Readonly<PeerState>, now: Now): string[]
   return [
     ...versions.flatMap(progress => inDoubt(state, progress)),
     ...badVerdict(state),
+    ...versions.flatMap(progress => waitsForPerson(state, progress)),
     ...versions.flatMap(progress => stoppedByPeers(state, progress, now)),
     ...state.log
       .slice(Math.max(0, state.running - 1))
@@ -73,6 +75,17 @@ export function stuckPeerProblems(state: Readonly<PeerState>, now: Now, waits: r
     const { reason } = state.roster.get(peer)?.announcement.versions.find(each => each.reason !== undefined) ?? {}
     return `Version ${version} waits here for ${namePeers(stuck.map(each => each.peer))}, where it makes no progress: ${announcedClause(reason)}. Run \`instar why\` there.`
   })
+}
+
+/** The kinds of wait that need a person, and for which the status has no problem with more details. */
+const plainWaits: ReadonlySet<string> = new Set(['rehearsal', 'schedule', 'pause', 'window', 'verdict'])
+
+function waitsForPerson({ announced }: Readonly<PeerState>, { version, reason }: VersionProgress): string[] {
+  const { needs = '' } = announced?.versions.find(each => each.version === version) ?? {}
+  if (!plainWaits.has(needs)) return []
+  return [
+    `Version ${version} waits here: ${toClause(wholeWords(reason) ?? 'no cause is known')}. ${remedyWords(needs, version)}.`
+  ]
 }
 
 function inDoubt(state: Readonly<PeerState>, progress: VersionProgress): string[] {

@@ -105,14 +105,10 @@ function waitedFor(
   return entry => awaited.has(entry.announcement.peer) || (isLate(entry.announcement) && isLive(entry))
 }
 
+type ShownVersion = Omit<Announcement['versions'][number], 'chainId'>
+
 /** Returns the versions that a peer announces. Its past failures are included as long as they can block an upgrade or a commit here. */
-function versionsShown(
-  { log, running }: Readonly<PeerState>,
-  announcement: Announcement
-): readonly Pick<
-  Announcement['versions'][number],
-  'version' | 'phase' | 'reason' | 'code' | 'hasFailed' | 'doubt' | 'failsCalls'
->[] {
+function versionsShown({ log, running }: Readonly<PeerState>, announcement: Announcement): readonly ShownVersion[] {
   const { pastFailures } = announcement
   const versions = announcedVersions(log, announcement)
   if (pastFailures === undefined) return versions
@@ -188,6 +184,17 @@ function briefly(peer: NeighbourStatus): NeighbourStatus {
   return { ...peer, versions }
 }
 
+/** Returns what an announced version says about failures and waits. A peer that has not heard of a resume still has its old report. */
+export function marksOf(
+  { resumed }: Readonly<PeerState>,
+  announced: ShownVersion
+): Pick<VersionStatus, 'hasFailed' | 'isExcused' | 'needs'> {
+  const { version, hasFailed, needs, doubt, afterResume } = announced
+  const isOld = resumed.has(version) && afterResume !== resumed.get(version)
+  const isExcused = announced.isExcused ?? ((isOld && (reportsFailure(announced) || doubt !== undefined)) || undefined)
+  return defined({ hasFailed, isExcused, needs })
+}
+
 function neighbourStatus(
   state: Readonly<PeerState>,
   entry: RosterEntry,
@@ -209,13 +216,10 @@ function neighbourStatus(
     ...runsShown(state.log, announcement.running.version, announcement.instar),
     floor: announcement.floor,
     ...defined({ served: announcement.served, untested: announcement.untested }),
-    versions: versionsShown(state, announcement).map(
-      ({ version, phase, reason, code, hasFailed, doubt, failsCalls }) => ({
-        version,
-        phase,
-        ...defined({ reason, code, hasFailed, doubt, failsCalls })
-      })
-    ),
+    versions: versionsShown(state, announcement).map(each => {
+      const { version, phase, reason, code, doubt, failsCalls } = each
+      return { version, phase, ...defined({ reason, code, doubt, failsCalls }), ...marksOf(state, each) }
+    }),
     lastHeardMs: silentForMs(entry, now.monoMs),
     reachable: isLive(entry),
     connected: contacts.connected.has(announcement.peer),

@@ -54,7 +54,7 @@ import type {
 import type { CallRecord } from '../../calls/rpc/call-record.js'
 import { groupProblems, limitsOf } from './group-status.js'
 import { bundleProblems, heldBackProblems, stuckPeerProblems } from './held-back.js'
-import { surveyPeers } from './known-peers.js'
+import { marksOf, surveyPeers } from './known-peers.js'
 import { silenceProblems } from './silent-peers.js'
 import type { StateRehearsals } from '../../engine/state-rehearsals.js'
 import { neededVersions } from './needed-versions.js'
@@ -175,6 +175,7 @@ function versionStatus(
   const trial = trialReport(state, version, now.monoMs)
   const { phase, reason } = shownPhase(state, progress)
   const { passed } = progress.rehearsal
+  const announced = state.announced?.versions.find(each => each.version === version)
   return {
     version,
     title: entryOf(state.log, version).descriptor.title,
@@ -185,6 +186,7 @@ function versionStatus(
       doubt: wholeWords(doubtOf(progress)),
       instar: updateAt(state.log, version)?.release
     }),
+    ...(announced && marksOf(state, announced)),
     since: new Date(progress.sinceWallMs).toISOString(),
     held: progress.held || effectivePolicy(state).hold !== false,
     ...defined({ progress: shown, trial: trial && toTrialStatus(trial), lastPauseMs: pause }),

@@ -1,0 +1,152 @@
+// Says when `instar release` stops following a roll-out, and what it advises then (promises B and C). Nothing here does I/O.
+import {
+  announcedCodeOf,
+  entryOf,
+  isRevertibleToSnapshot,
+  occupiesLimit,
+  remedyWords,
+  shortPeer,
+  supersederOf,
+  toClause,
+  updateAt,
+  type Descriptor,
+  type VersionLog
+} from '@instar/core'
+import type { PeerStatus } from '@instar/node/control'
+import {
+  doubtAt,
+  failureAt,
+  haltOf,
+  isRollingBack,
+  isWithoutUpgrade,
+  livePeersOf,
+  type PeerProgress
+} from './roll-out.js'
+
+/** Why a roll-out cannot finish without a person. `error` is a sentence without a full stop, and `next` has the remedy. */
+export interface Obstacle {
+  readonly peer?: string
+  /** The version that has failed or is in doubt at that peer. */
+  readonly version?: number
+  readonly error: string
+  readonly next: string
+  /** The obstacle must last for this many times `--timeout`, because it may end by itself. */
+  readonly patience: number
+  /** Set if other peers can go on. The command then follows them first. */
+  readonly isLocal?: boolean
+}
+
+/** Returns the live peers that have not committed a version, or at which it has failed since. */
+export function pendingPeersOf(status: PeerStatus, version: number): readonly PeerProgress[] {
+  return livePeersOf(status).filter(each => each.floor < version || failureAt(each, version) !== undefined)
+}
+
+/** With the default timeout, this is long enough for the next wave to pass over a blocked peer. */
+const longPatience = 3
+
+/** Returns what keeps the last version of the log from reaching all live peers, if a person must act. */
+export function obstacleOf(log: VersionLog, status: PeerStatus): Obstacle | undefined {
+  const version = log.length
+  const pending = pendingPeersOf(status, version)
+  if (pending.length === 0) return undefined
+  const fork = status.trust.forks.find(each => each <= version)
+  if (fork !== undefined) {
+    const next = 'No peer upgrades until the holders of the root keys choose one with instar network resolve.'
+    return { error: `Version ${fork} is forked: two releases were signed with this number`, next, patience: 0 }
+  }
+  const isSuperseded = (at: PeerProgress) =>
+    at.versions.some(each => each.version === version && each.phase === 'superseded')
+  if (status.newest > version && pending.some(isSuperseded))
+    return { error: `A later version supersedes version ${version}`, next: 'See instar status newest.', patience: 0 }
+  const found = pending.map(at => obstacleAt(log, status, at))
+  const obstacles = found.filter(each => each !== undefined).sort((a, b) => a.patience - b.patience)
+  const others = pending.filter((_, i) => found[i] === undefined)
+  const [first] = obstacles
+  const stopsAll = obstacles.find(each => each.isLocal !== true)
+  if (stopsAll !== undefined || first === undefined || others.some(isBusy)) return stopsAll
+  return others.length === 0 ? first : { ...first, patience: longPatience }
+}
+
+function isBusy({ versions }: PeerProgress): boolean {
+  return versions.some(({ phase }) => occupiesLimit(phase) || phase === 'introducing' || phase === 'probation')
+}
+
+/** Goes through the versions that a peer must still pass, and returns the first obstacle. */
+function obstacleAt(log: VersionLog, status: PeerStatus, at: PeerProgress): Obstacle | undefined {
+  const { peer, floor, versions } = at
+  const repair = `Release a fix with instar release${otherWayBack(entryOf(log, log.length).descriptor)}.`
+  const patience = versions.some(each => each.phase === 'rollingBack') ? 1 : 0
+  for (const { version } of log.slice(Math.min(floor, log.length - 1))) {
+    if (supersederOf(log, version) !== undefined || updateAt(log, version) !== undefined) continue
+    const halt = haltOf(status, version)
+    if (halt !== undefined) return { peer, error: halt, next: repair, patience }
+    const there = versions.find(each => each.version === version)
+    const trouble = failureObstacle(at, version, repair, patience) ?? doubtObstacle(at, version, repair)
+    if (trouble !== undefined && (there?.isExcused === true || version < log.length))
+      return { ...trouble, isLocal: true, next: `${skipAdvice(at, version)} ${nextAt(at, version)}` }
+    if (trouble !== undefined) return trouble
+    if (isWithoutUpgrade(log, at, version)) return isRollingBack(at) ? undefined : leftBehind(log, at, version)
+    if (there?.needs === undefined) continue
+    const error = `Version ${version} waits at peer ${shortPeer(peer)}: ${toClause(there.reason ?? 'no cause is known')}`
+    const next = `${remedyWords(there.needs, version).replaceAll('`', '')}. The roll-out then continues.`
+    return { peer, error, next, patience: longPatience, isLocal: true }
+  }
+  return undefined
+}
+
+function skipAdvice({ running }: PeerProgress, version: number): string {
+  const from = running < version ? '' : ` --from ${running}=<module or folder>`
+  return `To let the peer skip version ${version}, release again with --supersedes ${version}${from}.`
+}
+
+function nextAt(at: PeerProgress, version: number): string {
+  return failureAt(at, version) === undefined
+    ? `If the version is sound, run instar peer approve ${version} there.`
+    : `To try it again, run instar resume --local ${version} there.`
+}
+
+function failureObstacle(at: PeerProgress, version: number, next: string, patience: number): Obstacle | undefined {
+  const error = failureAt(at, version)
+  if (error === undefined) return undefined
+  // A peer whose old version does not start either keeps trying, because a server may be down.
+  const isRetried = at.versions.some(each => each.version === version && each.phase === 'waiting')
+  return { peer: at.peer, version, error, next, patience: isRetried ? 1 : patience }
+}
+
+function doubtObstacle(at: PeerProgress, version: number, repair: string): Obstacle | undefined {
+  const error = doubtAt(at, version)
+  if (error === undefined) return undefined
+  const approve = `run instar peer approve ${version} there`
+  const isTrial = at.running === version
+  const next = isTrial
+    ? `${repair} If the version is sound, ${approve}.`
+    : `Remove the cause and run instar peer rehearse at that peer. If only the isolation is the cause, ${approve}.`
+  // A trial can recover soon, for example when its caches are warm.
+  return { peer: at.peer, version, error, next, patience: isTrial ? 1 : 0 }
+}
+
+/** Describes a peer that runs a version from which `version` has no upgrade. Undefined while the peer waits for its operator. */
+function leftBehind(log: VersionLog, { peer, running, versions }: PeerProgress, version: number): Obstacle | undefined {
+  const { descriptor } = entryOf(log, version)
+  const back = versions.find(each => each.phase === 'rollingBack')
+  const there = back ?? versions.find(each => each.version === version)
+  const stays = `Peer ${shortPeer(peer)} stays at version ${running}`
+  const rest = { peer, patience: 1, isLocal: true }
+  if (descriptor.reverts === 'snapshot' && version === log.length) {
+    // An operator may take any time to approve, as with a manual schedule.
+    if (announcedCodeOf(there ?? {}) === 'approval') return undefined
+    const next = `Release a fix with instar release${otherWayBack(descriptor)}.`
+    return { ...rest, error: `${stays}: ${there?.reason ?? 'it has not answered'}`, next }
+  }
+  return {
+    ...rest,
+    error: `${stays}: ${back?.reason ?? `version ${version} has no upgrade from it`}`,
+    next: `If its operator's policy does not delay it, write an upgrade from version ${running}, and run instar release <module> --supersedes ${running} --from ${running}=<upgrade>.`
+  }
+}
+
+function otherWayBack({ reverts, classes }: Descriptor): string {
+  if (reverts === undefined) return ', or take the version back with instar revert'
+  if (!classes.some(isRevertibleToSnapshot)) return ''
+  return `, or try instar revert --on ${reverts === 'snapshot' ? 'current' : 'snapshot'}`
+}

@@ -1,0 +1,108 @@
+// No wait is silent (promise C). A wait ends by itself, or an operator or a schedule has chosen it, or it needs a person. This file lists
+// the waits of the third kind. The peer announces them, its status reports them, and `instar release` ends by naming them.
+//
+// A halt, a fork, a doubt and a failure at this peer are not listed, because announcements already show them.
+import { limitGate } from '../gates/limit-gate.js'
+import { isPaused } from '../gates/pause.js'
+import { contactGate, downtimeGate, policyGate, scheduleOf } from '../gates/schedule-gate.js'
+import { healthGate } from '../gates/health-gate.js'
+import { hasErrorsWithoutVerdict } from '../health/judge.js'
+import { nextVersion } from '../hosting/goal.js'
+import { bundlesToRun, refusedProgram } from '../hosting/programs.js'
+import { canRun } from '../descriptor/runtime.js'
+import type { Now } from '../now.js'
+import { isFailurePhase, isStopped, isSwitching } from '../phase.js'
+import { isLive } from '../roster/entry.js'
+import { trialPolicy } from '../state/policy.js'
+import type { PeerState, VersionProgress } from '../state/state.js'
+import { entryOf, upgradeAt } from '../version-log/version-log.js'
+
+/** What a person can do about each kind of wait. Each text is a sentence without a full stop, for the operator of the waiting peer. */
+const remedies = {
+  trust: () => 'Renew the trust documents with `instar network renew`',
+  failures: (version: number) => `Release a repair, or go on with \`instar resume ${version}\``,
+  documents: () => 'Connect the peer to a member that has the newest trust documents',
+  contact: (version: number) => `Connect the peer to another member, or run \`instar peer approve ${version} --now\``,
+  machine: () => 'Give the machine what it lacks',
+  config: () => 'Set the values with `instar service config --set`',
+  download: (version: number) =>
+    `Give the code of version ${version} to the peer with \`instar peer add-bundle <path>\``,
+  rehearsal: () => 'Remove the cause; the peer then tries again by itself',
+  attempt: () => 'Remove the cause, or release a repair; the peer keeps trying',
+  schedule: (version: number) =>
+    `Release a repair with another schedule, or run \`instar peer approve ${version} --now\``,
+  pause: (version: number) => `Allow the pause with \`instar peer approve ${version}\``,
+  window: () => 'Set other windows with `instar peer policy windows`',
+  group: () => 'Bring the missing members of its group back, or take them out with `instar member group`',
+  verdict: (version: number) =>
+    `Keep the version with \`instar peer approve ${version}\`, or roll it back with \`instar halt --local ${version}\``
+} satisfies Record<string, (version: number) => string>
+
+/** The kind of a wait that needs a person. */
+export type PersonNeeded = keyof typeof remedies
+
+/** Returns the remedy for an announced kind of wait. A later release may announce a kind that this one does not know. */
+export function remedyWords(kind: string, version: number): string {
+  return Object.hasOwn(remedies, kind) ? remedies[kind as PersonNeeded](version) : 'Run `instar status` for the remedy'
+}
+
+/** Returns why the trial or the next version of this peer cannot go on without a person. Undefined for any other version. */
+export function personNeededFor(state: PeerState, progress: VersionProgress, now: Now): PersonNeeded | undefined {
+  const { version, phase, trial } = progress
+  if (phase === 'trial' && trial !== undefined)
+    return (
+      neededByNetwork(state, progress, now) ??
+      neededByHost(state) ??
+      (hasErrorsWithoutVerdict(trial, trialPolicy(state, version)) ? 'verdict' : undefined)
+    )
+  if (version !== nextVersion(state) || isStopped(phase) || isFailurePhase(phase) || isSwitching(phase))
+    return undefined
+  return (
+    neededByMachine(state, progress, now) ?? neededByNetwork(state, progress, now) ?? neededByGate(state, progress, now)
+  )
+}
+
+function neededByNetwork(state: PeerState, progress: VersionProgress, now: Now): PersonNeeded | undefined {
+  if (now.wallMs >= state.freshUntilMs) return 'trust'
+  if (isPaused(state, progress, now)) return 'failures'
+  return healthGate(state, progress.version, now).open ? undefined : 'documents'
+}
+
+function neededByHost({ host }: PeerState): PersonNeeded | undefined {
+  return host.status === 'down' && host.failures > 1 ? 'attempt' : undefined
+}
+
+/** A download ends after 20 seconds without a byte. So one that has run for longer than this is making progress. */
+const stalledDownloadMs = 25_000
+
+/** One failed attempt needs no person, because the peer retries. */
+function neededByMachine(state: PeerState, progress: VersionProgress, now: Now): PersonNeeded | undefined {
+  const { log, lineage, config, bundles } = state
+  const { version, phase, attempt, rehearsal } = progress
+  const canRunHere = canRun(entryOf(log, version).descriptor.runtime, config.instar)
+  if (!canRunHere || progress.lack !== undefined || refusedProgram(state)?.version === version) return 'machine'
+  if (progress.neededConfig !== undefined) return 'config'
+  const upgrade = lineage && upgradeAt(log, lineage, version)
+  const downloads = (upgrade === undefined ? [] : bundlesToRun(config, upgrade)).flatMap(id => bundles.get(id) ?? [])
+  if (downloads.some(each => each.attempt > 1 && now.monoMs < each.retryMonoMs + stalledDownloadMs)) return 'download'
+  if ((phase === 'rehearsing' && attempt > 1) || (rehearsal.cause !== undefined && rehearsal.attempt > 1))
+    return 'rehearsal'
+  return attempt > 1 ? 'attempt' : neededByHost(state)
+}
+
+function neededByGate(state: PeerState, progress: VersionProgress, now: Now): PersonNeeded | undefined {
+  const { version, phase } = progress
+  const schedule = scheduleOf(state, version)
+  if (schedule === undefined || (phase !== 'introduced' && phase !== 'waiting')) return undefined
+  const policy = policyGate(state, progress, schedule, now)
+  if (!policy.open) return policy.cause.kind === 'time' && policy.cause.untilMs === undefined ? 'window' : undefined
+  if (!downtimeGate(state, progress).open) return 'pause'
+  if (!contactGate(state, progress, now).open) return 'contact'
+  if ((progress.schedule?.failuresCount ?? 0) > 1) return 'schedule'
+  const limit = limitGate(state, version, now)
+  const isMissing = (peer: string): boolean => {
+    const entry = state.roster.get(peer)
+    return entry === undefined || !isLive(entry) || entry.announcement.slot?.standing === 'behind'
+  }
+  return !limit.open && [...limit.waitsFor].some(isMissing) ? 'group' : undefined
+}
