@@ -4,6 +4,7 @@ import type { BuiltClass } from '../../packages/cli/src/authoring/build-class.js
 import { draftRelease, type Source } from '../../packages/cli/src/authoring/draft-release.js'
 import { draftRevert, revertTargetOf, type Way } from '../../packages/cli/src/authoring/draft-revert.js'
 import type { Knowledge, ReleaseTerms } from '../../packages/cli/src/authoring/draft-upgrade.js'
+import { contractHash } from '../../packages/cli/src/authoring/link-contracts.js'
 import type { Migration } from '../../packages/cli/src/authoring/migrations.js'
 import { haltOf, revertMark } from '../../packages/cli/src/trust/roll-out.js'
 import { classUpgrade, descriptor } from '../../packages/core/test/descriptors.js'
@@ -61,7 +62,7 @@ export class Author {
     const program = { files: { any: files }, run, ready: '/', config: [] }
     const code = this.#isProgram ? ({ program, state: 'directory' } as const) : { bundle: files }
     this.#sources.set(1, { format: 0, run })
-    this.#world.sign(peer, descriptor([], { classes: [classUpgrade(1, code)] }))
+    this.#world.sign(peer, descriptor([], { classes: [classUpgrade(1, { ...code, contract: contractHash(contractOf(0)) })] }))
   }
 
   /** Whether a peer has all documents. A release at another peer would fork the version. */

@@ -97,7 +97,7 @@ export class Promises implements Observer {
           'A',
           `version ${version} runs "${program.run.join(' ')}", but its author saw "${run.join(' ')}"`
         )
-    const orders = this.#world.documents.filter(each => 'fact' in each)
+    const orders = this.#world.documents.filter(each => 'fact' in each).filter(each => (each.fact === 'halt' || each.fact === 'resume'))
     const isHalted = (bad: number) => orders.findLast(each => each.version === bad)?.fact === 'halt'
     if (!isChosen && supersedes.length > 0 && !supersedes.some(bad => this.#troubled.has(bad) || isHalted(bad)))
       throw new Breach('A', `version ${version} supersedes ${supersedes.join(' and ')}, which the authors have resumed`)
@@ -117,8 +117,7 @@ export class Promises implements Observer {
     if (code?.version !== host.plan!.object.version)
       throw new Breach('F', `peer ${peer.index} runs version ${host.plan!.object.version}, but says ${running.version}`)
     for (const { version, phase, instar } of versions) {
-      const isOver =
-        instar !== undefined && canRun(`>=${instar}`, config.instar) && peer.disk.launch?.trial === undefined
+      const isOver = canRun(`>=${instar ?? ''}`, peer.disk.launch?.trial?.previous ?? config.instar)
       if (instar !== undefined && isOver !== (phase === 'committed') && phase !== 'superseded')
         throw new Breach(
           'F',
