@@ -1,11 +1,17 @@
+import { once } from 'node:events'
+import { createServer } from 'node:net'
 import { instarVersion } from '@instar/core'
 import { expect, test } from 'vitest'
+import { fixtureModule } from '../fixtures/modules.js'
+import { createNetwork, network } from '../fixtures/network.js'
 import {
   instarAt,
   laterRelease,
+  optedIn,
   patiently,
   releaseUpdate,
   setFault,
+  signAt,
   startsAt,
   startUnderCalls,
   statusAt,
@@ -55,4 +61,44 @@ test('one peer tries a bad update of Instar and returns by itself, and all peers
   }
   await finish()
   await expect.poll(() => instarAt(first, 'status', '2'), patiently).toContain('is committed at all 3 peers')
+}, 900_000)
+
+test('a peer leaves an update that refuses its callers, and a committed one that no longer starts, and takes the repair', async () => {
+  const [next, repair] = [laterRelease(1), laterRelease(1, 1)]
+  const blocker = createServer().listen(0, '127.0.0.1')
+  await once(blocker, 'listening')
+  const { port } = blocker.address() as { port: number }
+  await once(blocker.close(), 'close')
+  await createNetwork({ classes: [fixtureModule('counter')] })
+  const words = [...optedIn, '--http', `${port}`, '--set', 'http.requireToken=true']
+  const peer = (await network.startPeers(['a'], { words }))[0]!
+
+  await setFault('candidate refuses callers')
+  await expect(releaseUpdate(peer, next)).rejects.toThrow('listener')
+  await untilAt(peer, instarVersion, 2, `rolledBack: its listener http://127.0.0.1:${port} failed the check`)
+  expect(await instarAt(peer, 'status')).toMatch(/^runs +v1 /m)
+  expect(await instarAt(peer, 'why')).toContain('It runs version 1;')
+  expect(JSON.parse(await instarAt(peer, 'status', '2', '--json'))).toMatchObject({ peers: [{ running: 1 }] })
+  await setFault('')
+  await instarAt(peer, 'resume', '--local', '2')
+  await untilAt(peer, next, 2, 'committed')
+  expect(await instarAt(peer, 'status')).toMatch(/^runs +v2 /m)
+
+  // A port that is taken says nothing about the release.
+  await peer.stop()
+  await once(blocker.listen(port, '127.0.0.1'), 'listening')
+  await expect(peer.start().finally(() => blocker.close())).rejects.toThrow(`${port}`)
+  await setFault('current crashes')
+  await peer.start()
+  expect((await startsAt(peer)).filter(each => each.startsWith('current'))).toHaveLength(3)
+  expect(await statusAt(peer)).toMatchObject({
+    instar: instarVersion,
+    problems: [expect.stringContaining('it was committed, but then failed to start twice')]
+  })
+
+  // The repair follows a halted version of the service, which the peer does not pass.
+  await signAt(peer, 'release', fixtureModule('counter'), '--schedule', 'manual', '--no-wait')
+  await signAt(peer, 'halt', '3')
+  await releaseUpdate(peer, repair)
+  await untilAt(peer, repair, 4, 'committed')
 }, 900_000)

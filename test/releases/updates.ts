@@ -35,6 +35,14 @@ const has = fault => fs.existsSync(home + '/fault') && fs.readFileSync(home + '/
 if (has('crashes')) throw new Error('a test has broken this release')
 if (has('hangs')) Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0)
 if (has('converts')) process.on('exit', () => fs.writeFileSync(process.argv.at(-1) + '/config.json', '{"novelty":1}'))
+if (has('refuses callers')) {
+  const { Server } = process.getBuiltinModule('http')
+  const { emit } = Server.prototype
+  Server.prototype.emit = function (event, request, response) {
+    if (event !== 'request' || request.url.startsWith('/v1/')) return emit.apply(this, arguments)
+    return response.writeHead(403).end()
+  }
+}
 if (has('is cut off')) {
   const { write } = net.Socket.prototype
   net.Socket.prototype.write = function (...given) {

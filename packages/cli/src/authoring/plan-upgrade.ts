@@ -21,6 +21,7 @@ import {
   placeOf,
   startOf,
   upgradeAt,
+  versionInUse,
   upgradeWords,
   type ClassUpgrade,
   type CodeRef,
@@ -218,7 +219,7 @@ function planPeer(peer: Known, log: VersionLog, { version, runtime, supersedes, 
     ...first.map(each => comesFirst(each, peer))
   ]
   const { peer: id, class: className, running } = peer
-  const place = { peer: id, class: className, running }
+  const place = { peer: id, class: className, running: versionInUse(log, running, peer.instar) }
   if (lineage !== undefined && lacksUpgrade(log, lineage, running, version)) {
     const servesAfter = [low, reverts === undefined ? running : version] as const
     const will = reverts === undefined ? 'stay' : 'revert'

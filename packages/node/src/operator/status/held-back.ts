@@ -129,7 +129,7 @@ function failedElsewhere(state: Readonly<PeerState>, version: number, now: Now):
 /** Reports a trial in doubt at other peers, while it holds the roll-out. */
 function inDoubtElsewhere(state: Readonly<PeerState>, version: number, now: Now): string[] {
   const isOver = supersederOf(state.log, version) !== undefined || haltOrForkOf(state, version) !== undefined
-  const peers = isOver ? [] : alarmingDoubts(state, version, now)
+  const peers = isOver || updateAt(state.log, version) !== undefined ? [] : alarmingDoubts(state, version, now)
   const [first] = firstOf(peers, 1)
   if (first === undefined) return []
   const announced = state.roster.get(first)?.announcement.versions.find(each => each.version === version)
