@@ -4,7 +4,7 @@ import { instarVersion } from '@instar/core'
 import { runInstar } from '@instar/local-network'
 import { expect, test } from 'vitest'
 import { fixtureModule } from '../fixtures/modules.js'
-import { network } from '../fixtures/network.js'
+import { createNetwork, network } from '../fixtures/network.js'
 import {
   archiveOf,
   instarAt,
@@ -174,3 +174,16 @@ test(
     expect(await readdir(join(b.dataDirectory, 'launcher'))).not.toContain('current')
   }
 )
+
+test("an update of Instar is judged by a program's check through the listener", { timeout }, async () => {
+  await createNetwork({ classes: [fixtureModule('diary/program-first')] })
+  const peer = network.addPeer('a')
+  await peer.start({ words: [...optedIn, '--allow-programs', '--http', '0', '--set', 'http.requireToken=true'] })
+  await peer.until('serves', ({ served }) => served !== undefined)
+  await setFault('candidate refuses callers')
+  await releaseUpdate(peer, next, '--no-wait')
+  await untilAt(peer, instarVersion, 2, 'failed the check: it answered with status 403')
+  await setFault('')
+  await instarAt(peer, 'resume', '--local', '2')
+  await untilAt(peer, next, 2, 'committed')
+})

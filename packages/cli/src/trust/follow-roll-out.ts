@@ -7,7 +7,7 @@ import type { Io } from '../io.js'
 import type { PeerOptions } from '../options/global.js'
 import { RollOutProgress } from '../output/roll-out-progress.js'
 import { obstacleOf, pendingPeersOf, type Obstacle } from './obstacle.js'
-import { admittedPeersOf, livePeersOf } from './roll-out.js'
+import { admittedPeersOf, doubtAt, livePeersOf } from './roll-out.js'
 
 /** Yields the status with all peers, again and again. The pause grows with the number of peers. */
 export async function* pollStatus(options: PeerOptions, io: Io): AsyncGenerator<PeerStatus> {
@@ -39,6 +39,7 @@ async function awaitUpdate(
   io: Io
 ): Promise<void> {
   const look = () => withPeer(options, io, client => Promise.all([client.rollOut(version), client.wholeStatus()]))
+  let undoubtedAtMs = io.now()
   for (;;) {
     const [rollOut, status] = await acrossRestarts(look, io)
     const { outcome, summary, states } = rollOut
@@ -46,11 +47,17 @@ async function awaitUpdate(
     progress.show({ ...rollOut, peers }, livePeersOf(status), io.now())
     const failed = peers.find(each => each.state === 'failed')
     const counts = { version, committed: states.committed, peers: peers.length }
-    if (failed !== undefined || outcome === 'stopped') {
+    // A trial can recover soon, so a doubt ends the command only after `--timeout`.
+    const doubt = livePeersOf(status)
+      .map(each => doubtAt(each, version))
+      .find(Boolean)
+    if (doubt === undefined) undoubtedAtMs = io.now()
+    if (failed !== undefined || outcome === 'stopped' || io.now() - undoubtedAtMs > options.timeout) {
       const error = failed
         ? `The update failed at peer ${shortPeer(failed.peer)}: ${toClause(failed.detail ?? '')}`
-        : toClause(summary)
-      const next = `Release another update, or go on with instar resume ${version}. Releases of the service do not wait for it.`
+        : (doubt ?? toClause(summary))
+      const goOn = failed === undefined && doubt !== undefined ? `peer approve ${version} there` : `resume ${version}`
+      const next = `Release another update, or go on with instar ${goOn}. Releases of the service do not wait for it.`
       progress.close()
       io.result({ ...counts, done: false, peer: failed?.peer, error, next })
       throw new CheckFailed(`${error}. ${next}`)
