@@ -562,7 +562,7 @@ describe.each([false, true])('a version that an idle peer has committed (compact
     report(peer, 'throws')
     rollOut.pass(pastDeadline)
     expect(rollOut.ran).toEqual([0, 1, 2])
-    expect(problemsAt(rollOut.line[9]!)).toContain('Version 2 has failed at')
+    expect(problemsAt(rollOut.line[9]!)).toMatch(/Version 2 has failed at .*`--supersedes 2`/)
     rollOut.simulation.publish(descriptor(peer.state.log, { classes: [classUpgrade(3, patch)] }))
     rollOut.pass(2 * pastDeadline)
     expect(rollOut.committed(3)).toBe(10)

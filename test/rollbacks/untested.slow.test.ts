@@ -52,7 +52,7 @@ test('an idle peer commits, says so, and reports the errors of later calls', { t
 test('a canary that refuses all calls holds the other peer past the deadline', { timeout: 120_000 }, async () => {
   const { author, peers } = await start(2)
   for (const peer of peers) await send(peer, 20, 200)
-  const terms = '--health idle-commit:1h --deadline 15s --deadline-spread 0s --timeout 1s'
+  const terms = '--health idle-commit:1h --deadline 20s --deadline-spread 0s --timeout 1s'
   const release = author.fail(1, `release refuses ${quickly} ${terms}`)
   const runs = () => Promise.all(peers.map(async peer => (await peer.status()).running.version))
   await expect.poll(runs, { timeout: 60_000 }).toContain(2)

@@ -121,8 +121,10 @@ function failedElsewhere(state: Readonly<PeerState>, version: number, now: Now):
   const [first] = firstOf(peers, 1)
   if (first === undefined) return []
   const announced = state.roster.get(first)?.announcement.versions.find(each => each.version === version)
+  // After a plain release, the waiting peers would still pass through a version that has only a bad verdict.
+  const repair = announced?.failsCalls === true ? `a repair with \`--supersedes ${version}\`` : 'a repair'
   return [
-    `Version ${version} has failed at ${namePeers(peers)}: ${announcedClause(announced?.reason)}. \`instar why\` there shows the whole error. Release a repair, run \`instar revert\`, or go on with \`instar resume ${version}\`. If the reports are false, ${revokeCommand(version, [...peers])} excludes all of them.`
+    `Version ${version} has failed at ${namePeers(peers)}: ${announcedClause(announced?.reason)}. \`instar why\` there shows the whole error. Release ${repair}, run \`instar revert\`, or go on with \`instar resume ${version}\`. If the reports are false, ${revokeCommand(version, [...peers])} excludes all of them.`
   ]
 }
 
