@@ -59,7 +59,7 @@ test.skipIf(release === instarVersion)(
     await current.create('one')
     await current.start('two', await sign('ticket'))
     await last.start(late, await sign('ticket'), optedIn)
-    const { peer: revoked } = await current.committed('two', 1)
+    const { peer: revoked } = await current.until('two', 'has joined', ({ joined }) => joined)
     await last.until(late, 'knows both members', ({ peerCounts }) => peerCounts.admitted === 2)
     await last.call(late, 'add', '7')
     await last.run(late, 'peer', 'stop')
