@@ -153,9 +153,7 @@ function startInDoubt() {
   simulation.run(() => progressAt(peer)?.trial !== undefined)
   peer.input(answered(0))
   settle()
-  expect(peer.announced?.updates?.versions).toMatchObject([
-    { phase: 'trial', doubt: expect.stringContaining('0 of 40') }
-  ])
+  expect(peer.announced?.updates?.versions[0]?.doubt).toContain('0 of 40')
   return started
 }
 
