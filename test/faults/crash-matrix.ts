@@ -6,6 +6,7 @@ import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { modules } from '../fixtures/faulty/modules.js'
 import { hostsOf, killNow } from '../fixtures/processes.js'
 import { createWitness, type Witness } from '../fixtures/witness.js'
+import { retryIfFailed } from './recover.js'
 
 /**
  * The steps of an upgrade, in order. The test kills the peer before or after each step. The list omits steps that would duplicate a kill
@@ -135,14 +136,19 @@ export function describeCrashes(stages: readonly string[], dying: readonly Dying
     })
     afterAll(() => network.stop())
 
-    /** Resolves when version 2 reaches this phase. Also puts the version on hold, so that the peer does not try the upgrade a second time. */
+    /** Resolves when version 2 reaches this phase. Also holds all upgrades that have not begun, so that the peer does not try the upgrade a second time. */
     async function reached(phase: string): Promise<void> {
       for await (const event of peer.control.events()) {
         if (event.type !== 'phase' || event.version !== 2) continue
         if (event.phase === phase) return
-        if (event.phase === 'preparing') await peer.control.hold(2)
+        if (event.phase === 'preparing') await peer.control.hold('all')
       }
       throw new Error(`it stopped before version 2 was ${phase}`)
+    }
+
+    async function goOn(): Promise<void> {
+      await retryIfFailed(peer)
+      await peer.control.changePolicy({ unset: ['hold'] })
     }
 
     it('while it introduces version 2 still serves version 1, and introduces version 2 when the operator resumes it', async () => {
@@ -154,11 +160,9 @@ export function describeCrashes(stages: readonly string[], dying: readonly Dying
       await peer.until('has its host again', ({ host }) => host.pid !== undefined)
       await witness.write(peer)
       await witness.checkAll(peer)
-      await peer.control.resume(2)
+      await retryIfFailed(peer)
       await peer.until('introduced it', ({ served }) => served?.[1] === 2)
       await witness.checkAll(peer)
-      await peer.control.hold(2)
-      await peer.control.resume('all')
     })
 
     it.each(stages.flatMap(stage => dying.map(who => ({ stage, who }))))(
@@ -167,12 +171,12 @@ export function describeCrashes(stages: readonly string[], dying: readonly Dying
         // If the last kill came too late, version 2 already runs. In this case, kill the processes that run version 2.
         if ((await peer.status()).running.version === 1) {
           const seen = reached(stage)
-          await peer.control.resume(2)
+          await goOn()
           await seen
         }
         const hosts = await hostsOf(peer.pid!)
         killNow(who === 'the new host dies' ? hosts.slice(-1) : hosts)
-        if (stage === 'preparing') await peer.control.hold(2)
+        if (stage === 'preparing') await peer.control.hold('all')
         if (who === 'the hosts and the peer die') {
           await peer.kill()
           await peer.start()
@@ -184,7 +188,7 @@ export function describeCrashes(stages: readonly string[], dying: readonly Dying
     )
 
     it('completes the upgrade in the end, with every acknowledged element', async () => {
-      await peer.control.resume(2)
+      await goOn()
       await peer.until('runs version 2', ({ running }) => running.version === 2)
       expect((await witness.checkAll(peer)).problems).toEqual([])
     })

@@ -10,7 +10,7 @@ import { needs } from '../fixtures/needs.js'
 import { mountSmallDisk } from '../fixtures/small-disk.js'
 import { reaches } from './moments.js'
 import { propose } from './proposed.js'
-import { recover, hasUpgraded, isServing, phaseOf, type Goal } from './recover.js'
+import { approveAgain, recover, hasUpgraded, isServing, phaseOf, type Goal } from './recover.js'
 import { rollBackFrom } from './windows.js'
 
 const diskMebibytes = 64
@@ -89,7 +89,7 @@ export function describeFullDisk(module: string, moments: readonly string[], bac
     async function publishAndApprove(): Promise<void> {
       if ((await peer.status()).newest < 2) await network.publish(peer, proposal)
       const known = await peer.until('can be approved', ({ newest }) => newest === 2)
-      if (!afterSwitch.has(phaseOf(known) ?? '')) await peer.control.approve(2)
+      if (!afterSwitch.has(phaseOf(known) ?? '')) await approveAgain(peer)
       if (!back) return
       const status = await peer.until('is on trial', each => afterSwitch.has(phaseOf(each) ?? '') && isServing(each))
       if (phaseOf(status) === 'trial') await rollBackFrom(peer).catch(() => undefined)

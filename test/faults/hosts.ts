@@ -6,7 +6,7 @@ import type { PeerStatus } from '@instar/node/control'
 import { afterAll, afterEach, beforeAll, expect } from 'vitest'
 import type { Callers } from '../fixtures/ledger/callers.js'
 import { keepAdding, type Steady } from './keep-adding.js'
-import { recover, hasUpgraded, isServing, phaseOf } from './recover.js'
+import { approveAgain, recover, hasUpgraded, isServing, phaseOf } from './recover.js'
 import { createStage, type Setting, type Stage } from './stage.js'
 
 const timing = {
@@ -89,8 +89,7 @@ export function useStage(from: Setting['from'], name: string, over: Partial<Sett
         await peer.until('rolled back', each => phaseOf(each) === 'rolledBack' && isServing(each), patienceMs)
         expect((await peer.status()).running.version).toBe(1)
       }
-      if (phaseOf(await peer.status()) === 'rolledBack') await peer.control.resume(2)
-      await peer.control.approve(2)
+      await approveAgain(peer)
       await recover(peer, hasUpgraded, planted)
       await load?.check(`${planted}, gone`)
       passed++

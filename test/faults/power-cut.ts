@@ -12,7 +12,7 @@ import { hostsOf, killNow } from '../fixtures/processes.js'
 import { mountLoopDisk } from './loop-disk.js'
 import { reaches } from './moments.js'
 import { propose } from './proposed.js'
-import { recover, hasUpgraded, isServing, phaseOf, type Goal } from './recover.js'
+import { approveAgain, recover, hasUpgraded, isServing, phaseOf, type Goal } from './recover.js'
 import { randomOf, seed } from './seed.js'
 import { rollBackFrom } from './windows.js'
 
@@ -105,7 +105,7 @@ export function describePowerCuts(
       if ((await peer.status()).newest < 2) await network.publish(peer, proposal)
       const known = await peer.until('can be approved', ({ newest }) => newest === 2)
       // Do not approve a version on trial, because the approval would commit it immediately.
-      if (!afterSwitch.has(phaseOf(known) ?? '')) await peer.control.approve(2)
+      if (!afterSwitch.has(phaseOf(known) ?? '')) await approveAgain(peer)
       if (!back) return
       const status = await peer.until('is on trial', each => afterSwitch.has(phaseOf(each) ?? '') && isServing(each))
       if (phaseOf(status) === 'trial') await rollBackFrom(peer).catch(() => undefined)

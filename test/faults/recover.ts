@@ -58,5 +58,19 @@ export async function recover(peer: LocalPeer, goal: Goal, where: string): Promi
   throw new Error(`${where}: it does not continue after these steps: ${took.join('; ')}`)
 }
 
+/** Resumes version 2 if it has failed at the peer. */
+export async function retryIfFailed(peer: LocalPeer): Promise<void> {
+  if (['introduceFailed', 'failed', 'rolledBack'].includes(phaseOf(await peer.status()) ?? ''))
+    await peer.control.resume(2)
+}
+
+/** Approves version 2 after a fault. The peer refuses that if an earlier approval has already taken it past the trial. */
+export async function approveAgain(peer: LocalPeer): Promise<void> {
+  await retryIfFailed(peer)
+  await peer.control.approve(2).catch((thrown: unknown) => {
+    if ((thrown as { code?: string }).code !== 'BadInput') throw thrown
+  })
+}
+
 /** Tells whether a problem in the status asks the operator to restart the peer. The peer solves all other problems without a restart. */
 export const asksForAStart = (problem: string): boolean => problem.includes('start the peer again')

@@ -8,7 +8,7 @@ import type { PeerStatus } from '@instar/node/control'
 import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest'
 import type { Callers } from '../fixtures/ledger/callers.js'
 import { keepAdding, type Steady } from './keep-adding.js'
-import { recover, hasUpgraded, isServing, phaseOf } from './recover.js'
+import { approveAgain, recover, hasUpgraded, isServing, phaseOf } from './recover.js'
 import { createStage, type Setting, type Stage } from './stage.js'
 
 const timing = { retryMinMs: 200, retryMaxMs: 30_000, stallMs: 3000, heapMiB: 96, memoryMiB: 512 }
@@ -72,8 +72,7 @@ function useStage(name: string, setting: Setting) {
       await peer.stop()
       await peer.start()
       load = keepAdding(peer, callers, { alsoNew: true })
-      if (phaseOf(await peer.status()) === 'rolledBack') await peer.control.resume(2)
-      await peer.control.approve(2)
+      await approveAgain(peer)
       await recover(peer, hasUpgraded, planted)
       await load.check(`${planted}, gone`)
       passed++

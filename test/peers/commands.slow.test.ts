@@ -164,14 +164,14 @@ const rows: readonly Row[] = [
   },
   { line: 'peer rehearse 2', before: reach('waiting'), effect: prints(/works on a copy/), refuses: [timeout] },
   { line: 'halt 2', kind: 'order', effect: isHalted, refuses: ['--version'] },
-  { line: 'resume 2 --local --json', code: 1, effect: prints(/still halted/) },
+  { line: 'resume 2 --local --json', code: 2, effect: prints(/cannot be resumed here: version 2 is halted/) },
   { line: 'resume 2', kind: 'order', effect: inStatus(/"halts":\[\]/) },
   {
     line: 'halt --local',
     effect: inStatus(/keeps its code out.*"held":true/),
     refuses: ['--wait 1s', '--number 9', '--reason x', '--keys keys']
   },
-  { line: 'resume 2 --local --json', code: 1, effect: prints(/still held/) },
+  { line: 'resume 2 --local --json', code: 2, effect: prints(/cannot be resumed here: .*on hold with all versions/) },
   { line: 'resume --local', effect: inStatus(/"held":false/) },
   {
     line: 'peer approve 2',

@@ -67,7 +67,7 @@ describe('peer restore', () => {
     const audit = join(peer.dataDirectory, 'audit')
     const lines = await Promise.all((await readdir(audit)).map(name => readFile(join(audit, name), 'utf8')))
     expect(lines.join('').match(/"event":"restored"/g)).toHaveLength(2)
-    expect(await instar('why', ...at)).toContain('Its operator has put all future versions on hold')
+    expect(await instar('why', ...at)).toContain('The next version will wait: an operator has put it on hold')
 
     expect(await instar('peer', 'gc', ...at)).toMatch(
       /^There is nothing to delete\.\nKept:\n {2}2 bundles, .*\n {2}state of version 1, left at .*until/

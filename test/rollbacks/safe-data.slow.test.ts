@@ -162,8 +162,12 @@ test(
     await reaches('rolledBack')
     expect(await read()).toBe('old new')
     await instar('peer', 'policy', 'highest-version', '1')
-    for (const text of [await plan(), await instar('resume', '--local', '2')])
-      expect(text).toContain('including the new fragile.index')
+    expect(await plan()).toContain('including the new fragile.index')
+    expect(await runInstar(['resume', '--local', '2', '--data', peer.dataDirectory])).toMatchObject({
+      code: 1,
+      out: expect.stringContaining('including the new fragile.index') as string,
+      err: expect.stringContaining('allows no version above 1') as string
+    })
     await peer.stop()
     await instar('peer', 'restore', '1', '--yes')
     await peer.start()

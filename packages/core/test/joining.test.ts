@@ -143,7 +143,7 @@ describe('a new peer', () => {
       const told = ahead.map(name => has(peer, name, 3))
       exchange(peer, told[0]!.peer, told)
       expect(peer.state.running).toBe(2)
-      expect(peer.state.versions.get(3)).toMatchObject({ held: true })
+      expect([...peer.state.holds.keys()]).toEqual([3])
     }
   })
 

@@ -53,6 +53,8 @@ class Storm {
     for (const peer of cluster.peers) cluster.deliver(peer, peer.announced!)
     cluster.pass(5000)
     for (const peer of cluster.peers) peer.trust({ fact: 'resume', version: 2, order: 'after the faults' })
+    for (const peer of cluster.peers)
+      if (peer.state.holds.has(2)) peer.input({ fact: 'operator', word: 'resume', version: 2 })
     cluster.finish()
   }
 

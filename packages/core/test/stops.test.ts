@@ -10,7 +10,7 @@ import {
 } from '../src/index.js'
 import { certificate, claim, hear } from './claims.js'
 import { classUpgrade, descriptor, repair, twinUpgrade, versions } from './descriptors.js'
-import { phaseOf } from './one-peer.js'
+import { crashHost, phaseOf } from './one-peer.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
 
 const halt = { fact: 'halt', version: 2, unload: false, reason: 'it loses orders' } as const
@@ -174,7 +174,7 @@ describe('a resume', () => {
     simulation.run(() => phaseOf(peer, 2) === 'rolledBack')
     peer.trust(resume)
     simulation.run(() => phaseOf(peer, 2) === 'trial')
-    peer.input({ fact: 'operator', word: 'rollBack', version: 2 })
+    for (let crashes = 0; crashes < 2; crashes++) crashHost(peer)
     simulation.run(() => phaseOf(peer, 2) === 'rolledBack')
     restart(peer)
     settle(simulation)

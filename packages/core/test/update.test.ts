@@ -108,8 +108,7 @@ it('waits for an approval and for a maintenance window, even after the deadline'
 
 it.each<[string, (peer: SimulatedPeer) => void]>([
   ['it crashed 2 times', peer => [1, 2].forEach(() => crashHost(peer))],
-  ['of its calls failed', peer => peer.input({ fact: 'calls', figures: { calls: 20, errors: 10 } })],
-  ['an operator requested', peer => peer.input({ fact: 'operator', word: 'rollBack', version: 2 })]
+  ['of its calls failed', peer => peer.input({ fact: 'calls', figures: { calls: 20, errors: 10 } })]
 ])('ends a trial because: %s, and tries again after a signed resume', (words, act) => {
   const { simulation, peer, publish, settle } = start()
   publish(update('0.1.0'))
@@ -121,6 +120,27 @@ it.each<[string, (peer: SimulatedPeer) => void]>([
     expect.stringContaining(words)
   ])
   peer.trust({ fact: 'resume', version: 2, order: 'first' })
+  settle()
+  expect(committedRelease(peer.state)).toBe('0.1.0')
+})
+
+it.each([
+  ['rollBack', 'trial'],
+  ['hold', 'trial'],
+  ['hold', 'activating']
+] as const)("returns after the operator's %s in the phase %s, and only that operator ends the hold", (word, phase) => {
+  const { simulation, peer, publish, settle } = start()
+  publish(update('0.1.0'))
+  simulation.run(() => progressAt(peer)?.phase === phase)
+  peer.input({ fact: 'operator', word, version: 2 })
+  settle()
+  peer.trust({ fact: 'resume', version: 2, order: 'first' })
+  publish(serviceRelease)
+  settle()
+  expect([peer.state.config.instar, peer.state.running]).toEqual(['0.0.0', 3])
+  // Instar 0.2.0 reads the hold there.
+  expect(peer.disk.journal.findLast(each => each.type === 'update')).toMatchObject({ held: true })
+  peer.input({ fact: 'operator', word: 'resume', version: 2 })
   settle()
   expect(committedRelease(peer.state)).toBe('0.1.0')
 })

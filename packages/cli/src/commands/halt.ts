@@ -10,6 +10,8 @@ import { addOfferOptions, addWaitOption, addYesOption } from '../options/proposa
 import { parseVersion } from '../options/values.js'
 import { signAndPublish, type MakeProposal, type SignAndPublishOptions } from '../signing/sign-and-publish.js'
 
+type VersionStatus = PeerStatus['versions'][number]
+
 interface Options extends SignAndPublishOptions {
   readonly local?: true
   readonly reason: string
@@ -19,7 +21,7 @@ interface Options extends SignAndPublishOptions {
 export function addHalt(program: Command): void {
   addOrder(program, 'halt', haltHere)
     .description(
-      'Stops a bad version in the whole network. Peers no longer load the version or upgrade to it. A peer rolls back if it still runs the version on trial. A peer that has already committed the version keeps running it: see instar revert. The halt takes effect within seconds, even if the trust documents have expired. If your keystore has too few halt keys, the command writes a proposal for the other signers, and exits with 5.\n\nWith --local, only this peer stays away from the version, even after a deadline or a restart. If the version is on trial here, the peer rolls back; the command asks first if that loses writes. Without a version, --local holds all upgrades, and the peer runs no code of any newer version. Use that if keys are stolen.'
+      'Stops a bad version in the whole network. Peers no longer load the version or upgrade to it. A peer rolls back if it still runs the version on trial. A peer that has already committed the version keeps running it: see instar revert. The halt takes effect within seconds, even if the trust documents have expired. If your keystore has too few halt keys, the command writes a proposal for the other signers, and exits with 5.\n\nWith --local, only this peer stays away from the version, even after a deadline, a signed resume or a restore. If the version is on trial here, the peer rolls back; the command asks first if that loses writes. A trial without a way back is not committed. Without a version, --local holds all upgrades, and the peer runs no code of any newer version. Use that if keys are stolen.'
     )
     .option(
       '--unload',
@@ -35,7 +37,7 @@ export function addHalt(program: Command): void {
 export function addResume(program: Command): void {
   addOrder(program, 'resume', resumeHere)
     .description(
-      'Continues a roll-out that is halted, or paused after a failure or a doubt. The peers at which the version has failed try it again, but no longer hold up the others.\n\nWith --local, the command undoes instar halt --local, and retries a version that has failed at this peer. If two copies of a peer are running, run it without a version at the copy that should continue.'
+      'Continues a roll-out that is halted, or paused after a failure or a doubt. The peers at which the version has failed try it again, but no longer hold up the others.\n\nWith --local, the command undoes instar halt --local, and retries the named version if it has failed at this peer. If two copies of a peer are running, run it without a version at the copy that should continue.'
     )
     .examples('instar resume 3 --reason "it was the disk" --keys ./keys', 'instar resume --local 3')
 }
@@ -70,8 +72,11 @@ async function haltHere(target: HoldTarget, options: Options, io: Io): Promise<v
   const { dryRun = false } = options
   if (target !== 'all' && hasReached(await statusWith(target, options, io), target)) {
     await confirmLoss(target, options, io)
-    if (!dryRun) await withPeer(options, io, client => client.rollBack(target))
-    io.result({ back: target, dryRun }, () => `This peer ${dryRun ? 'would go' : 'goes'} back from v${target}.`)
+    if (!dryRun) await rollBackOrHold(target, options, io)
+    io.result(
+      { back: target, dryRun },
+      () => `This peer ${dryRun ? 'would go' : 'goes'} back from v${target}, and holds it.`
+    )
     return
   }
   if (!dryRun)
@@ -80,20 +85,36 @@ async function haltHere(target: HoldTarget, options: Options, io: Io): Promise<v
     )
   // Look only now, because an upgrade can begin until the hold is in force.
   const after = await withPeer(options, io, client => client.status())
-  const warnings = after.versions
-    .filter(
-      ({ version, phase }) =>
-        (target === 'all' || target === version) && occupiesLimit(phase) && phase !== 'rollingBack'
-    )
-    .map(
-      ({ version }) =>
-        `The upgrade to v${version} has already begun. To roll it back during its trial: instar halt --local ${version}`
-    )
+  const begun = after.versions.filter(
+    ({ version, phase }) => (target === 'all' || target === version) && occupiesLimit(phase) && phase !== 'rollingBack'
+  )
+  // A peer of Instar 0.2.0 reports no `stop`, and finishes the upgrade in spite of the hold.
+  const isEnding = ({ stop, phase }: VersionStatus) => target !== 'all' && stop !== undefined && phase !== 'trial'
+  const warnings = begun.map(each =>
+    isEnding(each)
+      ? `The upgrade to v${each.version} has already begun. The peer cancels it, or rolls it back if it can.`
+      : `The upgrade to v${each.version} has already begun. To roll it back during its trial: instar halt --local ${each.version}`
+  )
   io.result({ hold: target, dryRun, warnings }, () => doneText(target, 'held', dryRun, warnings))
-  if (target !== 'all' && (warnings.length > 0 || hasReached(after, target)))
+  if (target !== 'all' && !begun.every(isEnding))
     throw new CheckFailed(
       `The hold comes too late to keep this peer away from v${target}: see instar status ${target}.`
     )
+}
+
+/** Rolls a trial back. If that is impossible, it holds the version, so that the peer at least does not commit it. */
+async function rollBackOrHold(version: number, options: Options, io: Io): Promise<void> {
+  await withPeer(options, io, async client => {
+    try {
+      await client.rollBack(version)
+    } catch (thrown) {
+      if (!(thrown instanceof InstarError) || thrown.code !== 'BadInput') throw thrown
+      const { versions } = await client.status()
+      if (!versions.some(each => each.version === version && each.phase === 'trial')) throw thrown
+      await client.hold(version)
+      throw new CheckFailed(`${thrown.message} The peer now holds v${version}, until instar resume --local ${version}.`)
+    }
+  })
 }
 
 /** Whether the peer runs a version or a later one. For an update of Instar, it is not enough that the peer has passed its number. */
@@ -107,24 +128,22 @@ async function resumeHere(target: HoldTarget, options: Options, io: Io): Promise
   const { warnings = [] } = await statusWith(target, options, io)
   if (!dryRun) await withPeer(options, io, client => client.resume(target))
   const error = dryRun ? undefined : remainingStop(target, await statusWith(target, options, io))
-  io.result(
-    { resume: target, dryRun, warnings, error },
-    error === undefined ? () => doneText(target, 'allowed', dryRun, warnings) : undefined
+  io.result({ resume: target, dryRun, warnings, error }, () =>
+    doneText(target, 'allowed', dryRun, warnings).slice(error === undefined ? 0 : 1)
   )
   if (error !== undefined) throw new CheckFailed(error)
 }
 
-/** Describes a halt or another hold that still stops the target after `instar resume --local`. */
+/** Describes a halt or another local stop that still stops the target after `instar resume --local`. */
 function remainingStop(target: HoldTarget, { trust, versions, running }: PeerStatus): string | undefined {
   if (trust.halts.some(each => each.version === target))
     return `v${target} is still halted in the whole network: run instar resume ${target}.`
-  const held = versions
-    .filter(({ version, phase }) => version > running.version && phase !== 'superseded' && phase !== 'committed')
-    .find(each => each.held && (target === 'all' || each.version === target))
-  if (held === undefined) return undefined
-  return target === 'all'
-    ? `The hold on all versions has ended, but v${held.version} has its own: run instar resume --local ${held.version}.`
-    : `v${target} is still held, because this peer holds all versions: run instar resume --local.`
+  const stopped = versions.find(
+    ({ version, phase, held, stop }) =>
+      (target === 'all' || version === target) &&
+      (stop !== undefined || (held && version > running.version && phase !== 'superseded' && phase !== 'committed'))
+  )
+  return stopped && `v${stopped.version} is still stopped: ${stopped.stop ?? 'an operator holds it; see instar why'}.`
 }
 
 /** Returns the status of a peer that knows the target, so that a dry run also finds a wrong version. @throws InstarError UnknownVersion */

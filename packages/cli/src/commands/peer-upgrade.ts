@@ -1,5 +1,5 @@
 import { setTimeout as pause } from 'node:timers/promises'
-import { durationWords, sizeWords } from '@instar/core'
+import { durationWords, InstarError, sizeWords } from '@instar/core'
 import type { RehearsalReport } from '@instar/node/control'
 import type { Command } from '../command.js'
 import { withPeer } from '../control/connect.js'
@@ -20,7 +20,7 @@ function addPeerApprove(peer: Command): void {
     .argument('<version>', 'the version to upgrade to', parseVersion)
     .summary('approve an upgrade on this peer')
     .description(
-      'Approves an upgrade on this peer. An upgrade with the schedule "manual" waits for this approval, and so does a revert to the snapshot, which sets newer writes aside. With --now, the peer does not wait for any schedule, for a maintenance window, or for other peers to serve the version. If its rehearsal is in doubt, or failures or doubts at other peers have paused the roll-out, the approval lets this peer upgrade anyway. A halt, a hold (instar halt --local) or the policy rule "highest-version" can still block the upgrade. If you approve a version during its trial, the peer turns off the health checks of that trial. After the commit, an approval accepts a bad verdict on the calls.'
+      'Approves an upgrade on this peer. An upgrade with the schedule "manual" waits for this approval, and so does a revert to the snapshot, which sets newer writes aside. With --now, the peer does not wait for any schedule, for a maintenance window, or for other peers to serve the version. If its rehearsal is in doubt, or failures or doubts at other peers have paused the roll-out, the approval lets this peer upgrade anyway. The command fails if a halt, a fork, a failure, a hold (instar halt --local) or the policy rule "highest-version" blocks the upgrade. If you approve a version during its trial, the peer turns off the health checks of that trial. After the commit, an approval accepts a bad verdict on the calls.'
     )
     .option('--now', 'do not wait for the schedule')
     .examples('instar peer approve 2 --data ./one', 'instar peer approve 2 --now --data ./one')
@@ -35,6 +35,9 @@ function addPeerApprove(peer: Command): void {
           throw new CheckFailed(
             `This peer has committed v${floor}, so v${version} needs no approval: name a later version.`
           )
+        const stop = isDry ? versions.find(each => each.version === version)?.stop : undefined
+        if (stop !== undefined)
+          throw new InstarError('BadInput', `Version ${version} cannot be approved here: ${stop}.`)
         await (isDry ? client.rollOut(version) : client.approve(version, { now }))
       })
       const what = `v${version} at this peer${now ? ', without waiting for the schedule' : ''}`

@@ -6,6 +6,7 @@ import { hasCededTurn } from '../hosting/standing.js'
 import { refusedProgram, unavailableBundle } from '../hosting/programs.js'
 import type { Now } from '../now.js'
 import { isStopped, isFailurePhase } from '../phase.js'
+import { localStopOf, serviceLocalStopOf } from '../state/local-stops.js'
 import { effectivePolicy } from '../state/policy.js'
 import type { PeerState, VersionProgress } from '../state/state.js'
 import { isLeftOutOfGroups } from '../hosting/standing.js'
@@ -98,24 +99,18 @@ function isPastDeadline(state: PeerState, schedule: Schedule, version: number, n
 }
 
 /**
- * Checks the operator's policy, which can block an upgrade by a hold, a version cap or a closed maintenance window. Forcing the upgrade
+ * Checks the operator's policy, which can block an upgrade by a local stop or a closed maintenance window. Forcing the upgrade
  * (`goNow`) bypasses only the maintenance window.
  */
 export function policyGate(
   state: PeerState,
-  { version, held, goNow }: VersionProgress,
+  { version, goNow, isUpdate }: VersionProgress,
   schedule: Schedule | undefined,
   now: Now
 ): GateState {
-  const { hold, highestVersion, windows } = effectivePolicy(state)
-  if (hold || held)
-    return closed('schedule', '§1', 'an operator has put it on hold; `instar resume --local` ends the hold', [], {
-      kind: 'approval'
-    })
-  if (highestVersion !== undefined && version > highestVersion) {
-    const reason = `the policy of this peer allows no version above ${highestVersion}; \`instar peer policy highest-version\` raises that`
-    return closed('schedule', '§1', reason, [], { kind: 'approval' })
-  }
+  const stop = isUpdate ? localStopOf(state, version) : serviceLocalStopOf(state, version)
+  if (stop !== undefined) return closed('schedule', '§1', stop.reason, [], { kind: 'approval' })
+  const { windows } = effectivePolicy(state)
   // A version that does not change this peer's class causes no downtime, so it needs no maintenance window.
   if (windows === undefined || schedule === undefined || goNow || isInWindow(windows, now.wallMs)) return open
   const opensMs = nextOpeningMs(windows, now.wallMs)

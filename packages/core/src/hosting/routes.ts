@@ -1,7 +1,7 @@
 import { chainIdPrefix, classAt, supersederOf } from '../version-log/version-log.js'
 import { divergedAt, isSkipped } from '../state/history.js'
 import { isLeftOut } from './probation.js'
-import { isKeptOut, keptOutReason } from '../state/stop.js'
+import { keptOutReason } from '../state/stop.js'
 import { comparePhases, isFailurePhase, occupiesLimit } from '../phase.js'
 import { newestKnown, type PeerState } from '../state/state.js'
 import { defined } from '../primitives/defined.js'
@@ -82,7 +82,7 @@ export function routesOf(state: PeerState): Routes {
         return { ...base, state: 'superseded', ...defined({ by }) }
       }
       if (version > state.running && phase === 'halted') {
-        const reason = isKeptOut(state, version) ? keptOutReason : state.halted.get(version)?.reason
+        const reason = keptOutReason(state, version) ?? state.halted.get(version)?.reason
         return { ...base, state: 'halted', ...defined({ cause: reason }) }
       }
       if (served === undefined || version > served[1])

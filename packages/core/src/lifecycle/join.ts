@@ -15,7 +15,7 @@ import {
 } from '../version-log/version-log.js'
 import { learnVersions } from '../state/history.js'
 import type { Now } from '../now.js'
-import { effectivePolicy } from '../state/policy.js'
+import { serviceLocalStopOf } from '../state/local-stops.js'
 import { newestKnown, type PeerState } from '../state/state.js'
 import { haltOrForkOf } from '../state/stop.js'
 import { wakeAtMono, type Turn } from '../state/turn.js'
@@ -197,15 +197,19 @@ export function discardOrdersBeforeJoin({ versions, running }: PeerState): void 
  * Returns the newest version up to `committed` at which this peer can begin, or undefined if there is none. Halted, forked and superseded
  * versions are never allowed (P1, §4).
  *
- * The operator's policy can lower the result. The result is at most `highestVersion`, and lower than every version that is on hold. If all
- * upgrades are on hold, only the first version of the class is allowed.
+ * The result lies below every version that the operator has stopped. A hold on all versions allows the first version of the class, and
+ * those that the peer ran before a reset.
  */
 function newestAllowed(state: Readonly<PeerState>, since: number, committed: number): number | undefined {
-  const { hold, highestVersion = Infinity } = effectivePolicy(state)
-  if (highestVersion < since) return undefined
-  const held = [...state.versions.values()].filter(each => each.held).map(each => each.version - 1)
-  const highest = hold ? since : Math.min(committed, highestVersion, state.log.length, ...held)
-  for (let version = Math.max(since, highest); version >= since; version--)
+  const isStopped = (version: number): boolean => {
+    const scope = serviceLocalStopOf(state, version)?.scope
+    if (scope === 'all') return version > Math.max(since, state.ranBeforeReset ?? 0)
+    return scope !== undefined && supersederOf(state.log, version) === undefined
+  }
+  const newest = Math.max(since, Math.min(committed, state.log.length))
+  let highest = since - 1
+  while (highest < newest && !isStopped(highest + 1)) highest++
+  for (let version = highest; version >= since; version--)
     if (supersederOf(state.log, version) === undefined && haltOrForkOf(state, version) === undefined) return version
   return undefined
 }

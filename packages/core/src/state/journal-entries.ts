@@ -111,7 +111,7 @@ export type JournalEntry =
   /** The progress of an update of Instar. The entry replaces the previous one for its version. */
   | ({ readonly type: 'update' } & Readonly<UpdateRecord>)
   /** An operator has reset this peer. It joins the network like a new peer, even if it once created the network (§6). */
-  | { readonly type: 'reset'; readonly atMs: number }
+  | { readonly type: 'reset'; readonly atMs: number; readonly ran?: number }
   /**
    * A version was resumed at the wall clock time `atMs`. `order` is the id of the signed resume order, and is absent if the local operator
    * resumed the version.
@@ -133,9 +133,9 @@ export type JournalEntry =
  * - `goNow`: upgrades without waiting for the schedule.
  * - `passPause`: upgrades although the version has failed at other peers. An `approve` during a pause implies this.
  * - `passDoubt`: upgrades although the rehearsal is in doubt. An `approve` during that doubt implies this.
- * - `hold`: prevents the upgrade, even after the deadline.
+ * - `hold`: prevents the upgrade even after the deadline, ends its switch, and prevents its commit.
  * - `resume`: ends a hold, clears a failure, and restarts a trial's health checks.
- * - `rollBack`: ends a trial with a rollback.
+ * - `rollBack`: ends a trial with a rollback. It implies `hold`, which gets its own journal entry.
  */
 export type OperatorCommand = 'approve' | 'goNow' | 'passPause' | 'passDoubt' | 'hold' | 'resume' | 'rollBack'
 

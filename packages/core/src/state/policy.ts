@@ -5,7 +5,13 @@ import { healthPolicyOf, type HealthPolicy } from '../health/policy.js'
 import { upgradeAt } from '../version-log/version-log.js'
 
 /** Returns the policy that applies now. Each setting made at run time replaces the one in the configuration file. */
-export function effectivePolicy({ config, policy }: Readonly<Pick<PeerState, 'config' | 'policy'>>): LocalPolicy {
+export function effectivePolicy({
+  config,
+  policy
+}: {
+  readonly config: { readonly policy: LocalPolicy }
+  readonly policy: PolicyOverrides
+}): LocalPolicy {
   const said = Object.entries(policy).map(([field, value]) => [field, value ?? defaultPolicy[field as PolicyField]])
   return { ...config.policy, ...(Object.fromEntries(said) as Partial<LocalPolicy>) }
 }

@@ -68,6 +68,8 @@ export interface PeerState {
   // This peer's own state
   /** An operator has reset this peer, and it has not joined the network again. It waits for its neighbours, like a new peer. */
   isReset: boolean
+  /** The version that the peer ran before that reset. A hold on all versions lets it join at no later one. */
+  ranBeforeReset?: number | undefined
   lineage: Lineage | undefined
   /** The version at which this peer joined the network. Its object has never run a lower version. */
   joinedAt: number
@@ -79,6 +81,8 @@ export interface PeerState {
   lowest: number
   /** The policy settings that the operator has changed at run time; see `effectivePolicy`. */
   policy: PolicyOverrides
+  /** The versions and updates that the operator holds one by one; see `localStopOf`. */
+  readonly holds: Map<number, Hold>
 
   /**
    * The versions whose simulation objects may have left state from a rejected fork on the disk (§6). A version is removed from this set
@@ -136,6 +140,13 @@ export interface Halt {
   /** Whether peers must also unload the version's simulation objects, and so stop serving the version. */
   readonly unload: boolean
   readonly reason: string
+}
+
+/** An operator's hold on one version. */
+export interface Hold {
+  /** Undefined if the peer did not know the version yet. */
+  readonly chainId: string | undefined
+  readonly isUpdate: boolean
 }
 
 /** Records that this peer has resumed a version, because of a signed resume order or an operator's command. */
@@ -197,7 +208,6 @@ export interface VersionProgress {
   /** The id of the effect whose result this phase waits for. */
   effect: number | undefined
   approved: boolean
-  held: boolean
   goNow: boolean
   /** Whether the operator has approved the version while failures at other peers had paused its roll-out. */
   passesPause: boolean
@@ -252,7 +262,7 @@ interface UpdateState {
 }
 
 /** The progress of one update of Instar. It has the form of a version's progress, so that the same gates apply. */
-export type UpdateProgress = VersionProgress & Omit<UpdateRecord, keyof VersionProgress>
+export type UpdateProgress = VersionProgress & Omit<UpdateRecord, keyof VersionProgress | 'held'>
 
 interface ScheduleAnswer {
   readonly decision: 'upgrade' | 'wait'
@@ -363,6 +373,7 @@ export function createPeerState(config: PeerConfig): PeerState {
     versions: new Map(),
     lowest: 0,
     policy: {},
+    holds: new Map(),
     foreign: new Set(),
     walk: undefined,
     oneByOne: undefined,

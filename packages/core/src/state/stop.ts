@@ -1,7 +1,7 @@
 import { toClause } from '../words.js'
 import { supersederOf, updateAt } from '../version-log/version-log.js'
 import { conflictAt } from './history.js'
-import { effectivePolicy } from './policy.js'
+import { serviceLocalStopOf } from './local-stops.js'
 import { snapshotRevertOf } from './snapshot-revert.js'
 import type { Halt, PeerState } from './state.js'
 import { lacksUpgrade } from '../version-log/layout.js'
@@ -22,7 +22,8 @@ export interface Stop {
 export function stopOf(state: Readonly<PeerState>, version: number): Stop | undefined {
   const by = supersederOf(state.log, version)
   if (by !== undefined) return { phase: 'superseded', rule: '§4', reason: `version ${by} supersedes it` }
-  if (isKeptOut(state, version)) return { phase: 'halted', rule: '§1', reason: keptOutReason }
+  const keptOut = keptOutReason(state, version)
+  if (keptOut !== undefined) return { phase: 'halted', rule: '§1', reason: keptOut }
   if (!isLeftBehind(state, version)) return haltOrForkOf(state, version)
   const revert = snapshotRevertOf(state, version)
   const reason = revert?.reason ?? `it has no upgrade from version ${state.running}, which runs here`
@@ -35,17 +36,10 @@ export function isLeftBehind({ log, lineage, running }: Readonly<PeerState>, rep
   return lineage !== undefined && repair <= log.length && lacksUpgrade(log, lineage, running, repair)
 }
 
-/** The message shown if the operator's policy forbids loading a version's code. */
-export const keptOutReason =
-  'the operator keeps its code out of this peer; `instar resume --local` ends a hold, and `instar peer policy` shows other rules'
-
-/** Whether the operator forbids this peer to load any code of the version, even for a rehearsal. */
-export function isKeptOut(state: Readonly<PeerState>, version: number): boolean {
-  const { keepOut, hold, highestVersion = Infinity } = effectivePolicy(state)
-  if (version <= state.running) return false
-  return (
-    hold === 'unload' || (keepOut && (hold || version > highestVersion || state.versions.get(version)?.held === true))
-  )
+/** Returns why the operator forbids this peer to load any code of the version, if so. */
+export function keptOutReason(state: Readonly<PeerState>, version: number): string | undefined {
+  const stop = version > state.running ? serviceLocalStopOf(state, version) : undefined
+  return stop?.keepsCodeOut === true ? stop.reason : undefined
 }
 
 /** Returns the halt of a version of the service. A peer passes a halted update of Instar, which would otherwise block all later versions. */

@@ -79,7 +79,6 @@ export function newProgress(version: number, phase: Phase, wallMs: number): Vers
     retryMonoMs: 0,
     effect: undefined,
     approved: false,
-    held: false,
     goNow: false,
     passesPause: false,
     evaluating: 0,

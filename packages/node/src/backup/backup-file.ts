@@ -5,7 +5,7 @@
 import { existsSync } from 'node:fs'
 import { mkdir, readdir, readFile, rename, rm, symlink } from 'node:fs/promises'
 import { basename, join } from 'node:path'
-import { closing, InstarError, maybeParseJson, plural, unlessMissing } from '@instar/core'
+import { carriedStops, closing, InstarError, maybeParseJson, plural, unlessMissing } from '@instar/core'
 import { assertNotRootIn, dataPaths, removeDirectory, syncPath, writeFileSynced, type DataPaths } from '@instar/disk'
 import {
   openDataDirectory,
@@ -28,6 +28,9 @@ import {
   type BackedUpFolder
 } from '@instar/simulator-runtime/host'
 import { peerIdFromPrivateKey } from '@libp2p/peer-id'
+import { toRecord } from '../engine/engine.js'
+import { readStoredStops } from '../operator/settings/stored-stops.js'
+import { Journal } from '../storage/journal.js'
 import { packFolder, unpackFolder } from './archive.js'
 import { indexName, type BackupIndex } from './copy-peer.js'
 
@@ -87,6 +90,7 @@ export async function restoreBackup(init: RestoreBackupInit): Promise<RestoredBa
       if (old !== undefined) await keepNewer(old, restored)
       await restored.audit.append({ event: 'backupRestored', made: index.made, version: index.version })
     })
+    await keepStops(paths, unpacked)
     await syncTree(unpacked.root, never)
     await writeFileSynced(paths.restoring, '', 'w')
     // The marker now replaces the lock. An open database would write into the folder that takes its name.
@@ -158,6 +162,13 @@ async function keepNewer(old: DataDirectory, restored: DataDirectory): Promise<v
   const isCovered = ({ role, version }: { role: string; version: number }) =>
     present?.documents.some(each => each.role === role && each.version >= version)
   if (present !== undefined && backedUp?.documents.every(isCovered) === true) await restored.store.writeTrust(present)
+}
+
+/** A restore must not undo a hold or a limit that the operator has set since the backup. */
+async function keepStops(present: DataPaths, unpacked: DataPaths): Promise<void> {
+  const entries = carriedStops(await readStoredStops(present), await readStoredStops(unpacked))
+  if (entries.length > 0)
+    await closing(await Journal.open(unpacked.journal), journal => journal.append(entries.map(toRecord)))
 }
 
 const replaced = [

@@ -1,6 +1,6 @@
-import { mkdir, rename } from 'node:fs/promises'
+import { copyFile, mkdir, rename, rm } from 'node:fs/promises'
 import { basename, join } from 'node:path'
-import { closing, errorCodeOf, InstarError } from '@instar/core'
+import { carriedStops, closing, defined, errorCodeOf, InstarError, type JournalEntry } from '@instar/core'
 import { dataPaths, onDisk, syncPath, isThere } from '@instar/disk'
 import { openDataDirectory } from '@instar/network/store'
 import { peerIdFromPrivateKey } from '@libp2p/peer-id'
@@ -9,6 +9,7 @@ import { isLoopbackHost } from '../calls/http/listen-address.js'
 import { toRecord } from '../engine/engine.js'
 import { ConfigFile } from '../operator/settings/config-file.js'
 import { closePublicAccess } from '../operator/settings/options.js'
+import { readStoredStops } from '../operator/settings/stored-stops.js'
 import { Journal } from '../storage/journal.js'
 
 export interface PeerReset {
@@ -31,7 +32,7 @@ export interface ResetInit {
 
 /**
  * Resets a stopped peer, so that it joins the network like a new one (§6). The service's state and the journal are moved to another folder,
- * and not deleted. The peer keeps its identity, trust documents, bundles and audit log. If this process is killed, the reset can be
+ * and not deleted. The peer keeps its identity, trust documents, bundles, audit log and local stops. If this process is killed, the reset can be
  * repeated.
  *
  * @throws InstarError BadInput if there is no peer, DataDirectoryInUse, DataDirectoryDamaged, KeyUnsafe, DiskFull, AccessDenied
@@ -52,28 +53,47 @@ export async function resetPeer({ dataDirectory, now = Date.now }: ResetInit): P
     const at = new Date(now())
     const aside = join(paths.aside, at.toISOString().replaceAll(':', '-'))
     const moved: string[] = []
+    const joinsAsNewcomer = (await store.readKnownPeers()).length > 0
+    const present = await readStoredStops(paths)
+    const reset: JournalEntry = { type: 'reset', atMs: at.getTime(), ...defined({ ran: lastRun(present.journal) }) }
+    const kept = [...(joinsAsNewcomer ? [reset] : []), ...carriedStops(present, { ...present, journal: [] })]
     await onDisk(aside, async () => {
       await mkdir(aside, { recursive: true, mode: 0o700 })
       // Move the state before the journal. A crash in between leaves a journal without a state. That is safe, because the peer then refuses
       // to start.
-      for (const path of [
-        paths.databases,
-        paths.state,
-        paths.stateBinding,
-        paths.volumes,
-        paths.httpKeys,
-        paths.journal
-      ])
+      for (const path of [paths.databases, paths.state, paths.stateBinding, paths.volumes, paths.httpKeys])
         if (await moveInto(aside, path)) moved.push(basename(path))
       await syncPath(aside)
+      if (await replaceJournal(paths.journal, kept, aside)) moved.push(basename(paths.journal))
       await syncPath(paths.root)
     })
-    const joinsAsNewcomer = (await store.readKnownPeers()).length > 0
-    const reset = toRecord({ type: 'reset', atMs: at.getTime() })
-    if (joinsAsNewcomer) await closing(await Journal.open(paths.journal), journal => journal.append([reset]))
     await audit.append({ event: 'reset', aside, moved })
     return { peer: peerIdFromPrivateKey(identity).toString(), aside, moved, adopted, closed, joinsAsNewcomer }
   })
+}
+
+/** Returns the version that the peer has run last. */
+function lastRun(journal: readonly JournalEntry[]): number | undefined {
+  const last = journal.findLast(each => each.type === 'joined' || each.type === 'running' || each.type === 'reset')
+  return last?.type === 'reset' ? last.ran : last?.version
+}
+
+/** Sets the journal aside, and replaces it in one step, so that a kill loses no local stop. Returns whether there was a journal. */
+async function replaceJournal(path: string, entries: readonly JournalEntry[], aside: string): Promise<boolean> {
+  const wasThere = await isThere(path)
+  if (wasThere) {
+    const copy = join(aside, basename(path))
+    await copyFile(path, copy)
+    for (const each of [copy, aside]) await syncPath(each)
+  }
+  const next = `${path}.reset`
+  await rm(next, { force: true })
+  if (entries.length === 0) await rm(path, { force: true })
+  else {
+    await closing(await Journal.open(next), journal => journal.append(entries.map(toRecord)))
+    await rename(next, path)
+  }
+  return wasThere
 }
 
 /** Removes the bindings through which other machines can reach an endpoint, and returns their names. */

@@ -1,6 +1,7 @@
-import { mkdir, mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises'
+import { appendFile, mkdir, mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { closing } from '@instar/core'
 import { openDataDirectory } from '@instar/network/store'
 import { afterEach, beforeEach, expect, it } from 'vitest'
 import { Journal } from '../../src/storage/journal.js'
@@ -49,6 +50,26 @@ it('moves state and journal to another folder, keeps the identity, and lets the 
   await journal.close()
   // The first reset leaves only a new journal, so the second reset has only that journal to move.
   expect((await resetPeer({ dataDirectory, now: () => now() + 1000 })).moved).toEqual(['journal'])
+})
+
+it("keeps the operator's stops but not the approvals, even if the end of the journal is damaged", async () => {
+  const dataDirectory = await make(1)
+  const path = join(dataDirectory, 'journal')
+  const hold = { type: 'operator', body: { word: 'hold', version: 4, chainId: 'd' } }
+  await closing(await Journal.open(path), journal =>
+    journal.append([
+      { type: 'running', body: { version: 3, chainId: 'c' } },
+      hold,
+      { type: 'policy', body: { set: { hold: 'unload', approve: true } } }
+    ])
+  )
+  await appendFile(path, 'damage'.repeat(10))
+  await resetPeer({ dataDirectory, now })
+  expect(await closing(await Journal.open(path), async ({ records }) => records)).toEqual([
+    { type: 'reset', body: { atMs: now(), ran: 3 } },
+    hold,
+    { type: 'policy', body: { set: { hold: 'unload' } } }
+  ])
 })
 
 it('closes public access, because the logins were part of the state, and names an adopted folder', async () => {

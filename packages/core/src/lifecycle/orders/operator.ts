@@ -1,16 +1,17 @@
 import { isPaused } from '../../gates/pause.js'
 import type { OperatorCommand } from '../../state/journal-entries.js'
 import { chainIdPrefix, updateAt } from '../../version-log/version-log.js'
-import { isFailurePhase } from '../../phase.js'
+import { isFailurePhase, occupiesLimit } from '../../phase.js'
+import { isHeld } from '../../state/local-stops.js'
 import { holdAll } from '../../state/policy.js'
 import { stopOf } from '../../state/stop.js'
 import { toUpdateEntry, updateProgressOf } from '../update/update-progress.js'
 import { recordResume } from './stops.js'
-import { approveTrial, rollBack, restartTrialChecks } from '../trial/trial.js'
+import { approveTrial, operatorRollback, rollBack, restartTrialChecks } from '../trial/trial.js'
 import type { PeerState, VersionProgress } from '../../state/state.js'
 import { newProgress, type Turn } from '../../state/turn.js'
 import { doubtOf } from '../../hosting/in-doubt.js'
-import { isAhead } from '../../state/terms.js'
+import { installationOf, isAhead } from '../../state/terms.js'
 
 /**
  * Applies a command from this peer's operator. Commands override the schedule, but not a halt or the availability limit. They persist
@@ -22,35 +23,44 @@ export function applyOperatorOrder(turn: Turn, word: OperatorCommand, version: n
     if (word === 'hold' || word === 'resume') holdAll(turn, word === 'hold')
     return
   }
-  if (updateAt(state.log, version) !== undefined) {
+  const wasHeld = isHeld(state, version)
+  const isUpdate = updateAt(state.log, version) !== undefined
+  const { phase = 'known' } = installationOf(state, version) ?? {}
+  // Without the hold, a signed resume would install the version again.
+  if (word === 'rollBack' && occupiesLimit(phase)) applyOperatorOrder(turn, 'hold', version)
+  if (word === 'hold') state.holds.set(version, { chainId: chainIdPrefix(state.log, version), isUpdate })
+  if (word === 'resume') state.holds.delete(version)
+  if (isUpdate) {
     const update = updateProgressOf(turn, version)
-    obey(turn, update, word)
-    turn.entries.push(toUpdateEntry(update))
+    obey(turn, update, word, wasHeld)
+    turn.entries.push(toUpdateEntry(state, update))
     return
   }
   turn.entries.push({ type: 'operator', word, ...ofVersion(turn, version) })
   const progress = state.versions.get(version)
   if (state.lineage === undefined) foldOrder(state, version, word, turn.now.wallMs)
-  else if (progress !== undefined) obey(turn, progress, word)
+  else if (progress !== undefined) obey(turn, progress, word, wasHeld)
 }
 
-function obey(turn: Turn, progress: VersionProgress, word: OperatorCommand): void {
+function obey(turn: Turn, progress: VersionProgress, word: OperatorCommand, wasHeld: boolean): void {
   const { state } = turn
-  const { version } = progress
+  const { version, phase } = progress
   // An approval passes only a pause or a doubt that the operator can know of. An earlier approval does not.
   const isApproval = word === 'approve' || word === 'goNow'
   const endsDoubt = isApproval && doubtOf(progress) !== undefined
   if (endsDoubt && isAhead(state, progress)) applyOperatorOrder(turn, 'passDoubt', version)
   if (isApproval && isPaused(state, progress, turn.now)) applyOperatorOrder(turn, 'passPause', version)
-  const endsOnlyHold = progress.held && isAhead(state, progress) && !isFailurePhase(progress.phase)
+  const endsOnlyHold = wasHeld && isAhead(state, progress) && !isFailurePhase(progress.phase)
   // Discard the result of any running schedule evaluation, because it predates the operator's command.
   state.rosterRevision++
   state.schedulesRestMonoMs = -Infinity
   progress.schedule = undefined
   applyOrder(progress, word)
   if (word === 'approve' || endsDoubt) approveTrial(turn, progress)
-  if (word === 'rollBack') rollBack(turn, version, { code: 'operator', words: 'an operator requested a rollback' })
+  if (word === 'rollBack') rollBack(turn, version, operatorRollback)
   if (word !== 'resume' || endsOnlyHold) return
+  // During a rollback, the command asks for another attempt at that rollback.
+  if (wasHeld && phase === 'rollingBack') applyOperatorOrder(turn, 'hold', version)
   restartTrialChecks(turn, progress)
   progress.attempt = 0
   progress.retryMonoMs = progress.rehearsal.retryMonoMs = 0
@@ -63,6 +73,8 @@ function obey(turn: Turn, progress: VersionProgress, word: OperatorCommand): voi
  * during journal replay.
  */
 export function foldOrder({ versions }: PeerState, version: number, word: OperatorCommand, wallMs: number): void {
+  // `PeerState.holds` has these, also for versions that the peer has passed.
+  if (word === 'hold' || word === 'resume') return
   const progress = versions.get(version) ?? newProgress(version, 'known', wallMs)
   versions.set(version, progress)
   applyOrder(progress, word)
@@ -74,8 +86,6 @@ function applyOrder(progress: VersionProgress, word: OperatorCommand): void {
   if (word === 'passPause') progress.passesPause = true
   // The peer rehearses once more. The operator may have removed the cause, and the isolation must then not get the blame.
   if (word === 'passDoubt') Object.assign(progress.rehearsal, { passesDoubt: true, doubt: undefined, retryMonoMs: 0 })
-  if (word === 'hold') progress.held = true
-  if (word === 'resume') progress.held = false
 }
 
 /**

@@ -10,8 +10,8 @@ import type { PeerState, VersionProgress } from '../../state/state.js'
 import {
   decisionWords,
   divergedWords,
-  isKeptOut,
   isLeftBehind,
+  keptOutReason,
   stopOf,
   type Stop,
   serviceHaltOf
@@ -71,7 +71,9 @@ function appliesTo(state: PeerState, { version, phase }: VersionProgress, stop: 
   // halt closes the trust gate.
   const isIntroduced = phase === 'introduced' || phase === 'waiting'
   const unloads =
-    state.halted.get(version)?.unload === true || isKeptOut(state, version) || isLeftBehind(state, version)
+    state.halted.get(version)?.unload === true ||
+    keptOutReason(state, version) !== undefined ||
+    isLeftBehind(state, version)
   return stop.phase !== 'halted' || !isIntroduced || unloads
 }
 

@@ -2,6 +2,7 @@ import type { JournalEntry } from '../../state/journal-entries.js'
 import { chainIdPrefix } from '../../version-log/version-log.js'
 import type { Now } from '../../now.js'
 import { unusedTimeEntry } from '../retire/unused-time.js'
+import { holdEntries } from '../../state/local-stops.js'
 import type { PeerState } from '../../state/state.js'
 import { compactTrial } from '../trial/trial-journal.js'
 import { defined } from '../../primitives/defined.js'
@@ -12,8 +13,10 @@ import { wholeWords, toStoredReason } from '../../reason.js'
 export function compactEntries(state: Readonly<PeerState>, now: Now): readonly JournalEntry[] {
   const { lineage, log } = state
   const policy: JournalEntry[] = Object.keys(state.policy).length === 0 ? [] : [{ type: 'policy', set: state.policy }]
-  if (lineage === undefined)
-    return [...(state.isReset ? [{ type: 'reset', atMs: now.wallMs } as const] : []), ...policy]
+  if (lineage === undefined) {
+    const reset = { type: 'reset', atMs: now.wallMs, ...defined({ ran: state.ranBeforeReset }) } as const
+    return [...(state.isReset ? [reset] : []), ...holdEntries(state.holds, []), ...policy]
+  }
   const chainId = (version: number): string => chainIdPrefix(log, version) ?? ''
   const entries: JournalEntry[] = [
     // The list of versions that this peer has run (`lineage.ran`) is not stored, because a restart derives it from the phases.
@@ -40,7 +43,7 @@ export function compactEntries(state: Readonly<PeerState>, now: Now): readonly J
     if (isByOperator) entries.push(resumed)
   }
   for (const progress of state.versions.values()) {
-    const { version, phase, cause, attempt, readyMs, missedProbation, approved, held, goNow, rehearsal } = progress
+    const { version, phase, cause, attempt, readyMs, missedProbation, approved, goNow, rehearsal } = progress
     entries.push({
       type: 'phase',
       version,
@@ -57,7 +60,6 @@ export function compactEntries(state: Readonly<PeerState>, now: Now): readonly J
     if (goNow) entries.push({ type: 'operator', word: 'goNow', ...of })
     if (progress.passesPause) entries.push({ type: 'operator', word: 'passPause', ...of })
     if (rehearsal.passesDoubt) entries.push({ type: 'operator', word: 'passDoubt', ...of })
-    if (held) entries.push({ type: 'operator', word: 'hold', ...of })
   }
   const { tested, afterCommit } = state
   if (tested !== undefined)
@@ -70,6 +72,6 @@ export function compactEntries(state: Readonly<PeerState>, now: Now): readonly J
     // Copy only the idle time that the old journal already records. Later idle time is added by the next regular write.
     if (quiet.writtenMs > quiet.writtenFromMs) entries.push(unusedTimeEntry(state, version, quiet))
   }
-  entries.push(...[...state.update.versions.values()].map(toUpdateEntry))
-  return [...entries, ...policy, { type: 'served', low: state.lowest }]
+  entries.push(...[...state.update.versions.values()].map(each => toUpdateEntry(state, each)))
+  return [...entries, ...holdEntries(state.holds, entries), ...policy, { type: 'served', low: state.lowest }]
 }

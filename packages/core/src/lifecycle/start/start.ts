@@ -10,6 +10,7 @@ import type { FoundState } from '../../state/input.js'
 import type { Now } from '../../now.js'
 import { discardOrdersBeforeJoin } from '../join.js'
 import { notRestored, restored } from '../retire/old-states.js'
+import { foldHold } from '../../state/local-stops.js'
 import { foldOrder } from '../orders/operator.js'
 import { isSwitching } from '../../phase.js'
 import { replayUnusedTime } from '../retire/unused-time.js'
@@ -62,6 +63,7 @@ export function startBoot(
     state.bundles.set(bundle, { status: 'ready', effect: undefined, attempt: 0, retryMonoMs: 0, cause: undefined })
   state.log = historyOfJournal(state.trusted, boot.others ?? [], boot.entries)
   for (const entry of boot.entries) {
+    foldHold(state.holds, entry)
     if (entry.type === 'update') continue
     if (isOfLog(state.log, entry)) fold(state, entry, turn.now)
     else if (entry.type === 'phase') state.foreign.add(entry.version)
@@ -154,6 +156,7 @@ function fold(state: PeerState, entry: Exclude<JournalEntry, { type: 'update' }>
       break
     case 'reset':
       state.isReset = true
+      state.ranBeforeReset = entry.ran
       break
     case 'restore':
       state.restoring = { version: entry.version, chainId: entry.chainId }

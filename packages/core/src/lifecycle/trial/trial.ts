@@ -18,6 +18,7 @@ import type { Fact } from '../../state/input.js'
 import type { FailedCall } from '../../health/error-rate.js'
 import { isSwitching } from '../../phase.js'
 import type { PeerState, VersionProgress } from '../../state/state.js'
+import { heldOnTheWayTo, localStopOf } from '../../state/local-stops.js'
 import { stopOf } from '../../state/stop.js'
 import { callNoteOf, compactTrial, note, rememberTrial } from './trial-journal.js'
 import { trialPolicy } from '../../state/policy.js'
@@ -125,11 +126,16 @@ function missingHere(turn: Turn, progress: VersionProgress, stableMs: number): W
 }
 
 /**
- * Returns an obstacle to the commit that lies outside this peer: expired trust metadata, or failures at other peers. These waits have no
+ * Returns an obstacle to the commit that lies outside the version: a hold, expired trust metadata, or failures at other peers. These waits have no
  * timeout, because no peer rolls back because of a report.
  */
 function missingWithoutTimeout({ state, now }: Turn, progress: VersionProgress): string | undefined {
   const { version } = progress
+  const held = heldOnTheWayTo(state, version)
+  if (held !== undefined) {
+    const back = canRollBack(state, version) ? `, and \`instar halt --local ${version}\` rolls it back` : ''
+    return `not committed yet: ${localStopOf(state, held)?.reason}${back}`
+  }
   const gate = [healthGate(state, version, now, progress), trustGate(state, version, now)].find(each => !each.open)
   return gate === undefined ? undefined : `not committed yet: ${gate.reason}`
 }
@@ -160,6 +166,9 @@ function heldWords(state: PeerState, version: number, cause: Reason): Reason {
   const withOutput = `it is held on trial because it failed: ${toClause(wholeWords(cause))}; it needs a person: ${remedies}, \`resume ${version}\` checks again`
   return { code: cause.code, words: `${cause.words}; it needs a person`, withOutput }
 }
+
+/** The cause of a rollback that an operator has asked for. */
+export const operatorRollback: Reason = { code: 'operator', words: 'an operator requested a rollback' }
 
 /** Starts to roll back from a trial if the upgrade allows it (§8). Otherwise the peer keeps the version and reports the failure. */
 export function rollBack(turn: Turn, version: number, cause: Reason): void {

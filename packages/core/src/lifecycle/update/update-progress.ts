@@ -6,6 +6,7 @@ import { committedRelease } from '../../hosting/releases.js'
 import { type Phase, isFailurePhase, isStopped, occupiesLimit } from '../../phase.js'
 import { defined } from '../../primitives/defined.js'
 import type { JournalEntry } from '../../state/journal-entries.js'
+import { isHeld } from '../../state/local-stops.js'
 import type { PeerState, UpdateProgress, VersionProgress } from '../../state/state.js'
 import { type Turn, newProgress, newWaited, nextEffectId, wakeAtMono } from '../../state/turn.js'
 import type { Launch, UpdateTask } from '../../state/update.js'
@@ -28,20 +29,25 @@ export function updateProgressOf({ state, now }: Turn, version: number): UpdateP
 }
 
 /** Changes the phase of an update, and writes it to the journal. `cause` is given only for a failure. */
-export function moveUpdate({ entries, now }: Turn, progress: UpdateProgress, phase: Phase, cause?: Reason): void {
+export function moveUpdate(
+  { state, entries, now }: Turn,
+  progress: UpdateProgress,
+  phase: Phase,
+  cause?: Reason
+): void {
   if (progress.phase === phase) return
   Object.assign(progress, { phase, cause, reason: cause, wait: undefined, sinceWallMs: now.wallMs })
   Object.assign(progress, { isRehearsed: false, schedule: undefined, freeSinceMs: undefined, waited: newWaited() })
   Object.assign(progress, { trial: undefined, standstill: undefined, retryMonoMs: 0 })
   progress.readyMs = phase === 'waiting' ? now.wallMs : undefined
-  entries.push(toUpdateEntry(progress))
+  entries.push(toUpdateEntry(state, progress))
 }
 
 /** Tries a failed update again. Its record repeats the marks of the resume, because Instar 0.2.0 reads them there. */
 export function resumeUpdate(turn: Turn, version: number): void {
   const progress = Object.assign(updateProgressOf(turn, version), resumeMarksOf(turn.state, version))
   if (isFailurePhase(progress.phase)) moveUpdate(turn, progress, 'known')
-  else turn.entries.push(toUpdateEntry(progress))
+  else turn.entries.push(toUpdateEntry(turn.state, progress))
 }
 
 /** Whether this peer waits with an update for a reason of its own, so that other peers should pass it over. */
@@ -51,8 +57,9 @@ export function isUpdateBlocked(state: PeerState, progress: VersionProgress, now
 }
 
 /** Returns the journal entry with all that a restart needs of an update. */
-export function toUpdateEntry(progress: UpdateProgress): JournalEntry {
-  const { version, chainId, phase, approved, held, goNow, passesPause } = progress
+export function toUpdateEntry(state: Readonly<PeerState>, progress: UpdateProgress): JournalEntry {
+  const { version, chainId, phase, approved, goNow, passesPause } = progress
+  const held = isHeld(state, version)
   const { cause, readyMs, afterResume, isExcused, before } = progress
   const optional = defined({
     cause: wholeWords(cause),
@@ -69,7 +76,7 @@ export function toUpdateEntry(progress: UpdateProgress): JournalEntry {
 export function restoreUpdates(turn: Turn, entries: readonly JournalEntry[], launch: Launch = { bundles: [] }): void {
   const { update, log } = turn.state
   update.launch = launch
-  for (const { type: _, ...record } of entries.filter(each => each.type === 'update')) {
+  for (const { type: _, held: _held, ...record } of entries.filter(each => each.type === 'update')) {
     if (record.chainId !== chainIdPrefix(log, record.version)) continue
     const empty = newProgress(record.version, record.phase, turn.now.wallMs)
     const cause = fromStoredReason(record.cause, record.reason)

@@ -20,6 +20,7 @@ import { isChangingVersion, isUpdatingInstar } from '../../hosting/standing.js'
 import { type Phase, isFailurePhase } from '../../phase.js'
 import type { GateState } from '../../state/gate.js'
 import type { Fact, LoadOutcome } from '../../state/input.js'
+import { isHeld } from '../../state/local-stops.js'
 import type { PeerState, UpdateProgress } from '../../state/state.js'
 import { updateStopOf } from '../../state/stop.js'
 import { type Turn, wakeAtMono } from '../../state/turn.js'
@@ -144,9 +145,10 @@ function judgeCandidate(turn: Turn, progress: UpdateProgress): void {
   if (progress.phase !== 'rollingBack') {
     moveUpdate(turn, progress, 'trial')
     const cause = failureToStart(turn, progress)
-    if (cause === undefined && update?.release === state.config.instar && updateStopOf(state, version) === undefined)
+    const isStopped = updateStopOf(state, version) !== undefined || isHeld(state, version)
+    if (cause === undefined && update?.release === state.config.instar && !isStopped)
       maybeCommit(turn, progress, update.stableMs)
-    // A halt shows nothing about the release, so it leaves no cause.
+    // A halt or a hold shows nothing about the release, so it leaves no cause.
     else moveUpdate(turn, progress, 'rollingBack', cause)
   }
   if (progress.phase !== 'rollingBack') return

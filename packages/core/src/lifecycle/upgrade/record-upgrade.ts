@@ -7,6 +7,8 @@ import { retireBelow } from '../retire/retire.js'
 import { recentCrashes } from '../../health/crashes.js'
 import { resetCrashCounts } from '../../hosting/supervise.js'
 import { inheritProbeBaseline } from '../trial/probe.js'
+import { operatorRollback, rollBack } from '../trial/trial.js'
+import { heldOnTheWayTo } from '../../state/local-stops.js'
 import { beginTrial } from '../trial/trial-journal.js'
 import { newProgress, progressOf, setPhase, type Turn } from '../../state/turn.js'
 import type { Reason } from '../../reason.js'
@@ -38,6 +40,8 @@ export function recordUpgradeTo(turn: Turn, version: number): void {
     progress.attempt = 0
     beginTrial(turn, progress, crashesBefore, replaced)
   }
+  // The hold came too late to cancel the switch.
+  if (heldOnTheWayTo(state, version) !== undefined) rollBack(turn, version, operatorRollback)
 }
 
 /**

@@ -14,6 +14,7 @@ import { failIntroduction } from '../../hosting/probation.js'
 import type { SwitchOutcome } from '../../state/input.js'
 import { isStopped, isSwitching, type Phase } from '../../phase.js'
 import { recordUpgradeTo, leave } from './record-upgrade.js'
+import { heldOnTheWayTo } from '../../state/local-stops.js'
 import { stopOf } from '../../state/stop.js'
 import { needsRefusedProgram } from '../../hosting/programs.js'
 import { rehearsePendingAgain, countHostCrash, goalNow } from '../../hosting/supervise.js'
@@ -122,7 +123,9 @@ function cancelIfUnwanted(turn: Turn): void {
   const walk = walkTo(state, version)
   const isUnwanted =
     purpose === 'upgrade'
-      ? stopOf(state, version) !== undefined || (walk !== undefined && isWalkStopped(state, walk))
+      ? stopOf(state, version) !== undefined ||
+        heldOnTheWayTo(state, version) !== undefined ||
+        (walk !== undefined && isWalkStopped(state, walk))
       : (phase !== undefined && isStopped(phase)) || state.versions.get(state.running)?.phase === 'rollingBack'
   if (!isUnwanted) return
   switching.isCancelled = true

@@ -20,7 +20,7 @@ import { tailOf } from './log.js'
 import type { PeerConfiguration } from '../settings/options.js'
 import { rehearseForOperator, type StateRehearsals, type RehearsalReport } from '../../engine/state-rehearsals.js'
 import { toOverrides } from '../schema/policy-schema.js'
-import { assertMayGoNow, shownPolicy, type ShownRule } from '../settings/shown-policy.js'
+import { shownPolicy, type ShownRule } from '../settings/shown-policy.js'
 import type { Rpc } from '../../calls/rpc/rpc.js'
 import { ConfigControl, type ConfigControlInit } from '../settings/config-control.js'
 import { pageOfPeers, shownNames } from '../status/known-peers.js'
@@ -49,7 +49,7 @@ import type {
   TrustDocuments
 } from '../schema/control-types.js'
 import { callForOperator, describeForOperator } from './operator-call.js'
-import { assertCanRollBack, assertKnown, operate } from '../../engine/operator-commands.js'
+import { assertKnown, operate } from '../../engine/operator-commands.js'
 import type { ControlEvent } from '../schema/events.js'
 import type { PolicyChange } from '../schema/policy.js'
 import type { ConfigChange, ConfigReport } from '../schema/service-config.js'
@@ -153,10 +153,9 @@ export class PeerController {
    * Approves this peer's upgrade to a version. The schedule `manual` waits for this approval. With `now`, the peer skips its schedule. All
    * other conditions still apply: for example, the version must be healthy at other peers (§1).
    *
-   * @throws InstarError `BadInput` if `now` is set and the version is on hold or above the highest allowed version
+   * @throws InstarError `BadInput` if the version is stopped, has failed or is committed
    */
   async approve(version: number, { now = false }: { readonly now?: boolean } = {}): Promise<void> {
-    if (now) assertMayGoNow(this.#init.engine.state, version)
     await operate(this.#init.engine, now ? 'goNow' : 'approve', version)
   }
 
@@ -166,8 +165,9 @@ export class PeerController {
   }
 
   /**
-   * Ends an operator's hold on upgrades, and retries versions that failed at this peer. Also restarts a host process that was left stopped
-   * after too many crashes.
+   * Ends an operator's hold, and retries the named version if it has failed here. For all versions, it also chooses this copy of the peer.
+   *
+   * @throws InstarError `BadInput` if it would end no hold, and the version stays stopped or is committed
    */
   async resume(target: HoldTarget): Promise<void> {
     const { engine, announcements } = this.#init
@@ -226,9 +226,8 @@ export class PeerController {
     return cleared.map(toShownQueuedCall)
   }
 
-  /** Rolls back a version that is on trial. @throws InstarError `BadInput` if it is not on trial at this peer or cannot be rolled back */
+  /** Rolls back a version that is on trial, and holds it. @throws InstarError `BadInput` if it is not on trial at this peer or cannot be rolled back */
   async rollBack(version: number): Promise<void> {
-    assertCanRollBack(this.#init.engine, version)
     await operate(this.#init.engine, 'rollBack', version)
   }
 

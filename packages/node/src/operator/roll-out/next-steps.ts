@@ -2,7 +2,8 @@ import {
   badVerdictOf,
   doubtOf,
   downtimeGate,
-  effectivePolicy,
+  localStopOf,
+  obstacleToOrder,
   entryOf,
   haltOrForkOf,
   isAhead,
@@ -16,18 +17,27 @@ import {
   termsOf,
   upgradeAt,
   type Now,
+  type OperatorOrder,
   type PeerState,
   updateAt
 } from '@instar/core'
 import type { OperatorAction, RollOut, SuggestedCommand } from '../schema/roll-out.js'
 import { rollbackTerms } from '../status/why.js'
 
+const orders = { approve: 'approve', hold: 'hold', resume: 'resume', 'roll-back': 'rollBack' } satisfies Record<
+  string,
+  OperatorOrder
+>
+
 /** Lists the operator's commands that would change something about a version at this peer. */
 export function actionsFor(state: Readonly<PeerState>, version: number, now: Now): OperatorAction[] {
-  const { hold, highestVersion = Infinity } = effectivePolicy(state)
+  const scope = localStopOf(state, version)?.scope
+  const [held, hold] = [scope === 'version', scope === 'all']
   const actions: OperatorAction[] = []
-  const offer = (label: string, route: string, effect: string, more: Partial<OperatorAction> = {}) =>
-    actions.push({ label, effect, isRisky: false, path: `/v1/${route}`, body: { version }, ...more })
+  const offer = (label: string, route: keyof typeof orders, effect: string, more: Partial<OperatorAction> = {}) => {
+    const action = { label, effect, isRisky: false, path: `/v1/${route}`, body: { version }, ...more }
+    if (obstacleToOrder(state, orders[route], action.body.version) === undefined) actions.push(action)
+  }
   const risky = { isRisky: true }
   if (version === state.running && isRollbackRefused(state))
     offer('Try again', 'resume', 'This peer tries the rollback once more.')
@@ -49,6 +59,7 @@ export function actionsFor(state: Readonly<PeerState>, version: number, now: Now
       offer('Roll back', 'roll-back', `${loss} The rollback is ${terms.back}.`, risky)
     if (progress.isUpdate)
       offer('Roll back', 'roll-back', 'This peer restarts with its previous release of Instar.', risky)
+    if (held) offer('Resume', 'resume', 'This peer ends the hold, and can then commit the version.')
   }
   if (hold) offer('Resume', 'resume', 'This peer ends its hold on all versions.', { body: {} })
   if (!isAhead(state, progress) || supersederOf(state.log, version) !== undefined || hold) return actions
@@ -59,8 +70,8 @@ export function actionsFor(state: Readonly<PeerState>, version: number, now: Now
     offer('Approve', 'approve', 'This peer returns to its snapshot, and sets all newer writes aside.', risky)
   if (isFailurePhase(progress.phase)) {
     if (!isStopped) offer('Try again', 'resume', 'This peer tries the version once more.')
-  } else if (progress.held) offer('Resume', 'resume', 'This peer ends the hold, and follows the schedule again.')
-  else if (stateOf(progress.phase) === 'waiting' && !isStopped && version <= highestVersion) {
+  } else if (held) offer('Resume', 'resume', 'This peer ends the hold, and follows the schedule again.')
+  else if (stateOf(progress.phase) === 'waiting' && !isStopped && scope === undefined) {
     const skip = { ...risky, body: { version, now: true } }
     if (isPaused(state, progress, now))
       offer(

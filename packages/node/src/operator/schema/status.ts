@@ -75,6 +75,10 @@ const versionStatusSchema = z.object({
     .optional()
     .describe('For an update of Instar: its release. The phase then describes its installation.'),
   held: z.boolean().describe('Whether the operator holds the version.'),
+  stop: z
+    .string()
+    .optional()
+    .describe('The hold or rule of this peer that stops the version, and the command that ends it.'),
   progress: z
     .object({
       stage: z.string(),

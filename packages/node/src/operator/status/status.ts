@@ -8,7 +8,8 @@ import {
   crashLoopOf,
   crashLoopWords,
   divergedAt,
-  effectivePolicy,
+  isAhead,
+  localStopOf,
   entryOf,
   findLineage,
   firstTooNew,
@@ -176,6 +177,10 @@ function versionStatus(
   const { phase, reason } = shownPhase(state, progress)
   const { passed } = progress.rehearsal
   const announced = state.announced?.versions.find(each => each.version === version)
+  const stop = localStopOf(state, version)
+  // The policy stops no upgrade that has begun.
+  const isPending = isAhead(state, progress) && phase !== 'committed'
+  const isInForce = phase !== 'superseded' && (isPending || (phase === 'trial' && stop?.scope === 'version'))
   return {
     version,
     title: entryOf(state.log, version).descriptor.title,
@@ -188,7 +193,8 @@ function versionStatus(
     }),
     ...(announced && marksOf(state, announced)),
     since: new Date(progress.sinceWallMs).toISOString(),
-    held: progress.held || effectivePolicy(state).hold !== false,
+    held: stop !== undefined && stop.scope !== 'above',
+    ...defined({ stop: isInForce ? stop?.reason : undefined }),
     ...defined({ progress: shown, trial: trial && toTrialStatus(trial), lastPauseMs: pause }),
     spread,
     ...defined({ rehearsed: passed === undefined || version <= state.running ? undefined : rehearsedShown(passed) })
@@ -334,9 +340,9 @@ function whyNotJoined(state: Readonly<PeerState>, now: Now): string {
   const known = [...new Set(state.log.flatMap(({ descriptor }) => descriptor.classes.map(each => each.newClass)))]
   const asked = state.config.className
   const since = findLineage(state.log, asked ?? known[0] ?? '')?.since ?? 0
-  const { highestVersion = Infinity } = effectivePolicy(state)
-  if (highestVersion < since)
-    return `It has not joined yet: its class begins at version ${since}, and the policy of this peer allows no version above ${highestVersion}; \`instar peer policy highest-version\` raises that.`
+  const stop = localStopOf(state, since)
+  if (stop !== undefined && stop.scope !== 'all')
+    return `It has not joined yet: its class begins at version ${since}, and ${stop.reason}.`
   const flaw = asked === undefined ? 'The network has several classes' : `The network has no class ${asked}`
   return `${flaw}; it knows ${known.join(', ')}: start the peer with --class and one of them.`
 }

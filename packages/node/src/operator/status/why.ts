@@ -5,7 +5,7 @@ import {
   deadlineOf,
   divergedAt,
   divergedWords,
-  effectivePolicy,
+  localStopOf,
   entryOf,
   firstOf,
   gatesInForce,
@@ -134,7 +134,8 @@ function summaryHere(state: Readonly<PeerState>, versions: readonly VersionReaso
   const onTrial = state.versions.get(state.running)?.phase === 'trial'
   if (onTrial) return `It runs version ${runs}, which is still on trial.`
   if (pending.length === 0) {
-    const held = effectivePolicy(state).hold ? ' Its operator has put all future versions on hold (policy `hold`).' : ''
+    const stop = localStopOf(state, state.running + 1)
+    const held = stop === undefined ? '' : ` The next version will wait: ${stop.reason}.`
     return `It runs version ${runs}, the newest that it knows.${held}`
   }
   return `It runs version ${runs}; ${pending.length === 1 ? `version ${pending[0]?.version} is` : `${pending.length} versions are`} pending.`

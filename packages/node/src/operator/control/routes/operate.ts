@@ -29,7 +29,7 @@ export const operateRoutes: readonly ControlRoute[] = [
     method: 'POST',
     path: '/v1/resume',
     name: 'resume',
-    summary: 'End a hold, and retry versions that failed at this peer.',
+    summary: 'End a hold, and retry the named version if it has failed at this peer.',
     body: 'HoldTarget',
     answer: 'Done',
     handle: (control, { body }) => control.resume(body.version ?? 'all').then(() => done)
@@ -109,7 +109,7 @@ export const operateRoutes: readonly ControlRoute[] = [
     method: 'POST',
     path: '/v1/roll-back',
     name: 'rollBack',
-    summary: 'Roll back a version that is on trial at this peer.',
+    summary: 'Roll back a version that is on trial at this peer, and hold it.',
     body: 'Trial',
     answer: 'Done',
     handle: (control, { body }) => control.rollBack(body.version).then(() => done)

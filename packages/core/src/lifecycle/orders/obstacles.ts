@@ -1,0 +1,141 @@
+// A command that cannot have its effect fails, and names the obstacle. A wait that ends by itself is no obstacle, so an operator can
+// approve a version before its download, its wave or its window.
+
+import { badVerdictOf } from '../../hosting/judged-version.js'
+import { pendingUpdates } from '../../hosting/releases.js'
+import { isFailurePhase, isStopped, isSwitching, phaseWords } from '../../phase.js'
+import { ownWords } from '../../reason.js'
+import { rollbackTargetOf } from '../../state/history.js'
+import { heldOnTheWayTo, isHeld, localStopOf, serviceLocalStopOf } from '../../state/local-stops.js'
+import { effectivePolicy } from '../../state/policy.js'
+import { snapshotRevertOf } from '../../state/snapshot-revert.js'
+import type { PeerState, VersionProgress } from '../../state/state.js'
+import { haltOrForkOf, stopOf, updateStopOf } from '../../state/stop.js'
+import { supersederOf, updateAt, upgradeAt } from '../../version-log/version-log.js'
+
+type State = Readonly<PeerState>
+
+/** The commands that an operator gives through the control API. */
+export type OperatorOrder = 'approve' | 'goNow' | 'hold' | 'resume' | 'rollBack'
+
+/**
+ * Returns why an operator's command cannot have its effect, as a sentence that says what to do instead. Returns undefined if it can.
+ *
+ * @param version a version that the peer knows, or undefined for all versions
+ */
+export function obstacleToOrder(state: State, order: OperatorOrder, version: number | undefined): string | undefined {
+  if (version === undefined) return order === 'resume' ? toResumeAll(state) : undefined
+  const obstacle = obstacles[order](state, version)
+  return obstacle && `Version ${version} cannot be ${participles[order]} here: ${obstacle}.`
+}
+
+const obstacles = { approve: toApprove, goNow: toApprove, hold: toHold, resume: toResume, rollBack: toRollBack }
+const participles = { approve: 'approved', goNow: 'approved', hold: 'held', resume: 'resumed', rollBack: 'rolled back' }
+
+function toApprove(state: State, version: number): string | undefined {
+  if (badVerdictOf(state)?.version === version) return undefined
+  if (isInstalled(state, version)) return 'it needs no approval, because this peer has installed or passed it'
+  const own = whyStopped(state, version)
+  if (own !== undefined || isUpdate(state, version) || version === state.running) return own
+  if (snapshotRevertOf(state, version)?.hasSnapshot === false)
+    return `this peer has no snapshot from before version ${state.running}; ask the authors for a repair`
+  // Peers install versions in order (R4). A peer that has not joined yet may begin after any of them.
+  const first = state.lineage === undefined ? version : state.running + (isOnHeldTrial(state) ? 0 : 1)
+  for (let earlier = first; earlier < version; earlier++) {
+    if (supersederOf(state.log, earlier) !== undefined || isUpdate(state, earlier)) continue
+    const stopped = whyStopped(state, earlier)
+    if (stopped !== undefined) return `it waits for version ${earlier}, and ${stopped}`
+  }
+  return undefined
+}
+
+function isOnHeldTrial(state: State): boolean {
+  return state.versions.get(state.running)?.phase === 'trial' && heldOnTheWayTo(state, state.running) !== undefined
+}
+
+function toHold(state: State, version: number): string | undefined {
+  if (!isInstalled(state, version)) return undefined
+  if (isUpdate(state, version)) return 'this peer has committed that release of Instar; release another update'
+  const { running, versions } = state
+  if (versions.get(running)?.phase === 'trial' && version > rollbackTargetOf(state, running))
+    return `it is part of the trial of version ${running}; \`instar halt --local ${running}\` rolls that back`
+  return 'this peer has committed or passed it, and only a trial rolls back; see `instar revert` and `instar peer restore`'
+}
+
+function toRollBack(state: State, version: number): string | undefined {
+  const phase = progressAt(state, version)?.phase
+  if (isInstalled(state, version)) return toHold(state, version)
+  if (phase === 'rollingBack') return undefined
+  if (phase !== 'trial') return `it is not on trial; \`instar halt --local ${version}\` holds it`
+  if (isUpdate(state, version)) return undefined
+  const later = [...state.versions.values()].find(each => each.version > version && isSwitching(each.phase))
+  if (later !== undefined) return `version ${later.version} is replacing it`
+  if (state.lineage === undefined || upgradeAt(state.log, state.lineage, version)?.back !== 'none') return undefined
+  return 'its upgrade has no rollback; publish a version that supersedes it'
+}
+
+/** A resume has an effect if it ends the version's own hold or retries a failure, even if another stop remains. */
+function toResume(state: State, version: number): string | undefined {
+  const { phase = 'known', attempt = 0 } = progressAt(state, version) ?? {}
+  if (phase === 'rollingBack')
+    return attempt > 0 ? undefined : 'it is being rolled back; repeat the command when that has ended'
+  if (isHeld(state, version) || badVerdictOf(state)?.version === version) return undefined
+  if (isInstalled(state, version)) return 'this peer has installed or passed it, so there is nothing to resume'
+  if (!isFailurePhase(phase)) return whyStopped(state, version)
+  return (isUpdate(state, version) ? updateStopOf(state, version) : stopOf(state, version))?.reason
+}
+
+function toResumeAll(state: State): string | undefined {
+  if (effectivePolicy(state).hold) return undefined
+  for (const { version } of state.log) {
+    const isOver = isInstalled(state, version) || supersederOf(state.log, version) !== undefined
+    const stopped = isOver ? undefined : (whyStoppedHere(state, version) ?? whyFailed(state, version))
+    if (stopped !== undefined)
+      return `This peer has no hold on all versions. Version ${version} stays stopped: ${stopped}.`
+  }
+  return undefined
+}
+
+/** Returns what keeps this peer from a version until a person acts. */
+function whyStopped(state: State, version: number): string | undefined {
+  const progress = progressAt(state, version)
+  if (isUpdate(state, version) && state.config.updates === undefined)
+    return 'this peer has not opted in to updates of Instar; start it with --set selfUpdate=true'
+  const by = supersederOf(state.log, version)
+  if (by !== undefined && progress?.phase !== 'trial') return `version ${by} supersedes it`
+  const signed = isUpdate(state, version) ? updateStopOf(state, version) : haltOrForkOf(state, version)
+  const unusable = isUpdate(state, version) && progress && isStopped(progress.phase) ? progress.reason : undefined
+  return signed?.reason ?? whyStoppedHere(state, version) ?? whyFailed(state, version) ?? ownWords(unusable)
+}
+
+function whyStoppedHere(state: State, version: number): string | undefined {
+  if (progressAt(state, version)?.phase !== 'trial') return localStopOf(state, version)?.reason
+  const held = heldOnTheWayTo(state, version)
+  return held === undefined ? undefined : serviceLocalStopOf(state, held)?.reason
+}
+
+function whyFailed(state: State, version: number): string | undefined {
+  const { phase = 'known' } = progressAt(state, version) ?? {}
+  if (!isFailurePhase(phase) && phase !== 'rollingBack') return undefined
+  return `it has failed here, and is ${phaseWords(phase)}; \`instar resume --local ${version}\` tries it again`
+}
+
+/** Whether the upgrade or update is over, so that no command can stop or speed it up. */
+function isInstalled(state: State, version: number): boolean {
+  const { running, versions, update } = state
+  if (isUpdate(state, version))
+    return (
+      !pendingUpdates(state).some(each => each.version === version) ||
+      (update.work?.task.step === 'commit' && update.work.task.version === version)
+    )
+  const phase = versions.get(running)?.phase
+  return version < running || (version === running && phase !== 'trial' && phase !== 'rollingBack')
+}
+
+function isUpdate({ log }: State, version: number): boolean {
+  return updateAt(log, version) !== undefined
+}
+
+function progressAt(state: State, version: number): VersionProgress | undefined {
+  return (isUpdate(state, version) ? state.update.versions : state.versions).get(version)
+}

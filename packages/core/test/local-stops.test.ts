@@ -1,0 +1,188 @@
+import { describe, expect, it } from 'vitest'
+import { carriedStops, compactEntries, localStopOf, obstacleToOrder, type Fact } from '../src/index.js'
+import { classUpgrade, repair, versions } from './descriptors.js'
+import { onePeer, phaseOf } from './one-peer.js'
+import { Simulation, type SimulatedPeer } from './simulation.js'
+
+const order = (word: 'approve' | 'hold' | 'resume' | 'rollBack', version?: number): Fact =>
+  version === undefined ? { fact: 'operator', word } : { fact: 'operator', word, version }
+const policy = (set: Extract<Fact, { fact: 'policy' }>['set']): Fact => ({ fact: 'policy', set, unset: [] })
+
+function reach(phase: string, back: 'copy' | 'none' = 'copy', count = 2): SimulatedPeer {
+  const [simulation, peer] = onePeer(count, version => (version === 1 ? {} : { back }), false, true)
+  simulation.run(() => phaseOf(peer, 2) === phase)
+  return peer
+}
+
+/** Lets a time pass that is longer than any deadline of these tests. */
+function wait({ simulation }: SimulatedPeer): void {
+  simulation.wallJumpMs += 365 * 86_400_000
+  let isOver = false
+  simulation.always(simulation.peers[0]!, 300_000, () => (isOver = true))
+  simulation.run(() => isOver)
+}
+
+function restart(peer: SimulatedPeer): void {
+  peer.kill()
+  peer.boot()
+}
+
+describe("an operator's no", () => {
+  it.each([
+    ['rollBack', 'trial'],
+    ['hold', 'preparing'],
+    ['hold', 'transforming'],
+    ['hold', 'activating']
+  ] as const)('outlasts a signed resume, the deadline and compaction (%s in the phase %s)', (word, phase) => {
+    const peer = reach(phase)
+    peer.input(order(word, 2))
+    wait(peer)
+    peer.trust({ fact: 'resume', version: 2, order: 'first' })
+    for (let i = 0; i < 3; i++) {
+      wait(peer)
+      expect(peer.state.running).toBe(1)
+      restart(peer)
+    }
+    peer.input(order('resume', 2))
+    peer.simulation.run(() => peer.isSettledAt(2))
+  })
+
+  it('keeps a trial without a way back from its commit', () => {
+    const peer = reach('trial', 'none')
+    peer.input(order('hold', 2))
+    restart(peer)
+    wait(peer)
+    expect(phaseOf(peer, 2)).toBe('trial')
+    expect(peer.state.versions.get(2)?.reason).toContain('`instar resume --local 2`')
+    peer.input(order('resume', 2))
+    peer.simulation.run(() => peer.isSettledAt(2))
+  })
+
+  it('does not block a repair that supersedes the held version', () => {
+    const peer = reach('trial')
+    peer.input(policy({ keepOut: true }))
+    peer.input(order('rollBack', 2))
+    wait(peer)
+    peer.simulation.publish(repair(peer.state.log, 1))
+    peer.simulation.run(() => peer.state.log.length === 3)
+    expect(obstacleToOrder(peer.state, 'approve', 3)).toBeUndefined()
+    expect(obstacleToOrder(peer.state, 'approve', 2)).toMatch(/version 3 supersedes it/)
+    peer.simulation.run(() => peer.isSettledAt(3))
+  })
+
+  it('ends a switch through several versions if it names one of them', () => {
+    const simulation = new Simulation({ peers: 3, seed: 1 })
+    const late = simulation.peers[2]!
+    const log = versions(4, version => ({ classes: [classUpgrade(version, version === 1 ? {} : { back: 'copy' })] }))
+    for (const peer of simulation.peers) peer.boot()
+    simulation.publish(log[0]!.descriptor)
+    simulation.run(() => simulation.peers.every(peer => peer.isSettledAt(1)))
+    late.kill()
+    for (const each of log.slice(1)) simulation.publish(each.descriptor)
+    simulation.run(() => simulation.peers.slice(0, 2).every(peer => phaseOf(peer, 4) === 'committed'), 7_200_000)
+    late.boot()
+    simulation.run(() => late.state.walk?.isBegun === true && phaseOf(late, 4) === 'transforming')
+    late.input(order('hold', 3))
+    wait(late)
+    expect(late.state.running).toBe(2)
+  })
+
+  it('lets a reset peer join at no later version than it ran, if it holds all versions', () => {
+    const simulation = new Simulation({ peers: 2, seed: 1 })
+    const [first, second] = simulation.peers as [SimulatedPeer, SimulatedPeer]
+    first.boot()
+    for (const each of versions(3)) simulation.publish(each.descriptor)
+    simulation.run(() => first.isSettledAt(3))
+    second.disk.journal = [
+      { type: 'reset', atMs: 0, ran: 2 },
+      { type: 'policy', set: { hold: 'unload' } }
+    ]
+    second.boot()
+    wait(second)
+    expect(second.state).toMatchObject({ joinedAt: 2, running: 2 })
+  })
+
+  it('is stored in the entries that Instar 0.2.0 reads', () => {
+    const peer = reach('trial')
+    peer.input(order('rollBack', 2))
+    const hold = expect.objectContaining({ type: 'operator', word: 'hold', version: 2 }) as unknown
+    for (const journal of [peer.disk.journal, compactEntries(peer.state, peer.now)])
+      expect(journal).toContainEqual(hold)
+  })
+
+  it('is carried into an older journal, whose own stops and rules stay', () => {
+    const update = {
+      type: 'update',
+      version: 3,
+      chainId: 'c',
+      approved: true,
+      goNow: false,
+      passesPause: false
+    } as const
+    const present = [
+      { type: 'operator', word: 'hold', version: 2, chainId: 'b' },
+      { type: 'operator', word: 'hold', version: 4, chainId: 'd' },
+      { type: 'operator', word: 'resume', version: 4, chainId: 'd' },
+      { ...update, phase: 'rolledBack', held: true },
+      { type: 'policy', set: { hold: true, goNow: true } }
+    ] as const
+    const older = [
+      { ...update, phase: 'waiting', held: false },
+      { type: 'policy', set: { hold: 'unload', approve: true } }
+    ] as const
+    expect(carriedStops({ journal: present, policy: { highestVersion: 5 } }, { journal: older, policy: {} })).toEqual([
+      present[0],
+      { ...older[0], held: true },
+      { type: 'policy', set: { hold: 'unload', approve: true, highestVersion: 5 } }
+    ])
+  })
+})
+
+describe('a command', () => {
+  const halt: Fact = { fact: 'halt', version: 2, unload: false, reason: 'bad' }
+
+  it.each([
+    ['approve', 3, policy({ highestVersion: 2 }), '`instar peer policy highest-version 3`'],
+    ['goNow', 2, order('hold'), '`instar resume --local`'],
+    ['approve', 2, order('hold', 2), '`instar resume --local 2`'],
+    ['approve', 3, order('hold', 2), 'it waits for version 2'],
+    ['approve', 2, halt, '`instar resume 2`'],
+    ['approve', 3, { fact: 'forked', version: 2 }, 'two valid descriptors'],
+    ['approve', 1, { fact: 'tick' }, 'needs no approval'],
+    ['resume', 3, policy({ highestVersion: 2 }), 'allows no version above 2'],
+    ['resume', undefined, order('hold', 3), '`instar resume --local 3`'],
+    ['resume', 2, halt, 'is halted'],
+    ['resume', 1, { fact: 'tick' }, 'nothing to resume'],
+    ['hold', 1, { fact: 'tick' }, 'only a trial rolls back'],
+    ['rollBack', 2, { fact: 'tick' }, 'not on trial']
+  ] as const)('to %s version %s names its obstacle after %j', (word, version, fact, words) => {
+    const peer = reach('fetching', 'copy', 3)
+    peer.simulation.run(() => peer.state.log.length === 3)
+    peer.input(fact)
+    expect(obstacleToOrder(peer.state, word, version)).toContain(words)
+  })
+
+  it('can approve a version that only waits for its download, its window or an earlier version', () => {
+    const peer = reach('fetching', 'copy', 3)
+    peer.input(policy({ windows: [{ days: ['sun'], from: '01:00', to: '02:00', zone: 'UTC' }] }))
+    peer.simulation.run(() => peer.state.log.length === 3)
+    for (const version of [2, 3]) expect(obstacleToOrder(peer.state, 'approve', version)).toBeUndefined()
+  })
+
+  it('can end one of several stops, and the next one then names its own command', () => {
+    const peer = reach('fetching')
+    for (const fact of [order('hold'), order('hold', 2), policy({ highestVersion: 1 })]) peer.input(fact)
+    expect(obstacleToOrder(peer.state, 'resume', 2)).toBeUndefined()
+    const commands = [order('resume', 2), policy({ highestVersion: 2 }), order('resume')].map(fact => {
+      const { command } = localStopOf(peer.state, 2)!
+      peer.input(fact)
+      return command
+    })
+    expect(commands).toEqual([
+      'instar resume --local 2',
+      'instar peer policy highest-version 2',
+      'instar resume --local'
+    ])
+    peer.simulation.run(() => peer.isSettledAt(2))
+  })
+})

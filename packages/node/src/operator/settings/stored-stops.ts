@@ -1,0 +1,23 @@
+import { readFile } from 'node:fs/promises'
+import { decodeJournal, defined, maybeParseJson, unlessMissing, type StoredStops } from '@instar/core'
+import type { DataPaths } from '@instar/disk'
+import { toEntries } from '../../engine/engine.js'
+import { policyFileSchema } from '../schema/policy-schema.js'
+
+/** Reads the files of a stopped peer that contain its local stops. It skips what is damaged, because damage is a usual reason for a restore. */
+export async function readStoredStops({ journal, config }: DataPaths): Promise<StoredStops> {
+  const bytes = (await readFile(journal).catch(unlessMissing)) ?? new Uint8Array()
+  const file = maybeParseJson((await readFile(config, 'utf8').catch(unlessMissing)) ?? '') as
+    | { policy?: unknown }
+    | undefined
+  const { hold, highestVersion, keepOut } = policyFileSchema.safeParse(file?.policy).data ?? {}
+  return {
+    journal: toEntries(intactRecords(bytes), () => undefined),
+    policy: defined({ hold, highestVersion, keepOut })
+  }
+}
+
+function intactRecords(bytes: Uint8Array): Parameters<typeof toEntries>[0] {
+  const read = decodeJournal(bytes)
+  return read.outcome === 'damaged' ? intactRecords(bytes.subarray(0, read.offset)) : read.records
+}
