@@ -63,10 +63,10 @@ export const errorCodes = [
   'HostStartTimeout',
   /**
    * A transform or migration has failed. The old state is kept.
-   * @fix Release a repair, or remove the cause and run `instar resume --local`.
+   * @fix Release a repair, or remove the cause and run `instar resume --local <version>`.
    */
   'TransformFailed',
-  /** The transform took too long. The old state is kept. @fix Raise `timing.transformMs`, and run `instar resume --local`. */
+  /** The transform took too long. The old state is kept. @fix Raise `timing.transformMs`, and run `instar resume --local <version>`. */
   'TransformTimeout',
   /** The host did not finish its calls, so the peer killed it. @fix If this happens again, look for code that blocks the event loop. */
   'DrainTimeout',
