@@ -29,7 +29,7 @@ import {
 } from '@instar/simulator-runtime/host'
 import { peerIdFromPrivateKey } from '@libp2p/peer-id'
 import { toRecord } from '../engine/engine.js'
-import { readStoredStops } from '../operator/settings/stored-stops.js'
+import { readStoredStops } from '../engine/stored-stops.js'
 import { Journal } from '../storage/journal.js'
 import { packFolder, unpackFolder } from './archive.js'
 import { indexName, type BackupIndex } from './copy-peer.js'

@@ -9,7 +9,7 @@ import { isLoopbackHost } from '../calls/http/listen-address.js'
 import { toRecord } from '../engine/engine.js'
 import { ConfigFile } from '../operator/settings/config-file.js'
 import { closePublicAccess } from '../operator/settings/options.js'
-import { readStoredStops } from '../operator/settings/stored-stops.js'
+import { readStoredStops } from '../engine/stored-stops.js'
 import { Journal } from '../storage/journal.js'
 
 export interface PeerReset {

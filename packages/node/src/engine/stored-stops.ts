@@ -1,8 +1,12 @@
 import { readFile } from 'node:fs/promises'
 import { decodeJournal, defined, maybeParseJson, unlessMissing, type StoredStops } from '@instar/core'
 import type { DataPaths } from '@instar/disk'
-import { toEntries } from '../../engine/engine.js'
-import { policyFileSchema } from '../schema/policy-schema.js'
+import * as z from 'zod'
+import { toEntries } from './engine.js'
+
+const stopsSchema = z
+  .object({ hold: z.literal([true, false, 'unload']), highestVersion: z.int().min(1), keepOut: z.boolean() })
+  .partial()
 
 /** Reads the files of a stopped peer that contain its local stops. It skips what is damaged, because damage is a usual reason for a restore. */
 export async function readStoredStops({ journal, config }: DataPaths): Promise<StoredStops> {
@@ -10,7 +14,7 @@ export async function readStoredStops({ journal, config }: DataPaths): Promise<S
   const file = maybeParseJson((await readFile(config, 'utf8').catch(unlessMissing)) ?? '') as
     | { policy?: unknown }
     | undefined
-  const { hold, highestVersion, keepOut } = policyFileSchema.safeParse(file?.policy).data ?? {}
+  const { hold, highestVersion, keepOut } = stopsSchema.safeParse(file?.policy).data ?? {}
   return {
     journal: toEntries(intactRecords(bytes), () => undefined),
     policy: defined({ hold, highestVersion, keepOut })
