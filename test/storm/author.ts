@@ -62,7 +62,10 @@ export class Author {
     const program = { files: { any: files }, run, ready: '/', config: [] }
     const code = this.#isProgram ? ({ program, state: 'directory' } as const) : { bundle: files }
     this.#sources.set(1, { format: 0, run })
-    this.#world.sign(peer, descriptor([], { classes: [classUpgrade(1, { ...code, contract: contractHash(contractOf(0)) })] }))
+    this.#world.sign(
+      peer,
+      descriptor([], { classes: [classUpgrade(1, { ...code, contract: contractHash(contractOf(0)) })] })
+    )
   }
 
   /** Whether a peer has all documents. A release at another peer would fork the version. */

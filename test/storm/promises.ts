@@ -97,7 +97,9 @@ export class Promises implements Observer {
           'A',
           `version ${version} runs "${program.run.join(' ')}", but its author saw "${run.join(' ')}"`
         )
-    const orders = this.#world.documents.filter(each => 'fact' in each).filter(each => (each.fact === 'halt' || each.fact === 'resume'))
+    const orders = this.#world.documents
+      .filter(each => 'fact' in each)
+      .filter(each => each.fact === 'halt' || each.fact === 'resume')
     const isHalted = (bad: number) => orders.findLast(each => each.version === bad)?.fact === 'halt'
     if (!isChosen && supersedes.length > 0 && !supersedes.some(bad => this.#troubled.has(bad) || isHalted(bad)))
       throw new Breach('A', `version ${version} supersedes ${supersedes.join(' and ')}, which the authors have resumed`)

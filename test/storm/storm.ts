@@ -1,5 +1,5 @@
 // The storm: releases, orders and faults in any order. Afterwards the faults end, and people do only what Instar advises.
-import { canRun, phaseWords, supersederOf, updateAt, type OperatorCommand } from '@instar/core'
+import { canRun, obstacleToOrder, phaseWords, supersederOf, updateAt, type OperatorOrder } from '@instar/core'
 import fc from 'fast-check'
 import { obstacleOf } from '../../packages/cli/src/trust/obstacle.js'
 import type { SimulatedPeer } from '../../packages/core/test/simulation.js'
@@ -58,7 +58,7 @@ const change = fc.record({
 export const scenarios: fc.Arbitrary<Scenario> = fc.record({
   seed: fc.nat(),
   peersCount: fc.oneof(
-    { weight: 30, arbitrary: fc.integer({ min: 3, max: 5 }) },
+    { weight: 80, arbitrary: fc.integer({ min: 3, max: 5 }) },
     { weight: 1, arbitrary: fc.integer({ min: 6, max: 20 }) }
   ),
   isProgram: fc.boolean(),
@@ -192,9 +192,10 @@ export class Storm {
       return 'skipped'
     // The command returns only when the journal has the order.
     peer.killAt = undefined
-    const give = (word: OperatorCommand): string | undefined => {
-      peer.input({ fact: 'operator', word, ...(version !== undefined && { version }) })
-      return undefined
+    const give = (word: OperatorOrder): string | undefined => {
+      const obstacle = obstacleToOrder(peer.state as never, word, version)
+      if (obstacle === undefined) peer.input({ fact: 'operator', word, ...(version !== undefined && { version }) })
+      return obstacle
     }
     if (command === 'halt --local' && version === undefined) {
       peer.input({ fact: 'policy', set: { hold: 'unload' }, unset: [] })
@@ -276,7 +277,9 @@ export class Storm {
       const quietMs = simulation.nowMs - changedMs
       return (
         quietMs > standstillMs ||
-        (quietMs > minuteMs && (isEnough() || peers.every(peer => this.#absent.has(peer) || this.#hasArrived(peer))))
+        (quietMs > minuteMs &&
+          quietMs % minuteMs === 0 &&
+          (isEnough() || peers.every(peer => this.#absent.has(peer) || this.#hasArrived(peer))))
       )
     })
   }

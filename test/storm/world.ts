@@ -80,7 +80,7 @@ export class World {
       seed,
       peers: peersCount,
       compact: seed % 2 === 0,
-      timing: { retryMinMs: 5000, retryMaxMs: 5 * minuteMs, lookEveryMs: 2 * minuteMs },
+      timing: { retryMinMs: 5000, retryMaxMs: 5 * minuteMs, lookEveryMs: 5 * minuteMs },
       // Every fourth peer has not opted in to updates of Instar.
       config: ({ index, disk }) => ({
         ...{ instar: disk.instar ?? '0.3.0', programs: platform, holdMs: 30_000 },
@@ -180,7 +180,9 @@ export class World {
     peer.act = effect => {
       this.observer?.effect(peer, effect)
       // A waiting peer repeats its probe every few seconds, which would take most of the storm's time.
-      const isRepeated = effect.effect === 'probe' && [...peer.state.versions.values()].some(each => each.probe.before)
+      const isRepeated =
+        effect.effect === 'probe' &&
+        [...peer.state.versions.values()].some(({ probe }) => probe.effect === effect.id && probe.before !== undefined)
       if (isRepeated) this.simulation.later(peer, 10 * minuteMs, () => act(effect))
       else act(effect)
     }

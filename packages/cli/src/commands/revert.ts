@@ -66,7 +66,8 @@ async function revert(options: Options, io: Io): Promise<void> {
     // An ordinary halt would let the next release inherit from the version.
     if (haltOf(status, version) !== undefined && !isReverted(status, version)) await halt(log, version, options, io)
     const words = `No known peer has committed version ${version}, so the halt is enough. The next release supersedes it.`
-    return io.result({ reverted: version, done: true }, () => words)
+    io.result({ reverted: version, done: true }, () => words)
+    return
   }
   const { peer, error, next } = result
   io.result(

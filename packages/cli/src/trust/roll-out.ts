@@ -99,10 +99,15 @@ export interface BadVersion {
 
 /** Returns the bad versions that no version supersedes, lowest first. A version no longer counts once the local peer is past it. */
 export function badVersionsOf(log: VersionLog, status: PeerStatus): readonly BadVersion[] {
+  const live = livePeersOf(status)
+  // A later version can keep a committed one from starting. If no live peer still waits for that one, it blocks no release.
+  const isPassed = (version: number): boolean =>
+    version < serviceVersionAt(log, log.length) && live.every(each => each.floor >= version)
   // A failure still counts if its peer has gone silent, because the version may be the cause.
+  // A bad verdict after the commit makes no release supersede, because any caller can cause it.
   const peers = admittedPeersOf(status).map(peer => ({
     ...peer,
-    versions: peer.versions.filter(each => isBlamed(peer, each))
+    versions: peer.versions.filter(each => !each.failsCalls && !(each.phase === 'committed' && isPassed(each.version)))
   }))
   const unresumed = peers.map(peer => ({ ...peer, versions: peer.versions.filter(each => each.isExcused !== true) }))
   const floor = status.joined ? status.floor : peers.reduce((high, each) => Math.max(high, each.floor), 0)
@@ -114,14 +119,6 @@ export function badVersionsOf(log: VersionLog, status: PeerStatus): readonly Bad
     const cause = open ?? troubleAmong(peers)
     return cause === undefined ? [] : [{ version, cause, isResumed: open === undefined }]
   })
-}
-
-/** Any caller can cause a bad verdict after the commit. A later version can keep the committed one from starting. Neither blames it. */
-function isBlamed(
-  { versions }: PeerProgress,
-  { version, phase, failsCalls }: PeerProgress['versions'][number]
-): boolean {
-  return phase !== 'committed' || (!failsCalls && !versions.some(each => each.version > version && each.hasFailed))
 }
 
 /** Whether a version has no upgrade for this peer. */
