@@ -326,8 +326,8 @@ export class Storm {
     }
   }
 
-  #nextOf({ announced }: SimulatedPeer) {
-    return announced?.versions.find(each => each.version > announced.floor && each.phase !== 'superseded')
+  #nextOf({ announced, state }: SimulatedPeer) {
+    return announced?.versions.find(({ version }) => version > announced.floor && !supersederOf(state.log, version))
   }
 
   #waitsByChoice(peer: SimulatedPeer): boolean {

@@ -34,6 +34,8 @@ export function failuresOf({ log, resumedHere }: Readonly<PeerState>, version: n
     if (termsAt(log, objectsAs, version) === undefined) return 'none'
     if (progress.isExcused === true) return 'excused'
     const report = reportsFailure(progress) ? 'failed' : 'inDoubt'
+    // An operator's resume does not end the wait for a doubt, because only the authors can (promise E).
+    if (report === 'inDoubt' && resumed?.isByOperator === true && progress.afterResume === resumed.order) return report
     // A peer that was offline learns of a resume late, possibly after the failures that have followed that resume.
     if (resumed === undefined || (order !== undefined && progress.afterResume === order)) return report
     return (entry.troubleMonoMs.get(version) ?? Infinity) > resumed.monoMs ? report : 'excused'

@@ -1,0 +1,139 @@
+// Searches for breaches of the promises in docs/internals/rules.md. A failure shrinks to a short transcript, and prints its seed.
+import fc from 'fast-check'
+import { describe, expect, it } from 'vitest'
+import { budget } from '../property-budget.js'
+import type { Mistake } from './promises.js'
+import { scenarios, Storm, type Scenario, type Step } from './storm.js'
+import { minuteMs } from './world.js'
+
+it('keeps all promises through any releases, orders and faults', { timeout: budget(600_000, 7_200_000) }, async () => {
+  const keepsPromises = fc.asyncProperty(fc.noBias(scenarios), scenario => new Storm(scenario).run())
+  await fc.assert(keepsPromises, { numRuns: budget(100, 5000), includeErrorInReport: true })
+})
+
+const settles = { thenMs: 15 * minuteMs }
+const release = (change: Extract<Step, { does: 'release' }>['change'], rest = settles): Step => ({
+  does: 'release',
+  change,
+  ...rest
+})
+const ofProgram = (...steps: Step[]): Scenario => ({ seed: 3, peersCount: 3, isProgram: true, steps })
+const everywhere = (does: 'idle'): Step[] => [0, 1, 2].map(at => ({ does, at }))
+
+/** Orders of events in which rules have once failed together. */
+const stories = {
+  'a release follows a resumed version with a new flag and a migration, which has failed at one peer': ofProgram(
+    release({ flaw: 'start', flawAt: 1, migrates: true, hasExtra: true }),
+    { does: 'resume', ...settles },
+    release({ back: 'exact' })
+  ),
+  'a repair supersedes a version with a new flag and a migration': ofProgram(
+    release({ flaw: 'start', migrates: true, hasExtra: true })
+  ),
+  'a release keeps the one before it from starting': ofProgram(release({}), release({ flaw: 'poison' })),
+  'idle peers commit a version whose calls all fail': ofProgram(
+    ...everywhere('idle'),
+    release({ flaw: 'errors' }),
+    ...everywhere('idle'),
+    { does: 'return', ...settles }
+  ),
+  'the deadline passes while the first trial is in doubt': ofProgram(release({ flaw: 'refusals' }), {
+    does: 'a week passes',
+    ...settles
+  }),
+  'the authors resume a version that an operator has rolled back': ofProgram(
+    release({ schedule: 'eager' }, { thenMs: 30_000 }),
+    { does: 'halt --local', thenMs: minuteMs },
+    { does: 'resume', ...settles }
+  ),
+  'an operator approves a version above the highest allowed one': ofProgram(
+    release({}),
+    { does: 'peer policy highest-version' },
+    release({}),
+    { does: 'peer approve' }
+  ),
+  'an update of Instar follows a halted version, and the next update fails': ofProgram(
+    release({ schedule: 'manual' }),
+    { does: 'halt' },
+    { does: 'update', ...settles },
+    { does: 'update', isBad: true, ...settles }
+  ),
+  'a version forks during its roll-out': ofProgram(release({}, { thenMs: 3000 }), { does: 'fork' }),
+  'a migration takes longer than callers can wait': ofProgram(
+    { does: 'trouble', trouble: 'slowMigration' },
+    release({})
+  ),
+  'good releases meet a crash': ofProgram(release({ migrates: true }, { thenMs: 3000 }), { does: 'crash' })
+} satisfies Record<string, Scenario>
+
+it.for(Object.entries(stories))('keeps all promises when %s', ([, scenario]) => new Storm(scenario).run())
+
+describe('a planted mistake', () => {
+  it.for<[promise: string, words: string, story: keyof typeof stories, mistake: Mistake]>([
+    [
+      'A',
+      'release takes every failed version for a reverted one',
+      'a repair supersedes a version with a new flag and a migration',
+      {
+        status: status => {
+          const halts = [{ version: 2, unload: false, reason: 'reverted by its authors', at: '', signedBy: [] }]
+          return { ...status, trust: { ...status.trust, halts: status.newest > 1 ? halts : [] } }
+        }
+      }
+    ],
+    [
+      'B',
+      'a peer never loads a repair',
+      'a repair supersedes a version with a new flag and a migration',
+      {
+        fact: (fact, peer) =>
+          peer.index === 2 && fact.fact === 'versionTrusted' && fact.descriptor.version > 2 ? undefined : fact
+      }
+    ],
+    [
+      'C',
+      'the status reports no problems',
+      'a migration takes longer than callers can wait',
+      { status: status => ({ ...status, problems: [] }) }
+    ],
+    [
+      'D',
+      "a signed resume ends an operator's hold",
+      'the authors resume a version that an operator has rolled back',
+      {
+        fact(fact, peer) {
+          if (fact.fact === 'resume') peer.input({ fact: 'operator', word: 'resume', version: fact.version })
+          return fact
+        }
+      }
+    ],
+    [
+      'E',
+      'a peer stops judging at the commit',
+      'idle peers commit a version whose calls all fail',
+      {
+        fact: (fact, { state }) =>
+          fact.fact === 'health' && !state.versions.get(fact.version)?.trial ? undefined : fact
+      }
+    ],
+    [
+      'F',
+      'the status names the newest version as the running one',
+      'a repair supersedes a version with a new flag and a migration',
+      { status: status => ({ ...status, running: { ...status.running, version: status.newest } }) }
+    ],
+    [
+      'G',
+      'a peer waits for its operator after a restart',
+      'good releases meet a crash',
+      {
+        fact: fact =>
+          fact.fact === 'start' && fact.epoch > 1
+            ? { ...fact, entries: [...fact.entries, { type: 'policy', set: { hold: true } }] }
+            : fact
+      }
+    ]
+  ])('breaks promise %s: %s', async ([promise, , story, mistake]) => {
+    await expect(new Storm(stories[story], mistake).run()).rejects.toThrow(`Promise ${promise} is broken`)
+  })
+})
