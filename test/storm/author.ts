@@ -1,5 +1,13 @@
 // The author of the storm. It writes code, and gives it to the real drafting of `instar release` and `instar revert`.
-import { classesAt, InstarError, sha256Hex, type ClassUpgrade, type Descriptor, type Strategy } from '@instar/core'
+import {
+  classesAt,
+  InstarError,
+  sha256Hex,
+  type ClassUpgrade,
+  type Descriptor,
+  type Program,
+  type Strategy
+} from '@instar/core'
 import type { BuiltClass } from '../../packages/cli/src/authoring/build-class.js'
 import { draftRelease, type Source } from '../../packages/cli/src/authoring/draft-release.js'
 import { draftRevert, revertTargetOf, type Way } from '../../packages/cli/src/authoring/draft-revert.js'
@@ -190,9 +198,9 @@ export class Author {
     const entry = `release-${code.id}`
     if (this.#isProgram) {
       const files = { any: this.#bundle(code) }
-      const readFolder = (program: object) =>
+      const readFolder = (program: Program) =>
         Promise.resolve({ program: { ...program, files }, bundles: [], hints: [] })
-      return { entry, from, readFolder } as Source
+      return { entry, from, readFolder }
     }
     const { log, codes } = this.#world
     const { format } = from === undefined ? base : codes.get(classesAt(log, from).get(className)!.bundle)!

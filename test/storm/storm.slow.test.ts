@@ -1,4 +1,5 @@
 // Searches for breaches of the promises in docs/internals/rules.md. A failure shrinks to a short transcript, and prints its seed.
+import { toReason } from '@instar/core'
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { budget } from '../property-budget.js'
@@ -83,11 +84,14 @@ describe('a planted mistake', () => {
     ],
     [
       'B',
-      'a peer never loads a repair',
+      'the rehearsals of a peer always fail',
       'a repair supersedes a version with a new flag and a migration',
       {
-        fact: (fact, peer) =>
-          peer.index === 2 && fact.fact === 'versionTrusted' && fact.descriptor.version > 2 ? undefined : fact
+        fact(fact, { index }) {
+          if (index > 0 || fact.fact !== 'done' || fact.outcome.of !== 'rehearseState') return fact
+          const cause = toReason('rehearsal', 'planted')
+          return { ...fact, outcome: { of: 'rehearseState', ok: false, transient: false, cause } }
+        }
       }
     ],
     [

@@ -5,7 +5,7 @@ import { obstacleOf } from '../../packages/cli/src/trust/obstacle.js'
 import type { SimulatedPeer } from '../../packages/core/test/simulation.js'
 import { Author, withAdvice, type Advice, type Change } from './author.js'
 import { Breach, Promises, type Mistake } from './promises.js'
-import { flaws, minuteMs, troubles, World } from './world.js'
+import { flaws, minuteMs, stateOf, troubles, World } from './world.js'
 
 /** One step of a storm. `at` selects a peer, and `back` counts versions back from the newest. Some time passes after each step. */
 export type Step = { readonly at?: number; readonly thenMs?: number } & (
@@ -193,7 +193,7 @@ export class Storm {
     // The command returns only when the journal has the order.
     peer.killAt = undefined
     const give = (word: OperatorOrder): string | undefined => {
-      const obstacle = obstacleToOrder(peer.state as never, word, version)
+      const obstacle = obstacleToOrder(stateOf(peer), word, version)
       if (obstacle === undefined) peer.input({ fact: 'operator', word, ...(version !== undefined && { version }) })
       return obstacle
     }

@@ -11,6 +11,7 @@ import {
   type Fact,
   type HostPlan,
   type ObjectPlan,
+  type PeerState,
   type VersionLog
 } from '@instar/core'
 import type { PeerStatus } from '@instar/node/control'
@@ -59,6 +60,11 @@ export interface Observer {
   /** Returns the input that the peer gets. Only a planted mistake changes it. */
   input(peer: SimulatedPeer, fact: Fact): Fact | undefined
   effect(peer: SimulatedPeer, effect: Effect): void
+}
+
+/** The simulation runs the sources of the core, whose classes have other types than those of the built package. */
+export function stateOf(peer: SimulatedPeer): PeerState {
+  return peer.state as unknown as PeerState
 }
 
 export class World {
@@ -148,7 +154,7 @@ export class World {
 
   /** Returns the status of a running peer, with all other peers. */
   status(peer: SimulatedPeer): PeerStatus {
-    const { state } = peer
+    const state = stateOf(peer)
     const connected = new Set(this.peers.filter(each => this.areConnected(peer, each)).map(each => each.id))
     const halts = [...state.halted].map(([version, halt]) => ({ version, ...halt, at: 'then', signedBy: [] }))
     const trust: Parameters<typeof stopProblems>[1] = { halts, forks: [...state.forked], forkSides: [], decisions: [] }
@@ -163,7 +169,7 @@ export class World {
       },
       ...{ fetches: new Map(), pausesMs: new Map(), callers: { callersOf: () => [] } }
     }
-    return statusOf(state as never, sources as unknown as StatusSources, peer.now)
+    return statusOf(state, sources as unknown as StatusSources, peer.now)
   }
 
   #wire(peer: SimulatedPeer): void {
@@ -248,7 +254,7 @@ export class World {
         crash: true,
         cause: toReason('hostEnded', 'boom')
       })
-    const { version = 0, round = 0 } = judgedVersionOf(peer.state as never) ?? {}
+    const { version = 0, round = 0 } = judgedVersionOf(stateOf(peer)) ?? {}
     const { calls } = machine
     if (calls.version !== version || calls.epoch !== epoch || calls.round !== round)
       machine.calls = { version, epoch, round, count: 0 }

@@ -62,10 +62,13 @@ export async function fileChangesOf(
   {
     descriptor: { version, classes },
     log,
-    programFiles
+    programFiles,
+    liveVersions = []
   }: {
     readonly descriptor: Descriptor
     readonly log: VersionLog
+    /** The versions that live peers run. Peers that are behind get all changes since their version, so these are listed too. */
+    readonly liveVersions?: readonly number[]
     readonly programFiles: ReadonlyArray<{ readonly bundle: string; readonly manifest: Manifest | undefined }>
   },
   options: PeerOptions,
@@ -76,8 +79,16 @@ export async function fileChangesOf(
     programFiles.find(each => each.bundle === id)?.manifest ??
     (published.includes(id) ? await publishedManifest(id, options, io) : undefined)
   const all: FileChanges[] = []
-  for (const upgrade of classes) {
+  const lowest = Math.min(...classes.map(each => startOf(each, version)))
+  const compared = classes.flatMap(upgrade => {
     const start = startOf(upgrade, version)
+    const filesAt = (at: number) => JSON.stringify(classesAt(log, at).get(upgrade.oldClass ?? '')?.program?.files)
+    const behind = [...new Set(liveVersions)].filter(
+      at => at < start && start === lowest && filesAt(at) !== filesAt(start)
+    )
+    return [start, ...behind].map(at => ({ upgrade, start: at }))
+  })
+  for (const { upgrade, start } of compared) {
     const before = start > log.length ? undefined : classesAt(log, start).get(upgrade.oldClass ?? '')?.program
     for (const [platform, id] of Object.entries(upgrade.program?.files ?? {})) {
       const of = { className: upgrade.newClass, platform }

@@ -16,7 +16,7 @@ import { assertNotForked, isFork } from '../trust/forks.js'
 import type { OpenKeys } from '../trust/keystore.js'
 import { writeProposal, readTrust } from '../trust/read-trust.js'
 import { followRollOut } from '../trust/follow-roll-out.js'
-import { assertCodeIsHeld, assertNotBlocked } from '../trust/roll-out.js'
+import { assertCodeIsHeld, assertNotBlocked, livePeersOf } from '../trust/roll-out.js'
 import { awaitTimestamp, handOver, publishProposals, type Finished } from './publish-proposals.js'
 import { addSignatures, askToSign, availableSigners, missingSignatures } from './sign-proposal.js'
 import type { VisitOptions } from './visit-network.js'
@@ -129,7 +129,11 @@ async function showPlan(
   // `instar upgrade check` has nothing to test in a patch, and cannot test a program.
   const classes = descriptor.classes.filter(each => each.program === undefined && !isOnSameState(each))
   const checks = await checksOf({ ...descriptor, classes }, resolve(io.cwd, options.out))
-  const files = await fileChangesOf(built, options, io)
+  const files = await fileChangesOf(
+    { ...built, liveVersions: livePeersOf(status).map(each => each.running) },
+    options,
+    io
+  )
   const hints = [...new Set([...built.hints, ...checks.map(each => each.text)])]
   io.result({ version: descriptor.version, descriptor, plan, files, hints }, () => [
     describeProposal(proposal, trust.trusted.state),

@@ -109,7 +109,7 @@ function failureObstacle(at: PeerProgress, version: number, next: string, patien
   const error = failureAt(at, version)
   if (error === undefined) return undefined
   // A peer whose old version does not start either keeps trying, because a server may be down.
-  const isRetried = at.versions.some(each => each.version === version && each.phase === 'waiting')
+  const isRetried = at.versions.some(each => each.version === version && each.hasFailed && at.running < version)
   return { peer: at.peer, version, error, next, patience: isRetried ? 1 : patience }
 }
 

@@ -168,6 +168,7 @@ function unsettled(state: PeerState, now: Now, show: ShowWords): Announcement['v
         const doubt = doubtOf({ phase, trial, rehearsal })
         const hasFailed = trial?.failure !== undefined || isDownWithOld(state, version) || undefined
         const text =
+          (isDownWithOld(state, version) ? cause : undefined) ??
           reason ??
           (reportsFailure({ phase, hasFailed })
             ? cause

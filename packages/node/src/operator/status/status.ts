@@ -19,6 +19,7 @@ import {
   waitsForTicketPeer,
   waitsForUnknownVersion,
   isAlone,
+  isDownWithOld,
   isSwitching,
   keptForMember,
   servedOldVersions,
@@ -203,12 +204,14 @@ function versionStatus(
 
 /** Returns a version's phase and reason for users. The core keeps a replaced version as committed for as long as it serves its callers. */
 export function shownPhase(
-  { log, running }: Readonly<PeerState>,
+  state: Readonly<PeerState>,
   { version, phase, reason, cause }: VersionProgress
 ): Pick<VersionStatus, 'phase' | 'reason'> {
+  const { log, running } = state
+  const failure = isDownWithOld(state, version) ? cause : undefined
   const replaced = phase === 'committed' && version < running ? supersededWords(log, version) : undefined
   return replaced === undefined
-    ? { phase, reason: wholeWords(reason ?? cause) }
+    ? { phase, reason: wholeWords(failure ?? reason ?? cause) }
     : { phase: 'superseded', reason: replaced }
 }
 
