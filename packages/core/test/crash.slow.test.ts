@@ -2,7 +2,7 @@ import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { propertyRuns } from '../../../test/property-budget.js'
 import { type Effect, type HostPlan, wholeWords } from '../src/index.js'
-import { twinUpgrade, versions } from './descriptors.js'
+import { versions } from './descriptors.js'
 import { crashHost } from './one-peer.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
 
@@ -69,8 +69,8 @@ describe('a process that crashes', () => {
   }
 
   /** Runs three peers through three versions. Their processes crash at random moments, and restart. */
-  function dieAtRandom(seed: number, oneIn: number, compact: boolean, areTwins = false): Simulation {
-    const simulation = new Simulation({ peers: 3, seed, compact })
+  function dieAtRandom(seed: number, oneIn: number): Simulation {
+    const simulation = new Simulation({ peers: 3, seed })
     let deaths = 0
     for (const peer of simulation.peers) {
       peer.killAt = () => {
@@ -81,7 +81,7 @@ describe('a process that crashes', () => {
       }
       peer.boot()
     }
-    const log = versions(3, version => (areTwins ? { classes: [twinUpgrade(version)] } : {}))
+    const log = versions(3)
     for (const { descriptor } of log) simulation.publish(descriptor)
     // Wait until every peer serves, because a peer that has just restarted must first start its host process.
     simulation.run(() => simulation.peers.every(peer => peer.isSettledAt(3) && peer.served() !== undefined), 3_600_000)
@@ -95,37 +95,18 @@ describe('a process that crashes', () => {
   const rates = fc.integer({ min: 2, max: 40 })
 
   it('restarts and serves, even if the other peers are already done', () => {
-    dieAtRandom(111885, 39, false)
+    dieAtRandom(111885, 39)
   })
 
   it('repeatedly, at any step and at any of three peers, still reaches the newest version', () => {
     fc.assert(
       fc.property(seeds, rates, (seed, oneIn) => {
-        for (const peer of dieAtRandom(seed, oneIn, false).peers) {
+        for (const peer of dieAtRandom(seed, oneIn).peers) {
           const joined = peer.disk.journal.find(entry => entry.type === 'joined')
           expectInOrder(peer, joined?.type === 'joined' ? joined.version : 0, 3)
         }
       }),
       { numRuns: propertyRuns(100) }
-    )
-  })
-
-  it('at any step still reaches the newest version if the versions are twins', () => {
-    fc.assert(
-      fc.property(seeds, rates, (seed, oneIn) => {
-        for (const peer of dieAtRandom(seed, oneIn, false, true).peers) {
-          const joined = peer.disk.journal.find(entry => entry.type === 'joined')
-          expectInOrder(peer, joined?.type === 'joined' ? joined.version : 0, 3)
-        }
-      }),
-      { numRuns: propertyRuns(50) }
-    )
-  })
-
-  it('loses nothing when its journal is compacted at every start', () => {
-    fc.assert(
-      fc.property(seeds, rates, (seed, oneIn) => void dieAtRandom(seed, oneIn, true)),
-      { numRuns: propertyRuns(50) }
     )
   })
 

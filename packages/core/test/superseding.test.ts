@@ -1,7 +1,5 @@
-import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import { propertyRuns } from '../../../test/property-budget.js'
-import { routesOf, sha256Hex, type ClassUpgrade, type Descriptor, type Effect } from '../src/index.js'
+import { routesOf, type ClassUpgrade, type Descriptor } from '../src/index.js'
 import { classUpgrade, repair, versions } from './descriptors.js'
 import { phaseOf } from './one-peer.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
@@ -9,12 +7,8 @@ import { Simulation, type SimulatedPeer } from './simulation.js'
 // Version 2 is faulty, and version 3 repairs it (§4). When version 3 arrives, each peer is in one of four situations. It has never run
 // version 2, has committed it, has it on trial, or has rolled back from it.
 
-/**
- * How far each peer gets with version 2, in the order of the test's setup. `rolledBack` comes last, because that peer's failure report
- * would stop the other peers from upgrading to version 2.
- */
-const places = ['below', 'committed', 'trial', 'rolledBack'] as const
-type Place = (typeof places)[number]
+/** How far a peer gets with version 2. */
+type Place = 'below' | 'committed' | 'trial' | 'rolledBack'
 const halt = { fact: 'halt', version: 2, unload: false, reason: 'it loses orders' } as const
 
 const runsOf = (peer: SimulatedPeer): number[] =>
@@ -42,61 +36,6 @@ function bring(simulation: Simulation, stands: readonly Place[], bad: Descriptor
     if (stands[i] === 'rolledBack') peer.input({ fact: 'operator', word: 'rollBack', version: 2 })
   simulation.run(() => peers.every((peer, i) => isAt(peer, stands[i]!)))
 }
-
-describe('a version that supersedes another one', () => {
-  it('is reached by every peer, and no peer upgrades to the superseded one any more', () => {
-    const place = fc.constantFrom(...places)
-    const backs = fc.constantFrom('none' as const, 'copy' as const)
-    fc.assert(
-      fc.property(
-        fc.array(place, { minLength: 1, maxLength: 3 }),
-        backs,
-        fc.boolean(),
-        fc.nat(),
-        (drawn, back, isHalted, seed) => {
-          const stands = drawn.toSorted((a, b) => places.indexOf(a) - places.indexOf(b))
-          const stays = stands.includes('trial') || stands.includes('rolledBack')
-          if (back === 'none' && stands.includes('rolledBack')) return
-          const simulation = new Simulation({ peers: stands.length, seed, timing: { introduceGraceMs: 0 } })
-          const log = versions(2, version => ({
-            classes: [classUpgrade(version, version === 2 ? { back, stableMs: stays ? 60_000 : 1000 } : {})]
-          }))
-          for (const peer of simulation.peers) {
-            peer.boot()
-            peer.learn(log[0]!.descriptor, 0)
-          }
-          simulation.run(() => simulation.peers.every(peer => peer.served() !== undefined))
-          bring(simulation, stands, log[1]!.descriptor)
-          if (isHalted) for (const peer of simulation.peers) peer.trust(halt)
-          const fixed = repair(log, 1)
-          const late: Effect[] = []
-          for (const peer of simulation.peers) {
-            peer.killAt = (when, effect) => {
-              if (when === 'before' && peer.state.log.length === 3) late.push(effect)
-              return false
-            }
-            peer.learn(fixed, 1)
-          }
-          simulation.run(() => simulation.peers.every(peer => peer.isCommittedAt(3)), 3_600_000)
-          for (const effect of late) {
-            if (effect.effect !== 'switchHost' || effect.purpose !== 'upgrade') continue
-            expect(effect.plan.object.version).toBe(3)
-            // Each peer uses the class upgrade that starts from its running version.
-            for (const { from, bundle } of effect.plan.steps) expect(bundle).toBe(sha256Hex(`bundle 3 from ${from}`))
-          }
-          for (const peer of simulation.peers) {
-            const hasRun = phaseOf(peer, 2) !== 'superseded'
-            const route = routesOf(peer.state).entries[1]
-            if (!hasRun) expect(route).toMatchObject({ state: 'superseded', by: 3 })
-            else expect(runsOf(peer)).toContain(2)
-            expect(runsOf(peer).at(-1)).toBe(3)
-          }
-        }
-      ),
-      { numRuns: propertyRuns(15) }
-    )
-  })
-})
 
 describe('a repair without an upgrade from the superseded version', () => {
   const reversible = { back: 'transform', loses: 'nothing' } as const

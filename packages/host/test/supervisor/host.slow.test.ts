@@ -468,7 +468,7 @@ describe('a simulation object that fails', () => {
     const again = { ...plan, plan: plan.plan + 1, durability: 'disk' as const }
     plans++
     expect(await manager.switchHost(again)).toMatchObject({ ok: true, meta: { withdrawn: { future: { 2: cause } } } })
-    expect(reported.at(-1)).toEqual([again.plan, { role: 'future', revision: 2, cause }])
+    expect(reported.at(-1)).toEqual([again.plan, { role: 'future', revision: 2, cause, kind: 'earlier' }])
     const without = planOf('one')
     expect((await manager.switchHost(without)).meta?.withdrawn).toBeUndefined()
     expect(reported).toHaveLength(2)
