@@ -33,7 +33,8 @@ export interface Change extends Pick<Code, 'flaw' | 'flawAt'> {
 export interface Advice {
   readonly supersedes?: number
   readonly from?: readonly number[]
-  readonly migrates?: true
+  /** Set once the command has asked about a migration: the starts for which it wants a separate answer. */
+  readonly migrates?: readonly number[]
 }
 
 /** The author's files and command. */
@@ -159,7 +160,10 @@ export class Author {
     const command = format === 0 ? undefined : ['./migrate', String(format)]
     if (migrates === undefined) return change.migrates === true ? [{ command }] : []
     const hasRun = (start: number) => this.#newestSources(start, new Set()).format >= format
-    return [{ command }, ...from.map(start => ({ from: start, command: hasRun(start) ? undefined : command }))]
+    return [
+      { command },
+      ...[...from, ...migrates].map(start => ({ from: start, command: hasRun(start) ? undefined : command }))
+    ]
   }
 
   #newestSources(highest = Infinity, without = this.reverted): Sources {
@@ -223,13 +227,19 @@ export class Author {
 
 /** Adds the first options that a message names. */
 export function withAdvice(advice: Advice, message: string): Advice {
-  const [supersedes, from] = [/--supersedes (\d+)/, /--from (\d+)=/].map(option => option.exec(message)?.[1])
+  const [supersedes, from, migrated] = [/--supersedes (\d+)/, /--from (\d+)=/, /--migrate (\d+)=/].map(
+    option => option.exec(message)?.[1]
+  )
   return {
     ...advice,
     ...(supersedes !== undefined && { supersedes: Number(supersedes) }),
-    ...(from !== undefined && { from: [...new Set([...(advice.from ?? []), Number(from)])] }),
-    ...(message.includes('--migrate') && { migrates: true })
+    ...(from !== undefined && { from: added(advice.from, from) }),
+    ...(message.includes('--migrate') && { migrates: added(advice.migrates, migrated) })
   }
+}
+
+function added(versions: readonly number[] = [], version: string | undefined): readonly number[] {
+  return version === undefined ? versions : [...new Set([...versions, Number(version)])]
 }
 
 function contractOf(format: number): BuiltClass['facts']['contract'] {

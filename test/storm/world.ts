@@ -245,6 +245,7 @@ export class World {
   #call(peer: SimulatedPeer): void {
     const { host, epoch } = peer.state
     if (!peer.isUp || host.status !== 'up' || host.switching !== undefined) return
+    if (peer.state.oldStates?.length !== peer.disk.old.length) peer.input({ fact: 'oldStates', states: peer.disk.old })
     const machine = this.machineOf(peer)
     const flaw = this.flawOf(peer, host.plan!)
     if (flaw === 'crash')

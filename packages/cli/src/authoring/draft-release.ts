@@ -3,11 +3,13 @@ import {
   defined,
   InstarError,
   isSameJson,
+  layoutOf,
   plural,
   shortPeer,
   updateAt,
   type ClassUpgrade,
-  type Program
+  type Program,
+  type VersionLog
 } from '@instar/core'
 import type { ProgramSettings } from '../options/program.js'
 import { admittedPeersOf, badVersionsOf, isReverted, livePeersOf, troubleAt } from '../trust/roll-out.js'
@@ -16,7 +18,7 @@ import type { BuiltProgram } from './build-program.js'
 import { draftUpgrade, type Draft, type Knowledge, type ReleaseTerms } from './draft-upgrade.js'
 import { assertMigrationsDecided, migrationFrom, type Migration } from './migrations.js'
 import { programOf } from './program-folder.js'
-import { lowestStartOf, type StartModule } from './superseding.js'
+import { lowestStartOf, versionsAbove, type StartModule } from './superseding.js'
 
 // Decides what `instar release` publishes (promise A). The result depends only on the arguments, which bring the functions that read code.
 
@@ -50,15 +52,15 @@ export async function draftRelease(
   const lowest = lowestStartOf(log, supersedes === 'none' ? undefined : (supersedes ?? bad?.version))
   const base = log.findLast(({ version }) => !updateAt(log, version) && !isReverted(status, version))?.version ?? 1
   assertUsable(sources, choices, lowest, log.length)
+  const mainStart = mainStartOf(sources, log, lowest)
+  assertMigrationsUsed(migrations, [mainStart ?? lowest, ...sources.map(each => each.from)])
   const modules: StartModule[] = []
   for (const source of sources) {
     if ('readModule' in source) {
       modules.push({ ...(await source.readModule()), from: source.from })
       continue
     }
-    // If `--from` names the lowest start, the main folder is for the newest one.
-    const from =
-      source.from ?? (lowest < log.length && sources.some(each => each.from === lowest) ? log.length : undefined)
+    const from = source.from ?? mainStart
     const start = from ?? lowest
     const migrate = migrationFrom(migrations, start)?.command
     const { built, facts, builtProgram: earlier } = await inheritedProgram(knowledge, base, start, source.entry)
@@ -94,7 +96,18 @@ function assertUsable(sources: readonly Source[], choices: ReleaseChoices, lowes
       'BadInput',
       `Options such as --ready, --config and --migrate work only with a program's folder: set them in ${module.entry}.`
     )
-  const unused = migrate.find(({ from = lowest }) => from !== lowest && !sources.some(each => each.from === from))
+}
+
+/** If the folders of `--from` cover the lowest start, returns the newest start that they leave to the main folder. */
+function mainStartOf(sources: readonly Source[], log: VersionLog, lowest: number): number | undefined {
+  const [name = ''] = [...classesAt(log, lowest)].find(([, each]) => each.program !== undefined) ?? []
+  const isCovered = (start: number): boolean =>
+    sources.some(({ from }) => from !== undefined && layoutOf(log, name, from) === layoutOf(log, name, start))
+  return isCovered(lowest) ? versionsAbove(log, lowest).find(start => !isCovered(start)) : undefined
+}
+
+function assertMigrationsUsed(migrations: readonly Migration[], starts: ReadonlyArray<number | undefined>): void {
+  const unused = migrations.find(({ from }) => from !== undefined && !starts.includes(from))
   if (unused !== undefined)
     throw new InstarError(
       'BadInput',

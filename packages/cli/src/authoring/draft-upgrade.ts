@@ -162,7 +162,7 @@ async function changeAt(module: StartModule, start: number, init: UpgradeInit): 
   const isNamed = module.from !== undefined
   const patch = async (code: StartModule): Promise<ClassChange> => {
     const before = { ...(await published.at(facts.newClass, start)).facts, version: start }
-    const change = await patchOf(code, before, start < log.length && !isNamed)
+    const change = await patchOf(code, before, init.lowest < log.length && !isNamed)
     if (!isNamed) assertNotOlderCode(code, log, start)
     return change
   }

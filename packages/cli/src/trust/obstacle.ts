@@ -138,9 +138,10 @@ function leftBehind(log: VersionLog, { peer, running, versions }: PeerProgress, 
     const next = `Release a fix with instar release${otherWayBack(descriptor)}.`
     return { ...rest, error: `${stays}: ${there?.reason ?? 'it has not answered'}`, next }
   }
+  const reason = descriptor.reverts === 'snapshot' ? there?.reason : back?.reason
   return {
     ...rest,
-    error: `${stays}: ${back?.reason ?? `version ${version} has no upgrade from it`}`,
+    error: `${stays}: ${reason ?? `version ${version} has no upgrade from it`}`,
     next: `If its operator's policy does not delay it, write an upgrade from version ${running}, and run instar release <module> --supersedes ${running} --from ${running}=<upgrade>.`
   }
 }
