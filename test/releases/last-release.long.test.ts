@@ -48,59 +48,56 @@ test(`the last release and this build ${relation}`, async () => {
   await (isRefused ? expectRefusals : expectOneNetwork)(last, current)
 }, 1_200_000)
 
-// Right after a release, this build has the same number, so it is no update.
-test.skipIf(release === instarVersion)(
-  'a returning peer of the last release obeys halts and revocations, and updates itself, although it cannot read a version',
-  async () => {
-    const home = await createHome()
-    const [last, current] = [await installLast(home), new Installation(clone, home)]
-    const sign = (...words: string[]) => current.run('one', ...words, '--keys', 'keys')
-    const late = 'peer-1'
-    await current.create('one')
-    await current.start('two', await sign('ticket'))
-    await last.start(late, await sign('ticket'), optedIn)
-    const { peer: revoked } = await current.until('two', 'has joined', ({ joined }) => joined)
-    await last.until(late, 'knows both members', ({ peerCounts }) => peerCounts.admitted === 2)
-    await last.call(late, 'add', '7')
-    await last.run(late, 'peer', 'stop')
+test('a returning peer of the last release obeys halts and revocations, and updates itself, although it cannot read a version', async () => {
+  // At the commit of a release, this build has the same number, so it is no update.
+  if (release === instarVersion) return
+  const home = await createHome()
+  const [last, current] = [await installLast(home), new Installation(clone, home)]
+  const sign = (...words: string[]) => current.run('one', ...words, '--keys', 'keys')
+  const late = 'peer-1'
+  await current.create('one')
+  await current.start('two', await sign('ticket'))
+  await last.start(late, await sign('ticket'), optedIn)
+  const { peer: revoked } = await current.until('two', 'has joined', ({ joined }) => joined)
+  await last.until(late, 'knows both members', ({ peerCounts }) => peerCounts.admitted === 2)
+  await last.call(late, 'add', '7')
+  await last.run(late, 'peer', 'stop')
 
-    const quickly = ['--schedule', 'manual', '--stable', '30s', '--no-wait', '--yes', '--timeout', '3m']
-    await sign('release', '--instar', await archiveOf(instarVersion), ...quickly)
-    const author = await createNewerAuthor(home, 'one')
-    await author.publish(novelPatch(laterRelease(1)))
-    await sign('halt', '3', '--yes')
-    await sign('member', 'revoke', revoked, '--yes')
-    await author.extend('halt')
-    await author.extend('admission')
-    await sign('network', 'renew')
+  const quickly = ['--schedule', 'manual', '--stable', '30s', '--no-wait', '--yes', '--timeout', '3m']
+  await sign('release', '--instar', await archiveOf(instarVersion), ...quickly)
+  const author = await createNewerAuthor(home, 'one')
+  await author.publish(novelPatch(laterRelease(1)))
+  await sign('halt', '3', '--yes')
+  await sign('member', 'revoke', revoked, '--yes')
+  await author.extend('halt')
+  await author.extend('admission')
+  await sign('network', 'renew')
 
-    /** Waits, across restarts, until the late peer runs a release and has a version in a phase. */
-    const reaches = async (instar: string, version: number, phase: string) => {
-      const look = () => last.until(late, 'answers', () => true)
-      const versions = expect.arrayContaining([expect.objectContaining({ version, phase })]) as unknown
-      await expect.poll(look, { timeout: 240_000, interval: 500 }).toMatchObject({ instar, versions })
-    }
-    await last.start(late)
-    const obeying = await last.until(late, 'obeys', ({ trust }) => trust.fresh && trust.halts.length > 0)
-    expect(obeying).toMatchObject({ instar: release, trust: { halts: [{ version: 3 }] } })
-    expect(obeying.peers.filter(each => each.admitted).map(each => each.peer)).not.toContain(revoked)
+  /** Waits, across restarts, until the late peer runs a release and has a version in a phase. */
+  const reaches = async (instar: string, version: number, phase: string) => {
+    const look = () => last.until(late, 'answers', () => true)
+    const versions = expect.arrayContaining([expect.objectContaining({ version, phase })]) as unknown
+    await expect.poll(look, { timeout: 240_000, interval: 500 }).toMatchObject({ instar, versions })
+  }
+  await last.start(late)
+  const obeying = await last.until(late, 'obeys', ({ trust }) => trust.fresh && trust.halts.length > 0)
+  expect(obeying).toMatchObject({ instar: release, trust: { halts: [{ version: 3 }] } })
+  expect(obeying.peers.filter(each => each.admitted).map(each => each.peer)).not.toContain(revoked)
 
-    // The candidate syncs, and then leaves. The last release must still read all that it has stored.
-    await last.run(late, 'peer', 'approve', '2')
-    await reaches(instarVersion, 2, 'trial')
-    await current.until(late, 'has a neighbour', ({ peerCounts }) => peerCounts.connected > 0)
-    // This command makes the peer sync.
-    await current.run(late, 'halt', '1', '--dry-run', '--keys', 'keys')
-    await current.run(late, 'halt', '--local', '2', '--yes')
-    await reaches(release, 2, 'rolledBack')
+  // The candidate syncs, and then leaves. The last release must still read all that it has stored.
+  await last.run(late, 'peer', 'approve', '2')
+  await reaches(instarVersion, 2, 'trial')
+  await current.until(late, 'has a neighbour', ({ peerCounts }) => peerCounts.connected > 0)
+  // This command makes the peer sync.
+  await current.run(late, 'halt', '1', '--dry-run', '--keys', 'keys')
+  await current.run(late, 'halt', '--local', '2', '--yes')
+  await reaches(release, 2, 'rolledBack')
 
-    await last.run(late, 'resume', '--local', '2')
-    await reaches(instarVersion, 3, 'halted')
-    expect(await last.call(late, 'total')).toBe(7)
-    for (const peer of ['one', late]) expect(await current.run(peer, 'log')).not.toContain('banned')
-  },
-  1_200_000
-)
+  await last.run(late, 'resume', '--local', '2')
+  await reaches(instarVersion, 3, 'halted')
+  expect(await last.call(late, 'total')).toBe(7)
+  for (const peer of ['one', late]) expect(await current.run(peer, 'log')).not.toContain('banned')
+}, 1_200_000)
 
 async function expectRefusals(last: Installation, current: Installation): Promise<void> {
   await last.create('one')

@@ -2,6 +2,7 @@
 import { toReason } from '@instar/core'
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
+import { updateObstacleOf } from '../../packages/cli/src/trust/obstacle.js'
 import { budget } from '../property-budget.js'
 import type { Mistake } from './promises.js'
 import { scenarios, Storm, type Scenario, type Step } from './storm.js'
@@ -68,6 +69,16 @@ const stories = {
 } satisfies Record<string, Scenario>
 
 it.for(Object.entries(stories))('keeps all promises when %s', ([, scenario]) => new Storm(scenario).run())
+
+it('lets the command that follows an update of Instar end on a wait that needs a person', async () => {
+  const storm = new Storm(ofProgram())
+  await storm.take({ does: 'trouble', trouble: 'noDownload', at: 1 })
+  await storm.take({ does: 'update', thenMs: 30 * minuteMs })
+  expect(updateObstacleOf(storm.world.status(storm.world.peers[0]!), 2)).toMatchObject({
+    peer: storm.world.peers[1]!.id,
+    next: expect.stringContaining('instar peer add-bundle') as unknown
+  })
+})
 
 describe('a planted mistake', () => {
   it.for<[promise: string, words: string, story: keyof typeof stories, mistake: Mistake]>([

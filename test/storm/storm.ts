@@ -134,53 +134,38 @@ export class Storm {
     this.#pass(thenMs)
   }
 
+  /** Returns the error of a command, or why the step is skipped. */
   async #do(peer: SimulatedPeer, given: Step): Promise<string | undefined> {
     const { world, author } = this
+    const newest = world.log.length
+    const needsKeys = ['release', 'revert', 'update', 'fork'].includes(given.does)
+    if (needsKeys && (!author.canWorkAt(peer) || peer.state.forked.size > 0)) return 'skipped'
+    if (given.does === 'release') return author.release(peer, given.change)
+    if (given.does === 'revert') return author.revert(peer, given.on)
+    if (given.does === 'hold all') return this.#order(peer, 'halt --local', undefined)
+    if (isOrder(given))
+      return newest === 1 ? 'skipped' : this.#order(peer, given.does, Math.max(2, newest - (given.back ?? 0)))
+    this.#happen(peer, given)
+    return undefined
+  }
+
+  #happen(peer: SimulatedPeer, given: Step): void {
+    const { world } = this
     const machine = world.machineOf(peer)
-    const canSign = author.canWorkAt(peer) && peer.state.forked.size === 0
-    switch (given.does) {
-      case 'release':
-        return canSign ? author.release(peer, given.change) : 'skipped'
-      case 'revert':
-        return canSign ? author.revert(peer, given.on) : 'skipped'
-      case 'update':
-        return canSign ? void author.update(peer, given.isBad ?? false) : 'skipped'
-      case 'fork':
-        return canSign && world.log.length > 1
-          ? void world.sign(peer, { fact: 'forked', version: world.log.length })
-          : 'skipped'
-      case 'leave':
-        this.#absent.add(peer)
-        return void peer.kill()
-      case 'return':
-        return void this.#bringBack(peer)
-      case 'crash':
-        return void peer.kill()
-      case 'crash soon': {
-        let effectsLeft = world.simulation.random(120)
-        peer.killAt = () => effectsLeft-- === 0
-        return undefined
-      }
-      case 'cut off':
-        return void world.move([peer], 1 + peer.index)
-      case 'split':
-        return void world.move(world.peers.slice(peer.index), -1)
-      case 'idle':
-        machine.isIdle = !machine.isIdle
-        return undefined
-      case 'trouble':
-        machine.trouble = given.trouble
-        return undefined
-      case 'a week passes':
-        world.simulation.wallJumpMs += 8 * 1440 * minuteMs
-        return undefined
-      case 'hold all':
-        return this.#order(peer, 'halt --local', undefined)
-      default:
-        return world.log.length === 1
-          ? 'skipped'
-          : this.#order(peer, given.does, Math.max(2, world.log.length - (given.back ?? 0)))
-    }
+    const { does } = given
+    if (given.does === 'update') this.author.update(peer, given.isBad ?? false)
+    if (given.does === 'trouble') machine.trouble = given.trouble
+    if (does === 'fork' && world.log.length > 1) world.sign(peer, { fact: 'forked', version: world.log.length })
+    if (does === 'leave') this.#absent.add(peer)
+    if (does === 'leave' || does === 'crash') peer.kill()
+    if (does === 'return') this.#bringBack(peer)
+    if (does === 'cut off') world.move([peer], 1 + peer.index)
+    if (does === 'split') world.move(world.peers.slice(peer.index), -1)
+    if (does === 'idle') machine.isIdle = !machine.isIdle
+    if (does === 'a week passes') world.simulation.wallJumpMs += 8 * 1440 * minuteMs
+    if (does !== 'crash soon') return
+    let effectsLeft = world.simulation.random(120)
+    peer.killAt = () => effectsLeft-- === 0
   }
 
   /** Runs a command of an author or an operator at a peer. Returns why it has no effect, if so. */
@@ -204,8 +189,9 @@ export class Storm {
       const wasHeld = version === undefined ? operator.holdsAll : operator.held.delete(version)
       operator.holdsAll &&= version !== undefined
       const obstacle = give('resume')
-      if (obstacle !== undefined && wasHeld)
-        return version === undefined ? void (operator.holdsAll = true) : void operator.held.add(version)
+      if (obstacle === undefined || !wasHeld) return obstacle
+      if (version === undefined) operator.holdsAll = true
+      else operator.held.add(version)
       return obstacle
     } else if (command === 'peer policy highest-version') {
       operator.highest = version ?? Infinity
@@ -419,6 +405,10 @@ export class Storm {
   #say(line: string): void {
     this.transcript.push(line)
   }
+}
+
+function isOrder(given: Step): given is Extract<Step, { readonly does: (typeof orders)[number] }> {
+  return orders.some(each => each === given.does)
 }
 
 /** Whether a step leaves the machines healthy, and publishes only good code with a schedule that needs no person. */

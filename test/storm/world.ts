@@ -20,7 +20,6 @@ import { certificate } from '../../packages/core/test/claims.js'
 import { Simulation, type SimulatedPeer, type SimulationOptions } from '../../packages/core/test/simulation.js'
 import { configProblems } from '../../packages/node/src/operator/settings/config-control.js'
 import { statusOf, type StatusSources } from '../../packages/node/src/operator/status/status.js'
-import { stopProblems } from '../../packages/node/src/operator/status/stops-shown.js'
 
 export const minuteMs = 60_000
 
@@ -157,7 +156,7 @@ export class World {
     const state = stateOf(peer)
     const connected = new Set(this.peers.filter(each => this.areConnected(peer, each)).map(each => each.id))
     const halts = [...state.halted].map(([version, halt]) => ({ version, ...halt, at: 'then', signedBy: [] }))
-    const trust: Parameters<typeof stopProblems>[1] = { halts, forks: [...state.forked], forkSides: [], decisions: [] }
+    const trust = { halts, forks: [...state.forked], forkSides: [], decisions: [] }
     const sources = {
       ...{
         trust,

@@ -9,7 +9,6 @@ import { Simulation, type SimulatedPeer } from './simulation.js'
 
 /** How far a peer gets with version 2. */
 type Place = 'below' | 'committed' | 'trial' | 'rolledBack'
-const halt = { fact: 'halt', version: 2, unload: false, reason: 'it loses orders' } as const
 
 const runsOf = (peer: SimulatedPeer): number[] =>
   peer.disk.journal.flatMap(entry => (entry.type === 'running' ? [entry.version] : []))
@@ -17,24 +16,6 @@ const runsOf = (peer: SimulatedPeer): number[] =>
 function isAt(peer: SimulatedPeer, place: Place): boolean {
   if (place === 'below') return peer.served() !== undefined
   return phaseOf(peer, 2) === place && peer.state.host.status === 'up'
-}
-
-function bring(simulation: Simulation, stands: readonly Place[], bad: Descriptor): void {
-  const { peers } = simulation
-  const hasHeard = (peer: SimulatedPeer, other: SimulatedPeer) =>
-    peer === other || peer.state.roster.get(other.id)?.announcement.seq === other.announced?.seq
-  simulation.run(() => peers.every(peer => peers.every(other => hasHeard(peer, other))))
-  for (const [i, peer] of peers.entries()) {
-    // The later peers do not know the version yet, and this one would wait for them.
-    peer.input({ fact: 'silence', peers: peers.slice(i + 1).map(each => each.id), silentMs: 1 })
-    peer.learn(bad, 0)
-    simulation.run(() => peer.state.log.length === 2)
-    if (stands[i] === 'below') peer.input({ fact: 'operator', word: 'hold', version: 2 })
-    else simulation.run(() => phaseOf(peer, 2) === (stands[i] === 'committed' ? 'committed' : 'trial'))
-  }
-  for (const [i, peer] of peers.entries())
-    if (stands[i] === 'rolledBack') peer.input({ fact: 'operator', word: 'rollBack', version: 2 })
-  simulation.run(() => peers.every((peer, i) => isAt(peer, stands[i]!)))
 }
 
 describe('a repair without an upgrade from the superseded version', () => {

@@ -6,8 +6,8 @@ import { CheckFailed } from '../exit-code.js'
 import type { Io } from '../io.js'
 import type { PeerOptions } from '../options/global.js'
 import { RollOutProgress } from '../output/roll-out-progress.js'
-import { obstacleOf, pendingPeersOf, type Obstacle } from './obstacle.js'
-import { admittedPeersOf, doubtAt, livePeersOf } from './roll-out.js'
+import { obstacleOf, pendingPeersOf, updateObstacleOf, type Obstacle } from './obstacle.js'
+import { admittedPeersOf, livePeersOf } from './roll-out.js'
 
 /** Yields the status with all peers, again and again. The pause grows with the number of peers. */
 export async function* pollStatus(options: PeerOptions, io: Io): AsyncGenerator<PeerStatus> {
@@ -39,7 +39,7 @@ async function awaitUpdate(
   io: Io
 ): Promise<void> {
   const look = () => withPeer(options, io, client => Promise.all([client.rollOut(version), client.wholeStatus()]))
-  let undoubtedAtMs = io.now()
+  let unhinderedAtMs = io.now()
   for (;;) {
     const [rollOut, status] = await acrossRestarts(look, io)
     const { outcome, summary, states } = rollOut
@@ -47,19 +47,17 @@ async function awaitUpdate(
     progress.show({ ...rollOut, peers }, livePeersOf(status), io.now())
     const failed = peers.find(each => each.state === 'failed')
     const counts = { version, committed: states.committed, peers: peers.length }
-    // A trial can recover soon, so a doubt ends the command only after `--timeout`.
-    const doubt = livePeersOf(status)
-      .map(each => doubtAt(each, version))
-      .find(Boolean)
-    if (doubt === undefined) undoubtedAtMs = io.now()
-    if (failed !== undefined || outcome === 'stopped' || io.now() - undoubtedAtMs > options.timeout) {
+    const obstacle = updateObstacleOf(status, version)
+    if (obstacle === undefined) unhinderedAtMs = io.now()
+    const lasting = obstacle && io.now() - unhinderedAtMs >= obstacle.patience * options.timeout ? obstacle : undefined
+    if (failed !== undefined || outcome === 'stopped' || lasting !== undefined) {
       const error = failed
         ? `The update failed at peer ${shortPeer(failed.peer)}: ${toClause(failed.detail ?? '')}`
-        : (doubt ?? toClause(summary))
-      const goOn = failed === undefined && doubt !== undefined ? `peer approve ${version} there` : `resume ${version}`
-      const next = `Release another update, or go on with instar ${goOn}. Releases of the service do not wait for it.`
+        : (lasting?.error ?? toClause(summary))
+      const again = `Release another update, or go on with instar resume ${version}.`
+      const next = `${failed ? again : (lasting?.next ?? again)} Releases of the service do not wait for it.`
       progress.close()
-      io.result({ ...counts, done: false, peer: failed?.peer, error, next })
+      io.result({ ...counts, done: false, peer: (failed ?? lasting)?.peer, error, next })
       throw new CheckFailed(`${error}. ${next}`)
     }
     if (outcome === 'complete') {

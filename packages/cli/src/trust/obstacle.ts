@@ -86,12 +86,26 @@ function obstacleAt(log: VersionLog, status: PeerStatus, at: PeerProgress): Obst
       return { ...trouble, isLocal: true, next: `${skipAdvice(at, version)} ${nextAt(at, version)}` }
     if (trouble !== undefined) return trouble
     if (isWithoutUpgrade(log, at, version)) return isRollingBack(at) ? undefined : leftBehind(log, at, version)
-    if (there?.needs === undefined) continue
-    const error = `Version ${version} waits at peer ${shortPeer(peer)}: ${toClause(there.reason ?? 'no cause is known')}`
-    const next = `${remedyWords(there.needs, version).replaceAll('`', '')}. The roll-out then continues.`
-    return { peer, error, next, patience: longPatience, isLocal: true }
+    const wait = waitObstacle(at, version)
+    if (wait !== undefined) return wait
   }
   return undefined
+}
+
+/** Describes a wait that the peer has announced as needing a person. */
+function waitObstacle({ peer, versions }: PeerProgress, version: number): Obstacle | undefined {
+  const { needs, reason = 'no cause is known' } = versions.find(each => each.version === version) ?? {}
+  if (needs === undefined) return undefined
+  const error = `Version ${version} waits at peer ${shortPeer(peer)}: ${toClause(reason)}`
+  const next = `${remedyWords(needs, version).replaceAll('`', '')}. The roll-out then continues.`
+  return { peer, error, next, patience: longPatience, isLocal: true }
+}
+
+/** Like {@link obstacleOf}, for the doubts and waits of an update of Instar. */
+export function updateObstacleOf(status: PeerStatus, version: number): Obstacle | undefined {
+  const peers = livePeersOf(status)
+  const doubt = peers.map(at => doubtObstacle(at, version, 'Release another update.')).find(Boolean)
+  return doubt ?? (peers.some(isBusy) ? undefined : peers.map(at => waitObstacle(at, version)).find(Boolean))
 }
 
 function skipAdvice({ running }: PeerProgress, version: number): string {
@@ -117,7 +131,7 @@ function doubtObstacle(at: PeerProgress, version: number, repair: string): Obsta
   const error = doubtAt(at, version)
   if (error === undefined) return undefined
   const approve = `run instar peer approve ${version} there`
-  const isTrial = at.running === version
+  const isTrial = at.versions.some(each => each.version === version && each.phase === 'trial')
   const next = isTrial
     ? `${repair} If the version is sound, ${approve}.`
     : `Remove the cause and run instar peer rehearse at that peer. If only the isolation is the cause, ${approve}.`

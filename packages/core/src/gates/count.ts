@@ -19,10 +19,10 @@ export const stoppingShare = 0.05
  * Groups the admitted peers into one list per key, using a cached query. Only the first call scans all peers. The lists are updated in
  * place as peers change, so do not keep them.
  *
- * Lifecycle rules must read other peers only through this function. An announcement makes the rules run again only if it changes the result
+ * Lifecycle rules must read other peers only through this file. An announcement makes the rules run again only if it changes the result
  * of such a query.
  */
-export function countPeers<Item>(
+function countPeers<Item>(
   state: Readonly<PeerState>,
   now: Now,
   question: RosterQuery<Item>

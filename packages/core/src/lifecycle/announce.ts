@@ -24,8 +24,8 @@ import type { Turn } from '../state/turn.js'
 import { doubtOf } from '../hosting/in-doubt.js'
 import { badVerdictOf, untestedVersionOf } from '../hosting/judged-version.js'
 import { isDownWithOld } from '../hosting/supervise.js'
-import { personNeededFor } from './needs-person.js'
-import { announcedUpdates } from './update/update-progress.js'
+import { personNeededFor, personNeededForUpdate } from './needs-person.js'
+import { announcedUpdates } from './progress/update-progress.js'
 import { ownWords, wholeWords, inSentence } from '../reason.js'
 
 const versionsMax = 16
@@ -47,7 +47,7 @@ function contentOf(state: PeerState, lineage: Lineage, now: Now, show: ShowWords
   const served = servedRange(state)
   return {
     class: classAt(log, lineage, state.running).className,
-    ...defined({ name: state.config.name, slot: state.slots.own, updates: announcedUpdates(state, now, show) }),
+    ...defined({ name: state.config.name, slot: state.slots.own, updates: updatesOf(state, now, show) }),
     groups: [...state.config.groups],
     ...defined({ labels: Object.keys(state.config.labels).length === 0 ? undefined : { ...state.config.labels } }),
     ...loadOf(state),
@@ -63,6 +63,13 @@ function contentOf(state: PeerState, lineage: Lineage, now: Now, show: ShowWords
     newest: Math.max(state.trusted.length, 1),
     instar: state.config.instar
   }
+}
+
+function updatesOf(state: PeerState, now: Now, show: ShowWords): AnnouncementContent['updates'] {
+  const updates = announcedUpdates(state, now, show)
+  if (updates === undefined) return undefined
+  const needsOf = (version: number) => defined({ needs: personNeededForUpdate(state, version, now) })
+  return { ...updates, versions: updates.versions.map(each => ({ ...each, ...needsOf(each.version) })) }
 }
 
 /**

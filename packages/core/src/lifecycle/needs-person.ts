@@ -15,7 +15,7 @@ import { isFailurePhase, isStopped, isSwitching } from '../phase.js'
 import { isLive } from '../roster/entry.js'
 import { trialPolicy } from '../state/policy.js'
 import type { PeerState, VersionProgress } from '../state/state.js'
-import { entryOf, upgradeAt } from '../version-log/version-log.js'
+import { entryOf, updateAt, upgradeAt } from '../version-log/version-log.js'
 
 /** What a person can do about each kind of wait. Each text is a sentence without a full stop, for the operator of the waiting peer. */
 const remedies = {
@@ -62,6 +62,16 @@ export function personNeededFor(state: PeerState, progress: VersionProgress, now
   )
 }
 
+/** Like {@link personNeededFor}, for an update of Instar. Its trial ends by itself. */
+export function personNeededForUpdate(state: PeerState, version: number, now: Now): PersonNeeded | undefined {
+  const progress = state.update.versions.get(version)
+  const archive = updateAt(state.log, version)?.files[state.config.updates?.platform ?? '']
+  if (progress?.phase === 'fetching') return isStalled(state, archive ?? '', now) ? 'download' : undefined
+  if (progress?.phase !== 'waiting') return undefined
+  if (progress.attempt > 1 && progress.cause !== undefined) return 'attempt'
+  return neededByNetwork(state, progress, now) ?? neededByGate(state, progress, now)
+}
+
 function neededByNetwork(state: PeerState, progress: VersionProgress, now: Now): PersonNeeded | undefined {
   if (now.wallMs >= state.freshUntilMs) return 'trust'
   if (isPaused(state, progress, now)) return 'failures'
@@ -75,16 +85,20 @@ function neededByHost({ host }: PeerState): PersonNeeded | undefined {
 /** A download ends after 20 seconds without a byte. So one that has run for longer than this is making progress. */
 const stalledDownloadMs = 25_000
 
+function isStalled({ bundles }: PeerState, bundle: string, now: Now): boolean {
+  const { attempt = 0, retryMonoMs = 0 } = bundles.get(bundle) ?? {}
+  return attempt > 1 && now.monoMs < retryMonoMs + stalledDownloadMs
+}
+
 /** One failed attempt needs no person, because the peer retries. */
 function neededByMachine(state: PeerState, progress: VersionProgress, now: Now): PersonNeeded | undefined {
-  const { log, lineage, config, bundles } = state
+  const { log, lineage, config } = state
   const { version, phase, attempt, rehearsal } = progress
   const canRunHere = canRun(entryOf(log, version).descriptor.runtime, config.instar)
   if (!canRunHere || progress.lack !== undefined || refusedProgram(state)?.version === version) return 'machine'
   if (progress.neededConfig !== undefined) return 'config'
   const upgrade = lineage && upgradeAt(log, lineage, version)
-  const downloads = (upgrade === undefined ? [] : bundlesToRun(config, upgrade)).flatMap(id => bundles.get(id) ?? [])
-  if (downloads.some(each => each.attempt > 1 && now.monoMs < each.retryMonoMs + stalledDownloadMs)) return 'download'
+  if (upgrade !== undefined && bundlesToRun(config, upgrade).some(id => isStalled(state, id, now))) return 'download'
   if ((phase === 'rehearsing' && attempt > 1) || (rehearsal.cause !== undefined && rehearsal.attempt > 1))
     return 'rehearsal'
   return attempt > 1 ? 'attempt' : neededByHost(state)

@@ -72,7 +72,7 @@ export function silentFromMonoMs({ silentMonoMs = Infinity }: RosterEntry): numb
   return silentMonoMs
 }
 
-/** Returns the admitted peers, sorted by id. This scans all peers, so code that runs often should use `countPeers` instead. */
+/** Returns the admitted peers, sorted by id. This scans all peers, so code that runs often should use the queries of gates/count.ts instead. */
 export function admittedPeers(
   knowledge: Knowledge & { readonly roster: { values(): Iterable<RosterEntry> } },
   now: Now

@@ -23,7 +23,7 @@ import { newProgress, newWaited, setPhase, type Turn } from '../../state/turn.js
 import { defined } from '../../primitives/defined.js'
 import { maybeRollBackForRepair } from './revert.js'
 import { installationOf } from '../../state/terms.js'
-import { resumeUpdate } from '../update/update-progress.js'
+import { resumeUpdate } from '../progress/update-progress.js'
 
 /** The phases after a failure. A version leaves them only when it is resumed (§4). A halt does not change them. */
 const givenUp: ReadonlySet<Phase> = new Set<Phase>(['introduceFailed', 'failed', 'rolledBack'])

@@ -6,7 +6,7 @@ import { nextVersion } from '../../hosting/goal.js'
 import type { Now } from '../../now.js'
 import type { VersionProgress } from '../../state/state.js'
 import type { Turn } from '../../state/turn.js'
-import { isUpdateBlocked } from '../update/update-progress.js'
+import { isUpdateBlocked } from '../progress/update-progress.js'
 
 // Schedules such as `gradual` give each peer a delay, counted from the time when the peer became ready. The delay stops running while the
 // whole roll-out is paused, for example by a halt. Otherwise all delays would expire during the halt, and all peers would upgrade at once

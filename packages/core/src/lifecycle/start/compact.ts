@@ -6,7 +6,7 @@ import { holdEntries } from '../../state/local-stops.js'
 import type { PeerState } from '../../state/state.js'
 import { compactTrial } from '../trial/trial-journal.js'
 import { defined } from '../../primitives/defined.js'
-import { toUpdateEntry } from '../update/update-progress.js'
+import { toUpdateEntry } from '../progress/update-progress.js'
 import { wholeWords, toStoredReason } from '../../reason.js'
 
 /** Returns the shortest journal that leads to the same state after a restart (§11). Compaction replaces the old journal with it. */

@@ -38,7 +38,7 @@ import {
   type Words
 } from '../../reason.js'
 import { judgingPolicy, termsOf } from '../../state/terms.js'
-import { moveUpdate } from '../update/update-progress.js'
+import { moveUpdate } from '../progress/update-progress.js'
 
 /**
  * Decides the outcome of the current trial (§15).

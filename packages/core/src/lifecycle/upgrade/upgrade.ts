@@ -172,7 +172,7 @@ function prepareFunctions(turn: Turn, progress: VersionProgress, schedule: Sched
 }
 
 /** Whether the time at which a schedule's decision expires has not come yet. */
-export function isEarly(last: NonNullable<VersionProgress['schedule']>, now: Now): boolean {
+function isEarly(last: NonNullable<VersionProgress['schedule']>, now: Now): boolean {
   return now.wallMs < last.lookAgainAtMs && now.monoMs < last.lookAgainMonoMs
 }
 

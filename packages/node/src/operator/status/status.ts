@@ -177,7 +177,8 @@ function versionStatus(
   const trial = trialReport(state, version, now.monoMs)
   const { phase, reason } = shownPhase(state, progress)
   const { passed } = progress.rehearsal
-  const announced = state.announced?.versions.find(each => each.version === version)
+  const listed = updateAt(state.log, version) === undefined ? state.announced : state.announced?.updates
+  const announced = listed?.versions.find(each => each.version === version)
   const stop = localStopOf(state, version)
   // The policy stops no upgrade that has begun.
   const isPending = isAhead(state, progress) && phase !== 'committed'
