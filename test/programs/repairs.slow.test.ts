@@ -44,6 +44,8 @@ test('a release after a resumed version keeps its command, and loses no migratio
 
   const repair = `release four ${quickly} --supersedes 2 --from 3=four`
   expect(await author.fail(2, repair)).toContain('add --migrate "{node} convert.mjs {data}"')
+  expect(await author.fail(2, `${repair} --migrate 3=none`)).toContain('whose migration')
+  expect(await author.fail(2, `${repair} --migrate 3=`)).toContain('or the word none')
   expect(await author.fail(2, `${repair} --migrate ${migrate}`)).toContain('add --migrate 3=none')
   expect(await author.succeed(`${repair} --migrate ${migrate} --migrate 3=none`)).toMatch(
     /At 1 live peer with version 1, `run` changes from .* to .*--require-login/

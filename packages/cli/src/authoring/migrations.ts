@@ -61,7 +61,12 @@ export function assertMigrationsDecided({ version, supersedes, classes }: Descri
     if (isNamed || behind === undefined) continue
     const peer = `peer ${shortPeer(member.peer)}`
     const isOldCode = isSameJson(codeOf(upgrade), codeOf(classesAt(log, start).get(name)))
-    if (lacks !== undefined && upgrade.transform === 'none' && migrations.length === 0 && !isOldCode) {
+    if (
+      lacks !== undefined &&
+      upgrade.transform === 'none' &&
+      migrationFrom(migrations, start) === undefined &&
+      !isOldCode
+    ) {
       const command = upgradeCommand(log, name, lacks)
       const runs = isFolder ? `--migrate "${command ?? '<command>'}"` : `--from ${start}=<module with a transform>`
       throw new InstarError(

@@ -1,4 +1,5 @@
 import { parse, resolve } from 'node:path'
+import { InvalidArgumentError } from 'commander'
 import { buildUpdate } from '../authoring/build-update.js'
 import type { Migration } from '../authoring/migrations.js'
 import { buildNext, readNetwork, writeUpgrade } from '../authoring/write-upgrade.js'
@@ -102,8 +103,11 @@ function addSources(command: Command): Command {
 
 function collectMigration(text: string, earlier: readonly Migration[] = []): readonly Migration[] {
   const [, from, words = ''] = /^(?:(\d+)=)?(.*)$/s.exec(text) ?? []
-  const command = words === 'none' ? undefined : splitCommand(words)
-  return [...earlier, { from: from === undefined ? undefined : Number(from), command }]
+  const start = from === undefined ? undefined : Number(from)
+  if (words.trim() === '') throw new InvalidArgumentError('Give a command in quotes, or the word none.')
+  if (earlier.some(each => each.from === start))
+    throw new InvalidArgumentError('Give --migrate once for all peers, and at most once for each version.')
+  return [...earlier, { from: start, command: words === 'none' ? undefined : splitCommand(words) }]
 }
 
 function sourcesOf([first, ...rest]: Words, options: SourceOptions, io: Io) {
