@@ -15,12 +15,20 @@ export interface CatchUpInit {
   readonly sync: Pick<Sync, 'pullFrom'>
 }
 
-/** Fetches missing trust documents from all neighbours at the same time, and waits for all of them. */
-export async function catchUp({ overlay, sync }: CatchUpInit, signal: AbortSignal): Promise<readonly NeighbourHeads[]> {
+/**
+ * Fetches missing trust documents from all neighbours at the same time, and waits for all of them.
+ *
+ * @param patienceMs how long to wait for a neighbour. A frozen one must not keep a halt from being published. Its exchange goes on
+ */
+export async function catchUp(
+  { overlay, sync }: CatchUpInit,
+  signal: AbortSignal,
+  patienceMs = 10_000
+): Promise<readonly NeighbourHeads[]> {
   signal.throwIfAborted()
   const asked = [...overlay.neighbours()].map(async (peer): Promise<NeighbourHeads> => {
     try {
-      return { peer, heads: headsByRole(await sync.pullFrom(peer)) }
+      return { peer, heads: headsByRole(await unlessAborted(sync.pullFrom(peer), AbortSignal.timeout(patienceMs))) }
     } catch (thrown) {
       // Report the error of this neighbour, and still return the results of the others.
       return { peer, failure: messageOf(thrown) }

@@ -133,6 +133,13 @@ test('catchUp pulls from all neighbours, and returns the documents or the error 
   )
 })
 
+test('catchUp does not wait for a frozen neighbour', async () => {
+  const overlay = { neighbours: () => new Set(['frozen']) }
+  const sync = { pullFrom: () => new Promise<never>(() => undefined) }
+  const asked = await catchUp({ overlay, sync }, new AbortController().signal, 1)
+  expect(asked).toEqual([{ peer: 'frozen', failure: expect.any(String) as string }])
+})
+
 test('does not ban a peer that stops during a sync', async () => {
   const { network, documents } = await makeNetwork()
   const [good, leaving] = [await startPeer({ network, documents }), await startPeer({ network, documents })]
