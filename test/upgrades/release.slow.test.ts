@@ -187,7 +187,9 @@ test('a rollback by hand asks before it loses writes, and blocks the versions be
   expect(await author.fail(2, 'proposal sign upgrade/proposal.json --keys keys --yes')).toContain(
     'would wait behind it'
   )
-  expect(await author.succeed(`release fixed.ts ${quickly} --stable 1h --no-wait`)).toContain('REPAIRS versions 2, 3')
+  const repair = `release fixed.ts ${quickly} --stable 1h --no-wait`
+  expect(await author.fail(2, repair)).toContain('supersedes version 2, whose migration')
+  expect(await author.succeed(`${repair} --migrate none`)).toContain('REPAIRS versions 2, 3')
   await reach(peers[0], 4, 'trial')
   expect(await author.succeed('revert --yes')).toContain('the halt is enough')
   expect(await read()).toEqual(['first 150'])
