@@ -60,6 +60,15 @@ const stories = {
     { does: 'update', ...settles },
     { does: 'update', isBad: true, ...settles }
   ),
+  'a revert to the snapshot fails, because a later release has kept both versions from starting': {
+    ...ofProgram(
+      release({ flaw: 'start', flawAt: 0, migrates: true }, { thenMs: 4 * minuteMs }),
+      release({ flaw: 'poison', migrates: true }, { thenMs: 4 * minuteMs }),
+      { does: 'revert', on: 'snapshot' }
+    ),
+    seed: 1571115527,
+    peersCount: 4
+  },
   'a version forks during its roll-out': ofProgram(release({}, { thenMs: 3000 }), { does: 'fork' }),
   'a migration takes longer than callers can wait': ofProgram(
     { does: 'trouble', trouble: 'slowMigration' },

@@ -62,9 +62,10 @@ function isObjectCommitted({ versions, running }: PeerState): boolean {
   return phase === undefined || (phase !== 'trial' && !isSwitching(phase))
 }
 
-/** Whether the peer keeps running a version that has failed its trial. As with committed code, the peer cannot end its crashes by itself. */
+/** Whether the peer keeps running a version whose trial or rollback has failed. It cannot end these crashes by itself. */
 function isHeldOnTrial({ versions, running }: PeerState): boolean {
-  return versions.get(running)?.trial?.failure !== undefined
+  const { phase, attempt = 0, trial } = versions.get(running) ?? {}
+  return trial?.failure !== undefined || (phase === 'rollingBack' && attempt > 0)
 }
 
 /** Resets the crash counts, so that the host restarts immediately. Called when the configuration or the running version changes. */
