@@ -126,7 +126,10 @@ function withCrashLoop(
   const why = explanationOf(show, crashLoopWords(loop))
   // A version on trial must keep its phase. Other peers would take `committed` for a success, and start the next stage.
   if (listed.some(each => each.version === version))
-    return listed.map(each => (each.version === version ? { ...each, ...why, keepsCrashing: true } : each))
+    return listed.map(each =>
+      // A failed rollback keeps its reason, by which `instar release` knows that the peer will not get back.
+      each.version === version ? { ...each, ...(each.phase !== 'rollingBack' && why), keepsCrashing: true } : each
+    )
   const failure = trialPolicy(state, version).off ? {} : { hasFailed: true as const, ...resumeMarksOf(state, version) }
   return [
     { version, chainId: chainIdPrefix(state.log, version) ?? '', phase: 'committed', ...why, ...failure },
