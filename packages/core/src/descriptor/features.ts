@@ -12,7 +12,16 @@ export interface Feature {
 }
 
 /** Everything that descriptors have gained since 0.2.0 (§16). `test/releases/formats.test.ts` fails if a line is missing. */
-export const features: readonly Feature[] = [{ field: 'classes.program.settled', since: '0.3.0' }]
+export const features: readonly Feature[] = [
+  { field: 'classes.program.settled', since: '0.3.0' },
+  { field: 'classes.program.env', since: '0.3.0' },
+  { field: 'classes.program.image', since: '0.3.0' },
+  { field: 'classes.program.after', since: '0.3.0' },
+  { field: 'classes.program.name', since: '0.3.0' },
+  { field: 'classes.program.processes', since: '0.3.0' },
+  { field: 'classes.program.privateNetwork', since: '0.3.0' },
+  { field: 'classes.program.endpoints.*.process', since: '0.3.0' }
+]
 
 /** Raises the `runtime` of a descriptor to the first release that reads all its fields. Call it when the descriptor is complete. */
 export function withRuntime(descriptor: Descriptor, known: readonly Feature[] = features): Descriptor {

@@ -29,6 +29,31 @@ function named<T extends z.ZodType>(entry: T) {
     .refine(entries => Object.keys(entries).length <= 16, 'name at most 16')
 }
 
+/** The name of a process is also its host name. */
+const processName = z.string().regex(/^[a-z0-9][a-z0-9_.-]{0,62}$/i, 'must be a host name such as worker')
+const variableName = z.string().regex(/^[^=\0]{1,200}$/, 'must be the name of an environment variable')
+const absolutePath = z.string().regex(/^\/[^\0]{0,500}$/, 'must be an absolute path')
+
+/** What a container image says besides its command and its environment. */
+const image = z.strictObject({
+  /** The digest of the image's manifest or index, as its registry shows it. */
+  digest: z.string().regex(/^sha256:[0-9a-f]{64}$/),
+  /** The working directory. Default: `/`. */
+  cwd: absolutePath.optional(),
+  /** The user and the group that the process sees as its own. Default: root. */
+  uid: z.int().min(0).max(65_535).optional(),
+  gid: z.int().min(0).max(65_535).optional(),
+  /** Default: SIGTERM. */
+  stopSignal: z
+    .string()
+    .regex(/^SIG[A-Z0-9]{2,10}$/)
+    .optional(),
+  /** The volume at each path of the image. `data` is the data folder. Without a volume, the image's own file is there, read-only. */
+  mounts: z
+    .record(absolutePath, z.strictObject({ volume: z.string().optional(), readOnly: z.boolean().optional() }))
+    .optional()
+})
+
 const volume = z.discriminatedUnion('kind', [
   z.strictObject({ kind: z.literal('folder'), kept: z.boolean().optional() }),
   z.strictObject({ kind: z.literal('postgresql') }),
@@ -38,10 +63,13 @@ const volume = z.discriminatedUnion('kind', [
 const endpoint = z.strictObject({
   kind: z.enum(['http', 'tcp', 'direct', 'udp']),
   port: port.optional(),
-  ready: ready.optional()
+  ready: ready.optional(),
+  /** The process that listens there. Default: the main process. */
+  process: processName.optional()
 })
 
-const programFields = z.strictObject({
+/** The fields of each process. A program has them too, for its main process. */
+const processFields = z.strictObject({
   /** The id of the bundle with the program's files, for each platform such as `linux-x64`. The key `any` covers all other platforms. */
   files: z
     .record(
@@ -54,6 +82,30 @@ const programFields = z.strictObject({
   run: command,
   /** The health check besides those of the endpoints: an HTTP path of the main endpoint, or a command. `port` adds no check. */
   ready: ready.optional(),
+  /** How long the program may take to stop before it is killed. */
+  stopMs: timeLimitMs.optional(),
+  /** How long the program may take to become ready. */
+  readyMs: timeLimitMs.optional(),
+  /** Environment variables. Their values can have the placeholders of a command. */
+  env: z.record(variableName, z.string().regex(/^[^\0]{0,10000}$/)).optional(),
+  /** Present if `files` are a container image. They are then the root of the sandbox. */
+  image: image.optional(),
+  /** The processes that must be ready, or have run once, before this one starts. */
+  after: z.array(processName).max(16).optional()
+})
+
+const furtherProcess = processFields.partial({ files: true }).extend({
+  /** Whether the process runs to its end at each start of the program, and must exit with 0. */
+  once: z.boolean().optional()
+})
+
+const programFields = processFields.extend({
+  /** The name of the main process, which `run` starts. Migrations and all other commands of the program see its files. Default: `main`. */
+  name: processName.optional(),
+  /** The further processes. One without `files` has the files and the image of the main process. */
+  processes: z.record(processName, furtherProcess).optional(),
+  /** Whether the processes share a network of their own, into which only the endpoints lead. Images always have one. */
+  privateNetwork: z.boolean().optional(),
   /** The names of the configuration values that the program receives. */
   config: z.array(z.string().regex(/^[A-Za-z_]\w{0,127}$/, 'must be a name such as SMTP_URL')).max(100),
   /** The ports on which the program listens. Default: one endpoint with the name `port`. */
@@ -71,10 +123,6 @@ const programFields = z.strictObject({
   caughtUpMs: timeLimitMs.optional(),
   /** A check that fails while the program has work in progress. It delays the upgrade away from this version. */
   settled: check.optional(),
-  /** How long the program may take to stop before it is killed. */
-  stopMs: timeLimitMs.optional(),
-  /** How long the program may take to become ready. */
-  readyMs: timeLimitMs.optional(),
   /** The folders and databases in which the program keeps data, besides `{data}`. */
   volumes: named(volume).optional(),
   /** The command that runs after the data was restored, before the program starts. */
