@@ -106,7 +106,6 @@ export {
 } from './descriptor/descriptor.js'
 export { createNamer, downloadWords, durationWords, plural, shortPeer, sizeWords, toClause } from './words.js'
 export {
-  bundleForPlatform,
   caughtUpMsOf,
   type Endpoint,
   endpointsOf,
@@ -120,6 +119,15 @@ export {
   routelessBundleId,
   type Program,
   bundlesOfProgram,
+  filesOfProgram,
+  listensAt,
+  mainProcessOf,
+  platformsOf,
+  processesOf,
+  type ProcessFiles,
+  type ProcessPlan,
+  replacedBundle,
+  withDependencies,
   type ProgramPlan,
   readyMsDefault,
   stopMsDefault

@@ -11,6 +11,7 @@ import {
   requiredConfigOf,
   stopMsDefault,
   type HostPlan,
+  type ProcessPlan,
   type ProgramPlan
 } from '@instar/core'
 import type { ConfigValues } from '@instar/simulator-runtime'
@@ -66,6 +67,8 @@ export interface ProgramPlace {
 /** One version of a program, with the operator's configuration values for it. */
 export interface ProgramJob extends ProgramPlace {
   readonly program: ProgramPlan
+  /** The process whose files and environment the commands get. Default: the main process. */
+  readonly process: ProcessPlan
   readonly version: number
   readonly limits: HostPlan['limits']
   readonly config: ConfigValues

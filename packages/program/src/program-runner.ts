@@ -3,6 +3,7 @@ import {
   CallError,
   defined,
   mainEndpoint,
+  mainProcessOf,
   programsOfPlan,
   readyCheckMs,
   requiredConfigOf,
@@ -96,7 +97,18 @@ export class ProgramRunner {
       return place.copyOf === undefined ? bound : bound.map(each => ({ ...each, host: loopback }))
     }
     const config = configOf(program, values)
-    return { ...place, version, program, limits, values, signal, config, endpoints, folderOf }
+    return {
+      ...place,
+      version,
+      program,
+      process: mainProcessOf(program),
+      limits,
+      values,
+      signal,
+      config,
+      endpoints,
+      folderOf
+    }
   }
 
   /** Verifies the files of a plan, and checks the new ports of `job`, while the running program still serves. */

@@ -1,7 +1,7 @@
 import { realpath } from 'node:fs/promises'
 import { lstatSync } from 'node:fs'
 import { join } from 'node:path'
-import { invariant, releasePath, type ProgramPlan } from '@instar/core'
+import { invariant, releasePath, type ProcessPlan, type ProgramPlan } from '@instar/core'
 import { dataFolderOf, snapshotsName } from './files/binding.js'
 import type { FolderVolumes, VolumeMount } from './files/folder-volumes.js'
 import type { Launcher, Reach } from '@instar/sandbox'
@@ -11,6 +11,7 @@ const previousPath = '/instar/previous'
 interface Place {
   readonly launcher: Pick<Launcher, 'sandbox'>
   readonly program: ProgramPlan
+  readonly process: ProcessPlan
   readonly folderOf: (bundle: string) => Promise<string>
   readonly stateDirectory: string
   readonly copyOf?: string
@@ -33,7 +34,7 @@ interface ProgramView {
  */
 export async function viewOfProgram(place: Place, isMigration: boolean, more: Reach): Promise<ProgramView> {
   const { launcher, program, folderOf, stateDirectory, copyOf } = place
-  const release = await folderOf(program.bundle)
+  const release = await folderOf(place.process.bundle)
   const previous = isMigration && program.previous !== undefined ? await folderOf(program.previous) : undefined
   const data = dataFolderOf(copyOf ?? stateDirectory)
   const folders = place.volumes?.mountsOf(program) ?? []

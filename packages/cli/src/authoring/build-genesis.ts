@@ -2,15 +2,16 @@ import { mkdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { BuiltBundle } from '@instar/bundler'
 import {
+  builtRuntime,
   defined,
   encodeManifest,
+  filesOfProgram,
   InstarError,
+  withRuntime,
   type ClassUpgrade,
   type Descriptor,
   type StateKind,
-  type Token,
-  builtRuntime,
-  withRuntime
+  type Token
 } from '@instar/core'
 import { createFirstIdentity, storeProgramFiles, writeGenesisSeed } from '@instar/node/control'
 import type { NewProtection } from '@instar/signer'
@@ -140,9 +141,9 @@ export function buildGenesis(init: GenesisInit): Genesis {
 }
 
 function filesOf({ className, builtProgram }: GenesisClass): FileChanges[] {
-  return Object.entries(builtProgram?.program.files ?? {}).flatMap(([platform, id]) => {
+  return filesOfProgram(builtProgram?.program).flatMap(({ bundle: id, ...of }) => {
     const manifest = builtProgram?.bundles.find(each => each.bundle === id)?.manifest
-    return manifest === undefined ? [] : { className, platform, ...changedPaths(undefined, manifest) }
+    return manifest === undefined ? [] : { className, ...of, ...changedPaths(undefined, manifest) }
   })
 }
 

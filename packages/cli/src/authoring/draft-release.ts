@@ -172,6 +172,9 @@ function changeHints({ descriptor, log }: Draft, { status }: Knowledge): string[
 
 function settingsOf(upgrade: ClassUpgrade | undefined): Record<string, unknown> | undefined {
   if (upgrade?.program === undefined) return undefined
-  const { files: _files, migrate: _migrate, reverse: _reverse, ...settings } = upgrade.program
-  return { ...settings, durability: upgrade.durability }
+  const { files: _files, migrate: _migrate, reverse: _reverse, processes = {}, ...settings } = upgrade.program
+  const ofProcesses = Object.entries(processes).flatMap(([name, { files: _own, ...process }]) =>
+    Object.entries(process).map(([key, value]): [string, unknown] => [`processes.${name}.${key}`, value])
+  )
+  return { ...settings, ...Object.fromEntries(ofProcesses), durability: upgrade.durability }
 }

@@ -1,6 +1,7 @@
 import {
   classesAt,
   entryOf,
+  filesOfProgram,
   InstarError,
   isRevertible,
   isRevertibleToSnapshot,
@@ -101,7 +102,10 @@ export async function draftRevert(
 function isBadCode(log: VersionLog, name: string, version: number, lowest: number): boolean {
   if (version <= lowest || version > log.length) return false
   const [good, now] = [lowest, version].map(each => classesAt(log, each).get(name))
-  const isOldCode = isSameJson([now?.bundle, now?.program?.files], [good?.bundle, good?.program?.files])
+  const isOldCode = isSameJson(
+    [now?.bundle, filesOfProgram(now?.program)],
+    [good?.bundle, filesOfProgram(good?.program)]
+  )
   return now !== good && !(entryOf(log, serviceVersionAt(log, version)).descriptor.reverts !== undefined && isOldCode)
 }
 

@@ -4,10 +4,11 @@
 import { readFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import {
-  bundleForPlatform,
   classesAt,
+  filesOfProgram,
   parseManifest,
   plural,
+  replacedBundle,
   startOf,
   unlessMissing,
   type Descriptor,
@@ -30,6 +31,8 @@ type ChangedPaths = Readonly<Record<(typeof kinds)[number], readonly string[]>>
 /** What a version changes in the files of one program on one platform. */
 export interface FileChanges extends Partial<ChangedPaths> {
   readonly className: string
+  /** Absent if the program has only one process. */
+  readonly process?: string
   readonly platform: string
   /** The version with which the files are compared. Absent if all files count as added. */
   readonly since?: number | undefined
@@ -82,7 +85,8 @@ export async function fileChangesOf(
   const lowest = Math.min(...classes.map(each => startOf(each, version)))
   const compared = classes.flatMap(upgrade => {
     const start = startOf(upgrade, version)
-    const filesAt = (at: number) => JSON.stringify(classesAt(log, at).get(upgrade.oldClass ?? '')?.program?.files)
+    const filesAt = (at: number) =>
+      JSON.stringify(filesOfProgram(classesAt(log, at).get(upgrade.oldClass ?? '')?.program))
     const behind = [...new Set(liveVersions)].filter(
       at => at < start && start === lowest && filesAt(at) !== filesAt(start)
     )
@@ -90,8 +94,9 @@ export async function fileChangesOf(
   })
   for (const { upgrade, start } of compared) {
     const before = start > log.length ? undefined : classesAt(log, start).get(upgrade.oldClass ?? '')?.program
-    for (const [platform, id] of Object.entries(upgrade.program?.files ?? {})) {
-      const of = { className: upgrade.newClass, platform }
+    for (const files of filesOfProgram(upgrade.program)) {
+      const { bundle: id, ...place } = files
+      const of = { className: upgrade.newClass, ...place }
       const next = await find(id)
       if (next === undefined) {
         all.push({
@@ -100,7 +105,7 @@ export async function fileChangesOf(
         })
         continue
       }
-      const base = before && bundleForPlatform(before, platform)
+      const base = before && replacedBundle(before, files)
       const old = base === undefined ? undefined : await find(base)
       const isLost = base !== undefined && old === undefined
       const warning = isLost ? `NOT compared, because no connected peer has the files of version ${start}.` : undefined
@@ -128,7 +133,7 @@ export async function proposedFileChanges(
 }
 
 function programBundlesOf({ classes }: Descriptor): string[] {
-  return classes.flatMap(({ program }) => Object.values(program?.files ?? {}))
+  return classes.flatMap(({ program }) => filesOfProgram(program).map(each => each.bundle))
 }
 
 async function publishedManifest(id: string, options: PeerOptions, io: Io): Promise<Manifest | undefined> {
@@ -148,8 +153,8 @@ async function manifestIn(folder: string, id: string): Promise<Manifest | undefi
 /** Lists the changed files, and sums them up by folder if there are many. */
 export function fileChangesText(all: readonly FileChanges[], output: Pick<Output, 'style'>): string[] {
   return all.flatMap(changes => {
-    const { className, platform, since, warning } = changes
-    const name = `Files of ${className}${platform === 'any' ? '' : ` for ${platform}`}${since === undefined ? '' : ` since version ${since}`}`
+    const { className, process = className, platform, since, warning } = changes
+    const name = `Files of ${process}${platform === 'any' ? '' : ` for ${platform}`}${since === undefined ? '' : ` since version ${since}`}`
     const lists = kinds.map(kind => ({ kind, paths: changes[kind] ?? [] })).filter(each => each.paths.length > 0)
     const counts = lists.map(({ kind, paths }) => `${paths.length} ${kind}`).join(', ') || 'no change'
     const more = lists.some(each => each.paths.length > rowsMax) ? ' (--json lists all)' : ''

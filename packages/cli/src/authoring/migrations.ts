@@ -2,6 +2,7 @@
 // what the new code expects. So it finds the members that lack a migration, and asks the author.
 import {
   classesAt,
+  filesOfProgram,
   findLineage,
   InstarError,
   isSameJson,
@@ -100,5 +101,5 @@ function upgradeCommand(log: VersionLog, className: string, version: number): st
 }
 
 function codeOf(upgrade: ClassUpgrade | undefined): unknown[] {
-  return [upgrade?.bundle, upgrade?.program?.files]
+  return [upgrade?.bundle, filesOfProgram(upgrade?.program)]
 }

@@ -1,17 +1,18 @@
 import {
   canRun,
   classesAt,
+  endpointsOf,
   firstTooNew,
   isLaterRelease,
   namePeers,
   needsNewerInstar,
+  platformsOf,
   publishedUpdates,
-  skipsSeries,
-  supersederOf,
-  endpointsOf,
   requiredConfigOf,
   sizeWords,
+  skipsSeries,
   startOf,
+  supersederOf,
   type ClassUpgrade,
   type Descriptor,
   type VersionLog
@@ -29,7 +30,7 @@ export function newRequirements(log: VersionLog, { classes, version, runtime }: 
 }
 
 function requirementsOf({ needs = {}, program }: ClassUpgrade): string[] {
-  const { config = [], diskBytes, memoryMiB, node, platforms = Object.keys(program?.files ?? { any: '' }) } = needs
+  const { config = [], diskBytes, memoryMiB, node, platforms = program ? platformsOf(program) : ['any'] } = needs
   return [
     ...[...config, ...requiredConfigOf(program)].map(name => `the value ${name} (instar service config --set ${name})`),
     ...endpointsOf(program ?? {}).map(({ port }) => (port === undefined ? undefined : `the free port ${port}`)),

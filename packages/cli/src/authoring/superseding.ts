@@ -1,4 +1,13 @@
-import { classesAt, entryOf, InstarError, layoutOf, upgradePathTo, type VersionLog } from '@instar/core'
+import {
+  classesAt,
+  entryOf,
+  filesOfProgram,
+  InstarError,
+  layoutOf,
+  upgradePathTo,
+  type Program,
+  type VersionLog
+} from '@instar/core'
 import type { BuiltClass } from './build-class.js'
 import type { ClassChange } from './class-change.js'
 
@@ -101,10 +110,12 @@ export function assertNotOlderCode(
   start: number
 ): void {
   const { newClass } = facts
-  const bundles = Object.values(builtProgram?.program.files ?? { any: built.bundle })
+  const codeOf = (module: string, program?: Program): string[] =>
+    program === undefined ? [module] : filesOfProgram(program).map(each => each.bundle)
+  const bundles = codeOf(built.bundle, builtProgram?.program)
   const last = upgradePathTo(log, { since: 1, className: newClass }, start).findLast(version => {
     const upgrade = classesAt(log, version).get(newClass)
-    const published = upgrade === undefined ? [] : Object.values(upgrade.program?.files ?? { any: upgrade.bundle })
+    const published = upgrade === undefined ? [] : codeOf(upgrade.bundle, upgrade.program)
     return bundles.every(each => published.includes(each))
   })
   if (last === undefined || layoutOf(log, newClass, last) === layoutOf(log, newClass, start)) return

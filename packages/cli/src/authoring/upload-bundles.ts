@@ -2,18 +2,20 @@ import { createReadStream, existsSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Bundle, ProgramFiles } from '@instar/bundler'
 import {
+  bundlesOfVersion,
   chunkBytes,
   classesAt,
-  startOf,
-  type Manifest,
+  errorCodeOf,
+  filesOfProgram,
   InstarError,
   messageOf,
+  publishedUpdates,
+  replacedBundle,
+  startOf,
   toClause,
-  errorCodeOf,
   type Descriptor,
-  type VersionLog,
-  bundlesOfVersion,
-  publishedUpdates
+  type Manifest,
+  type VersionLog
 } from '@instar/core'
 import type { ControlClient } from '../control/control-client.js'
 
@@ -107,9 +109,9 @@ export function basesOf({ classes, version, instar }: Descriptor, log: VersionLo
     .flatMap(each => {
       const start = startOf(each, version)
       const old = start > log.length ? undefined : classesAt(log, start).get(each.oldClass ?? '')
-      const files = Object.entries(each.program?.files ?? {}).map(([platform, id]) => ({
-        id,
-        base: old?.program?.files[platform]
+      const files = filesOfProgram(each.program).map(own => ({
+        id: own.bundle,
+        base: old?.program && replacedBundle(old.program, own)
       }))
       return [{ id: each.bundle, base: old?.bundle }, ...files]
     })

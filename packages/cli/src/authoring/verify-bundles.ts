@@ -1,7 +1,15 @@
 import { existsSync } from 'node:fs'
 import { dirname, join, resolve, relative } from 'node:path'
 import type { BuiltBundle, ProgramFiles } from '@instar/bundler'
-import { codeOfUpgrade, InstarError, type ClassUpgrade, type Descriptor, defined } from '@instar/core'
+import {
+  codeOfUpgrade,
+  defined,
+  filesOfProgram,
+  InstarError,
+  type ClassUpgrade,
+  type Descriptor,
+  type ProcessFiles
+} from '@instar/core'
 import { bundleFolderOf } from '@instar/node/control'
 import { withPeer } from '../control/connect.js'
 import type { Io, Output } from '../io.js'
@@ -116,10 +124,8 @@ function compare(
 }
 
 /** Whether a program's bundle for one platform matches a folder, and what differs. */
-export interface VerifiedProgram {
+export interface VerifiedProgram extends ProcessFiles {
   readonly newClass: string
-  readonly platform: string
-  readonly bundle: string
   readonly same: boolean
   /** The folder that matches, or else the most similar one. Absent if no folder was given. */
   readonly folder?: string
@@ -144,8 +150,8 @@ export async function verifyPrograms(
   const sources = await Promise.all(folders.map(folder => readProgramFiles(folder)))
   const verified: VerifiedProgram[] = []
   for (const { newClass, program } of parts)
-    for (const [platform, bundle] of Object.entries(program?.files ?? {}))
-      verified.push({ newClass, platform, bundle, ...(await compareFiles(bundle, folderOf(bundle), sources)) })
+    for (const files of filesOfProgram(program))
+      verified.push({ newClass, ...files, ...(await compareFiles(files.bundle, folderOf(files.bundle), sources)) })
   return verified
 }
 
@@ -190,8 +196,8 @@ export function verifiedProgramsText(
   output: Output
 ): readonly string[] {
   if (programs.length === 0) return []
-  const lines = programs.flatMap(({ newClass, platform, bundle, same, folder, changed = [] }) => {
-    const name = `Files of ${newClass} (${platform}), bundle ${bundle.slice(0, 16)}`
+  const lines = programs.flatMap(({ newClass, process = newClass, platform, bundle, same, folder, changed = [] }) => {
+    const name = `Files of ${process} (${platform}), bundle ${bundle.slice(0, 16)}`
     if (folder === undefined) return output.style('yellow', `${name}: NOT compared. Name their folder too.`)
     if (same) return `${name}: match ${relative(cwd, folder)}.`
     return [

@@ -3,10 +3,11 @@ import {
   bundleBytes,
   encodeDescriptor,
   encodeManifest,
-  type Descriptor,
-  type Program,
+  filesOfProgram,
+  plural,
   sizeWords,
-  plural
+  type Descriptor,
+  type Program
 } from '@instar/core'
 import { maybeFetchBundle } from '../control/bundle-copies.js'
 import { withPeer } from '../control/connect.js'
@@ -117,11 +118,11 @@ function classWords(each: Descriptor['classes'][number]): string {
 }
 
 function programLines({ program }: Descriptor['classes'][number], { programFiles }: BuiltUpgrade): readonly string[] {
-  return Object.entries(program?.files ?? {}).flatMap(([platform, bundle]) => {
+  return filesOfProgram(program).flatMap(({ process = 'program', platform, bundle }) => {
     const manifest = programFiles.find(each => each.bundle === bundle)?.manifest
     if (manifest === undefined) return []
     const size = `${plural(manifest.files.length, 'file')}, ${sizeWords(bundleBytes(manifest))}`
-    return `    program for ${platform === 'any' ? 'any platform' : platform}: ${size}, bundle ${bundle.slice(0, 16)}`
+    return `    ${process} for ${platform === 'any' ? 'any platform' : platform}: ${size}, bundle ${bundle.slice(0, 16)}`
   })
 }
 

@@ -1,6 +1,6 @@
 import { rm } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
-import { isOnSameState, type CodeRef } from '@instar/core'
+import { filesOfProgram, isOnSameState, type CodeRef } from '@instar/core'
 import type { BuiltUpgrade, NetworkView } from '../authoring/build-upgrade.js'
 import { checksOf } from '../authoring/check-record.js'
 import { fileChangesOf, fileChangesText } from '../authoring/file-changes.js'
@@ -63,9 +63,7 @@ export async function releaseUpgrade(
   }
   // The files of a program would fill the folder release by release. Modules stay for `instar peer add-bundle`, because only the same
   // release of Instar can build them again.
-  for (const id of [instar, ...descriptor.classes.map(each => each.program)].flatMap(each =>
-    Object.values(each?.files ?? {})
-  ))
+  for (const { bundle: id } of [instar, ...descriptor.classes.map(each => each.program)].flatMap(filesOfProgram))
     await rm(join(out, 'bundles', id), { recursive: true, force: true })
   const stamped = () => awaitTimestamp(finished, options, options.timeout, io)
   await (instar === undefined ? stamped() : acrossRestarts(stamped, io))

@@ -17,7 +17,7 @@ import {
 import { accept, reject, type Verdict } from '../verdict.js'
 import { healthSchema } from '../health/policy.js'
 import { needsSchema } from './needs.js'
-import { flawOfReplicated, programSchema } from './program.js'
+import { filesOfProgram, flawOfReplicated, programSchema } from './program.js'
 import { runtimePattern } from './runtime.js'
 import { functionsOf, scheduleSchema, soakMsOf, partsOf } from './schedule.js'
 import { flawOfStarts } from './starts.js'
@@ -219,7 +219,7 @@ export function codeOfUpgrade(upgrade: ClassUpgrade): readonly CodeRef[] {
 
 /** Returns the ids of all bundles that a class upgrade names: its code, and a program's files for every platform. */
 export function bundlesOfUpgrade(upgrade: ClassUpgrade): readonly string[] {
-  return [...codeOfUpgrade(upgrade).map(each => each.bundle), ...Object.values(upgrade.program?.files ?? {})]
+  return [...codeOfUpgrade(upgrade), ...filesOfProgram(upgrade.program)].map(each => each.bundle)
 }
 
 /** Returns the ids of all bundles that a version names. */

@@ -1,5 +1,6 @@
 import { traitsOf } from '../traits.js'
 import * as z from 'zod'
+import { defined } from '../primitives/defined.js'
 import { hexDigest } from './fields.js'
 
 /** A command line: the executable, then its arguments. No shell interprets it. */
@@ -102,8 +103,11 @@ const furtherProcess = processFields.partial({ files: true }).extend({
 const programFields = processFields.extend({
   /** The name of the main process, which `run` starts. Migrations and all other commands of the program see its files. Default: `main`. */
   name: processName.optional(),
-  /** The further processes. One without `files` has the files and the image of the main process. */
-  processes: z.record(processName, furtherProcess).optional(),
+  /** The further processes. One without `files` has the files, the image and the environment of the main process. */
+  processes: z
+    .record(processName, furtherProcess, 'must be a host name such as worker')
+    .refine(processes => Object.keys(processes).length <= 16, 'name at most 16')
+    .optional(),
   /** Whether the processes share a network of their own, into which only the endpoints lead. Images always have one. */
   privateNetwork: z.boolean().optional(),
   /** The names of the configuration values that the program receives. */
@@ -135,7 +139,7 @@ const programFields = processFields.extend({
 
 /** The part of a class upgrade that describes a program. It is signed, so a peer runs only commands that the signers have seen. */
 export const programSchema = programFields.superRefine((program, context) => {
-  const message = flawOfEndpoints(program)
+  const message = flawOfEndpoints(program) ?? flawOfProcesses(program)
   if (message !== undefined) context.addIssue({ code: 'custom', message })
 })
 
@@ -143,17 +147,126 @@ export const programSchema = programFields.superRefine((program, context) => {
 export type Program = Readonly<z.infer<typeof programFields>>
 
 /** A program as one peer runs it. `bundle` contains the files for this peer's platform. */
-export type ProgramPlan = Omit<Program, 'files'> & {
+export type ProgramPlan = Omit<Program, 'files' | 'processes'> & {
   readonly bundle: string
+  readonly processes?: Readonly<Record<string, FurtherProcess & { readonly bundle?: string }>> | undefined
   /** The bundle of the release before this one, if a migration names `{previous}`. */
   readonly previous?: string
   /** The time limit for one check, if the operator has raised it. */
   readonly checkMs?: number
 }
 
+type FurtherProcess = Readonly<Omit<z.infer<typeof furtherProcess>, 'files'>>
+
+/** One process of a program. It can be the main process. */
+type Process = FurtherProcess & { readonly name: string; readonly isMain: boolean; readonly after: string[] }
+
+/** A process as one peer runs it. */
+export type ProcessPlan = Process & Pick<ProgramPlan, 'bundle'>
+
+/** Returns all processes of a program. Each stands behind those that it names in `after`. */
+export function processesOf(program: ProgramPlan): ProcessPlan[]
+export function processesOf(program: Program): Array<Process & Pick<Program, 'files'>>
+export function processesOf(program: Program | ProgramPlan): Process[] {
+  const { name = 'main', processes = {}, run, ready, stopMs, readyMs, env, image, after = [] } = program
+  const shared = {
+    ...('files' in program ? { files: program.files } : { bundle: program.bundle }),
+    ...defined({ image })
+  }
+  const all: Process[] = [{ ...shared, ...defined({ ready, stopMs, readyMs, env }), run, after, name, isMain: true }]
+  for (const [key, own] of Object.entries<FurtherProcess>(processes)) {
+    const whole = 'files' in own || 'bundle' in own ? own : { ...shared, ...own, env: { ...env, ...own.env } }
+    all.push({ ...whole, after: own.after ?? [], name: key, isMain: false })
+  }
+  return withDependencies(all, all)
+}
+
+/** Returns the main process of a program. */
+export function mainProcessOf(program: ProgramPlan): ProcessPlan {
+  return processesOf(program).find(each => each.isMain) as ProcessPlan
+}
+
+/** Returns `wanted` and all processes that must start before them, in the order of their start. */
+export function withDependencies<P extends Process>(wanted: readonly P[], all: readonly P[]): P[] {
+  const [seen, ordered] = [new Set<P>(), new Array<P>()]
+  const visit = (process: P): void => {
+    if (seen.has(process)) return
+    seen.add(process)
+    for (const each of all) if (process.after.includes(each.name)) visit(each)
+    ordered.push(process)
+  }
+  for (const each of wanted) visit(each)
+  return ordered
+}
+
+/** Whether this process listens at this endpoint. */
+export function listensAt({ name, isMain }: Process, { process }: Pick<Endpoint, 'process'>): boolean {
+  return process === undefined ? isMain : process === name
+}
+
 /** Returns the ids of the bundles that a program's commands use. */
-export function bundlesOfProgram({ bundle, previous }: ProgramPlan): string[] {
-  return previous === undefined ? [bundle] : [bundle, previous]
+export function bundlesOfProgram(program: ProgramPlan): string[] {
+  const bundles = [...processesOf(program).map(each => each.bundle), program.previous]
+  return [...new Set(bundles)].filter(each => each !== undefined)
+}
+
+/** The files of one process for one platform. */
+export interface ProcessFiles {
+  /** Absent if the program has only one process. */
+  readonly process?: string
+  readonly platform: string
+  readonly bundle: string
+}
+
+/** Lists the bundles of a program for all platforms. A process that has the files of the main process is left out. */
+export function filesOfProgram(program: Pick<Program, 'files' | 'name' | 'processes'> | undefined): ProcessFiles[] {
+  const { files = {}, name = 'main', processes } = program ?? {}
+  return [[processes && name, { files }] as const, ...Object.entries(processes ?? {})].flatMap(([process, own]) =>
+    Object.entries(own.files ?? {}).map(([platform, bundle]) => ({ ...defined({ process }), platform, bundle }))
+  )
+}
+
+/** Returns the bundle of an earlier program that these files replace. A process with a new name is compared with the main process. */
+export function replacedBundle(earlier: Program, { process, platform }: ProcessFiles): string | undefined {
+  return bundleForPlatform(processesOf(earlier).find(each => each.name === process) ?? earlier, platform)
+}
+
+/** Returns the platforms for which all processes of a program have files. */
+export function platformsOf(program: Program): string[] {
+  const named = new Set(filesOfProgram(program).map(each => each.platform))
+  const processes = processesOf(program)
+  return [...named].filter(platform => processes.every(each => bundleForPlatform(each, platform) !== undefined))
+}
+
+function flawOfProcesses(program: Program): string | undefined {
+  const processes = processesOf(program)
+  const names = processes.map(each => each.name)
+  const twice = names.find((name, i) => names.findIndex(each => each.toLowerCase() === name.toLowerCase()) < i)
+  if (twice !== undefined) return `two processes have the name ${twice}, so rename one of them`
+  const endpoints = endpointsOf(program)
+  const deaf = endpoints.find(each => !processes.some(process => listensAt(process, each) && process.once !== true))
+  if (deaf !== undefined)
+    return `the endpoint ${deaf.name} belongs to ${deaf.process ?? ''}, so declare a process with that name that keeps running`
+  for (const [i, process] of processes.entries()) {
+    const { name, after, ready = 'port', once, image } = process
+    const later = after.find(each => !names.slice(0, i).includes(each))
+    if (later !== undefined)
+      return names.includes(later)
+        ? `the processes ${name} and ${later} wait for each other, so remove one from \`after\``
+        : `the process ${name} starts after ${later}, so declare a process with that name`
+    if (once === true && ready !== 'port') return `the process ${name} runs once, so remove its check`
+    const hasMainEndpoint = endpoints.some(each => each.name === mainEndpoint && listensAt(process, each))
+    if (typeof ready === 'string' && ready !== 'port' && !hasMainEndpoint)
+      return `the process ${name} does not have the endpoint with the name port, so move its check ${ready} to one of its endpoints, or change it to a command`
+    if (image !== undefined && program.image === undefined && process.files === program.files)
+      return `the process ${name} has the settings of an image, so give it the files of that image too`
+    for (const [path, { volume = 'data' }] of Object.entries(image?.mounts ?? {}))
+      if (volume !== 'data' && program.volumes?.[volume]?.kind !== 'folder')
+        return `the process ${name} mounts ${volume} at ${path}, so declare a folder volume with that name`
+  }
+  return platformsOf(program).length === 0
+    ? 'no platform has files for all processes, so add the missing files'
+    : undefined
 }
 
 /** A port on which a program listens. */
@@ -201,7 +314,7 @@ function flawOfEndpoints(program: Program): string | undefined {
 }
 
 /** Returns the id of the bundle that a platform runs, or undefined if the program has no files for the platform. */
-export function bundleForPlatform({ files }: Program, platform: string): string | undefined {
+export function bundleForPlatform({ files }: Pick<Program, 'files'>, platform: string): string | undefined {
   return files[platform] ?? files['any']
 }
 

@@ -1,5 +1,14 @@
+import { defined } from '../primitives/defined.js'
 import type { ClassUpgrade } from '../descriptor/descriptor.js'
-import { bundleForPlatform, readyMsDefault, stopMsDefault, type Program } from '../descriptor/program.js'
+import {
+  bundleForPlatform,
+  bundlesOfProgram,
+  platformsOf,
+  readyMsDefault,
+  stopMsDefault,
+  type Program,
+  type ProgramPlan
+} from '../descriptor/program.js'
 import { readyCheckMs } from '../health/policy.js'
 import type { HostPlan, ObjectPlan } from '../host-plan/host-plan.js'
 import { classAt, upgradeAt } from '../version-log/version-log.js'
@@ -13,16 +22,35 @@ export function codeOf(
   { programs, timing }: PeerConfig,
   { bundle, entry, program }: ClassUpgrade
 ): Pick<ObjectPlan, 'bundle' | 'entry' | 'program'> {
-  const files = program && programs && bundleForPlatform(program, programs.platform)
-  if (program === undefined || files === undefined) return { bundle, entry }
-  const { files: _ofAllPlatforms, ...commands } = program
-  return { bundle, entry, program: { ...commands, ...raisedLimits(program, timing), bundle: files } }
+  const plan = program && programs && planOf(program, programs.platform, timing)
+  return { bundle, entry, ...defined({ program: plan }) }
 }
 
-/** Returns the time limits of a program that this peer's operator has raised. */
-function raisedLimits({ readyMs = readyMsDefault, stopMs = stopMsDefault }: Program, { limitFactor }: Timing) {
-  if (limitFactor === 1) return {}
-  return { readyMs: readyMs * limitFactor, stopMs: stopMs * limitFactor, checkMs: readyCheckMs * limitFactor }
+/** Returns undefined if a process has no files for the platform. */
+function planOf({ files, processes, ...commands }: Program, platform: string, timing: Timing): ProgramPlan | undefined {
+  const bundle = bundleForPlatform({ files }, platform)
+  if (bundle === undefined) return undefined
+  const further: Record<string, NonNullable<ProgramPlan['processes']>[string]> = {}
+  for (const [name, { files: ownFiles, ...process }] of Object.entries(processes ?? {})) {
+    const own = ownFiles && bundleForPlatform({ files: ownFiles }, platform)
+    if (ownFiles !== undefined && own === undefined) return undefined
+    further[name] = { ...process, ...raisedLimits(process, timing), ...defined({ bundle: own }) }
+  }
+  const checkMs = timing.limitFactor === 1 ? undefined : readyCheckMs * timing.limitFactor
+  return {
+    ...commands,
+    ...raisedLimits(commands, timing),
+    ...defined({ checkMs, processes: processes && further }),
+    bundle
+  }
+}
+
+/** Returns the time limits of a process that this peer's operator has raised. */
+function raisedLimits(
+  { readyMs = readyMsDefault, stopMs = stopMsDefault }: Pick<Program, 'readyMs' | 'stopMs'>,
+  { limitFactor }: Timing
+) {
+  return limitFactor === 1 ? {} : { readyMs: readyMs * limitFactor, stopMs: stopMs * limitFactor }
 }
 
 /** Like {@link codeOf}, for a step between two versions. A migration that names `{previous}` also gets the files of the older one. */
@@ -38,7 +66,7 @@ export function codeOfStep(config: PeerConfig, newer: ClassUpgrade, older: Class
 /** Returns the bundles that this peer needs to run a class upgrade: the module, and a program's files for this platform. */
 export function bundlesToRun(config: PeerConfig, upgrade: ClassUpgrade): readonly string[] {
   const { program } = codeOf(config, upgrade)
-  return program === undefined ? [upgrade.bundle] : [upgrade.bundle, program.bundle]
+  return program === undefined ? [upgrade.bundle] : [upgrade.bundle, ...bundlesOfProgram(program)]
 }
 
 /** Returns a bundle of a class upgrade that this peer has tried to fetch in vain, if there is one. */
@@ -56,8 +84,9 @@ export function refusalOf(state: Readonly<PeerState>, version: number): string |
   if (program === undefined) return undefined
   if (programs === undefined)
     return 'it is a program, and this peer does not allow programs: start the peer with --allow-programs'
-  if (bundleForPlatform(program, programs.platform) !== undefined) return undefined
-  return `its program has files for ${Object.keys(program.files).join(', ')}, but this machine is ${programs.platform}: ask the authors to supersede the version with one for this platform`
+  const platforms = platformsOf(program)
+  if (platforms.includes('any') || platforms.includes(programs.platform)) return undefined
+  return `its program has files for ${platforms.join(', ')}, but this machine is ${programs.platform}: ask the authors to supersede the version with one for this platform`
 }
 
 /** Whether a host plan needs a version that this peer refuses to run. */

@@ -1,3 +1,4 @@
+import { filesOfProgram } from '../../descriptor/program.js'
 import type { ClassUpgrade } from '../../descriptor/descriptor.js'
 import { functionsOf, type Schedule } from '../../descriptor/schedule.js'
 import { backoffMs } from '../../config.js'
@@ -46,7 +47,7 @@ export function fillArchive(turn: Turn): void {
   if (!turn.state.config.archive) return
   for (const bundle of neededReleases(turn.state)) ensureBundle(turn, bundle)
   for (const { upgrade } of currentAndPendingUpgrades(turn.state))
-    for (const bundle of Object.values(upgrade.program?.files ?? {})) ensureBundle(turn, bundle)
+    for (const { bundle } of filesOfProgram(upgrade.program)) ensureBundle(turn, bundle)
 }
 
 export function fetched(turn: Turn, bundle: BundleState, outcome: LoadOutcome): void {

@@ -92,22 +92,36 @@ function describeLastMember({ schedule: { beforeLast } }: ClassUpgrade): readonl
 }
 
 /** Lists every field of a program. Values are shown as JSON, so that the signer sees where each argument begins and ends. */
-function describeProgram({ files, run, endpoints, ...others }: Program): readonly string[] {
+function describeProgram({ endpoints, processes = {}, ...main }: Program): readonly string[] {
   return [
     "  PROGRAM: its commands run in each peer's sandbox, or without one with all rights of the peer's user",
-    ...Object.entries({ run, ...others }).map(([name, value]) => `    ${name}: ${JSON.stringify(value)}`),
+    ...describeCommands(main),
     ...(endpoints === undefined ? [] : describeEndpoints(endpointsOf({ endpoints }))),
-    ...Object.entries(files).map(([platform, bundle]) => `    files (${platform}): bundle ${bundle}`)
+    ...describeFiles(main),
+    ...Object.entries(processes).flatMap(([name, process]) => [
+      `    process ${name}:`,
+      ...[...describeCommands(process), ...describeFiles(process)].map(line => `  ${line}`)
+    ])
   ]
+}
+
+type Process = NonNullable<Program['processes']>[string]
+
+function describeCommands({ files: _files, run, ...others }: Process): readonly string[] {
+  return Object.entries({ run, ...others }).map(([name, value]) => `    ${name}: ${JSON.stringify(value)}`)
+}
+
+function describeFiles({ files = {} }: Process): readonly string[] {
+  return Object.entries(files).map(([platform, bundle]) => `    files (${platform}): bundle ${bundle}`)
 }
 
 function describeEndpoints(endpoints: readonly Endpoint[]): readonly string[] {
   if (endpoints.length === 0) return ['    endpoints: none']
-  return endpoints.map(({ name, kind, port, ready = 'port' }) => {
+  return endpoints.map(({ name, kind, port, process, ready = 'port' }) => {
     const byDefault = kind === 'udp' ? 'NOT checked' : 'must be open'
     const check = ready === 'port' ? byDefault : `check ${JSON.stringify(ready)}`
     const callers = isDirect({ kind }) ? 'callers FAIL during a switch' : 'callers wait during a switch'
-    return `    endpoint ${name}: ${kind}${port === undefined ? '' : ` on port ${port}`}, ${check}; ${callers}`
+    return `    endpoint ${name}: ${kind}${port === undefined ? '' : ` on port ${port}`}${process === undefined ? '' : ` of ${process}`}, ${check}; ${callers}`
   })
 }
 
