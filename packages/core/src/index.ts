@@ -47,11 +47,19 @@ export {
   bundlePathLengthMax,
   chunkBytes,
   encodeManifest,
+  isBundlePath,
   manifestBytesMax,
   parseManifest,
   type Manifest,
   type ManifestFile
 } from './bundle/manifest.js'
+export {
+  imageEntriesMax,
+  imageTreeBytesMax,
+  imageTreePath,
+  parseImageTree,
+  type ImageEntry
+} from './bundle/image-tree.js'
 export {
   CallError,
   callErrorCodes,

@@ -12,6 +12,7 @@ import {
   parseBoundedJson,
   parseDescriptor,
   parseDescriptorOrOutline,
+  parseImageTree,
   parseManifest,
   parseScheduleDecision,
   parseTicket,
@@ -80,6 +81,19 @@ export function coreDecoders({ network }: FuzzedNetwork): readonly Decoder[] {
       covers: ['core:parseManifest'],
       seeds: [encodeManifest(manifest)],
       decode: bytes => parseManifest(bytes)
+    },
+    {
+      name: 'tree of an image',
+      covers: ['core:parseImageTree'],
+      seeds: [
+        seed([
+          { kind: 'folder', path: 'bin', mode: 0o755 },
+          { kind: 'file', path: 'bin/a', mode: 0o755, mtime: 1, packed: [manifest.files[0]!.path, 0, 1] },
+          { kind: 'hardlink', path: 'bin/b', target: 'bin/a' },
+          { kind: 'symlink', path: 'sbin', target: '/bin' }
+        ])
+      ],
+      decode: bytes => parseImageTree(bytes, manifest)
     },
     { name: 'announcement', covers: ['core:parseAnnouncement'], seeds: [statement], decode: parseAnnouncement },
     {

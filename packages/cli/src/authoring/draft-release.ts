@@ -22,10 +22,11 @@ import { lowestStartOf, versionsAbove, type StartModule } from './superseding.js
 
 // Decides what `instar release` publishes (promise A). The result depends only on the arguments, which bring the functions that read code.
 
-/** A module or a program's folder that the author has named. `from` is its version in `--from`. */
+/** A module, a program's folder or an image that the author has named. `from` is its version in `--from`. */
 export type Source = { readonly entry: string; readonly from?: number | undefined } & (
   | { readonly readModule: () => Promise<BuiltClass> }
   | { readonly readFolder: (program: Program) => Promise<BuiltProgram> }
+  | { readonly readImages: (given: ProgramSettings, earlier: Program | undefined) => Promise<BuiltProgram> }
 )
 
 /** The author's choices for a release. */
@@ -64,8 +65,10 @@ export async function draftRelease(
     const start = from ?? lowest
     const migrate = migrationFrom(migrations, start)?.command
     const { built, facts, builtProgram: earlier } = await inheritedProgram(knowledge, base, start, source.entry)
-    const program = programOf(source.entry, { ...choices.program, ...defined({ migrate }) }, earlier?.program)
-    const builtProgram = await source.readFolder(program)
+    const given = { ...choices.program, ...defined({ migrate }) }
+    const builtProgram = await ('readImages' in source
+      ? source.readImages(given, earlier?.program)
+      : source.readFolder(programOf(source.entry, given, earlier?.program)))
     modules.push({ built, facts, builtProgram, source: source.entry, hints: builtProgram.hints, from })
   }
   const draft = await draftUpgrade({ ...choices, ...knowledge, modules, lowest, base })

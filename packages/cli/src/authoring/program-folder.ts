@@ -1,11 +1,11 @@
 import { realpathSync } from 'node:fs'
 import type { BuiltBundle } from '@instar/bundler'
-import { flawOfProgram, InstarError, mayBeWorker, type Program } from '@instar/core'
+import { defined, flawOfProgram, InstarError, mayBeWorker, type Program } from '@instar/core'
 import { isInside } from '@instar/node/control'
 import { isFolder } from '../files.js'
 import type { ProgramSettings } from '../options/program.js'
 import { inspectClass, type BuiltClass } from './build-class.js'
-import { buildProgramFolder } from './build-program.js'
+import { buildProgramFolder, type BuiltProgram } from './build-program.js'
 
 // A program needs no module of its author. Version 1 gets a generated module without routes, so the peer passes every request on. A later
 // folder takes the module and the settings of the version that it replaces.
@@ -22,10 +22,14 @@ export async function routelessBundle(): Promise<BuiltBundle> {
 
 /** Builds the first class of a network from a program's folder. @throws InstarError `BadInput`, `BundleBuildFailed` */
 export async function buildFolder(folder: string, given: ProgramSettings): Promise<BuiltClass> {
-  const builtProgram = await buildProgramFolder(programOf(folder, given), folder)
-  const { built, facts } = await inspectClass(await routelessBundle(), folder)
+  return routelessProgram(await buildProgramFolder(programOf(folder, given), folder), folder)
+}
+
+/** Makes the first class of a network from a built program. */
+export async function routelessProgram(builtProgram: BuiltProgram, source: string): Promise<BuiltClass> {
+  const { built, facts } = await inspectClass(await routelessBundle(), source)
   const hints = mayBeWorker(builtProgram.program) ? [workerHint] : []
-  return { built, facts, builtProgram, source: folder, hints: [...builtProgram.hints, ...hints] }
+  return { built, facts, builtProgram, source, hints: [...builtProgram.hints, ...hints] }
 }
 
 const workerHint =
@@ -34,19 +38,42 @@ const workerHint =
 /** Completes the settings of the command line with those of an earlier release, and with the defaults. @throws InstarError BadInput */
 export function programOf(folder: string, given: ProgramSettings, earlier?: Program): Program {
   const defaults = { run: [], ready: 'port', config: [], files: { any: '0'.repeat(64) } } satisfies Program
+  const base = { ...defaults, ...(earlier?.image === undefined ? earlier : withoutImages(earlier, folder, given)) }
+  const platforms = Object.keys(base.files)
+  if (platforms.length > 1)
+    throw unbuildable(
+      folder,
+      `it needs one folder for each of ${platforms.join(', ')}, so release a module that lists them (defineProgram)`
+    )
+  return withSettings(folder, given, base)
+}
+
+/** The processes, commands and ports of images would not fit a folder. */
+function withoutImages({ chosen, volumes }: Program, folder: string, { run }: ProgramSettings): Partial<Program> {
+  if (run === undefined)
+    throw unbuildable(folder, 'the last release was an image, so add -- and the command of this folder')
+  return defined({ volumes, config: chosen?.config, readyMs: chosen?.readyMs, stopMs: chosen?.stopMs })
+}
+
+/** Applies the settings of the command line to a program, and checks the result. @throws InstarError BadInput */
+export function withSettings(source: string, given: ProgramSettings, base: Program): Program {
   // A new volume must not silently take an earlier one out of rollbacks and backups.
-  const volumes = given.volumes && { volumes: { ...earlier?.volumes, ...given.volumes } }
-  const { settled, ...others } = { ...defaults, ...earlier, ...given, ...volumes }
+  const volumes = given.volumes && { volumes: { ...base.volumes, ...given.volumes } }
+  const { settled, ...others } = { ...base, ...given, ...volumes }
   const program: Program = settled === undefined || settled === 'none' ? others : { ...others, settled }
-  const flaw = flawOfProgram(program) ?? flawOfFolder(program)
-  if (flaw !== undefined) throw new InstarError('BadInput', `The program in ${folder} cannot be built: ${flaw}.`)
+  const flaw = flawOfProgram(program) ?? flawOfPlaceholders(program)
+  if (flaw !== undefined) throw unbuildable(source, flaw)
   return program
 }
 
-function flawOfFolder({ files, run, ready, settled, migrate, config, endpoints = {} }: Program): string | undefined {
-  const platforms = Object.keys(files)
-  if (platforms.length > 1)
-    return `it needs one folder for each of ${platforms.join(', ')}, so release a module that lists them (defineProgram)`
+function unbuildable(source: string, flaw: string): InstarError {
+  return new InstarError('BadInput', `The program in ${source} cannot be built: ${flaw}.`)
+}
+
+function flawOfPlaceholders(program: Program): string | undefined {
+  const { settled, migrate, config, endpoints = {} } = program
+  // The commands of an image may use braces for a purpose of their own.
+  const { run, ready } = program.image === undefined ? program : (program.chosen ?? {})
   const names = [run, ready, settled, migrate, ...Object.values(endpoints).map(each => each.ready)]
     .flat()
     .flatMap(word => word?.match(/(?<=(?<![$%{])\{)[A-Z][A-Z0-9_]+(?=\})/g) ?? [])

@@ -1,5 +1,5 @@
 import { existsSync } from 'node:fs'
-import { dirname, join, resolve, relative } from 'node:path'
+import { dirname, isAbsolute, join, resolve, relative } from 'node:path'
 import type { BuiltBundle, ProgramFiles } from '@instar/bundler'
 import {
   codeOfUpgrade,
@@ -10,6 +10,7 @@ import {
   type Descriptor,
   type ProcessFiles
 } from '@instar/core'
+import type { Workplace } from '@instar/images'
 import { bundleFolderOf } from '@instar/node/control'
 import { withPeer } from '../control/connect.js'
 import type { Io, Output } from '../io.js'
@@ -17,6 +18,7 @@ import { type PeerOptions, dataDirectoryOf } from '../options/global.js'
 import { readProposal, readTrust } from '../trust/read-trust.js'
 import { changedPaths } from './file-changes.js'
 import { routelessBundle } from './program-folder.js'
+import { programFilesAt, type NamedSource } from './program-images.js'
 import type { VerifiedFunction } from './schedule-code.js'
 import { verifyNamedBundle } from './upload-bundles.js'
 
@@ -134,20 +136,23 @@ export interface VerifiedProgram extends ProcessFiles {
 }
 
 /**
- * Compares the program bundles of a version with folders that the reviewer names. The folder paths are not read from the author's module,
+ * Compares the program bundles of a version with folders or images that the reviewer names. The folder paths are not read from the author's module,
  * because that would run the author's code.
  *
  * @throws InstarError `BundleBuildFailed`, or `BadInput` if folders are given for a version without a program
  */
 export async function verifyPrograms(
   { descriptor, folderOf }: NamedVersion,
-  folders: readonly string[]
+  folders: readonly NamedSource[],
+  workplace: Workplace
 ): Promise<readonly VerifiedProgram[]> {
-  const { readProgramFiles } = await import('@instar/bundler')
   const parts = descriptor.instar ? [{ newClass: 'Instar', program: descriptor.instar }] : descriptor.classes
   if (folders.length > 0 && parts.every(each => each.program === undefined))
     throw new InstarError('BadInput', `Version ${descriptor.version} has no program: name only modules, and no folder.`)
-  const sources = await Promise.all(folders.map(folder => readProgramFiles(folder)))
+  const sources: ProgramFiles[] = []
+  for (const named of folders)
+    for (const files of await programFilesAt(named, workplace))
+      sources.push(named.kind === 'folder' ? files : { ...files, source: named.path })
   const verified: VerifiedProgram[] = []
   for (const { newClass, program } of parts)
     for (const files of filesOfProgram(program))
@@ -199,9 +204,10 @@ export function verifiedProgramsText(
   const lines = programs.flatMap(({ newClass, process = newClass, platform, bundle, same, folder, changed = [] }) => {
     const name = `Files of ${process} (${platform}), bundle ${bundle.slice(0, 16)}`
     if (folder === undefined) return output.style('yellow', `${name}: NOT compared. Name their folder too.`)
-    if (same) return `${name}: match ${relative(cwd, folder)}.`
+    const shown = isAbsolute(folder) ? relative(cwd, folder) : folder
+    if (same) return `${name}: match ${shown}.`
     return [
-      output.style('yellow', `${name}: do NOT match ${relative(cwd, folder)}.`),
+      output.style('yellow', `${name}: do NOT match ${shown}.`),
       ...changed.slice(0, changedShownMax).map(path => `  differs   ${path}`),
       ...(changed.length > changedShownMax ? [`  and ${changed.length - changedShownMax} more`] : [])
     ]

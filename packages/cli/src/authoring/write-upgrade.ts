@@ -9,9 +9,10 @@ import {
   type Descriptor,
   type Program
 } from '@instar/core'
+import type { Workplace } from '@instar/images'
 import { maybeFetchBundle } from '../control/bundle-copies.js'
 import { withPeer } from '../control/connect.js'
-import { isFolderOrArchive, writeAtomically } from '../files.js'
+import { writeAtomically } from '../files.js'
 import { type Io, keysDirectoryOf } from '../io.js'
 import { dataDirectoryOf, type PeerOptions } from '../options/global.js'
 import type { ProgramSettings } from '../options/program.js'
@@ -25,10 +26,12 @@ import { draftRelease, type Source } from './draft-release.js'
 import { fileChangesOf, fileChangesText } from './file-changes.js'
 import type { Migration } from './migrations.js'
 import { assertOutside } from './program-folder.js'
+import { buildImages, sourceAt } from './program-images.js'
 import { functionsIn } from './schedule-code.js'
 
 export interface BuildOptions extends UpgradeOptions, RepairOptions {
   readonly title: string
+  readonly workplace: Workplace
   readonly keys?: string
   readonly public?: readonly string[]
   readonly program?: ProgramSettings
@@ -74,7 +77,7 @@ export function readNetwork(options: PeerOptions, io: Io): Promise<NetworkView> 
   })
 }
 
-/** Builds the next version from modules or a program's folder. By default, it supersedes a failed or halted version. Writes no files. */
+/** Builds the next version from modules, a program's folder or images. By default, it supersedes a failed or halted version. Writes no files. */
 export async function buildNext(
   paths: readonly string[],
   view: NetworkView,
@@ -83,8 +86,9 @@ export async function buildNext(
 ): Promise<BuiltUpgrade> {
   const privateFolders = [dataDirectoryOf(options, io), resolve(io.cwd, keysDirectoryOf(options, io))]
   const named = [...paths.map(entry => ({ entry, version: undefined })), ...(options.from ?? [])]
-  const sources = named.map(({ entry, version: from }): Source => {
-    const path = resolve(io.cwd, entry)
+  const reading = named.map(async ({ entry, version: from }): Promise<Source> => {
+    const source = await sourceAt(entry, io.cwd)
+    const { kind, path } = source
     async function readModule(): Promise<BuiltClass> {
       const module = await buildClass(path)
       assertNoSecrets(module.builtProgram, options.public)
@@ -95,10 +99,17 @@ export async function buildNext(
       assertNoSecrets(built, options.public)
       return built
     }
-    if (!isFolderOrArchive(path)) return { entry, from, readModule }
+    if (kind === 'module') return { entry, from, readModule }
+    if (kind !== 'folder')
+      return {
+        entry,
+        from,
+        readImages: (given, earlier) => buildImages(source, { ...options, privateFolders, given, earlier })
+      }
     assertOutside(path, privateFolders)
     return { entry, from, readFolder }
   })
+  const sources = await Promise.all(reading)
   const schedule = await buildSchedule(options.schedule, io)
   return proposeDraft(await draftRelease(sources, { ...options, schedule, nowMs: io.now() }, view), view.trust)
 }

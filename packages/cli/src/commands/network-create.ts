@@ -1,11 +1,13 @@
 import { readdir, rm, writeFile } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
 import { InstarError, defined, foldersOf } from '@instar/core'
+import type { Workplace } from '@instar/images'
 import { dataPaths, isThere } from '@instar/node/control'
 import { buildClass } from '../authoring/build-class.js'
 import { buildGenesis, type Genesis, type GenesisInit } from '../authoring/build-genesis.js'
 import { fileChangesText } from '../authoring/file-changes.js'
-import { assertOutside, buildFolder, contains } from '../authoring/program-folder.js'
+import { assertOutside, buildFolder, contains, routelessProgram } from '../authoring/program-folder.js'
+import { buildImages, sourceAt, withWorkplace } from '../authoring/program-images.js'
 import type { Command } from '../command.js'
 import type { Io } from '../io.js'
 import {
@@ -44,6 +46,8 @@ interface Options extends AdoptOptions, JsonOptions, WriteOptions, NewPassphrase
   readonly durability: 'os' | 'disk'
 }
 
+type BuildOptions = Options & { readonly workplace: Workplace }
+
 export function addNetworkCreate(network: Command): void {
   const command = network
     .command('create')
@@ -56,7 +60,10 @@ export function addNetworkCreate(network: Command): void {
       'Creates the keys and the trust documents of a new network, builds the classes of version 1, and prepares the data directory of the first peer. Start that peer with instar peer start. The first peer is already admitted; admit other peers with a ticket or with instar member admit. Keep the keys safe, because anyone who has them can publish upgrades for all peers. The keys are encrypted with a passphrase.'
     )
     .option('--class <[name=]module>', 'the module that defines a class of version 1; may be repeated', collect)
-    .option('--program <dir>', 'instead of --class: the folder or .tar.gz of an existing program, which runs unchanged')
+    .option(
+      '--program <dir>',
+      'instead of --class: the folder, .tar.gz, container image or compose file of an existing program, which runs unchanged'
+    )
   addProgramOptions(addNameOption(command), 'port').keys('folder for the new private keys')
   addAdoptOptions(command)
     .option(
@@ -81,10 +88,16 @@ Example:
 A program that you already have:
   $ instar network create --program ./gitea-1.25.4 --adopt /var/lib/gitea --ready /api/healthz -- ./gitea web --work-path {data} --port {port}
 
+A container image, or a compose file:
+  $ instar network create --program docker://gitea/gitea:1.25.4-rootless
+  $ instar network create --program compose.yaml
+
 In a script, where you cannot type a passphrase:
   $ instar network create --class ./int-set.ts --data ./one --keys ./keys --passphrase-file ./secret`
     )
-    .run((io, run: readonly string[], options: Options) => create(run, options, io))
+    .run((io, run: readonly string[], options: Options) =>
+      withWorkplace(io, workplace => create(run, { ...options, workplace }, io))
+    )
   addDryRunOption(addNewPassphraseOptions(command))
 }
 
@@ -109,9 +122,10 @@ function assertKeysOutsideData({ adopt, copy, keys }: Options, io: Io): void {
   )
 }
 
-async function create(run: readonly string[], options: Options, io: Io): Promise<void> {
+async function create(run: readonly string[], options: BuildOptions, io: Io): Promise<void> {
   const isClass = options.class !== undefined && Object.keys(programSettingsOf(options, run)).length === 0
-  const isProgram = options.class === undefined && run.length > 0
+  const kind = options.program && (await sourceAt(options.program, io.cwd)).kind
+  const isProgram = options.class === undefined && (run.length > 0 || (kind !== 'folder' && kind !== 'module'))
   if (!(options.program === undefined ? isClass : isProgram))
     throw new InstarError(
       'BadInput',
@@ -172,13 +186,18 @@ async function create(run: readonly string[], options: Options, io: Io): Promise
   ])
 }
 
-async function buildModules(run: readonly string[], options: Options, io: Io): Promise<GenesisInit['modules']> {
+async function buildModules(run: readonly string[], options: BuildOptions, io: Io): Promise<GenesisInit['modules']> {
   const settings = programSettingsOf(options, run)
   if (options.program !== undefined) {
-    const folder = resolve(io.cwd, options.program)
+    const source = await sourceAt(options.program, io.cwd)
     const given = [options.keys, ...foldersIn(options.adopt)].map(each => resolve(io.cwd, each))
-    assertOutside(folder, [dataDirectoryOf(options, io), ...given])
-    return [{ name: undefined, module: await buildFolder(folder, settings) }]
+    const privateFolders = [dataDirectoryOf(options, io), ...given]
+    if (source.kind !== 'folder' && source.kind !== 'module') {
+      const built = await buildImages(source, { ...options, privateFolders, given: settings })
+      return [{ name: undefined, module: await routelessProgram(built, source.path) }]
+    }
+    assertOutside(source.path, privateFolders)
+    return [{ name: undefined, module: await buildFolder(source.path, settings) }]
   }
   const modules = []
   for (const { name, entry } of (options.class ?? []).map(text => parseClass(text, io.cwd)))

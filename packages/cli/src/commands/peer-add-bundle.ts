@@ -1,13 +1,15 @@
 import { existsSync } from 'node:fs'
 import { mkdtemp, readdir, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
-import { join, resolve } from 'node:path'
+import { join } from 'node:path'
 import { InstarError, bundlesOfVersion } from '@instar/core'
+import type { Workplace } from '@instar/images'
 import { buildClass } from '../authoring/build-class.js'
+import { programFilesAt, sourceAt, withWorkplace, type NamedSource } from '../authoring/program-images.js'
 import { uploadBundles } from '../authoring/upload-bundles.js'
 import type { Command } from '../command.js'
 import { withPeer } from '../control/connect.js'
-import { isFolder, isFolderOrArchive } from '../files.js'
+import { isFolder } from '../files.js'
 import type { Io } from '../io.js'
 import { addDryRunOption, type PeerOptions, type WriteOptions } from '../options/global.js'
 import { readTrust } from '../trust/read-trust.js'
@@ -15,7 +17,10 @@ import { readTrust } from '../trust/read-trust.js'
 export function addPeerAddBundle(peer: Command): void {
   const command = peer
     .command('add-bundle')
-    .argument('<path>', "a module, a program's folder or .tar.gz, or the folder --out of a release")
+    .argument(
+      '<path>',
+      "a module, a program's folder, .tar.gz, image or compose file, or the folder --out of a release"
+    )
     .summary('give a peer the code of a published version')
     .description(
       'Use this if a peer needs the code of an old version that no other peer has any more. The peer accepts only code that a signed version names, so you need no keys. Other peers can then fetch the code from this one. A module must have the same file name, source and dependencies as at its release, and needs the same release of Instar. The folder --out of instar release keeps the built modules, but not the files of programs.'
@@ -30,7 +35,9 @@ async function addBundle(io: Io, path: string, options: PeerOptions & WriteOptio
   const dryRun = options.dryRun === true
   const scratch = await mkdtemp(join(tmpdir(), 'instar-bundle-'))
   try {
-    const folder = await bundlesIn(resolve(io.cwd, path), scratch)
+    const folder = await withWorkplace(io, async workplace =>
+      bundlesIn(await sourceAt(path, io.cwd), scratch, workplace)
+    )
     const bundles = (await readdir(folder)).flatMap(bundle => {
       const user = log.find(({ descriptor }) => bundlesOfVersion(descriptor).includes(bundle))
       return user === undefined ? [] : [{ bundle, version: user.version }]
@@ -53,12 +60,13 @@ async function addBundle(io: Io, path: string, options: PeerOptions & WriteOptio
 }
 
 /** Returns a folder with all bundles of a path, each under its id. Bundles that must be built go to `scratch`. */
-async function bundlesIn(path: string, scratch: string): Promise<string> {
+async function bundlesIn(source: NamedSource, scratch: string, workplace: Workplace): Promise<string> {
+  const { kind, path } = source
   if (existsSync(join(path, 'descriptor.json')) && isFolder(join(path, 'bundles'))) return join(path, 'bundles')
-  const { readProgramFiles, writeBundle, writeProgramFiles } = await import('@instar/bundler')
-  const module = isFolderOrArchive(path) ? undefined : await buildClass(path)
+  const { writeBundle, writeProgramFiles } = await import('@instar/bundler')
+  const module = kind === 'module' ? await buildClass(path) : undefined
   if (module !== undefined) await writeBundle(join(scratch, module.built.bundle), module.built)
-  const programs = module === undefined ? [await readProgramFiles(path)] : (module.builtProgram?.bundles ?? [])
+  const programs = module === undefined ? await programFilesAt(source, workplace) : (module.builtProgram?.bundles ?? [])
   for (const files of programs) await writeProgramFiles(join(scratch, files.bundle), files)
   return scratch
 }

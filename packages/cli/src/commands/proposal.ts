@@ -17,10 +17,10 @@ import {
   verifiedProgramsText,
   verifiedText
 } from '../authoring/verify-bundles.js'
+import { sourceAt, withWorkplace } from '../authoring/program-images.js'
 import type { Command } from '../command.js'
 import { withPeer } from '../control/connect.js'
 import { CheckFailed } from '../exit-code.js'
-import { isFolderOrArchive } from '../files.js'
 import type { Io } from '../io.js'
 import { addDryRunOption, type PeerOptions } from '../options/global.js'
 import { addKeystoreOptions } from '../options/keystore.js'
@@ -199,8 +199,8 @@ async function maybePlan(
 /** Builds modules again, and compares them and the folders of a program with the code of a version. @throws CheckFailed */
 async function compareSources(named: string, sources: readonly string[], options: PeerOptions, io: Io): Promise<void> {
   const found = await findVersion(named, options, io)
-  const paths = sources.map(source => resolve(io.cwd, source))
-  let entries = paths.filter(path => !isFolderOrArchive(path))
+  const all = await Promise.all(sources.map(source => sourceAt(source, io.cwd)))
+  let entries = all.filter(each => each.kind === 'module').map(each => each.path)
   const functions: VerifiedFunction[] = []
   // Search from the end: scheduling functions come last in the module list, and an earlier module may have the same file name.
   for (const code of functionsIn(found.descriptor).toReversed()) {
@@ -209,7 +209,13 @@ async function compareSources(named: string, sources: readonly string[], options
     entries = entries.filter(each => each !== verified.module)
   }
   const classes = await verifyBundles(found, entries)
-  const programs = await verifyPrograms(found, paths.filter(isFolderOrArchive))
+  const programs = await withWorkplace(io, workplace =>
+    verifyPrograms(
+      found,
+      all.filter(each => each.kind !== 'module'),
+      workplace
+    )
+  )
   const same = [...classes, ...programs, ...functions].every(each => each.same)
   const { version } = found.descriptor
   io.result({ version, same, classes, functions, programs }, () => [

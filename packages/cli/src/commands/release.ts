@@ -1,10 +1,11 @@
-import { parse, resolve } from 'node:path'
+import { parse } from 'node:path'
 import { InvalidArgumentError } from 'commander'
 import { buildUpdate } from '../authoring/build-update.js'
 import type { Migration } from '../authoring/migrations.js'
+import { sourceAt, withWorkplace } from '../authoring/program-images.js'
 import { buildNext, readNetwork, writeUpgrade } from '../authoring/write-upgrade.js'
 import type { Command } from '../command.js'
-import { archiveSuffix, isFolderOrArchive } from '../files.js'
+import { archiveSuffix } from '../files.js'
 import type { Io } from '../io.js'
 import { addProgramOptions, programSettingsOf, splitCommand, type ProgramOptions } from '../options/program.js'
 import {
@@ -46,6 +47,8 @@ export function addRelease(program: Command): void {
       'instar release ./counter.ts --keys ./keys',
       'instar release ./color-set.ts --title Colours --yes --no-wait',
       'instar release ./gitea-1.25.5',
+      'instar release docker://miniflux/miniflux:2.3.0',
+      'instar release compose.yaml',
       'instar release --instar ./instar-0.3.0-linux-x64.tgz',
       'instar release ./notes-2 -- ./notes serve --dir {data} --port {port}'
     )
@@ -56,11 +59,13 @@ export function addRelease(program: Command): void {
           io.line(`Reading ${words.join(', ')}…`)
           await releaseUpgrade(await buildUpdate(words, view, options, io), view, options, io)
         })
-      const { modules, ...source } = sourcesOf(words, given, io)
+      const { modules, ...source } = await sourcesOf(words, given, io)
       await maybeVisit({ ...given, ...source }, io, async options => {
         const view = await readNetwork(options, io)
         io.line(`Building ${modules.join(', ')}…`)
-        await releaseUpgrade(await buildNext(modules, view, options, io), view, options, io)
+        await withWorkplace(io, async workplace =>
+          releaseUpgrade(await buildNext(modules, view, { ...options, workplace }, io), view, options, io)
+        )
       })
     })
 }
@@ -81,8 +86,8 @@ export function addUpgradeBuild(upgrade: Command): void {
       'instar upgrade build ./mend-3.ts --supersedes 3 --from 2=./from-2.ts --title Repair'
     )
     .run(async (io, words: Words, given: UpgradeOptions & SourceOptions) => {
-      const { modules, ...source } = sourcesOf(words, given, io)
-      await writeUpgrade(modules, { ...given, ...source }, io)
+      const { modules, ...source } = await sourcesOf(words, given, io)
+      await withWorkplace(io, workplace => writeUpgrade(modules, { ...given, ...source, workplace }, io))
     })
 }
 
@@ -90,7 +95,7 @@ function addSources(command: Command): Command {
   command
     .argument(
       '<modules...>',
-      "one module for each class that changes; or a program's folder or .tar.gz, followed by -- and its command if the command changes"
+      "one module for each class that changes; or a program's folder, .tar.gz or image, followed by -- and its command if the command changes; or a compose file"
     )
     .option('--title <text>', 'the title that operators see (default: the name of the module or folder)')
     .option(
@@ -110,11 +115,18 @@ function collectMigration(text: string, earlier: readonly Migration[] = []): rea
   return [...earlier, { from: start, command: words === 'none' ? undefined : splitCommand(words) }]
 }
 
-function sourcesOf([first, ...rest]: Words, options: SourceOptions, io: Io) {
-  const path = resolve(io.cwd, first)
-  const [modules, run, name] = isFolderOrArchive(path)
-    ? [[first], rest, parse(path).base.replace(archiveSuffix, '')]
-    : [[first, ...rest], [], parse(path).name]
+async function sourcesOf([first, ...rest]: Words, options: SourceOptions, io: Io) {
+  const { kind, path } = await sourceAt(first, io.cwd)
+  const [modules, run, name] =
+    kind !== 'module'
+      ? [
+          [first],
+          rest,
+          parse(path)
+            .base.replace(archiveSuffix, '')
+            .replace(/\.tar$|@sha256:.*/, '')
+        ]
+      : [[first, ...rest], [], parse(path).name]
   const program = programSettingsOf(options, run)
   return { modules, title: options.title ?? name, program }
 }

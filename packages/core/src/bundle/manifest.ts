@@ -107,6 +107,11 @@ function flawOfModules({ format, files, links, folders }: Manifest): string | un
 /** Matches a path that could lead out of the bundle's folder, or that has a backslash, a control character or invalid Unicode. */
 const unsafePath = /(^|\/)\.{0,2}(\/|$)|^[A-Za-z]:|[\\\p{Cc}\p{Cs}]/u
 
+/** Whether a manifest can list a file under this path. */
+export function isBundlePath(path: string): boolean {
+  return path.length <= bundlePathLengthMax && !unsafePath.test(path)
+}
+
 /**
  * Checks that all paths are safe, and that no path is used twice, for example as both a file and a folder. The paths of modules must also
  * stay distinct on case-insensitive file systems.

@@ -100,6 +100,8 @@ const furtherProcess = processFields.partial({ files: true }).extend({
   once: z.boolean().optional()
 })
 
+const config = z.array(z.string().regex(/^[A-Za-z_]\w{0,127}$/, 'must be a name such as SMTP_URL')).max(100)
+
 const programFields = processFields.extend({
   /** The name of the main process, which `run` starts. Migrations and all other commands of the program see its files. Default: `main`. */
   name: processName.optional(),
@@ -111,7 +113,19 @@ const programFields = processFields.extend({
   /** Whether the processes share a network of their own, into which only the endpoints lead. Images always have one. */
   privateNetwork: z.boolean().optional(),
   /** The names of the configuration values that the program receives. */
-  config: z.array(z.string().regex(/^[A-Za-z_]\w{0,127}$/, 'must be a name such as SMTP_URL')).max(100),
+  config,
+  /** What the author has chosen instead of the settings of an image. Only the next release reads it, to inherit these choices. */
+  chosen: z
+    .strictObject({
+      run: command,
+      ready,
+      endpoints: named(endpoint),
+      config,
+      readyMs: timeLimitMs,
+      stopMs: timeLimitMs
+    })
+    .partial()
+    .optional(),
   /** The ports on which the program listens. Default: one endpoint with the name `port`. */
   endpoints: named(endpoint).optional(),
   /**

@@ -86,13 +86,13 @@ export class BundleStore {
   }
 
   /**
-   * Returns the folder with the files of a program. Verifies the files like {@link modulePath}, but skips files that are unchanged since
-   * this process last verified them.
+   * Returns the folder with the files of a program, or the root of an image. Verifies the files like {@link modulePath}, but skips files
+   * that are unchanged since this process last verified them.
    *
    * @throws InstarError BundleUnavailable if the bundle is missing, damaged or unreadable
    */
   async programFolder(bundle: string): Promise<string> {
-    return join((await this.#verified(bundle)).folder, 'files')
+    return (await this.#verified(bundle)).programFolder().catch(unreadable(bundle))
   }
 
   /** Reads one part of a manifest for another peer. The default is the first part. */
@@ -194,14 +194,10 @@ export class BundleStore {
     if (found === undefined)
       throw new InstarError('BundleUnavailable', `The bundle ${bundle} is not on this peer.`, { detail: { bundle } })
     this.#inUse.add(bundle)
-    // A disk error must get this code. Otherwise the rehearsal or the switch would blame the version.
     const flaw = await found
       .unshare()
       .then(() => found.flaw())
-      .catch((thrown: unknown) => {
-        const message = `The bundle ${bundle} cannot be read now: ${messageOf(thrown)}.`
-        throw new InstarError('BundleUnavailable', message, { detail: { bundle }, cause: thrown })
-      })
+      .catch(unreadable(bundle))
     if (flaw !== undefined) {
       // A concurrent check may have found the damage first.
       if (this.#stored.get(bundle) === found) await this.#setAside(bundle, flaw)
@@ -255,5 +251,14 @@ export class BundleStore {
         if (wanted.has(file.sha256)) copies.set(file.sha256, { path: pathInside(other.folder, file.path), mayShare })
     }
     return copies
+  }
+}
+
+/** A disk error must get the code BundleUnavailable. Otherwise the rehearsal or the switch would blame the version. */
+function unreadable(bundle: string): (thrown: unknown) => never {
+  return thrown => {
+    if (thrown instanceof InstarError && thrown.code === 'BundleInvalid') throw thrown
+    const message = `The bundle ${bundle} cannot be read now: ${messageOf(thrown)}.`
+    throw new InstarError('BundleUnavailable', message, { detail: { bundle }, cause: thrown })
   }
 }

@@ -1,9 +1,11 @@
+import { existsSync } from 'node:fs'
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { unlessMissing, type Manifest, type ManifestFile } from '@instar/core'
+import { imageTreePath, unlessMissing, type Manifest, type ManifestFile } from '@instar/core'
 import pLimit from 'p-limit'
 import { chunksOf, firstFlaw, firstFlawOfProgram, sha256, type VerifiedFiles } from './bundle-folder.js'
 import { Deltas, type HeldBundle } from './deltas.js'
+import { buildImageRoot, imageRootOf } from './image-root.js'
 import { unshareFiles } from './lay-out-files.js'
 
 interface Listing {
@@ -19,6 +21,7 @@ export class StoredBundle {
   #listing: Promise<Listing | undefined> | undefined
   #held: HeldBundle | undefined
   #isUnshared = false
+  #hasRoot = false
   readonly #inTurn = pLimit(1)
 
   constructor(directory: string, id: string, verified: VerifiedFiles = new Map()) {
@@ -61,6 +64,8 @@ export class StoredBundle {
   unshare(): Promise<void> {
     return this.#inTurn(async () => {
       const manifest = (await this.#list())?.manifest
+      // The files of an image are shared with its own root, in which no program can write.
+      this.#isUnshared ||= existsSync(imageRootOf(this.folder))
       if (manifest !== undefined && !this.#isUnshared) await unshareFiles(this.folder, manifest)
       this.#isUnshared = true
     })
@@ -73,6 +78,20 @@ export class StoredBundle {
     return manifest.format === 1
       ? firstFlaw(this.folder, manifest)
       : firstFlawOfProgram(this.folder, manifest, this.#verified)
+  }
+
+  /** Returns the folder that a program sees. Call it when the files are verified. The first call builds or checks the root of an image. */
+  async programFolder(): Promise<string> {
+    const listing = await this.#list()
+    if (listing?.files.has(imageTreePath) !== true) return join(this.folder, 'files')
+    const root = imageRootOf(this.folder)
+    await this.#inTurn(async () => {
+      if (this.#hasRoot && existsSync(root)) return
+      this.#hasRoot = false
+      await buildImageRoot(this.folder, listing.manifest, this.#verified)
+      this.#hasRoot = true
+    })
+    return root
   }
 
   #list(): Promise<Listing | undefined> {

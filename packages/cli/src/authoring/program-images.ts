@@ -1,0 +1,108 @@
+import { mkdtempSync, realpathSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join, resolve } from 'node:path'
+import type { ProgramFiles } from '@instar/bundler'
+import { defined, InstarError, type Program } from '@instar/core'
+import type { Chosen, Workplace } from '@instar/images'
+import { interruptedExitCode } from '../exit-code.js'
+import { isFolderOrArchive } from '../files.js'
+import { passphraseVariable, type Io } from '../io.js'
+import type { ProgramSettings } from '../options/program.js'
+import type { BuiltProgram } from './build-program.js'
+import { withSettings } from './program-folder.js'
+
+/** What a word of the command line names. `path` is absolute, or the address of an image. */
+export interface NamedSource {
+  readonly kind: 'module' | 'folder' | 'image'
+  readonly path: string
+}
+
+/** Finds out what a word of the command line names. */
+export async function sourceAt(word: string, cwd: string): Promise<NamedSource> {
+  const path = word.startsWith('docker://') ? word : resolve(cwd, word)
+  if (!word.startsWith('docker://') && /\.[cm]?[jt]s$/.test(path) && !isFolderOrArchive(path))
+    return { kind: 'module', path }
+  const { isImage } = await import('@instar/images')
+  if (await isImage(path)) return { kind: 'image', path }
+  return { kind: isFolderOrArchive(path) ? 'folder' : 'module', path }
+}
+
+/** Runs `use` with a temporary folder for the files of images. The folder is made at its first use, and removed also after Ctrl-C. */
+export async function withWorkplace<T>(io: Io, use: (workplace: Workplace) => Promise<T>): Promise<T> {
+  let [folder, count, forget] = ['', 0, (): void => undefined]
+  const remove = (): void => {
+    if (folder !== '') rmSync(folder, { recursive: true, force: true, maxRetries: 3 })
+  }
+  const newPath = (): string => {
+    if (folder === '') {
+      folder = realpathSync(mkdtempSync(join(tmpdir(), 'instar-image-')))
+      process.once('exit', remove)
+      forget = io.onInterrupt(() => io.exit(interruptedExitCode))
+    }
+    return join(folder, String(++count))
+  }
+  try {
+    const env = { ...process.env, ...io.env, [passphraseVariable]: undefined }
+    return await use({ newPath, env, progress: text => io.line(text) })
+  } finally {
+    remove()
+    process.off('exit', remove)
+    forget()
+  }
+}
+
+/** What the command line and the last release add to an image. */
+export interface ImagesInit {
+  readonly given: ProgramSettings
+  readonly earlier?: Program | undefined
+  readonly workplace: Workplace
+  /** The values of `--public`. */
+  readonly public?: readonly string[]
+  /** Keys and data, which no release may contain. */
+  readonly privateFolders: readonly string[]
+}
+
+/**
+ * Builds a program from an image. It inherits the author's choices from an earlier release, but nothing that the earlier image has said.
+ *
+ * @throws InstarError `BadInput`, `BundleBuildFailed`
+ */
+export async function buildImages(
+  { path }: NamedSource,
+  { given, earlier, workplace }: ImagesInit
+): Promise<BuiltProgram> {
+  const { buildImage } = await import('@instar/images')
+  const { run, ready, endpoints, config, readyMs, stopMs, ...others } = given
+  const chosen = { ...chosenIn(earlier), ...defined({ run, ready, endpoints, config, readyMs, stopMs }) }
+  if (earlier?.processes !== undefined || earlier?.name !== undefined)
+    throw new InstarError(
+      'BadInput',
+      `${path} is one image, but the last release has named processes: release a compose file with all of them.`
+    )
+  const built = await buildImage(path, { chosen, earlier, workplace })
+  const { settled, afterRestore, rehearse, replicated, caughtUp, caughtUpMs } = earlier ?? {}
+  const volumes = { ...built.program.volumes, ...earlier?.volumes }
+  const program = withSettings(path, others, {
+    ...built.program,
+    ...defined({ settled, afterRestore, rehearse, replicated, caughtUp, caughtUpMs }),
+    ...(Object.keys(volumes).length > 0 && { volumes }),
+    ...(Object.keys(chosen).length > 0 && { chosen })
+  })
+  return { ...built, program }
+}
+
+/** Builds only the bundles of a folder or of images, to compare them with a version. */
+export async function programFilesAt(source: NamedSource, workplace: Workplace): Promise<readonly ProgramFiles[]> {
+  const { readProgramFiles } = await import('@instar/bundler')
+  if (source.kind === 'folder') return [await readProgramFiles(source.path)]
+  // An image need not have a command of its own, and its bundle does not depend on one.
+  const given = source.kind === 'image' ? { run: ['true'] } : {}
+  return (await buildImages(source, { given, workplace, public: ['.'], privateFolders: [] })).bundles
+}
+
+/** The commands and ports of a folder would not fit an image. */
+function chosenIn(earlier: Program | undefined): Chosen {
+  if (earlier === undefined || earlier.image !== undefined) return earlier?.chosen ?? {}
+  const { ready, config, readyMs, stopMs } = earlier
+  return defined({ ready: typeof ready === 'string' && ready !== 'port' ? ready : undefined, config, readyMs, stopMs })
+}

@@ -1,0 +1,78 @@
+// A manifest cannot describe a container image: it has no modes, no times and no absolute links, and its form never grows (§16). So the
+// bundle of an image holds only ordinary files. One of them, the *tree*, lists all entries of the image, and the peer builds the root from it.
+
+import * as z from 'zod'
+import { parseBoundedJson } from '../codec/json.js'
+import { accept, reject, type Verdict } from '../verdict.js'
+import type { Manifest } from './manifest.js'
+
+/** The path of the tree in the bundle of an image. */
+export const imageTreePath = '.instar-image/tree.json'
+/** The maximum number of files, folders and links in an image. */
+export const imageEntriesMax = 300_000
+/** The size limit of a tree. */
+export const imageTreeBytesMax = 64 * 1024 * 1024
+
+const path = z.string().regex(/^[^\0]{1,2000}$/)
+const count = z.int().min(0)
+
+const entrySchema = z.discriminatedUnion('kind', [
+  // The peer's user owns all entries, and must be able to delete them. No file gets the bits setuid and setgid.
+  z.strictObject({ kind: z.literal('folder'), path, mode: count.max(0o1777) }),
+  z.strictObject({
+    kind: z.literal('file'),
+    path,
+    mode: count.max(0o777),
+    /** In seconds. Python compares it with its compiled files, and web servers make cache keys from it. */
+    mtime: count.max(2 ** 32).optional(),
+    /** The file of the bundle that contains the content, with the offset and the length. Default: the whole file at `path`. */
+    packed: z.tuple([path, count, count]).optional()
+  }),
+  z.strictObject({ kind: z.literal('symlink'), path, target: path }),
+  z.strictObject({ kind: z.literal('hardlink'), path, target: path })
+])
+
+/** A file, folder or link of an image. Its path has no slash at the start. */
+export type ImageEntry = Readonly<z.infer<typeof entrySchema>>
+
+/**
+ * Reads the tree of an image from untrusted bytes. Never throws. Each accepted entry lies in a folder that an earlier entry has listed, so
+ * no path leads through a link.
+ */
+export function parseImageTree(bytes: Uint8Array, { files }: Manifest): Verdict<readonly ImageEntry[]> {
+  const json = parseBoundedJson(bytes, { bytesMax: imageTreeBytesMax, depthMax: 3, itemsMax: 14 * imageEntriesMax })
+  if (json.verdict !== 'accept') return json
+  if (!Array.isArray(json.value) || json.value.length > imageEntriesMax)
+    return reject('NotAManifest', `it is not a list of at most ${imageEntriesMax} entries`)
+  const sizes = new Map(files.map(each => [each.path, each.bytes]))
+  const entries = new Map<string, ImageEntry>()
+  for (const each of json.value) {
+    const entry = entrySchema.safeParse(each).data
+    if (entry === undefined) return reject('NotAManifest', `its entry number ${entries.size + 1} is not valid`)
+    const flaw = flawOfPath(entry.path, entries) ?? flawOfContent(entry, entries, sizes)
+    if (flaw !== undefined) return reject('NotAManifest', `${JSON.stringify(entry.path.slice(0, 200))} ${flaw}`)
+    entries.set(entry.path, entry)
+  }
+  return accept([...entries.values()])
+}
+
+function flawOfPath(name: string, earlier: ReadonlyMap<string, ImageEntry>): string | undefined {
+  const slash = name.lastIndexOf('/')
+  // The file system would store different invalid characters as the same name.
+  if (/^\.{0,2}$|\p{Cs}/u.test(name.slice(slash + 1))) return 'is not a name'
+  if (earlier.has(name)) return 'occurs twice'
+  return slash < 0 || earlier.get(name.slice(0, slash))?.kind === 'folder' ? undefined : 'lies in no listed folder'
+}
+
+function flawOfContent(
+  entry: ImageEntry,
+  earlier: ReadonlyMap<string, ImageEntry>,
+  sizes: ReadonlyMap<string, number>
+): string | undefined {
+  if (entry.kind === 'hardlink') return earlier.get(entry.target)?.kind === 'file' ? undefined : 'names no listed file'
+  if (entry.kind === 'symlink') return undefined
+  if (entry.kind === 'folder') return (entry.mode & 0o700) === 0o700 ? undefined : 'is closed to its owner'
+  if ((entry.mode & 0o600) !== 0o600) return 'is closed to its owner'
+  const [file, offset, bytes] = entry.packed ?? [entry.path, 0, 0]
+  return offset + bytes <= (sizes.get(file) ?? -1) ? undefined : 'has no content in the bundle'
+}

@@ -1,0 +1,143 @@
+import { createHash } from 'node:crypto'
+import type { ProgramFiles } from '@instar/bundler'
+import { InstarError, isSameJson, messageOf, type Program } from '@instar/core'
+import { copyOf, nodeAt, put, realNames, type Content, type Folder } from './file-tree.js'
+import { bundleTree } from './image-bundle.js'
+import { processSettingsOf, type Overrides, type ProcessSettings } from './image-process.js'
+import { readImage, type Image } from './read-image.js'
+import type { Workplace } from './workplace.js'
+
+type ImageFields = NonNullable<Program['image']>
+/** The volume at each path of an image. */
+export type Mounts = NonNullable<ImageFields['mounts']>
+
+/** An image with the author's settings. It becomes one process. */
+export interface Service {
+  /** Absent if the release is only an image. */
+  readonly name?: string
+  readonly reference: string
+  readonly platform?: string | undefined
+  readonly overrides: Overrides
+  readonly mounts?: Mounts
+  /** The files of the project, by their path in the image. A folder replaces that of the image. */
+  readonly files?: ReadonlyMap<string, Content | Folder>
+  /** Paths that get no volume, even if the image asks for one. */
+  readonly temporary?: readonly string[]
+}
+
+/** A process, and what its image has said. */
+export interface BuiltService {
+  readonly process: Omit<ProcessSettings, 'image'> & Pick<Program, 'files'> & { readonly image: ImageFields }
+  /** The ports that the image exposes, such as `80/tcp`. */
+  readonly exposed: readonly string[]
+}
+
+/** Builds the services of one release. It reads each image only once. */
+export class ServiceBuilder {
+  readonly bundles = new Map<string, ProgramFiles>()
+  readonly hints: string[] = []
+  readonly #workplace: Workplace
+  readonly #images = new Map<string, Image>()
+  readonly #unchanged = new Map<Folder, ProgramFiles>()
+
+  constructor(workplace: Workplace) {
+    this.#workplace = workplace
+  }
+
+  /** @param earlier the same process in the last release, if it was an image. @throws InstarError BundleBuildFailed */
+  async build(service: Service, earlier: ImageFields | undefined): Promise<BuiltService> {
+    try {
+      return await this.#build(service, earlier)
+    } catch (cause) {
+      const message = `The image ${service.reference} cannot be released: ${messageOf(cause)}.`
+      throw new InstarError('BundleBuildFailed', message, { cause })
+    }
+  }
+
+  async #build(service: Service, earlier: ImageFields | undefined): Promise<BuiltService> {
+    const { reference, platform, overrides } = service
+    const key = `${reference} ${platform}`
+    const { digest, variants } = this.#images.get(key) ?? (await readImage(reference, this.#workplace, platform))
+    this.#images.set(key, { digest, variants })
+    const [first, ...others] = variants
+    const settings = processSettingsOf(first.settings, overrides, first.root)
+    // A descriptor has one set of settings for all platforms.
+    for (const other of others) {
+      const { env, ...rest } = processSettingsOf(other.settings, overrides, other.root)
+      const both = `${first.platform} and ${other.platform}`
+      if (!isSameJson({ ...rest, env: settings.env }, settings))
+        throw new Error(
+          `its command, check or user differs between ${both}; set them in a compose file, or release one platform`
+        )
+      const names = Object.keys({ ...env, ...settings.env }).filter(name => env[name] !== settings.env[name])
+      if (names.length > 0)
+        this.hints.push(`${reference} sets ${names.join(', ')} differently for ${both}. All peers get the first.`)
+    }
+    const files: Record<string, string> = {}
+    for (const each of variants) files[each.platform] = await this.#bundle(each.root, service)
+    const mounts = this.#mountsOf(service, Object.keys(first.settings.Volumes ?? {}), first.root, earlier)
+    const image = { digest, ...settings.image, ...(Object.keys(mounts).length > 0 && { mounts }) }
+    return { process: { ...settings, files, image }, exposed: Object.keys(first.settings.ExposedPorts ?? {}) }
+  }
+
+  async #bundle(original: Folder, { reference, files = new Map<string, never>() }: Service): Promise<string> {
+    const root = files.size === 0 ? original : copyOf(original)
+    for (const [path, each] of [...files].sort(([a], [b]) => a.length - b.length)) {
+      const names = realNames(root, path)
+      if (names.length === 0) throw new Error(`a mount at ${path} would replace the whole image; choose a folder`)
+      put(root, names, 'file' in each ? { kind: 'file', content: each, layer: 0 } : copyOf(each))
+    }
+    if (!this.#unchanged.has(root)) this.#workplace.progress(`Bundling the files of ${reference}…`)
+    const bundled = this.#unchanged.get(root) ?? (await bundleTree(root, this.#workplace.newPath()))
+    this.#unchanged.set(root, bundled)
+    this.bundles.set(bundled.bundle, bundled)
+    return bundled.bundle
+  }
+
+  /** Gives a volume to each path for which the image asks. A path keeps the volume that it had, so that its data stays. */
+  #mountsOf(service: Service, asked: readonly string[], root: Folder, earlier: ImageFields | undefined): Mounts {
+    const { name, temporary = [] } = service
+    const real = (path: string): string => `/${realNames(root, path).join('/')}`
+    const mounts = Object.fromEntries(Object.entries(service.mounts ?? {}).map(([path, each]) => [real(path), each]))
+    const covered = [...Object.keys(mounts), ...temporary.map(real)]
+    const paths = [...new Set(asked.map(real))].filter(path => !covered.some(each => `${path}/`.startsWith(`${each}/`)))
+    const isFirst = name === undefined && earlier === undefined
+    for (const path of paths) {
+      const isData = isFirst && (paths.length === 1 || path === '/data')
+      const volume = earlier?.mounts?.[path]?.volume ?? (isData ? 'data' : volumeName(`${name ?? ''}${path}`))
+      mounts[path] = { volume }
+    }
+    const of = name === undefined ? '' : ` of ${name}`
+    for (const [path, { volume }] of Object.entries(earlier?.mounts ?? {})) {
+      if (volume === undefined || Object.values(mounts).some(each => each.volume === volume)) continue
+      // Without a compose file, the author could not bring the data back.
+      if (name === undefined) mounts[path] = { volume }
+      this.hints.push(
+        name === undefined
+          ? `The image no longer asks for a volume at ${path}. The volume ${volume} stays there, with its data.`
+          : `${path}${of} no longer has the volume ${volume}. Its data stays at the peers, but ${name} does NOT see it.`
+      )
+    }
+    for (const [path, { volume }] of Object.entries(mounts)) {
+      const hidden = nodeAt(root, realNames(root, path))
+      const isNew = volume !== undefined && earlier?.mounts?.[path]?.volume !== volume
+      if (isNew && hidden?.kind === 'folder' && hidden.entries.size > 0)
+        this.hints.push(`The volume ${volume} hides the image's files in ${path}${of}. Peers do not copy them into it.`)
+    }
+    return mounts
+  }
+}
+
+/** Makes a valid name of a volume. It depends only on the text, so it is the same in each release. */
+export function volumeName(text: string): string {
+  const plain = text
+    .toLowerCase()
+    .replace(/[^a-z0-9]+/g, '_')
+    .replace(/^_|_$/g, '')
+  const name = /^(?!(node|previous|port(_\d+)?|udp_\d+)$)[a-z]/.test(plain)
+    ? plain
+    : `volume_${plain}`.replace(/_$/, '')
+  return name.length <= 32
+    ? name
+    : `${name.slice(0, 25)}_${createHash('sha256').update(name).digest('hex').slice(0, 6)}`
+}

@@ -1,0 +1,156 @@
+// The layers of an image are applied to a tree in memory. The contents of files go to numbered files, and links exist only in that tree. So
+// nothing can be written or deleted through a link, whatever a layer contains.
+
+import { writeFile } from 'node:fs/promises'
+import { entriesOf, namesOf, type TarEntry } from './tar-file.js'
+import type { Workplace } from './workplace.js'
+
+/** A file on the author's disk. All hard links to a file share this object, and a later layer never changes it. */
+export interface Content {
+  readonly file: string
+  readonly bytes: number
+  readonly mode: number
+  readonly mtime?: number
+}
+
+/** `layer` is the number of the last layer that has written the folder, or something in it. */
+export interface Folder {
+  readonly kind: 'folder'
+  readonly entries: Map<string, TreeNode>
+  mode: number
+  layer: number
+}
+
+/** An entry of the tree. */
+export type TreeNode =
+  | Folder
+  | { readonly kind: 'file'; readonly content: Content; readonly layer: number }
+  | { readonly kind: 'symlink'; readonly target: string; readonly layer: number }
+
+/** Creates an empty folder. */
+export function createFolder(layer = 0): Folder {
+  return { kind: 'folder', entries: new Map(), mode: 0o755, layer }
+}
+
+/** Copies a tree. The copy shares the contents of the files. */
+export function copyOf(folder: Folder): Folder {
+  const entries = [...folder.entries].map(
+    ([name, node]) => [name, node.kind === 'folder' ? copyOf(node) : node] as const
+  )
+  return { ...folder, entries: new Map(entries) }
+}
+
+/** Applies a tar file to a tree. Each layer must have a higher number than the one before it. */
+export async function applyLayer(
+  root: Folder,
+  { file, diffId }: { readonly file: string; readonly diffId?: string },
+  layer: number,
+  { newPath }: Workplace
+): Promise<void> {
+  for await (const entry of entriesOf(file, diffId)) {
+    const { header, names } = entry
+    const [name, parent] = [names.at(-1), names.slice(0, -1)]
+    // Old layers keep the bookkeeping of AUFS in folders such as `.wh..wh.plnk`.
+    if (name === undefined || parent.some(each => each.startsWith('.wh.'))) continue
+    if (name.startsWith('.wh.')) {
+      // If the parent has become a link, its old entries are gone already, and those of its target must stay.
+      const folder = nodeAt(root, parent)
+      if (folder?.kind === 'folder') hideLower(folder, name === '.wh..wh..opq' ? undefined : name.slice(4), layer)
+    } else if (header.type === 'directory' || header.name.endsWith('/'))
+      makeFolder(root, names, layer).mode = header.mode
+    else put(root, names, await nodeOf(entry, root, layer, newPath))
+  }
+}
+
+/** Returns undefined for devices and pipes. The sandbox has its own `/dev`. */
+async function nodeOf(
+  { header, content }: TarEntry,
+  root: Folder,
+  layer: number,
+  newPath: () => string
+): Promise<TreeNode | undefined> {
+  const { name, type, linkname, mode, size, mtime, pax } = header
+  if (type === 'symlink') return { kind: 'symlink', target: linkname, layer }
+  if (type === 'character-device' || type === 'block-device' || type === 'fifo') return undefined
+  if (type === 'link') {
+    const first = nodeAt(root, namesOf(linkname))
+    if (first?.kind === 'folder') throw new Error(`its hard link ${name} names a folder`)
+    if (first === undefined) throw new Error(`its hard link ${name} names the missing file ${linkname}`)
+    return { ...first, layer }
+  }
+  if (type !== 'file' || Object.keys(pax ?? {}).some(key => key.startsWith('GNU.sparse.')))
+    throw new Error(`its entry ${name} is not a plain file, a folder or a link`)
+  const file = newPath()
+  await writeFile(file, content, { flag: 'wx', mode: 0o600 })
+  const seconds = Math.min(Math.max(0, Math.floor(mtime.getTime() / 1000) || 0), 2 ** 32)
+  return { kind: 'file', content: { file, bytes: size, mode, mtime: seconds }, layer }
+}
+
+/** Removes what lower layers have put into a folder, under one name or all. A whiteout never affects its own layer. */
+function hideLower(folder: Folder, only: string | undefined, layer: number): void {
+  for (const name of only === undefined ? [...folder.entries.keys()] : [only]) {
+    const node = folder.entries.get(name)
+    if (node === undefined || node.layer < layer) folder.entries.delete(name)
+    else if (node.kind === 'folder') hideLower(node, undefined, layer)
+  }
+}
+
+/** Replaces the entry at a path, or removes it. */
+export function put(root: Folder, names: readonly string[], node: TreeNode | undefined): void {
+  const { entries } = makeFolder(root, names.slice(0, -1), node?.layer ?? 0)
+  if (node === undefined) entries.delete(names.at(-1) ?? '')
+  else entries.set(names.at(-1) ?? '', node)
+}
+
+/** Returns the folder at a path. As in an overlay file system, it replaces each file or link on the way. */
+export function makeFolder(root: Folder, names: readonly string[], layer = 0): Folder {
+  return names.reduce((parent, name) => {
+    const found = parent.entries.get(name)
+    const folder = found?.kind === 'folder' ? found : createFolder()
+    folder.layer = Math.max(folder.layer, layer)
+    parent.entries.set(name, folder)
+    return folder
+  }, root)
+}
+
+/** Returns the entry at a path, without following any link. */
+export function nodeAt(root: Folder, names: readonly string[]): TreeNode | undefined {
+  return names.reduce<TreeNode | undefined>(
+    (node, name) => (node?.kind === 'folder' ? node.entries.get(name) : undefined),
+    root
+  )
+}
+
+const linksMax = 40
+
+/** Follows the links in a path, as a process in the image would. The path need not exist. */
+export function realNames(root: Folder, path: string): string[] {
+  const [real, left] = [new Array<string>(), path.split('/')]
+  for (let links = 0, name; (name = left.shift()) !== undefined;) {
+    if (name === '..') real.pop()
+    else if (name !== '' && name !== '.') {
+      const node = nodeAt(root, [...real, name])
+      if (node?.kind !== 'symlink') real.push(name)
+      else if (++links > linksMax) throw new Error(`the links in ${path} form a loop`)
+      else {
+        if (node.target.startsWith('/')) real.length = 0
+        left.unshift(...node.target.split('/'))
+      }
+    }
+  }
+  return real
+}
+
+/** Returns the file to which a path leads, if it is a file. */
+export function contentAt(root: Folder, path: string): Content | undefined {
+  const node = nodeAt(root, realNames(root, path))
+  return node?.kind === 'file' ? node.content : undefined
+}
+
+/** Yields all entries in the order of their names, each folder before its entries. */
+export function* walk(folder: Folder, prefix = ''): Generator<readonly [path: string, node: TreeNode]> {
+  for (const [name, node] of [...folder.entries].sort(([a], [b]) => (a < b ? -1 : 1))) {
+    yield [prefix + name, node]
+    if (node.kind === 'folder') yield* walk(node, `${prefix}${name}/`)
+  }
+}

@@ -1,0 +1,83 @@
+import { readFileSync } from 'node:fs'
+import { constants } from 'node:os'
+import { posix } from 'node:path'
+import { defined, readyMsDefault, type Program } from '@instar/core'
+import { contentAt, type Folder } from './file-tree.js'
+import type { ImageSettings } from './image-documents.js'
+
+/** What the author or the compose file says instead of the image. Durations are in nanoseconds. */
+export interface Overrides extends Pick<
+  ImageSettings,
+  'Entrypoint' | 'Cmd' | 'WorkingDir' | 'User' | 'StopSignal' | 'Healthcheck'
+> {
+  readonly env?: Readonly<Record<string, string>>
+}
+
+/** The fields of a process that follow from the settings of its image. */
+export interface ProcessSettings extends Pick<Program, 'run' | 'ready' | 'readyMs'> {
+  readonly env: Readonly<Record<string, string>>
+  readonly image: Omit<NonNullable<Program['image']>, 'digest' | 'mounts'>
+}
+
+const pathDefault = '/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin'
+
+/** Combines the settings of an image with the overrides, by Docker's rules. */
+export function processSettingsOf(own: ImageSettings, given: Overrides, root: Folder): ProcessSettings {
+  // A new entrypoint also discards the image's command.
+  const run = given.Entrypoint
+    ? [...given.Entrypoint.filter((word, i) => i > 0 || word !== ''), ...(given.Cmd ?? [])]
+    : [...(own.Entrypoint ?? []), ...(given.Cmd ?? own.Cmd ?? [])]
+  if (run.length === 0) throw new Error('it has no command; give one')
+  const { uid, gid, home } = userOf(given.User ?? own.User ?? '', root)
+  const variables = (own.Env ?? []).flatMap((text): Array<[string, string]> => {
+    const at = text.indexOf('=')
+    return at < 1 ? [] : [[text.slice(0, at), text.slice(at + 1)]]
+  })
+  const cwd = posix.resolve('/', given.WorkingDir ?? own.WorkingDir ?? '')
+  const stopSignal = signalOf(given.StopSignal ?? own.StopSignal ?? '')
+  return {
+    run,
+    env: { PATH: pathDefault, HOME: home, ...Object.fromEntries(variables), ...given.env },
+    image: defined({ cwd: cwd === '/' ? undefined : cwd, uid: uid || undefined, gid: gid || undefined, stopSignal }),
+    ...checkOf({ ...own.Healthcheck, ...given.Healthcheck }, own.Shell ?? ['/bin/sh', '-c'])
+  }
+}
+
+function checkOf(
+  { Test, Interval, StartPeriod, Retries }: NonNullable<ImageSettings['Healthcheck']>,
+  shell: readonly string[]
+): Pick<Program, 'ready' | 'readyMs'> {
+  const [kind, ...words] = Test ?? []
+  if (kind !== 'CMD' && kind !== 'CMD-SHELL') return {}
+  // Docker gives up after this time. A zero stands for its default.
+  const patienceMs = Math.round(((StartPeriod ?? 0) + (Retries || 3) * (Interval || 30e9)) / 1e6)
+  return {
+    ready: kind === 'CMD' ? words : [...shell, words.join(' ')],
+    ...(patienceMs > readyMsDefault && { readyMs: Math.min(patienceMs, 3_600_000) })
+  }
+}
+
+/** Looks up `user` or `user:group` in the image's own files. Both can be numbers. */
+function userOf(text: string, root: Folder): { readonly uid: number; readonly gid: number; readonly home: string } {
+  const [user = '', group = ''] = text.split(':')
+  const find = (file: string, name: string): string[] => {
+    const content = contentAt(root, file)
+    const lines = content === undefined ? [] : readFileSync(content.file, 'utf8').split('\n')
+    const isNumber = /^\d+$/.test(name)
+    const row = lines.map(line => line.split(':')).find(each => each[isNumber ? 2 : 0] === name)
+    if (row !== undefined || isNumber || name === 'root') return row ?? [name, '', isNumber ? name : '0']
+    throw new Error(`its ${file} has no ${name}; give the user and the group as numbers`)
+  }
+  const [, , uid, ownGid = '0', , home = ''] = find('/etc/passwd', user || '0')
+  const gid = group === '' ? ownGid : find('/etc/group', group)[2]
+  return { uid: Number(uid), gid: Number(gid), home: home || (uid === '0' ? '/root' : '/') }
+}
+
+function signalOf(text: string): string | undefined {
+  const named = Object.entries(constants.signals).find(
+    ([name, number]) => String(number) === text || name === `SIG${text.toUpperCase().replace(/^SIG/, '')}`
+  )?.[0]
+  if (named === undefined && text !== '')
+    throw new Error(`peers cannot send its stop signal ${text}; set stop_signal in a compose file`)
+  return named === 'SIGTERM' ? undefined : named
+}

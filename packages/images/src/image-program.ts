@@ -1,0 +1,86 @@
+import type { ProgramFiles } from '@instar/bundler'
+import { defined, mainEndpoint, processesOf, type Program } from '@instar/core'
+import { ServiceBuilder } from './build-service.js'
+import { endpointsFor, kindOf, mainPortOf, type Port } from './image-ports.js'
+import type { Workplace } from './workplace.js'
+
+/** The author's choices that replace what an image or a compose file says. */
+export type Chosen = NonNullable<Program['chosen']>
+
+/** What a release of images starts from. */
+export interface ImageRelease {
+  readonly chosen: Chosen
+  readonly earlier: Program | undefined
+  readonly workplace: Workplace
+}
+
+/** The part of a program that follows from its images, with the bundles. The program is not validated yet. */
+export interface ImageProgram {
+  readonly program: Program
+  readonly bundles: readonly ProgramFiles[]
+  readonly hints: readonly string[]
+  /** The published files of a compose file's project that probably hold secrets. */
+  readonly privatePaths?: readonly string[]
+}
+
+/** Makes a program of one image. @throws InstarError BundleBuildFailed */
+export async function buildImage(
+  reference: string,
+  { chosen, earlier, workplace }: ImageRelease
+): Promise<ImageProgram> {
+  const { run, config = [], ...settings } = chosen
+  const builder = new ServiceBuilder(workplace)
+  // The operator's value replaces a variable of the image with the same name.
+  const env = Object.fromEntries(config.map(name => [name, `{${name}}`]))
+  const { process, exposed } = await builder.build({ reference, overrides: { Cmd: run, env } }, earlier?.image)
+  const endpoints = settings.endpoints ?? exposedEndpoint(exposed, earlier, builder.hints)
+  return completed({ ...process, config, endpoints, ...defined(settings) }, builder, earlier)
+}
+
+/** Images often expose ports that they open only with more settings. Each endpoint must open, so only one port becomes an endpoint. */
+function exposedEndpoint(
+  exposed: readonly string[],
+  earlier: Program | undefined,
+  hints: string[]
+): Program['endpoints'] {
+  const ports = exposed
+    .flatMap((text): Port[] => {
+      const [, port, protocol] = /^(\d+)(?:\/(tcp|udp))?$/.exec(text) ?? []
+      return port === undefined ? [] : [{ port: Number(port), kind: kindOf(Number(port), protocol) }]
+    })
+    .sort((a, b) => a.port - b.port)
+  const before = earlier?.endpoints?.[mainEndpoint]?.port
+  const main = mainPortOf(ports.filter(each => each.port === before)) ?? mainPortOf(ports) ?? ports[0]
+  if (main === undefined)
+    hints.push(
+      'The image exposes no port, so it runs as a worker. If it is a server, add --endpoint port:http:<number>.'
+    )
+  else if (ports.length > 1)
+    hints.push(
+      `The image exposes ${exposed.join(', ')}, but only ${main.port} is an endpoint. For others, list all with --endpoint <name>:<kind>:<number>.`
+    )
+  return endpointsFor(main === undefined ? [] : [main], undefined)
+}
+
+/** Declares the mounted volumes, and adds the notes that concern a whole release. */
+export function completed(program: Program, builder: ServiceBuilder, earlier: Program | undefined): ImageProgram {
+  const processes = processesOf(program)
+  const names = processes.flatMap(each => Object.values(each.image?.mounts ?? {}).flatMap(({ volume }) => volume ?? []))
+  const volumes = names.filter(name => name !== 'data').map(name => [name, { kind: 'folder' }] as const)
+  const digestsOf = (of: Program | undefined) =>
+    of &&
+    processesOf(of)
+      .map(each => each.image?.digest)
+      .sort()
+      .join()
+  const hints = [...builder.hints]
+  if (digestsOf(program) === digestsOf(earlier))
+    hints.unshift(
+      `${processes.length === 1 ? 'The image has the SAME digest' : 'All images have the SAME digests'} as in the last release. If you expected a new image, check its tag, or pull it again.`
+    )
+  return {
+    program: { ...program, ...(volumes.length > 0 && { volumes: Object.fromEntries(volumes) }) },
+    bundles: [...builder.bundles.values()],
+    hints
+  }
+}

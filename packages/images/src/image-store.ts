@@ -1,0 +1,104 @@
+import { existsSync, statSync } from 'node:fs'
+import { readFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { digestOf } from './image-documents.js'
+import { applyLayer, contentAt, createFolder } from './file-tree.js'
+import { entriesOf } from './tar-file.js'
+import { runTool, type Workplace } from './workplace.js'
+
+/** A layout, an archive or a registry. Its answers are not verified yet. */
+export interface ImageStore {
+  /** Returns an index or a manifest, if the store has it. */
+  readonly manifest: (digest: string) => Promise<Buffer | undefined>
+  /** Returns a function that finds the configuration and the layers of a manifest on the disk. */
+  readonly blobs: (manifest: string) => Promise<(digest: string) => string | undefined>
+}
+
+/** The files of a layout or an archive. */
+export interface LocalStore extends ImageStore {
+  readonly fileAt: (path: string) => string | undefined
+}
+
+/** Starts the name of an image in a registry. */
+export const registryPrefix = 'docker://'
+
+/** Splits `./layout:tag` or `./layout@sha256:…` into the path and the name of one image in it. */
+export function splitReference(reference: string): { readonly path: string; readonly name?: string } {
+  for (const { index } of existsSync(reference) ? [] : reference.matchAll(/[:@]/g))
+    if (existsSync(reference.slice(0, index)))
+      return { path: reference.slice(0, index), name: reference.slice(index + 1) }
+  return { path: reference }
+}
+
+/** Whether an absolute path or an address names an image, rather than a module or the files of a program. */
+export async function isImage(reference: string): Promise<boolean> {
+  if (reference.startsWith(registryPrefix)) return true
+  const { path } = splitReference(reference)
+  if (existsSync(join(path, 'oci-layout')) || path.endsWith('.tar')) return true
+  if (!/\.(tar\.gz|tgz|tar\.zst)$/.test(path)) return false
+  // The output of `docker save | gzip` has the same suffix as the archive of a program. Its first file shows the difference.
+  try {
+    for await (const { header, names } of entriesOf(path))
+      if (header.type !== 'directory' && !/^(index\.json|manifest\.json|repositories)$/.test(names.join('/')))
+        return /^(oci-layout$|(blobs\/sha256\/|sha256:)?[0-9a-f]{64}\b)/.test(names.join('/'))
+  } catch {
+    // The reader of a program's archive reports a missing or damaged file.
+  }
+  return false
+}
+
+/** Opens a layout, or unpacks an archive. */
+export async function openLocalStore(path: string, workplace: Workplace): Promise<LocalStore> {
+  const found = statSync(path, { throwIfNoEntry: false })
+  if (found === undefined) throw new Error('there is no such file or folder; correct the path')
+  const tree = createFolder()
+  if (!found.isDirectory()) {
+    workplace.progress(`Reading ${path}…`)
+    await applyLayer(tree, { file: path }, 1, workplace)
+  }
+  const fileAt = (name: string): string | undefined => {
+    if (!found.isDirectory()) return contentAt(tree, name)?.file
+    return !name.split('/').includes('..') && existsSync(join(path, name)) ? join(path, name) : undefined
+  }
+  const blob = (digest: string): string | undefined => fileAt(`blobs/${digest.replace(':', '/')}`)
+  const manifest = async (digest: string): Promise<Buffer | undefined> => {
+    const file = blob(digest)
+    return file === undefined ? undefined : readDocument(file)
+  }
+  return { fileAt, manifest, blobs: () => Promise.resolve(blob) }
+}
+
+/** Reads a file that should be a small JSON document. */
+export function readDocument(file: string): Promise<Buffer> {
+  if (statSync(file).size > 16 * 1024 ** 2) throw new Error('one of its documents has more than 16 MiB')
+  return readFile(file)
+}
+
+/** Asks a registry for the digest of a name. All further requests use digests, so a tag that moves meanwhile cannot mix two images. */
+export async function openRegistry(
+  reference: string,
+  { env, newPath, progress }: Workplace
+): Promise<ImageStore & { readonly digest: string }> {
+  const [, repository = '', tag = '', pinned] = /^(.*?)(:[\w.-]+)?(?:@(.*))?$/.exec(reference) ?? []
+  // Like Docker, accept a registry without TLS on this machine.
+  const isLocal = /^docker:\/\/(localhost|127(\.\d+){3}|\[::1\])[:/]/.test(reference)
+  const skopeo = async (...words: string[]): Promise<Buffer> => {
+    const out = await runTool(['skopeo', ...words], { env })
+    if (out === undefined) throw new Error('skopeo is missing; install it, or release the archive of `docker save`')
+    return out
+  }
+  const inspect = (name: string) => skopeo('inspect', '--raw', ...(isLocal ? ['--tls-verify=false'] : []), name)
+  progress(`Looking up ${reference}…`)
+  // With both, the digest counts, and skopeo refuses the tag.
+  const top = await inspect(repository + (pinned === undefined ? tag : `@${pinned}`))
+  return {
+    digest: pinned ?? digestOf(top),
+    manifest: digest => (digest === digestOf(top) ? Promise.resolve(top) : inspect(`${repository}@${digest}`)),
+    async blobs(manifest) {
+      const folder = newPath()
+      const flags = isLocal ? ['--src-tls-verify=false'] : []
+      await skopeo('copy', '--quiet', ...flags, `${repository}@${manifest}`, `dir:${folder}`)
+      return digest => [join(folder, digest.slice('sha256:'.length))].find(existsSync)
+    }
+  }
+}

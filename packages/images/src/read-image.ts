@@ -1,0 +1,232 @@
+import { createHash } from 'node:crypto'
+import { createReadStream, statSync } from 'node:fs'
+import { messageOf, sizeWords } from '@instar/core'
+import { applyLayer, createFolder, type Folder } from './file-tree.js'
+import {
+  configSchema,
+  digestOf,
+  dockerArchiveSchema,
+  indexSchema,
+  manifestSchema,
+  parseDocument,
+  type ImageSettings,
+  type Platform,
+  type Pointer
+} from './image-documents.js'
+import {
+  openLocalStore,
+  openRegistry,
+  readDocument,
+  registryPrefix,
+  splitReference,
+  type ImageStore,
+  type LocalStore
+} from './image-store.js'
+import type { Workplace } from './workplace.js'
+
+/** An image whose layers are verified and applied. */
+export interface Image {
+  /** The digest of its index or manifest. An old archive of Docker has neither, so this is the image's id there. */
+  readonly digest: string
+  readonly variants: readonly [Variant, ...Variant[]]
+}
+
+/** An image for one platform. */
+export interface Variant {
+  /** The name that Node uses, such as `linux-x64`. */
+  readonly platform: string
+  readonly settings: ImageSettings
+  readonly root: Folder
+}
+
+/** The files of one platform on the disk. */
+interface Parts {
+  readonly config: Buffer
+  readonly layers: ReadonlyArray<{ readonly file: string; readonly digest?: string }>
+}
+
+/**
+ * Reads an image from a layout, an archive or a registry.
+ *
+ * @param reference an absolute path, perhaps with the name of one image in it, or `docker://name:tag`
+ * @param only one platform of an index, such as `linux/arm64`
+ */
+export async function readImage(reference: string, workplace: Workplace, only?: string): Promise<Image> {
+  const { digest, parts } = await findParts(reference, workplace, only)
+  const variants: Variant[] = []
+  for (const each of parts) variants.push(await unpack(each, workplace))
+  const [first, ...others] = variants
+  if (first === undefined) throw new Error(`it has no complete image for ${only ?? 'Linux'}; pull or save it again`)
+  return { digest, variants: [first, ...others] }
+}
+
+async function findParts(
+  reference: string,
+  workplace: Workplace,
+  only: string | undefined
+): Promise<{ readonly digest: string; readonly parts: readonly Parts[] }> {
+  if (reference.startsWith(registryPrefix)) {
+    const registry = await openRegistry(reference, workplace)
+    const { digest } = registry
+    return { digest, parts: await partsOf(registry, [{ digest }], only, workplace.progress) }
+  }
+  const { path, name } = splitReference(reference)
+  const store = await openLocalStore(path, workplace)
+  const file = store.fileAt('index.json')
+  if (file === undefined) return dockerArchive(store, name)
+  const index = await readDocument(file)
+  const all = parseDocument(indexSchema, index, 'index.json').manifests.filter(each => !isAttestation(each))
+  const named = all.filter(each => name === undefined || [each.digest, ...namesOf(each)].includes(name))
+  const distinct = (key: (each: Pointer) => unknown): number => new Set(named.map(key)).size
+  // Some tools list the platforms of one image directly in `index.json`.
+  const isOneImage =
+    distinct(each => namesOf(each).join()) === 1 &&
+    named.every(each => each.platform !== undefined) &&
+    distinct(each => JSON.stringify(each.platform)) === named.length
+  const [first] = named
+  const isSingle = distinct(each => each.digest) === 1
+  if (first === undefined || !(isSingle || isOneImage))
+    throw notOneImage(
+      name,
+      all.map(each => [...namesOf(each).slice(0, 1), each.digest].join(' '))
+    )
+  return { digest: isSingle ? first.digest : digestOf(index), parts: await partsOf(store, named, only) }
+}
+
+function namesOf({ annotations }: Pointer): string[] {
+  return ['org.opencontainers.image.ref.name', 'io.containerd.image.name'].flatMap(key => annotations?.[key] ?? [])
+}
+
+function isAttestation({ annotations, platform }: Pointer): boolean {
+  return platform?.os === 'unknown' || annotations?.['io.containerd.manifest.subject'] !== undefined
+}
+
+/** After a second pull into a layout, the first entry is the old image. So the order never decides. */
+function notOneImage(name: string | undefined, known: readonly string[]): Error {
+  const problem = name === undefined ? 'it does not hold exactly one image' : `${name} does not name exactly one image`
+  return new Error(`${problem}; add :<name> or @<digest> to its path, from this list: ${known.slice(0, 20).join(', ')}`)
+}
+
+async function dockerArchive(store: LocalStore, name: string | undefined): ReturnType<typeof findParts> {
+  const fileAt = (path: string): string => {
+    const file = store.fileAt(path)
+    if (file !== undefined) return file
+    throw new Error(`it has no ${path}; save the image again, or pack the folder of a program as a .tar.gz`)
+  }
+  const all = []
+  const listing = await readDocument(fileAt('manifest.json'))
+  for (const { Config, RepoTags, Layers } of parseDocument(dockerArchiveSchema, listing, 'manifest.json')) {
+    const config = await readDocument(fileAt(Config))
+    const digest = digestOf(config)
+    if (/[0-9a-f]{64}/.test(Config) && !Config.includes(digest.slice(-64))) throw damaged(Config)
+    all.push({ config, digest, names: [...(RepoTags ?? []), digest], Layers })
+  }
+  const [image, ...others] = all.filter(each => name === undefined || each.names.includes(name))
+  if (image === undefined || others.length > 0)
+    throw notOneImage(
+      name,
+      all.map(each => each.names.join(' '))
+    )
+  const layers = image.Layers.map(path => ({ file: fileAt(path) }))
+  return { digest: image.digest, parts: [{ config: image.config, layers }] }
+}
+
+/** Follows entries of an index to the parts of each platform. An archive may list platforms whose parts it lacks. */
+async function partsOf(
+  store: ImageStore,
+  pointers: readonly Pointer[],
+  only: string | undefined,
+  onDownload?: (text: string) => void
+): Promise<Parts[]> {
+  const parts: Parts[] = []
+  for (const { digest, platform } of choosePlatforms(pointers, only)) {
+    const bytes = await store.manifest(digest)
+    if (bytes === undefined) continue
+    if (digestOf(bytes) !== digest) throw damaged(digest)
+    const document = parseDocument(indexSchema.or(manifestSchema), bytes, `the manifest ${digest}`)
+    if ('manifests' in document) {
+      parts.push(...(await partsOf(store, document.manifests, only, onDownload)))
+      continue
+    }
+    const size = sizeWords(document.layers.reduce((sum, each) => sum + each.size, 0))
+    onDownload?.(`Downloading ${size}${platform === undefined ? '' : ` for ${platform.architecture}`}…`)
+    const fileOf = await store.blobs(digest)
+    const [config, ...layers] = [document.config, ...document.layers].map(each => ({
+      ...each,
+      file: fileOf(each.digest) ?? ''
+    }))
+    if (config === undefined || [config, ...layers].some(each => each.file === '')) continue
+    const text = await readDocument(config.file)
+    if (digestOf(text) !== config.digest) throw damaged(config.digest)
+    parts.push({ config: text, layers })
+  }
+  return parts
+}
+
+function damaged(name: string): Error {
+  return new Error(`its part ${name} is damaged; pull or save it again`)
+}
+
+/** Node's name for each of Go's architectures. */
+const architectures: Readonly<Record<string, string>> = {
+  amd64: 'x64',
+  arm64: 'arm64',
+  arm: 'arm',
+  '386': 'ia32',
+  loong64: 'loong64',
+  ppc64le: 'ppc64',
+  riscv64: 'riscv64',
+  s390x: 's390x'
+}
+
+/** Selects one entry for each platform. Official images have eight platforms, so the rare ones count only if the usual two are missing. */
+function choosePlatforms(pointers: readonly Pointer[], only: string | undefined): readonly Pointer[] {
+  const [first] = pointers
+  if (first !== undefined && pointers.every(each => each.digest === first.digest)) return [first]
+  const [, architecture, variant] = only?.split('/') ?? []
+  const fitting = pointers.flatMap(({ platform, ...each }) =>
+    platform?.os === 'linux' && Object.hasOwn(architectures, platform.architecture) ? { ...each, platform } : []
+  )
+  const wanted = architecture === undefined ? ['amd64', 'arm64'] : [architecture]
+  const usual = fitting.filter(({ platform }) => wanted.includes(platform.architecture))
+  const groups = Map.groupBy(
+    usual.length > 0 || only !== undefined ? usual : fitting,
+    each => each.platform.architecture
+  )
+  const rank = ({ platform }: { platform: Platform }): number =>
+    variant !== undefined && platform.variant === variant ? 0 : levelOf(platform)
+  return [...groups]
+    .sort(([a], [b]) => (a < b ? -1 : 1))
+    .flatMap(([, group]) => group.toSorted((a, b) => rank(a) - rank(b)).slice(0, 1))
+}
+
+/** The lowest level runs on all machines. A missing variant means the baseline: `amd64` is `amd64/v1`, and `arm64` is `arm64/v8`. */
+function levelOf({ architecture, variant }: Platform): number {
+  return Number(/[\d.]+/.exec(variant ?? '')?.[0] ?? (architecture === 'arm64' ? 8 : 1))
+}
+
+async function unpack({ config, layers }: Parts, workplace: Workplace): Promise<Variant> {
+  const { os, architecture, rootfs, config: settings } = parseDocument(configSchema, config, 'its configuration')
+  if (os !== 'linux' || !Object.hasOwn(architectures, architecture))
+    throw new Error(`it is for ${os}/${architecture}, but peers run only images for Linux`)
+  if (rootfs.diff_ids.length !== layers.length)
+    throw new Error('its configuration lists other layers than its manifest')
+  const platform = `linux-${architectures[architecture]}`
+  const root = createFolder()
+  for (const [i, { file, digest }] of layers.entries()) {
+    const name = `layer ${i + 1} of ${layers.length} for ${platform}`
+    const { size } = statSync(file)
+    if (size > 1024 ** 2) workplace.progress(`Unpacking ${name} (${sizeWords(size)})…`)
+    if (digest !== undefined && (await digestOfFile(file)) !== digest) throw damaged(digest)
+    await applyLayer(root, { file, diffId: rootfs.diff_ids[i] ?? '' }, i + 1, workplace).catch((cause: unknown) => {
+      throw new Error(`${name} cannot be unpacked: ${messageOf(cause)}`, { cause })
+    })
+  }
+  return { platform, settings: settings ?? {}, root }
+}
+
+async function digestOfFile(file: string): Promise<string> {
+  const hash = createHash('sha256')
+  for await (const chunk of createReadStream(file)) hash.update(chunk as Buffer)
+  return `sha256:${hash.digest('hex')}`
+}

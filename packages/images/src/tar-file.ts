@@ -1,0 +1,114 @@
+import { createHash } from 'node:crypto'
+import { closeSync, createReadStream, fstatSync, openSync, readSync } from 'node:fs'
+import { Readable } from 'node:stream'
+import { pipeline } from 'node:stream/promises'
+import { createGunzip, createZstdDecompress } from 'node:zlib'
+import { bundleBytesMax, imageEntriesMax } from '@instar/core'
+import { extract, type Header } from 'tar-stream'
+
+/** An entry of a tar file, with the names in its path. */
+export interface TarEntry {
+  readonly header: Header & { readonly pax?: object | null }
+  readonly names: readonly string[]
+  readonly content: AsyncIterable<Buffer>
+}
+
+const blockBytes = 512
+/** An archive can hold several platforms, and layers whose files a later layer deletes. */
+const tarBytesMax = 8 * bundleBytesMax
+
+/**
+ * Yields the entries of a tar file that is plain or compressed with gzip or zstd.
+ *
+ * @param diffId the digest of the plain tar. If it differs, the loop throws after the last entry
+ */
+export async function* entriesOf(file: string, diffId?: string): AsyncGenerator<TarEntry> {
+  const hash = createHash('sha256')
+  let [bytes, count, contentEnd] = [0, 0, 0]
+  async function* padded(): AsyncGenerator<Buffer> {
+    for await (const chunk of plainBytesOf(file)) {
+      if ((bytes += chunk.byteLength) > tarBytesMax) throw new Error(`it has more than ${tarBytesMax / 1024 ** 3} GiB`)
+      if (diffId !== undefined) hash.update(chunk)
+      yield chunk
+    }
+    // `umoci insert` 0.4.7 ends a layer right after the last content, which tar-stream rejects.
+    if (bytes % blockBytes > 0) yield Buffer.alloc(blockBytes - (bytes % blockBytes))
+  }
+  const archive = extract()
+  const reading = pipeline(Readable.from(padded()), archive)
+  // The loop below gets the same error.
+  reading.catch(() => undefined)
+  for await (const content of archive) {
+    const header = content.header as TarEntry['header'] & { readonly byteOffset: number }
+    if (++count > 2 * imageEntriesMax) throw new Error(`it has more than ${imageEntriesMax} files`)
+    if (header.type === 'file') contentEnd = header.byteOffset + header.size
+    yield { header, names: namesOf(header.name), content: content as AsyncIterable<Buffer> }
+    content.resume()
+  }
+  await reading
+  if (contentEnd > bytes) throw new Error('its last file is cut off')
+  if (diffId !== undefined && `sha256:${hash.digest('hex')}` !== diffId)
+    throw new Error(`its content does not match the diff_id ${diffId}`)
+}
+
+/** Splits a path of a tar file. An absolute path starts at the root of the image. */
+export function namesOf(path: string): string[] {
+  const names = path.split('/').filter(name => name !== '' && name !== '.')
+  if (names.includes('..')) throw new Error(`its entry ${path} lies outside the image`)
+  return names
+}
+
+/** Media types are often wrong, and Docker's archives have none. So the first bytes decide. */
+async function* plainBytesOf(file: string): AsyncGenerator<Buffer> {
+  const descriptor = openSync(file, 'r')
+  try {
+    const read = (position: number, bytes: number): number => {
+      const buffer = Buffer.alloc(4)
+      readSync(descriptor, buffer, 0, bytes, position)
+      return buffer.readUInt32LE()
+    }
+    const magic = read(0, 4)
+    if ((magic & 0xffff) === 0x8b1f) yield* createReadStream(file).compose(createGunzip())
+    else if (magic !== zstdMagic && !isSkippable(magic)) yield* createReadStream(file)
+    // Node returns only the first frame, without an error. A zstd:chunked layer has a frame for each file.
+    else
+      for (const range of zstdFrames(read, fstatSync(descriptor).size))
+        yield* createReadStream(file, range).compose(createZstdDecompress())
+  } finally {
+    closeSync(descriptor)
+  }
+}
+
+const zstdMagic = 0xfd2fb528
+
+function isSkippable(magic: number): boolean {
+  return magic >>> 4 === 0x184d2a5
+}
+
+/** Yields the first and the last byte of each frame with content (RFC 8878, section 3.1). */
+function* zstdFrames(
+  read: (position: number, bytes: number) => number,
+  size: number
+): Generator<{ start: number; end: number }> {
+  for (let at = 0; at < size;) {
+    const [start, magic] = [at, read(at, 4)]
+    if (isSkippable(magic)) {
+      at += 8 + read(at + 4, 4)
+      continue
+    }
+    if (magic !== zstdMagic) throw new Error('it is not valid zstd')
+    const flags = read(at + 4, 1)
+    const isSingleSegment = (flags & 0x20) !== 0
+    const sizeBytes = flags >> 6 === 0 ? Number(isSingleSegment) : 1 << (flags >> 6)
+    const dictionaryBytes = (1 << (flags & 3)) >> 1
+    at += 5 + Number(!isSingleSegment) + dictionaryBytes + sizeBytes
+    for (let isLast = false; !isLast && at < size;) {
+      const block = read(at, 3)
+      const isOneByteRepeated = ((block >> 1) & 3) === 1
+      isLast = (block & 1) === 1
+      at += 3 + (isOneByteRepeated ? 1 : block >> 3)
+    }
+    if ((flags & 4) !== 0) at += 4
+    yield { start, end: at - 1 }
+  }
+}

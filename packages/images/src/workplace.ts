@@ -1,0 +1,35 @@
+import { execFile } from 'node:child_process'
+import { errorCodeOf } from '@instar/core'
+
+/** What the build of an image needs from its command. */
+export interface Workplace {
+  /** Returns a new path in a private folder. The folder exists until the bundles are uploaded. */
+  readonly newPath: () => string
+  /** The environment for `skopeo`. Docker Compose gets only what it needs to start. */
+  readonly env: Readonly<Record<string, string | undefined>>
+  /** Gets a line before each step that can take long. */
+  readonly progress: (text: string) => void
+}
+
+/** Runs a program, and returns its output. Returns undefined if it is not installed. @throws Error with the program's own message */
+export function runTool(
+  [tool = '', ...words]: readonly string[],
+  options: { readonly env: Workplace['env']; readonly cwd?: string }
+): Promise<Buffer | undefined> {
+  return new Promise((resolve, reject) => {
+    execFile(tool, words, { ...options, encoding: 'buffer', maxBuffer: 16 * 1024 ** 2 }, (error, out, err) => {
+      if (error === null) resolve(out)
+      else if (errorCodeOf(error) === 'ENOENT') resolve(undefined)
+      else reject(new Error(`${tool} says: ${lastWords(err.toString()) || error.message}`))
+    }).stdin?.end()
+  })
+}
+
+function lastWords(text: string): string {
+  const lines = text.split('\n').filter(line => !line.includes('level=warning'))
+  return lines
+    .join(' ')
+    .trim()
+    .replace(/^time="[^"]*" level=\w+ msg=/, '')
+    .slice(-1000)
+}
