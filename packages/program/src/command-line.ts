@@ -45,7 +45,10 @@ export function toCommandLine(words: readonly string[], values: Values): Pick<Co
     })
   )
   if (values.file !== undefined) known.set('file', values.file)
-  for (const { name, host, port } of values.endpoints) known.set(name, String(port)).set(`${name}.host`, host)
+  for (const endpoint of values.endpoints) {
+    const { host, port } = endpoint.inside ?? endpoint
+    known.set(endpoint.name, String(port)).set(`${endpoint.name}.host`, host)
+  }
   for (const { name, path } of values.folders) known.set(name, path)
   return {
     argv: words.map(word => word.replace(/(?<!\$)\{([\w.]+)\}/g, (text, name: string) => known.get(name) ?? text)),

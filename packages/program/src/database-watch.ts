@@ -1,9 +1,10 @@
 // Asks whether the server of a declared database answers. The check needs no tool and no password, because any answer is enough.
 
 import { once } from 'node:events'
-import { connect, type NetConnectOpts } from 'node:net'
+import { connect } from 'node:net'
 import { databasesOf, errorCodeOf, toDatabaseBinding, type DatabasesOutcome, type Program } from '@instar/core'
 import type { ConfigValues } from '@instar/simulator-runtime'
+import type { Address } from './ports.js'
 
 type Declared = Pick<Program, 'volumes'>
 
@@ -11,7 +12,7 @@ interface Server {
   readonly name: string
   readonly address: string
   readonly isOwn: boolean
-  readonly place: NetConnectOpts
+  readonly place: Address | { readonly path: string }
   /** For PostgreSQL: the first message of a session. Any other server only has to accept a connection. */
   readonly greeting: Buffer | undefined
 }
@@ -47,6 +48,11 @@ export class DatabaseWatch {
         return { of, ok: false, silent: server.name }
     return { of, ok: true }
   }
+}
+
+/** Lists the hosts and ports of a program's databases. */
+export function databaseServersOf(program: Declared, values: ConfigValues): Address[] {
+  return serversOf(program, values).flatMap(({ place }) => ('port' in place ? place : []))
 }
 
 /** Lists the databases whose URL names exactly one server. */

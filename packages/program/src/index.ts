@@ -15,6 +15,7 @@ export {
   emptyAdoptedFolder,
   fillDataFolder
 } from './files/state-backup.js'
+export { isWhiteout, makeWhiteout } from './files/roots.js'
 export { assertParts } from './files/state-parts.js'
 export { type BoundEndpoint, Ports, whyNotFree } from './ports.js'
 export type { ProgramOutput } from './program-commands.js'

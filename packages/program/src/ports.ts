@@ -26,9 +26,18 @@ import pLimit from 'p-limit'
 import * as z from 'zod'
 import { readProc } from '@instar/sandbox'
 import { choicesFor, type EndpointBinding } from './endpoint-binding.js'
+import { rootNamesOf, type WithImages } from './files/roots.js'
 
-/** An endpoint at this peer. The program listens at `host` and `port`. */
+/** An IP address or a name, and a port. */
+export interface Address {
+  readonly host: string
+  readonly port: number
+}
+
+/** An endpoint at this peer. The machine reaches the program at `host` and `port`. */
 export interface BoundEndpoint extends Endpoint {
+  /** Where the program listens in its private network. */
+  readonly inside?: Address | undefined
   readonly host: string
   readonly port: number
   readonly binding?: EndpointBinding | undefined
@@ -40,6 +49,18 @@ export const loopback = '127.0.0.1'
 const [portFirst, portsCount] = [20_000, 10_000]
 const msPerPort = 250
 const fileSchema = z.record(z.string(), z.int().min(1).max(65_535))
+
+type WithNetwork = WithImages & Pick<Program, 'endpoints' | 'privateNetwork'>
+
+/** Whether the processes of a program have a network of their own. */
+export function hasPrivateNetwork(program: WithNetwork): boolean {
+  return program.privateNetwork === true || rootNamesOf(program).length > 0
+}
+
+/** Returns the port on which the program itself listens. */
+export function portInside({ inside, port }: BoundEndpoint): number {
+  return inside?.port ?? port
+}
 
 /** Gives each endpoint of a peer's programs its port. */
 export class Ports {
@@ -78,17 +99,20 @@ export class Ports {
   }
 
   /**
-   * Returns a program's endpoints with their addresses. The operator's port comes first, then the author's, then the peer's own.
+   * Returns a program's endpoints with their addresses. The operator's port comes first, then the author's, then the peer's own. In a private
+   * network, the author's port counts only inside, so that several peers of one machine can run the same image.
    *
    * @throws InstarError ProcessNotStarted, DiskFull
    */
-  bind(program: Pick<Program, 'endpoints'>, values: ConfigValues): Promise<readonly BoundEndpoint[]> {
+  bind(program: WithNetwork, values: ConfigValues): Promise<readonly BoundEndpoint[]> {
     return this.#inTurn(async () => {
+      const isPrivate = hasPrivateNetwork(program)
       const wanted = endpointsOf(program).map(endpoint => {
-        const { binding, port = endpoint.port } = choicesFor(endpoint.name, values)
+        const { binding, port = isPrivate ? undefined : endpoint.port } = choicesFor(endpoint.name, values)
         const own = isDirect(endpoint) ? binding : undefined
         return {
           ...endpoint,
+          authorsPort: endpoint.port,
           binding,
           host: own?.host ?? loopback,
           port: own === undefined || own.port === 0 ? port : own.port
@@ -96,11 +120,12 @@ export class Ports {
       })
       const given = wanted.flatMap(({ port, binding }) => [port, binding?.port])
       const bound: BoundEndpoint[] = []
-      for (const each of wanted)
-        bound.push({
-          ...each,
-          port: each.port ?? this.#chosen.get(each.name) ?? (await this.#choose(each.name, given))
-        })
+      for (const { authorsPort, ...each } of wanted) {
+        const port = each.port ?? this.#chosen.get(each.name) ?? (await this.#choose(each.name, given))
+        // Pasta brings the callers of a direct endpoint to the program's outer address.
+        const inside = { host: isDirect(each) ? '0.0.0.0' : loopback, port: authorsPort ?? port }
+        bound.push({ ...each, port, ...(isPrivate && { inside }) })
+      }
       return bound
     })
   }

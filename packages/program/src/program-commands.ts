@@ -28,8 +28,8 @@ import {
   type RunningCommand
 } from '@instar/sandbox'
 import { databaseValuesOf, toCommandLine } from './command-line.js'
-import { createPortBridge, type BridgeEnd, type PortBridge } from './port-bridge.js'
-import { assertFree, type BoundEndpoint } from './ports.js'
+import { assertFree, type Address, type BoundEndpoint } from './ports.js'
+import { openNetwork, openNetworkOfCommand, type ProgramNetwork } from './program-network.js'
 import { untilReady, type ReadyCheck } from './readiness.js'
 import type { DatabaseWatch } from './database-watch.js'
 import type { PartPaths } from './files/state-parts.js'
@@ -47,7 +47,7 @@ export interface ProgramOutput {
 
 /** Where and how the commands of programs run. */
 export interface ProgramPlace {
-  readonly launcher: Pick<Launcher, 'start' | 'sandbox'>
+  readonly launcher: Pick<Launcher, 'start' | 'sandbox' | 'openNamespaces'>
   /** Returns the verified folder of a bundle with a program's files. */
   readonly folderOf: (bundle: string) => Promise<string>
   readonly stateDirectory: string
@@ -60,6 +60,8 @@ export interface ProgramPlace {
   /** Absent in a rehearsal. */
   readonly databaseWatch?: DatabaseWatch | undefined
   readonly volumes?: FolderVolumes | undefined
+  /** Returns the loopback addresses at which a program reaches the other members. */
+  readonly memberAddresses?: (() => readonly Address[]) | undefined
   /** Receives the last lines of a program or migration that has failed. */
   readonly onFailed?: (output: Omit<ProgramOutput, 'at'>) => void
 }
@@ -97,22 +99,15 @@ const workerAdvice = 'If it is a worker, release it with --endpoint none. A serv
 export async function runProgram(job: ProgramJob): Promise<ReadyProgram> {
   const { program, copyOf } = job
   const endpoints = await job.endpoints()
-  if (copyOf === undefined) {
-    await assertFree(endpoints)
-    return awaitReady(job, await launch(job, program.run, { source: 'program' }), endpoints)
-  }
-  const words = rehearsalCommandOf(program)
+  if (copyOf === undefined) await assertFree(endpoints)
+  const words = copyOf === undefined ? program.run : rehearsalCommandOf(program)
   invariant(words !== undefined, 'a rehearsal skips a program that it may not start')
-  const bridge = await createPortBridge(endpoints)
-  let command: RunningCommand | undefined
+  const network = await openNetwork(job)
   try {
-    command = await launch(job, words, { source: 'program', bridge: bridge.program })
-    const ready = await awaitReady(job, command, endpoints, bridge)
-    void command.exited.then(() => bridge.close())
-    return ready
+    const command = await launch(job, words, { source: 'program', network, afterwards: network?.close })
+    return await awaitReady(job, command, endpoints, network)
   } catch (thrown) {
-    await command?.kill()
-    await bridge.close()
+    await network?.close()
     throw thrown
   }
 }
@@ -121,16 +116,16 @@ async function awaitReady(
   job: ProgramJob,
   command: RunningCommand,
   endpoints: readonly BoundEndpoint[],
-  bridge?: PortBridge
+  network: ProgramNetwork | undefined
 ): Promise<ReadyProgram> {
   const { program, signal } = job
   const { ready, checkMs, readyMs = readyMsDefault } = program
-  const port = bridge?.mainPort ?? endpoints.find(each => each.name === mainEndpoint)?.port
+  const port = network?.mainPort ?? endpoints.find(each => each.name === mainEndpoint)?.port
   const check: ReadyCheck = {
     ready,
     checkMs,
-    endpoints: endpoints.map(each => ({ ...each, socketPath: () => bridge?.socketOf(each.port) })),
-    launch: words => launch(job, words, { source: 'check', bridge: bridge?.check })
+    endpoints: endpoints.map(each => ({ ...each, connect: network?.connect })),
+    launch: words => launch(job, words, { source: 'check', network })
   }
   const over = new AbortController()
   const timer = setTimeout(() => over.abort('late'), readyMs)
@@ -229,15 +224,31 @@ async function untilSuccess(job: ProgramJob, command: RunningCommand): Promise<v
   )
 }
 
-/** Starts one of a program's commands. `file` is the value of `{file}`, and the command may write to its folder. */
+interface LaunchOptions extends Pick<Command, 'source' | 'afterwards'> {
+  /** The value of `{file}`. The command may write to its folder. */
+  readonly file?: string
+  /** The open network of the program. Without it, a program with a private network gets one for this command. */
+  readonly network?: ProgramNetwork | undefined
+}
+
+/** Starts one of a program's commands. */
 export async function launch(
   job: ProgramJob,
   words: readonly string[],
-  {
-    source,
-    bridge,
-    file
-  }: { readonly file?: string; readonly bridge?: BridgeEnd | undefined } & Pick<Command, 'source'>
+  options: LaunchOptions
+): Promise<RunningCommand> {
+  const own = options.network === undefined ? await openNetworkOfCommand(job) : undefined
+  if (own === undefined) return launchIn(job, words, options)
+  return launchIn(job, words, { ...options, network: own, afterwards: own.close }).catch(async (thrown: unknown) => {
+    await own.close()
+    throw thrown
+  })
+}
+
+async function launchIn(
+  job: ProgramJob,
+  words: readonly string[],
+  { source, network, file, afterwards }: LaunchOptions
 ): Promise<RunningCommand> {
   const { version, config, copyOf } = job
   const isRehearsal = copyOf !== undefined
@@ -247,12 +258,7 @@ export async function launch(
       'ConfigNeeded',
       `${missing} is not set for version ${version}: use \`instar service config --set\`.`
     )
-  const more = { write: [bridge?.folder, file && dirname(file)].filter(each => each !== undefined) }
-  const { cwd, data, folders, previous, reach } = await viewOfProgram(
-    job,
-    words === job.program.migrate || words === job.program.reverse,
-    more
-  )
+  const { cwd, data, folders, previous, reach } = await viewOfProgram(job, words, file && dirname(file))
   const bindings = Object.entries(job.values).filter(([name]) => name.startsWith('database.'))
   const databases = databaseValuesOf(job.program, isRehearsal ? {} : job.values)
   const { argv, env } = toCommandLine(words, {
@@ -266,8 +272,9 @@ export async function launch(
     file
   })
   return job.launcher.start({
-    argv: [...(bridge?.prefix ?? []), ...argv],
-    reach,
+    argv,
+    reach: { ...reach, namespaces: network?.namespaces },
+    afterwards,
     env,
     cwd,
     version,

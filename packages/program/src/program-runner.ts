@@ -29,6 +29,7 @@ import {
   type ReadyProgram
 } from './program-commands.js'
 import { ProgramGate } from './program-gate.js'
+import { assertNetworkPossible } from './program-network.js'
 import type { Watchdog } from './program-watchdog.js'
 import { checkReady, type Unready } from './readiness.js'
 
@@ -115,6 +116,8 @@ export class ProgramRunner {
   async prepare(plan: HostPlan, job: ProgramJob): Promise<void> {
     for (const bundle of programsOfPlan(plan).flatMap(bundlesOfProgram))
       this.#folders.set(bundle, await this.place.folderOf(bundle))
+    // The running program is not stopped for one that this machine cannot start.
+    if (job.copyOf === undefined && this.running?.job.version !== job.version) await assertNetworkPossible(job)
     const own = this.running?.check.endpoints.flatMap(({ port, binding }) => [port, binding?.port])
     if (own === undefined || job.copyOf !== undefined) return
     await assertFree((await job.endpoints()).filter(each => !own.includes(each.port)))

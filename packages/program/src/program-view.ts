@@ -1,10 +1,13 @@
 import { realpath } from 'node:fs/promises'
 import { lstatSync } from 'node:fs'
+import { constants } from 'node:os'
 import { join } from 'node:path'
 import { invariant, releasePath, type ProcessPlan, type ProgramPlan } from '@instar/core'
 import { dataFolderOf, snapshotsName } from './files/binding.js'
 import type { FolderVolumes, VolumeMount } from './files/folder-volumes.js'
-import type { Launcher, Reach } from '@instar/sandbox'
+import type { ImageRoot, Launcher, Reach } from '@instar/sandbox'
+import { rootNameOf } from './files/roots.js'
+import { userOf } from './image-user.js'
 
 const previousPath = '/instar/previous'
 
@@ -30,10 +33,11 @@ interface ProgramView {
 /**
  * Returns the folders of one command. A rehearsal sees its copy at the path of the real data.
  *
- * @param more what the command needs besides its release and its data
+ * @param work a further folder in which the command may write
  */
-export async function viewOfProgram(place: Place, isMigration: boolean, more: Reach): Promise<ProgramView> {
+export async function viewOfProgram(place: Place, words: readonly string[], work?: string): Promise<ProgramView> {
   const { launcher, program, folderOf, stateDirectory, copyOf } = place
+  const isMigration = words === program.migrate || words === program.reverse
   const release = await folderOf(place.process.bundle)
   const previous = isMigration && program.previous !== undefined ? await folderOf(program.previous) : undefined
   const data = dataFolderOf(copyOf ?? stateDirectory)
@@ -42,9 +46,11 @@ export async function viewOfProgram(place: Place, isMigration: boolean, more: Re
     invariant(copyOf === undefined, 'a program is rehearsed only in a sandbox')
     return { cwd: release, data, folders, previous, reach: {} }
   }
-  const read = [{ from: await realpath(release), to: releasePath }, ...(more.read ?? [])]
+  const root = rootNameOf(program, place.process)
+  const read = root === undefined ? [{ from: await realpath(release), to: releasePath }] : []
   if (previous !== undefined) read.push({ from: await realpath(previous), to: previousPath })
-  const write = [{ from: dataFolderOf(stateDirectory), to: data }, ...(more.write ?? [])]
+  const write = [{ from: dataFolderOf(stateDirectory), to: data }]
+  if (work !== undefined) write.push({ from: work, to: work })
   for (const { path, copy } of folders) {
     // A kept folder has no copy, so a rehearsal may only read it.
     const mounts = copyOf !== undefined && copy === undefined ? read : write
@@ -53,6 +59,39 @@ export async function viewOfProgram(place: Place, isMigration: boolean, more: Re
   const snapshots = [data, ...folders.map(each => each.path)]
     .map(folder => join(folder, snapshotsName))
     .filter(path => lstatSync(path, { throwIfNoEntry: false })?.isDirectory())
-  const reach = { ...more, read, write, hide: [...snapshots, ...(more.hide ?? [])], isRehearsal: copyOf !== undefined }
-  return { cwd: releasePath, data, folders, previous: previous && previousPath, reach }
+  const reach = { read, write, hide: snapshots, isRehearsal: copyOf !== undefined }
+  const view = { cwd: releasePath, data, folders, previous: previous && previousPath, reach }
+  if (root === undefined) return view
+  return inImage(
+    view,
+    { ...place.process, words, work },
+    { name: root, ...userOf(place.process, await realpath(release)) }
+  )
+}
+
+/** Moves the folders of a view to their paths in an image. The image gets only the volumes that it mounts, or that the command names. */
+function inImage(
+  view: ProgramView,
+  { image, env, words, work }: ProcessPlan & { readonly words: readonly string[]; readonly work: string | undefined },
+  root: Pick<ImageRoot, 'name' | 'uid' | 'gid'>
+): ProgramView {
+  const { cwd = '/', stopSignal = '', mounts: declared = {} } = image ?? {}
+  const volumes = [{ name: 'data', path: view.data, copy: undefined }, ...view.folders]
+  const pathOf = (volume: string): string =>
+    Object.keys(declared).find(to => declared[to]?.volume === volume) ?? `/instar/volumes/${volume}`
+  const named = volumes.filter(({ name }) => JSON.stringify([words, env]).includes(`{${name}}`))
+  const wanted = { ...Object.fromEntries(named.map(({ name }) => [pathOf(name), { volume: name }])), ...declared }
+  const mounts: Array<ImageRoot['mounts'][number]> = Object.entries<(typeof declared)[string]>(wanted).map(
+    ([to, { volume, readOnly }]) => {
+      const from = volumes.find(each => each.name === volume)?.path
+      return from === undefined ? { to } : { from, to, isReadOnly: readOnly === true }
+    }
+  )
+  for (const path of [view.previous, work]) if (path !== undefined) mounts.push({ from: path, to: path })
+  const signal = Object.hasOwn(constants.signals, stopSignal) ? (stopSignal as NodeJS.Signals) : 'SIGTERM'
+  return {
+    ...{ cwd, data: pathOf('data'), previous: view.previous },
+    folders: view.folders.map(each => ({ ...each, path: pathOf(each.name) })),
+    reach: { ...view.reach, image: { ...root, mounts, stopSignal: signal } }
+  }
 }

@@ -2,7 +2,7 @@
 
 import { addAbortListener, once } from 'node:events'
 import { get, type IncomingMessage } from 'node:http'
-import { connect } from 'node:net'
+import { connect, type Socket } from 'node:net'
 import { setTimeout as delay } from 'node:timers/promises'
 import {
   errorCodeOf,
@@ -14,11 +14,11 @@ import {
   type ProgramPlan
 } from '@instar/core'
 import { describeProcessExit, type RunningCommand } from '@instar/sandbox'
-import { loopback, type BoundEndpoint } from './ports.js'
+import { loopback, portInside, type BoundEndpoint } from './ports.js'
 
 interface Checked extends BoundEndpoint {
-  /** In a rehearsal, returns the Unix socket that leads to the port. */
-  readonly socketPath: () => string | undefined
+  /** Connects to the port if it lies in a private network. */
+  readonly connect?: ((endpoint: BoundEndpoint) => Promise<Socket>) | undefined
 }
 
 /** The `ready` check of one running program. */
@@ -105,18 +105,13 @@ export async function untilReady(check: ReadyCheck, signal: AbortSignal): Promis
 }
 
 async function checkPath(endpoint: Checked, path: string, signal: AbortSignal): Promise<Unready | undefined> {
-  const { host, port, socketPath } = endpoint
+  const { host, port } = endpoint.inside ?? endpoint
   const what = `GET ${path} on ${portWords(endpoint)}`
-  // `once` reports errors before the response. Later errors do not change its status.
-  const request = get({
-    host: loopbackOf[host] ?? host,
-    port,
-    socketPath: socketPath(),
-    path,
-    signal,
-    agent: false
-  }).on('error', () => undefined)
   try {
+    const socket = await connectTo(endpoint, signal)
+    const request = get({ host: loopbackOf[host] ?? host, port, path, signal, createConnection: () => socket })
+    // `once` reports errors before the response. Later errors do not change its status.
+    request.on('error', () => undefined)
     const [response] = (await once(request, 'response', { signal })) as [IncomingMessage]
     const { statusCode = 0 } = response.resume()
     request.setTimeout(readyCheckMs, () => request.destroy())
@@ -127,17 +122,38 @@ async function checkPath(endpoint: Checked, path: string, signal: AbortSignal): 
 }
 
 async function checkPort(endpoint: Checked, signal: AbortSignal): Promise<Unready | undefined> {
-  const { host, port, socketPath } = endpoint
-  const path = socketPath()
-  const socket = path === undefined ? connect(port, loopbackOf[host] ?? host) : connect(path)
   try {
-    await once(socket, 'connect', { signal })
+    const socket = await connectTo(endpoint, signal)
+    socket.destroy()
     return undefined
   } catch (thrown) {
     return silence(`${portWords(endpoint)} accepted no connection`, thrown)
-  } finally {
-    socket.destroy()
   }
+}
+
+async function connectTo(endpoint: Checked, signal: AbortSignal): Promise<Socket> {
+  const { host, port } = endpoint
+  const connecting = endpoint.connect?.(endpoint)
+  const socket =
+    connecting === undefined ? connect(port, loopbackOf[host] ?? host) : await unlessAborted(connecting, signal)
+  socket.on('error', () => undefined)
+  try {
+    if (socket.connecting) await once(socket, 'connect', { signal })
+    return socket
+  } catch (thrown) {
+    socket.destroy()
+    throw thrown
+  }
+}
+
+/** The port of a frozen program stops accepting connections once its queue is full. */
+function unlessAborted(connecting: Promise<Socket>, signal: AbortSignal): Promise<Socket> {
+  return new Promise((resolve, reject) => {
+    const aborting = addAbortListener(signal, () => reject(new Error('the check was aborted')))
+    void connecting
+      .then(socket => (signal.aborted ? socket.destroy() : resolve(socket)), reject)
+      .finally(() => aborting[Symbol.dispose]())
+  })
 }
 
 async function checkCommand(what: string, command: RunningCommand, signal: AbortSignal): Promise<Unready | undefined> {
@@ -150,7 +166,8 @@ async function checkCommand(what: string, command: RunningCommand, signal: Abort
     : { words: `${what} failed with ${describeProcessExit(exit)}`, isSilent: false }
 }
 
-function portWords({ name, port }: Checked): string {
+function portWords(endpoint: Checked): string {
+  const [name, port] = [endpoint.name, portInside(endpoint)]
   return name === mainEndpoint ? `port ${port}` : `port ${port} (${name})`
 }
 

@@ -11,7 +11,7 @@ it('names the setting that raises the time limit of a check, and obeys it', asyn
   const { port } = server.address() as AddressInfo
   const check: ReadyCheck = {
     ready: '/',
-    endpoints: [{ name: 'port', kind: 'http', host: '127.0.0.1', port, socketPath: () => undefined }],
+    endpoints: [{ name: 'port', kind: 'http', host: '127.0.0.1', port }],
     launch: () => Promise.reject(new Error('this check has no command'))
   }
   const { signal } = new AbortController()

@@ -1,10 +1,12 @@
 import { randomBytes } from 'node:crypto'
+import { mkdirSync, realpathSync } from 'node:fs'
 import { defined, InstarError, messageOf } from '@instar/core'
 import type { Logger } from 'pino'
 import { HostOutput } from './host-output.js'
 import { Cgroups } from './cgroups.js'
 import { CommandRecord } from './command-record.js'
 import type { ProgramLimits } from './limits.js'
+import { Namespaces, type NamespacesInit } from './namespaces.js'
 import { findPrivileges, type Privileges } from './privileges.js'
 import { findProcess } from './process-table.js'
 import { idVariable, ProcessTree } from './process-tree.js'
@@ -31,6 +33,7 @@ export interface LauncherInit {
   readonly log: Logger
   readonly limits?: ProgramLimits
   readonly sandbox?: Sandbox | undefined
+  readonly whyNoSandbox?: string | undefined
 }
 
 export interface Command extends Omit<ServiceCommand, 'stdio'> {
@@ -39,6 +42,8 @@ export interface Command extends Omit<ServiceCommand, 'stdio'> {
   readonly source: 'program' | 'migration' | 'rehearsal' | 'check'
   /** Removes secrets from the output. */
   readonly redact?: (text: string) => string
+  /** Runs when all processes have ended, before the exit is reported. It must not reject. */
+  readonly afterwards?: (() => Promise<void>) | undefined
 }
 
 /** The shortest grace period between SIGTERM and SIGKILL for processes left over from a peer crash. */
@@ -49,14 +54,18 @@ const linesPerSecondMax = 500
 /** Starts programs and migrations without a shell, each in its own process group and within the operator's limits. */
 export class Launcher {
   readonly sandbox: Sandbox | undefined
+  readonly #whyNoSandbox: string
+  readonly #directory: string
   readonly #log: Logger
   readonly #limits: ProgramLimits
   readonly #record: CommandRecord
   readonly #running = new Map<string, RunningCommand>()
   #found: (Privileges & { readonly cgroups: Cgroups }) | undefined
 
-  constructor({ directory, log, limits = {}, sandbox }: LauncherInit) {
+  constructor({ directory, log, limits = {}, sandbox, whyNoSandbox = 'it is switched off' }: LauncherInit) {
+    this.#whyNoSandbox = whyNoSandbox
     this.sandbox = sandbox
+    this.#directory = directory
     this.#log = log
     this.#limits = limits
     this.#record = new CommandRecord(directory)
@@ -80,6 +89,13 @@ export class Launcher {
       const what = `The command ${command.argv[0] ?? ''} of version ${command.version} could not be started: ${messageOf(cause)}.`
       throw new InstarError('ProcessNotStarted', command.redact?.(what) ?? what, { cause })
     }
+  }
+
+  /** Creates namespaces for several commands. The caller must close them. @throws with advice for the operator */
+  async openNamespaces(init: Omit<NamespacesInit, 'bubblewrap' | 'folder'>): Promise<Namespaces> {
+    if (this.sandbox === undefined) throw new Error(`this peer has no sandbox, because ${this.#whyNoSandbox}`)
+    mkdirSync(this.#directory, { recursive: true, mode: 0o700 })
+    return Namespaces.open({ ...init, bubblewrap: this.sandbox.bubblewrap, folder: realpathSync(this.#directory) })
   }
 
   /** Stops processes left over from a crash of this peer, and waits for them to exit. Call it before the first `start`. */
@@ -122,7 +138,11 @@ export class Launcher {
     return (this.#found ??= { ...findPrivileges(this.sandbox !== undefined), cgroups: new Cgroups(this.#limits) })
   }
 
-  #follow(id: string, started: ServiceProcess, { version, source, redact, stopMs }: Command): RunningCommand {
+  #follow(
+    id: string,
+    started: ServiceProcess,
+    { version, source, redact, stopMs, afterwards }: Command
+  ): RunningCommand {
     const { cgroups } = this.#machine
     const { pid = 0 } = started.child
     const root = { id, pid, startTicks: this.#tolerate('read the start time', () => findProcess(pid)?.startTicks) }
@@ -136,7 +156,7 @@ export class Launcher {
       this.#cleanUp(id)
       return isOutOfMemory ? `it ran out of memory (the limit is ${this.#limits.memoryMiB ?? 0} MiB)` : undefined
     }
-    const running = new RunningCommand({ started, pid, tree, output, onGone, log })
+    const running = new RunningCommand({ started, pid, tree, output, onGone, afterwards, log })
     this.#running.set(id, running)
     return running
   }

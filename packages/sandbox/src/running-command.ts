@@ -15,6 +15,8 @@ interface RunningCommandInit {
   readonly log: Logger
   /** Runs when all processes have exited. Returns the cause of the exit if the exit code cannot show it, for example lack of memory. */
   readonly onGone: () => string | undefined
+  /** Runs after that, and delays `exited`. */
+  readonly afterwards?: (() => Promise<void>) | undefined
 }
 
 /** How long to wait for remaining output after the exit. An untracked child process could keep the pipes open forever. */
@@ -42,11 +44,14 @@ export class RunningCommand {
     this.exited = this.#follow(init)
   }
 
-  /** Sends SIGTERM to all processes, and SIGKILL to those that still run after `graceMs`. Resolves like `exited`. */
+  /**
+   * Sends SIGTERM to all processes, and SIGKILL to those that still run after `graceMs`. In an image, the command first gets its stop signal,
+   * and can end its children itself. Resolves like `exited`.
+   */
   async stop(graceMs: number): Promise<ProcessExit> {
     if (this.#phase === 'running') {
       this.#phase = 'stopping'
-      this.#signal('SIGTERM')
+      this.#askToEnd()
       // A stopped process handles SIGTERM only after it continues. It can then still save its data.
       this.#signal('SIGCONT')
     }
@@ -88,6 +93,16 @@ export class RunningCommand {
     if (this.#phase !== 'gone') this.#signal('SIGCONT')
   }
 
+  #askToEnd(): void {
+    const { stopSignal } = this.#started
+    try {
+      if (stopSignal === undefined) this.#signal('SIGTERM')
+      else process.kill(this.#started.pid(), stopSignal)
+    } catch {
+      // The command has just ended.
+    }
+  }
+
   #signal(signal: NodeJS.Signals): void {
     try {
       // Bubblewrap must stay, to report how the command has ended.
@@ -98,18 +113,21 @@ export class RunningCommand {
     }
   }
 
-  async #follow({ started, tree, output, onGone }: RunningCommandInit): Promise<ProcessExit> {
+  async #follow({ started, tree, output, onGone, afterwards }: RunningCommandInit): Promise<ProcessExit> {
     const { child } = started
     const begun = performance.now()
     const closed = new Promise(resolve => child.once('close', resolve))
     const ending = await started.ended
     const uptimeMs = performance.now() - begun
+    // A shell at the top of an image ends without passing the signal on.
+    if (this.#phase === 'stopping' && started.stopSignal !== undefined) this.#signal('SIGTERM')
     await tree.gone(() => this.#phase !== 'stopping')
     await started.kill()
     this.#phase = 'gone'
     await Promise.race([closed, delay(lastOutputMs, undefined, { ref: false })])
     child.stdout?.destroy()
     child.stderr?.destroy()
+    await afterwards?.()
     const exit = {
       ...ending,
       lastStderr: output.lastStderr(),

@@ -14,6 +14,8 @@ export type Mount = string | { readonly from: string; readonly to: string }
 export interface View {
   readonly read: readonly Mount[]
   readonly write: readonly Mount[]
+  /** Mounts whose sources only bubblewrap can open, because they lie in its namespaces. */
+  readonly shared: readonly Bind[]
   /** Empty, writable folders that end with the sandbox. */
   readonly temporary: readonly string[]
   /** Paths that stay out of sight, even below a mounted folder. */
@@ -85,7 +87,8 @@ export function toMountOptions(view: View, handOver: (descriptor: number) => num
   const steps = [
     ...view.temporary.map(to => ({ to, words: ['--perms', '1777', '--tmpfs'] })),
     ...covers.map(({ to, isFolder }) => ({ to, words: isFolder ? ['--tmpfs'] : ['--ro-bind', '/dev/null'] })),
-    ...binds.map(({ from, to, option }) => ({ to, words: [`${option}-fd`, `${handOver(openWithoutLinks(from))}`] }))
+    ...binds.map(({ from, to, option }) => ({ to, words: [`${option}-fd`, `${handOver(openWithoutLinks(from))}`] })),
+    ...view.shared.map(({ from, to, option }) => ({ to, words: [option, from] }))
   ]
   return [
     // Root may write the kernel's settings even without capabilities.

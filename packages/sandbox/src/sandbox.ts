@@ -2,16 +2,19 @@
 // gets its own files (sandbox-view.ts) and its own process table (service-process.ts).
 
 import { spawn } from 'node:child_process'
-import { closeSync, existsSync, statSync } from 'node:fs'
+import { closeSync, existsSync, realpathSync, statSync } from 'node:fs'
 import { mkdir, writeFile } from 'node:fs/promises'
 import type { Socket } from 'node:net'
 import { userInfo } from 'node:os'
-import { delimiter, isAbsolute, join, resolve } from 'node:path'
+import { isAbsolute, resolve } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { InstarError, messageOf } from '@instar/core'
 import { isInside, onDisk, type DataPaths } from '@instar/disk'
 import { hideDescriptors } from '@instar/simulator-runtime/confinement'
 import * as z from 'zod'
+import { findExecutable } from './executables.js'
+import { hintForImage, oneUserFilter, rootPath, toImageOptions, type ImageRoot } from './image-root.js'
+import { networkFiles, type Namespaces } from './namespaces.js'
 import { readProc } from './process-table.js'
 import { idVariable } from './process-tree.js'
 import { hintFor } from './sandbox-hint.js'
@@ -40,6 +43,10 @@ export interface Reach extends Partial<Pick<View, 'read' | 'write' | 'temporary'
   readonly isRehearsal?: boolean
   /** Default: true, except in a rehearsal. */
   readonly hasNetwork?: boolean
+  /** Replaces the machine's network. */
+  readonly namespaces?: Namespaces | undefined
+  /** One of the roots of `namespaces`. The command then sees only that root and its mounts. */
+  readonly image?: ImageRoot | undefined
 }
 
 /** A command that runs code of the authors. */
@@ -62,6 +69,8 @@ export interface Sandbox extends Pick<View, 'hide' | 'hostile'> {
   readonly bubblewrap: readonly string[]
   readonly read: readonly string[]
   readonly write: readonly string[]
+  /** The paths among `read` and `write` that the operator has named. */
+  readonly granted: readonly string[]
   readonly home: string
 }
 
@@ -90,6 +99,7 @@ export async function findSandbox(
     bubblewrap: findBubblewrap(),
     read: [...systemPaths(), ...installed, ...read],
     write,
+    granted: [...read, ...write],
     home: peer.home,
     hide: [
       ...[peer.root, ...homesOfUser(), ...keys, ...(setting.hide ?? [])],
@@ -115,31 +125,68 @@ export async function findSandbox(
 export function startService(command: ServiceCommand, sandbox: Sandbox | undefined): ServiceProcess {
   if (sandbox === undefined) return followPlain(spawnDetached(command, command.stdio))
   const { argv, env, reach = {}, stopMs = 0 } = command
+  const { namespaces, image } = reach
   const view = viewOf(sandbox, reach)
   const [argsAt, infoAt, statusAt] = [command.stdio.length, command.stdio.length + 1, command.stdio.length + 2]
+  const inner = enterImage(command, sandbox, view, statusAt + 1)
   const opened: number[] = []
-  const keeper = startKeeper(stopMs)
+  const keeper = startKeeper(stopMs, image?.stopSignal)
   const info = keeper.stdio[3] as Socket
   try {
-    const options = [
-      ...toMountOptions(view, descriptor => statusAt + opened.push(descriptor)),
+    const options = toArgs([
+      ...toMountOptions(view, descriptor => statusAt + inner.inputs.length + opened.push(descriptor)),
       ...processOptions(command, sandbox),
       ...['--info-fd', `${infoAt}`, '--json-status-fd', `${statusAt}`]
-    ]
-    if (options.some(each => each.includes('\0'))) throw new Error('its environment contains a null character')
+    ])
     // The environment goes through a pipe. A command line would show its secrets, and `LD_PRELOAD` would act on bubblewrap itself.
-    const words = [...sandbox.bubblewrap, '--args', `${argsAt}`, '--', ...argv]
+    const bubblewrap = [...(namespaces?.prefix ?? []), ...sandbox.bubblewrap]
+    const words = [...bubblewrap, '--args', `${argsAt}`, '--', ...inner.words, ...argv]
     const outer = { argv: words, cwd: '/', env: { [idVariable]: env[idVariable] } }
-    const child = spawnDetached(outer, [...command.stdio, 'pipe', info, 'pipe', ...opened])
-    const args = child.stdio[argsAt] as Socket
-    // The write fails only if bubblewrap has ended, which its exit reports.
-    args.on('error', () => undefined).end(`${options.join('\0')}\0`, () => args.destroy())
-    return { ...followSandbox(child, keeper, child.stdio[statusAt] as Socket), hintFor: each => hintFor(each, view) }
+    const pipes = inner.inputs.map(() => 'pipe' as const)
+    const child = spawnDetached(outer, [...command.stdio, 'pipe', info, 'pipe', ...pipes, ...opened])
+    fill(child.stdio[argsAt] as Socket, options)
+    for (const [i, bytes] of inner.inputs.entries()) fill(child.stdio[statusAt + 1 + i] as Socket, bytes)
+    const started: ServiceProcess = {
+      ...followSandbox(child, keeper, child.stdio[statusAt] as Socket, image?.stopSignal),
+      hintFor: output => (image === undefined ? hintFor(output, view) : hintForImage(output, image))
+    }
+    namespaces?.add(started)
+    return started
   } finally {
     // If bubblewrap has not started, this also ends the keeper.
     info.destroy()
     for (const descriptor of opened) closeSync(descriptor)
   }
+}
+
+/** Returns the words that start the second bubblewrap of an image, and what it reads from the pipes with the numbers from `at` on. */
+function enterImage({ cwd = '/', env, reach = {} }: ServiceCommand, sandbox: Sandbox, view: View, at: number) {
+  const { namespaces, image } = reach
+  if (namespaces === undefined || image === undefined) return { words: [], inputs: [] }
+  const shown = [...view.read, ...view.write].map(placeOf)
+  const paths = sandbox.granted.filter(path => shown.includes(path)).map(path => ({ from: path, to: path }))
+  const files = networkFiles.map(name => ({ from: `/instar/${name}`, to: `/etc/${name}` }))
+  // A file that the authors have mounted replaces the peer's file.
+  const mounts = [...files, ...paths, ...image.mounts]
+  const options = toImageOptions({ ...image, mounts }, namespaces.fromOutside(namespaces.pathOfRoot(image.name)), cwd)
+  return {
+    words: [bubblewrapOf(sandbox), '--args', `${at}`, '--seccomp', `${at + 1}`, '--'],
+    inputs: [toArgs([...options, ...toEnvironmentOptions(env)]), oneUserFilter()]
+  }
+}
+
+function toArgs(options: readonly string[]): Buffer {
+  if (options.some(each => each.includes('\0'))) throw new Error('its environment contains a null character')
+  return Buffer.from(`${options.join('\0')}\0`)
+}
+
+function fill(pipe: Socket, bytes: Buffer): void {
+  // The write fails only if bubblewrap has ended, which its exit reports.
+  pipe.on('error', () => undefined).end(bytes, () => pipe.destroy())
+}
+
+function bubblewrapOf({ bubblewrap }: Sandbox): string {
+  return realpathSync(bubblewrap.at(-1) ?? '')
 }
 
 function spawnDetached(
@@ -150,7 +197,9 @@ function spawnDetached(
   return assertSpawned(spawn(file, args, { cwd, env, stdio, detached: true, serialization: 'advanced' }))
 }
 
-function viewOf(sandbox: Sandbox, { read = [], write = [], temporary = [], hide = [], isRehearsal }: Reach): View {
+function viewOf(sandbox: Sandbox, reach: Reach): View {
+  const { write = [], temporary = [], hide = [], isRehearsal } = reach
+  const read = [...(reach.read ?? []), ...(reach.image === undefined ? [] : [bubblewrapOf(sandbox)])]
   const { home, hostile } = sandbox
   const present = (list: readonly string[]): string[] => list.filter(path => existsSync(path))
   const view = {
@@ -159,6 +208,7 @@ function viewOf(sandbox: Sandbox, { read = [], write = [], temporary = [], hide 
     write: write.map(each => (typeof each === 'string' ? { from: each, to: each } : each)),
     temporary: ['/tmp', '/var/tmp', ...temporary],
     hide: [...sandbox.hide, ...hide],
+    shared: sharedOf(reach),
     hostile
   }
   if (isRehearsal === true) {
@@ -182,14 +232,32 @@ function viewOf(sandbox: Sandbox, { read = [], write = [], temporary = [], hide 
 const capabilitiesOfRoot = ['CHOWN', 'DAC_OVERRIDE', 'FOWNER', 'FSETID', 'KILL', 'SETGID', 'SETUID', 'NET_BIND_SERVICE']
 
 function processOptions({ cwd = '/', env, reach = {} }: ServiceCommand, { home }: Sandbox): string[] {
-  const { hasNetwork = reach.isRehearsal !== true } = reach
-  const variables: ServiceCommand['env'] = { ...env, HOME: home, TMPDIR: undefined }
-  return [
-    ...['--unshare-pid', '--unshare-ipc', ...(hasNetwork ? [] : ['--unshare-net']), '--chdir', cwd],
-    ...['--cap-drop', 'ALL'],
-    ...(process.getuid?.() === 0 ? capabilitiesOfRoot.flatMap(name => ['--cap-add', `CAP_${name}`]) : []),
-    ...Object.entries(variables).flatMap(([name, value]) => (value === undefined ? [] : ['--setenv', name, value]))
-  ]
+  const { namespaces, image, hasNetwork = reach.isRehearsal !== true || namespaces !== undefined } = reach
+  const common = ['--unshare-pid', '--unshare-ipc', ...(hasNetwork ? [] : ['--unshare-net']), '--cap-drop', 'ALL']
+  const asUser = (uid = 0, gid = 0): string[] => ['--unshare-user', '--uid', `${uid}`, '--gid', `${gid}`]
+  // With the id 0, the second bubblewrap would need a capability.
+  if (image !== undefined) return [...common, ...asUser(1, 1), '--chdir', '/']
+  const options = [...common, '--chdir', cwd, ...toEnvironmentOptions({ ...env, HOME: home, TMPDIR: undefined })]
+  if (process.getuid?.() === 0) return [...options, ...capabilitiesOfRoot.flatMap(name => ['--cap-add', `CAP_${name}`])]
+  return namespaces === undefined ? options : [...options, ...asUser(process.getuid?.(), process.getgid?.())]
+}
+
+function toEnvironmentOptions(env: ServiceCommand['env']): string[] {
+  return Object.entries(env).flatMap(([name, value]) => (value === undefined ? [] : ['--setenv', name, value]))
+}
+
+/** Lists the mounts that come from the namespaces of a command. */
+function sharedOf({ namespaces, image }: Reach): View['shared'] {
+  if (namespaces === undefined) return []
+  if (image !== undefined)
+    return [
+      { from: namespaces.pathOfRoot(image.name), to: rootPath, option: '--bind' },
+      ...networkFiles.map(
+        name => ({ from: namespaces.pathOfFile(name), to: `/instar/${name}`, option: '--ro-bind' }) as const
+      )
+    ]
+  if (!existsSync('/etc/hosts')) return []
+  return [{ from: namespaces.pathOfFile('hosts'), to: realpathSync('/etc/hosts'), option: '--ro-bind' }]
 }
 
 function homesOfUser(): string[] {
@@ -205,9 +273,7 @@ function homesOfUser(): string[] {
 
 /** Returns no words if bubblewrap is not installed. */
 function findBubblewrap(): string[] {
-  const folders = (process.env['PATH'] ?? '/usr/bin').split(delimiter).filter(each => isAbsolute(each))
-  const find = (name: string) => folders.map(folder => join(folder, name)).find(path => existsSync(path))
-  const [bwrap, setpriv] = [find('bwrap'), find('setpriv')]
+  const [bwrap, setpriv] = [findExecutable('bwrap'), findExecutable('setpriv')]
   if (bwrap === undefined) return []
   // Bubblewrap refuses to run with a capability. The systemd unit gives one to a peer that has a port below 1024.
   const hasCapability = /^CapAmb:\s+0*[1-9a-f]/m.test(readProc('self/status'))

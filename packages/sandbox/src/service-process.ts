@@ -3,6 +3,8 @@
 //   peer ─┬─ bubblewrap ── process 1 of the sandbox ── the command ── …
 //         └─ keeper
 //
+// With an image, a second bubblewrap stands before the command (image-root.ts).
+//
 // The kernel ends all processes of a sandbox together with its process 1. The peer kills that process when the command is over. If the peer
 // dies first, the keeper does it. Both are outside the sandbox, so the service cannot prevent this.
 
@@ -11,8 +13,9 @@ import { constants } from 'node:os'
 import type { Readable } from 'node:stream'
 import { setTimeout as delay } from 'node:timers/promises'
 import { hideDescriptors } from '@instar/simulator-runtime/confinement'
+import { systemPath } from './executables.js'
 import type { ProcessExit } from './process-exit.js'
-import { childrenOf, findProcess, type ProcessEntry } from './process-table.js'
+import { childrenOf, findProcess, readProc, type ProcessEntry } from './process-table.js'
 
 type Ending = Pick<ProcessExit, 'code' | 'signal'>
 
@@ -22,8 +25,12 @@ export interface ServiceProcess {
   readonly child: ChildProcess
   /** The process id of bubblewrap, if there is a sandbox. */
   readonly wrapper?: number | undefined
+  /** If this is set, only the command itself gets a signal to end, and its children do not. */
+  readonly stopSignal?: NodeJS.Signals | undefined
   /** Resolves when the command itself has ended. */
   readonly ended: Promise<Ending>
+  /** Resolves when `kill` has left no process. */
+  readonly emptied?: Promise<void>
   /** Returns the command's process id as the peer sees it. It is reliable once the command has sent a message. */
   pid(): number
   /** Kills the command and the rest of its sandbox, and waits until the sandbox is empty. Never rejects. */
@@ -43,11 +50,17 @@ export function followPlain(child: ChildProcess): ServiceProcess {
   }
 }
 
-/** Follows a sandbox. @param status receives the reports of bubblewrap's `--json-status-fd` */
+/**
+ * Follows a sandbox.
+ *
+ * @param status receives the reports of bubblewrap's `--json-status-fd`
+ * @param stopSignal is set for an image
+ */
 export function followSandbox(
   child: ChildProcess,
   keeper: ChildProcess,
-  status: Readable
+  status: Readable,
+  stopSignal?: NodeJS.Signals
 ): Omit<ServiceProcess, 'hintFor'> {
   let first: Pick<ProcessEntry, 'pid'> & Partial<ProcessEntry> = { pid: 0 }
   const reported = new Promise(resolve => {
@@ -65,17 +78,30 @@ export function followSandbox(
       const found = findProcess(first.pid)
       return found !== undefined && found.startTicks === (first.startTicks ?? found.startTicks)
     }) ?? true
-  const command = (): number | undefined => tolerate(() => childrenOf(first.pid)[0])
+  // The sandbox numbers its processes from 1 on.
+  const isCommand = (pid: number): boolean =>
+    Number(/^NSpid:.*\t(\d+)$/m.exec(readProc(`${pid}/status`))?.[1]) === (stopSignal === undefined ? 2 : 3)
+  const command = (): number | undefined =>
+    tolerate(() =>
+      childrenOf(first.pid)
+        .flatMap(pid => [pid, ...childrenOf(pid)])
+        .find(isCommand)
+    )
+  let onEmptied = (): void => undefined
   return {
     child,
     wrapper: child.pid,
+    stopSignal,
+    emptied: new Promise(resolve => (onEmptied = resolve)),
     pid: () => command() ?? child.pid ?? 0,
-    ended: endingOf(child).then(async ending => {
-      // A service manager may signal all processes. Bubblewrap then ends at once, while the command still answers calls or saves its data.
-      const pid = ending.signal === 'SIGTERM' || ending.signal === 'SIGINT' ? command() : undefined
-      if (pid !== undefined) while (command() === pid) await delay(50)
-      return withSignal(ending)
-    }),
+    ended: endingOf(child)
+      .then(withSignal)
+      .then(async ending => {
+        // A service manager may signal all processes. Bubblewrap then ends at once, while the command still answers calls or saves its data.
+        const pid = ending.signal === 'SIGTERM' || ending.signal === 'SIGINT' ? command() : undefined
+        if (pid !== undefined) while (command() === pid) await delay(50)
+        return ending
+      }),
     async kill() {
       await reported
       for (let pollMs = 1; first.pid > 0 && isAlive(); pollMs = Math.min(pollMs + 1, 100)) {
@@ -86,6 +112,7 @@ export function followSandbox(
       child.kill('SIGCONT')
       keeper.stdin?.destroy()
       if (first.pid > 0) keeper.kill('SIGKILL')
+      onEmptied()
     }
   }
 }
@@ -102,19 +129,19 @@ read -r _
 inside() { [ "/proc/$1/ns/pid" -ef /proc/self/fd/4 ]; }
 tenths=$1
 inside "$first" && [ "$tenths" -gt 0 ] && cd /proc &&
-  for pid in [0-9]*; do inside "$pid" && kill -TERM "$pid" && kill -CONT "$pid"; done
+  for pid in [0-9]*; do inside "$pid" && kill -s "$2" "$pid" && kill -CONT "$pid"; done
 while [ "$tenths" -gt 0 ] && inside "$first" && [ -e "/proc/$first/exe" ]; do sleep 0.1; tenths=$((tenths - 1)); done
 [ -e /proc/self/fd/5/stat ] && kill -KILL "$first"`
 
 /**
- * Starts the keeper of a sandbox. It reads bubblewrap's `--info-fd` from its pipe 3. When its input closes, it sends SIGTERM to all processes
+ * Starts the keeper of a sandbox. It reads bubblewrap's `--info-fd` from its pipe 3. When its input closes, it sends `signal` to all processes
  * of the sandbox, and kills them after `stopMs`.
  */
-export function startKeeper(stopMs: number): ChildProcess {
+export function startKeeper(stopMs: number, signal: NodeJS.Signals = 'SIGTERM'): ChildProcess {
   return assertSpawned(
-    spawn('/bin/sh', ['-c', keeperScript, 'instar-keeper', `${Math.ceil(stopMs / 100)}`], {
+    spawn('/bin/sh', ['-c', keeperScript, 'instar-keeper', `${Math.ceil(stopMs / 100)}`, signal.slice(3)], {
       cwd: '/',
-      env: { PATH: `/usr/bin:/bin:${process.env['PATH'] ?? ''}` },
+      env: { PATH: systemPath() },
       detached: true,
       stdio: ['pipe', 'ignore', 'ignore', 'pipe', ...hideDescriptors(4)]
     })

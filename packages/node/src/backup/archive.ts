@@ -23,7 +23,7 @@ import { pipeline } from 'node:stream/promises'
 import { createGunzip, createGzip } from 'node:zlib'
 import { closing, InstarError, messageOf } from '@instar/core'
 import { replaceFile, toDiskError } from '@instar/disk'
-import { extendedAttributesOf, setExtendedAttributes } from '@instar/program'
+import { extendedAttributesOf, isWhiteout, makeWhiteout, setExtendedAttributes } from '@instar/program'
 import { extract, pack, type Header, type Pack } from 'tar-stream'
 import * as z from 'zod'
 
@@ -33,7 +33,7 @@ const recordName = 'comment'
 
 const entrySchema = z.strictObject({
   path: z.string(),
-  type: z.enum(['directory', 'file', 'link', 'symlink']),
+  type: z.enum(['directory', 'file', 'link', 'symlink', 'character-device']),
   target: z.string(),
   size: z.int(),
   mode: z.int(),
@@ -85,6 +85,7 @@ async function entryOf(path: string, source: Buffer, stats: Stats, firstName: st
   const { uid, gid, mtimeMs } = stats
   const plain = { path, target: '', size: 0, mode: stats.mode & 0o7777, uid, gid, mtimeMs, attributes: [] }
   if (stats.isSymbolicLink()) return { ...plain, type: 'symlink', target: await readlink(source, 'latin1') }
+  if (isWhiteout(stats)) return { ...plain, type: 'character-device' }
   if (firstName !== undefined) return { ...plain, type: 'link', target: firstName }
   const attributes = [...extendedAttributesOf(source)]
   return stats.isDirectory()
@@ -143,6 +144,7 @@ async function create(
   if (type === 'directory') await mkdir(at, 0o700)
   else if (type === 'symlink') await symlink(toBytes(target), at)
   else if (type === 'link') await link(inFolder(folder, target), at)
+  else if (type === 'character-device') await makeWhiteout(at)
   else await writeSparse(at, content)
   made.set(path, entry)
 }
@@ -165,7 +167,7 @@ async function setAttributes(
   { path, type, mode, uid, gid, mtimeMs, attributes }: Entry
 ): Promise<void> {
   const at = inFolder(folder, path)
-  if (type === 'link') return
+  if (type === 'link' || type === 'character-device') return
   if (process.geteuid?.() === 0) await lchown(at, uid, gid)
   if (type === 'symlink') return
   setExtendedAttributes(at, attributes)

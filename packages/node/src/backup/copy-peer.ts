@@ -21,7 +21,13 @@ import {
 import { dataPaths, onDisk, removeDirectory, type DataPaths } from '@instar/disk'
 import { copyDatabase } from '@instar/disk/level'
 import type { Driver } from '@instar/driver'
-import { type ProgramDriver, beginStateBackup, DirectoryCopy, type BackedUpFolder } from '@instar/program'
+import {
+  type FolderVolumes,
+  type ProgramDriver,
+  beginStateBackup,
+  DirectoryCopy,
+  type BackedUpFolder
+} from '@instar/program'
 import type { DataDirectory } from '@instar/network/store'
 import { wallMs } from '../clock.js'
 
@@ -58,6 +64,7 @@ export interface CopyPeerInit {
   readonly engine: { readonly state: Readonly<PeerState> }
   readonly driver: Pick<Driver, 'whileClosed'>
   readonly programs: Pick<ProgramDriver, 'backUpDatabases'>
+  readonly volumes: Pick<FolderVolumes, 'roots'>
 }
 
 /** Copies all that a restore needs. Calls wait only for the last changes. @throws InstarError BadInput, DiskFull, Stopped */
@@ -71,9 +78,10 @@ export async function copyPeer(init: CopyPeerInit, signal: AbortSignal): Promise
   const to = dataPaths(join(from.root, folder))
   const copy = async (): Promise<PeerCopy> => {
     const finishState = await beginStateBackup(from.state, to.state, signal)
-    const finishVolumes = await beginVolumes(program, from, to, signal)
+    const roots = init.volumes.roots()
+    const finishVolumes = await beginVolumes([...foldersOf(program, 'rolled back'), ...roots], from, to, signal)
     const { result: index, pauseMs } = await driver.whileClosed(async (): Promise<BackupIndex> => {
-      if (!isDeepStrictEqual(programOf(engine.state)?.volumes, program?.volumes))
+      if (!isDeepStrictEqual([programOf(engine.state)?.volumes, init.volumes.roots()], [program?.volumes, roots]))
         throw new InstarError('BadInput', 'A release has changed the volumes during the backup: try again.')
       const dataFolder = await finishState()
       const volumes = await finishVolumes()
@@ -119,9 +127,9 @@ function programOf({ log, lineage, running }: Readonly<PeerState>): Program | un
 }
 
 /** Does for the folder volumes what `beginStateBackup` does for the state. */
-async function beginVolumes(program: Program | undefined, from: DataPaths, to: DataPaths, signal: AbortSignal) {
+async function beginVolumes(names: readonly string[], from: DataPaths, to: DataPaths, signal: AbortSignal) {
   const begun = new Map<string, () => Promise<BackedUpFolder | undefined>>()
-  for (const name of foldersOf(program, 'rolled back'))
+  for (const name of names)
     begun.set(name, await beginStateBackup(join(from.volumes, name), join(to.volumes, name), signal))
   return async (): Promise<BackedUpFolder[]> => {
     const folders = []

@@ -24,9 +24,9 @@ type Shared = Pick<ProgramDriverInit, 'tables' | 'scratch' | 'dataProblem' | 'on
 
 /** Creates the driver of programs with its parts, and the `driver` through which the peer runs its service. */
 export function createDrivers(foundation: Foundation, { folderOf, ...shared }: Shared) {
-  const { config, serviceConfig, directory, log, events, input, sandbox, keys } = foundation
+  const { config, serviceConfig, directory, log, events, input, sandbox, whyNoSandbox, keys } = foundation
   const { paths } = directory
-  const launcher = new Launcher({ directory: paths.commands, log, limits: config.programLimits, sandbox })
+  const launcher = new Launcher({ directory: paths.commands, log, limits: config.programLimits, sandbox, whyNoSandbox })
   const watchdog = new Watchdog({
     silenceMs: config.timing.programSilenceMs,
     onChange: problem => {

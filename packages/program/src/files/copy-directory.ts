@@ -20,6 +20,7 @@ import { closing, errorCodeOf, InstarError } from '@instar/core'
 import { noLinks, syncPath } from '@instar/disk'
 import { copyAttributes, extendedAttributesOf, whyNotRestorable } from './attributes.js'
 import { isOfService } from './directories.js'
+import { isWhiteout, makeWhiteout } from './roots.js'
 
 export interface DirectoryCopyInit {
   readonly from: string
@@ -37,7 +38,7 @@ export interface DirectoryCopyInit {
   readonly rest?: (tookMs: number) => Promise<void>
 }
 
-/** Describes each copied path as it was before it was read. The first letter is its kind: directory, file, link or hard link. */
+/** Describes each copied path as it was before it was read. The first letter is its kind: directory, file, link, whiteout or hard link. */
 type Marks = Map<string, string>
 
 interface Entry {
@@ -111,7 +112,7 @@ export class DirectoryCopy {
       const isInPlace = this.marks.has(entry.path) && entry.stats.isFile() && entry.stats.size <= chunkBytes
       if (!(await this.#update(entry))) return
       if (!isInPlace) touched.add(dirname(entry.path))
-      if (!entry.stats.isSymbolicLink()) touched.add(entry.path)
+      if (entry.stats.isFile() || entry.stats.isDirectory()) touched.add(entry.path)
     }
     // Directories come before their contents, and large files pause between their chunks.
     const isAlone = ({ stats }: Entry): boolean => stats.isDirectory() || stats.size > chunkBytes
@@ -152,13 +153,13 @@ export class DirectoryCopy {
         if (flaw !== undefined) throw new InstarError('AccessDenied', `A rollback could not restore the data: ${flaw}.`)
         return { path, stats, mark: `d${mode} ${uid} ${gid} ${[...extendedAttributesOf(this.#source(path))].join()}` }
       }
-      if (!stats.isFile()) return undefined
+      if (!stats.isFile() && !isWhiteout(stats)) return undefined
       const isRecent = isLive === true && Math.abs(Date.now() - ctimeMs) < recentMs
       const inode = `${dev} ${ino} ${size} ${ctimeMs}`
       const first = firstNames.get(inode)
       // Larger inode numbers are rounded, so different files could seem to be one.
       if (first === undefined && stats.nlink > 1 && Number.isSafeInteger(ino)) firstNames.set(inode, path)
-      const mark = hasGoodTimes && !isRecent ? `f${inode}` : unsure
+      const mark = isWhiteout(stats) ? 'w' : hasGoodTimes && !isRecent ? `f${inode}` : unsure
       return { path, stats, mark: first === undefined ? mark : `h${first}` }
     }
     const scanFolder = async (parent: string): Promise<void> =>
@@ -193,14 +194,15 @@ export class DirectoryCopy {
       else if (stats.isSymbolicLink()) {
         await noLinks.remove(target)
         await noLinks.at(target, name => symlink(toBytes(mark.slice(1)), name))
-      } else if (isNew) await noLinks.at(target, name => mkdir(name, 0o700))
+      } else if (isWhiteout(stats)) await makeWhiteout(target)
+      else if (isNew) await noLinks.at(target, name => mkdir(name, 0o700))
     } catch (error) {
       this.#assertReplaced(error)
       await noLinks.remove(target)
       this.marks.delete(path)
       return false
     }
-    await copyAttributes(this.#source(path), stats, target)
+    if (!isWhiteout(stats)) await copyAttributes(this.#source(path), stats, target)
     this.marks.set(path, mark)
     if (isNew && stats.isFile()) this.size.bytes += stats.size
     return isWritten

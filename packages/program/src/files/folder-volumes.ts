@@ -6,7 +6,7 @@
 // repairs a crash between two folders.
 //
 // A release may keep or drop a volume that an earlier one rolled back. Its files are then *loose*: they belong to no state, so the peer
-// never deletes them.
+// never deletes them. The root of an image (roots.ts) is the exception: it stays with its last state, and ends with that state.
 
 import { randomBytes } from 'node:crypto'
 import { accessSync, constants, existsSync, realpathSync, statSync } from 'node:fs'
@@ -27,8 +27,9 @@ import {
   type Occupation
 } from './data-folder.js'
 import { directoryOf, findOccupant, isOfService, partsFileOf, setOccupant } from './directories.js'
+import { isRoot, rootNamesOf, writtenFilesIn, type WithImages } from './roots.js'
 
-type Declared = Pick<Program, 'volumes'> | undefined
+type Declared = (Pick<Program, 'volumes'> & WithImages) | undefined
 
 interface Paths extends Pick<DataPaths, 'root' | 'state' | 'volumes'> {
   /** Folders with signing keys. No volume may contain one, because the sandbox does not hide its copies. */
@@ -53,6 +54,7 @@ export class FolderVolumes {
   readonly #isCopy: boolean
   /** The volumes of the last command. They keep their folders until the program has stopped. */
   #inUse: readonly string[] = []
+  #leftBehind = new Map<string, string>()
 
   constructor(paths: Paths, config: () => ConfigValues, isCopy = false) {
     this.#paths = paths
@@ -79,6 +81,21 @@ export class FolderVolumes {
     }))
   }
 
+  /** Returns the directory of a volume. Its files are in the subfolder `data`, unless the operator has named a folder. */
+  directoryOf(name: string): string {
+    return this.#isCopy ? this.#copyOf(name) : this.#realOf(name)
+  }
+
+  /** Lists the roots that belong to a state. */
+  roots(): string[] {
+    return this.#names().filter(name => isRoot(name) && ownerOf(this.#realOf(name)) !== undefined)
+  }
+
+  /** One sentence for each earlier image whose root has files, as `tidy` has found them. */
+  get warnings(): string[] {
+    return [...this.#leftBehind].flatMap(([name, sentence]) => (this.#inUse.includes(name) ? [] : sentence))
+  }
+
   /** Lists the folders that the peer must be able to write, including those that the operator has only just named. */
   boundFolders(): string[] {
     return namesIn(this.#config()).flatMap(name => {
@@ -103,14 +120,14 @@ export class FolderVolumes {
 
   /** Whether `restore` would move files. */
   mustRestore(space: string): boolean {
-    return this.#names().some(name => hasSnapshot(this.#directoryOf(name), space))
+    return this.#names().some(name => hasSnapshot(this.directoryOf(name), space))
   }
 
   /** Gives each volume its snapshot of a state, if it has one. No command may run. */
   async restore({ space, keep }: Occupation, signal: AbortSignal): Promise<void> {
-    for (const name of this.#names().filter(each => hasSnapshot(this.#directoryOf(each), space))) {
+    for (const name of this.#names().filter(each => hasSnapshot(this.directoryOf(each), space))) {
       await this.#settle(name)
-      const directory = this.#directoryOf(name)
+      const directory = this.directoryOf(name)
       await occupy(directory, { space, keep: ownerOf(directory) === undefined ? undefined : keep }, signal)
     }
   }
@@ -121,14 +138,14 @@ export class FolderVolumes {
     { version, space }: { version: number; space: string },
     signal: AbortSignal
   ): Promise<void> {
-    for (const name of foldersOf(program)) await this.#settle(name)
-    this.#inUse = foldersOf(program)
+    for (const name of volumesOf(program)) await this.#settle(name)
+    this.#inUse = volumesOf(program)
     await this.restore({ space }, signal)
     for (const name of this.#names()) {
-      const directory = this.#directoryOf(name)
+      const directory = this.directoryOf(name)
       const from = ownerOf(directory)
-      if (from === space) continue
-      if (!foldersOf(program, 'rolled back').includes(name)) await loosen(directory, version)
+      if (from === space || (isRoot(name) && !this.#inUse.includes(name))) continue
+      if (!volumesOf(program, 'rolled back').includes(name)) await loosen(directory, version)
       else if (from === undefined) await setOccupant(directory, { phase: 'at', space })
       else {
         // This finishes an interrupted move, and deletes an interrupted snapshot.
@@ -141,7 +158,7 @@ export class FolderVolumes {
   /** Copies in advance what an upgrade to `program` keeps of the running state `space`. @throws InstarError DiskFull */
   async prepareSnapshots(program: Declared, space: string, signal: AbortSignal): Promise<void> {
     await this.#settleUnused([program])
-    for (const directory of foldersOf(program, 'rolled back').map(name => this.#directoryOf(name))) {
+    for (const directory of volumesOf(program, 'rolled back').map(name => this.directoryOf(name))) {
       await assertRoomForCopy(directory)
       if (ownerOf(directory) === undefined) await setOccupant(directory, { phase: 'at', space })
       await prepareSnapshot(directory, !this.#isCopy, signal)
@@ -150,7 +167,7 @@ export class FolderVolumes {
 
   /** Deletes the results of `prepareSnapshots`. */
   async discardSnapshots(): Promise<void> {
-    for (const name of this.#names()) await discardSnapshot(this.#directoryOf(name))
+    for (const name of this.#names()) await discardSnapshot(this.directoryOf(name))
   }
 
   /** Returns copies for a rehearsal of these programs, each on its own disk. The caller runs their rounds. @throws InstarError DiskFull */
@@ -158,7 +175,7 @@ export class FolderVolumes {
     await this.discardCopy()
     await this.#settleUnused(programs)
     const copies = []
-    for (const name of new Set(programs.flatMap(each => foldersOf(each, 'rolled back')))) {
+    for (const name of new Set(programs.flatMap(each => volumesOf(each, 'rolled back')))) {
       const [from, to] = [dataFolderOf(this.#realOf(name)), dataFolderOf(this.#copyOf(name))]
       await assertRoomForCopy(this.#realOf(name))
       await noLinks.makeFolder(to)
@@ -175,6 +192,7 @@ export class FolderVolumes {
   /** Deletes each snapshot, or sets it aside, if the host has done so with the data folder's snapshot of that state. */
   async tidy(): Promise<void> {
     const { state } = this.#paths
+    const ended = await this.#endRoots()
     for (const directory of this.#names().map(name => this.#realOf(name))) {
       const store = storeOf(directory)
       for (const space of noLinks.list(join(store, 'files'))) {
@@ -190,6 +208,28 @@ export class FolderVolumes {
         }
       }
     }
+    for (const directory of ended)
+      if (['files', 'aside'].every(name => noLinks.list(join(directory, name)).length === 0))
+        await noLinks.remove(directory)
+  }
+
+  /** Looks at the roots that are out of use. The files of one whose state is gone become a snapshot. Returns the directories of those. */
+  async #endRoots(): Promise<string[]> {
+    const [ended, leftBehind] = [new Array<string>(), new Map<string, string>()]
+    for (const name of this.#names().filter(each => isRoot(each) && !this.#inUse.includes(each))) {
+      const directory = this.#realOf(name)
+      const owner = ownerOf(directory)
+      if (owner !== undefined && mayHaveFiles(this.#paths.state, owner)) {
+        const sentence = await describeLeftBehind(dataFolderOf(directory))
+        if (sentence !== undefined) leftBehind.set(name, sentence)
+      } else if (noLinks.list(join(directory, 'occupant')).length > 0) {
+        // A root that has never had a state belongs to a version that is being rehearsed.
+        await occupy(directory, { space: 'none' }, new AbortController().signal)
+        ended.push(directory)
+      }
+    }
+    this.#leftBehind = leftBehind
+    return ended
   }
 
   /** Detaches all volumes from their states, because a backup replaces those states. */
@@ -198,7 +238,7 @@ export class FolderVolumes {
   }
 
   async #settleUnused(programs: readonly Declared[]): Promise<void> {
-    for (const name of programs.flatMap(each => foldersOf(each)))
+    for (const name of programs.flatMap(each => volumesOf(each)))
       if (!this.#inUse.includes(name)) await this.#settle(name)
   }
 
@@ -251,10 +291,6 @@ export class FolderVolumes {
     return existsSync(this.#paths.volumes) ? noLinks.list(this.#paths.volumes).filter(name => /^\w+$/.test(name)) : []
   }
 
-  #directoryOf(name: string): string {
-    return this.#isCopy ? this.#copyOf(name) : this.#realOf(name)
-  }
-
   #realOf(name: string): string {
     return join(this.#paths.volumes, name)
   }
@@ -262,6 +298,18 @@ export class FolderVolumes {
   #copyOf(name: string): string {
     return join(storeOf(this.#realOf(name)), `copy${scratchSuffix}`, name)
   }
+}
+
+function volumesOf(program: Declared, which?: 'rolled back'): string[] {
+  return [...foldersOf(program, which), ...rootNamesOf(program)]
+}
+
+async function describeLeftBehind(root: string): Promise<string | undefined> {
+  const files = await writtenFilesIn(root)
+  if (files.length === 0) return undefined
+  const size = sizeWords(files.reduce((sum, each) => sum + each.bytes, 0))
+  const some = files.slice(0, 3).map(each => JSON.stringify(each.path.slice(0, 200)))
+  return `An earlier image has written ${size} outside its volumes, such as ${some.join(', ')}. The running version does not see these files. They stay in ${root} as long as the old state does. If they are data, ask the authors for a volume there.`
 }
 
 function namesIn(values: ConfigValues): string[] {

@@ -67,7 +67,7 @@ export interface StatusReporterInit {
   readonly stateDirectory: string
   readonly databasesDirectory: string
   readonly serviceConfig: Pick<ConfigFile, 'values'>
-  readonly volumes: Pick<FolderVolumes, 'listSetAside'>
+  readonly volumes: Pick<FolderVolumes, 'listSetAside' | 'warnings'>
   readonly log: Logger
 }
 
@@ -105,6 +105,7 @@ export class StatusReporter {
     const warnings = [
       ...sandboxWarnings(init.whyNoSandbox),
       ...upgradeWarnings(engine.state, init.driver.lastServed()?.meta.traces),
+      ...init.volumes.warnings,
       ...sharedDatabaseWarnings(init.serviceConfig.values)
     ]
     const sources: StatusSources = {

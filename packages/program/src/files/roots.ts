@@ -1,0 +1,74 @@
+// A process with an image writes into a *root*: a hidden folder volume that lies over the image's files. Snapshots, rollbacks, rehearsals and
+// backups treat it like any volume. Its name depends on the image, so a new image starts with an empty root, and the old root stays with
+// the old state.
+
+import { execFile } from 'node:child_process'
+import { createHash, randomBytes } from 'node:crypto'
+import { lstatSync, type Stats } from 'node:fs'
+import { readdir, rename } from 'node:fs/promises'
+import { dirname, join } from 'node:path'
+import { promisify } from 'node:util'
+import type { ProcessPlan, ProgramPlan } from '@instar/core'
+import { noLinks } from '@instar/disk'
+
+/** The fields of a program or its plan that name images. */
+export type WithImages = Pick<ProgramPlan, 'name' | 'image'> & {
+  readonly processes?: Readonly<Record<string, Pick<ProcessPlan, 'image'>>> | undefined
+}
+
+/** Whether a volume is a root. The name of a declared volume begins with a letter. */
+export function isRoot(name: string): boolean {
+  return name.startsWith('_')
+}
+
+/** Returns the name of the root of a process, if it has an image. A process with the files of the main process shares its root. */
+export function rootNameOf(
+  program: WithImages,
+  { name, image }: Pick<ProcessPlan, 'name' | 'image'>
+): string | undefined {
+  if (image === undefined) return undefined
+  const owner = program.processes?.[name]?.image === undefined ? (program.name ?? 'main') : name
+  const id = createHash('sha256').update(`${owner} ${image.digest}`).digest('hex').slice(0, 12)
+  return `_${owner.replace(/\W/g, '_')}_${id}`
+}
+
+/** Lists the names of all roots of a program. */
+export function rootNamesOf(program: WithImages = {}): string[] {
+  const all = Object.entries({ ...program.processes, [program.name ?? 'main']: program })
+  return all.flatMap(([name, { image }]) => rootNameOf(program, { name, image }) ?? [])
+}
+
+/** Whether an entry is the mark with which a root hides a deleted file of its image. */
+export function isWhiteout(stats: Stats): boolean {
+  return stats.isCharacterDevice() && stats.rdev === 0
+}
+
+/** Creates such a mark, which needs no privileges. Node has no function for it. */
+export function makeWhiteout(path: Buffer): Promise<void> {
+  return noLinks.at(path, async entry => {
+    // The real name may not be valid in a command line.
+    const [cwd, name] = [dirname(entry.toString()), `.whiteout${randomBytes(8).toString('hex')}`]
+    await promisify(execFile)('mknod', [name, 'c', '0', '0'], { cwd }).catch((cause: unknown) => {
+      const code = String(cause).includes('No space left') ? 'ENOSPC' : 'EPERM'
+      throw Object.assign(new Error(String(cause), { cause }), { code, syscall: 'mknod', path: path.toString() })
+    })
+    await rename(join(cwd, name), entry)
+  })
+}
+
+/** Programs expect to lose these files. */
+const passing = /^(\/var)?\/(tmp|run|cache|log)$|\/(\.cache|__pycache__)$/
+const entriesMax = 10_000
+
+/** Lists the files with content that a program has written into a root, largest first. Of a very large root, it lists only a part. */
+export async function writtenFilesIn(root: string): Promise<Array<{ path: string; bytes: number }>> {
+  const files = []
+  const paths = ['']
+  for (const path of paths) {
+    const found = lstatSync(root + path, { throwIfNoEntry: false })
+    if (found?.isFile() === true && found.size > 0) files.push({ path, bytes: found.size })
+    if (found?.isDirectory() !== true || passing.test(path) || paths.length > entriesMax) continue
+    for (const name of await readdir(root + path).catch(() => [])) paths.push(`${path}/${name}`)
+  }
+  return files.sort((a, b) => b.bytes - a.bytes)
+}

@@ -1,0 +1,42 @@
+// An image runs as one user. Many start scripts begin as root, and then start themselves again as the user of their server, for example with
+// `gosu postgres "$0"`. Here they would stay root, and repeat that for ever. So such a script starts as that user.
+
+import { readFileSync, statSync } from 'node:fs'
+import { resolve } from 'node:path'
+import type { ProcessPlan } from '@instar/core'
+import { noLinks } from '@instar/disk'
+import { resolveInRoot } from '@instar/sandbox'
+
+const userSwitch = /\b(?:gosu|su-exec|setuidgid|reuid|userspec)[ =]+["']?([\w$-]+)/g
+/** The id for a script that takes its user from a variable. */
+const usualId = 1000
+const textBytesMax = 256 * 1024
+
+/** Returns the ids with which the commands of a process run. @param root the image's files, without links in its path */
+export function userOf({ image, run, env }: ProcessPlan, root: string): { uid: number; gid: number } {
+  const { uid = 0, gid = 0, cwd = '/' } = image ?? {}
+  if (uid !== 0) return { uid, gid }
+  const folders = (env?.['PATH'] ?? '/usr/local/bin:/usr/bin:/bin').split(':')
+  // A wrapper such as `tini --` can stand before the script.
+  const paths = run
+    .slice(0, 4)
+    .flatMap(word => (word.includes('/') ? [''] : folders).map(each => resolve(cwd, each, word)))
+  const scripts = paths.map(path => textAt(root, path)).filter(text => text.startsWith('#!'))
+  const names = scripts.flatMap(text =>
+    [...text.replace(/^[ \t]*#.*/gm, '').matchAll(userSwitch)].map(([, name]) => name)
+  )
+  if (names.length === 0) return { uid, gid }
+  const accounts = textAt(root, '/etc/passwd').matchAll(/^([^:\n]+):[^:\n]*:([1-9]\d{0,8}):(\d{1,9}):/gm)
+  const [, , user = usualId, group = usualId] = [...accounts].find(([, name]) => names.includes(name)) ?? []
+  return { uid: Number(user), gid: Number(group) }
+}
+
+function textAt(root: string, path: string): string {
+  try {
+    const file = root + resolveInRoot(root, path)
+    return noLinks.on(file, pinned => (statSync(pinned).size > textBytesMax ? '' : readFileSync(pinned, 'utf8')))
+  } catch {
+    // Most words of a command name no file.
+    return ''
+  }
+}

@@ -1,0 +1,13 @@
+import { existsSync } from 'node:fs'
+import { delimiter, isAbsolute, join } from 'node:path'
+
+/** Returns the peer's `PATH` behind the usual folders, for tools that every Linux has. */
+export function systemPath(): string {
+  return `/usr/bin:/bin:${process.env['PATH'] ?? ''}`
+}
+
+/** Returns the path of a tool, or undefined if it is not installed. */
+export function findExecutable(name: string, path = process.env['PATH'] ?? '/usr/bin'): string | undefined {
+  const folders = path.split(delimiter).filter(each => isAbsolute(each))
+  return folders.map(folder => join(folder, name)).find(each => existsSync(each))
+}

@@ -1,0 +1,233 @@
+// The commands of one program can share a network and the roots of their images. A small process, the *holder*, keeps the Linux namespaces
+// for that, and each command enters them with `nsenter` before its sandbox is made:
+//
+//   peer ─┬─ bubblewrap ── holder
+//         ├─ pasta (the way out, if there is one)
+//         └─ nsenter, which becomes the bubblewrap of a command ── …
+//
+// A socket stays in the network in which it was made. So the holder only makes sockets and hands them to the peer, which carries the data.
+// Each root is an overlay. The holder mounts it once, because two mounts that write to one folder would damage it.
+
+import { spawn, type ChildProcess } from 'node:child_process'
+import type { Socket as UdpSocket } from 'node:dgram'
+import { chmodSync, mkdirSync, writeFileSync } from 'node:fs'
+import type { Server, Socket } from 'node:net'
+import { join } from 'node:path'
+import { removeDirectory } from '@instar/disk'
+import { hideDescriptors } from '@instar/simulator-runtime/confinement'
+import { findExecutable, systemPath } from './executables.js'
+import { ownAddress, Pasta, type DirectPort } from './pasta.js'
+import { assertSpawned, type ServiceProcess } from './service-process.js'
+
+/** The files of an image, and the place for all changes to them. */
+export interface RootLayers {
+  /** The image's files, which stay unchanged. */
+  readonly image: string
+  /** A folder that no service can reach. The changes lie in its subfolder `data`. */
+  readonly directory: string
+}
+
+export interface NamespacesInit {
+  /** The words that start bubblewrap. */
+  readonly bubblewrap: readonly string[]
+  /** An existing folder without links, which no command needs. In the namespaces, a folder in memory covers it. */
+  readonly folder: string
+  /** The roots by their names. No other namespaces may have one of these directories. */
+  readonly roots: ReadonlyMap<string, RootLayers>
+  /** Whether the changes to the roots need not survive a power cut. */
+  readonly isVolatile: boolean
+  /** With this list, the network has a way out, and these ports lead in. */
+  readonly ports?: readonly DirectPort[] | undefined
+}
+
+/** The files in /etc that describe the network. */
+export const networkFiles = ['hosts', 'resolv.conf'] as const
+type NetworkFile = (typeof networkFiles)[number]
+
+interface Answer {
+  readonly id: number
+  readonly pid?: number
+  readonly error?: { readonly message: string; readonly code?: string }
+}
+
+const holderScript = `
+const net = require('node:net')
+const [folder, options, ...roots] = process.argv.slice(1)
+// A service manager may signal all processes, and the program still needs its network while it saves its data.
+process.on('SIGTERM', () => {}).on('SIGINT', () => {}).on('disconnect', () => process.exit())
+try { require('node:fs').writeFileSync('/proc/sys/net/ipv4/ip_unprivileged_port_start', '0') } catch {}
+for (const root of roots) {
+  const words = ['-n', '-t', 'overlay', '-o', options, 'overlay', 'root']
+  const { status, stderr, error } = require('node:child_process').spawnSync('mount', words, { cwd: folder + '/' + root })
+  if (status !== 0) { console.error('overlay: ' + (error?.message ?? stderr)); process.exit(1) }
+}
+process.on('message', ({ id, kind, ...place }) => {
+  const fail = ({ message, code }) => process.send({ id, error: { message, code } }, () => {})
+  const give = () => process.send({ id }, made, () => kind === 'connect' || made.close())
+  // A paused socket reads nothing that the peer would then miss.
+  const made = kind === 'connect' ? net.connect(place, give).pause()
+    : kind === 'listen' ? net.createServer(early => early.destroy()).listen(place, give)
+    : require('node:dgram').createSocket(net.isIPv6(place.host) ? 'udp6' : 'udp4').bind(place.port, place.host, give)
+  made.on('error', fail)
+})
+process.send({ id: 0, pid: process.pid })`
+
+/** The network and the roots that the commands of one program share. */
+export class Namespaces {
+  readonly #init: NamespacesInit
+  readonly #holder: ChildProcess
+  readonly #exited: Promise<unknown>
+  readonly #waiting = new Map<number, (answer: Answer, made?: unknown) => void>()
+  readonly #commands = new Set<ServiceProcess>()
+  #lastId = 0
+  #pid = 0
+  #pasta: Pasta | undefined
+  #closing: Promise<void> | undefined
+
+  private constructor(init: NamespacesInit) {
+    this.#init = init
+    this.#holder = startHolder(init)
+    this.#exited = new Promise(resolve => this.#holder.once('exit', resolve))
+    this.#holder.on('message', (answer: Answer, made) => this.#waiting.get(answer.id)?.(answer, made))
+    // Without the holder, no caller reaches the program. Its end makes the peer start it again.
+    this.#holder.once('disconnect', () => void this.close())
+  }
+
+  /** Creates the namespaces. A failure leaves nothing behind. @throws if the machine does not allow them, with advice for the operator */
+  static async open(init: NamespacesInit): Promise<Namespaces> {
+    if (findExecutable('nsenter', systemPath()) === undefined)
+      throw new Error('`nsenter` is not installed: install the package util-linux')
+    for (const { directory } of init.roots.values()) {
+      // Linux refuses the work folder of an earlier volatile mount.
+      if (init.isVolatile) await removeDirectory(join(directory, 'work'))
+      mkdirSync(join(directory, 'work'), { recursive: true, mode: 0o700 })
+    }
+    const namespaces = new Namespaces(init)
+    try {
+      await namespaces.#start()
+      return namespaces
+    } catch (thrown) {
+      await namespaces.close()
+      throw thrown
+    }
+  }
+
+  /** The words before a command that make it enter. For an ordinary user, the command then has the id and the capabilities of root. */
+  get prefix(): string[] {
+    if (this.#closing !== undefined) throw new Error('its network is closed')
+    const user = process.getuid?.() === 0 ? [] : ['--user', '--preserve-credentials']
+    const nsenter = findExecutable('nsenter', systemPath()) ?? 'nsenter'
+    return [nsenter, `--target=${this.#pid}`, ...user, '--net', '--mount', '--']
+  }
+
+  /** Returns the path of a network file for a command that has entered. */
+  pathOfFile(name: NetworkFile): string {
+    return join(this.#init.folder, name)
+  }
+
+  /** Returns the path of a root for a command that has entered. */
+  pathOfRoot(name: string): string {
+    return join(this.#init.folder, name, 'root')
+  }
+
+  /** Returns the peer's way to a path in the namespaces. */
+  fromOutside(path: string): string {
+    return `/proc/${this.#pid}/root${path}`
+  }
+
+  /** Changes a file in place, so running commands see the new text. */
+  write(name: NetworkFile, text: string): void {
+    if (this.#closing === undefined) writeFileSync(this.fromOutside(this.pathOfFile(name)), text, { mode: 0o644 })
+  }
+
+  /** Makes a command end with the namespaces. */
+  add(command: ServiceProcess): void {
+    this.#commands.add(command)
+    void command.emptied?.then(() => this.#commands.delete(command))
+  }
+
+  /** Connects to a TCP port inside. Attach a listener for errors at once. */
+  connect(port: number): Promise<Socket> {
+    // Many images trust callers from 127.0.0.1. That of PostgreSQL asks them for no password.
+    const localAddress = this.#pasta && ownAddress
+    return this.#ask({ kind: 'connect', host: '127.0.0.1', port, localAddress })
+  }
+
+  /** Listens on a TCP port inside. */
+  listen(host: string, port: number): Promise<Server> {
+    return this.#ask({ kind: 'listen', host, port })
+  }
+
+  /** Binds a UDP port inside. */
+  bind(host: string, port: number): Promise<UdpSocket> {
+    return this.#ask({ kind: 'bind', host, port })
+  }
+
+  /** Kills the commands that still run, and waits until the ports are free and the roots are unmounted. Never rejects. */
+  close(): Promise<void> {
+    return (this.#closing ??= this.#close())
+  }
+
+  async #close(): Promise<void> {
+    const error = { message: 'the network of the program is closed', code: 'ECONNREFUSED' }
+    for (const [id, settle] of this.#waiting) settle({ id, error })
+    await Promise.all([...this.#commands].flatMap(each => [each.kill(), each.ended]))
+    await this.#pasta?.stop()
+    if (this.#holder.connected) this.#holder.disconnect()
+    await this.#exited
+  }
+
+  async #start(): Promise<void> {
+    const { roots, ports } = this.#init
+    let output = ''
+    const stderr = this.#holder.stderr as Socket
+    stderr.on('data', (chunk: Buffer) => (output ||= chunk.toString().split('\n')[0] ?? ''))
+    this.#pid = await new Promise<number>((resolve, reject) => {
+      this.#holder.once('message', ({ pid = 0 }: Answer) => resolve(pid))
+      stderr.once('close', () => reject(failureOf(output)))
+    })
+    // Linux closes this folder even to its owner, which would stop tools that measure or copy the peer's directory.
+    for (const { directory } of roots.values()) chmodSync(join(directory, 'work/work'), 0o700)
+    if (ports !== undefined) this.#pasta = await Pasta.start(this.#pid, ports)
+  }
+
+  #ask<T>(request: object): Promise<T> {
+    const id = ++this.#lastId
+    return new Promise<T>((resolve, reject) => {
+      const settle = ({ error }: Answer, made?: unknown): void => {
+        this.#waiting.delete(id)
+        if (made !== undefined) resolve(made as T)
+        // Linux drops the socket on its way if the peer has too many open files.
+        else reject(Object.assign(new Error(error?.message ?? 'too many files are open'), error ?? { code: 'EMFILE' }))
+      }
+      this.#waiting.set(id, settle)
+      this.#holder.send({ id, ...request }, error => error && settle({ id, error: { message: error.message } }))
+    })
+  }
+}
+
+function startHolder({ bubblewrap, folder, roots, isVolatile }: NamespacesInit): ChildProcess {
+  const [file = '', ...words] = bubblewrap
+  // Root needs no user namespace, and its programs may use the files of other users.
+  const user = process.getuid?.() === 0 ? [] : ['--unshare-user', '--uid', '0', '--gid', '0']
+  const mounts = [...roots].flatMap(([name, { image, directory }]) => [
+    ...['--ro-bind', image, join(folder, name, 'image'), '--bind', directory, join(folder, name, 'own')],
+    ...['--dir', join(folder, name, 'root')]
+  ])
+  const options = `userxattr,index=off,lowerdir=image,upperdir=own/data,workdir=own/work${isVolatile ? ',volatile' : ''}`
+  const args = [
+    ...[...words, ...user, '--unshare-net', '--cap-add', 'ALL', '--dev-bind', '/', '/', '--tmpfs', folder, ...mounts],
+    ...['--', process.execPath, '-e', holderScript, folder, options, ...roots.keys()]
+  ]
+  const stdio = ['ignore', 'ignore', 'pipe', 'ipc', ...hideDescriptors(4)] as const
+  return assertSpawned(spawn(file, args, { cwd: '/', env: { PATH: systemPath() }, stdio: [...stdio], detached: true }))
+}
+
+function failureOf(output: string): Error {
+  const [, ofMount] = /^overlay: (.*?)\.?$/.exec(output) ?? []
+  return new Error(
+    ofMount === undefined
+      ? `bubblewrap cannot create a network here (${output}): allow it to create user namespaces with capabilities`
+      : `the image cannot be mounted (${ofMount}): use Linux 5.11 or newer, and keep the peer's directory on a local disk with ext4, XFS or Btrfs`
+  )
+}

@@ -1,0 +1,119 @@
+// Pasta connects a private network to the machine's network. It needs no privileges, because it turns packets into ordinary sockets.
+//
+// By default, pasta copies the machine's addresses and routes, and fails if there are none. Here it gets fixed ones instead. So it starts on
+// a machine without a network, and its sockets take whichever route exists later.
+
+import { spawn, type ChildProcess } from 'node:child_process'
+import { closeSync, openSync } from 'node:fs'
+import { setTimeout as delay } from 'node:timers/promises'
+import { errorCodeOf } from '@instar/core'
+import { hideDescriptors } from '@instar/simulator-runtime/confinement'
+import { findExecutable } from './executables.js'
+import { readProc } from './process-table.js'
+import { assertSpawned } from './service-process.js'
+
+/** A port of the machine that leads to a port inside. The program sees the address of each caller. */
+export interface DirectPort {
+  readonly protocol: 'tcp' | 'udp'
+  /** An IPv4 address of the machine. */
+  readonly host: string
+  readonly port: number
+  readonly inner: number
+}
+
+/** The address of a program in its private network. */
+export const ownAddress = '10.0.2.100'
+
+const addresses = [
+  ...['--config-net', '--ipv4-only', '--interface', 'lo', '--ns-ifname', 'eth0', '--mac-addr', '02:00:00:00:00:01'],
+  ...['--address', ownAddress, '--netmask', '24', '--gateway', '10.0.2.2', '--no-dhcp']
+]
+/** Without these options, pasta would open the machine's loopback to the program. */
+const closed = ['--no-map-gw', '--tcp-ns', 'none', '--udp-ns', 'none']
+/** Pasta would outlive a crashed peer, and keep the ports. So the end of its input kills its process group. */
+const leash = 'exec 3<&0; (trap "" TERM; read -r _ <&3; kill -KILL 0) > /dev/null 2>&1 & exec "$@" 3<&- < /dev/null'
+const restartMs = 1000
+const startMsMax = 30_000
+
+/** Keeps pasta running for one network. */
+export class Pasta {
+  readonly #words: readonly string[]
+  #child: ChildProcess | undefined
+  #ended: Promise<unknown> = Promise.resolve()
+  #output = ''
+  #restart: NodeJS.Timeout | undefined
+  #isWanted = false
+
+  private constructor(words: readonly string[]) {
+    this.#words = words
+  }
+
+  /** Starts pasta for the network of a process, and waits until the way out exists. @throws with advice for the operator */
+  static async start(pid: number, ports: readonly DirectPort[]): Promise<Pasta> {
+    const forwards = (['tcp', 'udp'] as const).flatMap(protocol => {
+      const own = ports.filter(each => each.protocol === protocol)
+      const specs = own.map(({ host, port, inner }) => `${host}/${port}:${inner}`)
+      return (own.length === 0 ? ['none'] : specs).flatMap(spec => [`--${protocol}-ports`, spec])
+    })
+    // As root, pasta would become the user 65534, which cannot enter the network.
+    const target = process.getuid?.() === 0 ? ['--runas', '0', '--netns-only', `${pid}`] : [`${pid}`]
+    const pasta = new Pasta([findPasta(), '--foreground', '--quiet', ...addresses, ...closed, ...forwards, ...target])
+    pasta.#spawn()
+    for (const lateAt = performance.now() + startMsMax; !/^eth0\t0{8}\t/m.test(readProc(`${pid}/net/route`));) {
+      if (pasta.#child === undefined || performance.now() > lateAt) {
+        await pasta.stop()
+        const said = pasta.#output.split('\n').findLast(line => line !== '' && !line.includes('syslog')) ?? 'no message'
+        throw new Error(`pasta does not start (${said}): update the package passt`)
+      }
+      await delay(5)
+    }
+    pasta.#isWanted = true
+    return pasta
+  }
+
+  /** Ends pasta, and waits until its ports are free. */
+  async stop(): Promise<void> {
+    this.#isWanted = false
+    clearTimeout(this.#restart)
+    this.#child?.kill('SIGKILL')
+    await this.#ended
+  }
+
+  #spawn(): void {
+    const stdio = ['pipe', 'ignore', 'pipe', ...hideDescriptors(3)] as const
+    const options = { cwd: '/', env: {}, stdio: [...stdio], detached: true }
+    const child = assertSpawned(spawn('/bin/sh', ['-c', leash, 'instar-pasta', ...this.#words], options))
+    this.#child = child
+    child.stderr?.on('data', (chunk: Buffer) => (this.#output = (this.#output + chunk.toString()).slice(-2000)))
+    this.#ended = new Promise(resolve => child.once('close', resolve)).then(() => {
+      this.#child = undefined
+      this.#maybeRestart()
+    })
+  }
+
+  #maybeRestart(): void {
+    if (!this.#isWanted) return
+    this.#restart = setTimeout(() => {
+      try {
+        this.#spawn()
+      } catch {
+        // The machine allows no further process now.
+        this.#maybeRestart()
+      }
+    }, restartMs)
+  }
+}
+
+function findPasta(): string {
+  const path = findExecutable('pasta')
+  if (path === undefined) throw new Error('`pasta` is not installed: install the package passt')
+  try {
+    closeSync(openSync('/dev/net/tun', 'r+'))
+  } catch (cause) {
+    throw new Error(
+      `the peer's user cannot open /dev/net/tun (${errorCodeOf(cause)}): run \`modprobe tun\` and \`chmod 666 /dev/net/tun\` as root, or give a container \`--device /dev/net/tun\``,
+      { cause }
+    )
+  }
+  return path
+}
