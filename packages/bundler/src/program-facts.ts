@@ -5,7 +5,13 @@ import type { ClassDefinition, UpgradeDefinition } from '@instar/simulator-runti
  * The settings of an external program, as declared in the author's module. `folders` maps each platform to a folder, relative to the
  * module.
  */
-export type ProgramFacts = Omit<Program, 'files'> & { readonly folders: Readonly<Record<string, string>> }
+export type ProgramFacts = Omit<Program, 'files' | 'processes'> & {
+  readonly folders: Folders
+  readonly processes?: Readonly<Record<string, ProcessFacts>>
+}
+
+type Folders = Readonly<Record<string, string>>
+type ProcessFacts = Omit<NonNullable<Program['processes']>[string], 'files'> & { readonly folders?: Folders }
 
 /**
  * Reads the settings of a class that runs as an external program, including the upgrade's migration commands. Returns undefined for other
@@ -22,15 +28,32 @@ export function programFacts(
     if (Object.keys(migrations).length === 0) return undefined
     throw new TypeError('`migrate` runs a command of the new program, but `to` is not a program (defineProgram)')
   }
-  const { files, ...commands } = { ...program, ...migrations }
-  const folders = { ...files }
+  const settings = { ...program, ...migrations }
+  // The program's bundles are not built yet, so validate the settings with a placeholder bundle id.
+  const withIds = (folders: Folders) => ({
+    files: Object.fromEntries(Object.keys(folders).map(platform => [platform, '0'.repeat(64)]))
+  })
+  const flaw = flawOfProgram(replaceFiles(settings, withIds))
+  if (flaw !== undefined) throw new TypeError(`its program is not valid: ${flaw}`)
+  return replaceFiles(settings, folders => ({ folders })) as ProgramFacts
+}
+
+interface WithFiles {
+  readonly files?: string | Folders
+  readonly processes?: Readonly<Record<string, WithFiles>>
+}
+
+/** Replaces `files` in a program and in each of its processes. */
+function replaceFiles({ files, processes, ...others }: WithFiles, replace: (folders: Folders) => object): object {
+  const folders = typeof files === 'string' ? { any: files } : { ...files }
   if (Object.values<unknown>(folders).some(folder => typeof folder !== 'string'))
     throw new TypeError('the `files` of its program must be the path of a folder, or one such path for each platform')
-  // The program's bundles are not built yet, so validate the settings with a placeholder bundle id.
-  const ids = Object.fromEntries(Object.keys(folders).map(platform => [platform, '0'.repeat(64)]))
-  const flaw = flawOfProgram({ ...commands, files: ids })
-  if (flaw !== undefined) throw new TypeError(`its program is not valid: ${flaw}`)
-  return { ...commands, folders } as ProgramFacts
+  const further = Object.entries(processes ?? {}).map(([name, each]) => [name, replaceFiles(each, replace)] as const)
+  return {
+    ...others,
+    ...(files !== undefined && replace(folders)),
+    ...(processes !== undefined && { processes: Object.fromEntries(further) })
+  }
 }
 
 function commandOf(transform: object | undefined): unknown {

@@ -1,6 +1,7 @@
 // Announcements reach strangers, and the output of a service can contain passwords. So text from outside the core enters it only as the
 // field `withOutput` of a `Reason`. A plain string in the core is always Instar's own words. No decision reads the text of a reason.
 
+import { processName } from './descriptor/fields.js'
 import type { ErrorCode, InstarError } from './errors.js'
 import { raiseWords } from './time-limits.js'
 import { toClause } from './words.js'
@@ -64,14 +65,22 @@ export interface Reason {
   readonly words: string
   /** The longer text that quotes output or names a caller. It leaves this peer only with `shareOutput`. */
   readonly withOutput?: string
+  /** The process that has failed, if the service is a program with several. The descriptor names it, so it is no secret. */
+  readonly process?: string
 }
 
 /** A reason, or a plain sentence of Instar that quotes nothing and that no decision needs to recognise. */
 export type Words = Reason | string
 
 /** Describes a failure outside the core. `withOutput` may be any text, because it stays private. */
-export function toReason(code: FailureCode, withOutput: string): Reason {
-  return { code, words: failureWords[code], withOutput }
+export function toReason(code: FailureCode, withOutput: string, process?: string): Reason {
+  if (process === undefined) return { code, words: failureWords[code], withOutput }
+  return { code, words: withProcess(failureWords[code], { process }), withOutput, process }
+}
+
+/** Adds the name of the process that has caused a failure to the words for other peers. */
+export function withProcess(words: string, cause: Pick<Reason, 'process'> | undefined): string {
+  return cause?.process === undefined ? words : `${words} (process ${cause.process})`
 }
 
 const codesOfErrors: Partial<Record<ErrorCode, FailureCode>> = {
@@ -92,7 +101,8 @@ const codesOfErrors: Partial<Record<ErrorCode, FailureCode>> = {
 /** Describes an error by its `detail.reason` if it has one, and else by its code. The message stays private. */
 export function reasonOfError({ code, message, detail }: InstarError, otherwise: FailureCode = 'failed'): Reason {
   const named = code === 'DiskFull' ? undefined : detail['reason']
-  return toReason(isFailureCode(named) ? named : (codesOfErrors[code] ?? otherwise), message)
+  const process = processName.safeParse(detail['process']).data
+  return toReason(isFailureCode(named) ? named : (codesOfErrors[code] ?? otherwise), message, process)
 }
 
 /** An error can come from the process that runs the author's code, so its details can hold any value. */

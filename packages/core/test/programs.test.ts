@@ -1,13 +1,17 @@
 import { describe, expect, it } from 'vitest'
 import {
+  defaultTiming,
   encodeDescriptor,
+  flawOfProgram,
   parseDescriptor,
+  processesOf,
   refusedVersion,
   sha256Hex,
+  toReason,
+  wholeWords,
   type ClassUpgrade,
   type PeerConfig,
-  toReason,
-  wholeWords
+  type Program
 } from '../src/index.js'
 import { classUpgrade, descriptor, repair, versions } from './descriptors.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
@@ -68,6 +72,47 @@ it.for([
   for (const entry of versions(2, version => ({ classes: [upgradeTo(version)] }))) simulation.publish(entry.descriptor)
   passMinute(peer)
   expect(peer.state.versions.get(2)?.phase).toBe(phase)
+})
+
+describe('a program with several processes', () => {
+  const worker = { run: ['./work'] }
+  const withDatabase = (version: number, platforms?: string[]): ClassUpgrade => {
+    const db = { run: ['./db'], stopMs: 1000, files: program(10 + version, platforms).program!.files }
+    return { ...program(version), program: { ...program(version).program!, after: ['db'], processes: { worker, db } } }
+  }
+
+  it('runs with the files of each process for this platform, and with the raised time limits', () => {
+    const config = { ...onArm, timing: { ...defaultTiming, limitFactor: 2 } }
+    const peer = peerWith(() => config, withDatabase(1))
+    const processes = processesOf(peer.state.host.plan!.object.program!)
+    expect(processes.map(({ name, bundle, stopMs }) => [name, bundle, stopMs])).toEqual([
+      ['db', filesOf(11, 'linux-arm64'), 2000],
+      ['main', filesOf(1, 'linux-arm64'), 20_000],
+      ['worker', filesOf(1, 'linux-arm64'), 20_000]
+    ])
+    expect(peer.disk.bundles).toContain(filesOf(11, 'linux-arm64'))
+    expect(peer.disk.bundles).not.toContain(filesOf(11, 'linux-x64'))
+  })
+
+  it('is refused where one process has no files', () => {
+    const peer = peerWith(() => onArm, withDatabase(1), withDatabase(2, ['linux-x64']))
+    expect(refusedVersion(peer.state)?.words).toContain('has files for linux-x64, but this machine is linux-arm64')
+  })
+
+  const image = { digest: `sha256:${'0'.repeat(64)}` }
+  it.for<[string, Partial<Program>]>([
+    ['two processes have the name Main', { processes: { Main: worker } }],
+    ['the process main starts after db, so declare', { after: ['db'] }],
+    ['wait for each other', { after: ['a'], processes: { a: { ...worker, after: ['main'] } } }],
+    ['the endpoint port belongs to a', { endpoints: { port: { kind: 'http', process: 'a' } } }],
+    ['the process a runs once', { processes: { a: { ...worker, once: true, ready: ['true'] } } }],
+    ['move its check /up', { processes: { a: { ...worker, ready: '/up' } } }],
+    ['give it the files of that image', { processes: { a: { ...worker, image } } }],
+    ['mounts media at /m', { image: { ...image, mounts: { '/d': { volume: 'data' }, '/m': { volume: 'media' } } } }],
+    ['no platform has files', { processes: { a: { ...worker, files: { 'darwin-x64': '0'.repeat(64) } } } }]
+  ])('is invalid if its error says: %s', ([words, settings]) => {
+    expect(flawOfProgram({ ...program(1).program, ...settings })).toContain(words)
+  })
 })
 
 describe('a peer that allows programs', () => {

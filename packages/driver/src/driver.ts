@@ -77,6 +77,8 @@ export interface ServiceExit {
   readonly plan: HostPlan
   /** A sentence without a full stop. */
   readonly cause: string
+  /** The process that has ended, if the service is a program with several. */
+  readonly process?: string | undefined
   /** Absent if the service was ended from outside. `suspect` is the revision whose code has failed, and `by` is the call that ran. */
   readonly crash?: { readonly suspect?: number | undefined; readonly by?: FailedCall | undefined } | undefined
 }

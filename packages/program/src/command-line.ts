@@ -1,9 +1,18 @@
-import { databasesOf, defined, mainEndpoint, toDatabaseBinding, type ProgramPlan } from '@instar/core'
+import {
+  databasesOf,
+  defined,
+  listensAt,
+  mainEndpoint,
+  toDatabaseBinding,
+  type ProcessPlan,
+  type ProgramPlan
+} from '@instar/core'
 import type { ConfigValues } from '@instar/simulator-runtime'
 import type { Command } from '@instar/sandbox'
 import type { BoundEndpoint } from './ports.js'
 
 interface Values {
+  readonly process: ProcessPlan
   readonly data: string
   readonly folders: ReadonlyArray<{ readonly name: string; readonly path: string }>
   /** The folder of the previous release, for a migration. */
@@ -50,13 +59,20 @@ export function toCommandLine(words: readonly string[], values: Values): Pick<Co
     known.set(endpoint.name, String(port)).set(`${endpoint.name}.host`, host)
   }
   for (const { name, path } of values.folders) known.set(name, path)
+  const fill = (word: string): string =>
+    word.replace(/(?<!\$)\{([\w.]+)\}/g, (text, name: string) => known.get(name) ?? text)
+  const { image, env = {} } = values.process
+  const hasPort = values.endpoints.some(each => each.name === mainEndpoint && listensAt(values.process, each))
+  const implied = { ...config, ...defined({ PORT: hasPort ? known.get(mainEndpoint) : undefined }) }
   return {
-    argv: words.map(word => word.replace(/(?<!\$)\{([\w.]+)\}/g, (text, name: string) => known.get(name) ?? text)),
+    argv: words.map(fill),
     env: {
-      ...inheritedEnvironment(),
+      // An image gets only what its `env` names. Some prefer `PORT` to their own options.
+      ...(image === undefined && inheritedEnvironment()),
       ...values.databases.env,
-      ...config,
-      ...defined({ PORT: known.get(mainEndpoint), INSTAR_REHEARSAL: isRehearsal ? '1' : undefined })
+      ...(image === undefined && implied),
+      ...Object.fromEntries(Object.entries(env).map(([name, value]) => [name, fill(value)])),
+      ...defined({ INSTAR_REHEARSAL: isRehearsal ? '1' : undefined })
     }
   }
 }

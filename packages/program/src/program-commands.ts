@@ -1,13 +1,9 @@
 import { dirname } from 'node:path'
 import {
+  defined,
   foldersOf,
   InstarError,
-  invariant,
-  mainEndpoint,
-  mayBeWorker,
   raiseWords,
-  readyMsDefault,
-  rehearsalCommandOf,
   requiredConfigOf,
   stopMsDefault,
   type HostPlan,
@@ -19,18 +15,10 @@ import { dataFolderOf } from './files/binding.js'
 import { stateError, unbuildable } from '@instar/simulator-runtime/host'
 import { syncTree } from './files/directories.js'
 import type { FolderVolumes } from './files/folder-volumes.js'
-import {
-  describeProcessExit,
-  type ProcessExit,
-  createRedaction,
-  type Command,
-  type Launcher,
-  type RunningCommand
-} from '@instar/sandbox'
+import { type ProcessExit, createRedaction, type Command, type Launcher, type RunningCommand } from '@instar/sandbox'
 import { databaseValuesOf, toCommandLine } from './command-line.js'
-import { assertFree, type Address, type BoundEndpoint } from './ports.js'
-import { openNetwork, openNetworkOfCommand, type ProgramNetwork } from './program-network.js'
-import { untilReady, type ReadyCheck } from './readiness.js'
+import { type Address, type BoundEndpoint } from './ports.js'
+import { openNetworkOfCommand, type ProgramNetwork } from './program-network.js'
 import type { DatabaseWatch } from './database-watch.js'
 import type { PartPaths } from './files/state-parts.js'
 import { viewOfProgram } from './program-view.js'
@@ -39,6 +27,8 @@ import { viewOfProgram } from './program-view.js'
 export interface ProgramOutput {
   readonly version: number
   readonly source: 'program' | 'migration'
+  /** The process that has failed, if the program has several. */
+  readonly process?: string
   readonly rehearsal: boolean
   /** The time of the failure, in ISO 8601. */
   readonly at: string
@@ -82,84 +72,9 @@ export interface ProgramJob extends ProgramPlace {
   readonly signal: AbortSignal
 }
 
-export interface ReadyProgram {
-  readonly command: RunningCommand
-  /** The port at which a host reaches the main endpoint. */
-  readonly port: number | undefined
-  readonly check: ReadyCheck
-}
-
-const workerAdvice = 'If it is a worker, release it with --endpoint none. A server must listen on {port} or $PORT'
-
-/**
- * Starts a program and waits until it is ready. A failure leaves no process behind.
- *
- * @throws InstarError HostFailed, ProcessNotStarted, DiskFull, Stopped
- */
-export async function runProgram(job: ProgramJob): Promise<ReadyProgram> {
-  const { program, copyOf } = job
-  const endpoints = await job.endpoints()
-  if (copyOf === undefined) await assertFree(endpoints)
-  const words = copyOf === undefined ? program.run : rehearsalCommandOf(program)
-  invariant(words !== undefined, 'a rehearsal skips a program that it may not start')
-  const network = await openNetwork(job)
-  try {
-    const command = await launch(job, words, { source: 'program', network, afterwards: network?.close })
-    return await awaitReady(job, command, endpoints, network)
-  } catch (thrown) {
-    await network?.close()
-    throw thrown
-  }
-}
-
-async function awaitReady(
-  job: ProgramJob,
-  command: RunningCommand,
-  endpoints: readonly BoundEndpoint[],
-  network: ProgramNetwork | undefined
-): Promise<ReadyProgram> {
-  const { program, signal } = job
-  const { ready, checkMs, readyMs = readyMsDefault } = program
-  const port = network?.mainPort ?? endpoints.find(each => each.name === mainEndpoint)?.port
-  const check: ReadyCheck = {
-    ready,
-    checkMs,
-    endpoints: endpoints.map(each => ({ ...each, connect: network?.connect })),
-    launch: words => launch(job, words, { source: 'check', network })
-  }
-  const over = new AbortController()
-  const timer = setTimeout(() => over.abort('late'), readyMs)
-  void command.exited.then(() => over.abort('ended'))
-  const answer = await untilReady(check, AbortSignal.any([signal, over.signal]))
-    .finally(() => clearTimeout(timer))
-    .catch(async (thrown: unknown) => {
-      await command.kill()
-      throw thrown
-    })
-  if (answer === undefined) return { command, port, check }
-  const exit = await command.kill()
-  signal.throwIfAborted()
-  reportFailure(job, 'program', exit)
-  const how = describeProcessExit(exit)
-  const advice = answer.isSilent && mayBeWorker(program) ? `. ${workerAdvice}` : ''
-  const [what, detail] =
-    over.signal.reason === 'late'
-      ? [
-          `was not ready within ${readyMs} ms ${raiseWords('limitFactor', '--start-timeout')}: ${answer.words}${advice}`,
-          { timeoutMs: readyMs, reason: 'programLate' }
-        ]
-      : [`ended before it was ready: ${how}`, { how, reason: 'programEnded' }]
-  const code = mentionsFullDisk(exit) ? 'DiskFull' : 'HostFailed'
-  throw new InstarError(code, `The program of version ${job.version} ${what}.`, {
-    detail: { ...detail, programFailed: true }
-  })
-}
-
-/** Runs a migration or its reverse in the data folder, and flushes the result to disk. @throws InstarError TransformFailed, DiskFull */
-export async function runMigration(job: ProgramJob, words: readonly string[]): Promise<void> {
-  const begunMs = Date.now()
-  await untilSuccess(job, await launch(job, words, { source: 'migration' }))
-  await syncChanges(job, begunMs)
+/** Returns the name of a job's process for messages. The only process of a program needs none. */
+export function nameOf({ program, process }: ProgramJob): string | undefined {
+  return program.processes === undefined ? undefined : process.name
 }
 
 /** Flushes the files that a command has changed since the wall clock time `begunMs`. */
@@ -198,7 +113,8 @@ export async function enterVolumes(job: ProgramJob, space: string): Promise<void
 
 /** Keeps the last lines of a failed command for `instar why`. They stay at this peer, because they can contain private data. */
 export function reportFailure(job: ProgramJob, source: ProgramOutput['source'], { lastLines = [] }: ProcessExit): void {
-  job.onFailed?.({ version: job.version, source, rehearsal: job.copyOf !== undefined, lines: [...lastLines] })
+  const named = defined({ process: source === 'program' ? nameOf(job) : undefined })
+  job.onFailed?.({ version: job.version, source, ...named, rehearsal: job.copyOf !== undefined, lines: [...lastLines] })
 }
 
 /** Waits for a command. If `signal` aborts, it kills the command and throws. */
@@ -212,19 +128,7 @@ export async function untilExit(command: RunningCommand, signal: AbortSignal): P
   return exit
 }
 
-async function untilSuccess(job: ProgramJob, command: RunningCommand): Promise<void> {
-  const { signal, version } = job
-  const exit = await untilExit(command, signal)
-  if (exit.code === 0) return
-  reportFailure(job, 'migration', exit)
-  throw new InstarError(
-    mentionsFullDisk(exit) ? 'DiskFull' : 'TransformFailed',
-    `The migration of version ${version} failed: ${describeProcessExit(exit)}. Its changes are undone.`,
-    { detail: { reason: 'migration' } }
-  )
-}
-
-interface LaunchOptions extends Pick<Command, 'source' | 'afterwards'> {
+interface LaunchOptions extends Pick<Command, 'source' | 'group' | 'afterwards'> {
   /** The value of `{file}`. The command may write to its folder. */
   readonly file?: string
   /** The open network of the program. Without it, a program with a private network gets one for this command. */
@@ -248,7 +152,7 @@ export async function launch(
 async function launchIn(
   job: ProgramJob,
   words: readonly string[],
-  { source, network, file, afterwards }: LaunchOptions
+  { source, group, network, file, afterwards }: LaunchOptions
 ): Promise<RunningCommand> {
   const { version, config, copyOf } = job
   const isRehearsal = copyOf !== undefined
@@ -262,6 +166,7 @@ async function launchIn(
   const bindings = Object.entries(job.values).filter(([name]) => name.startsWith('database.'))
   const databases = databaseValuesOf(job.program, isRehearsal ? {} : job.values)
   const { argv, env } = toCommandLine(words, {
+    process: job.process,
     data,
     folders,
     previous,
@@ -275,11 +180,13 @@ async function launchIn(
     argv,
     reach: { ...reach, namespaces: network?.namespaces },
     afterwards,
+    group,
+    process: source === 'program' ? nameOf(job) : undefined,
     env,
     cwd,
     version,
     source: isRehearsal && source !== 'check' ? 'rehearsal' : source,
-    stopMs: source === 'program' && !isRehearsal ? (job.program.stopMs ?? stopMsDefault) : undefined,
+    stopMs: source === 'program' && !isRehearsal ? (job.process.stopMs ?? stopMsDefault) : undefined,
     redact: createRedaction({ ...config, ...Object.fromEntries(bindings) })
   })
 }

@@ -4,7 +4,8 @@
 // - If a program has routes but no translators, a host reads the routes once, and ends.
 // - A call that is not HTTP, such as `instar call`, starts a host. That host ends with the next switch.
 //
-// The driver does one thing at a time. It reports the exit of a program only between two switches.
+// The driver does one thing at a time. It reports the exit of a process only between two switches. The other processes of the
+// program keep running, and the core's next switch to the same plan starts only the missing one.
 
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import {
@@ -157,7 +158,7 @@ export class ProgramDriver implements Driver {
 
   async call(...call: Parameters<Driver['call']>): Promise<Uint8Array> {
     const { host } = this.#init
-    if (!this.#isUp && this.#switches === 0)
+    if (!this.#isUp && this.#switches === 0 && !host.serving)
       throw new CallError('Upgrading', { message: 'the program is not running at this peer', retryAfterMs: 250 })
     if (!host.serving) void this.#startHost()
     this.#calls++
@@ -338,12 +339,12 @@ export class ProgramDriver implements Driver {
   }
 
   #watch(program: RunningProgram): void {
-    void program.ended.then(cause =>
+    void program.ended.then(exit =>
       this.#inTurn(async () => {
         // The core must get the result of the last switch first.
         await nextTurn()
         if (this.#last?.program === program)
-          await this.#end({ cause, crash: { suspect: this.#last.plan.object.revision } })
+          await this.#end({ ...exit, crash: { suspect: this.#last.plan.object.revision } })
       })
     )
   }
@@ -352,7 +353,8 @@ export class ProgramDriver implements Driver {
     const { runner, host } = this.#init
     if (this.#isUp && this.#last !== undefined) this.#report({ ...exit, plan: this.#last.plan })
     this.#isUp = false
-    await Promise.all([host.close(), runner.stop()])
+    if (exit.crash === undefined || !runner.hasSurvivors) await Promise.all([host.close(), runner.stop()])
+    else if (!runner.takesCalls) await host.close()
   }
 
   #report(exit: ServiceExit): void {

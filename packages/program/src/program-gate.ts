@@ -47,13 +47,13 @@ export class ProgramGate {
   readonly #waiting = new Set<() => void>()
   #state: Target | 'holding' | undefined
   readonly #onChange = new Set<() => void>()
-  #answers = 0
+  readonly #answers = new Map<string, number>()
   /** Counts the calls of `open` and `hold`. */
   #changes = 0
 
-  /** How often programs have answered callers. */
-  get answers(): number {
-    return this.#answers
+  /** Returns how often programs have answered callers at an endpoint. */
+  answersAt(endpoint: string): number {
+    return this.#answers.get(endpoint) ?? 0
   }
 
   /**
@@ -67,7 +67,8 @@ export class ProgramGate {
     const state = this.#state
     if (state === 'holding') return 'wait'
     if (state === undefined || (revision !== 'any' && revision !== state.revision)) return undefined
-    const port = state.ports.get(entry?.endpoint ?? mainEndpoint)
+    const endpoint = entry?.endpoint ?? mainEndpoint
+    const port = state.ports.get(endpoint)
     if (port === undefined) return undefined
     const request = { onCut, isRead: entry?.isRead, onDrain: entry?.onDrain, stillMs: entry?.stillMs, isStream: false }
     this.#running.set(request, true)
@@ -78,7 +79,7 @@ export class ProgramGate {
         if (this.#state === 'holding') this.#cut(request)
         else for (const look of this.#onChange) look()
       },
-      answered: () => this.#answers++,
+      answered: () => void this.#answers.set(endpoint, this.answersAt(endpoint) + 1),
       release: () => void this.#release(request)
     }
   }

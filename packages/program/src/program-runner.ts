@@ -2,44 +2,40 @@ import {
   bundlesOfProgram,
   CallError,
   defined,
+  isDirect,
   mainEndpoint,
   mainProcessOf,
   programsOfPlan,
   readyCheckMs,
   requiredConfigOf,
-  stopMsDefault,
   type HostPlan,
   type ObjectPlan,
   type ProgramPlan
 } from '@instar/core'
-import { describeProcessExit } from '@instar/sandbox'
+import type { ServiceExit } from '@instar/driver'
 import { stateError } from '@instar/simulator-runtime/host'
 import { configOf } from './command-line.js'
 import { Databases, runAfterRestore } from './databases.js'
 import { isOccupant, occupy, type Occupation } from './files/data-folder.js'
 import { assertParts, recordParts } from './files/state-parts.js'
 import { assertFree, loopback, Ports, type BoundEndpoint } from './ports.js'
-import {
-  enterVolumes,
-  reportFailure,
-  runProgram,
-  withinLimit,
-  type ProgramJob,
-  type ProgramPlace,
-  type ReadyProgram
-} from './program-commands.js'
+import { enterVolumes, nameOf, withinLimit, type ProgramJob, type ProgramPlace } from './program-commands.js'
 import { ProgramGate } from './program-gate.js'
 import { assertNetworkPossible } from './program-network.js'
+import { ProgramProcesses, type CheckName, type ReadyProcess } from './program-processes.js'
 import type { Watchdog } from './program-watchdog.js'
-import { checkReady, type Unready } from './readiness.js'
+import type { Unready } from './readiness.js'
 
-/** One run of a program. */
-export interface RunningProgram extends ReadyProgram {
+/** A time in which all processes of a program run. */
+export interface RunningProgram {
   readonly job: ProgramJob
-  /** Aborts when the program has ended, or is being stopped. */
+  readonly processes: ProgramProcesses
+  /** The port at which a host reaches the main endpoint. */
+  readonly port: number | undefined
+  /** Aborts when a process has ended, or is being stopped. */
   readonly over: AbortSignal
-  /** Says how the program has ended, in a sentence without a full stop. */
-  readonly ended: Promise<string>
+  /** Says how the first process has ended by itself, in a sentence without a full stop. */
+  readonly ended: Promise<Pick<ServiceExit, 'cause' | 'process'>>
 }
 
 interface Current extends RunningProgram {
@@ -58,6 +54,8 @@ export class ProgramRunner {
   /** The verified folders of bundles. They are not verified again while calls wait. */
   readonly #folders = new Map<string, string>()
   #current: Current | undefined
+  /** The plan whose callers were let through last. */
+  #released: HostPlan | undefined
   /** In a rehearsal: whether the copy is ready for commands. */
   #isEntered = false
 
@@ -75,6 +73,18 @@ export class ProgramRunner {
   /** The program that runs now. */
   get running(): RunningProgram | undefined {
     return this.#current?.over.aborted === false ? this.#current : undefined
+  }
+
+  /** Whether any process of the program still runs. */
+  get hasSurvivors(): boolean {
+    return this.#current?.processes.runs.some(each => !each.over.aborted) === true
+  }
+
+  /** Whether all processes run to which the peer passes callers. */
+  get takesCalls(): boolean {
+    return (
+      this.hasSurvivors && this.#current?.processes.runs.some(each => each.over.aborted && isCalled(each)) === false
+    )
   }
 
   /** Returns a runner for a copy of the state. Stop it before the copy is deleted. */
@@ -118,15 +128,28 @@ export class ProgramRunner {
       this.#folders.set(bundle, await this.place.folderOf(bundle))
     // The running program is not stopped for one that this machine cannot start.
     if (job.copyOf === undefined && this.running?.job.version !== job.version) await assertNetworkPossible(job)
-    const own = this.running?.check.endpoints.flatMap(({ port, binding }) => [port, binding?.port])
+    const own = this.running?.processes.endpoints.flatMap(({ port, binding }) => [port, binding?.port])
     if (own === undefined || job.copyOf !== undefined) return
     await assertFree((await job.endpoints()).filter(each => !own.includes(each.port)))
   }
 
-  /** Whether the program runs exactly as `job` would start it. If so, the listeners get the present bindings. */
+  /**
+   * Whether the program runs exactly as `job` would start it. If so, the listeners get the present bindings, and the processes that have
+   * ended start again.
+   *
+   * @throws InstarError if such a process does not get ready. The others keep running
+   */
   async keeps(job: ProgramJob): Promise<boolean> {
-    if (this.running === undefined || this.#current?.key !== (await keyOf(job))) return false
+    const current = this.#current
+    if (!this.hasSurvivors || current?.key !== (await keyOf(job))) return false
     await this.onEndpoints?.(job.program, await job.endpoints())
+    if (!current.over.aborted) return true
+    try {
+      await this.#startProcesses(job, current)
+    } catch (thrown) {
+      if (this.#released !== undefined) this.release(this.#released)
+      throw thrown
+    }
     return true
   }
 
@@ -163,38 +186,47 @@ export class ProgramRunner {
     if (job.parts !== undefined) await recordParts(job.parts)
     const key = await keyOf(job)
     void job.databaseWatch?.beforeStart(job.program)
-    const ready = await runProgram(job)
-    const over = new AbortController()
-    const { version, program } = job
-    let cause: string | undefined
-    const end = (): void => {
-      if (!over.signal.aborted) this.gate.hold()
-      over.abort()
-    }
-    const ended = ready.command.exited.then(exit => {
-      if (this.#current === current) reportFailure(job, 'program', exit)
-      end()
-      return cause ?? `the program of version ${version} ended: ${describeProcessExit(exit)}`
+    const processes = await ProgramProcesses.open(job)
+    return this.#startProcesses(job, { key, processes }).catch(async (thrown: unknown) => {
+      await processes.stop()
+      throw thrown
     })
-    const current: Current = { ...ready, key, job, over: over.signal, end, ended }
-    this.#current = current
-    // The watchdog restarts a program by stopping it.
-    const restart = (words: string): void => {
-      cause = words
-      end()
-      void ready.command.stop(program.stopMs ?? stopMsDefault)
-    }
-    const watched = { version, restart, check: () => this.check(), answers: () => this.gate.answers }
-    void this.#watchdog?.watch({ ...watched, isReplicated: program.replicated === true }, over.signal)
-    return current
+  }
+
+  async #startProcesses(job: ProgramJob, { key, processes }: Pick<Current, 'key' | 'processes'>): Promise<Current> {
+    await processes.start(job, process => this.#watch(process, processes))
+    const over = new AbortController()
+    const end = (): void => over.abort()
+    const ended: Current['ended'] = new Promise(resolve => {
+      for (const process of processes.runs) {
+        const onOver = (): void => {
+          end()
+          void process.ended.then(cause => resolve({ cause, ...defined({ process: nameOf(process.job) }) }))
+        }
+        if (process.over.aborted) return onOver()
+        process.over.addEventListener('abort', onOver, { signal: over.signal })
+      }
+    })
+    const port = processes.network?.mainPort ?? processes.endpoints.find(each => each.name === mainEndpoint)?.port
+    return (this.#current = { job, processes, port, key, over: over.signal, end, ended })
+  }
+
+  #watch(process: ReadyProcess, processes: ProgramProcesses): void {
+    const { job, endpoints, over, fail } = process
+    const { version, program } = job
+    if (isCalled(process)) over.addEventListener('abort', () => this.gate.hold())
+    const watched = { version, process: nameOf(job), isReplicated: program.replicated === true, restart: fail }
+    const answers = (): number => endpoints.reduce((sum, { name }) => sum + this.gate.answersAt(name), 0)
+    void this.#watchdog?.watch({ ...watched, answers, check: () => processes.checkAlone(process) }, over)
   }
 
   /** Lets the waiting requests through to the running program. */
-  release({ object, past, future }: HostPlan): void {
+  release(plan: HostPlan): void {
+    const { object, past, future } = (this.#released = plan)
     // An interceptor must see all calls, so they go through its host.
     const isIntercepted = [...past, ...future].some(each => each.model === 'interceptor')
-    const passed = this.running?.check.endpoints.filter(({ name }) => !isIntercepted || name !== mainEndpoint)
-    if (passed === undefined) return
+    const passed = this.#current?.processes.endpoints.filter(({ name }) => !isIntercepted || name !== mainEndpoint)
+    if (passed === undefined || !this.takesCalls) return
     this.gate.open({ revision: object.revision, ports: new Map(passed.map(({ name, port }) => [name, port])) })
   }
 
@@ -204,9 +236,9 @@ export class ProgramRunner {
     if (current === undefined) return
     this.#current = undefined
     current.end()
-    current.command.resume()
+    current.processes.resume()
     await this.gate.drain(current.job.limits.drainMs)
-    await current.command.stop(current.job.program.stopMs ?? stopMsDefault)
+    await current.processes.stop()
   }
 
   /**
@@ -214,15 +246,11 @@ export class ProgramRunner {
    *
    * @throws if the check says nothing about the program, for example because the peer has suspended or stopped it
    */
-  async check(
-    timeoutMs = readyCheckMs,
-    name: 'ready' | 'caughtUp' | 'settled' = 'ready'
-  ): Promise<Unready | undefined> {
+  async check(timeoutMs = readyCheckMs, name: CheckName = 'ready'): Promise<Unready | undefined> {
     const { running } = this
     if (running !== undefined && canAnswer(running)) {
-      const ready = running.job.program[name]
-      if (ready === undefined && name !== 'ready') return undefined
-      const unready = await checkReady({ ...running.check, ready, name }, timeoutMs, running.over)
+      if (name !== 'ready' && running.job.program[name] === undefined) return undefined
+      const unready = await running.processes.check(name, timeoutMs, running.over)
       if (canAnswer(running)) return unready
     }
     throw new CallError('Upgrading', { message: 'the program does not run now' })
@@ -239,8 +267,13 @@ export function databasesOf(job: ProgramJob): Databases | undefined {
   return job.databases === undefined ? undefined : new Databases(job.databases, job)
 }
 
-function canAnswer({ command, over }: RunningProgram): boolean {
-  return !command.isSuspended && !over.aborted
+function canAnswer({ processes, over }: RunningProgram): boolean {
+  return !processes.isSuspended && !over.aborted
+}
+
+/** Whether the peer passes callers to a process. They must then wait while it is down. */
+function isCalled({ endpoints }: ReadyProcess): boolean {
+  return endpoints.some(each => !isDirect(each))
 }
 
 /** Describes all that the program gets at its start. If the key changes, the program must restart. */

@@ -2,9 +2,11 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { backoffMs, durationWords, raiseWords } from '@instar/core'
 import type { Unready } from './readiness.js'
 
-/** A running program, as the watchdog sees it. */
+/** A running process of a program, as the watchdog sees it. */
 export interface Watched {
   readonly version: number
+  /** Absent if the program has only one process. */
+  readonly process?: string | undefined
   /** A cluster member is never restarted, because its cluster may be the reason why it does not answer. */
   readonly isReplicated: boolean
   /** Runs the `ready` check. Rejects if the peer could not check, which says nothing about the program. */
@@ -30,26 +32,27 @@ const backOffMax = 16
 /** The back-off ends after this many passed checks in a row. */
 const recoveredChecks = 120
 
-/** Repeats the `ready` check of the running program. Reports a program that is not ready, and restarts one that does not answer at all. */
+/** Repeats the `ready` check of each process of the running program. Reports one that is not ready, and restarts one that does not answer at all. */
 export class Watchdog {
   readonly #init: WatchdogInit
-  #restarts = 0
-  #problem: string | undefined
+  readonly #restarts = new Map<Watched['process'], number>()
+  readonly #problems = new Map<Watched['process'], string>()
 
   constructor(init: WatchdogInit) {
     this.#init = init
   }
 
-  /** A sentence for the operator, while the program is not ready. */
+  /** Sentences for the operator, while a process is not ready. */
   get problem(): string | undefined {
-    return this.#problem
+    return this.#problems.size === 0 ? undefined : [...this.#problems.values()].join(' ')
   }
 
-  /** Watches one run of a program until `signal` aborts, or until the watchdog has asked for a restart. Never rejects. */
+  /** Watches one run of a process until `signal` aborts, or until the watchdog has asked for a restart. Never rejects. */
   async watch(program: Watched, signal: AbortSignal): Promise<void> {
     const { silenceMs } = this.#init
+    const { process } = program
     let [passes, misses, answers, answeredMs] = [0, 0, program.answers(), performance.now()]
-    signal.addEventListener('abort', () => this.#report(undefined))
+    signal.addEventListener('abort', () => this.#report(process, undefined))
     for (;;) {
       const unready = await delay(silenceMs / checksPerSilence, undefined, { signal })
         .then(program.check)
@@ -61,33 +64,40 @@ export class Watchdog {
       if (unready === 'unknown') continue
       if (unready === undefined) {
         misses = 0
-        if (++passes >= recoveredChecks) this.#restarts = 0
-        this.#report(undefined)
+        if (++passes >= recoveredChecks) this.#restarts.delete(process)
+        this.#report(process, undefined)
         continue
       }
       passes = 0
       if (++misses < missesMin) continue
-      const allowedMs = backoffMs({ retryMinMs: silenceMs, retryMaxMs: silenceMs * backOffMax }, this.#restarts + 1)
-      this.#report(problemWords(program, unready, allowedMs))
+      const restart = (this.#restarts.get(process) ?? 0) + 1
+      const allowedMs = backoffMs({ retryMinMs: silenceMs, retryMaxMs: silenceMs * backOffMax }, restart)
+      this.#report(process, problemWords(program, unready, allowedMs))
       if (program.isReplicated || performance.now() - answeredMs < allowedMs) continue
-      this.#restarts++
+      this.#restarts.set(process, restart)
       program.restart(
-        `the program of version ${program.version} gave no answer for ${durationWords(allowedMs)} ${raiseWords('programSilenceMs')}`
+        `the ${subjectOf(program)} gave no answer for ${durationWords(allowedMs)} ${raiseWords('programSilenceMs')}`
       )
       return
     }
   }
 
-  #report(problem: string | undefined): void {
-    if (problem === this.#problem) return
-    this.#problem = problem
-    this.#init.onChange(problem)
+  #report(process: Watched['process'], problem: string | undefined): void {
+    if (problem === this.#problems.get(process)) return
+    if (problem === undefined) this.#problems.delete(process)
+    else this.#problems.set(process, problem)
+    this.#init.onChange(this.problem)
   }
 }
 
-function problemWords({ version, isReplicated }: Watched, { words, isSilent }: Unready, allowedMs: number): string {
-  const what = `The program of version ${version} is not ready: ${words}.`
-  if (isReplicated) return `${what} The peer does not restart a replicated program: check its cluster.`
+/** Names a process in a message, as in `process worker of version 2`. */
+export function subjectOf({ version, process }: Pick<Watched, 'version' | 'process'>): string {
+  return `${process === undefined ? 'program' : `process ${process}`} of version ${version}`
+}
+
+function problemWords(program: Watched, { words, isSilent }: Unready, allowedMs: number): string {
+  const what = `The ${subjectOf(program)} is not ready: ${words}.`
+  if (program.isReplicated) return `${what} The peer does not restart a replicated program: check its cluster.`
   return isSilent
     ? `${what} The peer restarts it after ${durationWords(allowedMs)} without any answer.`
     : `${what} \`instar log\` shows its output.`

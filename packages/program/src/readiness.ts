@@ -37,6 +37,8 @@ export interface Unready {
   readonly words: string
   /** True if the program gave no answer at all. False if it answered that it is not ready. */
   readonly isSilent: boolean
+  /** The process that has failed the check, if the program has several. */
+  readonly process?: string | undefined
 }
 
 const loopbackOf: Readonly<Record<string, string>> = { '0.0.0.0': loopback, '::': '::1' }

@@ -124,13 +124,13 @@ async function copyFiles(init: OnCopy) {
     for (const each of copies) lastRoundMs += await each.catchUp()
     if (lastRoundMs > suspendMsMax) return { ...data.size, lastRoundMs, isTorn: true }
     lastRoundMs = 0
-    running.command.suspend(signal)
+    running.processes.suspend(signal)
     for (const each of copies) lastRoundMs += await each.finish()
     return { ...data.size, lastRoundMs, isTorn: false }
   } catch (thrown) {
     throw new NotTried(running?.over.aborted === true ? notRunning() : thrown)
   } finally {
-    running?.command.resume()
+    running?.processes.resume()
   }
 }
 

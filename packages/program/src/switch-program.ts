@@ -26,7 +26,8 @@ import {
 import { addedPaths, discardSnapshot, prepareSnapshot, takeSnapshot } from './files/data-folder.js'
 import { deleteOtherDirectories, findDirectory, openDirectory } from './files/directories.js'
 import { assertRollbackParts, recordParts } from './files/state-parts.js'
-import { enterVolumes, runMigration, withinLimit, type ProgramJob } from './program-commands.js'
+import { enterVolumes, withinLimit, type ProgramJob } from './program-commands.js'
+import { runMigration } from './program-processes.js'
 import { databasesOf, type ProgramRunner } from './program-runner.js'
 import { StateRecord, type RecordPlace } from './state-record.js'
 

@@ -119,7 +119,7 @@ it('says how a program has died, and aborts a request that is never released', a
   const onCut = vi.fn()
   runner.gate.enter(1, onCut)
   process.kill(pid, 'SIGKILL')
-  expect(await cause).toBe('the program of version 1 ended: SIGKILL')
+  expect(await cause).toEqual({ cause: 'the program of version 1 ended: SIGKILL' })
   expect((await started(job)).pid).not.toBe(pid)
   expect(onCut).toHaveBeenCalledOnce()
 })
@@ -168,7 +168,7 @@ it('a `ready` command that fails is an answer, and a suspended program is not ch
     words: 'its `ready` command failed with exit code 1, still loading',
     isSilent: false
   })
-  runner.running!.command.suspend(signal)
+  runner.running!.processes.suspend(signal)
   await expect(runner.check()).rejects.toThrow('does not run now')
 })
 
@@ -232,7 +232,7 @@ it('gives a program its time to save after a crash of the peer, even if it was s
   const save = `() => process.exit(require('node:fs').writeFileSync('{data}/data', 'saved'))`
   const job = jobWith({ run: ['{node}', '-e', `process.on('SIGTERM', () => setTimeout(${save}, 300)); ${server}`] })
   await started(job)
-  runner.running!.command.suspend(signal)
+  runner.running!.processes.suspend(signal)
   await new Launcher({ directory: join(folder, 'commands'), log: pino({ level: 'silent' }) }).endLeftOvers(0)
   expect(await readFile(join(folder, 'data/data'), 'utf8')).toBe('saved')
 })

@@ -4,7 +4,7 @@
 // unit with `Delegate=yes`. The kernel allows processes only in leaf cgroups, so the peer first moves itself into a child cgroup:
 //
 //   instar.service/peer            the peer and its hosts, without limits
-//   instar.service/command-<id>    one program or migration, with the limits
+//   instar.service/command-<id>    one migration, or all processes of one program, with the limits
 
 import { existsSync, mkdirSync, readdirSync, readFileSync, rmdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'

@@ -40,6 +40,10 @@ export interface Command extends Omit<ServiceCommand, 'stdio'> {
   /** The version and the source appear in the log with each line of output. The output of a `check` is not logged. */
   readonly version: number
   readonly source: 'program' | 'migration' | 'rehearsal' | 'check'
+  /** The name of a process of a program with several. Each line of output begins with it. */
+  readonly process?: string | undefined
+  /** Commands with the same word here share the operator's limits. Default: the command has the limits for itself. */
+  readonly group?: string | undefined
   /** Removes secrets from the output. */
   readonly redact?: (text: string) => string
   /** Runs when all processes have ended, before the exit is reported. It must not reject. */
@@ -59,7 +63,7 @@ export class Launcher {
   readonly #log: Logger
   readonly #limits: ProgramLimits
   readonly #record: CommandRecord
-  readonly #running = new Map<string, RunningCommand>()
+  readonly #running = new Map<string, { readonly command: RunningCommand; readonly group: string }>()
   #found: (Privileges & { readonly cgroups: Cgroups }) | undefined
 
   constructor({ directory, log, limits = {}, sandbox, whyNoSandbox = 'it is switched off' }: LauncherInit) {
@@ -115,7 +119,7 @@ export class Launcher {
 
   /** Kills all commands that still run, and waits until they are gone. */
   async killAll(): Promise<void> {
-    await Promise.all([...this.#running.values()].map(each => each.kill()))
+    await Promise.all([...this.#running.values()].map(each => each.command.kill()))
   }
 
   /** Says which restrictions the kernel enforces. */
@@ -138,33 +142,34 @@ export class Launcher {
     return (this.#found ??= { ...findPrivileges(this.sandbox !== undefined), cgroups: new Cgroups(this.#limits) })
   }
 
-  #follow(
-    id: string,
-    started: ServiceProcess,
-    { version, source, redact, stopMs, afterwards }: Command
-  ): RunningCommand {
+  #follow(id: string, started: ServiceProcess, command: Command): RunningCommand {
+    const { version, source, process, group = id, redact, stopMs, afterwards } = command
     const { cgroups } = this.#machine
     const { pid = 0 } = started.child
     const root = { id, pid, startTicks: this.#tolerate('read the start time', () => findProcess(pid)?.startTicks) }
     const tree = new ProcessTree(root, 'child')
-    cgroups.limit(id, () => tree.members())
+    cgroups.limit(group, () => tree.members())
     this.#tolerate('record the process id', () => this.#record.started({ ...root, stopMs }))
-    const log = this.#log.child({ version, source }, source === 'check' ? { level: 'silent' } : {})
+    const log = this.#log.child(
+      { version, source, ...defined({ process }) },
+      defined({ level: source === 'check' ? 'silent' : undefined, msgPrefix: process && `${process}: ` })
+    )
     const output = new HostOutput(started, log, () => performance.now(), redact ?? (text => text), linesPerSecondMax)
     const onGone = (): string | undefined => {
-      const isOutOfMemory = this.#tolerate('read the cgroup', () => cgroups.ranOutOfMemory(id)) === true
+      const isOutOfMemory = this.#tolerate('read the cgroup', () => cgroups.ranOutOfMemory(group)) === true
       this.#cleanUp(id)
       return isOutOfMemory ? `it ran out of memory (the limit is ${this.#limits.memoryMiB ?? 0} MiB)` : undefined
     }
     const running = new RunningCommand({ started, pid, tree, output, onGone, afterwards, log })
-    this.#running.set(id, running)
+    this.#running.set(id, { command: running, group })
     return running
   }
 
   #cleanUp(id: string): void {
     this.#running.delete(id)
     this.#tolerate('remove the record', () => this.#record.remove(id))
-    this.#tolerate('remove the cgroup', () => this.#found?.cgroups.removeEmpty(each => this.#running.has(each)))
+    const isInUse = (group: string): boolean => [...this.#running.values()].some(each => each.group === group)
+    this.#tolerate('remove the cgroup', () => this.#found?.cgroups.removeEmpty(isInUse))
   }
 
   /** Runs a bookkeeping step. Errors are only logged, because the process has already started and the peer must keep supervising it. */

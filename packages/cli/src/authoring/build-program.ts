@@ -1,6 +1,15 @@
 import { posix } from 'node:path'
 import type { ProgramFacts, ProgramFiles } from '@instar/bundler'
-import { databasesOf, endpointsOf, InstarError, plural, releasePath, type Program } from '@instar/core'
+import {
+  databasesOf,
+  endpointsOf,
+  InstarError,
+  listensAt,
+  plural,
+  processesOf,
+  releasePath,
+  type Program
+} from '@instar/core'
 
 /** The descriptor entry for an external program, and the bundles that contain the program's files. */
 export interface BuiltProgram {
@@ -10,51 +19,55 @@ export interface BuiltProgram {
 }
 
 /**
- * Makes one bundle for each platform of a program. It writes no files.
+ * Makes one bundle for each platform and each process that has its own files. It writes no files.
  *
  * @param module the absolute path of the author's module
  * @throws InstarError `BundleBuildFailed`
  */
-export async function buildProgram({ folders, ...commands }: ProgramFacts, module: string): Promise<BuiltProgram> {
-  const files: Record<string, string> = {}
+export async function buildProgram(facts: ProgramFacts, module: string): Promise<BuiltProgram> {
+  const { folders, processes, ...commands } = facts
   const bundles = new Map<string, ProgramFiles>()
-  for (const [platform, folder] of Object.entries(folders)) {
-    assertPlatform(platform, module)
-    const read = await readPublicFiles(folder, module)
-    for (const command of [
-      commands.run,
-      commands.migrate,
-      commands.reverse,
-      commands.rehearse,
-      commands.settled,
-      ...restoreCommandsOf(commands)
-    ])
-      if (Array.isArray(command)) assertRunnable(command[0], read, module)
-    files[platform] = read.bundle
-    bundles.set(read.bundle, read)
+  const build = async (ofPlatforms: ProgramFacts['folders']): Promise<Program['files']> => {
+    const files: Record<string, string> = {}
+    for (const [platform, folder] of Object.entries(ofPlatforms)) {
+      assertPlatform(platform, module)
+      const read = await readPublicFiles(folder, module)
+      files[platform] = read.bundle
+      bundles.set(read.bundle, read)
+    }
+    return files
   }
-  const hints = [...dataHints(commands.run, module), ...[...bundles.values()].flatMap(buildFolderHints)]
-  return { program: { ...commands, files }, bundles: [...bundles.values()], hints }
+  const further: NonNullable<Program['processes']> = {}
+  for (const [name, { folders: own, ...process }] of Object.entries(processes ?? {}))
+    further[name] = own === undefined ? process : { ...process, files: await build(own) }
+  const program = { ...commands, files: await build(folders), ...(processes && { processes: further }) }
+  for (const read of bundles.values()) assertCommands(program, read, module)
+  const hints = [...dataHints(program, module), ...[...bundles.values()].flatMap(buildFolderHints)]
+  return { program, bundles: [...bundles.values()], hints }
 }
 
-/** Replaces the files of a program that has one platform with a folder. @throws InstarError `BundleBuildFailed` */
-export async function buildProgramFolder(program: Program, folder: string): Promise<BuiltProgram> {
+/** Replaces the main files of a program that has one platform with a folder. @throws InstarError `BundleBuildFailed` */
+export async function buildProgramFolder(earlier: Program, folder: string): Promise<BuiltProgram> {
   const read = await readPublicFiles(folder)
-  for (const command of [
-    program.run,
-    program.ready,
-    program.settled,
-    ...endpointsOf(program).map(each => each.ready),
-    program.migrate,
-    program.rehearse,
-    ...restoreCommandsOf(program)
-  ])
-    if (Array.isArray(command)) assertRunnable(command[0], read, 'The program')
-  const [platform = 'any'] = Object.keys(program.files)
+  const [platform = 'any'] = Object.keys(earlier.files)
+  const program = { ...earlier, files: { [platform]: read.bundle } }
+  assertCommands(program, read, 'The program')
   return {
-    program: { ...program, files: { [platform]: read.bundle } },
+    program,
     bundles: [read],
-    hints: [...dataHints(program.run, folder), ...checkHints(program), ...buildFolderHints(read)]
+    hints: [...dataHints(program, folder), ...checkHints(program), ...buildFolderHints(read)]
+  }
+}
+
+/** Checks the commands of all processes that have these files. */
+function assertCommands(program: Program, read: ProgramFiles, source: string): void {
+  const { migrate, reverse, rehearse, settled } = program
+  for (const process of processesOf(program)) {
+    if (!Object.values(process.files).includes(read.bundle)) continue
+    const checks = endpointsOf(program).flatMap(each => (listensAt(process, each) ? [each.ready] : []))
+    const ofProgram = process.isMain ? [migrate, reverse, rehearse, settled, ...restoreCommandsOf(program)] : []
+    for (const command of [process.run, process.ready, ...checks, ...ofProgram])
+      if (Array.isArray(command)) assertRunnable(command[0], read, source)
   }
 }
 
@@ -123,8 +136,9 @@ function checkHints({ ready, settled }: Program): string[] {
  * Returns a warning if the `run` command lacks the placeholder `{data}`. Without it, the program cannot find its data directory. This is
  * not an error, because some programs store nothing.
  */
-function dataHints(run: readonly string[], module: string): string[] {
-  if (run.some(word => word.includes('{data}'))) return []
+function dataHints(program: Program, module: string): string[] {
+  const words = processesOf(program).flatMap(({ run, env = {} }) => [...run, ...Object.values(env)])
+  if (words.some(word => word.includes('{data}'))) return []
   return [
     `The command \`run\` in ${module} does not contain {data}. So the program sees no adopted data, and an upgrade can LOSE files that it writes to its working directory. If it stores data, pass {data} to it.`
   ]

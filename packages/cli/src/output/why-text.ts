@@ -36,9 +36,9 @@ function exceptionLines({ exceptions = [] }: Why, nowMs: number): readonly strin
 
 function outputLines({ output }: Why, nowMs: number): readonly string[] {
   if (output === undefined || output.lines.length === 0) return []
-  const { version, source, rehearsal, at, lines } = output
+  const { version, source, process, rehearsal, at, lines } = output
   const age = durationWords(Math.max(0, nowMs - Date.parse(at)))
-  const heading = `the ${source} of v${version} failed${rehearsal ? ' in a rehearsal' : ''} ${age} ago; its last lines:`
+  const heading = `the ${process === undefined ? source : `process ${process}`} of v${version} failed${rehearsal ? ' in a rehearsal' : ''} ${age} ago; its last lines:`
   return ['', heading, ...lines.map(line => `  ${line}`)]
 }
 

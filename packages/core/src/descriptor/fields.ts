@@ -54,3 +54,6 @@ export interface CodeRef {
   readonly bundle: string
   readonly entry: string
 }
+
+/** The name of a program's process, which is also its host name. */
+export const processName = z.string().regex(/^[a-z0-9][a-z0-9_.-]{0,62}$/i, 'must be a host name such as worker')

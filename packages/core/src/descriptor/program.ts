@@ -1,7 +1,7 @@
 import { traitsOf } from '../traits.js'
 import * as z from 'zod'
 import { defined } from '../primitives/defined.js'
-import { hexDigest } from './fields.js'
+import { hexDigest, processName } from './fields.js'
 
 /** A command line: the executable, then its arguments. No shell interprets it. */
 const command = z
@@ -30,8 +30,6 @@ function named<T extends z.ZodType>(entry: T) {
     .refine(entries => Object.keys(entries).length <= 16, 'name at most 16')
 }
 
-/** The name of a process is also its host name. */
-const processName = z.string().regex(/^[a-z0-9][a-z0-9_.-]{0,62}$/i, 'must be a host name such as worker')
 const variableName = z.string().regex(/^[^=\0]{1,200}$/, 'must be the name of an environment variable')
 const absolutePath = z.string().regex(/^\/[^\0]{0,500}$/, 'must be an absolute path')
 

@@ -58,7 +58,7 @@ export function restartLoopOf({ host, config }: Watched, monoMs: number): CrashL
 
 /** Describes a crash loop in words, for people. */
 export function crashLoopWords({ cause }: CrashLoop): Reason {
-  const words = 'its host process keeps crashing'
+  const words = `its ${cause.process === undefined ? 'host process' : `process ${cause.process}`} keeps crashing`
   return { code: 'crashLoop', words, withOutput: `${words}: ${wholeWords(cause)}` }
 }
 

@@ -13,7 +13,7 @@ import {
   type FailedOutgoingCall
 } from './error-rate.js'
 import type { AnswerFigures, TrialDoubt } from './doubt.js'
-import { wholeWords, inSentence, type Reason, type Words } from '../reason.js'
+import { inSentence, wholeWords, withProcess, type Reason, type Words } from '../reason.js'
 
 // Judges a version that is not committed yet (docs/concepts/health.md). The same judge watches a simulation object before the upgrade, and
 // the object on trial. It reads crashes, probes, and the error rates of incoming and of outgoing calls. Each signal is compared with the
@@ -149,13 +149,21 @@ function crashCause(signals: HealthSignals): Reason | undefined {
   if (crashes < crashesMax || crashes <= crashesBefore || keptCrashingBefore(signals)) return undefined
   const words = `it crashed ${crashes} times`
   const cause = wholeWords(lastCrash?.cause ?? 'no cause is known')
-  return { code: 'crashes', words, withOutput: `${words}${callWords(lastCrash?.call)}: ${cause}` }
+  return {
+    code: 'crashes',
+    words: withProcess(words, lastCrash?.cause),
+    withOutput: `${words}${callWords(lastCrash?.call)}: ${cause}`
+  }
 }
 
 function probeCause({ probes, missedBefore }: HealthSignals, { probe }: HealthPolicy): Reason | undefined {
   if (probe === undefined || missedBefore || probes.missed < probe.missesMax) return undefined
   const words = `it missed ${probes.missed} probes of ${probe.method} in a row`
-  return { code: 'missedProbes', words, withOutput: `${words}: ${wholeWords(probes.cause ?? 'no cause is known')}` }
+  return {
+    code: 'missedProbes',
+    words: withProcess(words, probes.cause),
+    withOutput: `${words}: ${wholeWords(probes.cause ?? 'no cause is known')}`
+  }
 }
 
 function errorCause<Call>(

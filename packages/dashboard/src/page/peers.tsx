@@ -191,7 +191,8 @@ function Calls({ why: { faults, output } }: { why: Why }) {
           {output && (
             <>
               <h3>
-                The last lines of the failed {output.source} of version {output.version}
+                The last lines of the failed{' '}
+                {output.process === undefined ? output.source : `process ${output.process}`} of version {output.version}
               </h3>
               <pre tabIndex={0}>{output.lines.join('\n')}</pre>
             </>

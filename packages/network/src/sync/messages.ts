@@ -96,6 +96,7 @@ const sharedOutputSchema = z.object({
     .object({
       version: z.int().min(1),
       source: z.enum(['program', 'migration']),
+      process: z.string().max(63).optional(),
       rehearsal: z.boolean(),
       at: z.iso.datetime(),
       lines: z.array(z.string()).max(100)

@@ -1,5 +1,5 @@
 import { isDeepStrictEqual } from 'node:util'
-import { defined, InstarError, isDirect, mainEndpoint, messageOf, type ProgramPlan } from '@instar/core'
+import { defined, InstarError, isDirect, mainEndpoint, messageOf, processesOf, type ProgramPlan } from '@instar/core'
 import { whyNotFree, type BoundEndpoint, type Ports } from '@instar/program'
 import type { ConfigValues } from '@instar/simulator-runtime'
 import pLimit from 'p-limit'
@@ -57,8 +57,10 @@ export class EndpointListeners {
 
   /** Describes the endpoints for the status. Returns undefined if no program runs. */
   status() {
-    const run = this.#program?.run.join(' ')
-    if (run === undefined) return undefined
+    if (this.#program === undefined) return undefined
+    const run = processesOf(this.#program)
+      .flatMap(each => [...each.run, ...Object.values(each.env ?? {})])
+      .join(' ')
     return this.#endpoints.map(({ name, kind, host, port }) => ({
       ...{ name, kind, port },
       // Without the placeholder, the program chooses its own address.

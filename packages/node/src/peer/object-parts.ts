@@ -87,10 +87,10 @@ function createHostParts(foundation: Foundation, { run, trust, admission }: Netw
   const faultRecord = new FaultRecord(wallMs)
   events.on('fault', fault => faultRecord.add(fault))
   const hostRecord = new HostRecord(paths.hosts, log)
-  const onExit = ({ plan, cause, crash }: ServiceExit): void => {
+  const onExit = ({ plan, cause, process, crash }: ServiceExit): void => {
     const isCrash = crash !== undefined && !health.excusesFailure()
     const blame = isCrash && { crash: true as const, ...defined(crash) }
-    input({ fact: 'hostExited', plan: plan.plan, cause: toReason('hostEnded', cause), ...blame })
+    input({ fact: 'hostExited', plan: plan.plan, cause: toReason('hostEnded', cause, process), ...blame })
   }
   const shared = { scratch, onExit, dataProblem: () => dataWatch.problem() }
   const outgoing = new OutgoingCalls()

@@ -52,13 +52,10 @@ export function migrate(command: readonly string[]): Migration {
   return Object.assign(refuse, { command })
 }
 
-function assertConsistent(
-  name: string,
-  { run, ready, config = [], rehearse = false, replicated, caughtUp, settled, endpoints = {} }: ProgramOptions
-): void {
+function assertConsistent(name: string, options: ProgramOptions): void {
+  const { config = [], rehearse = false, replicated, caughtUp, settled, endpoints = {}, processes = {} } = options
   for (const [placeholder, value = ''] of [
-    run,
-    ready,
+    ...[options, ...Object.values(processes)].flatMap(({ run, ready, env = {} }) => [run, ready, Object.values(env)]),
     caughtUp,
     settled,
     ...Object.values(endpoints).map(each => each.ready)

@@ -53,6 +53,23 @@ export interface ProgramOptions {
   readonly volumes?: Program['volumes']
   /** A command that runs after the data was restored, before the program starts. */
   readonly afterRestore?: readonly string[]
+  /** Environment variables. Their values can have the placeholders of a command. */
+  readonly env?: Readonly<Record<string, string>>
+  /** The further processes of the program, by name. All processes share one snapshot, one trial and one rollback. */
+  readonly processes?: Readonly<Record<string, ProcessOptions>>
+  /** The name of the main process, which `run` starts. Default: `main`. */
+  readonly name?: string
+  /** The processes that must be ready, or have run once, before this one starts. They also run during a migration. */
+  readonly after?: readonly string[]
+}
+
+/** Describes a further process of a program. One without `files` has the files and the environment of the main process. */
+export interface ProcessOptions
+  extends
+    Pick<ProgramOptions, 'run' | 'ready' | 'env' | 'after' | 'stopMs' | 'readyMs'>,
+    Partial<Pick<ProgramOptions, 'files'>> {
+  /** Whether the process runs to its end at each start of the program. It must exit with 0 within `readyMs`. */
+  readonly once?: boolean
 }
 
 /** A program, as the build reads it from a module. The key `any` of `files` covers all platforms. */

@@ -107,6 +107,7 @@ const exceptionSchema = z.object({
 const programOutputSchema = z.object({
   version: z.int().min(1),
   source: z.enum(['program', 'migration']),
+  process: z.string().optional().describe('The process that has failed, if the program has several.'),
   rehearsal: z.boolean().describe('Whether the failure happened in a rehearsal.'),
   at: z.iso.datetime(),
   lines: z.array(z.string())

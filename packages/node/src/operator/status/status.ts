@@ -291,7 +291,9 @@ function problemsOf(state: Readonly<PeerState>, from: StatusSources, now: Now): 
     )
   }
   if (host.status === 'down' && host.lastError !== undefined && wholeWords(host.lastError) !== wholeWords(loop?.cause))
-    problems.push(`The host process is not running: ${wholeWords(host.lastError)}`)
+    problems.push(
+      `The ${host.lastError.process === undefined ? 'host process' : `process ${host.lastError.process}`} is not running: ${wholeWords(host.lastError)}`
+    )
   problems.push(...bundleProblems(state, from.fetches))
   for (const { version, phase, cause, lack, trial, attempt, reason, leftOut } of state.versions.values()) {
     if (version > state.running && leftOut === 'untilUpgrade')
