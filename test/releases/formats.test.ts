@@ -51,7 +51,8 @@ function undecided(schema: z.ZodType, known: readonly Feature[]): string[] {
 
 function covers({ field, value }: Feature, line: string): boolean {
   if (value !== undefined && line.startsWith(`${field} =`)) return value.test(line.slice(field.length + 2))
-  return line.startsWith(`${field} `) || line.startsWith(`${field}.`)
+  // A new value of a field does not cover the fields below it.
+  return line.startsWith(`${field} `) || (value === undefined && line.startsWith(`${field}.`))
 }
 
 test('each field and value that descriptors have gained names the first release that reads it', () => {

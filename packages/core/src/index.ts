@@ -160,6 +160,7 @@ export {
   type Stage,
   type Strategy
 } from './descriptor/schedule.js'
+export { fillMembers, membersPlaceholdersOf } from './descriptor/member-placeholders.js'
 export { withRuntime } from './descriptor/features.js'
 export { firstTooNew, needsNewerInstar } from './version-log/needed-instar.js'
 export type { Needs } from './descriptor/needs.js'
@@ -338,6 +339,13 @@ export {
   versionsWithContract,
   type CalledClass
 } from './version-log/same-contract.js'
+export {
+  endpointsOpenTo,
+  flawOfMemberCalls,
+  isSameClass,
+  programsCalledBy,
+  type CalledProgram
+} from './version-log/member-endpoints.js'
 export { flawInHistory } from './version-log/flaw-in-history.js'
 export {
   appendVersion,

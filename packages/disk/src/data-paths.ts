@@ -23,6 +23,10 @@ export function dataPaths(directory: string) {
     serviceConfig: join(root, 'service-config.json'),
     /** The ports that the peer has chosen for the endpoints of its programs. */
     ports: join(root, 'ports.json'),
+    /** The addresses that the peer has given to the endpoints of members. */
+    memberAddresses: join(root, 'member-addresses.json'),
+    /** The folder with the file `{members}`, which the program can read. */
+    members: join(root, 'members'),
     store: join(root, 'store'),
     journal: join(root, 'journal'),
     bundles: join(root, 'bundles'),

@@ -23,6 +23,8 @@ interface Values {
   readonly databases: DatabaseValues
   /** The file of a command that saves or restores a database. */
   readonly file?: string | undefined
+  /** Fills in the placeholders for members. */
+  readonly fillMembers?: (text: string) => string
 }
 
 interface DatabaseValues {
@@ -43,7 +45,7 @@ export function configOf({ config: names }: Pick<ProgramPlan, 'config'>, values:
  * template.
  */
 export function toCommandLine(words: readonly string[], values: Values): Pick<Command, 'argv' | 'env'> {
-  const { data, config, isRehearsal } = values
+  const { data, config, isRehearsal, fillMembers = text => text } = values
   const known = new Map(
     Object.entries({
       ...config,
@@ -60,7 +62,7 @@ export function toCommandLine(words: readonly string[], values: Values): Pick<Co
   }
   for (const { name, path } of values.folders) known.set(name, path)
   const fill = (word: string): string =>
-    word.replace(/(?<!\$)\{([\w.]+)\}/g, (text, name: string) => known.get(name) ?? text)
+    fillMembers(word).replace(/(?<!\$)\{([\w.]+)\}/g, (text, name: string) => known.get(name) ?? text)
   const { image, env = {} } = values.process
   const hasPort = values.endpoints.some(each => each.name === mainEndpoint && listensAt(values.process, each))
   const implied = { ...config, ...defined({ PORT: hasPort ? known.get(mainEndpoint) : undefined }) }

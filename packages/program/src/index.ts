@@ -17,6 +17,7 @@ export {
 } from './files/state-backup.js'
 export { isWhiteout, makeWhiteout } from './files/roots.js'
 export { assertParts } from './files/state-parts.js'
+export { membersFileName, type MemberSource, type ProgramMember } from './member-view.js'
 export { type BoundEndpoint, Ports, whyNotFree } from './ports.js'
 export type { ProgramOutput } from './program-commands.js'
 export { ProgramDriver, type ProgramDriverInit } from './program-driver.js'

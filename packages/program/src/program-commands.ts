@@ -17,10 +17,11 @@ import { syncTree } from './files/directories.js'
 import type { FolderVolumes } from './files/folder-volumes.js'
 import { type ProcessExit, createRedaction, type Command, type Launcher, type RunningCommand } from '@instar/sandbox'
 import { databaseValuesOf, toCommandLine } from './command-line.js'
-import { type Address, type BoundEndpoint } from './ports.js'
+import { type BoundEndpoint } from './ports.js'
 import { openNetworkOfCommand, type ProgramNetwork } from './program-network.js'
 import type { DatabaseWatch } from './database-watch.js'
 import type { PartPaths } from './files/state-parts.js'
+import { viewOfMembers, type MemberSource } from './member-view.js'
 import { viewOfProgram } from './program-view.js'
 
 /** The last lines of a program or migration that failed. */
@@ -50,8 +51,7 @@ export interface ProgramPlace {
   /** Absent in a rehearsal. */
   readonly databaseWatch?: DatabaseWatch | undefined
   readonly volumes?: FolderVolumes | undefined
-  /** Returns the loopback addresses at which a program reaches the other members. */
-  readonly memberAddresses?: (() => readonly Address[]) | undefined
+  readonly members?: MemberSource | undefined
   /** Receives the last lines of a program or migration that has failed. */
   readonly onFailed?: (output: Omit<ProgramOutput, 'at'>) => void
 }
@@ -162,7 +162,8 @@ async function launchIn(
       'ConfigNeeded',
       `${missing} is not set for version ${version}: use \`instar service config --set\`.`
     )
-  const { cwd, data, folders, previous, reach } = await viewOfProgram(job, words, file && dirname(file))
+  const members = await viewOfMembers(job)
+  const { cwd, data, folders, previous, reach } = await viewOfProgram(job, words, file && dirname(file), members.read)
   const bindings = Object.entries(job.values).filter(([name]) => name.startsWith('database.'))
   const databases = databaseValuesOf(job.program, isRehearsal ? {} : job.values)
   const { argv, env } = toCommandLine(words, {
@@ -174,7 +175,8 @@ async function launchIn(
     config,
     isRehearsal,
     databases,
-    file
+    file,
+    fillMembers: members.fill
   })
   return job.launcher.start({
     argv,

@@ -18,6 +18,7 @@ import type { ConfigValues } from '@instar/simulator-runtime'
 import { databaseServersOf } from './database-watch.js'
 import type { FolderVolumes } from './files/folder-volumes.js'
 import { rootNameOf } from './files/roots.js'
+import type { MemberSource } from './member-view.js'
 import { hasPrivateNetwork, loopback, portInside, type Address, type BoundEndpoint } from './ports.js'
 
 /** Says whose network to open. */
@@ -30,7 +31,7 @@ interface NetworkJob {
   readonly endpoints: () => Promise<readonly BoundEndpoint[]>
   readonly copyOf?: string
   readonly volumes?: FolderVolumes | undefined
-  readonly memberAddresses?: (() => readonly Address[]) | undefined
+  readonly members?: Pick<MemberSource, 'addresses'> | undefined
 }
 
 /** The network that the commands of one program share. It also holds the roots of their images. */
@@ -198,7 +199,7 @@ class Doors {
     // A door would keep the program from listening on that port at all addresses.
     const isPossible = ({ host, port }: Address): boolean => isLoopback(host) && !this.#ownPorts.includes(port)
     const wanted = new Map<string, () => Promise<Server | UdpSocket>>()
-    for (const { host, port } of [...this.#databases, ...resolvers, ...(this.#job.memberAddresses?.() ?? [])].filter(
+    for (const { host, port } of [...this.#databases, ...resolvers, ...(this.#job.members?.addresses() ?? [])].filter(
       isPossible
     ))
       wanted.set(`tcp ${host} ${port}`, async () => {

@@ -171,6 +171,8 @@ export class ProgramRunner {
   async enter(job: ProgramJob, space: string): Promise<void> {
     await this.occupy({ space }, job.signal)
     await enterVolumes(job, space)
+    // From here on, all calls to members come from this version.
+    if (job.copyOf === undefined) await job.members?.follow(job.version)
     // A rehearsal's copy counts as restored data.
     if (job.copyOf !== undefined && !this.#isEntered) await withinLimit(job, runAfterRestore)
     this.#isEntered = true

@@ -34,8 +34,14 @@ interface ProgramView {
  * Returns the folders of one command. A rehearsal sees its copy at the path of the real data.
  *
  * @param work a further folder in which the command may write
+ * @param shown further folders that it may read
  */
-export async function viewOfProgram(place: Place, words: readonly string[], work?: string): Promise<ProgramView> {
+export async function viewOfProgram(
+  place: Place,
+  words: readonly string[],
+  work?: string,
+  shown: ReadonlyArray<{ readonly from: string; readonly to: string }> = []
+): Promise<ProgramView> {
   const { launcher, program, folderOf, stateDirectory, copyOf } = place
   const isMigration = words === program.migrate || words === program.reverse
   const release = await folderOf(place.process.bundle)
@@ -48,6 +54,7 @@ export async function viewOfProgram(place: Place, words: readonly string[], work
   }
   const root = rootNameOf(program, place.process)
   const read = root === undefined ? [{ from: await realpath(release), to: releasePath }] : []
+  read.push(...shown)
   if (previous !== undefined) read.push({ from: await realpath(previous), to: previousPath })
   const write = [{ from: dataFolderOf(stateDirectory), to: data }]
   if (work !== undefined) write.push({ from: work, to: work })
@@ -65,6 +72,7 @@ export async function viewOfProgram(place: Place, words: readonly string[], work
   return inImage(
     view,
     { ...place.process, words, work },
+    shown.map(each => each.to),
     { name: root, ...userOf(place.process, await realpath(release)) }
   )
 }
@@ -73,6 +81,7 @@ export async function viewOfProgram(place: Place, words: readonly string[], work
 function inImage(
   view: ProgramView,
   { image, env, words, work }: ProcessPlan & { readonly words: readonly string[]; readonly work: string | undefined },
+  shown: readonly string[],
   root: Pick<ImageRoot, 'name' | 'uid' | 'gid'>
 ): ProgramView {
   const { cwd = '/', stopSignal = '', mounts: declared = {} } = image ?? {}
@@ -87,7 +96,7 @@ function inImage(
       return from === undefined ? { to } : { from, to, isReadOnly: readOnly === true }
     }
   )
-  for (const path of [view.previous, work]) if (path !== undefined) mounts.push({ from: path, to: path })
+  for (const path of [view.previous, work, ...shown]) if (path !== undefined) mounts.push({ from: path, to: path })
   const signal = Object.hasOwn(constants.signals, stopSignal) ? (stopSignal as NodeJS.Signals) : 'SIGTERM'
   return {
     ...{ cwd, data: pathOf('data'), previous: view.previous },

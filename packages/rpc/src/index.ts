@@ -29,8 +29,14 @@ export {
 export { ChannelPool } from './caller/channel-pool.js'
 export type { RequestId } from './caller/session.js'
 export type { FrameTransport, TransportEvents } from './transport/frame-transport.js'
+export { createTransportPair } from './transport/in-memory.js'
 export { Libp2pTransport } from './transport/libp2p-stream.js'
 export { SocketTransport } from './transport/socket.js'
+export { Tunnel, type Acceptor } from './tunnel/tunnel.js'
+export { TunnelSocket, type CallOutcome } from './tunnel/tunnel-socket.js'
 
 /** The libp2p protocol id of calls between peers. Its number increases with each incompatible change of the format (§16). */
 export const rpcProtocol = '/instar/rpc/1'
+
+/** The libp2p protocol id of the tunnels that carry the connections between members' programs. */
+export const tunnelProtocol = '/instar/tunnel/1'

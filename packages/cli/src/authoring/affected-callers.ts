@@ -5,6 +5,7 @@ import {
   contractIdOf,
   entryOf,
   findLineage,
+  flawOfMemberCalls,
   InstarError,
   isOfClass,
   lowestServable,
@@ -35,10 +36,13 @@ export function lowestServedOf(log: VersionLog, className: string, peers: readon
 
 /**
  * Refuses a release that calls a contract which all reachable peers of its class have retired, or which they cannot serve after the release.
+ * It also refuses a program that calls an endpoint which is not open to it.
  *
  * @throws InstarError BadInput
  */
 export function assertCallsServed(log: VersionLog, peers: readonly ServingPeer[]): void {
+  const flaw = flawOfMemberCalls(log)
+  if (flaw !== undefined) throw new InstarError('BadInput', flaw)
   for (const upgrade of entryOf(log, log.length).descriptor.classes)
     for (const called of callsOfUpgrade(upgrade)) {
       const live = peers.filter(each => each.reachable)

@@ -3,6 +3,7 @@ import { join } from 'node:path'
 import type { BuiltBundle } from '@instar/bundler'
 import {
   builtRuntime,
+  appendVersion,
   defined,
   encodeManifest,
   filesOfProgram,
@@ -16,6 +17,7 @@ import {
 import { createFirstIdentity, storeProgramFiles, writeGenesisSeed } from '@instar/node/control'
 import type { NewProtection } from '@instar/signer'
 import { admissionLedgerFile, signCertificate } from '../trust/keystore.js'
+import { assertCallsServed } from './affected-callers.js'
 import type { BuiltClass } from './build-class.js'
 import { assertStillSupported } from './class-change.js'
 import { contractHash, unknownContract } from './link-contracts.js'
@@ -83,6 +85,21 @@ export function buildGenesis(init: GenesisInit): Genesis {
     })
     hints.push(...found)
   }
+  const descriptor = (network: string): Descriptor =>
+    withRuntime({
+      format: 1,
+      network,
+      version: 1,
+      previous: network,
+      title: init.title,
+      notes: '',
+      createdAt: new Date(init.nowMs).toISOString(),
+      runtime: builtRuntime,
+      supersedes: [],
+      classes: classes.map(each => genesisClass(each, init))
+    })
+  // The network has no id yet, and the check needs none.
+  assertCallsServed(appendVersion([], descriptor('0'.repeat(64))), [])
   return {
     classes: classes.map(each => each.className),
     hasPrograms: classes.some(each => each.builtProgram !== undefined),
@@ -91,19 +108,6 @@ export function buildGenesis(init: GenesisInit): Genesis {
     async write(dataDirectory, keysDirectory, protection) {
       const { createKeystore, createNetwork, openAdmissionLedger } = await import('@instar/signer')
       const { withReleaseFolder } = await import('@instar/bundler')
-      const descriptor = (network: string): Descriptor =>
-        withRuntime({
-          format: 1,
-          network,
-          version: 1,
-          previous: network,
-          title: init.title,
-          notes: '',
-          createdAt: new Date(init.nowMs).toISOString(),
-          runtime: builtRuntime,
-          supersedes: [],
-          classes: classes.map(each => genesisClass(each, init))
-        })
       // Create the data directory before the keys. Keys are never overwritten, so a failure after writing them would make a retry
       // impossible.
       await mkdir(dataDirectory, { recursive: true, mode: 0o700 })

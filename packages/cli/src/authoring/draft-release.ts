@@ -64,12 +64,12 @@ export async function draftRelease(
     const from = source.from ?? mainStart
     const start = from ?? lowest
     const migrate = migrationFrom(migrations, start)?.command
-    const { built, facts, builtProgram: earlier } = await inheritedProgram(knowledge, base, start, source.entry)
+    const { builtProgram: earlier, ...inherited } = await inheritedProgram(knowledge, base, start, source.entry)
     const given = { ...choices.program, ...defined({ migrate }) }
     const builtProgram = await ('readImages' in source
       ? source.readImages(given, earlier?.program)
       : source.readFolder(programOf(source.entry, given, earlier?.program)))
-    modules.push({ built, facts, builtProgram, source: source.entry, hints: builtProgram.hints, from })
+    modules.push({ ...inherited, builtProgram, source: source.entry, hints: builtProgram.hints, from })
   }
   const draft = await draftUpgrade({ ...choices, ...knowledge, modules, lowest, base })
   const named = sources.filter(each => 'readModule' in each)

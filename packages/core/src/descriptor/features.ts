@@ -1,11 +1,12 @@
 import type { Descriptor } from './descriptor.js'
+import { membersPattern } from './member-placeholders.js'
 import { canRun } from './runtime.js'
 
 /** A field of descriptors, or some of its values, that older releases of Instar cannot read. */
 export interface Feature {
   /** The path of the field, such as `classes.program.endpoints.*.kind`. A list adds nothing to a path, and `*` stands for any name. */
   readonly field: string
-  /** Matches the new values, if older releases know the field. */
+  /** Matches the new values, if older releases know the field. An object is matched as JSON. */
   readonly value?: RegExp
   /** The first release that reads it. */
   readonly since: string
@@ -14,6 +15,8 @@ export interface Feature {
 /** Everything that descriptors have gained since 0.2.0 (§16). `test/releases/formats.test.ts` fails if a line is missing. */
 export const features: readonly Feature[] = [
   { field: 'classes.program.settled', since: '0.3.0' },
+  { field: 'classes.program.endpoints.*.openTo', since: '0.3.0' },
+  { field: 'classes.program', value: membersPattern, since: '0.3.0' },
   { field: 'classes.program.env', since: '0.3.0' },
   { field: 'classes.program.image', since: '0.3.0' },
   { field: 'classes.program.chosen', since: '0.3.0' },
@@ -28,7 +31,9 @@ export const features: readonly Feature[] = [
 export function withRuntime(descriptor: Descriptor, known: readonly Feature[] = features): Descriptor {
   let { runtime } = descriptor
   for (const { field, value, since } of known) {
-    const isUsed = valuesAt(descriptor, field.split('.')).some(each => value?.test(String(each)) ?? true)
+    const isUsed = valuesAt(descriptor, field.split('.')).some(
+      each => value?.test(typeof each === 'string' ? each : JSON.stringify(each)) ?? true
+    )
     if (isUsed && canRun(runtime, since)) runtime = `>=${since}`
   }
   return { ...descriptor, runtime }

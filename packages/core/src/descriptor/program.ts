@@ -1,7 +1,7 @@
 import { traitsOf } from '../traits.js'
 import * as z from 'zod'
 import { defined } from '../primitives/defined.js'
-import { hexDigest, processName } from './fields.js'
+import { className, hexDigest, processName } from './fields.js'
 
 /** A command line: the executable, then its arguments. No shell interprets it. */
 const command = z
@@ -63,6 +63,8 @@ const endpoint = z.strictObject({
   kind: z.enum(['http', 'tcp', 'direct', 'udp']),
   port: port.optional(),
   ready: ready.optional(),
+  /** The classes whose programs may call this endpoint from other members; see `endpointsOpenTo`. */
+  openTo: z.array(className).max(64).optional(),
   /** The process that listens there. Default: the main process. */
   process: processName.optional()
 })
@@ -307,11 +309,13 @@ export function isDirect({ kind }: Pick<Endpoint, 'kind'>): boolean {
 
 function flawOfEndpoints(program: Program): string | undefined {
   const endpoints = endpointsOf(program)
-  for (const { name, kind, ready: own } of endpoints) {
+  for (const { name, kind, ready: own, openTo } of endpoints) {
     if (Object.hasOwn(program.volumes ?? {}, name))
       return `${name} is both a volume and an endpoint, so rename one of them`
     if (name === mainEndpoint && isDirect({ kind }))
       return `the endpoint with the name ${name} passes through the peer, so give a ${kind} endpoint another name`
+    if (openTo !== undefined && isDirect({ kind }))
+      return `the calls of members pass through the peer, so the ${kind} endpoint ${name} cannot have \`openTo\``
     if (kind === 'udp' && typeof own === 'string')
       return `the endpoint ${name} has only UDP, so its check must be a command`
   }

@@ -182,7 +182,17 @@ const replaced = [
     'release',
     'history'
   ] as const),
-  ...(['databases', 'serviceConfig', 'ports', 'config', 'sandboxed', 'audit', 'store', 'identityKey'] as const)
+  ...([
+    'databases',
+    'serviceConfig',
+    'ports',
+    'memberAddresses',
+    'config',
+    'sandboxed',
+    'audit',
+    'store',
+    'identityKey'
+  ] as const)
 ]
 
 /** Returns the folder with the old files, if there were any. */

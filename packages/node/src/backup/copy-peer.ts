@@ -94,6 +94,7 @@ export async function copyPeer(init: CopyPeerInit, signal: AbortSignal): Promise
         'sandboxed',
         'serviceConfig',
         'ports',
+        'memberAddresses',
         'release',
         'history'
       ] as const)

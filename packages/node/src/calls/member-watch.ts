@@ -27,9 +27,12 @@ const pauseMsPerPeer = 3
 
 const noLabels = {}
 
-interface Found {
+/** An admitted peer. */
+export interface FoundMember {
   /** The name of the class in the member's certificate. */
   readonly className: string
+  /** The name that its operator has given to the member. */
+  readonly name: string | undefined
   readonly member: ListedMember
 }
 
@@ -37,7 +40,7 @@ interface Found {
 export class MemberWatch {
   readonly #init: MemberWatchInit
   #log: VersionLog | undefined
-  #found: readonly Found[] = []
+  #found: readonly FoundMember[] = []
   #encoded = ''
   #timeout: NodeJS.Timeout | undefined
   #scansAtMs = Infinity
@@ -51,6 +54,12 @@ export class MemberWatch {
     // A new version can bring a new name of a class, which its code must find from the start.
     if (this.#log !== this.#init.state().log) this.#scan()
     return this.#encoded
+  }
+
+  /** Returns all members, whatever their class. The first call starts the watch. */
+  found(): readonly FoundMember[] {
+    this.current()
+    return this.#found
   }
 
   /** Notes that the roster may have changed. */
@@ -81,36 +90,36 @@ export class MemberWatch {
     this.#init.onChange()
   }
 
-  #self({ wallMs }: Now): Found[] {
+  #self({ wallMs }: Now): FoundMember[] {
     const admission = this.#init.ownAdmission()
     if (admission.by === 'nothing' || wallMs < admission.fromMs || wallMs >= admission.untilMs) return []
-    const { peer: id, labels, groups } = this.#init.state().config
+    const { peer: id, name, labels, groups } = this.#init.state().config
     const allowed = groups.filter(group => admission.groups.includes(group))
-    return [{ className: admission.class, member: { id, labels, groups: allowed, isReachable: true } }]
+    return [{ className: admission.class, name, member: { id, labels, groups: allowed, isReachable: true } }]
   }
 
-  #others(now: Now): Found[] {
+  #others(now: Now): FoundMember[] {
     const state = this.#init.state()
-    const found: Found[] = []
+    const found: FoundMember[] = []
     for (const entry of state.roster.values()) {
       if (entry.admission.by === 'nothing' || !isAdmitted(state, entry, now)) continue
-      const { peer: id, labels = noLabels } = entry.announcement
+      const { peer: id, name, labels = noLabels } = entry.announcement
       const member = { id, labels, groups: groupsOf(entry), isReachable: isLive(entry) }
-      found.push({ className: entry.admission.class, member })
+      found.push({ className: entry.admission.class, name, member })
     }
     return found
   }
 }
 
 /** Compares labels by identity, because the roster keeps the same object while they stay equal. */
-function isSame({ className, member }: Found, other: Found | undefined): boolean {
-  if (other?.className !== className) return false
+function isSame({ className, name, member }: FoundMember, other: FoundMember | undefined): boolean {
+  if (other?.className !== className || other.name !== name) return false
   const { id, labels, groups, isReachable } = other.member
   const hasSameGroups = member.groups === groups || member.groups.join() === groups.join()
   return member.id === id && member.labels === labels && member.isReachable === isReachable && hasSameGroups
 }
 
-function encodeByClass(log: VersionLog, found: readonly Found[]): string {
+function encodeByClass(log: VersionLog, found: readonly FoundMember[]): string {
   const allNames = new Set(log.flatMap(({ descriptor }) => descriptor.classes.map(each => each.newClass)))
   const classes = Map.groupBy(allNames, name => JSON.stringify(findLineage(log, name)))
   return encodeMembers(

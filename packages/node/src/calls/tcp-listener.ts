@@ -13,6 +13,7 @@ import type { Logger } from 'pino'
 import * as z from 'zod'
 import { boundConnections, type BoundConnections } from './http/bound-connections.js'
 import { isLoopbackHost, listenAt, parseListenAddress } from './http/listen-address.js'
+import type { MemberConnection } from './member-connection.js'
 
 /** The field `tcp` of `config.json`. */
 export const tcpSettingsSchema = z.strictObject({
@@ -85,6 +86,11 @@ export class TcpListener {
     )
     this.#server.on('error', error => this.#init.log.warn(`a TCP connection was not accepted: ${error.message}`))
     return this.url
+  }
+
+  /** Serves a connection from the program of a member. A listener for members needs no `start`, and `stop` leaves their connections open. */
+  acceptMember({ socket }: MemberConnection): void {
+    this.#server.emit('connection', socket)
   }
 
   /** Gives open connections a short time to end, and then closes them. */

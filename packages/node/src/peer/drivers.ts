@@ -10,6 +10,7 @@ import {
   ProgramDriver,
   ProgramRunner,
   Watchdog,
+  type MemberSource,
   type ProgramDriverInit,
   type ProgramOutput
 } from '@instar/program'
@@ -20,10 +21,11 @@ import type { Foundation } from './foundation.js'
 type Shared = Pick<ProgramDriverInit, 'tables' | 'scratch' | 'dataProblem' | 'onExit'> & {
   readonly host: ClassDriver
   readonly folderOf: (bundle: string) => Promise<string>
+  readonly members: MemberSource
 }
 
 /** Creates the driver of programs with its parts, and the `driver` through which the peer runs its service. */
-export function createDrivers(foundation: Foundation, { folderOf, ...shared }: Shared) {
+export function createDrivers(foundation: Foundation, { folderOf, members, ...shared }: Shared) {
   const { config, serviceConfig, directory, log, events, input, sandbox, whyNoSandbox, keys } = foundation
   const { paths } = directory
   const launcher = new Launcher({ directory: paths.commands, log, limits: config.programLimits, sandbox, whyNoSandbox })
@@ -42,7 +44,7 @@ export function createDrivers(foundation: Foundation, { folderOf, ...shared }: S
   const runner = new ProgramRunner(
     {
       ...{ launcher, folderOf, stateDirectory: paths.state, databases: paths.databases, volumes },
-      ...{ parts: paths, databaseWatch },
+      ...{ parts: paths, databaseWatch, members },
       onFailed: output => (failed.output = { ...output, at: new Date(wallMs()).toISOString() })
     },
     watchdog,

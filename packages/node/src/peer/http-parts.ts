@@ -1,11 +1,13 @@
-import { messageOf } from '@instar/core'
+import { mainEndpoint, messageOf } from '@instar/core'
 import { onDisk } from '@instar/disk'
 import { breakpointMsMax } from '@instar/host'
 import type { RunningListener } from '../calls/endpoint-listeners.js'
 import { KeyStore } from '../calls/http/key-store.js'
 import { defaultHttpLimits as limits } from '../calls/http/limits.js'
 import { Listener, type ListenerInit } from '../calls/http/listener.js'
+import { createRefuser } from '../calls/http/member-requests.js'
 import type { HttpSettings } from '../calls/http/settings.js'
+import type { MemberProtocol } from '../calls/member-connection.js'
 import { monoMs } from '../clock.js'
 import type { Foundation } from './foundation.js'
 import type { NetworkParts } from './network-parts.js'
@@ -22,11 +24,22 @@ export async function startHttp(settings: HttpSettings, parts: Parts): Promise<R
   events.on('stateChanged', () => {
     keys.saveHistory().catch((thrown: unknown) => log.warn(`${httpKeys} cannot be written: ${messageOf(thrown)}`))
   })
-  const listener = new Listener({ ...listenerInit(parts), settings, keys, whyNoEndpoint })
+  const create = (own: Partial<HttpSettings>): Listener =>
+    new Listener({ ...listenerInit(parts), settings: { ...settings, ...own }, keys, whyNoEndpoint })
+  const main = create({})
+  const further = Object.entries(settings.versions ?? {}).map(
+    ([version, address]) => [version, create({ address, version: Number(version) })] as const
+  )
+  const stop = async (): Promise<void> => {
+    await Promise.all([main.stop(), ...further.map(([, each]) => each.stop())]).finally(() => keys.close())
+  }
   try {
-    return { url: await listener.start(), stop: () => listener.stop().finally(() => keys.close()) }
+    const url = await main.start()
+    for (const [version, each] of further)
+      log.info(`${await each.start(`--set http.versions.${version}=<address>`)} serves version ${version}`)
+    return { url, stop }
   } catch (thrown) {
-    await keys.close()
+    await stop()
     throw thrown
   }
 }
@@ -36,6 +49,19 @@ export async function startEndpoint(endpoint: string, own: HttpSettings, parts: 
   // The operator's rules for tokens and web pages hold for all endpoints.
   const listener = new Listener({ ...listenerInit(parts), endpoint, settings: { ...parts.config.http, ...own } })
   return { url: await listener.start(), stop: () => listener.stop() }
+}
+
+/** Serves and refuses the HTTP calls of members' programs. The operator's rules for outside callers do not apply to them. */
+export function createMemberHttp(parts: Parts): MemberProtocol {
+  return {
+    serve: endpoint =>
+      new Listener({
+        ...listenerInit(parts),
+        settings: { address: '' },
+        ...(endpoint !== mainEndpoint && { endpoint })
+      }),
+    refuse: createRefuser()
+  }
 }
 
 function listenerInit(parts: Parts): Omit<ListenerInit, 'settings'> {

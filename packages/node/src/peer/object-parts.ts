@@ -30,6 +30,7 @@ import { createDrivers } from './drivers.js'
 import type { Foundation } from './foundation.js'
 import { helloOf, revokedPeers } from './hello.js'
 import { measureMachine } from './machine.js'
+import { createMemberCalls } from './member-parts.js'
 import type { NetworkParts } from './network-parts.js'
 import { Performer } from '../engine/perform.js'
 import { StateRehearsals, isStopped } from '../engine/state-rehearsals.js'
@@ -94,7 +95,11 @@ function createHostParts(foundation: Foundation, { run, trust, admission }: Netw
   }
   const shared = { scratch, onExit, dataProblem: () => dataWatch.problem() }
   const outgoing = new OutgoingCalls()
-  const members = watchMembers(foundation, admission, () => host.membersChanged())
+  const members = watchMembers(foundation, admission, () => {
+    host.membersChanged()
+    memberCalls.membersChanged()
+  })
+  const { memberCalls, connectMembers } = createMemberCalls(foundation, members, health)
   const host: ClassDriver = new ClassDriver({
     ...shared,
     checkTables: (signal, restFactor) => stateTables.look(signal, restFactor),
@@ -136,7 +141,13 @@ function createHostParts(foundation: Foundation, { run, trust, admission }: Netw
     dieAfterCommand: faults?.hostDiesAfterCommand
   })
   const folderOf = (bundle: string): Promise<string> => bundles.programFolder(bundle)
-  const drivers = createDrivers(foundation, { ...shared, host, folderOf, tables: stateTables.whole })
+  const drivers = createDrivers(foundation, {
+    ...shared,
+    host,
+    folderOf,
+    members: memberCalls,
+    tables: stateTables.whole
+  })
   const driver: Driver = drivers.driver
   // A program usually has no host.
   const hostStats = async (): Promise<HostStats> => ({
@@ -162,7 +173,7 @@ function createHostParts(foundation: Foundation, { run, trust, admission }: Netw
 
   return {
     ...{ bundles, exchange, stateTables, stateSize, scratch, dataWatch, exceptions },
-    ...{ health, faultRecord, outgoing, host, hostStats, spentHost, ...drivers }
+    ...{ health, faultRecord, outgoing, host, hostStats, spentHost, memberCalls, connectMembers, ...drivers }
   }
 }
 

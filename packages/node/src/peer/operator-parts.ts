@@ -6,9 +6,10 @@ import { MetricsServer } from '../operator/metrics/metrics-server.js'
 import { sharedOutputOf } from '../operator/status/shared-output.js'
 import { StatusReporter } from '../operator/status/status-reporter.js'
 import { EndpointListeners } from '../calls/endpoint-listeners.js'
-import { TcpListener, type TcpSettings } from '../calls/tcp-listener.js'
+import { TcpListener, type TcpListenerInit, type TcpSettings } from '../calls/tcp-listener.js'
 import { wallMs } from '../clock.js'
 import type { Foundation } from './foundation.js'
+import { clusterGate } from './member-parts.js'
 import type { NetworkParts } from './network-parts.js'
 import type { ObjectParts } from './object-parts.js'
 
@@ -58,10 +59,13 @@ function createListeners(parts: Foundation & NetworkParts & ObjectParts) {
       : `the program has no endpoint with the name ${mainEndpoint}`
   const whyNoTcp = (): string | undefined =>
     plan() === undefined || isProgram() ? whyNoEndpoint() : 'the service is not a program, so use --http'
-  const createTcp = (settings: TcpSettings, endpoint?: string): TcpListener =>
+  const createTcp = (
+    settings: TcpSettings,
+    endpoint?: string,
+    gate: TcpListenerInit['gate'] = runner.gate
+  ): TcpListener =>
     new TcpListener({
-      ...{ settings, endpoint, health, log },
-      gate: runner.gate,
+      ...{ settings, endpoint, gate, health, log },
       holdMs: config.queue.ageMaxMs,
       refusal: () => (endpoint === undefined ? whyNoTcp() : undefined) ?? run.refusal()?.message
     })
@@ -78,6 +82,14 @@ function createListeners(parts: Foundation & NetworkParts & ObjectParts) {
     onChange: () => events.emit('statusChanged')
   })
   runner.onEndpoints = (program, bound) => endpoints.follow(program, bound)
+  const portOf = (name: string | undefined) => endpoints.status()?.find(each => each.name === name)?.port
+  parts.connectMembers({
+    http: async () => (await loadHttp()).createMemberHttp(httpParts),
+    tcp: async () => ({
+      serve: name => createTcp({ address: '' }, name, clusterGate(parts, runner.gate, portOf)),
+      refuse: socket => socket.resetAndDestroy()
+    })
+  })
   return {
     endpoints,
     tcpListener: config.tcp && createTcp(config.tcp),

@@ -212,6 +212,7 @@ export class Peer {
     await sync.start()
     await parts.exchange.start()
     await rpc.start()
+    await parts.memberCalls.start()
     this.#followNeighbours()
     await parts.history.start()
     await parts.dataWatch.start()
@@ -303,13 +304,20 @@ export class Peer {
     this.#stopping.abort()
     // Wait for `start` to finish, so that it cannot start more components. Any error from `start` goes to the caller of `start`.
     await this.#starting?.catch(() => undefined)
-    await Promise.all([parts.rpc.stop(), this.#http?.stop(), parts.tcpListener?.stop(), parts.endpoints.stop()])
+    await Promise.all([
+      parts.rpc.stop(),
+      this.#http?.stop(),
+      parts.tcpListener?.stop(),
+      parts.endpoints.stop(),
+      parts.memberCalls.drain()
+    ])
     parts.health.stop()
     parts.load.stop()
     await parts.stateRehearsals.stop()
     parts.spentHost.stop()
     await parts.driver.stop()
     await parts.launcher.killAll()
+    await parts.memberCalls.stop()
     parts.ports.stop()
     await parts.dataWatch.stop()
     await parts.engine.stop()

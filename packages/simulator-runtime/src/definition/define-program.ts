@@ -21,7 +21,10 @@ export interface Migration {
  *
  * @throws TypeError if a method of the contract is not an HTTP route, or if the options contradict each other
  */
-export function defineProgram<C extends Contract>(contract: C, options: ProgramOptions): ClassDefinition<C> {
+export function defineProgram<C extends Contract>(
+  contract: C,
+  { calls, ...options }: ProgramOptions
+): ClassDefinition<C> {
   assertConsistent(contract.name, options)
   const { files, config = [], endpoints } = options
   if (endpoints !== undefined && !('port' in endpoints) && Object.keys(contract.methods).length > 0)
@@ -34,6 +37,7 @@ export function defineProgram<C extends Contract>(contract: C, options: ProgramO
     contract,
     implementation: programClass(contract),
     directory: {},
+    ...(calls !== undefined && { calls }),
     program: { ...options, files: typeof files === 'string' ? { any: files } : files, config },
     config: requiring(config),
     exampleConfig: Object.fromEntries(config.map(name => [name, '']))

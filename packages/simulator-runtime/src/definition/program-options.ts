@@ -1,4 +1,5 @@
 import type { Program } from '@instar/core'
+import type { DeclaredCall } from '../contract/contract.js'
 
 /**
  * Describes a program that keeps its state in a directory. Commands run without a shell, in the folder with the program's
@@ -22,6 +23,8 @@ export interface ProgramOptions {
    * with the name `port`.
    */
   readonly endpoints?: Program['endpoints']
+  /** The contracts of other programs that this one calls through `{members}`. Peers keep serving them while a member runs this program. */
+  readonly calls?: readonly DeclaredCall[]
   /**
    * Whether a rehearsal (a dry run of the upgrade) starts the program on a copy of the data, while the real program keeps running. Pass a
    * command to start the copy with that command instead of `run`. The copy runs in isolation, without a network. `false` also
@@ -73,7 +76,7 @@ export interface ProcessOptions
 }
 
 /** A program, as the build reads it from a module. The key `any` of `files` covers all platforms. */
-export interface ProgramDefinition extends ProgramOptions {
+export interface ProgramDefinition extends Omit<ProgramOptions, 'calls'> {
   readonly files: Readonly<Record<string, string>>
   readonly config: readonly string[]
 }

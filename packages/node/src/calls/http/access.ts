@@ -30,15 +30,18 @@ export function authenticate(
     throw unauthorized(
       `This request needs the header "Authorization: Bearer <token>", with a token from \`instar service token create\`.${otherWay}`
     )
+  assertNotForeign(headers, settings, ` Send a token, or allow a web page with --set http.origins=<origin>.${otherWay}`)
+  return undefined
+}
+
+/** Refuses a request that a foreign web page has made the browser send. @throws Refusal Forbidden */
+export function assertNotForeign(headers: IncomingHttpHeaders, settings: HttpSettings, advice: string): void {
   const foreign =
     allowedOrigin(headers, settings) === undefined
       ? (crossSiteReason(headers) ?? whyEmbedded(headers))
       : crossSiteReason({ host: headers.host })
-  if (foreign === undefined) return undefined
-  throw new Refusal(
-    'Forbidden',
-    `The service refuses this request, because ${foreign}. Send a token, or allow a web page with --set http.origins=<origin>.${otherWay}`
-  )
+  if (foreign !== undefined)
+    throw new Refusal('Forbidden', `The service refuses this request, because ${foreign}.${advice}`)
 }
 
 function unauthorized(message: string): Refusal {

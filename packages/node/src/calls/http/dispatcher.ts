@@ -18,6 +18,7 @@ import { answerOf, argumentsOf, callHost } from './host-calls.js'
 import { Idempotency, type Keyed } from './idempotency.js'
 import type { KeyStore } from './key-store.js'
 import type { HttpLimits } from './limits.js'
+import { outcomeOfStatus } from './member-requests.js'
 import { toOpenApi, openApiPath } from './openapi.js'
 import { Pipe } from './pipe.js'
 import { Refusal, type Answer } from './problem.js'
@@ -155,9 +156,14 @@ export class Dispatcher {
     }
   }
 
-  #route({ head, token, caller, isWebSocket }: Exchange): Target {
+  #route(exchange: Exchange): Target {
     const { served, settings, rpc, endpoint } = this.#init
+    const { token, caller, isWebSocket } = exchange
+    let { head } = exchange
     try {
+      // A member's request has the contract of the calling release, whatever its header says.
+      if (exchange.member !== undefined && endpoint === undefined)
+        head = { ...head, version: exchange.member.version() }
       const target = endpoint === undefined ? routeRequest(head, served(), settings.version) : runningTarget(served())
       if (token !== undefined) assertRequestInScope(token, head, target, isWebSocket)
       return target
@@ -199,6 +205,7 @@ export class Dispatcher {
       onAbandoned: () => health.abandoned(window, now() - sentMs),
       onStatus: status => {
         if (status !== undefined) lease.answered()
+        exchange.report(outcomeOfStatus(status ?? 500, target), call.method)
         const code = codeOf(status)
         rpc.received.add(caller, header, code ?? 'ok')
         health.answered(window, call, now() - sentMs, code && { code })
@@ -219,6 +226,8 @@ export class Dispatcher {
     const plain = callHeader(target, method.name, limits.callMs)
     const header = keyed?.session === undefined ? plain : { ...plain, ...keyed, seq: 1, doneBelow: 1 }
     const answer = await answerOf(callHost(rpc.router, exchange, header, args), method, version)
+    // The peer itself answers a translator's `Failed` with 422.
+    exchange.report(answer.status === 422 ? 'ok' : outcomeOfStatus(answer.status, target), method.name)
     exchange.reply(answer)
     return answer
   }
@@ -240,7 +249,7 @@ export class Dispatcher {
   async #describe(exchange: Exchange): Promise<void> {
     const { served, settings, rpc, limits } = this.#init
     const { head, token } = exchange
-    const at = chooseVersion(served(), head.version ?? settings.version)
+    const at = chooseVersion(served(), exchange.member?.version() ?? head.version ?? settings.version)
     if (token !== undefined) assertClass(token, at.className)
     const { value } = await callHost(rpc.router, exchange, callHeader(at, contractMethod, limits.callMs), [])
     const methods = at.contract.methods.filter(

@@ -1,6 +1,7 @@
 import type { IncomingHttpHeaders, IncomingMessage, ServerResponse } from 'node:http'
 import { CallError, shownCaller, type Token, toCallerName } from '@instar/core'
-import type { Cancellation } from '@instar/rpc'
+import type { CallOutcome, Cancellation } from '@instar/rpc'
+import type { MemberConnection } from '../member-connection.js'
 import { accountOf } from './bound-connections.js'
 import { isLoopback } from './listen-address.js'
 import { Refusal, type Answer } from './problem.js'
@@ -16,6 +17,7 @@ interface ExchangeInit {
   readonly isWebSocket: boolean
   readonly settings: HttpSettings
   readonly memory: Quota
+  readonly member?: MemberConnection | undefined
 }
 
 const noBytes = Buffer.alloc(0)
@@ -29,6 +31,8 @@ export class Exchange implements Cancellation {
   readonly head: RequestHead
   readonly token: Token | undefined
   readonly caller: string
+  /** Present if the program of a member has sent the request. */
+  readonly member: MemberConnection | undefined
   /** Whether the request has no token and came through a public listener. */
   readonly isPublic: boolean
   /** The name under which quotas count the request. Public callers count by address, so that one cannot lock out the others. */
@@ -50,7 +54,14 @@ export class Exchange implements Cancellation {
     this.token = init.token
     this.isPublic = init.token === undefined && init.settings.public === true
     const listener = this.isPublic ? 'public' : 'local'
-    this.caller = toCallerName(init.token ? { kind: 'http', token: init.token.name } : { kind: 'http', listener })
+    this.member = init.member
+    this.caller = toCallerName(
+      init.member
+        ? { kind: 'member', peer: init.member.peer }
+        : init.token
+          ? { kind: 'http', token: init.token.name }
+          : { kind: 'http', listener }
+    )
     this.account = this.isPublic
       ? accountOf(this.request.socket.remoteAddress, init.head.headers['x-forwarded-for']?.toString())
       : this.caller
@@ -129,6 +140,11 @@ export class Exchange implements Cancellation {
     kept.push('x-forwarded-for', before === undefined ? address : `${before}, ${address}`)
     kept.push('instar-caller', shownCaller(this.caller))
     return kept
+  }
+
+  /** Counts the request for the error rate of the member that has sent it. `method` must not contain the path, because it can reach other peers. */
+  report(outcome: CallOutcome | undefined, method = this.head.verb): void {
+    if (outcome !== undefined) this.member?.socket.report(outcome, method)
   }
 
   writeHead(status: number, headers: readonly string[]): void {

@@ -35,15 +35,15 @@ export async function listenAt(
   server: Server,
   at: ListenAddress,
   option: keyof typeof servers,
-  endpoint?: string
+  endpoint?: string,
+  setting = servers[option].flag
 ): Promise<string> {
   try {
     server.listen(at)
     await once(server, 'listening')
   } catch (cause) {
     const address = toAddressText(at)
-    const flag =
-      endpoint === undefined ? servers[option].flag : `\`instar service config --set endpoint.${endpoint}=<address>\``
+    const flag = endpoint === undefined ? setting : `\`instar service config --set endpoint.${endpoint}=<address>\``
     const failure = `The peer cannot serve ${servers[option].object} at ${address}`
     const isInUse = errorCodeOf(cause) === 'EADDRINUSE'
     const message = isInUse

@@ -1,9 +1,11 @@
 import { createServer, ServerResponse, type IncomingMessage, type Server } from 'node:http'
 import type { Socket } from 'node:net'
 import { CallError, InFlightMap, messageOf, type Token, toCallerName } from '@instar/core'
+import { countedOutcome } from '@instar/simulator-runtime/host'
+import type { MemberConnection } from '../member-connection.js'
 import { boundConnections, type BoundConnections } from './bound-connections.js'
 import { listenAt, parseListenAddress } from './listen-address.js'
-import { allowedOrigin, authenticate } from './access.js'
+import { allowedOrigin, assertNotForeign, authenticate } from './access.js'
 import { Dispatcher, type DispatcherInit } from './dispatcher.js'
 import { Exchange } from './exchange.js'
 import { Refusal, toProblem, type Answer } from './problem.js'
@@ -23,6 +25,8 @@ interface Connection {
   exchange: Exchange | undefined
   /** The number of pipelined requests that are queued behind the current one. */
   pipelined: number
+  /** Present if the connection comes from the program of a member. */
+  member?: MemberConnection
 }
 
 /** The HTTP server for callers of the service. It limits connections and checks tokens. The `Dispatcher` answers the requests. */
@@ -37,6 +41,7 @@ export class Listener {
   readonly #memory: Quota
   #unrevoked: ReadonlyMap<string, Token>
   #checking: NodeJS.Timeout | undefined
+  #isStopped = false
 
   constructor(init: ListenerInit) {
     const { limits } = init
@@ -65,25 +70,39 @@ export class Listener {
     this.#unrevoked = init.access.unrevoked()
   }
 
-  /** Returns the URL of the listener. @throws InstarError PortInUse, BadConfig */
-  async start(): Promise<string> {
+  /** Returns the URL of the listener. @param setting how the operator moves it @throws InstarError PortInUse, BadConfig */
+  async start(setting?: string): Promise<string> {
     const url = await listenAt(
       this.#server,
       parseListenAddress(this.#init.settings.address, 'http'),
       'http',
-      this.#init.endpoint
+      this.#init.endpoint,
+      setting
     )
     this.#server.on('error', error => this.#init.log.warn(`an HTTP connection was not accepted: ${error.message}`))
     this.#checking = setInterval(() => this.#checkTokens(), checkTokensEveryMs).unref()
     return url
   }
 
+  /** Serves a connection from the program of a member. A listener for members needs no `start`. */
+  acceptMember(member: MemberConnection): void {
+    // It has all that Node's server and this class use of a socket.
+    const socket = member.socket as unknown as Socket
+    this.#server.emit('connection', socket)
+    this.#connections.set(socket, { exchange: undefined, pipelined: 0, member })
+  }
+
   /** Gives open requests a short time to end, and then closes all connections. */
   async stop(): Promise<void> {
+    this.#isStopped = true
+    // Node's server knows only the connections that it has accepted itself.
+    const ofMembers = [...this.#connections].filter(([, { member }]) => member !== undefined)
+    const closed = ofMembers.map(([socket]) => new Promise(resolve => socket.once('close', resolve)))
+    for (const [socket, { exchange }] of ofMembers) if (exchange === undefined) socket.destroySoon()
     const timer = setTimeout(() => {
       for (const [socket] of this.#connections) socket.destroy()
     }, this.#init.limits.stopMs)
-    await new Promise(resolve => this.#server.close(resolve))
+    await Promise.all([new Promise(resolve => this.#server.close(resolve)), ...closed])
     clearTimeout(timer)
     clearInterval(this.#checking)
     this.#dispatcher.stop()
@@ -127,7 +146,7 @@ export class Listener {
   }
 
   async #answer(connection: Connection, response: ServerResponse, isWebSocket: boolean): Promise<void> {
-    const exchange = this.#admit(response, isWebSocket)
+    const exchange = this.#admit(response, isWebSocket, connection.member)
     if (exchange === undefined) return
     const { account, request } = exchange
     connection.exchange = exchange
@@ -138,6 +157,7 @@ export class Listener {
       if (refusal !== undefined) throw refusal
       await this.#dispatcher.answer(exchange)
     } catch (thrown) {
+      exchange.report(thrown instanceof Refusal ? 'InvalidInput' : countedOutcome(thrown))
       exchange.reply(this.#problemOf(thrown))
     }
     // Read and discard the rest of the body, because many clients do not read the response until they have sent the whole request.
@@ -146,14 +166,14 @@ export class Listener {
       exchange.release()
       this.#requests.add(account, -1)
       if (connection.exchange === exchange) connection.exchange = undefined
-      if (!this.#server.listening) request.socket.destroySoon()
+      if (this.#isStopped) request.socket.destroySoon()
     }
     if (exchange.aborted) release()
     else response.on('close', release)
   }
 
   /** Returns the `Exchange` of an authorized request. Answers all other requests itself, and returns undefined for them. */
-  #admit(response: ServerResponse, isWebSocket: boolean): Exchange | undefined {
+  #admit(response: ServerResponse, isWebSocket: boolean, member: MemberConnection | undefined): Exchange | undefined {
     const { settings, access } = this.#init
     const { req: request } = response
     try {
@@ -162,9 +182,13 @@ export class Listener {
         return undefined
       }
       const head = parseRequestHead(request)
-      const token = authenticate(head, request.socket.remoteAddress, settings, access)
+      // A member needs no token. But a browser on its machine can reach the address that its program calls.
+      if (member !== undefined)
+        assertNotForeign(head.headers, settings, ' The addresses of members are only for programs.')
+      const token =
+        member === undefined ? authenticate(head, request.socket.remoteAddress, settings, access) : undefined
       this.#unauthorized.delete(request.socket)
-      return new Exchange({ response, head, token, isWebSocket, settings, memory: this.#memory })
+      return new Exchange({ response, head, token, isWebSocket, settings, memory: this.#memory, member })
     } catch (thrown) {
       response.shouldKeepAlive = false
       reply(response, settings, this.#problemOf(thrown))

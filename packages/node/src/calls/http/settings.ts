@@ -8,6 +8,8 @@ export const httpSettingsSchema = z.strictObject({
   address: z.string(),
   /** The version to use if a request does not name one. Default: the oldest served version. */
   version: z.int().min(1).optional(),
+  /** The addresses of further listeners, each under the version that it uses in place of `version`. */
+  versions: z.record(z.string().regex(/^[1-9]\d{0,6}$/), z.string()).optional(),
   /** The origins of the web pages that may call the service, such as `https://app.example.org`. */
   origins: z
     .array(
@@ -27,7 +29,8 @@ export type HttpSettings = z.infer<typeof httpSettingsSchema>
 
 /** Checks that the peer can start a listener with these settings. @throws InstarError BadConfig */
 export function assertHttp(settings: HttpSettings): void {
-  parseListenAddress(settings.address, 'http')
+  for (const address of [settings.address, ...Object.values(settings.versions ?? {})])
+    parseListenAddress(address, 'http')
   if (settings.public === true && settings.requireToken === true)
     throw new InstarError(
       'BadConfig',

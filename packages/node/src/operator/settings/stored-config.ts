@@ -172,7 +172,7 @@ function withoutRemoved(value: unknown, name: string, warn?: Warn): unknown {
 function schemaAt(path: readonly string[]): z.ZodType {
   let schema: z.ZodType = settingsSchema
   for (const [depth, name] of path.entries()) {
-    const fields = fieldsOf(schema)
+    const fields = fieldsOf(schema, name)
     const field = fields.get(name)
     if (field === undefined) {
       const parent = path.slice(0, depth)
@@ -185,11 +185,17 @@ function schemaAt(path: readonly string[]): z.ZodType {
   return schema
 }
 
-function fieldsOf(schema: unknown): ReadonlyMap<string, z.ZodType> {
-  if (schema instanceof z.ZodOptional) return fieldsOf(schema.unwrap())
+/** @param wanted the field to return if the schema takes any name of a certain form */
+function fieldsOf(schema: unknown, wanted = ''): ReadonlyMap<string, z.ZodType> {
+  if (schema instanceof z.ZodOptional) return fieldsOf(schema.unwrap(), wanted)
   if (schema instanceof z.ZodUnion) return new Map(schema.options.flatMap(each => [...fieldsOf(each)]))
   if (schema instanceof z.ZodRecord && schema.keyType instanceof z.ZodEnum)
     return new Map(schema.keyType.options.map(name => [String(name), schema.valueType as z.ZodType]))
+  // The only other record has versions as its names.
+  if (schema instanceof z.ZodRecord)
+    return new Map([
+      [z.safeParse(schema.keyType, wanted).success ? wanted : '<version>', schema.valueType as z.ZodType]
+    ])
   return new Map(schema instanceof z.ZodObject ? Object.entries<z.ZodType>(schema.shape) : [])
 }
 

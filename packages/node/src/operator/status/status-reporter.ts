@@ -59,6 +59,7 @@ export interface StatusReporterInit {
   readonly whyNoSandbox: string | undefined
   readonly watchdog: Pick<Watchdog, 'problem'>
   readonly endpoints: Pick<EndpointListeners, 'status' | 'problems'>
+  readonly memberCalls: { readonly problem: string | undefined }
   readonly rpc: Rpc
   readonly performer: Performer
   readonly stateRehearsals: StateRehearsals
@@ -148,6 +149,7 @@ export class StatusReporter {
         installationProblem() ?? init.unreadable.problem() ?? tooOldProblem(engine.state),
         init.watchdog.problem,
         ...init.endpoints.problems,
+        init.memberCalls.problem,
         ...outboxProblems(hostStats?.outbox),
         ...expiryProblems(expiries, wallMs()),
         ...unsignedProblems(trust.state(), engine.state),

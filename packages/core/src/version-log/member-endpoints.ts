@@ -1,0 +1,94 @@
+// Says which endpoints of other members a program may call. The build, the calling peer and the receiving peer all ask here.
+
+import type { ClassUpgrade } from '../descriptor/descriptor.js'
+import { membersPlaceholdersOf } from '../descriptor/member-placeholders.js'
+import { endpointsOf, isDirect, mainEndpoint, type Endpoint } from '../descriptor/program.js'
+import { contractIdOf, versionsWithContract, type CalledClass } from './same-contract.js'
+import { classAt, findLineage, type VersionLog } from './version-log.js'
+
+/** A class that a program calls. */
+export interface CalledProgram {
+  /** The name under which the calling release knows the class. */
+  readonly className: string
+  /** The contract that the calling release was built for; see `contractIdOf`. */
+  readonly contractId: string
+  /** The endpoints that are open to the caller. */
+  readonly endpoints: readonly Endpoint[]
+}
+
+/** Whether two names belong to one class, which an upgrade may have renamed. An unknown name belongs to no class. */
+export function isSameClass(log: VersionLog, name: string, other: string): boolean {
+  const [first, second] = [findLineage(log, name), findLineage(log, other)]
+  return first !== undefined && first.since === second?.since && first.className === second.className
+}
+
+/**
+ * Returns the endpoints that a release opens to the members of a class. An endpoint lists those classes in `openTo`. Without that list, a
+ * program that declares no `calls` opens the endpoints that its placeholders name to its own class. `{members}` names the main endpoint.
+ */
+export function endpointsOpenTo(log: VersionLog, upgrade: ClassUpgrade, callerClass: string): Endpoint[] {
+  const { program, calls, newClass } = upgrade
+  if (program === undefined) return []
+  const named = calls === undefined ? membersPlaceholdersOf(program).map(each => each.endpoint ?? mainEndpoint) : []
+  return endpointsOf(program).filter(endpoint => {
+    const { name, openTo = named.includes(name) ? [newClass] : [] } = endpoint
+    return !isDirect(endpoint) && openTo.some(each => isSameClass(log, each, callerClass))
+  })
+}
+
+/**
+ * Returns the classes that the program of a class upgrade calls: those of its `calls`, and its own class if it opens an endpoint to it.
+ * A program without a placeholder for members calls none.
+ *
+ * @param version the version that contains the class upgrade
+ */
+export function programsCalledBy(log: VersionLog, upgrade: ClassUpgrade, version: number): CalledProgram[] {
+  const { program, newClass, calls = [] } = upgrade
+  if (program === undefined || membersPlaceholdersOf(program).length === 0) return []
+  const toCalled = (called: CalledClass, releases: readonly ClassUpgrade[]): CalledProgram => {
+    const open = releases.flatMap(each => endpointsOpenTo(log, each, newClass))
+    const endpoints = open.filter((each, i) => open.findIndex(({ name }) => name === each.name) === i)
+    return { className: called.className, contractId: contractIdOf(log, called) ?? '', endpoints }
+  }
+  // The members of another class may run any release with the called contract.
+  const declared = calls.map(called => toCalled(called, releasesWith(log, called)))
+  const own = toCalled({ className: newClass, version }, [upgrade])
+  const isDeclared = calls.some(each => isSameClass(log, each.className, newClass))
+  return isDeclared || own.endpoints.length === 0 ? declared : [own, ...declared]
+}
+
+function releasesWith(log: VersionLog, called: CalledClass): ClassUpgrade[] {
+  return versionsWithContract(log, called.className, contractIdOf(log, called)).flatMap(({ className, version }) => {
+    const lineage = findLineage(log, className, version)
+    return lineage === undefined ? [] : classAt(log, lineage, version).upgrade
+  })
+}
+
+/** Says why a program of the newest version could not call the members that it names. Returns undefined if all programs can. */
+export function flawOfMemberCalls(log: VersionLog): string | undefined {
+  for (const upgrade of log.at(-1)?.descriptor.classes ?? []) {
+    const flaw = flawOfCaller(log, upgrade)
+    if (flaw !== undefined) return `The program ${upgrade.newClass} ${flaw}.`
+  }
+  return undefined
+}
+
+function flawOfCaller(log: VersionLog, upgrade: ClassUpgrade): string | undefined {
+  const { program, newClass, calls } = upgrade
+  if (program === undefined) return undefined
+  const placeholders = membersPlaceholdersOf(program)
+  if (placeholders.length === 0)
+    return calls && 'declares `calls`, but gets no addresses: use {members} or {members.port} in its command'
+  const called = programsCalledBy(log, upgrade, log.length)
+  const twice = called.find((each, i) => called.slice(0, i).some(it => isSameClass(log, it.className, each.className)))
+  if (twice !== undefined) return `calls two contracts of ${twice.className}, but an address leads to one: remove one`
+  const closed = called.find(each => each.endpoints.length === 0)
+  if (closed !== undefined)
+    return `calls ${closed.className}, which opens no endpoint to it: first release a program ${closed.className} that has \`openTo: ['${newClass}']\` at an endpoint`
+  for (const { isSelf, endpoint } of placeholders) {
+    const classes = called.filter(each => !isSelf || isSameClass(log, each.className, newClass))
+    if (classes.some(({ endpoints }) => endpoints.some(({ name }) => name === (endpoint ?? name)))) continue
+    return `asks for the members' addresses, but no endpoint ${endpoint === undefined ? '' : `${endpoint} `}is open to it: name an endpoint that passes through the peer, as in {members.port}, or add '${newClass}' to its \`openTo\``
+  }
+  return undefined
+}

@@ -1,0 +1,182 @@
+// Each endpoint of a member has an address on loopback, which programs store and pass on. So the address is a hash of the member's id and
+// the endpoint's name, and all peers find the same one without asking each other.
+//
+// Two peers of one network on one machine cannot both listen there. So the first of them holds a claim, and the others add their own id to
+// the hash. If an address is taken at its first use, the peer hashes again. A file keeps each address that was ever given out, so that
+// none changes, or moves to another member.
+
+import { hash } from 'node:crypto'
+import { once } from 'node:events'
+import { readFile } from 'node:fs/promises'
+import { createServer, type Server, type Socket } from 'node:net'
+import { errorCodeOf, InstarError, maybeParseJson, messageOf, shortPeer, unlessMissing } from '@instar/core'
+import { onDisk, replaceFile } from '@instar/disk'
+import type { Logger } from 'pino'
+import * as z from 'zod'
+import { parseListenAddress, toAddressText, type ListenAddress } from '../http/listen-address.js'
+
+/** One endpoint of one member. */
+export interface MemberEndpoint {
+  readonly peer: string
+  readonly endpoint: string
+}
+
+export interface MemberAddressesInit {
+  /** The file with all addresses that were ever given out. */
+  readonly path: string
+  readonly network: string
+  readonly self: string
+  /** Takes a new connection, which is paused. */
+  readonly onConnection: (to: MemberEndpoint, socket: Socket) => void
+  readonly log: Pick<Logger, 'warn'>
+  /** Whether all of 127.0.0.0/8 is loopback. Default: only on Linux. */
+  readonly hasManyHosts?: boolean
+}
+
+const fileSchema = z.strictObject({
+  /** Whether this peer has the addresses that are the same at every member. */
+  isShared: z.boolean(),
+  addresses: z.record(z.string(), z.string().regex(/^127(\.\d{1,3}){3}:\d{1,5}$/))
+})
+type Given = z.infer<typeof fileSchema>
+
+const attemptsMax = 100
+const socketOptions = { allowHalfOpen: true, noDelay: true, pauseOnConnect: true }
+
+/** Listens at the addresses of members. Call one method at a time. */
+export class MemberAddresses {
+  readonly #init: MemberAddressesInit
+  readonly #open = new Map<string, { readonly server: Server; readonly at: ListenAddress }>()
+  #given: Given | undefined
+  #claim: Server | undefined
+
+  constructor(init: MemberAddressesInit) {
+    this.#init = init
+  }
+
+  /** Returns the addresses at which the peer listens now. */
+  all(): ListenAddress[] {
+    return Array.from(this.#open.values(), each => each.at)
+  }
+
+  /** Returns `host:port`, or undefined if the address is not open. */
+  of(to: MemberEndpoint): string | undefined {
+    const at = this.#open.get(keyOf(to))?.at
+    return at && toAddressText(at)
+  }
+
+  /**
+   * Opens these addresses, and closes all others. If one cannot be opened, the others still are.
+   *
+   * @throws InstarError ProcessNotStarted, DiskFull
+   */
+  async keep(wanted: readonly MemberEndpoint[]): Promise<void> {
+    const keys = new Set(wanted.map(keyOf))
+    for (const [key, { server }] of this.#open) if (!keys.has(key) && this.#open.delete(key)) server.close()
+    const missing = wanted.filter(each => !this.#open.has(keyOf(each)))
+    if (missing.length === 0) return
+    const before = (this.#given ??= await this.#load())
+    const given = { ...before, addresses: { ...before.addresses } }
+    const failures: unknown[] = []
+    for (const to of missing) await this.#listenFor(to, given).catch((thrown: unknown) => failures.push(thrown))
+    try {
+      if (missing.some(each => given.addresses[keyOf(each)] !== before.addresses[keyOf(each)])) await this.#store(given)
+    } catch (thrown) {
+      // A program must not learn an address that the peer could forget.
+      await this.keep(wanted.filter(each => !missing.includes(each)))
+      throw thrown
+    }
+    if (failures.length > 0) throw failures[0]
+  }
+
+  /** Closes all addresses. Open connections stay. */
+  async stop(): Promise<void> {
+    await this.keep([])
+    this.#claim?.close()
+  }
+
+  async #load(): Promise<Given> {
+    const { path, network, log, hasManyHosts = process.platform === 'linux' } = this.#init
+    const text = await onDisk(path, () => readFile(path, 'utf8').catch(unlessMissing))
+    const stored = text === undefined ? undefined : fileSchema.safeParse(maybeParseJson(text))
+    if (stored?.success === false)
+      throw new InstarError(
+        'ProcessNotStarted',
+        `${path} does not list the members' addresses: restore the file, or delete it to get new addresses.`
+      )
+    if (stored?.data.isShared === false) return stored.data
+    const claim = createServer(socket => socket.destroy())
+    const at = addressFrom(network, true)
+    const obstacle = hasManyHosts ? await whyNotListening(claim, at) : 'only Linux has enough loopback addresses'
+    if (obstacle === undefined) this.#claim = claim
+    else if (stored !== undefined || (hasManyHosts && !isTaken(obstacle))) throw this.#failure('the members', obstacle)
+    else
+      log.warn(
+        `the members' addresses at this peer differ from those at other members, because ${hasManyHosts ? `another peer of the network or another server has ${toAddressText(at)}` : messageOf(obstacle)}`
+      )
+    return stored?.data ?? { isShared: obstacle === undefined, addresses: {} }
+  }
+
+  async #listenFor(to: MemberEndpoint, { isShared, addresses }: Given): Promise<void> {
+    const { network, self, log, onConnection, hasManyHosts = process.platform === 'linux' } = this.#init
+    const key = keyOf(to)
+    const known = addresses[key]
+    const server = createServer(socketOptions, socket => onConnection(to, socket))
+    const what = `the endpoint ${to.endpoint} of ${shortPeer(to.peer)}`
+    for (let attempt = 0; ; attempt++) {
+      const seed = `${network} ${key} ${isShared ? '' : self} ${attempt}`
+      const at = known === undefined ? addressFrom(seed, hasManyHosts) : parseListenAddress(known)
+      const text = toAddressText(at)
+      if (known === undefined && Object.values(addresses).includes(text)) continue
+      const obstacle = await whyNotListening(server, at)
+      if (obstacle === undefined) {
+        if (isShared && attempt > 0) log.warn(`the usual address of ${what} is taken, so this peer uses ${text}`)
+        addresses[key] = text
+        return void this.#open.set(key, { server, at })
+      }
+      if (known !== undefined || !isTaken(obstacle) || attempt >= attemptsMax) throw this.#failure(what, obstacle)
+    }
+  }
+
+  #failure(what: string, cause: unknown): InstarError {
+    const remedy = isTaken(cause)
+      ? `Stop the process that has it. If that is another peer on this machine, stop this peer instead, and delete ${this.#init.path} to get new addresses`
+      : 'The peer tries again'
+    const message = `The peer cannot open the address of ${what}: ${messageOf(cause)}. ${remedy}.`
+    return new InstarError('ProcessNotStarted', message, { cause })
+  }
+
+  async #store(given: Given): Promise<void> {
+    const { path } = this.#init
+    await onDisk(path, () => replaceFile(path, Buffer.from(`${JSON.stringify(given)}\n`), 0o600))
+    this.#given = given
+  }
+}
+
+function keyOf({ peer, endpoint }: MemberEndpoint): string {
+  return `${peer} ${endpoint}`
+}
+
+/**
+ * Returns one of four billion addresses. The hosts avoid 127.0.0.0/16, which systems use themselves. The ports lie above the ephemeral
+ * range of Linux, where hardly any server listens. With only one host, they lie below the ports of programs. Never change this function.
+ */
+function addressFrom(seed: string, hasManyHosts: boolean): ListenAddress {
+  const bytes = hash('sha256', seed, 'buffer')
+  if (!hasManyHosts) return { host: '127.0.0.1', port: 10_000 + (bytes.readUInt32BE() % 10_000) }
+  const [a = 0, b = 0, c = 0, d = 0] = bytes
+  return { host: `127.${1 + (a % 254)}.${b}.${1 + (c % 254)}`, port: 63_000 + d }
+}
+
+/** Returns the error, or undefined if the server listens. */
+function whyNotListening(server: Server, at: ListenAddress): Promise<unknown> {
+  return once(server.listen(at), 'listening').then(
+    // Later errors concern single connections, whose callers notice them.
+    () => void server.on('error', () => undefined),
+    (thrown: unknown) => thrown
+  )
+}
+
+function isTaken(thrown: unknown): boolean {
+  return errorCodeOf(thrown) === 'EADDRINUSE'
+}

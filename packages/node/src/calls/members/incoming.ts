@@ -1,0 +1,121 @@
+import {
+  CallError,
+  classAt,
+  endpointsOf,
+  endpointsOpenTo,
+  isDirect,
+  isSameClass,
+  versionsWithContract,
+  type Endpoint,
+  type PeerState,
+  type Routes
+} from '@instar/core'
+import { Tunnel, type Acceptor, type FrameTransport, type TunnelSocket } from '@instar/rpc'
+import type { MemberProtocol, MemberServer } from '../member-connection.js'
+import { parseLabel, type Label, type ProxiedKind } from './label.js'
+
+export interface IncomingInit {
+  readonly state: () => Pick<PeerState, 'log' | 'lineage' | 'running'>
+  readonly routes: () => Routes
+  /** Returns the class in a member's certificate, or undefined if the peer is not admitted. */
+  readonly classOf: (peer: string) => string | undefined
+  readonly protocolOf: (kind: ProxiedKind) => Promise<MemberProtocol>
+}
+
+/** How often the peer looks for connections whose caller has lost the right to them. */
+const checkEveryMs = 1000
+const retryAfterMs = 250
+
+/** Accepts the connections of other members' programs, and gives each to the server of its endpoint. */
+export class IncomingConnections {
+  readonly #init: IncomingInit
+  readonly #tunnels = new Map<Tunnel, { readonly peer: string; readonly sockets: Map<TunnelSocket, Label> }>()
+  readonly #servers = new Map<string, Promise<MemberServer>>()
+  #checking: NodeJS.Timeout | undefined
+  #isStopping = false
+
+  constructor(init: IncomingInit) {
+    this.#init = init
+  }
+
+  /** Takes a tunnel that this peer or another member has opened. */
+  add(peer: string, transport: FrameTransport): void {
+    const sockets = new Map<TunnelSocket, Label>()
+    const tunnel = new Tunnel({ transport, onOpen: bytes => this.#decide(peer, bytes, sockets) })
+    this.#tunnels.set(tunnel, { peer, sockets })
+    void tunnel.closed.then(() => this.#tunnels.delete(tunnel))
+    this.#checking ??= setInterval(() => this.#check(), checkEveryMs).unref()
+  }
+
+  /** Refuses new connections and requests. Running ones go on until `stop`. */
+  async drain(): Promise<void> {
+    this.#isStopping = true
+    await Promise.allSettled(Array.from(this.#servers.values(), async server => (await server).stop()))
+  }
+
+  async stop(): Promise<void> {
+    clearInterval(this.#checking)
+    await Promise.all(Array.from(this.#tunnels.keys(), each => each.close()))
+  }
+
+  async #decide(peer: string, bytes: Uint8Array, sockets: Map<TunnelSocket, Label>): Promise<Acceptor> {
+    const label = parseLabel(bytes)
+    if (label === undefined) throw new CallError('InvalidInput', { message: 'it cannot read the label of the call' })
+    if (this.#isStopping) throw new CallError('Unreachable', { message: 'it is stopping' })
+    const endpoint = this.#endpointFor(peer, label)
+    if (endpoint instanceof CallError) throw endpoint
+    const { name, kind } = endpoint
+    const key = `${kind} ${name}`
+    const starting = this.#servers.get(key) ?? this.#init.protocolOf(kind as ProxiedKind).then(each => each.serve(name))
+    this.#servers.set(key, starting)
+    const server = await starting
+    return socket => {
+      sockets.set(socket, label)
+      socket.once('close', () => sockets.delete(socket))
+      server.acceptMember({ peer, socket, version: () => this.#versionFor(label) })
+    }
+  }
+
+  /**
+   * Returns the running program's endpoint if it is open to the caller. A newer release that this peer already serves can open it too.
+   * Otherwise the first member that installs such a release could call no other.
+   */
+  #endpointFor(peer: string, { endpoint: name }: Label): Endpoint | CallError {
+    const { log, lineage, running } = this.#init.state()
+    const callerClass = this.#init.classOf(peer)
+    if (lineage === undefined || callerClass === undefined)
+      return new CallError('NotYet', { message: 'it does not know its class or that of the caller yet', retryAfterMs })
+    const newer = this.#init.routes().entries.filter(each => each.version > running && each.state === 'served')
+    const isOpen = [running, ...newer.map(each => each.version)].some(version =>
+      endpointsOpenTo(log, classAt(log, lineage, version).upgrade, callerClass).some(each => each.name === name)
+    )
+    if (!isOpen) {
+      const message = `its release ${running} does not open the endpoint ${name} to the class ${callerClass}`
+      return new CallError('NotAdmitted', { message })
+    }
+    const found = endpointsOf(classAt(log, lineage, running).upgrade.program ?? {}).find(each => each.name === name)
+    return found !== undefined && !isDirect(found)
+      ? found
+      : new CallError('NotYet', { message: `it has no endpoint ${name} before its upgrade`, retryAfterMs })
+  }
+
+  /** Picks a version as the caller of a class does (R2). If none is served, the router explains that for the newest one. */
+  #versionFor({ className, contractId }: Label): number {
+    const { log, lineage } = this.#init.state()
+    const { entries } = this.#init.routes()
+    const versions = versionsWithContract(log, className, contractId)
+    const isServed = (version: number) => entries.some(each => each.version === version && each.state === 'served')
+    const at = versions.find(each => isServed(each.version)) ?? versions[0]
+    if (at === undefined)
+      throw new CallError('NotYet', { message: 'This peer does not know the called contract yet.', retryAfterMs })
+    if (isSameClass(log, className, lineage?.className ?? '')) return at.version
+    throw new CallError('UnknownClass', { message: `This peer does not run ${className}.` })
+  }
+
+  #check(): void {
+    for (const [tunnel, { peer, sockets }] of this.#tunnels) {
+      if (this.#init.classOf(peer) === undefined) tunnel.abort('the caller is not a member')
+      for (const [socket, label] of sockets) if (this.#endpointFor(peer, label) instanceof CallError) socket.destroy()
+    }
+  }
+}

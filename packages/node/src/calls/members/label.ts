@@ -1,0 +1,27 @@
+import { parseBoundedJson, type Endpoint } from '@instar/core'
+import * as z from 'zod'
+
+/** Unknown fields are dropped, so that a later release can add some (§16). */
+const labelSchema = z.object({
+  endpoint: z.string().regex(/^\w{1,32}$/),
+  /** The name under which the caller knows the receiver's class. */
+  className: z.string().regex(/^[\w.-]{1,64}$/),
+  /** The contract that the calling release was built for (R1). */
+  contractId: z.string().regex(/^[0-9a-f]{16}$/)
+})
+
+/** Says where a connection of a member's program goes, and which contract its calls have. */
+export type Label = Readonly<z.infer<typeof labelSchema>>
+
+/** The kinds of endpoint that pass through the peer. */
+export type ProxiedKind = Exclude<Endpoint['kind'], 'direct' | 'udp'>
+
+export function encodeLabel(label: Label): Uint8Array {
+  return Buffer.from(JSON.stringify(label))
+}
+
+/** Returns undefined if the bytes are no label. Never throws. */
+export function parseLabel(bytes: Uint8Array): Label | undefined {
+  const json = parseBoundedJson(bytes, { bytesMax: 4096, depthMax: 4, itemsMax: 64 })
+  return labelSchema.safeParse(json.verdict === 'accept' ? json.value : undefined).data
+}

@@ -1,0 +1,237 @@
+// Lets a program call the endpoints of members (§9). One call takes this way:
+//
+//   program ─▶ address on loopback ─▶ tunnel with a label ─▶ listener of the receiving peer ─▶ its program or translator
+//              addresses.ts           outgoing.ts            incoming.ts
+//
+// This file keeps the addresses and the file `{members}` in step with the members, and with the release that runs.
+
+import { mkdir, rename, writeFile } from 'node:fs/promises'
+import type { Socket } from 'node:net'
+import { join } from 'node:path'
+import {
+  classAt,
+  isSameClass,
+  messageOf,
+  programsCalledBy,
+  shortPeer,
+  type CalledProgram,
+  type PeerState
+} from '@instar/core'
+import { onDisk, type DataPaths } from '@instar/disk'
+import type { HealthWatch } from '@instar/driver'
+import type { Overlay } from '@instar/network'
+import { membersFileName, type MemberSource, type ProgramMember } from '@instar/program'
+import { createTransportPair, Libp2pTransport, tunnelProtocol, type FrameTransport } from '@instar/rpc'
+import pLimit from 'p-limit'
+import type { Logger } from 'pino'
+import type { ListenAddress } from '../http/listen-address.js'
+import type { FoundMember } from '../member-watch.js'
+import { MemberAddresses, type MemberEndpoint } from './addresses.js'
+import { IncomingConnections, type IncomingInit } from './incoming.js'
+import { encodeLabel, type ProxiedKind } from './label.js'
+import { OutgoingConnections, type Destination } from './outgoing.js'
+
+export interface MemberCallsInit extends Omit<IncomingInit, 'state'> {
+  readonly state: () => Readonly<PeerState>
+  readonly network: string
+  readonly paths: Pick<DataPaths, 'members' | 'memberAddresses'>
+  readonly overlay: Pick<Overlay, 'peerId' | 'openStream' | 'handle'>
+  /** Returns the admitted members. Call `membersChanged` when the result changes. */
+  readonly members: () => readonly FoundMember[]
+  readonly health: Pick<HealthWatch, 'callsEnded'>
+  /** Runs when `problem` has changed. */
+  readonly onChange: () => void
+  readonly log: Pick<Logger, 'warn'>
+}
+
+/** A member, with the class under which the program calls it. */
+type CalledMember = FoundMember & { readonly called: CalledProgram }
+
+const retryMs = 5000
+/** A member needs one tunnel. It can have more while a broken one is still undetected. */
+const tunnelsPerConnectionMax = 4
+
+/** The calls between the programs of members, in both directions. */
+export class MemberCalls implements MemberSource {
+  readonly folder: string
+  /** Says why a member lacks its address or its entry, if one does. */
+  problem: string | undefined
+  readonly #init: MemberCallsInit
+  readonly #addresses: MemberAddresses
+  readonly #incoming: IncomingConnections
+  readonly #outgoing: OutgoingConnections
+  readonly #inTurn = pLimit(1)
+  /** The version whose code was started last. Its program makes the calls. */
+  #version: number | undefined
+  #called = new Map<string, CalledMember>()
+  #list: readonly ProgramMember[] = []
+  #written: string | undefined
+  #retry: NodeJS.Timeout | undefined
+
+  constructor(init: MemberCallsInit) {
+    const { paths, overlay, network, log, protocolOf } = init
+    this.#init = init
+    this.folder = paths.members
+    this.#incoming = new IncomingConnections(init)
+    this.#outgoing = new OutgoingConnections({ dial: peer => this.#dial(peer), protocolOf })
+    this.#addresses = new MemberAddresses({
+      ...{ path: paths.memberAddresses, network, self: overlay.peerId, log },
+      onConnection: (to, socket) => this.#connect(to, socket)
+    })
+  }
+
+  /** Call it before the overlay starts. */
+  start(): Promise<void> {
+    const { overlay, classOf } = this.#init
+    return overlay.handle(
+      tunnelProtocol,
+      (stream, peer) => {
+        if (classOf(peer) === undefined) stream.abort(new Error('not a member'))
+        else this.#incoming.add(peer, new Libp2pTransport(stream))
+      },
+      { maxInboundStreams: tunnelsPerConnectionMax }
+    )
+  }
+
+  /** Refuses new calls of members. The program can still make its own while it stops. */
+  drain(): Promise<void> {
+    return this.#incoming.drain()
+  }
+
+  /** Call it when the program has ended. */
+  async stop(): Promise<void> {
+    await this.#inTurn(() => {
+      this.#version = undefined
+      clearTimeout(this.#retry)
+      return this.#addresses.stop()
+    })
+    await Promise.all([this.#incoming.stop(), this.#outgoing.stop()])
+  }
+
+  /** Returns the addresses that are open now. */
+  addresses(): readonly ListenAddress[] {
+    return this.#addresses.all()
+  }
+
+  follow(version: number): Promise<void> {
+    return this.#inTurn(() => {
+      this.#version = version
+      return this.#update()
+    })
+  }
+
+  membersChanged(): void {
+    if (this.#inTurn.pendingCount > 0) return
+    this.#inTurn(() => this.#update()).catch((thrown: unknown) => {
+      this.#setProblem(messageOf(thrown))
+      clearTimeout(this.#retry)
+      this.#retry = setTimeout(() => this.membersChanged(), retryMs).unref()
+    })
+  }
+
+  list(): readonly ProgramMember[] {
+    return this.#list
+  }
+
+  listAlone(version: number, addressOf: (endpoint: string) => string): readonly ProgramMember[] {
+    const own = this.#calledAt(version).filter(each => each.member.id === this.#init.overlay.peerId)
+    return own.map(each => this.#entryOf(each, ({ endpoint }) => addressOf(endpoint)))
+  }
+
+  async #update(): Promise<void> {
+    if (this.#version === undefined) return
+    const called = this.#calledAt(this.#version)
+    this.#called = new Map(called.map(each => [each.member.id, each]))
+    this.#outgoing.keep(new Set(this.#called.keys()))
+    const wanted = called.flatMap(({ member, called: { endpoints } }) =>
+      endpoints.map(({ name }) => ({ peer: member.id, endpoint: name }))
+    )
+    try {
+      await this.#addresses.keep(wanted)
+    } finally {
+      const entries = called.map(each => this.#entryOf(each, to => this.#addresses.of(to)))
+      // A program can rely on each entry having all its addresses.
+      this.#list = entries.filter(each => !Object.values(each.endpoints).includes(''))
+      if (this.#programsCalledAt(this.#version).length > 0) await this.#write()
+    }
+    this.#setProblem(undefined)
+  }
+
+  #programsCalledAt(version: number): CalledProgram[] {
+    const { log, lineage } = this.#init.state()
+    if (lineage === undefined || version > log.length) return []
+    const { upgrade, codeVersion } = classAt(log, lineage, version)
+    return programsCalledBy(log, upgrade, codeVersion)
+  }
+
+  /** Returns the members that the program of a version calls, sorted by id. */
+  #calledAt(version: number): CalledMember[] {
+    const programs = this.#programsCalledAt(version)
+    if (programs.length === 0) return []
+    const { log, lineage, config } = this.#init.state()
+    // A newcomer's program can start before its certificate arrives, and must still find itself.
+    const self = { id: config.peer, labels: config.labels, groups: [], isReachable: true }
+    const others = this.#init.members().filter(each => each.member.id !== self.id)
+    return [{ className: lineage?.className ?? '', name: config.name, member: self }, ...others]
+      .flatMap(found => {
+        const called = programs.find(each => isSameClass(log, each.className, found.className))
+        return called === undefined ? [] : { ...found, called }
+      })
+      .sort((a, b) => (a.member.id < b.member.id ? -1 : 1))
+  }
+
+  #entryOf(
+    { member: { id, labels }, name = shortPeer(id).replace(/\W/g, ''), called }: CalledMember,
+    addressOf: (to: MemberEndpoint) => string | undefined
+  ): ProgramMember {
+    const pairs = called.endpoints.map(
+      ({ name: endpoint }) => [endpoint, addressOf({ peer: id, endpoint }) ?? ''] as const
+    )
+    const isSelf = id === this.#init.overlay.peerId
+    return { id, name, class: called.className, labels, isSelf, endpoints: Object.fromEntries(pairs) }
+  }
+
+  /** Replaces the file in one step. It needs no sync, because the peer writes it again before each start of a program. */
+  async #write(): Promise<void> {
+    const text = `${JSON.stringify(this.#list, undefined, 2)}\n`
+    if (text === this.#written) return
+    const path = join(this.folder, membersFileName)
+    await onDisk(path, async () => {
+      await mkdir(this.folder, { recursive: true })
+      await writeFile(`${path}.new`, text)
+      await rename(`${path}.new`, path)
+    })
+    this.#written = text
+  }
+
+  #setProblem(problem: string | undefined): void {
+    if (problem === this.problem) return
+    this.problem = problem
+    this.#init.onChange()
+  }
+
+  /** The connection keeps the contract and the version of the program that has made it. */
+  #connect({ peer, endpoint }: MemberEndpoint, socket: Socket): void {
+    const [version, to] = [this.#version, this.#called.get(peer)]
+    const kind = to?.called.endpoints.find(each => each.name === endpoint)?.kind
+    if (to === undefined || kind === undefined || version === undefined) return void socket.destroy()
+    const { className, contractId } = to.called
+    const onOutcome: Destination['onOutcome'] = (code, method) => {
+      const { plan } = this.#init.state().host
+      if (plan?.object.version !== version) return
+      const lastError = code === 'ok' ? undefined : { receiver: peer, method, code }
+      this.#init.health.callsEnded(plan.plan, { version, calls: 1, errors: lastError ? 1 : 0, lastError })
+    }
+    const label = encodeLabel({ endpoint, className, contractId })
+    const { isReachable } = to.member
+    this.#outgoing.connect(socket, { peer, kind: kind as ProxiedKind, label, isReachable, onOutcome })
+  }
+
+  async #dial(peer: string): Promise<FrameTransport> {
+    const { overlay } = this.#init
+    if (peer !== overlay.peerId) return new Libp2pTransport(await overlay.openStream(peer, tunnelProtocol))
+    const [calling, receiving] = createTransportPair()
+    this.#incoming.add(peer, receiving)
+    return calling
+  }
+}

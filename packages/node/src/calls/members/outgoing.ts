@@ -1,0 +1,143 @@
+import { Server, type Socket } from 'node:net'
+import { CallError, messageOf, shortPeer } from '@instar/core'
+import { Tunnel, TunnelSocket, type FrameTransport } from '@instar/rpc'
+import { boundConnections } from '../http/bound-connections.js'
+import type { MemberProtocol } from '../member-connection.js'
+import type { ProxiedKind } from './label.js'
+
+export interface OutgoingInit {
+  /** Opens a stream to a member, which may be this peer. */
+  readonly dial: (peer: string) => Promise<FrameTransport>
+  readonly protocolOf: (kind: ProxiedKind) => Promise<MemberProtocol>
+}
+
+/** Where a connection of the program goes. */
+export interface Destination {
+  readonly peer: string
+  readonly kind: ProxiedKind
+  readonly label: Uint8Array
+  /** False if the network knows that the member is silent. */
+  readonly isReachable: boolean
+  readonly onOutcome: TunnelSocket['onOutcome']
+}
+
+/** A connection is refused if its member has sent nothing for this long. The dial goes on, so a later connection can succeed. */
+const answerMs = { live: 3000, silent: 500 }
+/** After a failed dial, connections are refused for this time, so that a busy program cannot flood the network with dials. */
+const redialMs = 250
+const connectionsMax = 8192
+/** How long the program may take to read the last bytes of a connection that has ended. */
+const lingerMs = 60_000
+
+interface Link {
+  /** Resolves with the reason if the dial has failed. */
+  readonly dialled: Promise<Tunnel | string>
+  tunnel?: Tunnel
+}
+
+/** Passes the connections of this peer's program on to members. It reads no protocol: the receiving peer does that. */
+export class OutgoingConnections {
+  readonly #init: OutgoingInit
+  readonly #links = new Map<string, Link>()
+  readonly #sockets = new Set<Socket>()
+  /** Never listens. It only gathers the connections of all addresses under one limit. */
+  readonly #all = new Server()
+  readonly #bound = boundConnections(this.#all, connectionsMax)
+  #isStopped = false
+
+  constructor(init: OutgoingInit) {
+    this.#init = init
+  }
+
+  /** Connects a paused socket with a member, or answers it with a refusal. */
+  connect(socket: Socket, to: Destination): void {
+    this.#sockets.add(socket)
+    this.#all.emit('connection', socket)
+    const link = this.#linkTo(to.peer)
+    const waitMs = to.isReachable ? answerMs.live : answerMs.silent
+    let withdraw: (() => void) | undefined
+    let isSettled = false
+    const settle = (answer: TunnelSocket | CallError | undefined): void => {
+      if (isSettled) return
+      isSettled = true
+      clearTimeout(timer)
+      withdraw?.()
+      if (answer instanceof TunnelSocket) this.#join(socket, answer, to)
+      else if (answer !== undefined) void this.#refuse(socket, answer, to)
+    }
+    const timer = setTimeout(() => {
+      // On a slow line, the answer may wait behind the data of other connections.
+      if (performance.now() - (link.tunnel?.heardAtMs ?? -Infinity) < waitMs) timer.refresh()
+      else settle(new CallError('Unreachable', { message: `it has not answered within ${waitMs} ms` }))
+    }, waitMs)
+    socket.on('error', () => socket.destroy())
+    socket.on('close', () => {
+      this.#sockets.delete(socket)
+      settle(undefined)
+    })
+    void link.dialled.then(tunnel => {
+      if (typeof tunnel === 'string') settle(new CallError('Unreachable', { message: tunnel }))
+      else if (!isSettled) withdraw = tunnel.open(to.label, settle)
+    })
+  }
+
+  /** Ends the connections to all other peers than these. */
+  keep(peers: ReadonlySet<string>): void {
+    for (const [peer, { tunnel }] of this.#links) if (!peers.has(peer)) tunnel?.abort('it is not a member any more')
+  }
+
+  async stop(): Promise<void> {
+    this.#isStopped = true
+    await Promise.all([...this.#links.values()].flatMap(({ tunnel }) => tunnel?.close() ?? []))
+    for (const socket of this.#sockets) socket.destroy()
+  }
+
+  #linkTo(peer: string): Link {
+    const known = this.#links.get(peer)
+    if (known !== undefined && known.tunnel?.isOpen !== false) return known
+    const forget = (): void => {
+      if (this.#links.get(peer) === link) this.#links.delete(peer)
+    }
+    const link: Link = {
+      dialled: this.#init.dial(peer).then(
+        transport => {
+          const tunnel = (link.tunnel = new Tunnel({ transport }))
+          if (this.#isStopped) tunnel.abort('this peer stops')
+          void tunnel.closed.then(forget)
+          return tunnel
+        },
+        (thrown: unknown) => {
+          setTimeout(forget, redialMs).unref()
+          return messageOf(thrown)
+        }
+      )
+    }
+    this.#links.set(peer, link)
+    return link
+  }
+
+  #join(local: Socket, remote: TunnelSocket, { onOutcome }: Destination): void {
+    remote.onOutcome = onOutcome
+    local.pipe(remote).pipe(local)
+    local.on('data', () => this.#bound.use(local))
+    // After an orderly end, the program's last bytes must still reach the member.
+    local.on('close', () => (local.readableEnded ? remote.destroySoon() : remote.destroy()))
+    remote.on('close', () => {
+      if (local.destroyed) return
+      // An answer that ends with its connection must not look complete if the tunnel has broken.
+      if (remote.errored instanceof CallError) local.resetAndDestroy()
+      else local.setTimeout(lingerMs, () => local.destroy()).destroySoon()
+    })
+  }
+
+  async #refuse(socket: Socket, { code, message }: CallError, { peer, kind }: Destination): Promise<void> {
+    const error = new CallError(code === 'NotAdmitted' ? code : 'Unreachable', {
+      message: `The call has not reached the member ${shortPeer(peer)}: ${message.replace(/\.$/, '')}.`,
+      ...(code !== 'NotAdmitted' && { retryAfterMs: 1000, http: { status: 503, headers: [] } })
+    })
+    await this.#init.protocolOf(kind).then(
+      protocol => socket.destroyed || protocol.refuse(socket, error),
+      () => socket.destroy()
+    )
+  }
+}

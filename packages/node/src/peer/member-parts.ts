@@ -1,0 +1,61 @@
+import { classAt, invariant, isAdmitted } from '@instar/core'
+import type { HealthWatch } from '@instar/driver'
+import type { ProgramGate } from '@instar/program'
+import type { MemberProtocol } from '../calls/member-connection.js'
+import type { MemberWatch } from '../calls/member-watch.js'
+import type { ProxiedKind } from '../calls/members/label.js'
+import { MemberCalls } from '../calls/members/member-calls.js'
+import { readNow } from '../clock.js'
+import type { Foundation } from './foundation.js'
+
+/** For each kind of endpoint, a function that creates its protocol at the first use. */
+export type MemberProtocols = Record<ProxiedKind, () => Promise<MemberProtocol>>
+
+/** Creates the calls between members' programs. The listeners come after the driver, so they pass their protocols to `connect` later. */
+export function createMemberCalls(foundation: Foundation, watch: MemberWatch, health: HealthWatch) {
+  const { config, directory, overlay, engine, events, log } = foundation
+  let protocols: MemberProtocols | undefined
+  const created = new Map<ProxiedKind, Promise<MemberProtocol>>()
+  const memberCalls = new MemberCalls({
+    ...{ overlay, health, log, network: config.network, paths: directory.paths },
+    state: () => engine.state,
+    routes: () => engine.routes(),
+    members: () => watch.found(),
+    classOf(peer) {
+      if (peer === overlay.peerId) return engine.state.lineage?.className
+      const entry = engine.state.roster.get(peer)
+      if (entry?.admission.by !== 'certificate') return undefined
+      return isAdmitted(engine.state, entry, readNow()) ? entry.admission.class : undefined
+    },
+    protocolOf(kind) {
+      invariant(protocols !== undefined, 'the listeners are connected before the peer starts')
+      const protocol = created.get(kind) ?? protocols[kind]()
+      created.set(kind, protocol)
+      return protocol
+    },
+    onChange: () => events.emit('statusChanged')
+  })
+  return { memberCalls, connectMembers: (given: MemberProtocols) => void (protocols = given) }
+}
+
+/**
+ * Returns the gate for members' TCP connections. The member of a cluster cannot become ready without the others, and may hand its work over
+ * while it stops. So they reach a replicated program for as long as its port is open. Such a program never returns to older files.
+ */
+export function clusterGate(
+  { engine }: Foundation,
+  gate: Pick<ProgramGate, 'enter' | 'opened'>,
+  portOf: (endpoint: string | undefined) => number | undefined
+): Pick<ProgramGate, 'enter' | 'opened'> {
+  const ignore = (): void => undefined
+  return {
+    opened: signal => gate.opened(signal),
+    enter(revision, onCut, entry) {
+      const { log, lineage, running } = engine.state
+      if (lineage === undefined || classAt(log, lineage, running).upgrade.program?.replicated !== true)
+        return gate.enter(revision, onCut, entry)
+      const port = portOf(entry?.endpoint)
+      return port === undefined ? undefined : { port, streaming: ignore, answered: ignore, release: ignore }
+    }
+  }
+}

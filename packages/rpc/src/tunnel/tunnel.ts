@@ -1,0 +1,202 @@
+// A tunnel carries the connections of one program to one other member, over one libp2p stream. A stream for each connection would cost a
+// negotiation, and a peer accepts only a few streams. Each connection has its own flow control, so a slow reader delays no other.
+//
+// Only the peer that has opened the tunnel opens connections in it. It sends no bytes before the other end has accepted the connection. So
+// a refused caller knows that nothing has run.
+
+import { CallError, isCallErrorCode, messageOf } from '@instar/core'
+import { decodeFailure, encodeFailure } from '../call/failure.js'
+import { SendQueue } from '../channel/send-queue.js'
+import { FrameDecoder, type Frame } from '../frame/frame.js'
+import type { FrameTransport } from '../transport/frame-transport.js'
+import { partBytesMax, tunnelFrame, TunnelSocket } from './tunnel-socket.js'
+
+/** Takes over an accepted connection. */
+export type Acceptor = (socket: TunnelSocket) => void
+
+export interface TunnelInit {
+  readonly transport: FrameTransport
+  /** Decides about a connection with this label, and rejects with a CallError to refuse it. Absent at the end that opens connections. */
+  readonly onOpen?: (label: Uint8Array) => Promise<Acceptor>
+}
+
+/** The maximum number of connections in one tunnel. */
+const connectionsMax = 1024
+/** Connections wait while the tunnel has this many unsent bytes. */
+const fullBytes = 256 * 1024
+/** Only the answers to an end that does not read can exceed this. */
+const unsentBytesMax = 8 * 1024 * 1024
+const tickMs = 5000
+/** libp2p ends a stream that is silent for two minutes. So a tunnel pings, or closes if it has no connection. */
+const idleMs = 45_000
+
+/** The connections between two peers in one direction. */
+export class Tunnel {
+  readonly #ended = Promise.withResolvers<undefined>()
+  /** Resolves when the tunnel has ended for any reason. */
+  readonly closed = this.#ended.promise
+  /** When the last bytes have arrived, on the clock of `performance.now`. */
+  heardAtMs = -Infinity
+  readonly #init: TunnelInit
+  readonly #queue: SendQueue
+  readonly #sockets = new Map<number, TunnelSocket>()
+  /** The connections that are neither accepted nor refused yet, at the end that opens them. */
+  readonly #asked = new Map<number, (answer: TunnelSocket | CallError) => void>()
+  /** The same at the other end. */
+  readonly #deciding = new Set<number>()
+  readonly #waiting = new Set<TunnelSocket>()
+  readonly #timer: NodeJS.Timeout
+  #lastId = 0
+  #sentAtMs = performance.now()
+  #sentFrames = 0
+  #isOpen = true
+
+  constructor(init: TunnelInit) {
+    const { transport } = init
+    this.#init = init
+    this.#queue = new SendQueue({
+      ...{ transport, sendBytes: 2 * partBytesMax, now: () => performance.now() },
+      isBusy: () => true,
+      onFlushed: () => this.#wake()
+    })
+    const decoder = new FrameDecoder(partBytesMax, frame => {
+      if (this.#isOpen && !this.#take(frame)) this.abort(`the other end sent a wrong frame of kind ${frame.kind}`)
+    })
+    this.#timer = setInterval(() => this.#tick(), tickMs).unref()
+    transport.listen({
+      data: chunk => {
+        this.heardAtMs = performance.now()
+        const fault = decoder.push(chunk)
+        if (fault !== undefined) this.abort(fault.detail)
+        else if (this.#queue.bytes > unsentBytesMax) this.abort('the other end does not read')
+      },
+      drain: () => this.#queue.drained(),
+      end: error => this.abort(error === undefined ? 'the other end has closed the connection' : messageOf(error))
+    })
+  }
+
+  get isOpen(): boolean {
+    return this.#isOpen
+  }
+
+  /**
+   * Asks the other end for a connection. `onAnswer` runs once, before any bytes of the connection arrive.
+   *
+   * @returns a function that withdraws the request, after which `onAnswer` does not run
+   */
+  open(label: Uint8Array, onAnswer: (answer: TunnelSocket | CallError) => void): () => void {
+    // An id has 32 bits. A tunnel that has used them all ends, and the next connection opens a new one.
+    if (this.#lastId === 2 ** 32 - 1) this.abort('it has used all numbers')
+    const id = ++this.#lastId
+    if (this.#isOpen) {
+      this.#asked.set(id, onAnswer)
+      this.#queue.pushFrame(tunnelFrame.open, id, label)
+    } else onAnswer(new CallError('Unreachable', { message: 'the connection has just ended' }))
+    return () => {
+      if (this.#asked.delete(id)) this.#queue.pushFrame(tunnelFrame.close, id)
+    }
+  }
+
+  /** Gives the queued bytes a moment to leave, and ends the tunnel. */
+  async close(): Promise<void> {
+    const late = setTimeout(() => this.abort('this peer stops'), 1000)
+    await this.#queue.idle()
+    // A failure only means that the other end has gone first.
+    await Promise.race([this.closed, this.#init.transport.close().catch(() => undefined)])
+    clearTimeout(late)
+    this.abort('this peer stops')
+  }
+
+  /** Ends the tunnel and all its connections at once. */
+  abort(reason: string): void {
+    if (!this.#isOpen) return
+    this.#isOpen = false
+    clearInterval(this.#timer)
+    const error = new CallError('Unreachable', { message: reason })
+    for (const socket of this.#sockets.values()) socket.destroy(error)
+    for (const onAnswer of this.#asked.values()) onAnswer(error)
+    this.#asked.clear()
+    this.#deciding.clear()
+    this.#queue.clear()
+    this.#init.transport.abort(error)
+    this.#ended.resolve(undefined)
+  }
+
+  /** Returns false if the frame breaks the protocol. */
+  #take({ kind, id, payload }: Frame): boolean {
+    if (kind === tunnelFrame.open) return this.#decide(id, payload)
+    const socket = this.#sockets.get(id)
+    if (socket !== undefined)
+      return kind === tunnelFrame.outcome ? takeOutcome(socket, payload) : socket.receive(kind, payload)
+    const onAnswer = this.#asked.get(id)
+    if (kind === tunnelFrame.close) this.#deciding.delete(id)
+    // This end has closed the connection, and the other end has not noticed yet.
+    if (onAnswer === undefined) return true
+    if (kind !== tunnelFrame.accept && kind !== tunnelFrame.close) return false
+    this.#asked.delete(id)
+    onAnswer(kind === tunnelFrame.accept ? this.#addSocket(id) : decodeFailure(payload))
+    return true
+  }
+
+  #decide(id: number, label: Uint8Array): boolean {
+    const { onOpen } = this.#init
+    if (onOpen === undefined || id <= this.#lastId) return false
+    this.#lastId = id
+    const refuse = (thrown: unknown): void => {
+      const error = thrown instanceof CallError ? thrown : new CallError('Unreachable', { message: messageOf(thrown) })
+      if (this.#deciding.delete(id)) this.#queue.pushFrame(tunnelFrame.close, id, encodeFailure(error))
+    }
+    const accept = (acceptor: Acceptor): void => {
+      if (!this.#deciding.delete(id)) return
+      this.#queue.pushFrame(tunnelFrame.accept, id)
+      acceptor(this.#addSocket(id))
+    }
+    this.#deciding.add(id)
+    if (this.#sockets.size + this.#deciding.size <= connectionsMax) onOpen(label).then(accept, refuse)
+    else refuse(new CallError('Busy', { message: `the caller has ${connectionsMax} open connections to it` }))
+    return true
+  }
+
+  #addSocket(id: number): TunnelSocket {
+    const socket: TunnelSocket = new TunnelSocket({
+      send: (kind, payload) => {
+        if (this.#isOpen) this.#queue.pushFrame(kind, id, payload)
+      },
+      hasRoom: () => {
+        if (this.#queue.bytes >= fullBytes) this.#waiting.add(socket)
+        return this.#queue.bytes < fullBytes
+      },
+      forget: () => {
+        this.#sockets.delete(id)
+        this.#waiting.delete(socket)
+      }
+    })
+    this.#sockets.set(id, socket)
+    return socket
+  }
+
+  /** Lets the waiting connections write, in the order in which they began to wait. */
+  #wake(): void {
+    for (const socket of this.#waiting) {
+      if (this.#queue.bytes >= fullBytes) return
+      this.#waiting.delete(socket)
+      socket.flush()
+    }
+  }
+
+  #tick(): void {
+    const nowMs = performance.now()
+    for (const socket of this.#sockets.values()) socket.tick(nowMs)
+    if (this.#queue.frames !== this.#sentFrames) [this.#sentFrames, this.#sentAtMs] = [this.#queue.frames, nowMs]
+    if (this.#init.onOpen !== undefined || nowMs - this.#sentAtMs < idleMs) return
+    if (this.#sockets.size + this.#asked.size === 0) this.abort('it is not needed')
+    else this.#queue.pushFrame(tunnelFrame.ping, 0)
+  }
+}
+
+function takeOutcome(socket: TunnelSocket, payload: Uint8Array): boolean {
+  const [, code = '', method = ''] = /^(\w+) ([\w./-]{0,200})/.exec(Buffer.from(payload).toString('latin1')) ?? []
+  // A later release may send codes that this one does not know.
+  if (code === 'ok' || isCallErrorCode(code)) socket.onOutcome?.(code, method)
+  return true
+}
