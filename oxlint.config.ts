@@ -28,7 +28,7 @@ const strict = `
   unbound-method unified-signatures use-unknown-in-catch-callback-variable`
 
 export default defineConfig({
-  ignorePatterns: ['**/dist/', '**/vectors/'],
+  ignorePatterns: ['**/dist/', '**/vectors/', '**/*.proto.ts'],
   options: { typeAware: true, reportUnusedDisableDirectives: 'error' },
   plugins: ['typescript'],
   // Oxlint has no rule no-restricted-syntax of its own.

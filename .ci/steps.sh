@@ -50,11 +50,15 @@ report() {
 }
 trap report EXIT
 
-# Installs those of `packages` whose command is missing.
+# Python's modules have no command, so a path stands for each.
+modules=/usr/lib/python3/dist-packages
+packages+=([$modules/grpc]=python3-grpcio [$modules/grpc_tools]=python3-grpc-tools [$modules/google/protobuf]=python3-protobuf)
+
+# Installs those of `packages` whose command or path is missing.
 install_packages() {
   local program missing=()
   for program in "${!packages[@]}"; do
-    command -v "$program" > /dev/null || missing+=("${packages[$program]}")
+    command -v "$program" > /dev/null || [[ $program = /* && -e $program ]] || missing+=("${packages[$program]}")
   done
   if [ ${#missing[@]} -gt 0 ]; then
     if [ "$(id -u)" = 0 ] && command -v apt-get > /dev/null; then

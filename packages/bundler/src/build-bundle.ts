@@ -6,6 +6,7 @@ import { bundleBytesMax, encodeManifest, InstarError } from '@instar/core'
 import { writeBundle, type Bundle } from './bundle-files.js'
 import { manifestOf, sha256 } from './manifest-of.js'
 import { onlyProjectFiles, ownPackages } from './project-files.js'
+import { protoModules } from './proto-modules.js'
 import { toSourceMapComment, withoutInputMaps } from './source-map.js'
 
 export interface BuildBundleInit {
@@ -71,7 +72,7 @@ async function compileModule(source: string, { forDebugger, onSource }: BuildBun
   const mapped: BuildOptions = {
     sourcemap: 'external',
     sourcesContent: false,
-    plugins: [reportSources, withoutInputMaps],
+    plugins: [protoModules(source, onSource), reportSources, withoutInputMaps],
     minifyIdentifiers: forDebugger !== true
   }
   let built = await compile(source, mapped)

@@ -1,5 +1,6 @@
 import { defined } from '@instar/core'
 import type { Contract, MethodKind } from '@instar/simulator-runtime'
+import { changeOfMethod, grpcFacts, type GrpcFacts } from './grpc-facts.js'
 import { sha256 } from './manifest-of.js'
 
 /** A serializable summary of a contract: its name and its methods. */
@@ -21,16 +22,23 @@ interface MethodFacts {
   readonly input?: string
   /** A hash of the JSON Schema of the result. Absent for the same reasons as `input`. */
   readonly output?: string
+  /** The messages of a gRPC method, which has no JSON Schemas. */
+  readonly grpc?: GrpcFacts
 }
 
 export function contractFacts({ name, methods }: Contract): ContractFacts {
-  const facts = Object.entries(methods).map(([method, { kind, input, output, http }]): MethodFacts => {
+  const facts = Object.entries(methods).map(([method, { kind, input, output, http, grpc }]): MethodFacts => {
     const taken = schemaDigest(input, 'input')
     const given = schemaDigest(output, 'output')
     return {
       name: method,
       kind,
-      ...defined({ input: taken, output: given, route: http && `${http.verb} ${http.path}` })
+      ...defined({
+        input: taken,
+        output: given,
+        route: http && `${http.verb} ${http.path}`,
+        grpc: grpc && grpcFacts(grpc)
+      })
     }
   })
   return { name, methods: facts.sort((a, b) => (a.name < b.name ? -1 : 1)) }
@@ -53,7 +61,7 @@ export function compareContracts(before: ContractFacts, after: ContractFacts): C
   const uncompared = after.methods
     .filter(method => {
       const was = before.methods.find(each => each.name === method.name)
-      return [method.input, method.output, was?.input, was?.output].includes(undefined)
+      return method.grpc === undefined && [method.input, method.output, was?.input, was?.output].includes(undefined)
     })
     .map(each => each.name)
   return { ...defined({ difference }), uncompared }
@@ -67,6 +75,9 @@ function firstDifference(before: ContractFacts, after: ContractFacts): string | 
     if (was === undefined) return `it has the new method ${method.name}`
     if (was.kind !== method.kind) return `${method.name} was a ${was.kind} and is a ${method.kind}`
     if (was.route !== method.route) return `${method.name} has another HTTP route`
+    if ((was.grpc === undefined) !== (method.grpc === undefined)) return `${method.name} has another protocol`
+    const change = was.grpc && method.grpc && changeOfMethod(was.grpc, method.grpc, 'all')
+    if (change !== undefined) return `in ${method.name}, ${change}`
     if (differ(was.input, method.input)) return `${method.name} takes other arguments`
     if (differ(was.output, method.output)) return `${method.name} gives another result`
   }

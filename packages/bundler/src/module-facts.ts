@@ -15,6 +15,7 @@ import type {
   UpgradeDefinition
 } from '@instar/simulator-runtime'
 import { compareContracts, contractFacts, type ContractFacts } from './contract-facts.js'
+import { assertGrpcServed } from './grpc-upgrade.js'
 import { programFacts, type ProgramFacts } from './program-facts.js'
 
 /** Metadata about the class or upgrade that a module exports. The upgrade descriptor is built from it. */
@@ -98,6 +99,7 @@ export function factsOf(exported: unknown): ModuleFacts {
   if (from === undefined || to === undefined) throw new TypeError('the upgrade lacks its `from` or its `to`')
   const contract = classFacts(to)
   const oldContract = contractFacts(from)
+  assertGrpcServed({ from, to: to.contract, past, future })
   return {
     kind: 'upgrade',
     newClass: contract.name,
@@ -184,8 +186,23 @@ function stateOf({ directory }: Partial<ClassDefinition>): StateKind {
   return directory === undefined ? 'managed' : 'directory'
 }
 
-function classFacts({ contract, implementation, config, onMembersChanged }: Partial<ClassDefinition>): ContractFacts {
+function classFacts({
+  contract,
+  implementation,
+  config,
+  onMembersChanged,
+  program
+}: Partial<ClassDefinition>): ContractFacts {
   if (contract === undefined) throw new TypeError('the class has no contract')
+  const misplaced = Object.entries(contract.methods).find(
+    ([, { grpc }]) => (grpc !== undefined) !== (program?.endpoints?.['port']?.kind === 'grpc')
+  )
+  if (misplaced !== undefined)
+    throw new TypeError(
+      misplaced[1].grpc === undefined
+        ? `its main endpoint has the kind grpc, but ${misplaced[0]} is no gRPC method: remove it from the contract`
+        : `the gRPC method ${misplaced[0]} needs a program (defineProgram) whose endpoint \`port\` has the kind grpc`
+    )
   assertImplements(contract, implementation, {})
   if (onMembersChanged !== undefined && (contract.methods[onMembersChanged]?.kind ?? 'query') === 'query')
     throw new TypeError(

@@ -57,7 +57,8 @@ export function projectFileCheck(
   }
 }
 
-function foldersFrom(folder: string): readonly string[] {
+/** Returns a folder and all folders above it, the nearest first. */
+export function foldersFrom(folder: string): readonly string[] {
   return dirname(folder) === folder ? [folder] : [folder, ...foldersFrom(dirname(folder))]
 }
 

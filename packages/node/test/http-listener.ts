@@ -10,6 +10,7 @@ import { ProgramGate } from '@instar/program'
 import { openDataDirectory } from '@instar/network/store'
 import { pino } from 'pino'
 import { onTestFinished } from 'vitest'
+import { GrpcConnection } from '../src/calls/grpc/grpc-connection.js'
 import { KeyStore } from '../src/calls/http/key-store.js'
 import { defaultHttpLimits, type HttpLimits } from '../src/calls/http/limits.js'
 import { Listener } from '../src/calls/http/listener.js'
@@ -23,6 +24,8 @@ interface Options extends Partial<HttpLimits> {
   readonly refusal?: CallError
   /** Default: the program answers with the request's URL and headers. */
   readonly program?: RequestListener
+  /** The port of a gRPC server that acts as the program instead. */
+  readonly grpcPort?: number
 }
 
 const methods = [
@@ -43,7 +46,14 @@ const echo: RequestListener = ({ url, headers }, response) =>
   response.setHeader('access-control-allow-origin', '*').end(JSON.stringify({ url, headers }))
 
 /** Starts a listener in front of an HTTP server that acts as the program. Both stop when the test ends. */
-export async function startListener({ settings, holdMs = 60_000, refusal, program = echo, ...given }: Options = {}) {
+export async function startListener({
+  settings,
+  holdMs = 60_000,
+  refusal,
+  program = echo,
+  grpcPort,
+  ...given
+}: Options = {}) {
   const root = await mkdtemp(join(tmpdir(), 'instar-http-'))
   const directory = await openDataDirectory(root)
   const limits = { ...defaultHttpLimits, stopMs: 0, ...given }
@@ -52,7 +62,8 @@ export async function startListener({ settings, holdMs = 60_000, refusal, progra
   const server = createServer(program).listen(0, '127.0.0.1')
   await once(server, 'listening')
   const gate = new ProgramGate()
-  const open = () => gate.open({ revision: 1, ports: new Map([['port', (server.address() as AddressInfo).port]]) })
+  const open = () =>
+    gate.open({ revision: 1, ports: new Map([['port', grpcPort ?? (server.address() as AddressInfo).port]]) })
   open()
   const outcomes: string[] = []
   const listener = new Listener({
@@ -60,6 +71,8 @@ export async function startListener({ settings, holdMs = 60_000, refusal, progra
     settings: { address: '0', ...settings },
     served: () => served,
     isProgram: () => true,
+    isGrpc: () => grpcPort !== undefined,
+    http2: { isExpected: () => grpcPort !== undefined, serve: (...given) => new GrpcConnection(...given) },
     rpc: {
       router: () => Promise.reject(new Error('this test has no host')),
       received: { add: (_caller, _header, outcome) => void outcomes.push(outcome) }

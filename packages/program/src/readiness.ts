@@ -14,6 +14,7 @@ import {
   type ProgramPlan
 } from '@instar/core'
 import { describeProcessExit, type RunningCommand } from '@instar/sandbox'
+import { askGrpcHealth } from '@instar/simulator-runtime/host'
 import { loopback, portInside, type BoundEndpoint } from './ports.js'
 
 interface Checked extends BoundEndpoint {
@@ -41,6 +42,8 @@ export interface Unready {
   readonly process?: string | undefined
 }
 
+/** The whole answer of gRPC's health service for the state SERVING: its only field, with the value 1. */
+const serving = Buffer.from([0x08, 0x01])
 const loopbackOf: Readonly<Record<string, string>> = { '0.0.0.0': loopback, '::': '::1' }
 const machineFaults = new Set<unknown>(['EMFILE', 'ENFILE', 'ENOMEM', 'ENOBUFS', 'EADDRNOTAVAIL'])
 
@@ -81,7 +84,8 @@ function* stepsOf({
   for (const endpoint of endpoints) {
     const checks = endpoint.name === mainEndpoint ? [endpoint.ready, ready] : [endpoint.ready]
     const paths = checks.filter(each => typeof each === 'string').filter(each => each !== 'port')
-    for (const path of paths) yield signal => checkPath(endpoint, path, signal)
+    for (const path of paths)
+      yield signal => (path === 'grpc' ? checkGrpc(endpoint, signal) : checkPath(endpoint, path, signal))
     if (paths.length === 0 && endpoint.kind !== 'udp') yield signal => checkPort(endpoint, signal)
   }
   // Commands run only once the ports are open. Otherwise their failure would look like an answer of the program.
@@ -118,6 +122,17 @@ async function checkPath(endpoint: Checked, path: string, signal: AbortSignal): 
     const { statusCode = 0 } = response.resume()
     request.setTimeout(readyCheckMs, () => request.destroy())
     return statusCode < 300 ? undefined : { words: `${what} gave the status ${statusCode}`, isSilent: false }
+  } catch (thrown) {
+    return silence(`${what} gave no answer`, thrown)
+  }
+}
+
+async function checkGrpc(endpoint: Checked, signal: AbortSignal): Promise<Unready | undefined> {
+  const what = `gRPC's health service on ${portWords(endpoint)}`
+  try {
+    const { status, message } = await askGrpcHealth(await connectTo(endpoint, signal), {}, signal)
+    if (status !== 'OK') return { words: `${what} gave the status ${status}`, isSilent: false }
+    return message?.equals(serving) === true ? undefined : { words: `${what} did not say SERVING`, isSilent: false }
   } catch (thrown) {
     return silence(`${what} gave no answer`, thrown)
   }

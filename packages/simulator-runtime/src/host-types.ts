@@ -249,7 +249,12 @@ export interface FacadeDescription {
   readonly className: string
   /** The name of the implementing class as it appears in stack traces. Empty for an anonymous class. */
   readonly implementation: string
-  readonly methods: ReadonlyArray<ServedMethod & Pick<Method, 'http'>>
+  readonly methods: readonly DescribedMethod[]
+}
+
+interface DescribedMethod extends ServedMethod, Pick<Method, 'http'> {
+  /** Present for a gRPC method. With `isPassed`, this version's simulation object passes the call on unchanged. */
+  readonly grpc?: { readonly isStream: boolean; readonly isPassed: boolean }
 }
 
 /** The counters of one host. `running`, `waiting` and `sessions` are current values. All others are totals since the host started. */

@@ -37,7 +37,8 @@ export {
   type RouteWithoutBody
 } from './contract/route.js'
 export type { HttpRoute, HttpVerb, Query } from './contract/route-url.js'
-export { Disallowed, Failed, HttpFailed } from './definition/call-refusal.js'
+export type { GrpcDefinition, GrpcMethod, GrpcSide, GrpcStatus, ProtoField, ProtoType } from './contract/grpc.js'
+export { Disallowed, Failed, GrpcFailed, HttpFailed } from './definition/call-refusal.js'
 export type { ConfigOptions, ConfigValues } from './definition/config.js'
 export type { Member, ObjectContext, SimulationContext } from './definition/context.js'
 export {

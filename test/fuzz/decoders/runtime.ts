@@ -1,10 +1,14 @@
+import { gzipSync } from 'node:zlib'
 import { CallError } from '@instar/core'
 import {
   decodeValue,
   encodeValue,
   InvalidInput,
+  parseGrpcTimeout,
   parseServedContract,
-  parseSessionName
+  parseSessionName,
+  readGrpcMessage,
+  toGrpcBody
 } from '@instar/simulator-runtime/codec'
 import { decodeSend, encodeSend } from '../../../packages/simulator-runtime/dist/outbox/send.js'
 import { decodeTimer, encodeTimer } from '../../../packages/simulator-runtime/dist/timers/timer.js'
@@ -55,6 +59,19 @@ export function runtimeDecoders(): readonly Decoder[] {
     ...times
   })
   return [
+    {
+      name: 'gRPC message',
+      covers: ['simulator-runtime:readGrpcMessage'],
+      seeds: [toGrpcBody(bytesOf('message')), toGrpcBody(gzipSync('message')).fill(1, 0, 1)],
+      decode: bytes => readGrpcMessage(Buffer.from(bytes), 'gzip')
+    },
+    {
+      name: 'gRPC timeout',
+      covers: ['simulator-runtime:parseGrpcTimeout'],
+      seeds: [bytesOf('1500m')],
+      decode: bytes => parseGrpcTimeout(Buffer.from(bytes).toString()),
+      isRead: ms => ms !== Infinity
+    },
     {
       name: 'value',
       covers: ['simulator-runtime:decodeValue'],

@@ -15,7 +15,7 @@ export function addListenerOptions(command: Command): Command {
   return command
     .option(
       '--http <[host:]port>',
-      'accept HTTP calls to the service at this address, or "none"; the default host is 127.0.0.1; ends an earlier --http-public (default: as before, or none)',
+      'accept HTTP or gRPC calls to the service at this address, or "none"; the default host is 127.0.0.1; ends an earlier --http-public (default: as before, or none)',
       orNone
     )
     .option('--http-public', "let all HTTP callers in without a token, so that the service's own logins decide")

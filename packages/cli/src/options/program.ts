@@ -20,7 +20,7 @@ export function addProgramOptions(command: Command, readyDefault: string): Comma
   return command
     .option(
       '--ready <check>',
-      `for a program's folder: its health check; an HTTP path such as /healthz, "port" for an open port, or a command in quotes (default: ${readyDefault})`,
+      `for a program's folder: its health check; an HTTP path such as /healthz, "port" for an open port, "grpc" for gRPC's health service, or a command in quotes (default: ${readyDefault})`,
       parseReady
     )
     .option(
@@ -30,7 +30,7 @@ export function addProgramOptions(command: Command, readyDefault: string): Comma
     )
     .option(
       '--endpoint <name:kind>',
-      `for a program's folder: a port, as name:kind[:port][:check] with the kind http, tcp, direct or udp; repeat it for all ports, or give "none" (default: as before, or port:http)`,
+      `for a program's folder: a port, as name:kind[:port][:check] with the kind http, grpc, tcp, direct or udp; repeat it for all ports, or give "none" (default: as before, or port:http)`,
       collectEndpoint
     )
     .option(
@@ -92,10 +92,10 @@ function collectVolume(text: string, earlier: Program['volumes']): Program['volu
 
 function collectEndpoint(text: string, earlier: Endpoints | undefined): Endpoints {
   if (text === 'none') return earlier ?? {}
-  const [, name, kind, port, check] = /^([^:]+):(http|tcp|direct|udp)(?::(\d+))?(?::(.+))?$/s.exec(text) ?? []
+  const [, name, kind, port, check] = /^([^:]+):(http|grpc|tcp|direct|udp)(?::(\d+))?(?::(.+))?$/s.exec(text) ?? []
   if (name === undefined)
     throw new InvalidArgumentError(
-      'Give a name and one of the kinds http, tcp, direct and udp, as in s3:http, sync:direct:22000 or admin:http:/healthz.'
+      'Give a name and one of the kinds http, grpc, tcp, direct and udp, as in s3:http, sync:direct:22000 or admin:http:/healthz.'
     )
   if (Object.hasOwn(earlier ?? {}, name)) throw new InvalidArgumentError(`Give the endpoint ${name} only once.`)
   const rest = defined({ port: port === undefined ? undefined : Number(port), ready: check && parseReady(check) })
@@ -103,7 +103,7 @@ function collectEndpoint(text: string, earlier: Endpoints | undefined): Endpoint
 }
 
 function parseReady(text: string): Program['ready'] {
-  if (text === 'port' || /^\/\S*$/.test(text)) return text
+  if (/^(port|grpc|\/\S*)$/.test(text)) return text
   return splitCommand(text)
 }
 

@@ -126,7 +126,8 @@ function endpointLine({ name, kind, host, port, listeners }: NonNullable<PeerSta
   const inner = host === undefined ? `port ${port}` : `port ${port} of ${host}`
   if (isDirect({ kind })) return `endpoint ${name}: ${kind}, ${inner}`
   if (listeners.length > 0) return `endpoint ${name}: ${listeners.join(' and ')} → ${inner}`
-  const command = name === mainEndpoint ? `peer start --${kind} ` : `service config --set endpoint.${name}=`
+  const command =
+    name === mainEndpoint ? `peer start --${kind === 'tcp' ? kind : 'http'} ` : `service config --set endpoint.${name}=`
   return `endpoint ${name}: ${inner}, no listener yet (instar ${command}<address>)`
 }
 

@@ -15,11 +15,11 @@ const command = z
   .max(100)
   .refine(([executable]) => executable !== '', 'the first word must name the executable')
 
-const readyForms = 'must be an HTTP path such as /healthz, the word port, or a command as a list of words'
+const readyForms = 'must be an HTTP path such as /healthz, the word port or grpc, or a command as a list of words'
 const checkForms = 'must be an HTTP path such as /readyz, or a command as a list of words'
 const timeLimitMs = z.int().min(1).max(3_600_000)
 const port = z.int().min(1).max(65535)
-const ready = z.union([z.string().regex(/^(port|\/[!-~]{0,500})$/, readyForms), command], readyForms)
+const ready = z.union([z.string().regex(/^(port|\/[!-~]{0,500})$/, readyForms), z.literal('grpc'), command], readyForms)
 const check = z.union([z.string().regex(/^\/[!-~]{0,500}$/, checkForms), command], checkForms)
 
 /** Volumes or endpoints by name. Each name is also a placeholder in commands. */
@@ -60,7 +60,7 @@ const volume = z.discriminatedUnion('kind', [
 ])
 
 const endpoint = z.strictObject({
-  kind: z.enum(['http', 'tcp', 'direct', 'udp']),
+  kind: z.enum(['http', 'grpc', 'tcp', 'direct', 'udp']),
   port: port.optional(),
   ready: ready.optional(),
   /** The classes whose programs may call this endpoint from other members; see `endpointsOpenTo`. */
@@ -81,7 +81,7 @@ const processFields = z.strictObject({
     .refine(files => Object.keys(files).length > 0 && Object.keys(files).length <= 16, 'name 1 to 16 platforms'),
   /** The command that starts the program. */
   run: command,
-  /** The health check besides those of the endpoints: an HTTP path of the main endpoint, or a command. `port` adds no check. */
+  /** The health check besides those of the endpoints: an HTTP path or `grpc` at the main endpoint, or a command. `port` adds no check. */
   ready: ready.optional(),
   /** How long the program may take to stop before it is killed. */
   stopMs: timeLimitMs.optional(),

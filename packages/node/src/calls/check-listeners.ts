@@ -8,6 +8,8 @@ import { get, type IncomingMessage, type OutgoingHttpHeaders } from 'node:http'
 import { connect } from 'node:net'
 import { setTimeout as pause } from 'node:timers/promises'
 import { isErrorStatus, messageOf } from '@instar/core'
+import { httpStatusOfGrpc } from '@instar/simulator-runtime/codec'
+import { askGrpcHealth } from '@instar/simulator-runtime/host'
 
 /** A listener, and the way to the service behind it. */
 export interface CheckedListener {
@@ -15,7 +17,9 @@ export interface CheckedListener {
   readonly url: string
   /** The path of the check, for HTTP. */
   readonly path: string
-  /** The version and the token, for HTTP. */
+  /** Whether the check is a call of gRPC's health service. A program that lacks the service still answers it. */
+  readonly isGrpc?: boolean
+  /** The version and the token, for HTTP and gRPC. */
   readonly headers: OutgoingHttpHeaders
   /** The address of the program, or a function that says whether the class answers the check. */
   readonly service: { readonly host: string; readonly port: number } | (() => Promise<boolean>)
@@ -40,7 +44,11 @@ export async function checkListener(listener: CheckedListener, signal: AbortSign
 
 type Address = Exclude<CheckedListener['service'], () => unknown>
 
-async function checkHttp({ path, headers, service }: CheckedListener, address: Address): Promise<string | undefined> {
+async function checkHttp(
+  { path, headers, service, isGrpc }: CheckedListener,
+  address: Address
+): Promise<string | undefined> {
+  const ask = isGrpc === true ? askGrpc : askHttp
   const isServing = async (): Promise<boolean> =>
     typeof service === 'function'
       ? service()
@@ -58,7 +66,14 @@ async function checkHttp({ path, headers, service }: CheckedListener, address: A
   return failure !== undefined && (await isServing()) ? failure : undefined
 }
 
-async function ask(address: Address, path: string, headers: OutgoingHttpHeaders): Promise<IncomingMessage> {
+type Answer = Pick<IncomingMessage, 'statusCode' | 'headers'>
+
+async function askGrpc(address: Address, _path: string, headers: OutgoingHttpHeaders): Promise<Answer> {
+  const answer = await askGrpcHealth(connect(address), headers, AbortSignal.timeout(answerMs))
+  return { statusCode: httpStatusOfGrpc[answer.status], headers: { ...answer.headers, ...answer.trailers } }
+}
+
+async function askHttp(address: Address, path: string, headers: OutgoingHttpHeaders): Promise<Answer> {
   const request = get({ ...address, path, headers, agent: false, signal: AbortSignal.timeout(answerMs) })
   try {
     const [answer] = (await once(request, 'response')) as [IncomingMessage]

@@ -2,6 +2,7 @@ import { mainEndpoint, messageOf } from '@instar/core'
 import { onDisk } from '@instar/disk'
 import { breakpointMsMax } from '@instar/host'
 import type { RunningListener } from '../calls/endpoint-listeners.js'
+import { GrpcConnection, refuseGrpc } from '../calls/grpc/grpc-connection.js'
 import { KeyStore } from '../calls/http/key-store.js'
 import { defaultHttpLimits as limits } from '../calls/http/limits.js'
 import { Listener, type ListenerInit } from '../calls/http/listener.js'
@@ -44,30 +45,37 @@ export async function startHttp(settings: HttpSettings, parts: Parts): Promise<R
   }
 }
 
-/** Starts the listener for an HTTP endpoint other than the main one. @throws InstarError PortInUse, BadConfig */
+/** Starts the listener for an HTTP or gRPC endpoint other than the main one. @throws InstarError PortInUse, BadConfig */
 export async function startEndpoint(endpoint: string, own: HttpSettings, parts: Parts): Promise<RunningListener> {
   // The operator's rules for tokens and web pages hold for all endpoints.
-  const listener = new Listener({ ...listenerInit(parts), endpoint, settings: { ...parts.config.http, ...own } })
+  const listener = new Listener({ ...listenerInit(parts, endpoint), settings: { ...parts.config.http, ...own } })
   return { url: await listener.start(), stop: () => listener.stop() }
 }
 
-/** Serves and refuses the HTTP calls of members' programs. The operator's rules for outside callers do not apply to them. */
-export function createMemberHttp(parts: Parts): MemberProtocol {
+/** Serves and refuses the calls of members' programs. The operator's rules for outside callers do not apply to them. */
+export function createMemberHttp(parts: Parts, kind: 'http' | 'grpc'): MemberProtocol {
   return {
     serve: endpoint =>
       new Listener({
-        ...listenerInit(parts),
-        settings: { address: '' },
-        ...(endpoint !== mainEndpoint && { endpoint })
+        ...listenerInit(parts, endpoint),
+        settings: { address: '' }
       }),
-    refuse: createRefuser()
+    refuse: kind === 'grpc' ? refuseGrpc : createRefuser()
   }
 }
 
-function listenerInit(parts: Parts): Omit<ListenerInit, 'settings'> {
+function listenerInit(parts: Parts, endpoint = mainEndpoint): Omit<ListenerInit, 'settings'> {
   const { config, engine, driver, run, runner, rpc, health, access, log, isProgram } = parts
+  const plan = () => (driver.lastServed() ?? engine.state.host).plan
+  const isGrpc = (): boolean => plan()?.object.program?.endpoints?.[endpoint]?.kind === 'grpc'
   return {
-    ...{ rpc, health, access, log, isProgram },
+    ...{ rpc, health, access, log, isProgram, isGrpc },
+    ...(endpoint !== mainEndpoint && { endpoint }),
+    http2: {
+      // A peer that has just joined does not know its service yet. Its callers wait, whichever protocol they speak.
+      isExpected: () => plan() === undefined || isGrpc(),
+      serve: (socket, admission, init) => new GrpcConnection(socket, admission, init)
+    },
     programGate: runner.gate,
     limits: config.dev?.inspectPort === undefined ? limits : { ...limits, callMs: breakpointMsMax },
     holdMs: config.queue.ageMaxMs,

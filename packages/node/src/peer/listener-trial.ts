@@ -34,13 +34,13 @@ export async function findBrokenListener(parts: ListenerParts): Promise<string |
 
 type RunningClass = ReturnType<typeof classAt>
 
-/** The check of a program is the `ready` path of the endpoint, or else `/`. */
+/** The check of a program is the `ready` path of the endpoint, or else `/`. For gRPC, it is the health service. */
 function targetsOfProgram({ endpoints }: ListenerParts, { upgrade: { program } }: RunningClass): Target[] {
   const declared = endpointsOf(program ?? {})
-  return (endpoints.status() ?? []).flatMap(({ name, port, listeners }) => {
+  return (endpoints.status() ?? []).flatMap(({ name, kind, port, listeners }) => {
     const checks = [declared.find(each => each.name === name)?.ready, name === mainEndpoint && program?.ready]
     const path = checks.find((each): each is string => typeof each === 'string' && each.startsWith('/')) ?? '/'
-    return listeners.map(url => ({ url, path, service: { host: '127.0.0.1', port } }))
+    return listeners.map(url => ({ url, path, isGrpc: kind === 'grpc', service: { host: '127.0.0.1', port } }))
   })
 }
 

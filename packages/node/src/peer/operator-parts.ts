@@ -75,7 +75,7 @@ function createListeners(parts: Foundation & NetworkParts & ObjectParts) {
   const endpoints = new EndpointListeners({
     ports,
     async listen({ name, kind }, settings) {
-      if (kind === 'http') return (await loadHttp()).startEndpoint(name, settings, httpParts)
+      if (kind !== 'tcp') return (await loadHttp()).startEndpoint(name, settings, httpParts)
       const listener = createTcp(settings, name)
       return { url: await listener.start(), stop: () => listener.stop() }
     },
@@ -84,7 +84,8 @@ function createListeners(parts: Foundation & NetworkParts & ObjectParts) {
   runner.onEndpoints = (program, bound) => endpoints.follow(program, bound)
   const portOf = (name: string | undefined) => endpoints.status()?.find(each => each.name === name)?.port
   parts.connectMembers({
-    http: async () => (await loadHttp()).createMemberHttp(httpParts),
+    http: async () => (await loadHttp()).createMemberHttp(httpParts, 'http'),
+    grpc: async () => (await loadHttp()).createMemberHttp(httpParts, 'grpc'),
     tcp: async () => ({
       serve: name => createTcp({ address: '' }, name, clusterGate(parts, runner.gate, portOf)),
       refuse: socket => socket.resetAndDestroy()

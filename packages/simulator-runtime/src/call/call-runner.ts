@@ -36,7 +36,10 @@ export class CallRunner {
     const { facade, method } = target(serving.simulations.chain, request)
     try {
       if (isTimerCaller(request.caller)) return await this.#runTimer(serving, facade, method, request)
-      return await this.#byKind[method.kind].run(serving, facade, method, request)
+      const answer = await this.#byKind[method.kind].run(serving, facade, method, request)
+      // Only the author's bundle can encode a message for a gRPC caller.
+      const side = request.http && method.grpc?.response
+      return side === undefined ? answer : encodeValue(side.encode(decodeValue(answer)))
     } catch (error) {
       this.#logFault(error, facade, method)
       throw error

@@ -1,6 +1,7 @@
 import { isTimerCaller, shownCaller } from '@instar/core'
 import { timerCaller, type TimerOptions } from '../definition/timer.js'
 import type { AtomicOf, Contract, SendsOf, StubOf, TimersOf } from '../contract/contract.js'
+import type { GrpcDefinition } from '../contract/grpc.js'
 import type { HttpRoute } from '../contract/route-url.js'
 import type { Member, SimulationContext } from '../definition/context.js'
 import type { ProgramContext } from '../definition/define-program.js'
@@ -66,8 +67,8 @@ export class FacadeContext implements SimulationContext<Contract>, ProgramContex
     return this.#scope.members.select(contract.name, options?.group)
   }
 
-  callProgram(route: HttpRoute, argument: unknown): Promise<unknown> {
-    return this.#scope.callProgram(route, argument)
+  callProgram(route: HttpRoute, argument: unknown, grpc?: GrpcDefinition): Promise<unknown> {
+    return this.#scope.callProgram(route, argument, grpc)
   }
 
   now(): number {

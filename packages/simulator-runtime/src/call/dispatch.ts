@@ -6,6 +6,7 @@ import { toCallError } from '../code/failures.js'
 import { validate } from '../code/validate.js'
 import { decodeValue, InvalidInput } from '../codec/codec.js'
 import type { ServedContract, JsonSchema, MethodSchemas } from '../codec/served-contract.js'
+import { isGrpcStream, isPassing } from '../contract/grpc.js'
 import type { RouteParts } from '../contract/route-input.js'
 import type { CallRequest, FacadeDescription } from '../host-types.js'
 
@@ -134,10 +135,14 @@ export function describeFacade(code: FacadeCode): FacadeDescription {
     role: code.role,
     className: code.className,
     implementation: code.implementation.name,
-    methods: [...code.methods.values()].map(({ name, kind, disallowed, http }) => ({
+    methods: [...code.methods.values()].map(({ name, kind, disallowed, http, grpc, run }) => ({
       name,
       kind,
-      ...defined({ disallowed, http })
+      ...defined({
+        disallowed,
+        http,
+        grpc: grpc && { isStream: isGrpcStream({ grpc }), isPassed: disallowed === undefined && isPassing(run) }
+      })
     }))
   }
 }

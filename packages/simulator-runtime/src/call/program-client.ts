@@ -1,9 +1,15 @@
 import type { Agent, IncomingMessage } from 'node:http'
+import type { ClientHttp2Session } from 'node:http2'
+import { connect } from 'node:net'
+import { unescape } from 'node:querystring'
 import { CallError, defined, errorCodeOf, messageOf } from '@instar/core'
+import { grpcTrailerMark, toGrpcTimeout } from '../codec/grpc-wire.js'
+import { isGrpcStream, type GrpcDefinition } from '../contract/grpc.js'
 import { toHttpRequest, type HttpRoute } from '../contract/route-url.js'
-import { HttpFailed } from '../definition/call-refusal.js'
+import { Disallowed, GrpcFailed, HttpFailed } from '../definition/call-refusal.js'
 import { upgrading } from '../code/failures.js'
 import type { HttpExchange } from '../host-types.js'
+import { callUnary, startGrpcSession } from './grpc-client.js'
 
 const answerBytesMax = 4 * 1024 * 1024
 /**
@@ -11,15 +17,18 @@ const answerBytesMax = 4 * 1024 * 1024
  * connection.
  */
 const idleMs = 1000
+/** The program's deadline is later than the host's. Its own timeout would otherwise count as its error, although the caller chose it. */
+const deadlineMarginMs = 250
 
 interface CallOptions {
   readonly http: HttpExchange | undefined
   readonly signal: AbortSignal
 }
 
-/** Turns the calls of a program's methods into HTTP requests. */
+/** Turns the calls of a program's methods into HTTP requests or gRPC calls. */
 export class ProgramClient {
   readonly #target: { readonly port: number; readonly agent: Agent } | undefined
+  #session: ClientHttp2Session | undefined
 
   /** @param port where the program listens on 127.0.0.1 */
   constructor(port: number | undefined) {
@@ -29,11 +38,12 @@ export class ProgramClient {
   /** Closes the connections, because many servers do not stop while one is open. The program keeps running. */
   close(): void {
     this.#target?.agent.destroy()
+    this.#session?.destroy()
   }
 
   /** Returns the parsed answer. @throws HttpFailed if the status is not 2xx, CallError Upgrading if the connection breaks */
   async call(route: HttpRoute, argument: unknown, { http, signal }: CallOptions): Promise<unknown> {
-    if (this.#target === undefined) throw new Error('the program does not run, because only a peer starts programs')
+    if (this.#target === undefined) throw notStarted()
     const { verb, url, body } = toHttpRequest(route, argument)
     const headers = {
       ...http?.headers,
@@ -48,14 +58,7 @@ export class ProgramClient {
       response = await new Promise((resolve, reject) => request.on('response', resolve).on('error', reject).end(body))
       text = await readText(response)
     } catch (error) {
-      const what = `the program did not answer ${verb} ${route.path}: ${messageOf(error)}`
-      // Some servers close the connection when a handler throws. Do not report a dropped connection as "not executed": the peer's HTTP
-      // listener would then retry a GET for many seconds.
-      const isDropped = http !== undefined && !signal.aborted && errorCodeOf(error) !== 'ECONNREFUSED'
-      if (!isDropped) throw upgrading(what, verb === 'GET' ? 'no' : 'unknown')
-      // Use status 502, so that the trial's health check counts this failure as an error. Requests forwarded unchanged are counted the same
-      // way.
-      throw new CallError('Upgrading', { ...upgrading(what, 'unknown').detail, http: { status: 502, headers: [] } })
+      throw unanswered(`${verb} ${route.path}`, error, verb === 'GET', { http, signal })
     }
     if (text === undefined) throw new Error(`the program answered ${verb} ${route.path} with more than 4 MiB`)
     const { statusCode: status = 500 } = response
@@ -66,6 +69,52 @@ export class ProgramClient {
     http?.answered(verb, status, response.headers)
     return json.value
   }
+
+  /** Returns the decoded answer. @throws GrpcFailed if the status is not OK, CallError Upgrading if the connection breaks */
+  async callGrpc(
+    path: string,
+    grpc: GrpcDefinition,
+    request: unknown,
+    { http, signal, remainingMs }: CallOptions & { readonly remainingMs: number }
+  ): Promise<unknown> {
+    if (this.#target === undefined) throw notStarted()
+    if (isGrpcStream({ grpc })) throw new Disallowed('only a gRPC client can open a stream')
+    if (this.#session === undefined || this.#session.closed || this.#session.destroyed)
+      this.#session = startGrpcSession(connect({ host: '127.0.0.1', port: this.#target.port, noDelay: true }))
+    const { host = 'localhost', ...metadata } = http?.headers ?? {}
+    const own = { ':path': path, ':authority': host, 'grpc-timeout': toGrpcTimeout(remainingMs + deadlineMarginMs) }
+    const called = callUnary(this.#session, { ...metadata, ...own }, grpc.request.encode(request), signal)
+    const { status, headers, trailers, message } = await called.catch((error: Error) => {
+      // If the connection has never opened, the call's error has the reason as its cause.
+      throw unanswered(path, error.cause ?? error, false, { http, signal })
+    })
+    if (status !== 'OK')
+      throw new GrpcFailed(status, unescape(trailers['grpc-message']?.toString() ?? ''), metadataOf(trailers))
+    if (message === undefined) throw new Error(`the program's answer to ${path} is not one message of at most 4 MiB`)
+    http?.answered('POST', 200, { ...metadataOf(headers), ...metadataOf(trailers, grpcTrailerMark) })
+    return grpc.response.decode(message)
+  }
+}
+
+function notStarted(): Error {
+  return new Error('the program does not run, because only a peer starts programs')
+}
+
+function unanswered(request: string, error: unknown, isRead: boolean, { http, signal }: CallOptions): CallError {
+  const what = `the program did not answer ${request}: ${messageOf(error)}`
+  // Some servers close the connection when a handler throws. Do not report a dropped connection as "not executed": the peer's HTTP
+  // listener would then retry a GET for many seconds.
+  const isDropped = http !== undefined && !signal.aborted && errorCodeOf(error) !== 'ECONNREFUSED'
+  if (!isDropped) return upgrading(what, isRead ? 'no' : 'unknown')
+  // Use status 502, so that the trial's health check counts this failure as an error. Requests forwarded unchanged are counted the same
+  // way.
+  return new CallError('Upgrading', { ...upgrading(what, 'unknown').detail, http: { status: 502, headers: [] } })
+}
+
+/** Leaves out the headers that describe one message of gRPC itself. */
+function metadataOf(headers: HttpFailed['headers'], mark = ''): HttpFailed['headers'] {
+  const kept = Object.entries(headers).filter(([name]) => !/^(:|content-|grpc-(status|message|.*encoding)$)/.test(name))
+  return Object.fromEntries(kept.map(([name, value]) => [mark + name, value]))
 }
 
 /** Loads the module on first use, so that hosts without a program do not start more slowly. */

@@ -1,4 +1,5 @@
 import { raiseWords } from '@instar/core'
+import type { GrpcDefinition } from '../contract/grpc.js'
 import type { HttpRoute } from '../contract/route-url.js'
 import type { Configs } from '../code/configs.js'
 import type { MemberList } from '../members.js'
@@ -138,8 +139,12 @@ export class Scope implements RequestScope {
     return this.#init.configs.of(facade)
   }
 
-  callProgram(route: HttpRoute, argument: unknown): Promise<unknown> {
-    return this.#init.program.call(route, argument, { http: this.#init.request.http, signal: this.signal })
+  callProgram(route: HttpRoute, argument: unknown, grpc?: GrpcDefinition): Promise<unknown> {
+    const { program, request, remainingMs } = this.#init
+    const options = { http: request.http, signal: this.signal }
+    return grpc === undefined
+      ? program.call(route, argument, options)
+      : program.callGrpc(route.path, grpc, argument, { ...options, remainingMs: remainingMs() })
   }
 
   /** True if the author's method has returned, but an operation that it started is still running. */

@@ -226,6 +226,7 @@ function facadeCode(
       input: method.input['~standard'],
       output: method.output['~standard'],
       http: method.http,
+      grpc: method.grpc,
       disallowed,
       run: run as FacadeMethod['run']
     })

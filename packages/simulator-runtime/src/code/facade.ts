@@ -1,6 +1,7 @@
 import type { StandardSchemaV1 } from '@standard-schema/spec'
 import type { CalledContract, SimulationModel } from '@instar/core'
 import type { Contract, MethodKind } from '../contract/contract.js'
+import type { GrpcDefinition } from '../contract/grpc.js'
 import type { HttpRoute } from '../contract/route-url.js'
 import type { ClassDefinition, Initialize, ReadEntry } from '../definition/define-class.js'
 import { prefixOf } from '../state/spaces.js'
@@ -47,6 +48,7 @@ export interface FacadeMethod {
   readonly input: StandardSchemaV1['~standard']
   readonly output: StandardSchemaV1['~standard']
   readonly http?: HttpRoute | undefined
+  readonly grpc?: GrpcDefinition | undefined
   /** The reason why this version always refuses the method (R8). */
   readonly disallowed: string | undefined
   readonly run: (this: object, ...args: unknown[]) => unknown

@@ -18,3 +18,22 @@ export {
   type ServedMethod
 } from './served-contract.js'
 export { fromHttpRequest, parameterNames, pathPattern, toHttpRequest } from '../contract/route-url.js'
+export {
+  counterpartIn,
+  httpStatusOfGrpc,
+  isGrpcStream,
+  isPassing,
+  toGrpcTrailers,
+  type GrpcStatus
+} from '../contract/grpc.js'
+export {
+  grpcHealthPath,
+  grpcPrefixBytes,
+  grpcStatusOf,
+  grpcTrailerMark,
+  nodeHttp2,
+  parseGrpcTimeout,
+  readGrpcMessage,
+  toGrpcBody,
+  toGrpcTimeout
+} from './grpc-wire.js'

@@ -1,4 +1,5 @@
 import type { StandardSchemaV1 } from '@standard-schema/spec'
+import type { GrpcDefinition } from './grpc.js'
 import type { HttpRoute } from './route-url.js'
 
 /**
@@ -28,6 +29,8 @@ export interface Method<
   readonly anyPeer?: true
   /** Present if the method was defined as an HTTP route, for example with `get` or `post`. */
   readonly http?: HttpRoute
+  /** Present if the method comes from a `.proto` file. `http` then has its path. */
+  readonly grpc?: GrpcDefinition
 }
 
 /** The third argument of {@link command} and {@link flow}, for a method that clients may send to any peer. */

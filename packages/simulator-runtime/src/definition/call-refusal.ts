@@ -1,3 +1,5 @@
+import { httpStatusOfGrpc, toGrpcTrailers, type GrpcStatus } from '../contract/grpc.js'
+
 /**
  * Throw this in a simulation object for a call that it cannot answer correctly (R8). The caller gets the error `Disallowed` with the
  * reason, and the call changes nothing.
@@ -42,5 +44,26 @@ export class HttpFailed extends Failed {
   static override [Symbol.hasInstance](thrown: unknown): boolean {
     const { instar, status } = (thrown ?? {}) as Partial<HttpFailed>
     return instar === 'failed' && typeof status === 'number'
+  }
+}
+
+/**
+ * A {@link Failed} with a status of gRPC. A call to a program's gRPC method throws it if the status is not `OK`. Translators can throw it
+ * too: `throw new GrpcFailed('NOT_FOUND', 'no such article')`. A gRPC caller gets this status, text and metadata.
+ */
+export class GrpcFailed extends HttpFailed {
+  /** @param trailers metadata, with names in lower case */
+  constructor(
+    readonly code: Exclude<GrpcStatus, 'OK'>,
+    readonly details = '',
+    trailers: HttpFailed['headers'] = {}
+  ) {
+    super(httpStatusOfGrpc[code], details, { ...toGrpcTrailers(code, details), ...trailers })
+    Object.assign(this, { reason: `gRPC status ${code}`, message: `gRPC status ${code}` })
+  }
+
+  /** Makes `instanceof` work for an error from another version's bundle, which has its own copy of this class. */
+  static override [Symbol.hasInstance](thrown: unknown): boolean {
+    return thrown instanceof HttpFailed && 'grpc-status' in thrown.headers
   }
 }

@@ -1,5 +1,6 @@
 import type { StandardSchemaV1 } from '@standard-schema/spec'
 import type { Contract } from '../contract/contract.js'
+import type { GrpcDefinition } from '../contract/grpc.js'
 import type { HttpRoute } from '../contract/route-url.js'
 import type { ConfigValues } from './config.js'
 import type { ClassDefinition } from './define-class.js'
@@ -7,7 +8,7 @@ import type { ProgramOptions } from './program-options.js'
 
 /** The part of a request's context through which a method reaches the running program. */
 export interface ProgramContext {
-  callProgram(route: HttpRoute, argument: unknown): Promise<unknown>
+  callProgram(route: HttpRoute, argument: unknown, grpc?: GrpcDefinition): Promise<unknown>
 }
 
 /** A transform that runs one of the program's own commands, such as its migration tool. Create it with {@link migrate}. */
@@ -26,7 +27,7 @@ export function defineProgram<C extends Contract>(
   { calls, ...options }: ProgramOptions
 ): ClassDefinition<C> {
   assertConsistent(contract.name, options)
-  const { files, config = [], endpoints } = options
+  const { files, config = [], endpoints = defaultEndpoints(contract) } = options
   if (endpoints !== undefined && !('port' in endpoints) && Object.keys(contract.methods).length > 0)
     throw new TypeError(
       `The routes of the program ${contract.name} need an endpoint with the name port: add it to \`endpoints\`.`
@@ -38,7 +39,12 @@ export function defineProgram<C extends Contract>(
     implementation: programClass(contract),
     directory: {},
     ...(calls !== undefined && { calls }),
-    program: { ...options, files: typeof files === 'string' ? { any: files } : files, config },
+    program: {
+      ...options,
+      ...(endpoints && { endpoints }),
+      files: typeof files === 'string' ? { any: files } : files,
+      config
+    },
     config: requiring(config),
     exampleConfig: Object.fromEntries(config.map(name => [name, '']))
   }
@@ -54,6 +60,10 @@ export function migrate(command: readonly string[]): Migration {
     throw new TypeError('migrate(…) works only in an upgrade to a program: use defineProgram for `to`')
   }
   return Object.assign(refuse, { command })
+}
+
+function defaultEndpoints({ methods }: Contract): ProgramOptions['endpoints'] {
+  return Object.values(methods).some(each => each.grpc !== undefined) ? { port: { kind: 'grpc' } } : undefined
 }
 
 function assertConsistent(name: string, options: ProgramOptions): void {
@@ -82,7 +92,7 @@ export function programClass(contract: Contract): ClassDefinition['implementatio
   class Program {
     constructor(readonly ctx: object) {}
   }
-  for (const [name, { http }] of Object.entries(contract.methods)) {
+  for (const [name, { http, grpc }] of Object.entries(contract.methods)) {
     if (http === undefined)
       throw new TypeError(
         `The method ${name} of the program ${contract.name} is not a route: define it with get, post, put, patch or del.`
@@ -90,7 +100,7 @@ export function programClass(contract: Contract): ClassDefinition['implementatio
     Object.defineProperty(Program.prototype, name, {
       writable: true,
       value(this: Program, argument: unknown) {
-        return (this.ctx as ProgramContext).callProgram(http, argument)
+        return (this.ctx as ProgramContext).callProgram(http, argument, grpc)
       }
     })
   }

@@ -12,15 +12,15 @@ export interface ProgramOptions {
   /** The command that starts the program. The program must stay in the foreground, and listen on its endpoints: by default `127.0.0.1:{port}`. */
   readonly run: readonly string[]
   /**
-   * The health check for the start, the trial and the watchdog. It is a path that answers GET with a 2xx status, or a command that exits
-   * with 0. The default `'port'` only runs the checks of the endpoints. An open port alone cannot detect a frozen program.
+   * The health check for the start, the trial and the watchdog. It is a path that answers GET with a 2xx status, `'grpc'` for gRPC's
+   * health service, or a command that exits with 0. The default `'port'` only runs the checks of the endpoints. An open port alone cannot detect a frozen program.
    */
   readonly ready?: string | readonly string[]
   /** The names of the values that the operator must set with `instar service config --set`. The program also gets them as environment variables. */
   readonly config?: readonly string[]
   /**
    * The ports on which the program listens, by name; see docs/authoring/endpoints.md. A worker has none: `{}`. Default: one HTTP endpoint
-   * with the name `port`.
+   * with the name `port`, or one gRPC endpoint if the contract comes from a `.proto` file.
    */
   readonly endpoints?: Program['endpoints']
   /** The contracts of other programs that this one calls through `{members}`. Peers keep serving them while a member runs this program. */

@@ -1,4 +1,5 @@
-import type { Contract, DelegateOf, ObjectOf } from '../contract/contract.js'
+import type { Contract, DelegateOf, Method, ObjectOf } from '../contract/contract.js'
+import { counterpartIn, isGrpcStream, type GrpcSide } from '../contract/grpc.js'
 import type { SimulationContext } from './context.js'
 import type { SimulationClass } from './define-upgrade.js'
 
@@ -10,14 +11,17 @@ export type Translators<Serves extends Contract, Delegate extends Contract> = {
   ) => ReturnType<ObjectOf<Serves>[M]>
 }
 
-/** The names of the routes that have the same type in both contracts. */
+/** The names of the routes that have the same type in both contracts. For gRPC methods, the build compares the messages. */
 export type SharedRoutes<A extends Contract, B extends Contract> = {
-  [M in keyof A['methods'] & keyof B['methods']]: A['methods'][M] extends B['methods'][M] ? M : never
+  [M in keyof A['methods'] & keyof B['methods']]: A['methods'][M] extends B['methods'][M] | { readonly grpc: object }
+    ? M
+    : never
 }[keyof A['methods'] & keyof B['methods']]
 
 /**
  * Builds the `future` or `past` simulation class of an upgrade from one function for each route. A route needs no function if both
- * contracts share its definition, for example through `...v1.methods`. Every other route needs a function, or an entry in `disallow`.
+ * contracts share its definition, for example through `...v1.methods`. A gRPC method needs none if its messages have only gained fields.
+ * Every other route needs a function, or an entry in `disallow`.
  *
  * @param serves the contract that callers use
  * @param delegate the contract that the functions call
@@ -36,6 +40,13 @@ export function translate<Serves extends Contract, Delegate extends Contract, Gi
       throw new TypeError(`translate(…) has a function for ${name}, but its first contract has no such route.`)
   for (const [name, method] of Object.entries(serves.methods)) {
     const translator = given.get(name)
+    if (translator !== undefined && isGrpcStream(method))
+      throw new TypeError(`translate(…) has a function for ${name}, but a stream cannot be translated: disallow it.`)
+    const counterpart = translator === undefined ? counterpartIn(delegate, method) : undefined
+    if (counterpart !== undefined) {
+      Object.defineProperty(Translator.prototype, name, { writable: true, value: passing(method, ...counterpart) })
+      continue
+    }
     if (translator === undefined && delegate.methods[name] !== method) continue
     Object.defineProperty(Translator.prototype, name, {
       writable: true,
@@ -46,4 +57,15 @@ export function translate<Serves extends Contract, Delegate extends Contract, Gi
     })
   }
   return Translator as never
+}
+
+/** Returns a method that has the effect of piping. It runs only if a version nearer to the program translates the call. */
+function passing({ grpc: own }: Method, name: string, { grpc: other }: Method) {
+  const convert = (message: unknown, from?: GrpcSide, to?: GrpcSide): unknown =>
+    from && to?.decode(from.encode(message))
+  async function pass(this: { readonly ctx: SimulationContext<Contract> }, request: unknown): Promise<unknown> {
+    const answer = await this.ctx.delegate[name]?.(convert(request, own?.request, other?.request))
+    return convert(answer, other?.response, own?.response)
+  }
+  return Object.assign(pass, { isPassing: true })
 }

@@ -1,60 +1,24 @@
-import { setTimeout as pause } from 'node:timers/promises'
-import { CallError, isErrorStatus, type CallErrorCode } from '@instar/core'
-import type { HealthWatch } from '@instar/driver'
-import type { ProgramGate, ProgramLease } from '@instar/program'
+import { CallError } from '@instar/core'
+import type { ProgramLease } from '@instar/program'
 import {
   contractMethod,
   openSessionMethod,
   parseSessionName,
   type MethodSchemas
 } from '@instar/simulator-runtime/codec'
-import type { Logger } from 'pino'
-import type { Rpc } from '../rpc/rpc.js'
-import { allows, assertClass, assertRequestInScope, safeVerbs } from '../access/scope.js'
+import { allows, assertClass, safeVerbs } from '../access/scope.js'
 import { ContractRoutes } from '../access/contract-routes.js'
 import { nextBatch } from './batch.js'
+import { countPiped, deliver, notRunning, targetOf, type DispatcherInit } from './delivery.js'
 import type { Exchange } from './exchange.js'
 import { answerOf, argumentsOf, callHost } from './host-calls.js'
 import { Idempotency, type Keyed } from './idempotency.js'
-import type { KeyStore } from './key-store.js'
-import type { HttpLimits } from './limits.js'
 import { outcomeOfStatus } from './member-requests.js'
 import { toOpenApi, openApiPath } from './openapi.js'
 import { Pipe } from './pipe.js'
-import { Refusal, type Answer } from './problem.js'
+import type { Answer } from './problem.js'
 import { ProgramConnections } from './program-connections.js'
-import {
-  callHeader,
-  chooseVersion,
-  noRoute,
-  routeRequest,
-  runningTarget,
-  type Served,
-  type Target
-} from './route-request.js'
-import type { HttpSettings } from './settings.js'
-
-export interface DispatcherInit {
-  readonly settings: HttpSettings
-  /** Set for a program's endpoint other than the main one. All its requests go to the running program, whatever the contract says. */
-  readonly endpoint?: string
-  readonly limits: HttpLimits
-  /** How long a request may wait while the service is being replaced or restarted. */
-  readonly holdMs: number
-  readonly served: () => Served
-  readonly isProgram: () => boolean
-  /** Says why requests cannot reach the program, if it lacks the listener's endpoint. */
-  readonly whyNoEndpoint?: () => string | undefined
-  readonly programGate: Pick<ProgramGate, 'enter' | 'opened'>
-  readonly rpc: Pick<Rpc, 'router'> & { readonly received: Pick<Rpc['received'], 'add'> }
-  readonly health: Pick<HealthWatch, 'windowOf' | 'answered' | 'abandoned'>
-  readonly refuseCommands: () => CallError | undefined
-  /** Without it, the header Idempotency-Key is left to the program. */
-  readonly keys?: KeyStore
-  /** Returns monotonic milliseconds. */
-  readonly now: () => number
-  readonly log: Pick<Logger, 'warn'>
-}
+import { callHeader, chooseVersion, noRoute, type Target } from './route-request.js'
 
 const repeatableVerbs = new Set([...safeVerbs, 'PUT', 'DELETE'])
 
@@ -106,36 +70,16 @@ export class Dispatcher {
     return facades.length > 0 && facades.every(facade => ContractRoutes.of(facade).find(verb, path) === undefined)
   }
 
-  /**
-   * Sends a request, and retries until it is answered. A request that may already have run is resent only once, because it might be
-   * crashing the service.
-   */
-  async #send(exchange: Exchange, keyed: Keyed | undefined): Promise<Answer | undefined> {
-    const { now, holdMs, programGate } = this.#init
-    const isRepeatable = repeatableVerbs.has(exchange.head.verb) || keyed?.session !== undefined
-    let untilMs: number | undefined
-    let interruptions = 0
-    for (;;) {
-      const mayHaveRun = interruptions > 0 || keyed?.isRepeat === true
-      try {
-        if (exchange.aborted) throw new CallError('DeadlineExceeded', { message: 'The caller has disconnected.' })
-        const attempt = this.#attempt(exchange, keyed && { ...keyed, isRepeat: mayHaveRun })
-        if (attempt !== 'wait') return await attempt
-        untilMs ??= now() + holdMs
-        await waitFor(programGate, exchange, untilMs - now())
-        if (now() >= untilMs) throw notRunning()
-      } catch (thrown) {
-        untilMs ??= now() + holdMs
-        const error = mayHaveRun ? toUncertain(thrown) : thrown
-        if (!isTransient(thrown) || !exchange.canRepeat || now() >= untilMs) throw error
-        if (thrown.detail.executed === 'unknown' && (++interruptions > 1 || !isRepeatable)) throw error
-        await pause(thrown.detail.retryAfterMs ?? 100)
-      }
-    }
+  #send(exchange: Exchange, keyed: Keyed | undefined): Promise<Answer | undefined> {
+    return deliver(this.#init, exchange, {
+      attempt: mayHaveRun => this.#attempt(exchange, keyed && { ...keyed, isRepeat: mayHaveRun }),
+      isRepeatable: () => repeatableVerbs.has(exchange.head.verb) || keyed?.session !== undefined,
+      isRepeat: keyed?.isRepeat
+    })
   }
 
   #attempt(exchange: Exchange, keyed: Keyed | undefined): Promise<Answer | undefined> | 'wait' {
-    const target = this.#route(exchange)
+    const target = targetOf(this.#init, exchange, 'http')
     // If a request has a session, always send it to the host process. Only the host knows whether it has already run.
     if (keyed?.session !== undefined) return this.#callHost(exchange, target, keyed)
     let pipe: Pipe | undefined
@@ -156,60 +100,19 @@ export class Dispatcher {
     }
   }
 
-  #route(exchange: Exchange): Target {
-    const { served, settings, rpc, endpoint } = this.#init
-    const { token, caller, isWebSocket } = exchange
-    let { head } = exchange
-    try {
-      // A member's request has the contract of the calling release, whatever its header says.
-      if (exchange.member !== undefined && endpoint === undefined)
-        head = { ...head, version: exchange.member.version() }
-      const target = endpoint === undefined ? routeRequest(head, served(), settings.version) : runningTarget(served())
-      if (token !== undefined) assertRequestInScope(token, head, target, isWebSocket)
-      return target
-    } catch (thrown) {
-      // A peer that has just started serves no version yet. Its callers wait, as they do during a switch.
-      if (thrown instanceof CallError && thrown.code === 'NotYet' && served().routes.served === undefined)
-        throw new CallError('Upgrading', {
-          message: 'The service has not started at this peer yet.',
-          retryAfterMs: 100
-        })
-      const version = head.version ?? settings.version ?? 0
-      if (thrown instanceof CallError && thrown.code !== 'NotAdmitted')
-        rpc.received.add(caller, callHeader({ version, className: '' }, ''), thrown.code)
-      throw thrown
-    }
-  }
-
   #pipe(exchange: Exchange, target: Target, lease: ProgramLease, keyed: Keyed | undefined): Pipe {
-    const { rpc, health, limits, refuseCommands, now } = this.#init
-    const { caller, head, isWebSocket } = exchange
-    const header = callHeader(target, target.method?.name ?? '')
     // Treat a WebSocket like a command, because its messages can change the state.
-    const refusal = safeVerbs.has(head.verb) && !isWebSocket ? undefined : refuseCommands()
-    if (refusal !== undefined) {
-      rpc.received.add(caller, header, refusal.code)
-      throw refusal
-    }
-    // The name may reach other peers in a failure report, so it leaves out the request's path.
-    const call = { revision: target.revision, method: target.method?.name ?? head.verb, caller }
-    const window = health.windowOf(call)
-    const sentMs = now()
+    const isRead = safeVerbs.has(exchange.head.verb) && !exchange.isWebSocket
+    const { onStream, onAbandoned, onStatus } = countPiped(this.#init, exchange, target, lease, isRead)
     if (this.#connections?.port !== lease.port) this.#connections = new ProgramConnections(lease.port)
     return new Pipe({
       exchange,
       connections: this.#connections,
       version: target.version,
-      keeping: keyed && limits,
-      onStream: () => lease.streaming(),
-      onAbandoned: () => health.abandoned(window, now() - sentMs),
-      onStatus: status => {
-        if (status !== undefined) lease.answered()
-        exchange.report(outcomeOfStatus(status ?? 500, target), call.method)
-        const code = codeOf(status)
-        rpc.received.add(caller, header, code ?? 'ok')
-        health.answered(window, call, now() - sentMs, code && { code })
-      }
+      keeping: keyed && this.#init.limits,
+      onStream,
+      onAbandoned,
+      onStatus: status => onStatus(status, outcomeOfStatus(status ?? 500, target))
     })
   }
 
@@ -239,7 +142,7 @@ export class Dispatcher {
   async #openSession(exchange: Exchange): Promise<string | undefined> {
     const { rpc, limits, isProgram } = this.#init
     if (isProgram()) return undefined
-    const header = callHeader(this.#route(exchange), openSessionMethod, limits.callMs)
+    const header = callHeader(targetOf(this.#init, exchange, 'http'), openSessionMethod, limits.callMs)
     const { value } = await callHost(rpc.router, exchange, header, []).catch((thrown: unknown) => {
       throw thrown instanceof CallError ? new CallError(thrown.code, { ...thrown.detail, executed: 'no' }) : thrown
     })
@@ -262,36 +165,4 @@ export class Dispatcher {
       body: Buffer.from(`${JSON.stringify(document, undefined, 2)}\n`)
     })
   }
-}
-
-/** Waits until the program accepts requests again, the caller disconnects, or the timeout expires. */
-async function waitFor(gate: DispatcherInit['programGate'], exchange: Exchange, ms: number): Promise<void> {
-  const waiting = new AbortController()
-  const stop = (): void => waiting.abort()
-  const timer = setTimeout(stop, Math.max(ms, 1))
-  exchange.addEventListener('abort', stop)
-  await gate.opened(waiting.signal)
-  exchange.removeEventListener('abort', stop)
-  clearTimeout(timer)
-}
-
-function notRunning(): CallError {
-  return new CallError('Upgrading', { message: 'The program is being replaced or restarted.', retryAfterMs: 50 })
-}
-
-function isTransient(thrown: unknown): thrown is CallError {
-  return thrown instanceof CallError && (thrown.code === 'Upgrading' || thrown.code === 'Unreachable')
-}
-
-/** Marks an error as "may have run". Use it if an earlier attempt may have run the request, so that the caller is not misled. */
-function toUncertain(thrown: unknown): unknown {
-  if (thrown instanceof Refusal) return new CallError('Upgrading', { message: thrown.message, executed: 'unknown' })
-  if (!(thrown instanceof CallError) || thrown.detail.isStored === true) return thrown
-  return new CallError(thrown.code, { ...thrown.detail, executed: 'unknown' })
-}
-
-/** Returns the error code that metrics and trials record for a program's HTTP status. A missing response counts as a server error. */
-function codeOf(status = 500): CallErrorCode | undefined {
-  if (isErrorStatus(status)) return 'OutOfContract'
-  return status >= 400 ? 'Failed' : undefined
 }

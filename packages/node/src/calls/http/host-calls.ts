@@ -6,7 +6,7 @@ import { callWithValues, fromHttpRequest } from '@instar/simulator-runtime/codec
 import { toJsonText } from './reply.js'
 import type { Router } from '../rpc/router.js'
 import type { RoutedMethod } from '../access/contract-routes.js'
-import type { Exchange } from './exchange.js'
+import type { AdmittedRequest } from './admitted-request.js'
 import { bodyHeaders, without } from './headers.js'
 import { Refusal, toProblem, type Answer } from './problem.js'
 import type { RequestHead } from './request-head.js'
@@ -29,7 +29,7 @@ interface HostResult {
 /** Calls a method in the host process. If the call has a session, it keeps running after its caller disconnects. @throws CallError */
 export async function callHost(
   router: Router,
-  exchange: Exchange,
+  exchange: AdmittedRequest,
   header: CallHeader,
   args: readonly unknown[]
 ): Promise<HostResult> {

@@ -6,16 +6,42 @@ import type { MemberConnection } from '../member-connection.js'
 import { boundConnections, type BoundConnections } from './bound-connections.js'
 import { listenAt, parseListenAddress } from './listen-address.js'
 import { allowedOrigin, assertNotForeign, authenticate } from './access.js'
-import { Dispatcher, type DispatcherInit } from './dispatcher.js'
+import type { AdmittedInit, AdmittedRequest } from './admitted-request.js'
+import type { DispatcherInit } from './delivery.js'
+import { Dispatcher } from './dispatcher.js'
 import { Exchange } from './exchange.js'
-import { Refusal, toProblem, type Answer } from './problem.js'
+import { Refusal, toProblem } from './problem.js'
 import { Quota } from './quota.js'
 import { isPreflight, reply } from './reply.js'
-import { parseRequestHead } from './request-head.js'
+import { parseRequestHead, type RequestHead } from './request-head.js'
 import type { Access } from '../access/access.js'
 
 export interface ListenerInit extends DispatcherInit {
   readonly access: Access
+  /** Serves the connections that begin with the preface of HTTP/2. The listener looks for that preface only while `isExpected` is true. */
+  readonly http2?: {
+    readonly isExpected: () => boolean
+    readonly serve: (socket: Socket, admission: Admission, init: DispatcherInit) => Http2Connection
+  }
+}
+
+/** A listener's checks and limits, for the requests of one connection. */
+export interface Admission {
+  /** @throws Refusal, CallError NotYet */
+  authorize(head: RequestHead): AdmittedInit
+  /** Counts an open request. Call `leave` at its end, even after a refusal. @throws CallError Busy */
+  enter(request: AdmittedRequest): void
+  leave(request: AdmittedRequest): void
+  /** Returns the error that the caller gets. Logs any error that is the peer's own mistake. */
+  errorOf(thrown: unknown): CallError | Refusal
+}
+
+/** A connection that carries many requests at once. */
+export interface Http2Connection {
+  /** Ends the requests whose token is no longer valid. */
+  checkTokens(access: Pick<Access, 'tokenWithKey'>): void
+  /** Takes no new requests, and closes when the open ones have ended. */
+  close(): void
 }
 
 const checkTokensEveryMs = 1000
@@ -27,6 +53,7 @@ interface Connection {
   pipelined: number
   /** Present if the connection comes from the program of a member. */
   member?: MemberConnection
+  http2?: Http2Connection
 }
 
 /** The HTTP server for callers of the service. It limits connections and checks tokens. The `Dispatcher` answers the requests. */
@@ -58,6 +85,11 @@ export class Listener {
       // Allow only the WebSocket protocol upgrade. Others, such as h2c, could tunnel further requests that bypass the token's scope.
       shouldUpgradeCallback: ({ method, headers }) => method === 'GET' && headers.upgrade?.toLowerCase() === 'websocket'
     }))
+    // Node's server reads from each connection at once. So it gets only those that cannot be HTTP/2.
+    const [speakHttp] = server.listeners('connection') as [(socket: Socket) => void]
+    server
+      .off('connection', speakHttp)
+      .on('connection', socket => this.#choose(socket, () => speakHttp.call(server, socket)))
     this.#bound = boundConnections(server, limits.connectionsMax)
     this.#unauthorized = boundConnections(server, limits.unknownConnectionsMax)
     server.on('connection', socket => {
@@ -98,7 +130,8 @@ export class Listener {
     // Node's server knows only the connections that it has accepted itself.
     const ofMembers = [...this.#connections].filter(([, { member }]) => member !== undefined)
     const closed = ofMembers.map(([socket]) => new Promise(resolve => socket.once('close', resolve)))
-    for (const [socket, { exchange }] of ofMembers) if (exchange === undefined) socket.destroySoon()
+    for (const [socket, { exchange, http2 }] of ofMembers) if ((exchange ?? http2) === undefined) socket.destroySoon()
+    for (const [, { http2 }] of this.#connections) http2?.close()
     const timer = setTimeout(() => {
       for (const [socket] of this.#connections) socket.destroy()
     }, this.#init.limits.stopMs)
@@ -106,6 +139,31 @@ export class Listener {
     clearTimeout(timer)
     clearInterval(this.#checking)
     this.#dispatcher.stop()
+  }
+
+  #choose(socket: Socket, speakHttp: () => void): void {
+    const { http2, limits } = this.#init
+    if (http2?.isExpected() !== true) return speakHttp()
+    awaitPreface(socket, limits.headersMs, isHttp2 => {
+      const connection = this.#connections.get(socket)
+      if (connection === undefined || this.#isStopped) return void socket.destroy()
+      if (!isHttp2) {
+        speakHttp()
+        return void socket.resume()
+      }
+      // A gRPC client keeps an idle connection for hours. TCP keepalive detects one that has vanished.
+      socket.setKeepAlive(true, limits.stallMs)
+      connection.http2 = http2.serve(socket, this.#admissionOf(socket, connection), this.#init)
+    })
+  }
+
+  #admissionOf(socket: Socket, { member }: Connection): Admission {
+    return {
+      authorize: head => this.#authorize(socket, head, member),
+      enter: request => this.#enter(socket, request),
+      leave: request => this.#leave(request),
+      errorOf: thrown => this.#errorOf(thrown)
+    }
   }
 
   #onRequest({ socket }: IncomingMessage, response: ServerResponse): void {
@@ -148,23 +206,19 @@ export class Listener {
   async #answer(connection: Connection, response: ServerResponse, isWebSocket: boolean): Promise<void> {
     const exchange = this.#admit(response, isWebSocket, connection.member)
     if (exchange === undefined) return
-    const { account, request } = exchange
+    const { request } = exchange
     connection.exchange = exchange
-    this.#bound.use(request.socket, account)
-    this.#requests.add(account, 1)
     try {
-      const refusal = this.#requests.refusal(account) ?? this.#memory.refusal(account)
-      if (refusal !== undefined) throw refusal
+      this.#enter(request.socket, exchange)
       await this.#dispatcher.answer(exchange)
     } catch (thrown) {
       exchange.report(thrown instanceof Refusal ? 'InvalidInput' : countedOutcome(thrown))
-      exchange.reply(this.#problemOf(thrown))
+      exchange.reply(toProblem(this.#errorOf(thrown)))
     }
     // Read and discard the rest of the body, because many clients do not read the response until they have sent the whole request.
     if (exchange.body === undefined) request.resume()
     const release = (): void => {
-      exchange.release()
-      this.#requests.add(account, -1)
+      this.#leave(exchange)
       if (connection.exchange === exchange) connection.exchange = undefined
       if (this.#isStopped) request.socket.destroySoon()
     }
@@ -174,33 +228,49 @@ export class Listener {
 
   /** Returns the `Exchange` of an authorized request. Answers all other requests itself, and returns undefined for them. */
   #admit(response: ServerResponse, isWebSocket: boolean, member: MemberConnection | undefined): Exchange | undefined {
-    const { settings, access } = this.#init
+    const { settings } = this.#init
     const { req: request } = response
     try {
       if (isPreflight(request) && allowedOrigin(request.headers, settings) !== undefined) {
         reply(response, settings, { status: 204, headers: [], body: new Uint8Array() })
         return undefined
       }
-      const head = parseRequestHead(request)
-      // A member needs no token. But a browser on its machine can reach the address that its program calls.
-      if (member !== undefined)
-        assertNotForeign(head.headers, settings, ' The addresses of members are only for programs.')
-      const token =
-        member === undefined ? authenticate(head, request.socket.remoteAddress, settings, access) : undefined
-      this.#unauthorized.delete(request.socket)
-      return new Exchange({ response, head, token, isWebSocket, settings, memory: this.#memory, member })
+      return new Exchange(this.#authorize(request.socket, parseRequestHead(request), member), response, isWebSocket)
     } catch (thrown) {
       response.shouldKeepAlive = false
-      reply(response, settings, this.#problemOf(thrown))
+      reply(response, settings, toProblem(this.#errorOf(thrown)))
       return undefined
     }
   }
 
-  #problemOf(thrown: unknown): Answer {
-    if (thrown instanceof CallError || thrown instanceof Refusal) return toProblem(thrown)
+  #authorize(socket: Socket, head: RequestHead, member: MemberConnection | undefined): AdmittedInit {
+    const { settings, access } = this.#init
+    const { remoteAddress } = socket
+    // A member needs no token. But a browser on its machine can reach the address that its program calls.
+    if (member !== undefined)
+      assertNotForeign(head.headers, settings, ' The addresses of members are only for programs.')
+    const token = member === undefined ? authenticate(head, remoteAddress, settings, access) : undefined
+    this.#unauthorized.delete(socket)
+    return { head, token, settings, memory: this.#memory, member, remoteAddress }
+  }
+
+  #enter(socket: Socket, { account }: AdmittedRequest): void {
+    this.#bound.use(socket, account)
+    this.#requests.add(account, 1)
+    const refusal = this.#requests.refusal(account) ?? this.#memory.refusal(account)
+    if (refusal !== undefined) throw refusal
+  }
+
+  #leave(request: AdmittedRequest): void {
+    request.release()
+    this.#requests.add(request.account, -1)
+  }
+
+  #errorOf(thrown: unknown): CallError | Refusal {
+    if (thrown instanceof CallError || thrown instanceof Refusal) return thrown
     this.#init.log.warn({ err: thrown }, `an HTTP request has failed: ${messageOf(thrown)}`)
     const message = 'The peer could not answer the request. Its log has the reason.'
-    return toProblem(new CallError('OutOfContract', { message, executed: 'unknown' }))
+    return new CallError('OutOfContract', { message, executed: 'unknown' })
   }
 
   /** Closes an inactive connection, unless the caller is waiting for the service's response. */
@@ -215,9 +285,11 @@ export class Listener {
   /** Ends the open requests and streams whose token is no longer valid, and deletes the stored answers of revoked tokens. */
   #checkTokens(): void {
     const { access, keys, log } = this.#init
-    for (const [socket, { exchange }] of this.#connections)
+    for (const [socket, { exchange, http2 }] of this.#connections) {
+      http2?.checkTokens(access)
       if (exchange?.token !== undefined && access.tokenWithKey(exchange.token.key) instanceof CallError)
         socket.destroy()
+    }
     const before = this.#unrevoked
     this.#unrevoked = access.unrevoked()
     for (const name of before.keys())
@@ -228,4 +300,23 @@ export class Listener {
             log.warn(`the stored answers of token ${name} were not deleted: ${messageOf(thrown)}`)
           )
   }
+}
+
+/** Reads the first bytes of a connection, and puts them back. The socket is then paused. No method of HTTP/1.1 begins like the preface. */
+function awaitPreface(socket: Socket, timeoutMs: number, onKnown: (isHttp2: boolean) => void): void {
+  const giveUp = (): void => void socket.destroy()
+  const timer = setTimeout(giveUp, timeoutMs)
+  let first = Buffer.alloc(0)
+  const onData = (part: Buffer): void => {
+    first = Buffer.concat([first, part])
+    if (first.byteLength < 3) return
+    clearTimeout(timer)
+    socket.pause().off('data', onData).off('end', giveUp).unshift(first)
+    onKnown(first.toString('latin1', 0, 3) === 'PRI')
+  }
+  socket
+    .on('data', onData)
+    .on('end', giveUp)
+    .on('error', giveUp)
+    .once('close', () => clearTimeout(timer))
 }

@@ -186,7 +186,7 @@ const hostStatusSchema = z.object({
 
 const endpointSchema = z.object({
   name: z.string(),
-  kind: z.enum(['http', 'tcp', 'direct', 'udp']),
+  kind: z.enum(['http', 'grpc', 'tcp', 'direct', 'udp']),
   port: count.describe('The port on which the program listens.'),
   host: z
     .string()

@@ -1,0 +1,57 @@
+import type { Contract, Method, SimulationDefinition } from '@instar/simulator-runtime'
+import { counterpartIn, isGrpcStream, isPassing } from '@instar/simulator-runtime/codec'
+import { changeOfMethod, grpcFacts } from './grpc-facts.js'
+
+interface GrpcUpgrade {
+  readonly from: Contract
+  readonly to: Contract
+  readonly past: SimulationDefinition | undefined
+  readonly future: SimulationDefinition | undefined
+}
+
+/**
+ * Checks that each gRPC method which an upgrade removes or changes is translated or disallowed. A new method needs that only if the upgrade
+ * has a future simulation object, because without one no peer serves the new version on the old program.
+ *
+ * @throws TypeError that names the method and the field
+ */
+export function assertGrpcServed({ from, to, past, future }: GrpcUpgrade): void {
+  assertServed('past', past, from, to)
+  if (future !== undefined) assertServed('future', future, to, from)
+}
+
+function assertServed(
+  role: 'past' | 'future',
+  simulation: SimulationDefinition | undefined,
+  serves: Contract,
+  delegate: Contract
+): void {
+  for (const [name, method] of Object.entries(serves.methods)) {
+    if (method.grpc === undefined) continue
+    const isStream = isGrpcStream(method)
+    const subject = `the gRPC ${isStream ? 'stream' : 'method'} ${method.http?.path.slice(1)}`
+    if (isStream && simulation?.model === 'interceptor')
+      throw new TypeError(`${subject} cannot pass through an interceptor: use translate(…) for \`${role}\``)
+    if (simulation?.disallow[name] !== undefined) continue
+    const run = (simulation?.implementation.prototype as Record<string, unknown> | undefined)?.[name]
+    const isTranslated = typeof run === 'function' && !isPassing(run)
+    if (isTranslated && !isStream) continue
+    const flaw = isTranslated ? 'has a translator' : flawOf(role, method, counterpartIn(delegate, method)?.[1])
+    if (flaw === undefined) continue
+    const remedy = isStream
+      ? `A stream cannot be translated: add ${name} to the \`disallow\` of \`${role}\``
+      : `Give \`${role}\` a translator for ${name}, or add ${name} to its \`disallow\``
+    throw new TypeError(`${subject} ${flaw}. ${remedy}`)
+  }
+}
+
+function flawOf(
+  role: 'past' | 'future',
+  { grpc: own }: Method,
+  { grpc: other }: Partial<Method> = {}
+): string | undefined {
+  if (own === undefined || other === undefined) return role === 'past' ? 'was removed' : 'is new'
+  const [old, next] = role === 'past' ? [own, other] : [other, own]
+  const change = changeOfMethod(grpcFacts(old), grpcFacts(next), 'incompatible')
+  return change && `has changed: ${change}`
+}

@@ -1,0 +1,215 @@
+import type { OutgoingHttpHeaders, ServerHttp2Stream } from 'node:http2'
+import { CallError } from '@instar/core'
+import { grpcPrefixBytes, nodeHttp2, parseGrpcTimeout, toGrpcTimeout } from '@instar/simulator-runtime/codec'
+import { AdmittedRequest, type AdmittedInit } from '../http/admitted-request.js'
+import { ownHeaders } from '../http/headers.js'
+import { Refusal } from '../http/problem.js'
+import { trailersOf, withRepeats } from './status.js'
+
+/** Receives the bytes of a request. */
+interface Sink {
+  write(part: Buffer): void
+  end(): void
+}
+
+const notSent = new Set([...ownHeaders, 'host', 'content-length'])
+/** Node would add the header `date`, which a caller would see as metadata. */
+const withoutDate = { sendDate: false }
+const timerMsMax = 2 ** 31 - 1
+
+/** One authorized gRPC call of any kind. It aborts when it is over: at its status, at its deadline, or when the caller cancels it. */
+export class GrpcCall extends AdmittedRequest {
+  readonly stream: ServerHttp2Stream
+  readonly requests = new MessageCount()
+  readonly responses = new MessageCount()
+  /** Whether the caller has sent its last message. */
+  isEnded = false
+  aborted = false
+  /** The caller's headers as they arrived, with alternating names and values. */
+  readonly #rawHeaders: readonly string[]
+  readonly #deadlineMs: number
+  readonly #timer: NodeJS.Timeout | undefined
+  readonly #onAbort = new Set<() => void>()
+  /** All bytes of the request so far, as long as the call can be repeated. */
+  #kept: Buffer[] = []
+  #keptBytesMax = 0
+  #sink: Sink | undefined
+
+  constructor(init: AdmittedInit, stream: ServerHttp2Stream, rawHeaders: readonly string[]) {
+    super(init)
+    this.#rawHeaders = rawHeaders
+    this.stream = stream
+    const timeoutMs = parseGrpcTimeout(init.head.headers['grpc-timeout']?.toString())
+    this.#deadlineMs = performance.now() + timeoutMs
+    if (timeoutMs < timerMsMax) this.#timer = setTimeout(() => this.#expire(), timeoutMs)
+    stream.pause().on('data', (part: Buffer) => this.#received(part))
+    stream.on('end', () => {
+      // Node also ends a stream that the caller has cancelled. The program must not take half an upload for a whole one.
+      if (stream.closed || stream.destroyed) return
+      this.isEnded = true
+      this.#sink?.end()
+    })
+    stream.on('close', () => this.#abort())
+  }
+
+  addEventListener(_type: 'abort', listener: () => void): void {
+    this.#onAbort.add(listener)
+  }
+
+  removeEventListener(_type: 'abort', listener: () => void): void {
+    this.#onAbort.delete(listener)
+  }
+
+  /** Returns the time until the caller's deadline. Infinity if it has none. */
+  remainingMs(): number {
+    return this.#deadlineMs - performance.now()
+  }
+
+  /** Returns the headers with which the call goes on. The time that it has waited is taken from its deadline. */
+  headersOnward(): OutgoingHttpHeaders {
+    const { path, headers } = this.head
+    const list = this.headersWithout(notSent)
+    const onward: Record<string, string> = {
+      ':method': 'POST',
+      ':path': path,
+      ':authority': headers.host ?? 'localhost'
+    }
+    for (let at = 0; at < list.length; at += 2) onward[list[at] as string] = list[at + 1] as string
+    if (this.#deadlineMs < Infinity) onward['grpc-timeout'] = toGrpcTimeout(this.remainingMs())
+    return withRepeats({ ...onward, te: 'trailers' }, this.#rawHeaders)
+  }
+
+  /** Sends the request to `sink`, from its first byte. The call can be repeated until the request exceeds `keptBytesMax`. */
+  forward(sink: Sink, keptBytesMax: number): void {
+    this.#sink = sink
+    this.#keptBytesMax = keptBytesMax
+    this.stream.resume()
+    for (const part of this.#kept) sink.write(part)
+    if (this.isEnded) sink.end()
+  }
+
+  /** Ends {@link forward}. Further bytes wait at the caller. */
+  stopForwarding(): void {
+    this.#sink = undefined
+    if (!this.aborted) this.stream.pause()
+  }
+
+  /** Returns the whole request. @throws Refusal TooLarge, CallError Busy, DeadlineExceeded */
+  async readAll(bytesMax: number): Promise<Buffer> {
+    const { promise, resolve } = Promise.withResolvers<void>()
+    this.addEventListener('abort', resolve)
+    this.forward({ write: () => void (this.canRepeat || resolve()), end: resolve }, bytesMax)
+    await promise
+    this.stopForwarding()
+    if (this.aborted) throw new CallError('DeadlineExceeded', { message: 'The caller has disconnected.' })
+    if (this.canRepeat) return Buffer.concat(this.#kept)
+    throw this.memoryRefusal() ?? new Refusal('TooLarge', `A translated request can have at most ${bytesMax} bytes.`)
+  }
+
+  /** Sends the headers of the answer. */
+  respond(headers: OutgoingHttpHeaders): void {
+    this.#forget()
+    if (this.#isOpen()) this.stream.respond(toResponse(headers), { waitForTrailers: true, ...withoutDate })
+  }
+
+  /** Sends a part of the answer. Returns false if the caller does not keep up. */
+  write(part: Buffer): boolean {
+    this.responses.add(part)
+    return !this.#isOpen() || this.stream.write(part)
+  }
+
+  /** Ends the call with the status in these trailers. Does nothing if the call is over. */
+  finish(trailers: OutgoingHttpHeaders): void {
+    const { stream } = this
+    if (!this.#isOpen()) return
+    if (!stream.headersSent) respondOnly(stream, trailers)
+    // A client would take a status within a message for an internal error. It reports this code as UNAVAILABLE, and does not repeat a call
+    // whose answer has begun.
+    else if (!this.responses.isBetween) stream.close(nodeHttp2().constants.NGHTTP2_REFUSED_STREAM)
+    else stream.once('wantTrailers', () => sendTrailers(stream, trailers)).end()
+    this.#abort()
+    stream.resume()
+  }
+
+  #isOpen(): boolean {
+    return !this.aborted && !this.stream.closed && !this.stream.destroyed
+  }
+
+  #received(part: Buffer): void {
+    this.requests.add(part)
+    if (this.canRepeat) {
+      // Join the parts if there are many tiny ones, because each buffer has a memory overhead.
+      if (this.#kept.push(part) > 1024) this.#kept = [Buffer.concat(this.#kept)]
+      this.hold(part.byteLength)
+      if (this.heldBytes > this.#keptBytesMax || this.memoryRefusal() !== undefined) this.#forget()
+    }
+    this.#sink?.write(part)
+  }
+
+  #forget(): void {
+    this.canRepeat = false
+    this.#kept = []
+    this.release()
+  }
+
+  #expire(): void {
+    const message = 'The deadline of the call has passed.'
+    this.finish(trailersOf(new CallError('DeadlineExceeded', { message, executed: 'unknown' })))
+  }
+
+  #abort(): void {
+    if (this.aborted) return
+    this.aborted = true
+    clearTimeout(this.#timer)
+    this.#forget()
+    for (const listener of this.#onAbort) listener()
+  }
+}
+
+/** Answers a call with a status and no message. */
+export function respondOnly(stream: ServerHttp2Stream, trailers: OutgoingHttpHeaders): void {
+  if (!stream.closed && !stream.destroyed) stream.respond(toResponse(trailers), { endStream: true, ...withoutDate })
+}
+
+function toResponse(headers: OutgoingHttpHeaders): OutgoingHttpHeaders {
+  return { ':status': 200, 'content-type': 'application/grpc', ...headers }
+}
+
+function sendTrailers(stream: ServerHttp2Stream, trailers: OutgoingHttpHeaders): void {
+  try {
+    stream.sendTrailers(trailers)
+  } catch (thrown) {
+    // The caller has just left, or Node refuses a trailer of the program.
+    stream.destroy(thrown as Error)
+  }
+}
+
+/** Follows the messages in one direction of a call, without reading them. */
+class MessageCount {
+  /** The number of complete messages. */
+  count = 0
+  /** How many bytes of the current message's prefix have arrived. */
+  #prefixBytes = 0
+  #missingBytes = 0
+
+  /** Whether no message has arrived only in part. */
+  get isBetween(): boolean {
+    return this.#prefixBytes === 0
+  }
+
+  add(part: Buffer): void {
+    for (let at = 0; at < part.byteLength;) {
+      if (this.#prefixBytes === grpcPrefixBytes) {
+        const bytes = Math.min(this.#missingBytes, part.byteLength - at)
+        this.#missingBytes -= bytes
+        at += bytes
+      } else {
+        const byte = part[at++] as number
+        if (this.#prefixBytes++ > 0) this.#missingBytes = this.#missingBytes * 256 + byte
+      }
+      if (this.#prefixBytes < grpcPrefixBytes || this.#missingBytes > 0) continue
+      this.#prefixBytes = 0
+      this.count++
+    }
+  }
+}

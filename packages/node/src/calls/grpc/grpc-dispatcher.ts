@@ -1,0 +1,133 @@
+import type { ClientHttp2Session } from 'node:http2'
+import { connect } from 'node:net'
+import { CallError } from '@instar/core'
+import {
+  grpcPrefixBytes,
+  grpcTrailerMark,
+  httpStatusOfGrpc,
+  readGrpcMessage,
+  toGrpcBody
+} from '@instar/simulator-runtime/codec'
+import { startGrpcSession } from '@instar/simulator-runtime/host'
+import { ContractRoutes, type RoutedMethod } from '../access/contract-routes.js'
+import { countPiped, deliver, notRunning, targetOf, type DispatcherInit } from '../http/delivery.js'
+import { callHost } from '../http/host-calls.js'
+import { callHeader, type Served, type Target } from '../http/route-request.js'
+import type { GrpcCall } from './grpc-call.js'
+import { GrpcPipe } from './grpc-pipe.js'
+import { outcomeOfGrpc, toMetadata } from './status.js'
+
+/**
+ * Answers the gRPC calls of one connection. A call is piped to the program if no translator changes it. Any other call goes to the host.
+ *
+ * Each connection of a caller has its own connection to the program. So the program's limit on the streams of a connection holds for each
+ * caller alone, as it would without the peer.
+ */
+export class GrpcDispatcher {
+  readonly #init: DispatcherInit
+  #program: { readonly port: number; readonly session: ClientHttp2Session } | undefined
+
+  constructor(init: DispatcherInit) {
+    this.#init = init
+  }
+
+  /** @throws CallError, Refusal */
+  answer(call: GrpcCall): Promise<void> {
+    let isRead = false
+    const attempt = (): Promise<void> | 'wait' => {
+      const target = targetOf(this.#init, call, 'grpc')
+      isRead = call.head.verb === 'GET' || target.method?.kind === 'query'
+      return this.#attempt(call, target, isRead)
+    }
+    return deliver(this.#init, call, { attempt, isRepeatable: () => isRead })
+  }
+
+  close(): void {
+    this.#program?.session.close()
+  }
+
+  #attempt(call: GrpcCall, target: Target, isRead: boolean): Promise<void> | 'wait' {
+    const { programGate, endpoint, served, limits } = this.#init
+    let pipe: GrpcPipe | undefined
+    const lease = programGate.enter(pipedRevision(served(), target), () => pipe?.cut(), { isRead, endpoint })
+    if (lease === 'wait') return lease
+    if (lease === undefined) return this.#callHost(call, target)
+    try {
+      const { onStatus, ...counting } = countPiped(this.#init, call, target, lease, isRead)
+      pipe = new GrpcPipe({
+        ...counting,
+        onStatus: status => onStatus(status && httpStatusOfGrpc[status], outcomeOfGrpc(status ?? 'INTERNAL')),
+        call,
+        session: this.#sessionAt(lease.port),
+        version: target.version,
+        isStream: target.method?.grpc?.isStream,
+        repeatableBytesMax: limits.repeatableBytesMax
+      })
+      return pipe.done.finally(() => lease.release())
+    } catch (thrown) {
+      lease.release()
+      throw thrown
+    }
+  }
+
+  #sessionAt(port: number): ClientHttp2Session {
+    const known = this.#program
+    if (known?.port === port && !known.session.closed && !known.session.destroyed) return known.session
+    this.close()
+    this.#program = { port, session: startGrpcSession(connect({ host: '127.0.0.1', port, noDelay: true })) }
+    return this.#program.session
+  }
+
+  async #callHost(call: GrpcCall, target: Target): Promise<void> {
+    const { rpc, limits, served } = this.#init
+    const { method, version } = target
+    if (method === undefined) throw notRunning()
+    if (method.grpc?.isStream === true) {
+      const refusal = refusalOfStream(served(), target, method)
+      if (refusal === undefined) throw notRunning()
+      rpc.received.add(call.caller, callHeader(target, method.name), refusal.code)
+      throw refusal
+    }
+    const body = await call.readAll(limits.jsonBytesMax + grpcPrefixBytes)
+    const request = readGrpcMessage(body, call.head.headers['grpc-encoding']?.toString())
+    if (request === undefined)
+      throw new CallError('InvalidInput', {
+        message: `${method.name} takes one message of at most 4 MiB, without compression or with gzip or deflate.`
+      })
+    const header = callHeader(target, method.name, Math.ceil(Math.min(limits.callMs, call.remainingMs())))
+    const { value, headers } = await callHost(rpc.router, call, header, [request])
+    call.report('ok', method.name)
+    const metadata = Object.entries(toMetadata(headers))
+    const trailers = metadata.flatMap(([name, each]) =>
+      name.startsWith(grpcTrailerMark) ? [[name.slice(grpcTrailerMark.length), each] as const] : []
+    )
+    const first = metadata.filter(([name]) => !name.startsWith(grpcTrailerMark))
+    call.respond({ ...Object.fromEntries(first), 'instar-version': `${version}` })
+    call.write(toGrpcBody(value as Uint8Array))
+    call.finish({ ...Object.fromEntries(trailers), 'grpc-status': '0' })
+  }
+}
+
+/** Returns the method as each simulation object serves it, from the version of the call to the one next to the program. */
+function onTheWay({ facades }: Served, { revision }: Target, { path }: RoutedMethod): Array<RoutedMethod | undefined> {
+  return facades
+    .filter(each =>
+      each.role === 'past' ? each.revision >= revision : each.role === 'future' && each.revision <= revision
+    )
+    .map(each => ContractRoutes.of(each).find('POST', path))
+}
+
+/** Returns the program's own revision if all simulation objects would only pass the call on. */
+function pipedRevision(served: Served, target: Target): number {
+  const { method, isRunning, revision } = target
+  if (isRunning || method === undefined) return revision
+  const isPassed = onTheWay(served, target, method).every(each => each?.grpc?.isPassed === true)
+  return (isPassed ? served.facades.find(each => each.role === 'object')?.revision : undefined) ?? revision
+}
+
+function refusalOfStream(served: Served, target: Target, method: RoutedMethod): CallError | undefined {
+  const reason = onTheWay(served, target, method).find(each => each?.disallowed !== undefined)?.disallowed
+  if (reason === undefined) return undefined
+  const message = `This peer disallows ${method.name} at version ${target.version} of ${target.className}: ${reason}`
+  return new CallError('Disallowed', { message, reason })
+}

@@ -1,0 +1,167 @@
+import type { ClientHttp2Session, ClientHttp2Stream, IncomingHttpHeaders, OutgoingHttpHeaders } from 'node:http2'
+import { CallError, messageOf } from '@instar/core'
+import { grpcStatusOf, nodeHttp2, type GrpcStatus } from '@instar/simulator-runtime/codec'
+import type { GrpcCall } from './grpc-call.js'
+import { withRepeats } from './status.js'
+
+export interface GrpcPipeInit {
+  readonly call: GrpcCall
+  readonly session: ClientHttp2Session
+  readonly version: number
+  /** Whether the method streams. Undefined if no contract describes it. */
+  readonly isStream: boolean | undefined
+  /** A call whose request is no larger than this can be sent again. */
+  readonly repeatableBytesMax: number
+  /** Gets the call's status, or undefined if the call broke without one. A stream that stays open reports OK, and later any other status. */
+  readonly onStatus: (status: GrpcStatus | undefined) => void
+  /** Runs instead of `onStatus` if the caller gives up before an answer. */
+  readonly onAbandoned: () => void
+  /** Runs once if the call is a stream, which may never end. */
+  readonly onStream: () => void
+}
+
+/** A unary call ends each direction right after its message. A call that has not done so after two looks is a stream. */
+const lookEveryMs = 250
+/** A call without a deadline that gets no answer for ten seconds counts as a stream too, so that it does not hold up a switch. */
+const silentLooksMax = 40
+/** The program's timeout is the caller's own choice if the caller's deadline is this near. */
+const nearDeadlineMs = 100
+
+/** Forwards one call of any kind to the program, and its answers back to the caller. Backpressure and cancellation work in both directions. */
+export class GrpcPipe {
+  /** Resolves when the call no longer needs the program. Rejects with a CallError. */
+  readonly done: Promise<void>
+  readonly #init: GrpcPipeInit
+  readonly #outcome = Promise.withResolvers<void>()
+  readonly #upstream: ClientHttp2Stream
+  /** Cancels the program's call. Node's `close` would first end the request, as if it were complete. */
+  readonly #cancel = new AbortController()
+  readonly #looking: NodeJS.Timeout | undefined
+  #looks = 0
+  #hadAnswer = false
+  #isStream = false
+  #isCounted = false
+  #isOver = false
+
+  constructor(init: GrpcPipeInit) {
+    const { call, session } = init
+    this.#init = init
+    this.done = this.#outcome.promise
+    const upstream = (this.#upstream = session.request(call.headersOnward(), { signal: this.#cancel.signal }))
+    let failure = 'it sent no gRPC status'
+    upstream.on('error', (error: Error) => (failure = messageOf(error.cause ?? error)))
+    upstream.on('close', () => this.#broke(failure))
+    upstream.on('response', (headers: IncomingHttpHeaders, _flags: number, raw: string[]) =>
+      this.#guard(() => this.#passOn(headers, raw))
+    )
+    upstream.on('drain', () => this.#isOver || call.stream.resume())
+    call.addEventListener('abort', this.#onCallerGone)
+    const write = (part: Buffer): void => void (upstream.write(part) || call.stream.pause())
+    call.forward({ write, end: () => upstream.end() }, init.repeatableBytesMax)
+    if (init.isStream !== false) this.#looking = setInterval(() => this.#look(), lookEveryMs)
+    if (init.isStream === true) this.#markAsStream()
+  }
+
+  /** Ends the call, because the program is being stopped. */
+  cut(): void {
+    const message = 'The program was stopped while it worked on the call.'
+    this.#end(new CallError('Upgrading', { message, executed: 'unknown', retryAfterMs: 10 }))
+  }
+
+  #passOn(headers: IncomingHttpHeaders, raw: readonly string[]): void {
+    const { call, version } = this.#init
+    const upstream = this.#upstream
+    const passed = { ...withRepeats(headers, raw), 'instar-version': `${version}` }
+    // A call that fails at once has its status among the headers.
+    if (headers['grpc-status'] !== undefined) return this.#finish(headers, passed)
+    if (Number(headers[':status']) !== 200) throw new Error(`its HTTP status is ${String(headers[':status'])}`)
+    call.respond(passed)
+    call.stream.on('drain', () => upstream.resume())
+    upstream.on('data', (part: Buffer) => this.#isOver || call.write(part) || upstream.pause())
+    upstream.on('end', () => this.#broke('it sent no gRPC status'))
+    upstream.on('trailers', (trailers: IncomingHttpHeaders, _flags: number, rawTrailers: string[]) =>
+      this.#guard(() => {
+        // Each read passes a buffered part on. The buffer is small, so a slow caller need not keep the program.
+        while (upstream.read() !== null);
+        this.#finish(trailers, withRepeats(trailers, rawTrailers))
+      })
+    )
+  }
+
+  /** Catches errors from forwarding an answer, so that a malformed answer cannot crash the peer. */
+  #guard(passOn: () => void): void {
+    try {
+      if (!this.#isOver) passOn()
+    } catch (thrown) {
+      this.#broke(messageOf(thrown))
+    }
+  }
+
+  #finish(trailers: IncomingHttpHeaders, passed: OutgoingHttpHeaders): void {
+    const { call, onStatus } = this.#init
+    const status = grpcStatusOf(trailers)
+    if (status === 'DEADLINE_EXCEEDED' && call.remainingMs() < nearDeadlineMs) this.#countUnfinished()
+    else if (status !== 'OK' || !this.#isCounted) onStatus(status)
+    this.#isCounted = true
+    call.removeEventListener('abort', this.#onCallerGone)
+    call.finish(passed)
+    this.#end(undefined, true)
+  }
+
+  #look(): void {
+    const { call } = this.#init
+    const isWaiting = !call.isEnded && call.requests.isBetween
+    const isSilent = this.#looks >= silentLooksMax && call.remainingMs() === Infinity
+    if (this.#hadAnswer) {
+      clearInterval(this.#looking)
+      this.#countUnfinished()
+    }
+    if (this.#hadAnswer || (++this.#looks > 1 && isWaiting) || isSilent) this.#markAsStream()
+    this.#hadAnswer = call.responses.count > 0
+  }
+
+  #markAsStream(): void {
+    if (this.#isStream) return
+    this.#isStream = true
+    this.#init.onStream()
+  }
+
+  /** Counts a call that has no status. A stream that has delivered a message is a success. */
+  #countUnfinished(): void {
+    const { call, onStatus, onAbandoned } = this.#init
+    if (this.#isCounted) return
+    this.#isCounted = true
+    if (call.responses.count > 0) onStatus('OK')
+    else if (!this.#isStream) onAbandoned()
+  }
+
+  readonly #onCallerGone = (): void => {
+    this.#countUnfinished()
+    this.#end(undefined)
+  }
+
+  #broke(why: string): void {
+    if (this.#isOver) return
+    const { call, onStatus } = this.#init
+    const { id, rstCode } = this.#upstream
+    // A server that is closing the connection refuses the calls that it has not begun.
+    const isUnsent =
+      id === undefined || (rstCode === nodeHttp2().constants.NGHTTP2_REFUSED_STREAM && !call.stream.headersSent)
+    if (!isUnsent && !this.#isCounted) onStatus(undefined)
+    const message = `The program did not answer: ${why}.`
+    this.#end(new CallError('Unreachable', { message, executed: isUnsent ? 'no' : 'unknown', retryAfterMs: 100 }))
+  }
+
+  #end(error: CallError | undefined, isAnswered = false): void {
+    if (this.#isOver) return
+    this.#isOver = true
+    const { call } = this.#init
+    clearInterval(this.#looking)
+    call.removeEventListener('abort', this.#onCallerGone)
+    call.stopForwarding()
+    if (isAnswered && this.#upstream.writableFinished) this.#upstream.resume()
+    else this.#cancel.abort()
+    if (error === undefined) this.#outcome.resolve()
+    else this.#outcome.reject(error)
+  }
+}

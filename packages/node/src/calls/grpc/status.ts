@@ -1,0 +1,71 @@
+import type { IncomingHttpHeaders, OutgoingHttpHeaders } from 'node:http2'
+import { CallError } from '@instar/core'
+import type { CallOutcome } from '@instar/rpc'
+import { grpcStatusOf, toGrpcTrailers, type GrpcStatus } from '@instar/simulator-runtime/codec'
+import { countedOutcome } from '@instar/simulator-runtime/host'
+import { ownHeaders, valueOf } from '../http/headers.js'
+import { toProblem, type Refusal } from '../http/problem.js'
+
+/** The peer's own errors have the status of gRPC that is nearest to their HTTP status. */
+const nearest: Readonly<Record<number, GrpcStatus>> = {
+  400: 'INVALID_ARGUMENT',
+  401: 'UNAUTHENTICATED',
+  403: 'PERMISSION_DENIED',
+  404: 'UNIMPLEMENTED',
+  405: 'UNIMPLEMENTED',
+  409: 'ABORTED',
+  410: 'FAILED_PRECONDITION',
+  413: 'RESOURCE_EXHAUSTED',
+  422: 'FAILED_PRECONDITION',
+  429: 'RESOURCE_EXHAUSTED',
+  501: 'UNIMPLEMENTED',
+  502: 'UNAVAILABLE',
+  503: 'UNAVAILABLE',
+  504: 'DEADLINE_EXCEEDED'
+}
+
+/** Returns the trailers that end a call with an error. A status that the program or a translator has chosen stays as it is. */
+export function trailersOf(error: CallError | Refusal): OutgoingHttpHeaders {
+  const { http, executed = 'no' } = error instanceof CallError ? error.detail : {}
+  if (http !== undefined && valueOf(http.headers, 'grpc-status') !== undefined) return toMetadata(http.headers)
+  const status = nearest[toProblem(error).status] ?? 'INTERNAL'
+  return { ...toGrpcTrailers(status, error.message), 'instar-code': error.code, 'instar-executed': executed }
+}
+
+/** Returns what a program's status means for the error rate of the calling member, or undefined if the call does not count. */
+export function outcomeOfGrpc(status: GrpcStatus): CallOutcome | undefined {
+  // As for classes, a receiver that is absent, busy or slow says nothing about the caller.
+  if (['UNAVAILABLE', 'RESOURCE_EXHAUSTED', 'DEADLINE_EXCEEDED', 'CANCELLED'].includes(status)) return undefined
+  if (status === 'INVALID_ARGUMENT') return 'InvalidInput'
+  if (status === 'UNIMPLEMENTED') return 'UnknownMethod'
+  return status === 'INTERNAL' || status === 'UNKNOWN' ? 'OutOfContract' : 'ok'
+}
+
+/** Like {@link outcomeOfGrpc}, for a call that has ended with an error of the peer or the host. */
+export function outcomeOfError(error: CallError | Refusal): CallOutcome | undefined {
+  if (!(error instanceof CallError)) return 'InvalidInput'
+  const chosen = valueOf(error.detail.http?.headers ?? [], 'grpc-status')
+  return chosen === undefined ? countedOutcome(error) : outcomeOfGrpc(grpcStatusOf({ 'grpc-status': chosen }))
+}
+
+/** Converts a list of names and values from the host. The author's code can put any text there, so this drops what gRPC does not allow. */
+export function toMetadata(list: readonly string[]): OutgoingHttpHeaders {
+  const metadata = new Map<string, string>()
+  for (let at = 0; at < list.length; at += 2) {
+    const [name, value] = [list[at] as string, list[at + 1] as string]
+    if (!/^(?!content-)[a-z0-9_.-]+$/.test(name) || !/^[ -~]*$/.test(value) || ownHeaders.has(name)) continue
+    metadata.set(name, metadata.has(name) ? `${metadata.get(name)}, ${value}` : value.trim())
+  }
+  return Object.fromEntries(metadata)
+}
+
+/** Separates the values of a repeated name again. Node joins them with commas, which many gRPC libraries do not expect. */
+export function withRepeats(headers: IncomingHttpHeaders, raw: readonly string[]): OutgoingHttpHeaders {
+  const separated: OutgoingHttpHeaders = { ...headers }
+  for (const [name, joined] of Object.entries(headers)) {
+    if (typeof joined !== 'string' || !joined.includes(', ')) continue
+    const values = raw.filter((_, at) => at % 2 === 1 && raw[at - 1] === name)
+    if (values.length > 1 && values.join(', ') === joined) separated[name] = values
+  }
+  return separated
+}

@@ -1,0 +1,110 @@
+import type { IncomingHttpHeaders } from 'node:http'
+import { shownCaller, toCallerName, type CallError, type Token } from '@instar/core'
+import type { CallOutcome, Cancellation } from '@instar/rpc'
+import type { MemberConnection } from '../member-connection.js'
+import { accountOf } from './bound-connections.js'
+import { isLoopback } from './listen-address.js'
+import type { Quota } from './quota.js'
+import type { RequestHead } from './request-head.js'
+import type { HttpSettings } from './settings.js'
+
+export interface AdmittedInit {
+  readonly remoteAddress: string | undefined
+  readonly head: RequestHead
+  readonly token: Token | undefined
+  readonly settings: HttpSettings
+  readonly memory: Quota
+  readonly member?: MemberConnection | undefined
+}
+
+/** Headers in which a proxy describes its caller. CGI and WSGI treat `_` like `-`. */
+const proxyHeader = /^(forwarded$|x.forwarded.|x.real.ip$)/
+
+/** What an authorized HTTP request and a gRPC call have in common: their caller, their headers and their share of the memory. */
+export abstract class AdmittedRequest implements Cancellation {
+  readonly head: RequestHead
+  readonly token: Token | undefined
+  readonly caller: string
+  /** Present if the program of a member has sent the request. */
+  readonly member: MemberConnection | undefined
+  /** Whether the request has no token and came through a public listener. */
+  readonly isPublic: boolean
+  /** The name under which quotas count the request. Public callers count by address, so that one cannot lock out the others. */
+  readonly account: string
+  readonly isWebSocket: boolean
+  /** Whether the request can be sent again. Becomes false once part of its body or of the response has been forwarded. */
+  canRepeat = true
+  /** The bytes that this request has in memory. */
+  protected heldBytes = 0
+  readonly #init: AdmittedInit
+
+  constructor(init: AdmittedInit, isWebSocket = false) {
+    this.#init = init
+    this.head = init.head
+    this.token = init.token
+    this.isPublic = init.token === undefined && init.settings.public === true
+    const listener = this.isPublic ? 'public' : 'local'
+    this.member = init.member
+    this.caller = toCallerName(
+      init.member
+        ? { kind: 'member', peer: init.member.peer }
+        : init.token
+          ? { kind: 'http', token: init.token.name }
+          : { kind: 'http', listener }
+    )
+    this.account = this.isPublic
+      ? accountOf(this.#init.remoteAddress, init.head.headers['x-forwarded-for']?.toString())
+      : this.caller
+    this.isWebSocket = isWebSocket
+  }
+
+  abstract readonly aborted: boolean
+  abstract addEventListener(type: 'abort', listener: () => void): void
+  abstract removeEventListener(type: 'abort', listener: () => void): void
+
+  /**
+   * Returns the headers to send to the service, as alternating names and values. Omits the headers in `dropped`, and adds the caller's name
+   * and address.
+   */
+  headersWithout(dropped: ReadonlySet<string>): string[] {
+    const headers = this.isPublic ? this.#publicHeaders() : this.head.headers
+    const kept: string[] = []
+    for (const name in headers) {
+      const value = headers[name]
+      if (typeof value === 'string' && !dropped.has(name) && name !== 'x-forwarded-for') kept.push(name, value)
+    }
+    const before = headers['x-forwarded-for']?.toString()
+    const address = this.#init.remoteAddress ?? 'unknown'
+    kept.push('x-forwarded-for', before === undefined ? address : `${before}, ${address}`)
+    kept.push('instar-caller', shownCaller(this.caller))
+    return kept
+  }
+
+  /** Counts the request for the error rate of the member that has sent it. `method` must not contain the path, because it can reach other peers. */
+  report(outcome: CallOutcome | undefined, method = this.head.verb): void {
+    if (outcome !== undefined) this.member?.socket.report(outcome, method)
+  }
+
+  /** Releases this request's share of the memory quota. Call it when the response is sent or the caller has disconnected. */
+  release(): void {
+    this.hold(-this.heldBytes)
+  }
+
+  /** Services believe the headers of a local proxy. So a stranger on another machine must not choose its own address or scheme in them. */
+  #publicHeaders(): IncomingHttpHeaders {
+    const { headers } = this.head
+    const isLocal = isLoopback(this.#init.remoteAddress)
+    const believed: IncomingHttpHeaders = { 'x-forwarded-proto': 'http', 'x-forwarded-host': headers.host }
+    for (const name in headers) if (isLocal || !proxyHeader.test(name)) believed[name] = headers[name]
+    return believed
+  }
+
+  protected memoryRefusal(): CallError | undefined {
+    return this.#init.memory.refusal(this.account)
+  }
+
+  protected hold(bytes: number): void {
+    this.heldBytes += bytes
+    this.#init.memory.add(this.account, bytes)
+  }
+}

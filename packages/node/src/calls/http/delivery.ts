@@ -1,0 +1,186 @@
+// The steps that HTTP requests and gRPC calls share on their way to the service: routing, waiting during a switch, repeating and counting.
+
+import { setTimeout as pause } from 'node:timers/promises'
+import { CallError, isErrorStatus, type CallErrorCode } from '@instar/core'
+import type { HealthWatch } from '@instar/driver'
+import type { ProgramGate, ProgramLease } from '@instar/program'
+import type { CallOutcome } from '@instar/rpc'
+import type { Logger } from 'pino'
+import { assertRequestInScope } from '../access/scope.js'
+import type { Rpc } from '../rpc/rpc.js'
+import type { AdmittedRequest } from './admitted-request.js'
+import type { KeyStore } from './key-store.js'
+import type { HttpLimits } from './limits.js'
+import { Refusal } from './problem.js'
+import { callHeader, routeRequest, runningTarget, type Served, type Target } from './route-request.js'
+import type { HttpSettings } from './settings.js'
+
+export interface DispatcherInit {
+  readonly settings: HttpSettings
+  /** Set for a program's endpoint other than the main one. All its requests go to the running program, whatever the contract says. */
+  readonly endpoint?: string
+  readonly limits: HttpLimits
+  /** How long a request may wait while the service is being replaced or restarted. */
+  readonly holdMs: number
+  readonly served: () => Served
+  readonly isProgram: () => boolean
+  /** Whether the listener's endpoint has the kind `grpc` in the running version. */
+  readonly isGrpc?: () => boolean
+  /** Says why requests cannot reach the program, if it lacks the listener's endpoint. */
+  readonly whyNoEndpoint?: () => string | undefined
+  readonly programGate: Pick<ProgramGate, 'enter' | 'opened'>
+  readonly rpc: Pick<Rpc, 'router'> & { readonly received: Pick<Rpc['received'], 'add'> }
+  readonly health: Pick<HealthWatch, 'windowOf' | 'answered' | 'abandoned'>
+  readonly refuseCommands: () => CallError | undefined
+  /** Without it, the header Idempotency-Key is left to the program. */
+  readonly keys?: KeyStore
+  /** Returns monotonic milliseconds. */
+  readonly now: () => number
+  readonly log: Pick<Logger, 'warn'>
+}
+
+interface Attempts<T> {
+  /** Routes the request, and sends it once. Returns `wait` if the program is being replaced. */
+  readonly attempt: (mayHaveRun: boolean) => Promise<T> | 'wait'
+  /** Whether a second run of the request does no harm. */
+  readonly isRepeatable: () => boolean
+  /** Whether the request may have run before the first attempt. */
+  readonly isRepeat?: boolean | undefined
+}
+
+/**
+ * Sends a request, and retries until it is answered. A request that may already have run is resent only once, because it might be
+ * crashing the service.
+ */
+export async function deliver<T>(
+  { now, holdMs, programGate }: DispatcherInit,
+  exchange: AdmittedRequest,
+  attempts: Attempts<T>
+): Promise<T> {
+  let untilMs: number | undefined
+  let interruptions = 0
+  for (;;) {
+    const mayHaveRun = interruptions > 0 || attempts.isRepeat === true
+    try {
+      if (exchange.aborted) throw new CallError('DeadlineExceeded', { message: 'The caller has disconnected.' })
+      const attempt = attempts.attempt(mayHaveRun)
+      if (attempt !== 'wait') return await attempt
+      untilMs ??= now() + holdMs
+      await waitFor(programGate, exchange, untilMs - now())
+      if (now() >= untilMs) throw notRunning()
+    } catch (thrown) {
+      untilMs ??= now() + holdMs
+      const error = mayHaveRun ? toUncertain(thrown) : thrown
+      if (!isTransient(thrown) || !exchange.canRepeat || now() >= untilMs) throw error
+      if (thrown.detail.executed === 'unknown' && (++interruptions > 1 || !attempts.isRepeatable())) throw error
+      await pause(thrown.detail.retryAfterMs ?? 100)
+    }
+  }
+}
+
+/** Chooses the version and the method of a request, and checks its token. @throws CallError, Refusal */
+export function targetOf(init: DispatcherInit, exchange: AdmittedRequest, protocol: 'http' | 'grpc'): Target {
+  const { served, settings, rpc, endpoint } = init
+  const { token, caller, isWebSocket } = exchange
+  let { head } = exchange
+  try {
+    // A member's request has the contract of the calling release, whatever its header says.
+    if (exchange.member !== undefined && endpoint === undefined) head = { ...head, version: exchange.member.version() }
+    const target = endpoint === undefined ? routeRequest(head, served(), settings.version) : runningTarget(served())
+    assertProtocol(init, target, protocol)
+    if (token !== undefined) assertRequestInScope(token, head, target, isWebSocket)
+    return target
+  } catch (thrown) {
+    // A peer that has just started serves no version yet. Its callers wait, as they do during a switch.
+    if (thrown instanceof CallError && thrown.code === 'NotYet' && served().routes.served === undefined)
+      throw new CallError('Upgrading', {
+        message: 'The service has not started at this peer yet.',
+        retryAfterMs: 100
+      })
+    const version = head.version ?? settings.version ?? 0
+    if (thrown instanceof CallError && thrown.code !== 'NotAdmitted')
+      rpc.received.add(caller, callHeader({ version, className: '' }, ''), thrown.code)
+    throw thrown
+  }
+}
+
+/** A program would drop a request in the wrong protocol. That counts as its error, so any caller could fail a trial. */
+function assertProtocol({ isGrpc }: DispatcherInit, { method }: Target, protocol: 'http' | 'grpc'): void {
+  const needsGrpc = method === undefined ? isGrpc?.() === true : method.grpc !== undefined
+  if (needsGrpc === (protocol === 'grpc')) return
+  const message = needsGrpc
+    ? 'This endpoint takes only gRPC calls.'
+    : 'This endpoint takes no gRPC calls: use HTTP/1.1.'
+  throw new CallError('UnknownMethod', { message })
+}
+
+/**
+ * Begins to count a request that is piped to the program. Returns the functions through which the pipe reports. `onStatus` takes an HTTP
+ * status, and what that means for a calling member.
+ *
+ * @throws CallError if the request is no read, and the peer refuses commands
+ */
+export function countPiped(
+  init: DispatcherInit,
+  exchange: AdmittedRequest,
+  target: Target,
+  lease: ProgramLease,
+  isRead: boolean
+) {
+  const { rpc, health, refuseCommands, now } = init
+  const { caller, head } = exchange
+  const header = callHeader(target, target.method?.name ?? '')
+  const refusal = isRead ? undefined : refuseCommands()
+  if (refusal !== undefined) {
+    rpc.received.add(caller, header, refusal.code)
+    throw refusal
+  }
+  // The name may reach other peers in a failure report, so it leaves out the request's path.
+  const call = { revision: target.revision, method: target.method?.name ?? head.verb, caller }
+  const window = health.windowOf(call)
+  const sentMs = now()
+  return {
+    onStream: () => lease.streaming(),
+    onAbandoned: () => health.abandoned(window, now() - sentMs),
+    onStatus: (status: number | undefined, outcome: CallOutcome | undefined): void => {
+      if (status !== undefined) lease.answered()
+      exchange.report(outcome, call.method)
+      const code = codeOf(status)
+      rpc.received.add(caller, header, code ?? 'ok')
+      health.answered(window, call, now() - sentMs, code && { code })
+    }
+  }
+}
+
+/** Waits until the program accepts requests again, the caller disconnects, or the timeout expires. */
+async function waitFor(gate: DispatcherInit['programGate'], exchange: AdmittedRequest, ms: number): Promise<void> {
+  const waiting = new AbortController()
+  const stop = (): void => waiting.abort()
+  const timer = setTimeout(stop, Math.max(ms, 1))
+  exchange.addEventListener('abort', stop)
+  await gate.opened(waiting.signal)
+  exchange.removeEventListener('abort', stop)
+  clearTimeout(timer)
+}
+
+/** Returns the error for a request that no program can take now. */
+export function notRunning(): CallError {
+  return new CallError('Upgrading', { message: 'The program is being replaced or restarted.', retryAfterMs: 50 })
+}
+
+function isTransient(thrown: unknown): thrown is CallError {
+  return thrown instanceof CallError && (thrown.code === 'Upgrading' || thrown.code === 'Unreachable')
+}
+
+/** Marks an error as "may have run". Use it if an earlier attempt may have run the request, so that the caller is not misled. */
+function toUncertain(thrown: unknown): unknown {
+  if (thrown instanceof Refusal) return new CallError('Upgrading', { message: thrown.message, executed: 'unknown' })
+  if (!(thrown instanceof CallError) || thrown.detail.isStored === true) return thrown
+  return new CallError(thrown.code, { ...thrown.detail, executed: 'unknown' })
+}
+
+/** Returns the error code that metrics and trials record for a program's HTTP status. A missing response counts as a server error. */
+function codeOf(status = 500): CallErrorCode | undefined {
+  if (isErrorStatus(status)) return 'OutOfContract'
+  return status >= 400 ? 'Failed' : undefined
+}

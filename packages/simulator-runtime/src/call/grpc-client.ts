@@ -1,0 +1,79 @@
+import type { ClientHttp2Session, IncomingHttpHeaders, OutgoingHttpHeaders } from 'node:http2'
+import type { Duplex } from 'node:stream'
+import { messageBytesMax } from '../codec/codec.js'
+import {
+  grpcHealthPath,
+  grpcPrefixBytes,
+  grpcStatusOf,
+  nodeHttp2,
+  readGrpcMessage,
+  toGrpcBody
+} from '../codec/grpc-wire.js'
+import type { GrpcStatus } from '../contract/grpc.js'
+
+/** The answer to a unary call. */
+export interface UnaryAnswer {
+  readonly status: GrpcStatus
+  readonly headers: IncomingHttpHeaders
+  readonly trailers: IncomingHttpHeaders
+  /** Undefined unless the answer has exactly one message of at most 4 MiB. */
+  readonly message: Buffer | undefined
+}
+
+/** A session buffers this many megabytes before Node refuses new calls on it. Node's default of 10 is only three large messages. */
+export const sessionMegabytesMax = 128
+
+/** Starts HTTP/2 without TLS on a connection, which may still be opening. Its errors reach the calls that it carries. */
+export function startGrpcSession(connection: Duplex): ClientHttp2Session {
+  const options = { createConnection: () => connection, maxSessionMemory: sessionMegabytesMax }
+  return nodeHttp2()
+    .connect('http://localhost', { ...options, settings: { enablePush: false } })
+    .on('error', () => undefined)
+}
+
+/** Makes one unary call. Rejects if the call ends without a status, for example because the connection breaks or `signal` aborts. */
+export function callUnary(
+  session: ClientHttp2Session,
+  headers: OutgoingHttpHeaders,
+  message: Uint8Array,
+  signal: AbortSignal
+): Promise<UnaryAnswer> {
+  return new Promise((resolve, reject) => {
+    const own = { ':method': 'POST', 'content-type': 'application/grpc', te: 'trailers' }
+    const stream = session.request({ ...headers, ...own }, { signal })
+    const parts: Buffer[] = []
+    let bytes = 0
+    let first: IncomingHttpHeaders = {}
+    let last: IncomingHttpHeaders | undefined
+    stream.on('response', received => (first = received)).on('trailers', received => (last = received))
+    stream.on(
+      'data',
+      (part: Buffer) => (bytes += part.byteLength) > messageBytesMax + grpcPrefixBytes || parts.push(part)
+    )
+    let failure = new Error('it sent no gRPC status')
+    stream.on('error', (error: Error) => (failure = error))
+    stream.on('close', () => {
+      // A call that fails at once has its status among the headers.
+      const trailers = last ?? first
+      if (trailers['grpc-status'] === undefined) return reject(failure)
+      const answer = readGrpcMessage(Buffer.concat(parts), first['grpc-encoding']?.toString())
+      resolve({ status: grpcStatusOf(trailers), headers: last === undefined ? {} : first, trailers, message: answer })
+    })
+    stream.end(toGrpcBody(message))
+  })
+}
+
+/** Asks gRPC's standard health service about the whole server, and closes the connection. Rejects like {@link callUnary}. */
+export async function askGrpcHealth(
+  connection: Duplex,
+  headers: OutgoingHttpHeaders,
+  signal: AbortSignal
+): Promise<UnaryAnswer> {
+  const session = startGrpcSession(connection)
+  try {
+    return await callUnary(session, { ...headers, ':path': grpcHealthPath }, new Uint8Array(), signal)
+  } finally {
+    session.destroy()
+    connection.destroy()
+  }
+}

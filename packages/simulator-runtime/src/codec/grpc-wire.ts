@@ -1,0 +1,63 @@
+// The parts of "gRPC over HTTP/2" that the peer, the host and the health check share. Messages stay encoded here.
+
+import type { IncomingHttpHeaders } from 'node:http2'
+import { httpStatusOfGrpc, type GrpcStatus } from '../contract/grpc.js'
+import { messageBytesMax } from './codec.js'
+
+/** Each message follows one byte that says whether it is compressed, and four bytes with its length. */
+export const grpcPrefixBytes = 5
+/** The path of gRPC's standard health check. */
+export const grpcHealthPath = '/grpc.health.v1.Health/Check'
+/** Marks a trailer among the headers of a translated call's answer. */
+export const grpcTrailerMark = 'instar-trailer-'
+
+const statuses = Object.keys(httpStatusOfGrpc) as GrpcStatus[]
+const unitsMs: Readonly<Record<string, number>> = { H: 3_600_000, M: 60_000, S: 1000, m: 1, u: 1e-3, n: 1e-6 }
+
+/** Returns the status that the trailers of a call report. A missing or unknown one is `UNKNOWN`. */
+export function grpcStatusOf({ 'grpc-status': number }: IncomingHttpHeaders): GrpcStatus {
+  return (typeof number === 'string' && /^\d+$/.test(number) ? statuses[Number(number)] : undefined) ?? 'UNKNOWN'
+}
+
+/** Returns the milliseconds of the header `grpc-timeout`. Infinity if it is missing or malformed. */
+export function parseGrpcTimeout(text: string | undefined): number {
+  const [, digits, unit = ''] = /^(\d{1,9})([HMSmun])$/.exec(text ?? '') ?? []
+  return digits === undefined ? Infinity : Number(digits) * (unitsMs[unit] ?? 1)
+}
+
+/** Returns a value for the header `grpc-timeout`, which has at most eight digits. It rounds up. */
+export function toGrpcTimeout(ms: number): string {
+  if (ms < 99_999_999) return `${Math.max(1, Math.ceil(ms))}m`
+  return `${Math.min(99_999_999, Math.ceil(ms / 1000))}S`
+}
+
+/** Returns the body that carries one message. */
+export function toGrpcBody(message: Uint8Array): Buffer {
+  const body = Buffer.concat([Buffer.alloc(grpcPrefixBytes), message])
+  body.writeUInt32BE(message.byteLength, 1)
+  return body
+}
+
+/**
+ * Returns the only message of a body. Undefined if the body is anything else, or if the message exceeds 4 MiB.
+ *
+ * @param encoding the header `grpc-encoding`. Only `gzip` and `deflate` are known
+ */
+export function readGrpcMessage(body: Buffer, encoding: string | undefined): Buffer | undefined {
+  const message = body.subarray(grpcPrefixBytes)
+  const isWhole = body.byteLength >= grpcPrefixBytes && body.readUInt32BE(1) === message.byteLength
+  if (!isWhole || message.byteLength > messageBytesMax) return undefined
+  if (body[0] === 0) return message
+  if (body[0] !== 1 || (encoding !== 'gzip' && encoding !== 'deflate')) return undefined
+  try {
+    return process.getBuiltinModule('node:zlib').unzipSync(message, { maxOutputLength: messageBytesMax })
+  } catch {
+    // The message is damaged or too large.
+    return undefined
+  }
+}
+
+/** Loads Node's module on first use, so that peers and hosts without gRPC start no slower. */
+export function nodeHttp2() {
+  return process.getBuiltinModule('node:http2')
+}

@@ -1,0 +1,95 @@
+import type { StandardSchemaV1 } from '@standard-schema/spec'
+import type { Contract, Method, MethodKind } from './contract.js'
+
+/** For each status of gRPC, the HTTP status with the same meaning. The position of a name is its number. */
+export const httpStatusOfGrpc = {
+  OK: 200,
+  CANCELLED: 499,
+  UNKNOWN: 500,
+  INVALID_ARGUMENT: 400,
+  DEADLINE_EXCEEDED: 504,
+  NOT_FOUND: 404,
+  ALREADY_EXISTS: 409,
+  PERMISSION_DENIED: 403,
+  RESOURCE_EXHAUSTED: 429,
+  FAILED_PRECONDITION: 400,
+  ABORTED: 409,
+  OUT_OF_RANGE: 400,
+  UNIMPLEMENTED: 501,
+  INTERNAL: 500,
+  UNAVAILABLE: 503,
+  DATA_LOSS: 500,
+  UNAUTHENTICATED: 401
+} as const
+
+/** The name of a status of gRPC, such as `NOT_FOUND`. */
+export type GrpcStatus = keyof typeof httpStatusOfGrpc
+
+/** Returns the headers that end a call with this status. */
+export function toGrpcTrailers(status: GrpcStatus, message: string): Record<'grpc-status' | 'grpc-message', string> {
+  return {
+    'grpc-status': `${Object.keys(httpStatusOfGrpc).indexOf(status)}`,
+    'grpc-message': message
+      .slice(0, 600)
+      .toWellFormed()
+      .replace(/[^ -$&-~]+/g, encodeURIComponent)
+  }
+}
+
+/** One field of a message. */
+export interface ProtoField {
+  readonly name: string
+  readonly number: number
+  /** A scalar type such as `int64`, or the full name of a message or an enum. */
+  readonly type: string
+  /** Such as `repeated`, `required` or `a map with string keys`. Absent for a plain field. */
+  readonly form?: string
+}
+
+/** A message or an enum, as the build compares it. The values of an enum are fields without a type. */
+export interface ProtoType {
+  readonly kind: 'message' | 'enum'
+  readonly fields: readonly ProtoField[]
+  /** The ranges of reserved numbers, including both ends. */
+  readonly reserved: ReadonlyArray<readonly number[]>
+}
+
+/** One direction of a gRPC method. */
+export interface GrpcSide {
+  /** The full name of the message. */
+  readonly type: string
+  readonly isStream: boolean
+  readonly encode: (message: unknown) => Uint8Array
+  /** Returns a plain object. Throws if the bytes are not such a message. */
+  readonly decode: (bytes: Uint8Array) => unknown
+}
+
+/** What a `.proto` file says about a method. */
+export interface GrpcDefinition {
+  readonly request: GrpcSide
+  readonly response: GrpcSide
+  /** Returns all messages and enums that the method uses, by their full names. */
+  readonly types: () => Readonly<Record<string, ProtoType>>
+}
+
+/** A method of a gRPC service. Its only argument is the request, and a field that is left out has its default value. */
+export type GrpcMethod<Kind extends MethodKind, Request, Response> = Method<
+  Kind,
+  StandardSchemaV1<[Partial<Request>], [Request]>,
+  StandardSchemaV1<Response>
+> & { readonly grpc: GrpcDefinition }
+
+/** Whether a method streams in at least one direction. */
+export function isGrpcStream({ grpc }: Pick<Method, 'grpc'>): boolean {
+  return grpc !== undefined && (grpc.request.isStream || grpc.response.isStream)
+}
+
+/** Returns the name and the definition of the gRPC method that has the same service and name in another contract. */
+export function counterpartIn({ methods }: Contract, { grpc, http }: Method): readonly [string, Method] | undefined {
+  return grpc && Object.entries(methods).find(([, each]) => each.grpc !== undefined && each.http?.path === http?.path)
+}
+
+/** Whether a method of a simulation class only passes its gRPC call on. The peer can then pipe the call, which also works for a stream. */
+export function isPassing(run: unknown): boolean {
+  return typeof run === 'function' && 'isPassing' in run
+}

@@ -1,0 +1,133 @@
+// Turns the descriptors of a `.proto` file into the methods of a contract. Only the modules that the build writes for such files import
+// this one. So the protobuf library is a part of the author's bundle, and a peer never loads it.
+
+import type { StandardSchemaV1 } from '@standard-schema/spec'
+import protobuf from 'protobufjs/light.js'
+import type { Method } from './contract.js'
+import type { GrpcSide, ProtoField, ProtoType } from './grpc.js'
+
+export type { GrpcMethod } from './grpc.js'
+
+/**
+ * Returns the methods of a contract.
+ *
+ * @param descriptors the JSON that protobuf.js writes for the files
+ * @param paths the path of each method, such as `/shop.Prices/Get`, by its name in the contract
+ */
+export function grpcMethods<Methods>(descriptors: string, paths: Readonly<Record<keyof Methods, string>>): Methods {
+  const root = protobuf.Root.fromJSON(JSON.parse(descriptors) as protobuf.INamespace)
+  return Object.fromEntries(
+    Object.entries<string>(paths).map(([name, path]) => [name, toMethod(root, path)])
+  ) as Methods
+}
+
+function toMethod(root: protobuf.Root, path: string): Method {
+  const [, service = '', name = ''] = path.split('/')
+  const method = root.lookupService(`.${service}`).methods[name] as protobuf.Method
+  const [input, output] = [method.resolvedRequestType, method.resolvedResponseType] as [protobuf.Type, protobuf.Type]
+  const request = toSide(input, method.requestStream)
+  const response = toSide(output, method.responseStream)
+  const toArguments = (args: unknown): unknown[] => {
+    if (!Array.isArray(args) || args.length > 1) throw new TypeError('a gRPC method takes one request')
+    const given: unknown = args[0] ?? {}
+    // A request from a gRPC caller is still encoded. Any other request gets its default values from the round trip.
+    return [request.decode(given instanceof Uint8Array ? given : request.encode(given))]
+  }
+  return {
+    kind: method.options?.['idempotency_level'] === 'NO_SIDE_EFFECTS' ? 'query' : 'command',
+    input: toValidator(toArguments),
+    output: toValidator(value => checked(output, value)),
+    http: { verb: 'POST', path },
+    grpc: { request, response, types: () => typesOf([input, output]) }
+  }
+}
+
+function toSide(type: protobuf.Type, isStream = false): GrpcSide {
+  return {
+    type: nameOf(type),
+    isStream,
+    encode: message => type.encode(type.fromObject(checked(type, message))).finish(),
+    decode: bytes => type.toObject(type.decode(bytes), { longs: BigInt, enums: String, defaults: true })
+  }
+}
+
+function toValidator<T>(convert: (value: unknown) => T): StandardSchemaV1<T> {
+  const validate = (value: unknown): StandardSchemaV1.Result<T> => {
+    try {
+      return { value: convert(value) }
+    } catch (thrown) {
+      return { issues: [{ message: (thrown as Error).message }] }
+    }
+  }
+  return { '~standard': { version: 1, vendor: 'instar', validate } }
+}
+
+/** Checks a plain object, because the library would silently turn 7.5 into 7, and drop a misspelt field. @throws TypeError */
+function checked(type: protobuf.Type, message: unknown): Record<string, unknown> {
+  if (!isRecord(message)) throw new TypeError(`${nameOf(type)} must be an object`)
+  const unknown = Object.keys(message).find(name => !Object.hasOwn(type.fields, name))
+  const valueOf = ({ name }: protobuf.Field): unknown => (Object.hasOwn(message, name) ? message[name] : undefined)
+  // A complete message may have further fields, for example those of another version.
+  if (unknown !== undefined && type.fieldsArray.some(each => each.partOf === null && valueOf(each) === undefined))
+    throw new TypeError(`${nameOf(type)} has no field ${unknown}`)
+  for (const field of type.fieldsArray) {
+    const value = valueOf(field) ?? undefined
+    if (value === undefined) continue
+    const items = field.map ? isRecord(value) && Object.values(value) : field.repeated ? value : [value]
+    if (!Array.isArray(items) || !items.every(item => fits(field, item)))
+      throw new TypeError(`${nameOf(field)} has a value that does not fit its type ${field.type}`)
+  }
+  for (const { name, fieldsArray } of type.oneofsArray)
+    if (fieldsArray.filter(each => (valueOf(each) ?? undefined) !== undefined).length > 1)
+      throw new TypeError(`${nameOf(type)} has several fields of the oneof ${name}`)
+  return message
+}
+
+function fits({ type, resolvedType }: protobuf.Field, value: unknown): boolean {
+  if (resolvedType instanceof protobuf.Type) return isRecord(checked(resolvedType, value))
+  if (resolvedType !== null)
+    return typeof value === 'string' ? Object.hasOwn(resolvedType.values, value) : Number.isInteger(value)
+  if (type === 'bytes') return value instanceof Uint8Array
+  const bits = Number(/\d+$/.exec(type)?.[0] ?? 0)
+  if (bits === 0) return typeof value === (type === 'bool' ? 'boolean' : type === 'string' ? type : 'number')
+  if (!Number.isSafeInteger(value) && !(bits === 64 && typeof value === 'bigint')) return false
+  const whole = BigInt(value as number | bigint)
+  return whole === (/^(uint|fixed)/.test(type) ? BigInt.asUintN(bits, whole) : BigInt.asIntN(bits, whole))
+}
+
+function isRecord(value: unknown): value is Record<string, unknown> {
+  return typeof value === 'object' && value !== null && !Array.isArray(value) && !ArrayBuffer.isView(value)
+}
+
+function typesOf(messages: readonly protobuf.Type[]): Record<string, ProtoType> {
+  const types: Record<string, ProtoType> = {}
+  const used = new Set<protobuf.Type | protobuf.Enum>(messages)
+  for (const type of used) {
+    const reserved = (type.reserved ?? []).filter(each => typeof each !== 'string')
+    const isEnum = type instanceof protobuf.Enum
+    const fields = isEnum
+      ? Object.entries(type.values).map(([name, number]) => ({ name, number, type: '' }))
+      : type.fieldsArray.map(toField)
+    fields.sort((a, b) => a.number - b.number)
+    types[nameOf(type)] = { kind: isEnum ? 'enum' : 'message', fields, reserved }
+    if (!isEnum) for (const { resolvedType } of type.fieldsArray) if (resolvedType !== null) used.add(resolvedType)
+  }
+  return types
+}
+
+function toField(field: protobuf.Field): ProtoField {
+  const { name, id: number, resolvedType } = field
+  const form = formOf(field)
+  return { name, number, type: resolvedType === null ? field.type : nameOf(resolvedType), ...(form && { form }) }
+}
+
+function formOf(field: protobuf.Field): string | undefined {
+  if (field instanceof protobuf.MapField) return `a map with ${field.keyType} keys`
+  if (field.repeated) return 'repeated'
+  if (field.required) return 'required'
+  return field.partOf === null || field.partOf.isProto3Optional ? undefined : `in the oneof ${field.partOf.name}`
+}
+
+function nameOf({ fullName }: protobuf.ReflectionObject): string {
+  return fullName.slice(1)
+}

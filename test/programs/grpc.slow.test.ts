@@ -1,0 +1,129 @@
+import { cp, readFile, writeFile } from 'node:fs/promises'
+import { dirname, join } from 'node:path'
+import { setTimeout as pause } from 'node:timers/promises'
+import * as grpc from '@grpc/grpc-js'
+import { loadSync } from '@grpc/proto-loader'
+import type { LocalPeer } from '@instar/local-network'
+import { expect, onTestFinished, test } from 'vitest'
+import { exampleModule } from '../fixtures/modules.js'
+import { needs } from '../fixtures/needs.js'
+import { Author } from '../fixtures/releases.js'
+
+const timeout = 300_000
+const program = join(dirname(exampleModule('quotes/v1')), 'program')
+const protos = [1, 2].map(version => loadSync(join(program, `v${version}.proto`), { longs: Number, defaults: true }))
+
+/** An outside caller of grpc-js. It repeats no call by itself. */
+function callerAt(peer: LocalPeer) {
+  const client = new grpc.Client(new URL(peer.httpUrl).host, grpc.credentials.createInsecure(), {
+    'grpc.enable_retries': 0
+  })
+  onTestFinished(() => client.close())
+  const start = (version: number, name: string) => {
+    const [service = '', method = ''] = name.split('/')
+    const { path, requestSerialize, responseDeserialize } = (
+      protos[version - 1]![`shop.${service}`] as grpc.ServiceDefinition
+    )[method]!
+    const metadata = new grpc.Metadata()
+    metadata.set('instar-version', `${version}`)
+    return (request: object) =>
+      client.makeServerStreamRequest(path, requestSerialize, responseDeserialize, request, metadata)
+  }
+  /** Returns the last message of a call, or its error. */
+  const ask = (version: number, name: string, request = {}): Promise<unknown> =>
+    start(
+      version,
+      name
+    )(request)
+      .toArray()
+      .then(
+        messages => messages.at(-1) as unknown,
+        (error: Error) => error.message
+      )
+  return { ask, count: (version: number) => start(version, 'Node/Count')({}) }
+}
+
+test(
+  'Python nodes keep their prices right over gRPC, and a release that answers INTERNAL stops at one peer',
+  { ...needs("Python's gRPC"), timeout },
+  async () => {
+    const author = await Author.with({})
+    const peers = await author.start(`--class ${exampleModule('quotes/v1')}`, 3)
+    const [first] = peers
+    const callers = peers.map(callerAt)
+    const right = JSON.stringify({ dollars: [7, 7], failures: [] })
+    for (const { ask } of callers)
+      await expect.poll(async () => JSON.stringify(await ask(1, 'Node/Compare')), { timeout }).toBe(right)
+
+    // Each round makes one program call both others, in the version that it runs.
+    const load = { version: 1, rounds: 0, answers: new Set<string>(), isOver: false }
+    const loads = callers.map(async ({ ask }) => {
+      for (; !load.isOver; load.rounds++) {
+        load.answers.add(JSON.stringify(await ask(load.version, 'Node/Compare')))
+        await pause(25)
+      }
+    })
+    onTestFinished(() => void (load.isOver = true))
+    const expectRight = async (): Promise<void> => {
+      const before = load.rounds
+      await expect.poll(() => load.rounds, { timeout }).toBeGreaterThan(before + 20)
+      expect([...load.answers]).toEqual([right])
+    }
+    const untilRuns = (peer: LocalPeer, version: number) =>
+      peer.until(
+        `runs version ${version}`,
+        ({ running, host }) => running.version === version && host.status === 'up',
+        timeout
+      )
+
+    // Each trial lasts until its operator approves it.
+    const terms = '--schedule manual --probation 0s --stable 0s --health min-calls:100000 --retire-after 1s -o out'
+    await author.succeed(`release ${exampleModule('quotes/v2')} --yes --no-wait ${terms}`)
+    for (const peer of peers)
+      await peer.until('waits', ({ versions }) => versions.some(({ phase }) => phase === 'waiting'), timeout)
+    const [{ ask, count }] = callers as [(typeof callers)[0]]
+    const expectBothVersions = async (): Promise<void> => {
+      expect(await ask(1, 'Prices/Get', { name: 'tea' })).toEqual({ amount: 7 })
+      expect(await ask(2, 'Quotes/Get', { name: 'tea' })).toEqual({ amount: 700 })
+      for (const [version, name] of [
+        [1, 'Prices/Get'],
+        [2, 'Quotes/Get']
+      ] as const) {
+        expect(await ask(version, name, { name: 'thé' })).toBe('5 NOT_FOUND: there is no thé')
+        expect(await count(version).take(2).toArray()).toEqual([{ number: 0 }, { number: 1 }])
+      }
+    }
+    await expectBothVersions()
+
+    const stream = count(1)
+      .toArray()
+      .catch((error: Error) => error.message)
+    await first.control.approve(2)
+    await untilRuns(first, 2)
+    expect(await stream).toMatch(/^14 UNAVAILABLE/)
+    await expectBothVersions()
+    await expectRight()
+    await author.succeed('halt --local 2')
+    await untilRuns(first, 1)
+    await expectRight()
+    await author.succeed('resume --local 2')
+    for (const peer of peers.slice(1)) await peer.control.approve(2)
+    for (const peer of peers) await untilRuns(peer, 2)
+    load.version = 2
+    for (const peer of peers) await author.succeed(`peer approve 2 --data ${peer.dataDirectory}`)
+    for (const peer of peers) await peer.until('has retired version 1', ({ served }) => served?.[0] === 2, timeout)
+    await expectRight()
+    expect(await ask(1, 'Prices/Get')).toMatch(/^9 FAILED_PRECONDITION: .*retired/)
+
+    // This release passes its health check.
+    await cp(program, author.path('broken'), { recursive: true })
+    const server = await readFile(join(program, 'server.py'), 'utf8')
+    await writeFile(author.path('broken/server.py'), server.replace('!= "tea"', '').replace('NOT_FOUND', 'INTERNAL'))
+    expect(await author.fail(1, 'release broken --yes --probation 0s --stable 1h')).toContain('Version 3 failed')
+    for (const peer of peers) await untilRuns(peer, 2)
+    load.isOver = true
+    await Promise.all(loads)
+    const logs = await Promise.all(peers.map(peer => author.succeed(`log --lines 10000 --data ${peer.dataDirectory}`)))
+    expect(logs.filter(each => each.includes('calls failed'))).toHaveLength(1)
+  }
+)
