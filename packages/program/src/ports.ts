@@ -183,6 +183,25 @@ export async function assertFree(endpoints: readonly BoundEndpoint[]): Promise<v
   }
 }
 
+/** Warns of each endpoint that should be on loopback only, and at which the running program listens on all addresses. */
+export async function exposureWarnings(endpoints: readonly BoundEndpoint[]): Promise<string[]> {
+  const warnings = []
+  for (const { name, kind, host, port, inside } of endpoints) {
+    if (inside !== undefined || host !== loopback) continue
+    const protocol = kind === 'udp' ? 'udp' : 'tcp'
+    // Other systems have no such tables.
+    const tables = await Promise.all(
+      ['', '6'].map(v => readFile(`/proc/net/${protocol}${v}`, 'latin1').catch(() => ''))
+    )
+    const line = new RegExp(`: 0+:0*${port.toString(16)} 0+:0000 ${kind === 'udp' ? '07' : '0A'} `, 'i')
+    if (tables.some(table => line.test(table)))
+      warnings.push(
+        `The program listens on port ${port} at all addresses, so other machines can reach it past the peer. Block that port, or ask the authors to listen on {${name}.host} or to set \`privateNetwork\`.`
+      )
+  }
+  return warnings
+}
+
 /** Returns the error that a server would get at this address, or undefined if the address is free. */
 export function whyNotFree({ kind, host, port }: Pick<BoundEndpoint, 'kind' | 'host' | 'port'>): Promise<unknown> {
   return kind === 'udp' ? tryUdp(host, port) : tryTcp(host, port)

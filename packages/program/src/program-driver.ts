@@ -42,6 +42,7 @@ import pLimit from 'p-limit'
 import type { Logger } from 'pino'
 import { askReady } from './ask-checks.js'
 import { deleteLeftOvers, hasStatesToRelease, listOldStates, releaseStates } from './old-states.js'
+import { exposureWarnings } from './ports.js'
 import { databasesOf, withPort, type ProgramRunner, type RunningProgram } from './program-runner.js'
 import { rehearseProgram } from './rehearse-program.js'
 import { hasTranslators, StateRecord, type RecordPlace } from './state-record.js'
@@ -87,6 +88,7 @@ export class ProgramDriver implements Driver {
   #isUp = false
   #switches = 0
   #calls = 0
+  #warnings: readonly string[] = []
   #hostStart: Promise<void> | undefined
   #tidying = { stop: new AbortController(), done: Promise.resolve() }
 
@@ -103,6 +105,11 @@ export class ProgramDriver implements Driver {
       last.program === runner.running &&
       (host.serving || !hasTranslators(last.plan))
     )
+  }
+
+  /** Sentences for the status about the running program, and about the files that earlier images have left behind. */
+  get warnings(): readonly string[] {
+    return this.#warnings
   }
 
   lastServed(): Served | undefined {
@@ -383,9 +390,16 @@ export class ProgramDriver implements Driver {
     const { stop, done } = this.#tidying
     this.#tidying.done = done
       .then(() => deleteLeftOvers(program.job, meta, stop.signal))
+      .then(() => this.#findWarnings(program))
       .catch((err: unknown) =>
         this.#init.log.warn({ err }, 'old states could not be deleted; the next switch tries again')
       )
+  }
+
+  async #findWarnings({ job }: RunningProgram): Promise<void> {
+    const found = [...(await exposureWarnings(await job.endpoints())), ...((await job.volumes?.leftBehind()) ?? [])]
+    for (const warning of found) if (!this.#warnings.includes(warning)) this.#init.log.warn(warning)
+    this.#warnings = found
   }
 
   async #stopTidying(): Promise<void> {

@@ -11,6 +11,7 @@ import {
   messageOf,
   raiseWords,
   readyCheckMs,
+  unlessAborted,
   type ProgramPlan
 } from '@instar/core'
 import { describeProcessExit, type RunningCommand } from '@instar/sandbox'
@@ -151,6 +152,11 @@ async function checkPort(endpoint: Checked, signal: AbortSignal): Promise<Unread
 async function connectTo(endpoint: Checked, signal: AbortSignal): Promise<Socket> {
   const { host, port } = endpoint
   const connecting = endpoint.connect?.(endpoint)
+  // The port of a frozen program stops accepting connections once its queue is full.
+  void connecting?.then(
+    late => signal.aborted && late.destroy(),
+    () => undefined
+  )
   const socket =
     connecting === undefined ? connect(port, loopbackOf[host] ?? host) : await unlessAborted(connecting, signal)
   socket.on('error', () => undefined)
@@ -161,16 +167,6 @@ async function connectTo(endpoint: Checked, signal: AbortSignal): Promise<Socket
     socket.destroy()
     throw thrown
   }
-}
-
-/** The port of a frozen program stops accepting connections once its queue is full. */
-function unlessAborted(connecting: Promise<Socket>, signal: AbortSignal): Promise<Socket> {
-  return new Promise((resolve, reject) => {
-    const aborting = addAbortListener(signal, () => reject(new Error('the check was aborted')))
-    void connecting
-      .then(socket => (signal.aborted ? socket.destroy() : resolve(socket)), reject)
-      .finally(() => aborting[Symbol.dispose]())
-  })
 }
 
 async function checkCommand(what: string, command: RunningCommand, signal: AbortSignal): Promise<Unready | undefined> {

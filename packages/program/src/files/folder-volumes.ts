@@ -54,7 +54,6 @@ export class FolderVolumes {
   readonly #isCopy: boolean
   /** The volumes of the last command. They keep their folders until the program has stopped. */
   #inUse: readonly string[] = []
-  #leftBehind = new Map<string, string>()
 
   constructor(paths: Paths, config: () => ConfigValues, isCopy = false) {
     this.#paths = paths
@@ -91,9 +90,11 @@ export class FolderVolumes {
     return this.#names().filter(name => isRoot(name) && ownerOf(this.#realOf(name)) !== undefined)
   }
 
-  /** One sentence for each earlier image whose root has files, as `tidy` has found them. */
-  get warnings(): string[] {
-    return [...this.#leftBehind].flatMap(([name, sentence]) => (this.#inUse.includes(name) ? [] : sentence))
+  /** Returns one sentence for each earlier image that has written files into its root. */
+  async leftBehind(): Promise<string[]> {
+    const unused = this.roots().filter(name => !this.#inUse.includes(name))
+    const sentences = await Promise.all(unused.map(name => describeLeftBehind(dataFolderOf(this.#realOf(name)))))
+    return sentences.filter(each => each !== undefined)
   }
 
   /** Lists the folders that the peer must be able to write, including those that the operator has only just named. */
@@ -213,22 +214,18 @@ export class FolderVolumes {
         await noLinks.remove(directory)
   }
 
-  /** Looks at the roots that are out of use. The files of one whose state is gone become a snapshot. Returns the directories of those. */
+  /** Makes a snapshot of the files of each unused root whose state is gone. Returns the directories of those roots. */
   async #endRoots(): Promise<string[]> {
-    const [ended, leftBehind] = [new Array<string>(), new Map<string, string>()]
+    const ended = []
     for (const name of this.#names().filter(each => isRoot(each) && !this.#inUse.includes(each))) {
       const directory = this.#realOf(name)
       const owner = ownerOf(directory)
-      if (owner !== undefined && mayHaveFiles(this.#paths.state, owner)) {
-        const sentence = await describeLeftBehind(dataFolderOf(directory))
-        if (sentence !== undefined) leftBehind.set(name, sentence)
-      } else if (noLinks.list(join(directory, 'occupant')).length > 0) {
-        // A root that has never had a state belongs to a version that is being rehearsed.
-        await occupy(directory, { space: 'none' }, new AbortController().signal)
-        ended.push(directory)
-      }
+      // A root that has never had a state belongs to a version that is being rehearsed.
+      if (!existsSync(join(directory, 'occupant')) || (owner !== undefined && mayHaveFiles(this.#paths.state, owner)))
+        continue
+      await occupy(directory, { space: 'none' }, new AbortController().signal)
+      ended.push(directory)
     }
-    this.#leftBehind = leftBehind
     return ended
   }
 

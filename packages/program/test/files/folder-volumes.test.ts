@@ -8,6 +8,7 @@ import { needs } from '../../../../test/fixtures/needs.js'
 import { mountSmallDisk } from '../../../../test/fixtures/small-disk.js'
 import { beginStateBackup, emptyAdoptedFolder, fillDataFolder } from '../../src/files/state-backup.js'
 import { FolderVolumes } from '../../src/files/folder-volumes.js'
+import { rootNamesOf } from '../../src/files/roots.js'
 
 const { signal } = new AbortController()
 const rolled = { volumes: { media: { kind: 'folder' } } } as const
@@ -119,4 +120,21 @@ it('names a database as covered only if it is own', () => {
     'covers the data folder and the database db, but NOT any other data',
     'covers the data folder, but NOT the shared database db or any other data'
   ])
+})
+
+it('gives a new image an empty root, and keeps the old root as long as its state', async () => {
+  const { paths, volumes, setAside } = create()
+  const run = async (version: number, digest: string): Promise<void> => {
+    fs.mkdirSync(join(paths.state, `files/v${version}`))
+    await volumes.enter({ image: { digest } }, { version, space: `v${version}` }, signal)
+    const [name = ''] = rootNamesOf({ image: { digest } })
+    fs.appendFileSync(join(volumes.directoryOf(name), 'data/text'), `${version}`)
+    await volumes.tidy()
+  }
+  for (const [i, digest] of ['a', 'b', 'b', 'c'].entries()) await run(i + 1, digest)
+  expect((await volumes.leftBehind()).map(each => /written (\d)/.exec(each)?.[1]).sort()).toEqual(['1', '2'])
+  for (const space of ['v1', 'v2', 'v3']) fs.rmdirSync(join(paths.state, 'files', space))
+  fs.mkdirSync(join(paths.state, 'aside/version-3.v3'), { recursive: true })
+  await volumes.tidy()
+  expect([await volumes.leftBehind(), setAside(), fs.readdirSync(paths.volumes).length]).toEqual([[], ['23'], 2])
 })

@@ -25,6 +25,8 @@ export interface ProgramOptions {
   readonly endpoints?: Program['endpoints']
   /** The contracts of other programs that this one calls through `{members}`. Peers keep serving them while a member runs this program. */
   readonly calls?: readonly DeclaredCall[]
+  /** Gives the program a network of its own, into which only its endpoints lead. Peers need a sandbox and `pasta` for that. Default: false. */
+  readonly privateNetwork?: boolean
   /**
    * Whether a rehearsal (a dry run of the upgrade) starts the program on a copy of the data, while the real program keeps running. Pass a
    * command to start the copy with that command instead of `run`. The copy runs in isolation, without a network. `false` also

@@ -4,7 +4,7 @@ import type { DataWatch } from '../../storage/data-watch.js'
 import type { StateSize } from '../../storage/state-size.js'
 import type { Driver, StateRehearsalProgress, StageDetail } from '@instar/driver'
 import type { Launcher } from '@instar/sandbox'
-import { type Watchdog, storeOf, type FolderVolumes } from '@instar/program'
+import { type Watchdog, storeOf, type FolderVolumes, type ProgramDriver } from '@instar/program'
 import {
   type AdmissionService,
   type Overlay,
@@ -68,7 +68,8 @@ export interface StatusReporterInit {
   readonly stateDirectory: string
   readonly databasesDirectory: string
   readonly serviceConfig: Pick<ConfigFile, 'values'>
-  readonly volumes: Pick<FolderVolumes, 'listSetAside' | 'warnings'>
+  readonly volumes: Pick<FolderVolumes, 'listSetAside'>
+  readonly programs: Pick<ProgramDriver, 'warnings'>
   readonly log: Logger
 }
 
@@ -106,7 +107,7 @@ export class StatusReporter {
     const warnings = [
       ...sandboxWarnings(init.whyNoSandbox),
       ...upgradeWarnings(engine.state, init.driver.lastServed()?.meta.traces),
-      ...init.volumes.warnings,
+      ...init.programs.warnings,
       ...sharedDatabaseWarnings(init.serviceConfig.values)
     ]
     const sources: StatusSources = {

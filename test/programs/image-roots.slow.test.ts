@@ -1,0 +1,122 @@
+// Real peers of an ordinary user run an image. Its web server runs the shell script in each request.
+
+import { mkdirSync, readdirSync } from 'node:fs'
+import type { LocalPeer } from '@instar/local-network'
+import { expect, test } from 'vitest'
+import { busybox, writeImage, type Layer } from '../fixtures/images.js'
+import { needs } from '../fixtures/needs.js'
+import { startAsOrdinaryUser } from '../fixtures/ordinary-user.js'
+import { Author, quickly } from '../fixtures/releases.js'
+
+const options = { ...needs('bubblewrap', 'busybox', 'pasta'), timeout: 240_000 }
+const patience = { timeout: 60_000 }
+
+const start = `#!/bin/sh
+trap 'echo -n $(cat /name) >> /data/stops; exit' USR1
+[ -z "$INSTAR_REHEARSAL" ] || echo rehearsed >> /srv/note
+httpd -p 80 -h /www; httpd -p 28123 -h /www; touch /tmp/up; sleep 600 & wait`
+
+function writeShellImage(author: Author, name: string, more: Layer = {}, config: object = {}): Promise<string> {
+  const shell = '#!/bin/sh\nprintf "content-type: text/plain\\r\\n\\r\\n"; head -c "$CONTENT_LENGTH" | sh 2>&1'
+  return writeImage(author.path(`${name}.tar`), {
+    layers: [busybox(), { name, start, 'srv/sample': 'sample', 'www/cgi-bin/sh': shell, ...more }],
+    config: {
+      ...{ Cmd: ['/start'], WorkingDir: '/srv', StopSignal: 'SIGUSR1', ExposedPorts: { '80/tcp': {} } },
+      ...{ Volumes: { '/data': {} }, Healthcheck: { Test: ['CMD', 'test', '-e', '/tmp/up'] }, ...config }
+    }
+  })
+}
+
+async function sh(peer: LocalPeer, body: string): Promise<string> {
+  return (await (await fetch(new URL('/cgi-bin/sh', peer.httpUrl), { method: 'POST', body })).text()).trim()
+}
+
+async function serve(peer: LocalPeer, ...words: string[]): Promise<void> {
+  await startAsOrdinaryUser(peer, { words: ['--http', '0', ...words] })
+  await peer.until('serves', ({ served }) => served !== undefined)
+}
+
+const runs = (peer: LocalPeer, version: number) =>
+  peer.until(`runs version ${version}`, ({ running }) => running.version === version)
+const look = 'cat /name; echo; ls /srv; cat /srv/note /data/note 2> /dev/null'
+
+test('an image upgrades and rolls back at two peers, with its writes outside the volumes', options, async () => {
+  const author = await Author.with({})
+  for (const name of ['one', 'two']) await writeShellImage(author, name)
+  await author.succeed('network create --no-passphrase --program one.tar')
+  const peers = [author.network.addPeer('first'), author.network.addPeer('second')] as const
+  for (const peer of peers) {
+    await serve(peer, '--allow-programs')
+    await sh(peer, 'rm /srv/sample; echo root > /srv/note; echo volume > /data/note')
+  }
+  const [first] = peers
+  expect(await sh(first, 'id -u; readlink /proc/3/cwd; ls /usr; echo $REMOTE_ADDR')).toMatch(
+    /^0\n\/srv\n.*No such file.*\n.*10\.0\.2\.100/
+  )
+  expect(await sh(first, 'wget -qO- --post-data=pwd main:28123/cgi-bin/sh')).toBe('/www/cgi-bin')
+  await expect(fetch('http://127.0.0.1:28123')).rejects.toThrow()
+
+  await author.succeed('release two.tar --yes --stable 1h --probation 1h --schedule eager --no-wait')
+  for (const peer of peers) {
+    await runs(peer, 2)
+    expect(await sh(peer, `${look}; cat /data/stops`)).toBe('two\nsample\nvolume\none')
+    await sh(peer, 'echo trial | tee /srv/note > /data/note')
+  }
+  await expect.poll(async () => (await first.status()).warnings?.join(), patience).toContain('such as "/srv/note"')
+  for (const peer of peers) await peer.control.rollBack(2)
+  for (const peer of peers) {
+    await runs(peer, 1)
+    expect(await sh(peer, look)).toBe('one\nnote\nroot\nvolume')
+  }
+})
+
+test('the writes to an unchanged image follow its state through a rollback, a kill and a backup', options, async () => {
+  const author = await Author.with({})
+  await writeShellImage(author, 'one', {}, { User: 'app' })
+  await author.succeed('network create --no-passphrase --program one.tar')
+  const peer = author.network.addPeer('first')
+  await serve(peer)
+  expect(await sh(peer, 'rm /srv/sample; echo old > /srv/note; id -un')).toBe('app')
+  await author.succeedAsOrdinaryUser('peer backup backup.tar.gz')
+
+  await author.succeed('release one.tar --yes --stable 1h --no-wait --migrate cp\t/srv/note\t{data}')
+  await runs(peer, 2)
+  expect(await sh(peer, `${look}; echo trial > /srv/note`)).toBe('one\nnote\nold\nold')
+  await peer.kill()
+  await serve(peer)
+  await peer.control.rollBack(2)
+  await runs(peer, 1)
+  expect(await sh(peer, `${look}; echo later > /srv/sample`)).toBe('one\nnote\nold')
+
+  await peer.stop()
+  await author.succeedAsOrdinaryUser('peer restore backup.tar.gz --yes')
+  await serve(peer)
+  expect(await sh(peer, look)).toBe('one\nnote\nold')
+})
+
+test('a script that leaves root runs as its user, and links in an image lead nowhere outside', options, async () => {
+  const author = await Author.with({})
+  const outside = author.path('outside')
+  mkdirSync(outside)
+  const files: Layer = {
+    'bin/gosu': '#!/bin/sh\nshift; exec "$@"',
+    entry: '#!/bin/sh -e\nchown -R 5:5 /data\n[ "$(id -u)" != 0 ] || exec gosu app "$0" "$@"\nexec "$@"',
+    'etc/hosts': { type: 'symlink', linkname: `${outside}/hosts` },
+    'etc/resolv.conf': { type: 'symlink', linkname: `../../../../../..${outside}/resolver/file` }
+  }
+  await writeShellImage(author, 'one', files, { Entrypoint: ['/entry'] })
+  await writeShellImage(author, 'two', { start: '#!/bin/sh\necho "must not run as root" >&2; exit 1' })
+  await author.succeed('network create --no-passphrase --program one.tar')
+  const peer = author.network.addPeer('first')
+  await startAsOrdinaryUser(peer, { words: ['--set', 'sandbox=false'] })
+  await expect
+    .poll(() => author.succeed('status'), patience)
+    .toMatch(/runs\s+an\s+image,\s+but\s+this\s+peer\s+has\s+no\s+sandbox/)
+  await peer.stop()
+
+  await serve(peer, '--set', 'sandbox=')
+  expect(await sh(peer, 'id -un; grep -c main /etc/hosts')).toBe('app\n1')
+  expect(readdirSync(outside)).toEqual([])
+  const { out, err } = await author.run(`release two.tar ${quickly}`)
+  expect((out + err).replace(/\s+/g, ' ')).toContain('an image runs as one user, here root')
+})
