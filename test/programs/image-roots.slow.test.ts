@@ -12,6 +12,7 @@ const options = { ...needs('bubblewrap', 'busybox', 'pasta'), timeout: 240_000 }
 const patience = { timeout: 60_000 }
 
 const start = `#!/bin/sh
+echo starting > /dev/stdout || exit
 trap 'echo -n $(cat /name) >> /data/stops; exit' USR1
 [ -z "$INSTAR_REHEARSAL" ] || echo rehearsed >> /srv/note
 httpd -p 80 -h /www; httpd -p 28123 -h /www; touch /tmp/up; sleep 600 & wait`

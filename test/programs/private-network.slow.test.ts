@@ -10,10 +10,10 @@ const patience = { timeout: 60_000 }
 
 /** Both functions resolve with the answer, or with `closed`. */
 const askers = `
-const tcp = (host, port) => new Promise(end => require('net').connect(port, host).on('error', () => end('closed')).on('data', text => end('' + text)).on('close', () => end('closed')))
+const tcp = (host, port) => new Promise(end => require('net').connect(port, host).on('error', () => end('closed')).on('data', text => end('' + text)).on('close', () => end('closed')).write('?'))
 const udp = (host, port) => new Promise(end => { const socket = require('dgram').createSocket('udp4'); setTimeout(end, 1000, 'closed')
   socket.on('message', text => end('' + text)).send('?', port, host) })
-const answer = (host, port) => { require('net').createServer(socket => socket.on('error', () => {}).end(socket.remoteAddress)).listen(port, host)
+const answer = (host, port) => { require('net').createServer(socket => socket.on('error', () => {}).resume().end(socket.remoteAddress)).listen(port, host)
   const socket = require('dgram').createSocket('udp4'); socket.on('message', (_, from) => socket.send(from.address, from.port, from.address)).bind(port, host) }
 `
 const server = `${askers}
@@ -23,7 +23,7 @@ require('http').createServer(async (request, response) =>
 
 const moduleWith = (more: string) => `
 import { defineContract, defineProgram } from '@instar/simulator-runtime'
-export default defineProgram(defineContract('Site', {}), { files: 'files', run: ['{node}', 'main.cjs', '{port}', '{sync}', '{dns}'], ${more} })`
+export default defineProgram(defineContract('Site', {}), { files: 'files', run: ['{node}', 'main.cjs', '{port}', '{sync}', '{dns}', '{mail}'], ${more} })`
 
 test(
   'only endpoints lead into a private network, which starts offline and reaches only databases and DNS on loopback',
@@ -33,8 +33,10 @@ test(
       'files/main.cjs': server,
       'resolv.conf': '',
       'private.ts': moduleWith(`privateNetwork: true, volumes: { db: { kind: 'postgresql' } },
-        endpoints: { port: { kind: 'http', port: 80 }, sync: { kind: 'direct', port: 81 }, dns: { kind: 'udp', port: 82 } }`),
-      'open.ts': moduleWith(`endpoints: { port: { kind: 'http' }, sync: { kind: 'direct' }, dns: { kind: 'udp' } }`)
+        endpoints: { port: { kind: 'http', port: 80 }, sync: { kind: 'direct', port: 81 }, dns: { kind: 'udp', port: 82 }, mail: { kind: 'tcp', port: 25 } }`),
+      'open.ts': moduleWith(
+        `endpoints: { port: { kind: 'http' }, sync: { kind: 'direct' }, dns: { kind: 'udp' }, mail: { kind: 'tcp' } }`
+      )
     })
     const lab = await createLab()
     const [machine, stranger] = [await lab.addServer(), await lab.addServer()]
@@ -62,7 +64,7 @@ test(
 
     await author.succeed('network create --no-passphrase --class private.ts')
     const peer = author.network.addPeer('one')
-    const options = machine.peerOptions('--http', '0', '--listen', '/ip4/127.0.0.1/tcp/0')
+    const options = machine.peerOptions('--http', '0', '--allow-programs', '--listen', '/ip4/127.0.0.1/tcp/0')
     await startAsOrdinaryUser(peer, options)
     const addresses = { 'endpoint.sync': '0.0.0.0:8081', 'endpoint.dns': '0.0.0.0:8082' }
     await peer.control.changeConfig({ set: { ...addresses, 'database.db': 'shared:postgres://localhost/db' } })
@@ -74,7 +76,9 @@ test(
     writeFileSync(author.path('resolv.conf'), 'nameserver 127.0.0.53\n')
     const out = `Promise.all([tcp('${stranger.ip}', 443), udp('${stranger.ip}', 443), tcp('127.0.0.53', 53), udp('127.0.0.53', 53)])`
     await expect.poll(() => inside(out), patience).toEqual([machine.ip, machine.ip, '127.0.0.1', '127.0.0.1'])
-    const port = (await peer.status()).endpoints?.[0]?.port ?? 0
+    const port = (await peer.status()).endpoints?.find(each => each.name === 'mail')?.port ?? 0
+    // Many programs trust a caller from loopback.
+    expect(await on(machine, `tcp('127.0.0.1', ${port})`)).toBe('10.0.2.100')
     const fromOutside = `Promise.all([tcp(ip, 8081), udp(ip, 8082), ...[80, 81, 9999, ${port}].map(port => tcp(ip, port)), udp(ip, 9999)])`
     const expected = [stranger.ip, stranger.ip, ...Array<string>(5).fill('closed')]
     expect(await on(stranger, `(ip => ${fromOutside})('${machine.ip}')`)).toEqual(expected)

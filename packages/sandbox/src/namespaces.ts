@@ -8,10 +8,10 @@
 // A socket stays in the network in which it was made. So the holder only makes sockets and hands them to the peer, which carries the data.
 // Each root is an overlay. The holder mounts it once, because two mounts that write to one folder would damage it.
 
-import { spawn, type ChildProcess } from 'node:child_process'
+import { execFileSync, spawn, type ChildProcess } from 'node:child_process'
 import type { Socket as UdpSocket } from 'node:dgram'
-import { chmodSync, mkdirSync, writeFileSync } from 'node:fs'
-import type { Server, Socket } from 'node:net'
+import { chmodSync, closeSync, constants, mkdirSync, openSync, rmSync, writeFileSync } from 'node:fs'
+import { Socket, type Server } from 'node:net'
 import { join } from 'node:path'
 import { removeDirectory } from '@instar/disk'
 import { hideDescriptors } from '@instar/simulator-runtime/confinement'
@@ -49,6 +49,8 @@ interface Answer {
   readonly pid?: number
   readonly error?: { readonly message: string; readonly code?: string }
 }
+
+const closed = { message: 'the network of the program is closed', code: 'ECONNREFUSED' }
 
 const holderScript = `
 const net = require('node:net')
@@ -88,7 +90,12 @@ export class Namespaces {
     this.#init = init
     this.#holder = startHolder(init)
     this.#exited = new Promise(resolve => this.#holder.once('exit', resolve))
-    this.#holder.on('message', (answer: Answer, made) => this.#waiting.get(answer.id)?.(answer, made))
+    this.#holder.on('message', (answer: Answer, made: unknown) => {
+      const settle = this.#waiting.get(answer.id)
+      if (settle !== undefined) settle(answer, made)
+      else if (made instanceof Socket) made.destroy()
+      else (made as Server | UdpSocket | undefined)?.close()
+    })
     // Without the holder, no caller reaches the program. Its end makes the peer start it again.
     this.#holder.once('disconnect', () => void this.close())
   }
@@ -140,6 +147,23 @@ export class Namespaces {
     if (this.#closing === undefined) writeFileSync(this.fromOutside(this.pathOfFile(name)), text, { mode: 0o644 })
   }
 
+  /** Opens two real pipes, for which Node has no function. The caller closes the ends for writing. */
+  openPipes(): { readonly writers: readonly number[]; readonly readers: readonly Socket[] } {
+    const paths = ['stdout', 'stderr'].map(name => this.fromOutside(join(this.#init.folder, name)))
+    const ends: number[] = []
+    try {
+      execFileSync('mkfifo', paths, { env: { PATH: systemPath() }, stdio: 'ignore' })
+      for (const flags of [constants.O_RDONLY | constants.O_NONBLOCK, constants.O_WRONLY])
+        for (const path of paths) ends.push(openSync(path, flags))
+    } catch (thrown) {
+      for (const end of ends) closeSync(end)
+      throw thrown
+    } finally {
+      for (const path of paths) rmSync(path, { force: true })
+    }
+    return { writers: ends.slice(2), readers: ends.slice(0, 2).map(fd => new Socket({ fd, writable: false })) }
+  }
+
   /** Makes a command end with the namespaces. */
   add(command: ServiceProcess): void {
     this.#commands.add(command)
@@ -169,8 +193,7 @@ export class Namespaces {
   }
 
   async #close(): Promise<void> {
-    const error = { message: 'the network of the program is closed', code: 'ECONNREFUSED' }
-    for (const [id, settle] of this.#waiting) settle({ id, error })
+    for (const [id, settle] of this.#waiting) settle({ id, error: closed })
     await Promise.all([...this.#commands].flatMap(each => [each.kill(), each.ended]))
     await this.#pasta?.stop()
     if (this.#holder.connected) this.#holder.disconnect()
@@ -200,6 +223,7 @@ export class Namespaces {
         // Linux drops the socket on its way if the peer has too many open files.
         else reject(Object.assign(new Error(error?.message ?? 'too many files are open'), error ?? { code: 'EMFILE' }))
       }
+      if (this.#closing !== undefined) return settle({ id, error: closed })
       this.#waiting.set(id, settle)
       this.#holder.send({ id, ...request }, error => error && settle({ id, error: { message: error.message } }))
     })

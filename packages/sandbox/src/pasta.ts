@@ -56,7 +56,8 @@ export class Pasta {
       return (own.length === 0 ? ['none'] : specs).flatMap(spec => [`--${protocol}-ports`, spec])
     })
     // As root, pasta would become the user 65534, which cannot enter the network.
-    const target = process.getuid?.() === 0 ? ['--runas', '0', '--netns-only', `${pid}`] : [`${pid}`]
+    const target =
+      process.getuid?.() === 0 ? ['--runas', '0', '--no-netns-quit', '--netns', `/proc/${pid}/ns/net`] : [`${pid}`]
     const pasta = new Pasta([findPasta(), '--foreground', '--quiet', ...addresses, ...closed, ...forwards, ...target])
     pasta.#spawn()
     for (const lateAt = performance.now() + startMsMax; !/^eth0\t0{8}\t/m.test(readProc(`${pid}/net/route`));) {

@@ -116,7 +116,9 @@ export class RunningCommand {
   async #follow({ started, tree, output, onGone, afterwards }: RunningCommandInit): Promise<ProcessExit> {
     const { child } = started
     const begun = performance.now()
-    const closed = new Promise(resolve => child.once('close', resolve))
+    const closed = Promise.all(
+      [child.stdout, child.stderr].map(each => new Promise(resolve => each?.once('close', resolve)))
+    )
     const ending = await started.ended
     const uptimeMs = performance.now() - begun
     // A shell at the top of an image ends without passing the signal on.

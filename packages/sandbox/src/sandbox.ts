@@ -130,6 +130,7 @@ export function startService(command: ServiceCommand, sandbox: Sandbox | undefin
   const [argsAt, infoAt, statusAt] = [command.stdio.length, command.stdio.length + 1, command.stdio.length + 2]
   const inner = enterImage(command, sandbox, view, statusAt + 1)
   const opened: number[] = []
+  let output: ReturnType<Namespaces['openPipes']> | undefined
   const keeper = startKeeper(stopMs, image?.stopSignal)
   const info = keeper.stdio[3] as Socket
   try {
@@ -143,19 +144,23 @@ export function startService(command: ServiceCommand, sandbox: Sandbox | undefin
     const words = [...bubblewrap, '--args', `${argsAt}`, '--', ...inner.words, ...argv]
     const outer = { argv: words, cwd: '/', env: { [idVariable]: env[idVariable] } }
     const pipes = inner.inputs.map(() => 'pipe' as const)
-    const child = spawnDetached(outer, [...command.stdio, 'pipe', info, 'pipe', ...pipes, ...opened])
+    // Images often write their logs to /dev/stdout. That path cannot be opened if it leads to a socket, which Node would use.
+    output = image && namespaces?.openPipes()
+    const stdio = command.stdio.map((each, i) => output?.writers[i - 1] ?? each)
+    const child = spawnDetached(outer, [...stdio, 'pipe', info, 'pipe', ...pipes, ...opened])
+    if (output !== undefined) Object.assign(child, { stdout: output.readers[0], stderr: output.readers[1] })
     fill(child.stdio[argsAt] as Socket, options)
     for (const [i, bytes] of inner.inputs.entries()) fill(child.stdio[statusAt + 1 + i] as Socket, bytes)
     const started: ServiceProcess = {
       ...followSandbox(child, keeper, child.stdio[statusAt] as Socket, image?.stopSignal),
-      hintFor: output => (image === undefined ? hintFor(output, view) : hintForImage(output, image))
+      hintFor: each => (image === undefined ? hintFor(each, view) : hintForImage(each, image))
     }
     namespaces?.add(started)
     return started
   } finally {
     // If bubblewrap has not started, this also ends the keeper.
     info.destroy()
-    for (const descriptor of opened) closeSync(descriptor)
+    for (const descriptor of [...opened, ...(output?.writers ?? [])]) closeSync(descriptor)
   }
 }
 
