@@ -1,4 +1,4 @@
-import { mkdtemp, rm } from 'node:fs/promises'
+import { mkdtemp, readFile, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { createLocalNetwork, type LocalNetwork } from '@instar/local-network'
@@ -20,6 +20,7 @@ interface Subject extends Destination {
 /** V8 optimizes code after a number of calls, however long they take. */
 const warmUpRequests = 20_000
 const baselines = ['nginx', ofOtherBuild('Instar')]
+const betweenMembers = 'Instar, between members'
 const loads: readonly RequestLoad[] = [
   { verb: 'GET', path: '/notes/7' },
   { verb: 'POST', path: '/notes', body: JSON.stringify('x'.repeat(98)) }
@@ -53,7 +54,10 @@ export const httpSuite: Suite = {
       }
       const secret = await instar.network.createToken('bench', '--method', 'read', '--method', 'add')
       const scoped = { name: 'Instar, scoped token', ...instar, headers: [`Authorization: Bearer ${secret}`] }
-      for (const load of loads) await measureRequests(context, [...subjects, scoped], load, folder)
+      const pair = await createLocalNetwork({ classes: [fixture('bench-member')] })
+      started.push(pair)
+      const members = await startMembers(pair)
+      for (const load of loads) await measureRequests(context, [...subjects, scoped, members], load, folder)
       for (const isChunked of [false, true]) await measureDownloads(context, subjects, isChunked)
     } finally {
       await Promise.all(started.map(each => each.stop()))
@@ -63,12 +67,22 @@ export const httpSuite: Suite = {
 }
 
 async function startPeer(network: LocalNetwork) {
-  const peer = network.addPeer('one')
+  const peer = network.addPeer(`peer-${network.peers.length + 1}`)
   await peer.start({ words: ['--allow-programs', '--http', '0'] })
   await peer.until('serves its program', ({ served }) => served !== undefined)
   const { port } = (await (await fetch(`${peer.httpUrl}/about`)).json()) as { port: number }
   const programPid = findInTree(peer.pid ?? 0, `main.js\0${port}`)
-  return { url: peer.httpUrl, programPort: port, cpuMs: () => cpuOf(peer.pid) - cpuOf(programPid) }
+  return { peer, url: peer.httpUrl, programPort: port, cpuMs: () => cpuOf(peer.pid) - cpuOf(programPid) }
+}
+
+/** The requests go to the address at which one peer's program reaches that of another peer. Both peers count. */
+async function startMembers(network: LocalNetwork): Promise<Subject> {
+  const [receiver, caller] = [await startPeer(network), await startPeer(network)]
+  await receiver.peer.until('knows the caller', ({ peerCounts }) => peerCounts.admitted === 1)
+  const file = await readFile(join(caller.peer.dataDirectory, 'members', 'members.json'), 'utf8')
+  const members = JSON.parse(file) as Array<{ isSelf: boolean; endpoints: { port: string } }>
+  const url = `http://${members.find(each => !each.isSelf)?.endpoints.port}`
+  return { name: betweenMembers, url, cpuMs: () => caller.cpuMs() + receiver.cpuMs() }
 }
 
 /** Includes ended children, so that the time does not fall when an idle host exits. */
@@ -92,6 +106,9 @@ async function measureRequests(context: SuiteContext, subjects: Subject[], load:
     }
   })
   compare({ suite: 'http', samples, units: loadUnits, baselines, caseOf }).forEach(report)
+  compare({ suite: 'http', samples, units: loadUnits, baselines: ['Instar'], caseOf })
+    .filter(each => each.case === caseOf(betweenMembers) && each.baseline !== null)
+    .forEach(report)
 }
 
 async function measureDownloads(context: SuiteContext, subjects: Subject[], isChunked: boolean) {

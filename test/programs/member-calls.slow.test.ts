@@ -1,0 +1,212 @@
+// Programs call each other through the addresses that their peers give them. All peers run on this machine.
+
+import { once } from 'node:events'
+import { cp, readFile, writeFile } from 'node:fs/promises'
+import { connect } from 'node:net'
+import { join } from 'node:path'
+import type { LocalPeer } from '@instar/local-network'
+import type { ProgramMember } from '@instar/program'
+import { expect, onTestFinished, test } from 'vitest'
+import { freePort } from '../fixtures/free-port.js'
+import { needs } from '../fixtures/needs.js'
+import { Author, http, quickly } from '../fixtures/releases.js'
+
+const timeout = 300_000
+const patiently = { timeout: 60_000 }
+const prices = join(import.meta.dirname, '../../packages/examples/src/prices')
+
+async function membersAt(peer: LocalPeer): Promise<ProgramMember[]> {
+  return JSON.parse(await readFile(join(peer.dataDirectory, 'members/members.json'), 'utf8')) as ProgramMember[]
+}
+
+/** Returns the address at which the program of one peer reaches an endpoint of another. */
+async function addressOf(from: LocalPeer, to: LocalPeer, endpoint = 'port'): Promise<string> {
+  return (await membersAt(from)).find(each => each.id === to.id)!.endpoints[endpoint]!
+}
+
+/** Lets each node ask all nodes, over and over. Counts the answers by their text. */
+function keepSurveying(peers: readonly LocalPeer[]) {
+  const answers = new Map<string, number>()
+  const stopping = new AbortController()
+  const loops = peers.map(async peer => {
+    while (!stopping.signal.aborted)
+      for (const answer of Object.values((await http(peer, '/survey').catch(thrown => [thrown])) as object))
+        answers.set(String(answer), (answers.get(String(answer)) ?? 0) + 1)
+  })
+  const stop = async (): Promise<string[]> => {
+    stopping.abort()
+    await Promise.all(loops)
+    return [...answers.keys()]
+  }
+  onTestFinished(async () => void (await stop()))
+  const count = () => [...answers.values()].reduce((sum, each) => sum + each, 0)
+  return { stop, more: () => expect.poll(count, patiently).toBeGreaterThan(count() + 60) }
+}
+
+test(
+  'three nodes always see 7 dollars while the unit changes, and a release with invalid requests stops at the first',
+  { ...needs('python3'), timeout },
+  async () => {
+    const author = await Author.with({})
+    const peers = await author.start(`--class ${prices}/v1.ts`, 3, '--allow-programs')
+    const [first, second, third] = peers as readonly [LocalPeer, LocalPeer, LocalPeer]
+    const at = (peer: LocalPeer, line: string) => author.succeed(`${line} --data ${peer.dataDirectory}`)
+    const survey = async (peer: LocalPeer) => Object.values((await http(peer, '/survey')) as object)
+    const good = ['7 dollars', '7 dollars', '7 dollars']
+    for (const peer of peers) await expect.poll(() => survey(peer), patiently).toEqual(good)
+    const listed = await Promise.all(peers.map(membersAt))
+    expect(listed.map(list => list.filter(each => each.isSelf).map(each => each.id))).toEqual(
+      peers.map(each => [each.id])
+    )
+
+    // Each trial lasts until its operator approves it.
+    let load = keepSurveying(peers)
+    const terms = '--schedule manual --health min-calls:100000,idle-commit:1h --retire-after 1s --no-wait'
+    await author.succeed(`release ${prices}/v2.ts ${quickly} ${terms}`)
+    for (const peer of peers) await peer.until('serves both', ({ served }) => served?.[1] === 2)
+    const runs = async (peer: LocalPeer, version: number) => {
+      await peer.until(`runs ${version}`, ({ running }) => running.version === version)
+      await load.more()
+    }
+    for (const peer of [first, second]) {
+      await at(peer, 'peer approve 2')
+      await runs(peer, 2)
+    }
+    await at(second, 'halt --local 2 --yes')
+    await runs(second, 1)
+    await at(second, 'resume --local 2')
+    for (const peer of [second, third]) await at(peer, 'peer approve 2')
+    for (const peer of peers) await runs(peer, 2)
+    for (const peer of peers) await at(peer, 'peer approve 2')
+    for (const peer of peers) await peer.until('has retired version 1', ({ served }) => served?.[0] === 2)
+    await load.more()
+    expect(await load.stop()).toEqual(['7 dollars'])
+
+    // This release answers all its own callers with status 200.
+    await cp(join(prices, 'v2'), author.path('bad'), { recursive: true })
+    const source = await readFile(author.path('bad/prices.py'), 'utf8')
+    await writeFile(author.path('bad/prices.py'), source.replace('}/price"', '}/prices"'))
+    load = keepSurveying(peers)
+    expect(await author.fail(1, 'release bad --yes --probation 0s --stable 1h')).toMatch(/of its outgoing calls failed/)
+    for (const peer of peers) await peer.until('runs version 2', ({ running }) => running.version === 2)
+    await load.stop()
+    const logs = await Promise.all(peers.map(peer => at(peer, 'log --lines 10000')))
+    expect(logs.filter(each => each.includes('of its outgoing calls failed'))).toHaveLength(1)
+
+    // An absent member is refused at once, and no address changes with a restart.
+    await third.kill()
+    const url = `http://${await addressOf(first, third)}/price`
+    await expect.poll(async () => (await fetch(url)).status, { timeout: 5000 }).toBe(503)
+    expect(await (await fetch(url)).json()).toMatchObject({ code: 'Unreachable', executed: 'no' })
+    await third.start()
+    for (const peer of peers) await expect.poll(() => survey(peer), patiently).toEqual(good)
+    expect(await Promise.all(peers.map(membersAt))).toEqual(listed)
+  }
+)
+
+/** Answers with its arguments and its caller. The endpoint `raw` echoes. With `quorum`, it is ready only when it has reached itself there. */
+const server = `
+import http from 'node:http'
+import net from 'node:net'
+const [port, raw, ...words] = process.argv.slice(2)
+if (raw !== 'none') net.createServer(socket => socket.on('error', () => {}).pipe(socket)).listen(raw, '127.0.0.1')
+const serve = () => http.createServer((request, response) =>
+  response.end(JSON.stringify({ words, caller: request.headers['instar-caller'] }))).listen(port, '127.0.0.1')
+if (words[0] !== 'quorum') serve()
+else net.connect(words[1].split(':')[1], words[1].split(':')[0]).once('data', serve).write('?')`
+
+const modules = {
+  'package.json': '{ "type": "module" }',
+  'app/main.mjs': server,
+  'api.ts': `
+import { defineContract, get, json } from '@instar/simulator-runtime'
+export const store = defineContract('Store', { about: get('/', json<object>()) })
+export const door = defineContract('Door', {})`,
+  'store.ts': `
+import { defineProgram } from '@instar/simulator-runtime'
+import { store } from './api.ts'
+export default defineProgram(store, {
+  files: 'app', replicated: true,
+  run: ['{node}', 'main.mjs', '{port}', '{raw}', 'quorum', '{members.self.raw}', '{members.raw:%id=tcp://%address}'],
+  endpoints: { port: { kind: 'http', openTo: ['Door'] }, raw: { kind: 'tcp' } }
+})`,
+  'door.ts': `
+import { defineProgram } from '@instar/simulator-runtime'
+import { door, store } from './api.ts'
+export default defineProgram(door, { files: 'app', calls: [store], run: ['{node}', 'main.mjs', '{port}', 'none', '{members.port}'] })`
+}
+
+test('a program reaches only the endpoints that are open to its class, over HTTP and TCP', { timeout }, async () => {
+  const closed = modules['store.ts'].replace(", openTo: ['Door']", '')
+  const author = await Author.with({ ...modules, 'closed.ts': closed })
+  const create = 'network create --no-passphrase --class door.ts --class'
+  expect(await author.fail(2, `${create} closed.ts`)).toContain('Door calls Store, which opens no endpoint to it')
+  await author.succeed(`${create} store.ts`)
+  const [one, two, door] = ['one', 'two', 'door'].map(name => author.network.addPeer(name)) as [
+    LocalPeer,
+    LocalPeer,
+    LocalPeer
+  ]
+  const words = ['--http', '0', '--allow-programs']
+  await one.start({ words, className: 'Store' })
+  await Promise.all([two.start({ words, className: 'Store' }), door.start({ words, className: 'Door' })])
+  const stores = [one.id, two.id].sort()
+  const shown = async (peer: LocalPeer) =>
+    (await membersAt(peer)).map(each => [each.id, each.class, ...Object.keys(each.endpoints)])
+  await expect.poll(() => shown(door), patiently).toEqual(stores.map(id => [id, 'Store', 'port']))
+  await expect.poll(() => shown(one), patiently).toEqual(stores.map(id => [id, 'Store', 'raw']))
+
+  // A member that joins changes the file, and restarts no program. The next start has the whole list.
+  const wordsOf = async (peer: LocalPeer) => ((await http(peer, '/')) as { words: string[] }).words
+  const own = await addressOf(one, one, 'raw')
+  expect(await wordsOf(one)).toEqual(['quorum', own, `${one.id}=tcp://${own}`])
+  await one.stop()
+  await one.start()
+  const list = (await membersAt(one)).map(each => `${each.id}=tcp://${each.endpoints['raw']}`)
+  expect([list.length, await wordsOf(one)]).toEqual([2, ['quorum', own, list.join()]])
+
+  const url = `http://${await addressOf(door, two)}/`
+  await expect.poll(async () => (await fetch(url)).json(), patiently).toMatchObject({ caller: door.id })
+  expect((await fetch(url, { headers: { origin: 'https://example.org' } })).status).toBe(403)
+  const [host, port] = (await addressOf(one, two, 'raw')).split(':')
+  const echo = async () => {
+    const socket = connect(Number(port), host)
+    socket.write('hello')
+    return String(await once(socket, 'data').finally(() => socket.destroy()))
+  }
+  await expect.poll(echo, patiently).toBe('hello')
+  await two.stop()
+  await expect(echo()).rejects.toThrow('ECONNRESET')
+})
+
+test('a folder gets addresses by naming them, and is the only member in its rehearsal', { timeout }, async () => {
+  const author = await Author.with({ 'app/main.mjs': server })
+  const command = '-- {node} main.mjs {port} {raw}'
+  const [first, second] = await author.start(`--program app --endpoint port:http --endpoint raw:tcp ${command}`, 2)
+  expect(await author.fail(2, `release app ${quickly} ${command} {members.other}`)).toContain(
+    'no endpoint other is open'
+  )
+  // Only the first peer upgrades. Its program starts only if it can read itself from the file, also in the rehearsal.
+  const check = `if (!JSON.parse((await import('node:fs')).readFileSync(process.argv[4])).some(each => each.isSelf)) process.exit(1)`
+  await writeFile(author.path('app/main.mjs'), `${check}\n${server}`)
+  const plan = await author.succeed(`release app ${quickly} --schedule manual --no-wait ${command} {members}`)
+  expect(plan).toContain('Instar >=0.3.0')
+  await second!.until('serves version 2', ({ served }) => served?.[1] === 2)
+  await author.succeed('peer approve 2')
+  await first.until('runs version 2', ({ running }) => running.version === 2)
+  expect(await (await fetch(`http://${await addressOf(first, second!)}/`)).json()).toEqual({
+    words: [],
+    caller: first.id
+  })
+})
+
+test('a second listener gives callers without a header another version', { ...needs('python3'), timeout }, async () => {
+  const author = await Author.with({})
+  await author.succeed(`network create --no-passphrase --class ${prices}/v1.ts`)
+  const [peer, port] = [author.network.addPeer('one'), await freePort()]
+  await peer.start({ words: ['--allow-programs', '--http', '0', '--set', `http.versions.2=${port}`] })
+  const second = () => fetch(`http://127.0.0.1:${port}/price`)
+  expect([await http(peer, '/price'), (await second()).status]).toEqual([7, 503])
+  await author.succeed(`release ${prices}/v2.ts ${quickly}`)
+  expect([await http(peer, '/price'), await (await second()).json()]).toEqual([7, 700])
+})
