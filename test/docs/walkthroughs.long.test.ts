@@ -5,6 +5,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
 import { freePort } from '../fixtures/free-port.js'
+import { needs } from '../fixtures/needs.js'
 import { commandsOf, Terminal } from '../fixtures/terminal.js'
 
 const clone = join(import.meta.dirname, '../..')
@@ -21,6 +22,10 @@ test('the replicated store changes its protocol, and its gateway follows', async
 
 test('the notes service is adopted and upgraded', async () => {
   expect(await follow(await read('authoring/programs.md'), await createFolder(), clone)).toMatchObject({ floor: 2 })
+})
+
+test('three Python nodes see the same price in mixed mode and after a rollback', needs('python3'), async () => {
+  expect(await follow(await read('start/prices.md'), await createFolder(), clone)).toMatchObject({ floor: 1 })
 })
 
 test.for(['patch', 'twin', 'migration'])('the recipe for a %s upgrades the chat service', async recipe => {

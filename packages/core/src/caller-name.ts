@@ -6,6 +6,7 @@ export type CallerIdentity =
   | { readonly kind: 'member'; readonly peer: string }
   | { readonly kind: 'client'; readonly peer: string; readonly token?: string }
   | { readonly kind: 'http'; readonly token: string }
+  | { readonly kind: 'http'; readonly member: string }
   | { readonly kind: 'http'; readonly listener: 'local' | 'public' }
 
 /** Returns the name of a caller. Clients that share a token have different names, except over HTTP. */
@@ -16,6 +17,7 @@ export function toCallerName(caller: CallerIdentity): string {
     case 'client':
       return caller.token === undefined ? `public:${caller.peer}` : `token:${caller.token}:${caller.peer}`
     case 'http':
+      if ('member' in caller) return `http:member:${caller.member}`
       return 'token' in caller ? `http:token:${caller.token}` : `http:(${caller.listener})`
   }
 }
@@ -30,12 +32,12 @@ export function isAnonymousCaller(name: string): boolean {
   return name.startsWith('http:(')
 }
 
-/** Returns the name under which the service sees a caller. All clients of one token are `token:<name>`, over HTTP and over libp2p. */
+/** Returns the name under which the service sees a caller. All clients of one token are `token:<name>`, over HTTP and over libp2p. A member's program has the id of its peer. */
 export function shownCaller(name: string): string {
-  return /^(?:http:)?(token:[^:]+)/.exec(name)?.[1] ?? name
+  return /^(?:http:)?(token:[^:]+)/.exec(name)?.[1] ?? name.replace(/^http:member:/, '')
 }
 
 /** Whether people know this caller by a token or a listener, and not by a peer id. */
 export function isNamedCaller(name: string): boolean {
-  return isHttpCaller(name) || name.startsWith('token:')
+  return isHttpCaller(shownCaller(name)) || shownCaller(name).startsWith('token:')
 }

@@ -6,6 +6,7 @@ import { fromHttpRequest, pathPattern } from '@instar/simulator-runtime/codec'
 import { readLine } from '../../../packages/network/dist/store/audit-line.js'
 import { parseFaults } from '../../../packages/node/dist/engine/faults.js'
 import { parseRequestHead } from '../../../packages/node/dist/calls/http/request-head.js'
+import { encodeLabel, parseLabel } from '../../../packages/node/dist/calls/members/label.js'
 import { parseReport } from '../../../packages/host/dist/protocol/watch-report.js'
 import {
   completeEnvelope,
@@ -81,6 +82,12 @@ export async function nodeDecoders(net: FuzzedNetwork): Promise<readonly Decoder
         { kind: 'end', records: 4, sha256: network }
       ].map(seed),
       decode: parseOfflineHeader
+    },
+    {
+      name: 'label of a connection in a tunnel',
+      covers: ['node:parseLabel'],
+      seeds: [encodeLabel({ endpoint: 'port', className: 'Set', contractId: '0123456789abcdef' })],
+      decode: parseLabel
     },
     {
       name: 'message of a roll call',

@@ -1,5 +1,5 @@
 import { CallError } from '@instar/core'
-import { Channel, type FrameTransport, type TransportEvents } from '@instar/rpc'
+import { Channel, createTransportPair, Tunnel, type FrameTransport, type TransportEvents } from '@instar/rpc'
 import { isTokenProven, proveToken } from '@instar/rpc/token'
 import { decodeCallHeader, encodeCallHeader } from '../../../packages/rpc/dist/call/call-header.js'
 import { decodeFailure, encodeFailure } from '../../../packages/rpc/dist/call/failure.js'
@@ -99,6 +99,12 @@ export function rpcDecoders({ network }: FuzzedNetwork): readonly Decoder[] {
     { name: 'frames', covers: ['rpc:FrameDecoder', 'rpc:readUint32'], seeds: streams, decode: decodeFrames },
     { name: 'frames at a channel', covers: [], seeds: streams, decode: feedChannel },
     {
+      name: 'frames at a tunnel',
+      covers: [],
+      seeds: [Buffer.concat(([3, 8, 6, 5, 4] as const).map(kind => encodeFrame(kind, 1, Buffer.from('ok a'))))],
+      decode: feedTunnels
+    },
+    {
       name: 'packets of Noise',
       covers: ['rpc:createPacketDecoder'],
       seeds: [Buffer.concat([packet('one'), packet(''), packet('a longer one')])],
@@ -168,6 +174,21 @@ async function feedChannel(bytes: Uint8Array): Promise<unknown> {
   await channel.close()
   await Promise.all(asked)
   return sent.map(each => Uint8Array.from(each))
+}
+
+/** Sends the bytes to both ends of a tunnel, each of which has a connection. Returns whether they are still open. */
+async function feedTunnels(bytes: Uint8Array): Promise<unknown> {
+  const [near, far] = createTransportPair()
+  const ends = [
+    new Tunnel({ transport: near }),
+    new Tunnel({ transport: far, onOpen: async () => each => each.resume() })
+  ]
+  await new Promise(resolve => ends[0]!.open(new Uint8Array(), resolve))
+  for (const each of [near, far]) each.send(inPieces(bytes))
+  await Promise.resolve()
+  const open = ends.map(each => each.isOpen)
+  for (const each of ends) each.abort('the input has ended')
+  return open
 }
 
 function packet(text: string): Buffer {

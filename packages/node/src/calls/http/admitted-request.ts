@@ -47,7 +47,7 @@ export abstract class AdmittedRequest implements Cancellation {
     this.member = init.member
     this.caller = toCallerName(
       init.member
-        ? { kind: 'member', peer: init.member.peer }
+        ? { kind: 'http', member: init.member.peer }
         : init.token
           ? { kind: 'http', token: init.token.name }
           : { kind: 'http', listener }

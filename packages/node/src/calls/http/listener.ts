@@ -1,6 +1,6 @@
 import { createServer, ServerResponse, type IncomingMessage, type Server } from 'node:http'
 import type { Socket } from 'node:net'
-import { CallError, InFlightMap, messageOf, type Token, toCallerName } from '@instar/core'
+import { CallError, errorCodeOf, InFlightMap, messageOf, type Token, toCallerName } from '@instar/core'
 import { countedOutcome } from '@instar/simulator-runtime/host'
 import type { MemberConnection } from '../member-connection.js'
 import { boundConnections, type BoundConnections } from './bound-connections.js'
@@ -120,8 +120,19 @@ export class Listener {
   acceptMember(member: MemberConnection): void {
     // It has all that Node's server and this class use of a socket.
     const socket = member.socket as unknown as Socket
+    if (this.#server.listenerCount('clientError') === 0) this.#server.on('clientError', this.#onMemberError)
     this.#server.emit('connection', socket)
     this.#connections.set(socket, { exchange: undefined, pipelined: 0, member })
+  }
+
+  /** Node's own answer to a malformed request would not count for the member that has sent it. */
+  readonly #onMemberError = (error: Error, socket: Socket): void => {
+    const { member, exchange } = this.#connections.get(socket) ?? {}
+    const code = errorCodeOf(error) ?? ''
+    const isMalformed = code.startsWith('HPE_') && code !== 'HPE_INVALID_EOF_STATE'
+    if (!isMalformed || exchange !== undefined || !socket.writable) return void socket.destroy()
+    member?.socket.report('InvalidInput', 'HTTP')
+    socket.end('HTTP/1.1 400 Bad Request\r\nConnection: close\r\n\r\n', () => socket.destroy())
   }
 
   /** Gives open requests a short time to end, and then closes all connections. */

@@ -4,8 +4,10 @@ import {
   endpointsOf,
   endpointsOpenTo,
   isDirect,
+  isFailurePhase,
   isSameClass,
   versionsWithContract,
+  type CalledClass,
   type Endpoint,
   type PeerState,
   type Routes
@@ -15,7 +17,7 @@ import type { MemberProtocol, MemberServer } from '../member-connection.js'
 import { parseLabel, type Label, type ProxiedKind } from './label.js'
 
 export interface IncomingInit {
-  readonly state: () => Pick<PeerState, 'log' | 'lineage' | 'running'>
+  readonly state: () => Pick<PeerState, 'log' | 'lineage' | 'running' | 'versions'>
   readonly routes: () => Routes
   /** Returns the class in a member's certificate, or undefined if the peer is not admitted. */
   readonly classOf: (peer: string) => string | undefined
@@ -99,17 +101,21 @@ export class IncomingConnections {
       : new CallError('NotYet', { message: `it has no endpoint ${name} before its upgrade`, retryAfterMs })
   }
 
-  /** Picks a version as the caller of a class does (R2). If none is served, the router explains that for the newest one. */
+  /** Picks a version as the caller of a class does (R2). The call waits for a contract that this peer will serve soon. */
   #versionFor({ className, contractId }: Label): number {
-    const { log, lineage } = this.#init.state()
+    const { log, lineage, versions: progress } = this.#init.state()
     const { entries } = this.#init.routes()
     const versions = versionsWithContract(log, className, contractId)
-    const isServed = (version: number) => entries.some(each => each.version === version && each.state === 'served')
-    const at = versions.find(each => isServed(each.version)) ?? versions[0]
-    if (at === undefined)
-      throw new CallError('NotYet', { message: 'This peer does not know the called contract yet.', retryAfterMs })
-    if (isSameClass(log, className, lineage?.className ?? '')) return at.version
-    throw new CallError('UnknownClass', { message: `This peer does not run ${className}.` })
+    if (versions.length > 0 && !isSameClass(log, className, lineage?.className ?? ''))
+      throw new CallError('UnknownClass', { message: `This peer does not run ${className}.` })
+    const stateOf = ({ version }: CalledClass) => entries.find(each => each.version === version)?.state
+    const served = versions.find(each => stateOf(each) === 'served')
+    if (served !== undefined) return served.version
+    const isComing = (each: CalledClass): boolean =>
+      stateOf(each) === 'notYet' && !isFailurePhase(progress.get(each.version)?.phase ?? 'known')
+    // The router refuses such a version, and says why.
+    if (versions[0] !== undefined && !versions.some(isComing)) return versions[0].version
+    throw new CallError('Upgrading', { message: 'This peer does not serve the called contract yet.', retryAfterMs })
   }
 
   #check(): void {
