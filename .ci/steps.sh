@@ -4,7 +4,8 @@ set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 # The commands that tests need, each with its Debian package.
-declare -A packages=([busybox]=busybox-static [bwrap]=bubblewrap [caddy]=caddy [chromium]=chromium [curl]=curl [faketime]=faketime [ip]=iproute2 [mkfs.ext4]=e2fsprogs
+declare -A packages=([busybox]=busybox-static [bwrap]=bubblewrap [caddy]=caddy [chromium]=chromium [curl]=curl
+  [docker-registry]=docker-registry [skopeo]=skopeo [faketime]=faketime [ip]=iproute2 [mkfs.ext4]=e2fsprogs
   [nft]=nftables [pasta]=passt [pg_ctlcluster]=postgresql [promtool]=prometheus [python3]=python3 [strace]=strace [systemd-analyze]=systemd)
 # A test fails if its tool is missing. Outside CI, it is skipped (test/fixtures/needs.ts).
 export INSTAR_REQUIRE_TOOLS=${INSTAR_REQUIRE_TOOLS:-1}
@@ -54,9 +55,21 @@ trap report EXIT
 modules=/usr/lib/python3/dist-packages
 packages+=([$modules/grpc]=python3-grpcio [$modules/grpc_tools]=python3-grpc-tools [$modules/google/protobuf]=python3-protobuf)
 
+# Debian 12 has only Docker Compose 1. Its command `config` needs no container engine.
+PATH=$PWD/.cache/compose/bin:$PATH
+install_compose() {
+  [ -x .cache/compose/bin/docker-compose ] && return
+  if command -v micromamba > /dev/null; then
+    step compose micromamba create --quiet --yes --prefix "$PWD/.cache/compose" --override-channels --channel conda-forge docker-compose=5.5.1
+  else
+    echo '--- missing: micromamba; tests that need Docker Compose 5 fail unless it is installed'
+  fi
+}
+
 # Installs those of `packages` whose command or path is missing.
 install_packages() {
   local program missing=()
+  install_compose
   for program in "${!packages[@]}"; do
     command -v "$program" > /dev/null || [[ $program = /* && -e $program ]] || missing+=("${packages[$program]}")
   done

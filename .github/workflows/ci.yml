@@ -26,6 +26,10 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
+      - name: Install micromamba for Docker Compose
+        uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
       - name: Give the clone to the container's user
         run: chown -R root:root .
       - run: .ci/run

@@ -8,4 +8,4 @@ export { inspectModule, prepareInspection, type Inspection } from './inspect-mod
 export { hashFile, sha256 } from './manifest-of.js'
 export type { CallFacts, ModuleFacts } from './module-facts.js'
 export type { ProgramFacts } from './program-facts.js'
-export { readProgramFiles, writeProgramFiles, type ProgramFiles } from './program-files.js'
+export { isEnvironmentFile, readProgramFiles, writeProgramFiles, type ProgramFiles } from './program-files.js'

@@ -37,6 +37,11 @@ const skippedNames = new Set(['.git', '__pycache__'])
 /** Matches `.env` and its variants such as `.env.local`, except templates and the files of installed packages. */
 const environmentFile = /^(?!(.*\/)?node_modules\/)(.*\/)?\.env(\.[^/]+)?(?<!\.(example|sample|template|dist))$/
 
+/** Whether a relative path probably names a file with the values of an environment. */
+export function isEnvironmentFile(path: string): boolean {
+  return environmentFile.test(path)
+}
+
 /**
  * Bundles all files in a folder or a `.tar.gz`. The bundle id depends only on names, contents, executable bits and links.
  *
@@ -67,7 +72,7 @@ export async function readProgramFiles(named: string, module?: string): Promise<
     const isShut = (each: string) => ownerOnly.has(each) || (isFolder && isInPrivateFolder(each))
     // Under a strict umask, all files are owner-only, and their modes say nothing.
     const isOpen = ownerOnly.size < manifest.files.length || (module !== undefined && isReadByOthers(module))
-    const privatePaths = paths.filter(each => environmentFile.test(each) || (isOpen && isShut(each)))
+    const privatePaths = paths.filter(each => isEnvironmentFile(each) || (isOpen && isShut(each)))
     const buildFolders = search.result(new Set(paths))
     return { bundle: sha256(manifestBytes), manifest, manifestBytes, source, privatePaths, buildFolders }
   } catch (cause) {

@@ -6,8 +6,10 @@ export type Endpoints = NonNullable<Program['endpoints']>
 /** A port of an image that should become an endpoint. */
 export interface Port {
   readonly port: number
-  readonly kind: 'http' | 'tcp' | 'udp'
+  readonly kind: 'http' | 'grpc' | 'tcp' | 'udp'
   readonly process?: string
+  /** The name that the author has given. */
+  readonly name?: string
 }
 
 /** Ports whose usual protocol is not plain HTTP: mail, SSH, DNS, TLS, LDAP, databases, queues and file sharing. */
@@ -22,21 +24,28 @@ export function kindOf(port: number, protocol = 'tcp'): Port['kind'] {
   return otherProtocols.has(port) ? 'tcp' : 'http'
 }
 
-/** Returns the port for the main endpoint: the first with HTTP, or else the first with TCP. */
+/** Returns the port for the main endpoint: the first with HTTP, or else the first without UDP. */
 export function mainPortOf(ports: readonly Port[]): Port | undefined {
-  return ports.find(each => each.kind === 'http') ?? ports.find(each => each.kind === 'tcp')
+  return ports.find(each => each.kind === 'http') ?? ports.find(each => each.kind !== 'udp')
 }
 
 /** Names the endpoints. Operators have bound them by name, so a port keeps the name that it had in the last release. */
 export function endpointsFor(ports: readonly Port[], earlier: Program | undefined): Endpoints {
-  const earlierName = ({ port, kind }: Port): string | undefined =>
+  const given = ports.map(each => each.name)
+  const knownName = ({ port, kind, name }: Port): string | undefined =>
+    name ??
     Object.entries(earlier?.endpoints ?? {}).find(
-      ([, each]) => each.port === port && (each.kind === 'udp') === (kind === 'udp')
+      ([old, each]) => each.port === port && (each.kind === 'udp') === (kind === 'udp') && !given.includes(old)
     )?.[0]
-  const main = ports.some(each => earlierName(each) === mainEndpoint)
-    ? undefined
-    : mainPortOf(ports.filter(each => earlierName(each) === undefined))
-  const nameOf = (each: Port): string =>
-    earlierName(each) ?? (each === main ? mainEndpoint : `${each.kind === 'udp' ? 'udp' : 'port'}_${each.port}`)
-  return Object.fromEntries(ports.map(each => [nameOf(each), each]))
+  const hasMain = ports.some(each => knownName(each) === mainEndpoint)
+  const main = hasMain ? undefined : mainPortOf(ports.filter(each => knownName(each) === undefined))
+  const endpoints: Endpoints = {}
+  for (const each of ports) {
+    const { name: _name, ...endpoint } = each
+    const name =
+      knownName(each) ?? (each === main ? mainEndpoint : `${each.kind === 'udp' ? 'udp' : 'port'}_${each.port}`)
+    if (Object.hasOwn(endpoints, name)) throw new Error(`two ports have the name ${name}; rename one of them`)
+    endpoints[name] = endpoint
+  }
+  return endpoints
 }

@@ -79,7 +79,10 @@ export function completed(program: Program, builder: ServiceBuilder, earlier: Pr
       `${processes.length === 1 ? 'The image has the SAME digest' : 'All images have the SAME digests'} as in the last release. If you expected a new image, check its tag, or pull it again.`
     )
   return {
-    program: { ...program, ...(volumes.length > 0 && { volumes: Object.fromEntries(volumes) }) },
+    program: {
+      ...program,
+      ...(volumes.length > 0 && { volumes: { ...Object.fromEntries(volumes), ...program.volumes } })
+    },
     bundles: [...builder.bundles.values()],
     hints
   }

@@ -19,6 +19,8 @@ interface Values {
   readonly previous?: string | undefined
   readonly endpoints: readonly BoundEndpoint[]
   readonly config: ConfigValues
+  /** The names of all values that the program has declared, including optional ones that are not set. */
+  readonly configNames: readonly string[]
   readonly isRehearsal: boolean
   readonly databases: DatabaseValues
   /** The file of a command that saves or restores a database. */
@@ -61,8 +63,8 @@ export function toCommandLine(words: readonly string[], values: Values): Pick<Co
     known.set(endpoint.name, String(port)).set(`${endpoint.name}.host`, host)
   }
   for (const { name, path } of values.folders) known.set(name, path)
-  const fill = (word: string): string =>
-    fillMembers(word).replace(/(?<!\$)\{([\w.]+)\}/g, (text, name: string) => known.get(name) ?? text)
+  const fill = (word: string): string => fillPlaceholders(fillMembers(word), known, values.configNames)
+  const isUnset = (text: string): boolean => values.configNames.some(name => text === `{${name}}` && !known.has(name))
   const { image, env = {} } = values.process
   const hasPort = values.endpoints.some(each => each.name === mainEndpoint && listensAt(values.process, each))
   const implied = { ...config, ...defined({ PORT: hasPort ? known.get(mainEndpoint) : undefined }) }
@@ -73,10 +75,23 @@ export function toCommandLine(words: readonly string[], values: Values): Pick<Co
       ...(image === undefined && inheritedEnvironment()),
       ...values.databases.env,
       ...(image === undefined && implied),
-      ...Object.fromEntries(Object.entries(env).map(([name, value]) => [name, fill(value)])),
+      ...Object.fromEntries(Object.entries(env).flatMap(([name, text]) => (isUnset(text) ? [] : [[name, fill(text)] as const]))),
       ...defined({ INSTAR_REHEARSAL: isRehearsal ? '1' : undefined })
     }
   }
+}
+
+/** A declared value also has the forms of a shell, without the dollar sign: `{NAME:-default}`, `{NAME-default}` and `{NAME:+text}`. */
+function fillPlaceholders(word: string, known: ReadonlyMap<string, string | undefined>, declared: readonly string[]): string {
+  const withText = String.raw`(${declared.join('|') || '(?!)'})(:?)([-+])((?:[^{}]|\{[^{}]*\})*)`
+  const placeholder = new RegExp(String.raw`(?<!\$)\{(?:([\w.]+)|${withText})\}`, 'g')
+  return word.replace(placeholder, (whole, ...groups: Array<string | undefined>) => {
+    const [plain, name = '', colon, sign, text = ''] = groups
+    if (plain !== undefined) return known.get(plain) ?? whole
+    const value = colon === ':' && known.get(name) === '' ? undefined : known.get(name)
+    if (sign === '+') return value === undefined ? '' : fillPlaceholders(text, known, declared)
+    return value ?? fillPlaceholders(text, known, declared)
+  })
 }
 
 /** Returns the part of the peer's environment that commands get. */

@@ -173,6 +173,7 @@ async function launchIn(
     previous,
     endpoints: await job.endpoints(),
     config,
+    configNames: job.program.config,
     isRehearsal,
     databases,
     file,

@@ -134,7 +134,7 @@ function toDirectPorts(endpoint: BoundEndpoint): DirectPort[] {
 
 /** The processes come first, so that they hide machines with the same names. */
 function hostsOf(program: ProgramPlan): string {
-  const names = ['localhost', ...processesOf(program).map(each => each.name)]
+  const names = ['localhost', ...processesOf(program).flatMap(({ name, aliases = [] }) => [name, ...aliases])]
   const others = hostLines().filter(([, ...aliases]) => !aliases.some(each => names.includes(each)))
   const lines = [...names.map(name => [loopback, name]), ['::1', 'localhost'], ...others, [loopback, hostname()]]
   return lines.map(words => `${words.join(' ')}\n`).join('')

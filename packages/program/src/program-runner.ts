@@ -281,6 +281,6 @@ function isCalled({ endpoints }: ReadyProcess): boolean {
 /** Describes all that the program gets at its start. If the key changes, the program must restart. */
 async function keyOf({ version, program, values, volumes, endpoints }: ProgramJob): Promise<string> {
   const addresses = (await endpoints()).map(({ host, port }) => [host, port])
-  const config = requiredConfigOf(program).map(name => values[name])
+  const config = [...requiredConfigOf(program), ...(program.optionalConfig ?? [])].map(name => values[name])
   return JSON.stringify([version, program, addresses, volumes?.bindingsOf(program), config])
 }

@@ -98,7 +98,10 @@ async function readPublicFiles(folder: string, module?: string): Promise<Program
  * @param allowed the values of `--public`: files or folders, relative to the release
  * @throws InstarError BadInput
  */
-export function assertNoSecrets(built: BuiltProgram | undefined, allowed: readonly string[] = []): void {
+export function assertNoSecrets(
+  built: { readonly bundles: ReadonlyArray<Pick<ProgramFiles, 'source' | 'privatePaths'>> } | undefined,
+  allowed: readonly string[] = []
+): void {
   for (const { source, privatePaths } of built?.bundles ?? []) {
     const paths = privatePaths.filter(path => !allowed.some(each => `${path}/`.startsWith(posix.join(each, '/'))))
     const [first] = paths

@@ -175,9 +175,17 @@ function changeHints({ descriptor, log }: Draft, { status }: Knowledge): string[
 
 function settingsOf(upgrade: ClassUpgrade | undefined): Record<string, unknown> | undefined {
   if (upgrade?.program === undefined) return undefined
-  const { files: _files, migrate: _migrate, reverse: _reverse, processes = {}, ...settings } = upgrade.program
-  const ofProcesses = Object.entries(processes).flatMap(([name, { files: _own, ...process }]) =>
-    Object.entries(process).map(([key, value]): [string, unknown] => [`processes.${name}.${key}`, value])
-  )
-  return { ...settings, ...Object.fromEntries(ofProcesses), durability: upgrade.durability }
+  const { migrate: _migrate, reverse: _reverse, chosen: _chosen, processes = {}, ...main } = upgrade.program
+  const ofProcesses = Object.entries(processes).flatMap(([name, process]) => fieldsOf(process, `processes.${name}.`))
+  return { ...Object.fromEntries([...fieldsOf(main, ''), ...ofProcesses]), durability: upgrade.durability }
+}
+
+/** An image has many variables, so each gets a line of its own. */
+function fieldsOf(
+  { files: _files, env = {}, image, ...others }: Pick<Program, 'env' | 'image'> & { readonly files?: unknown },
+  prefix: string
+): Array<[string, unknown]> {
+  const named = (fields: object, start: string) =>
+    Object.entries(fields).map(([key, value]): [string, unknown] => [start + key, value])
+  return [...named(others, prefix), ...named(env, `${prefix}env.`), ...named(image ?? {}, `${prefix}image.`)]
 }

@@ -1,6 +1,6 @@
 import { mkdtempSync, realpathSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
-import { join, resolve } from 'node:path'
+import { basename, join, resolve } from 'node:path'
 import type { ProgramFiles } from '@instar/bundler'
 import { defined, InstarError, type Program } from '@instar/core'
 import type { Chosen, Workplace } from '@instar/images'
@@ -8,12 +8,12 @@ import { interruptedExitCode } from '../exit-code.js'
 import { isFolderOrArchive } from '../files.js'
 import { passphraseVariable, type Io } from '../io.js'
 import type { ProgramSettings } from '../options/program.js'
-import type { BuiltProgram } from './build-program.js'
+import { assertNoSecrets, type BuiltProgram } from './build-program.js'
 import { withSettings } from './program-folder.js'
 
 /** What a word of the command line names. `path` is absolute, or the address of an image. */
 export interface NamedSource {
-  readonly kind: 'module' | 'folder' | 'image'
+  readonly kind: 'module' | 'folder' | 'image' | 'compose'
   readonly path: string
 }
 
@@ -22,6 +22,7 @@ export async function sourceAt(word: string, cwd: string): Promise<NamedSource> 
   const path = word.startsWith('docker://') ? word : resolve(cwd, word)
   if (!word.startsWith('docker://') && /\.[cm]?[jt]s$/.test(path) && !isFolderOrArchive(path))
     return { kind: 'module', path }
+  if (!word.startsWith('docker://') && /\.ya?ml$/.test(path)) return { kind: 'compose', path }
   const { isImage } = await import('@instar/images')
   if (await isImage(path)) return { kind: 'image', path }
   return { kind: isFolderOrArchive(path) ? 'folder' : 'module', path }
@@ -63,23 +64,19 @@ export interface ImagesInit {
 }
 
 /**
- * Builds a program from an image. It inherits the author's choices from an earlier release, but nothing that the earlier image has said.
+ * Builds a program from an image or a compose file. It inherits the author's choices from an earlier release, but nothing that the earlier image has said.
  *
  * @throws InstarError `BadInput`, `BundleBuildFailed`
  */
-export async function buildImages(
-  { path }: NamedSource,
-  { given, earlier, workplace }: ImagesInit
-): Promise<BuiltProgram> {
-  const { buildImage } = await import('@instar/images')
-  const { run, ready, endpoints, config, readyMs, stopMs, ...others } = given
-  const chosen = { ...chosenIn(earlier), ...defined({ run, ready, endpoints, config, readyMs, stopMs }) }
-  if (earlier?.processes !== undefined || earlier?.name !== undefined)
-    throw new InstarError(
-      'BadInput',
-      `${path} is one image, but the last release has named processes: release a compose file with all of them.`
-    )
-  const built = await buildImage(path, { chosen, earlier, workplace })
+export async function buildImages(source: NamedSource, init: ImagesInit): Promise<BuiltProgram> {
+  const { path } = source
+  const { earlier, workplace, privateFolders } = init
+  const { buildCompose, buildImage } = await import('@instar/images')
+  const { run, ready, endpoints, config, readyMs, stopMs, ...others } = init.given
+  const chosen = chosenFor(source, defined({ run, ready, endpoints, config, readyMs, stopMs }), earlier)
+  const build = source.kind === 'compose' ? buildCompose : buildImage
+  const { privatePaths = [], ...built } = await build(path, { chosen, earlier, workplace, privateFolders })
+  assertNoSecrets({ bundles: [{ source: `the mounts of ${basename(path)}`, privatePaths }] }, init.public)
   const { settled, afterRestore, rehearse, replicated, caughtUp, caughtUpMs } = earlier ?? {}
   const volumes = { ...built.program.volumes, ...earlier?.volumes }
   const program = withSettings(path, others, {
@@ -95,9 +92,28 @@ export async function buildImages(
 export async function programFilesAt(source: NamedSource, workplace: Workplace): Promise<readonly ProgramFiles[]> {
   const { readProgramFiles } = await import('@instar/bundler')
   if (source.kind === 'folder') return [await readProgramFiles(source.path)]
+  const { buildCompose, buildImage } = await import('@instar/images')
+  const build = source.kind === 'compose' ? buildCompose : buildImage
   // An image need not have a command of its own, and its bundle does not depend on one.
-  const given = source.kind === 'image' ? { run: ['true'] } : {}
-  return (await buildImages(source, { given, workplace, public: ['.'], privateFolders: [] })).bundles
+  const chosen = { run: ['true'] }
+  return (await build(source.path, { chosen, earlier: undefined, workplace, privateFolders: [] })).bundles
+}
+
+function chosenFor({ kind, path }: NamedSource, given: Chosen, earlier: Program | undefined): Chosen {
+  const all = { ...chosenIn(earlier), ...given }
+  if (kind === 'compose') {
+    if ((given.run ?? given.endpoints ?? given.config) === undefined)
+      return defined({ ready: all.ready, readyMs: all.readyMs, stopMs: all.stopMs })
+    throw new InstarError(
+      'BadInput',
+      `A compose file takes no --endpoint, no --config and no command after --: write them into ${path}.`
+    )
+  }
+  if (earlier?.processes === undefined && earlier?.name === undefined) return all
+  throw new InstarError(
+    'BadInput',
+    `${path} is one image, but the last release has named processes: release a compose file with all of them.`
+  )
 }
 
 /** The commands and ports of a folder would not fit an image. */

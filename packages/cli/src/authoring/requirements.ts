@@ -31,9 +31,13 @@ export function newRequirements(log: VersionLog, { classes, version, runtime }: 
 
 function requirementsOf({ needs = {}, program }: ClassUpgrade): string[] {
   const { config = [], diskBytes, memoryMiB, node, platforms = program ? platformsOf(program) : ['any'] } = needs
+  // In a private network, the author's ports count only inside.
+  const isPrivate = program?.image !== undefined || program?.privateNetwork === true
   return [
     ...[...config, ...requiredConfigOf(program)].map(name => `the value ${name} (instar service config --set ${name})`),
-    ...endpointsOf(program ?? {}).map(({ port }) => (port === undefined ? undefined : `the free port ${port}`)),
+    ...endpointsOf(program ?? {}).map(({ port }) =>
+      port === undefined || isPrivate ? undefined : `the free port ${port}`
+    ),
     program && 'permission to run programs (--allow-programs)',
     platforms.includes('any') ? undefined : `the platform ${platforms.join(' or ')}`,
     node && `Node ${node}`,

@@ -100,7 +100,7 @@ function addSources(command: Command): Command {
     .option('--title <text>', 'the title that operators see (default: the name of the module or folder)')
     .option(
       '--migrate <command>',
-      'for a program\'s folder: a command in quotes that converts the data before the new release starts; later releases do not repeat it. In a repair, "none" runs no migration, and 2=<command> or 2=none applies only to the peers that run version 2',
+      'for a folder or an image: a command in quotes that converts the data before the new release starts; later releases do not repeat it. In a repair, "none" runs no migration, and 2=<command> or 2=none applies only to the peers that run version 2',
       collectMigration
     )
   return addRepairOptions(addProgramOptions(command, 'as before'))
@@ -124,7 +124,7 @@ async function sourcesOf([first, ...rest]: Words, options: SourceOptions, io: Io
           rest,
           parse(path)
             .base.replace(archiveSuffix, '')
-            .replace(/\.tar$|@sha256:.*/, '')
+            .replace(/\.(tar|ya?ml)$|@sha256:.*/, '')
         ]
       : [[first, ...rest], [], parse(path).name]
   const program = programSettingsOf(options, run)

@@ -20,27 +20,27 @@ export function addProgramOptions(command: Command, readyDefault: string): Comma
   return command
     .option(
       '--ready <check>',
-      `for a program's folder: its health check; an HTTP path such as /healthz, "port" for an open port, "grpc" for gRPC's health service, or a command in quotes (default: ${readyDefault})`,
+      `for a folder or an image: its health check; an HTTP path such as /healthz, "port" for an open port, "grpc" for gRPC's health service, or a command in quotes (default: ${readyDefault})`,
       parseReady
     )
     .option(
       '--settled <check>',
-      `for a program's folder: a path or a command in quotes that fails while the program has work in progress; later releases wait for it (default: as before, or "none")`,
+      `for a folder or an image: a path or a command in quotes that fails while the program has work in progress; later releases wait for it (default: as before, or "none")`,
       text => (text === 'none' ? text : parseReady(text))
     )
     .option(
       '--endpoint <name:kind>',
-      `for a program's folder: a port, as name:kind[:port][:check] with the kind http, grpc, tcp, direct or udp; repeat it for all ports, or give "none" (default: as before, or port:http)`,
+      `for a folder or an image: a port, as name:kind[:port][:check] with the kind http, grpc, tcp, direct or udp; repeat it for all ports, or give "none" (default: as before, or port:http)`,
       collectEndpoint
     )
     .option(
       '--config <name>',
-      "for a program's folder: a value that each operator must set with instar service config --set; may be repeated",
+      'for a folder or an image: a value that each operator must set with instar service config --set; may be repeated',
       collect
     )
     .option(
       '--volume <name:kind>',
-      "for a program's folder: data besides {data}; the kind is folder, kept (a folder that is never copied) or postgresql; may be repeated, and adds to the earlier volumes",
+      'for a folder or an image: data besides {data}; the kind is folder, kept (a folder that is never copied) or postgresql; may be repeated, and adds to the earlier volumes',
       collectVolume
     )
     .option(
@@ -50,17 +50,17 @@ export function addProgramOptions(command: Command, readyDefault: string): Comma
     )
     .option(
       '--after-restore <command>',
-      "for a program's folder: a command in quotes that runs on restored data, before the program starts (default: as before)",
+      'for a folder or an image: a command in quotes that runs on restored data, before the program starts (default: as before)',
       splitCommand
     )
     .option(
       '--start-timeout <duration>',
-      "for a program's folder: how long it may take to become ready (default: as before, or 60s)",
+      'for a folder or an image: how long it may take to become ready (default: as before, or 60s)',
       parseDuration
     )
     .option(
       '--stop-timeout <duration>',
-      "for a program's folder: how long it may take to save its data and end, before it is killed (default: as before, or 10s)",
+      'for a folder or an image: how long it may take to save its data and end, before it is killed (default: as before, or 10s)',
       parseDuration
     )
 }

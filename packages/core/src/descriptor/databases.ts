@@ -21,8 +21,14 @@ export function databasesOf(program: Pick<Program, 'volumes'> | undefined): Arra
 }
 
 /** Lists the configuration values without which a program does not start. */
-export function requiredConfigOf(program: Pick<Program, 'config' | 'volumes'> | undefined): string[] {
-  return [...(program?.config ?? []), ...databasesOf(program).map(([name]) => `database.${name}`)]
+export function requiredConfigOf(
+  program: Pick<Program, 'config' | 'optionalConfig' | 'volumes'> | undefined
+): string[] {
+  const { config = [], optionalConfig = [] } = program ?? {}
+  return [
+    ...config.filter(name => !optionalConfig.includes(name)),
+    ...databasesOf(program).map(([name]) => `database.${name}`)
+  ]
 }
 
 /** Splits `own:<URL>` or `shared:<URL>`. Returns undefined for any other text, and if it is unclear where a password ends. */

@@ -23,6 +23,8 @@ export const features: readonly Feature[] = [
   { field: 'classes.program.env', since: '0.3.0' },
   { field: 'classes.program.image', since: '0.3.0' },
   { field: 'classes.program.chosen', since: '0.3.0' },
+  { field: 'classes.program.optionalConfig', since: '0.3.0' },
+  { field: 'classes.program.aliases', since: '0.3.0' },
   { field: 'classes.program.after', since: '0.3.0' },
   { field: 'classes.program.name', since: '0.3.0' },
   { field: 'classes.program.processes', since: '0.3.0' },

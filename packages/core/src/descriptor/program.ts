@@ -91,6 +91,8 @@ const processFields = z.strictObject({
   env: z.record(variableName, z.string().regex(/^[^\0]{0,10000}$/)).optional(),
   /** Present if `files` are a container image. They are then the root of the sandbox. */
   image: image.optional(),
+  /** Further host names of the process in a private network. */
+  aliases: z.array(processName).max(16).optional(),
   /** The processes that must be ready, or have run once, before this one starts. */
   after: z.array(processName).max(16).optional()
 })
@@ -114,6 +116,8 @@ const programFields = processFields.extend({
   privateNetwork: z.boolean().optional(),
   /** The names of the configuration values that the program receives. */
   config,
+  /** Those names in `config` that an operator need not set. Their placeholders can have a default, as in `{NAME:-text}`. */
+  optionalConfig: config.optional(),
   /** What the author has chosen instead of the settings of an image. Only the next release reads it, to inherit these choices. */
   chosen: z
     .strictObject({
@@ -182,12 +186,14 @@ export type ProcessPlan = Process & Pick<ProgramPlan, 'bundle'>
 export function processesOf(program: ProgramPlan): ProcessPlan[]
 export function processesOf(program: Program): Array<Process & Pick<Program, 'files'>>
 export function processesOf(program: Program | ProgramPlan): Process[] {
-  const { name = 'main', processes = {}, run, ready, stopMs, readyMs, env, image, after = [] } = program
+  const { name = 'main', processes = {}, run, ready, stopMs, readyMs, env, image, aliases, after = [] } = program
   const shared = {
     ...('files' in program ? { files: program.files } : { bundle: program.bundle }),
     ...defined({ image })
   }
-  const all: Process[] = [{ ...shared, ...defined({ ready, stopMs, readyMs, env }), run, after, name, isMain: true }]
+  const all: Process[] = [
+    { ...shared, ...defined({ ready, stopMs, readyMs, env, aliases }), run, after, name, isMain: true }
+  ]
   for (const [key, own] of Object.entries<FurtherProcess>(processes)) {
     const whole = 'files' in own || 'bundle' in own ? own : { ...shared, ...own, env: { ...env, ...own.env } }
     all.push({ ...whole, after: own.after ?? [], name: key, isMain: false })

@@ -12,7 +12,7 @@ type Configured = Record<'past' | 'future', readonly ConfiguredCode[]> &
 /** Describes which values the program of a plan needs. It includes the old version, as long as that may take over again. */
 export function configOfProgram({ className, object, rollback }: HostPlan): Configured {
   const of = ({ version, program }: ObjectPlan): ConfiguredCode | undefined =>
-    program && { className, version, config: requiring(requiredConfigOf(program)) }
+    program && { className, version, config: requiring(requiredConfigOf(program), program.optionalConfig) }
   const old = rollback?.by === 'exact' && rollback.isRepaired !== true ? of(rollback.object) : undefined
   return { object: of(object), past: [], future: [], old }
 }

@@ -104,7 +104,7 @@ function onMembersChangedOf({
 export function plannedClass(definition: Definition, { program }: ObjectPlan): ClassDefinition {
   return program === undefined
     ? classOf(definition)
-    : { ...classOf(definition), config: requiring(requiredConfigOf(program)) }
+    : { ...classOf(definition), config: requiring(requiredConfigOf(program), program.optionalConfig) }
 }
 
 /** Gives a program without a contract the routes from which the next upgrade starts, so that its translator can call them. */

@@ -108,9 +108,11 @@ export function programClass(contract: Contract): ClassDefinition['implementatio
 }
 
 /** Returns a validator of the configuration that demands these values. */
-export function requiring(names: readonly string[]): StandardSchemaV1 {
+export function requiring(names: readonly string[], optional: readonly string[] = []): StandardSchemaV1 {
   const validate = (values: unknown): StandardSchemaV1.Result<unknown> => {
-    const entries = names.map(name => [name, (values as ConfigValues)[name]] as const)
+    const entries = [...names, ...optional]
+      .map(name => [name, (values as ConfigValues)[name]] as const)
+      .filter(([name, value]) => value !== undefined || names.includes(name))
     const issues = entries.flatMap(([name, value]) => (value === undefined ? { message: 'not set', path: [name] } : []))
     return issues.length > 0 ? { issues } : { value: Object.fromEntries(entries) }
   }

@@ -1,0 +1,182 @@
+import { existsSync } from 'node:fs'
+import { dirname, join } from 'node:path'
+import * as z from 'zod'
+import { checkKeys, usedKeys } from './compose-keys.js'
+import { findCompose, type ComposeService, type ComposeTool } from './compose-tool.js'
+import { mapTexts, Variables } from './compose-variables.js'
+import type { Workplace } from './workplace.js'
+
+const mountSchema = z.object({
+  type: z.string(),
+  source: z.string().optional(),
+  target: z.string(),
+  read_only: z.union([z.boolean(), z.stringbool()]).optional(),
+  volume: z.object({ subpath: z.string().optional() }).optional()
+})
+
+/** An entry of a service's `volumes`. */
+export type ComposeMount = z.infer<typeof mountSchema>
+
+/** A service whose variables have become placeholders or defaults. */
+export type ReadService = Omit<ComposeService, 'environment'> & {
+  readonly name: string
+  readonly env: Readonly<Record<string, string>>
+  readonly volumes: readonly ComposeMount[]
+  /** Its further host names. */
+  readonly aliases: readonly string[]
+}
+
+/** All that a release takes from a compose file. It holds no value of the author's environment. */
+export interface ComposeFile {
+  readonly services: readonly ReadService[]
+  /** The names of the values that operators must set, and of those that they can set. */
+  readonly required: readonly string[]
+  readonly optional: readonly string[]
+  /** The absolute paths of the files with the author's values. */
+  readonly envFiles: readonly string[]
+  readonly hints: readonly string[]
+}
+
+type Fields = Readonly<Record<string, unknown>>
+
+/** Reads a compose file through Docker Compose. @throws Error */
+export async function readComposeFile(file: string, workplace: Workplace): Promise<ComposeFile> {
+  if (!existsSync(file)) throw new Error('there is no such file; correct the path')
+  const tool = await findCompose(workplace)
+  const merged = await tool.merge(file)
+  const all = Object.entries(merged.services)
+  // `docker compose up` leaves these out too.
+  const skipped = all.filter(([, { profiles }]) => Array.isArray(profiles) && profiles.length > 0).map(([name]) => name)
+  const active = all.filter(([name]) => !skipped.includes(name))
+  const ignored = checkKeys({ ...merged, services: Object.fromEntries(active) })
+  const variables = new Variables()
+  const prepared = new Map(active.map(([name, fields]) => [name, prepare(name, fields, variables)]))
+  const hints = [...prepared].flatMap(([name, fields]) => cutCommandHints(name, fields))
+  const expanded = await tool.expand({
+    ...Object.fromEntries(skipped.map(name => [name, { image: 'none', profiles: ['none'] }])),
+    ...Object.fromEntries(
+      [...prepared].map(([name, { volumes: _own, env_file: _files, networks: _, ...rest }]) => [name, rest])
+    )
+  })
+  const envFiles = [join(dirname(file), '.env')]
+  const services: ReadService[] = []
+  for (const [name, fields] of prepared) {
+    const finish = <T>(value: T): T => mapTexts(value, text => variables.toPlaceholders(text)) as T
+    const { environment, ...service } = finish(expanded[name] as ComposeService)
+    const files = z.array(z.looseObject({ path: z.string() })).parse(finish(fields['env_file'] ?? []))
+    envFiles.push(...files.map(each => each.path))
+    const env: Record<string, string> = {}
+    for (const key of await namesIn(files, tool)) if (!(key in environment)) env[key] = variables.passed(key, true)
+    Object.assign(env, environment)
+    const volumes = z.array(mountSchema).parse(finish(fields['volumes'] ?? []))
+    services.push({ ...service, name, env, volumes, aliases: aliasesOf(name, fields['networks'], expanded) })
+  }
+  const listed = (names: Iterable<string>, before: string): string[] =>
+    [...names].length === 0 ? [] : [`${before}: ${[...names].join(', ')}.`]
+  hints.push(
+    ...listed(ignored, 'These keys change nothing at peers'),
+    ...(JSON.stringify(merged['networks'] ?? {}).includes('"internal":true') ? [internalHint] : []),
+    ...listed(skipped, 'These services have `profiles`, and are left out'),
+    ...listed(
+      variables.fixed,
+      'Outside commands and `environment`, these variables have their default from the file, whatever your .env says'
+    )
+  )
+  return { services, required: [...variables.required].sort(), optional: variables.optional, envFiles, hints }
+}
+
+const internalHint =
+  'All services share one network, and can reach the internet. `internal: true` does NOT prevent that.'
+
+/** Returns the used keys of a service without any variable. */
+function prepare(name: string, fields: Fields, variables: Variables): Fields {
+  const fix = (key: string, value: unknown): unknown =>
+    mapTexts(value, text =>
+      variables.fix(text, variable => {
+        throw new Error(
+          `services.${name}.${key} needs the value of ${variable}, but a release never reads your environment; write the value, or a default as in \${${variable}:-value}`
+        )
+      })
+    )
+  const mark = (value: unknown): unknown => mapTexts(value, text => variables.mark(text))
+  const change = (key: string, value: unknown): unknown => {
+    if (key === 'command' || key === 'entrypoint') return mark(value)
+    // Compose would take a name without a value, such as `HOME`, from its own environment.
+    if (key === 'environment') return mark(withValues(value, variables))
+    if (key === 'ports')
+      return fix(
+        key,
+        [value].flat().map(each => withoutHostVariables(each, variables))
+      )
+    // The source of a volume is each operator's choice.
+    if (key === 'volumes')
+      return [value].flat().map(each => {
+        const { source, ...rest } = each as Fields
+        return {
+          ...(fix(key, rest) as Fields),
+          source: mapTexts(source, text => variables.fix(text, variable => `/$${variable}`))
+        }
+      })
+    if (key !== 'healthcheck') return fix(key, value)
+    const { test, ...times } = value as Fields
+    return { ...(fix(key, times) as Fields), test: mark(test) }
+  }
+  const used = Object.entries(fields).filter(
+    ([key, value]) => (usedKeys.has(key) || key === 'networks') && value !== null
+  )
+  return Object.fromEntries(used.map(([key, value]) => [key, change(key, value)]))
+}
+
+/** Each operator binds the endpoints, so the host's side of a port needs no value. */
+function withoutHostVariables(port: unknown, variables: Variables): unknown {
+  const lacksValue = (text: unknown): boolean =>
+    typeof text === 'string' && variables.fix(text, () => '$').includes('$')
+  if (typeof port === 'string') return lacksValue(port) ? port.match(/(?:\$\{[^}]*\}|[^:])+/g)?.at(-1) : port
+  if (typeof port !== 'object' || port === null) return port
+  return Object.fromEntries(Object.entries(port).filter(([key, value]) => key === 'target' || !lacksValue(value)))
+}
+
+/** Gives each name without a value the placeholder of the same name. */
+function withValues(environment: unknown, variables: Variables): unknown {
+  const entries = Array.isArray(environment)
+    ? environment.map((each): [string, unknown] => {
+        const [name = '', ...rest] = String(each).split('=')
+        return [name, rest.length === 0 ? null : rest.join('=')]
+      })
+    : Object.entries(environment as Fields)
+  return Object.fromEntries(entries.map(([name, value]) => [name, value ?? variables.passed(name, false)]))
+}
+
+function cutCommandHints(name: string, fields: Fields): string[] {
+  return ['entrypoint', 'command'].flatMap(key => {
+    const text = fields[key]
+    const sign = typeof text === 'string' && /[&|;<>]/.exec(text.replace(/\\.|"(\\.|[^"\\])*"|'[^']*'/gs, ''))?.[0]
+    return typeof sign === 'string'
+      ? `Docker Compose CUTS the ${key} of ${name} at its first ${sign}, and so does this release. Put that word in quotes, or write the ${key} as a list.`
+      : []
+  })
+}
+
+/** Returns the names of the variables in the files of `env_file`, and drops their values. */
+async function namesIn(files: readonly object[], tool: ComposeTool): Promise<string[]> {
+  if (files.length === 0) return []
+  const { only } = await tool.expand({
+    only: { image: 'none', env_file: mapTexts(files, text => text.replaceAll('$', '$$$$')) }
+  })
+  return Object.keys(only?.environment ?? {})
+}
+
+function aliasesOf(name: string, networks: unknown, services: Readonly<Record<string, ComposeService>>): string[] {
+  const ofNetworks = z
+    .record(z.string(), z.object({ aliases: z.array(z.string()).optional() }).nullable())
+    .safeParse(networks).data
+  const names = [
+    services[name]?.container_name,
+    services[name]?.hostname,
+    ...Object.values(ofNetworks ?? {}).flatMap(each => each?.aliases ?? []),
+    ...Object.values(services).flatMap(each =>
+      each.links.filter(link => link.startsWith(`${name}:`)).map(link => link.slice(name.length + 1))
+    )
+  ]
+  return [...new Set(names)].filter(each => each !== undefined).filter(each => each !== name)
+}

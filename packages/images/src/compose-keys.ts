@@ -1,0 +1,101 @@
+import type { MergedFile } from './compose-tool.js'
+
+/** The keys of a service that a release uses. */
+export const usedKeys = new Set([
+  ...['image', 'platform', 'command', 'entrypoint', 'environment', 'env_file', 'user', 'working_dir', 'healthcheck'],
+  ...[
+    'ports',
+    'volumes',
+    'tmpfs',
+    'depends_on',
+    'links',
+    'container_name',
+    'hostname',
+    'stop_grace_period',
+    'stop_signal'
+  ]
+])
+
+const always = (): boolean => true
+const every = (pattern: RegExp) => (value: unknown) => [value].flat().every(each => pattern.test(String(each)))
+
+/** The keys without an effect at peers. Some have none only with certain values. */
+const ignoredKeys: Readonly<Record<string, (value: unknown) => boolean>> = {
+  ...Object.fromEntries(
+    [
+      ...['restart', 'build', 'pull_policy', 'develop', 'attach', 'labels', 'label_file', 'annotations', 'logging'],
+      ...['expose', 'init', 'tty', 'stdin_open', 'cap_drop', 'read_only', 'shm_size', 'ulimits', 'pids_limit', 'cpus'],
+      ...['cpu_shares', 'mem_limit', 'mem_reservation', 'memswap_limit', 'mem_swappiness', 'oom_score_adj']
+    ].map(key => [key, always])
+  ),
+  networks: value => !/"(ipv[46]_address|mac_address|link_local_ips)"/.test(JSON.stringify(value)),
+  network_mode: every(/^(bridge|service:.*)$/),
+  security_opt: every(/^(no-new-privileges\b.*|(seccomp|apparmor)[:=]unconfined|label[:=]disable)$/),
+  // Docker grants these anyway. Files name them after `cap_drop: [ALL]`.
+  cap_add: every(/^(CAP_)?(CHOWN|DAC_OVERRIDE|FOWNER|FSETID|KILL|NET_BIND_SERVICE|SETGID|SETUID)$/i),
+  privileged: every(/^false$/),
+  scale: every(/^1$/),
+  deploy: value => !/"devices"|"replicas":(?!1\b)/.test(JSON.stringify(value))
+}
+
+const useVariable = 'pass the value in `environment` as ${NAME}'
+const noDevices = 'peers give no devices to a program, so remove it'
+const noPrivileges = 'peers run images without privileges, so remove it'
+const runOnce = 'use a service on which others depend with `condition: service_completed_successfully`'
+const advice: Readonly<Record<string, string>> = {
+  secrets: useVariable,
+  configs: 'mount the file under `volumes`, with :ro',
+  network_mode: 'remove it, and list the ports under `ports`',
+  networks: 'remove the fixed addresses, and use the names of the services',
+  extra_hosts: `${useVariable}, with the address`,
+  dns: "remove it, because peers use their machine's resolver",
+  devices: noDevices,
+  gpus: noDevices,
+  runtime: noDevices,
+  deploy: 'remove `replicas` and `devices`, and write each copy as a service of its own',
+  scale: 'write each copy as a service of its own',
+  privileged: noPrivileges,
+  cap_add: noPrivileges,
+  sysctls: noPrivileges,
+  group_add: 'all runs as one user, so remove it',
+  security_opt: 'peers use their own sandbox, so remove the profile',
+  volumes_from: 'name the volumes under `volumes`',
+  pre_start: runOnce,
+  post_start: runOnce,
+  external: 'remove it; operators bind a volume to their folder with `instar service config`',
+  driver: 'remove it; operators bind a volume to their folder with `instar service config`',
+  driver_opts: 'remove it; operators bind a volume to their folder with `instar service config`'
+}
+
+/** Returns the keys that peers ignore, each once. @throws Error that names all other keys which a release cannot use */
+export function checkKeys({ services, volumes, ...top }: MergedFile): string[] {
+  const [ignored, refused] = [new Set<string>(), new Array<string>()]
+  const check = (prefix: string, fields: object | null, isIgnored: (key: string, value: unknown) => boolean): void => {
+    for (const [key, value] of Object.entries(fields ?? {})) {
+      if (key.startsWith('x-')) continue
+      if (isIgnored(key, value)) ignored.add(key)
+      else refused.push(`${prefix}${key} (${advice[key] ?? 'remove it'})`)
+    }
+  }
+  // Compose adds the name of the project by itself.
+  const { name: _name, ...others } = top
+  check('', others, key => key === 'version' || key === 'networks')
+  for (const [name, volume] of Object.entries(volumes ?? {}))
+    check(
+      `volumes.${name}.`,
+      volume,
+      (key, value) => ['name', 'labels'].includes(key) || value === 'local' || value === false
+    )
+  for (const [name, service] of Object.entries(services)) {
+    const unused = Object.keys(service).filter(key => !usedKeys.has(key))
+    check(
+      `services.${name}.`,
+      Object.fromEntries(unused.map(key => [key, service[key]])),
+      (key, value) => ignoredKeys[key]?.(value) === true
+    )
+    if (service['image'] === undefined)
+      refused.push(`services.${name} without \`image\` (build the image first, and name it)`)
+  }
+  if (refused.length > 0) throw new Error(`peers cannot run ${refused.join('; ')}`)
+  return [...ignored].sort()
+}

@@ -1,0 +1,174 @@
+import { dirname, resolve } from 'node:path'
+import { defined, InstarError, mainEndpoint, messageOf, processesOf, type Program } from '@instar/core'
+import { ServiceBuilder, type BuiltService } from './build-service.js'
+import { readComposeFile, type ReadService } from './compose-file.js'
+import { ProjectMounts } from './compose-mounts.js'
+import { endpointsFor, kindOf, type Endpoints, type Port } from './image-ports.js'
+import type { Overrides } from './image-process.js'
+import { completed, type ImageProgram, type ImageRelease } from './image-program.js'
+import { registryPrefix } from './image-store.js'
+
+/** A compose file can name files of its project. `privateFolders` must never be among them. */
+type ComposeRelease = ImageRelease & { readonly privateFolders: readonly string[] }
+
+/** Makes a program of a compose file, with a process for each service. @throws InstarError BundleBuildFailed */
+export async function buildCompose(file: string, release: ComposeRelease): Promise<ImageProgram> {
+  try {
+    return await build(file, release)
+  } catch (cause) {
+    if (cause instanceof InstarError) throw cause
+    throw new InstarError('BundleBuildFailed', `${file} cannot be released: ${messageOf(cause)}.`, { cause })
+  }
+}
+
+async function build(
+  file: string,
+  { chosen, earlier, workplace, privateFolders }: ComposeRelease
+): Promise<ImageProgram> {
+  const project = dirname(file)
+  const compose = await readComposeFile(file, workplace)
+  const { services, required, optional } = compose
+  const once = services.flatMap(({ depends_on }) =>
+    Object.keys(depends_on).filter(name => depends_on[name]?.condition === 'service_completed_successfully')
+  )
+  const endpoints = endpointsFor(portsOf(services), earlier)
+  const main = mainOf(
+    services.filter(each => !once.includes(each.name)),
+    endpoints,
+    earlier
+  )
+  // A single image that came before the compose file continues as its main service.
+  const before = new Map(
+    (earlier ? processesOf(earlier) : []).map(each => [each.isMain ? (earlier?.name ?? main) : each.name, each.image])
+  )
+  const earlierVolume = (name: string, path: string) => before.get(name)?.mounts?.[path]?.volume
+  const mounts = new ProjectMounts({ project, compose, privateFolders, workplace, earlierVolume })
+  // All mounts are checked before the first download.
+  const mounted = []
+  for (const service of services) mounted.push({ service, ...(await mounts.of(service)) })
+  const builder = new ServiceBuilder(workplace)
+  const built = new Map<string, BuiltService>()
+  const processes: NonNullable<Program['processes']> = {}
+  for (const { service, ...rest } of mounted) {
+    const { name, image, platform, aliases, depends_on, stop_grace_period: grace } = service
+    const reference = /^\.{0,2}\//.test(image) ? resolve(project, image) : registryPrefix + image
+    const own = await builder.build(
+      { name, reference, platform, overrides: overridesOf(service), ...rest },
+      before.get(name)
+    )
+    built.set(name, own)
+    const after = Object.keys(depends_on).filter(each => services.some(other => other.name === each))
+    const { ready, readyMs, ...process } = own.process
+    processes[name] = {
+      ...process,
+      ...(once.includes(name) ? { once: true } : defined({ ready, readyMs })),
+      ...(after.length > 0 && { after }),
+      ...(aliases.length > 0 && { aliases: [...aliases] }),
+      ...(grace !== undefined && { stopMs: Math.max(1, Math.round(nanosecondsOf(grace) / 1e6)) })
+    }
+  }
+  const { [main]: first, ...others } = processes
+  const gone = [...before.keys()].filter(name => earlier?.image !== undefined && !built.has(name))
+  builder.hints.push(
+    ...compose.hints,
+    ...mounts.hints,
+    ...gone.map(name => `The service ${name} is gone. The data in its volumes stays at the peers.`),
+    ...portHints(built, endpoints, earlier)
+  )
+  const program: Program = {
+    ...(first as BuiltService['process']),
+    ...defined(chosen),
+    name: main,
+    config: [...required, ...optional],
+    endpoints,
+    ...(optional.length > 0 && { optionalConfig: [...optional] }),
+    ...(Object.keys(others).length > 0 && { processes: others }),
+    ...(mounts.kept.size > 0 && {
+      volumes: Object.fromEntries([...mounts.kept].map(name => [name, { kind: 'folder', kept: true }]))
+    })
+  }
+  return { ...completed(program, builder, earlier), privatePaths: mounts.privatePaths }
+}
+
+function overridesOf(service: ReadService): Overrides {
+  const { test, disable, interval, start_period, retries } = service.healthcheck
+  const [Interval, StartPeriod] = [interval, start_period].map(each =>
+    each === undefined ? each : nanosecondsOf(each)
+  )
+  return {
+    Entrypoint: service.entrypoint,
+    Cmd: service.command,
+    User: service.user,
+    WorkingDir: service.working_dir,
+    StopSignal: service.stop_signal,
+    Healthcheck: defined({
+      Test: disable === true ? ['NONE'] : (test ?? undefined),
+      Interval,
+      StartPeriod,
+      Retries: retries
+    }),
+    env: service.env
+  }
+}
+
+const nanoseconds: Readonly<Record<string, number>> = { h: 3600e9, m: 60e9, s: 1e9, ms: 1e6, µs: 1e3, ns: 1 }
+
+/** Reads a duration as Go prints it, such as `1m30s`. */
+function nanosecondsOf(text: string): number {
+  return [...text.matchAll(/([\d.]+)([^\d.]+)/g)].reduce(
+    (sum, [, count, unit = '']) => sum + Number(count) * (nanoseconds[unit] ?? 0),
+    0
+  )
+}
+
+/** Returns each published port once, ordered by its number at the host. */
+function portsOf(services: readonly ReadService[]): Port[] {
+  const ports = new Map<string, Port & { readonly outer: number }>()
+  for (const { name: process, ports: published } of services)
+    for (const { target: port, published: text = '', protocol = 'tcp', app_protocol: said, name } of published) {
+      const outer = Number.parseInt(text) || port
+      const guess = kindOf(outer, protocol) === 'tcp' ? 'tcp' : kindOf(port, protocol)
+      const kind = said === undefined || protocol === 'udp' ? guess : said === 'http' || said === 'grpc' ? said : 'tcp'
+      const other = ports.get(`${port}/${protocol}`)?.process
+      if (other === undefined) ports.set(`${port}/${protocol}`, { port, kind, process, outer, ...defined({ name }) })
+      else if (other !== process)
+        throw new Error(
+          `${other} and ${process} both listen on port ${port}, but all services share one network; change one port`
+        )
+    }
+  return [...ports.values()].sort((a, b) => a.outer - b.outer).map(({ outer: _outer, ...port }) => port)
+}
+
+/** The main service has the main endpoint. Without one, it is that of the last release, or one on which no other service depends. */
+function mainOf(lasting: readonly ReadService[], endpoints: Endpoints, earlier: Program | undefined): string {
+  const names = lasting.map(each => each.name)
+  const isNeeded = (name: string): boolean => lasting.some(each => name in each.depends_on)
+  const wanted = [endpoints[mainEndpoint]?.process, earlier?.name, ...names.filter(name => !isNeeded(name))]
+  const main = wanted.find(name => names.includes(name ?? ''))
+  if (main === undefined) throw new Error('it has no service that keeps running; add one')
+  return main
+}
+
+function portHints(
+  built: ReadonlyMap<string, BuiltService>,
+  endpoints: Endpoints,
+  earlier: Program | undefined
+): string[] {
+  const uses = [...built].flatMap(([name, { process, exposed }]) => exposed.map(port => ({ name, port, process })))
+  const clashes = [...Map.groupBy(uses, each => each.port)].filter(
+    ([, all]) =>
+      new Set(all.map(({ process }) => JSON.stringify(process.run))).size < all.length ||
+      new Set(all.map(({ process }) => process.image.digest)).size > 1
+  )
+  const gone = Object.keys(earlier?.endpoints ?? {}).filter(name => !(name in endpoints))
+  return [
+    ...clashes.map(
+      ([port, all]) =>
+        `${all.map(each => each.name).join(' and ')} expose ${port}. All services share one network, so only one can listen there.`
+    ),
+    ...gone.map(name => `The endpoint ${name} is gone, and its callers will fail.`),
+    ...(Object.keys(endpoints).length > 1
+      ? ['The program is ready only when all its TCP ports are open. Remove unused ones from `ports`.']
+      : [])
+  ]
+}

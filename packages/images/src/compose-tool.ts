@@ -1,0 +1,115 @@
+// Docker Compose reads the YAML, and merges `extends`. It leaves the variables in place, so that no value of the author's
+// environment or of any `.env` reaches the release. A later run gets that output without variables, and expands the short forms.
+
+import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { defined } from '@instar/core'
+import * as z from 'zod'
+import { parseDocument } from './image-documents.js'
+import { runTool, type Workplace } from './workplace.js'
+
+const fields = z.record(z.string(), z.unknown())
+const mergedSchema = z.looseObject({
+  services: z.record(z.string(), fields),
+  volumes: z.record(z.string(), fields.nullable()).nullish()
+})
+
+/** A compose file as one document. Its variables and most short forms are unchanged. */
+export type MergedFile = z.infer<typeof mergedSchema>
+
+const words = z.array(z.string()).nullish()
+const serviceSchema = z.object({
+  image: z.string(),
+  platform: z.string().optional(),
+  command: words,
+  entrypoint: words,
+  environment: z.record(z.string(), z.string()).default({}),
+  user: z.string().optional(),
+  working_dir: z.string().optional(),
+  stop_signal: z.string().optional(),
+  stop_grace_period: z.string().optional(),
+  container_name: z.string().optional(),
+  hostname: z.string().optional(),
+  links: z.array(z.string()).default([]),
+  tmpfs: z.array(z.string()).default([]),
+  depends_on: z.record(z.string(), z.object({ condition: z.string() })).default({}),
+  healthcheck: z
+    .object({ test: words, disable: z.boolean(), interval: z.string(), start_period: z.string(), retries: z.number() })
+    .partial()
+    .default({}),
+  ports: z
+    .array(
+      z.object({
+        target: z.number(),
+        published: z.string().optional(),
+        protocol: z.string().optional(),
+        app_protocol: z.string().optional(),
+        name: z.string().optional()
+      })
+    )
+    .default([])
+})
+
+/** A service in the long forms of the specification. */
+export type ComposeService = z.infer<typeof serviceSchema>
+
+/** The two ways in which Instar runs `docker compose config`. */
+export interface ComposeTool {
+  readonly merge: (file: string) => Promise<MergedFile>
+  /** The services must contain no variable. This reads the files of their `env_file`. */
+  readonly expand: (services: Readonly<Record<string, object>>) => Promise<Record<string, ComposeService>>
+}
+
+const trialValue = 'value-of-the-author'
+/** A project on which Docker Compose must show that it leaves all variables alone. Some builds do not know their own version. */
+const trial = {
+  '.env': `A=${trialValue}\nB=${trialValue}`,
+  'base.yaml': 'services: { base: { image: none, env_file: .env, environment: ["A=${A}", B] } }',
+  'trial.yaml':
+    'services: { own: { image: none, environment: [B] }, more: { extends: { file: base.yaml, service: base } } }'
+}
+
+/** Finds Docker Compose. It needs no container engine for this work. */
+export async function findCompose(workplace: Workplace): Promise<ComposeTool> {
+  const cwd = workplace.newPath()
+  mkdirSync(cwd)
+  for (const [name, text] of Object.entries(trial)) writeFileSync(join(cwd, name), text)
+  const { PATH, HOME, DOCKER_CONFIG } = workplace.env
+  const options = { cwd, env: defined({ PATH, HOME, DOCKER_CONFIG }) }
+  for (const tool of [['docker-compose'], ['docker', 'compose']]) {
+    const config = async <T>(schema: z.ZodType<T>, file: string, ...flags: string[]): Promise<T> => {
+      const before = ['--env-file', '/dev/null', '--project-name', 'instar', '--file', file]
+      const out = await runTool([...tool, ...before, 'config', '--format', 'json', ...flags], options)
+      return parseDocument(schema, out ?? Buffer.alloc(0), 'the output of Docker Compose')
+    }
+    const merge = async (file: string): Promise<MergedFile> => {
+      assertNoInclude(file)
+      return config(mergedSchema, file, '--no-interpolate', '--no-env-resolution', '--no-normalize')
+    }
+    // A missing or old tool fails here.
+    const tried = await merge(join(cwd, 'trial.yaml')).catch(() => undefined)
+    if (tried === undefined || JSON.stringify(tried).includes(trialValue)) continue
+    return {
+      merge,
+      async expand(services) {
+        const file = join(cwd, 'services.json')
+        writeFileSync(file, JSON.stringify({ services }))
+        return (await config(z.object({ services: z.record(z.string(), serviceSchema) }), file)).services
+      }
+    }
+  }
+  throw new Error(
+    'this needs `docker compose` or `docker-compose` in a release that can leave variables alone; install Docker Compose 5'
+  )
+}
+
+/**
+ * In an included file, Compose 5.5.1 fills in a name without a value from the `.env` beside that file, despite `--no-interpolate`. Its output
+ * shows neither that value's origin nor the key `include`. So this looks at the text.
+ */
+function assertNoInclude(file: string): void {
+  if (/(^|[{,])[ \t]*["']?include["']?\s*:/m.test(readFileSync(file, 'utf8').replace(/^\uFEFF/, '')))
+    throw new Error(
+      'with `include`, Docker Compose can copy values of a .env into the release; use `extends`, or move the services into this file'
+    )
+}

@@ -1,0 +1,99 @@
+// A variable in a command or in the environment becomes a placeholder, which each peer fills in. Everywhere else, the release must know the
+// value, and takes the default from the file. Nothing here has access to the author's environment.
+
+/** `$NAME`, `${NAME}`, or a form with a second text such as `${NAME:-default}`. */
+interface Variable {
+  readonly name: string
+  readonly operator: string
+  readonly text: string
+}
+
+// Docker Compose passes these private characters through unchanged, and splits no command at them.
+const dollar = '\uE000'
+const marked = /\uE001(\d+)\uE002/g
+
+/** Replaces the variables of one compose file, and remembers them. */
+export class Variables {
+  /** The values that each operator must set. */
+  readonly required = new Set<string>()
+  /** The variables whose default has become part of the release. */
+  readonly fixed = new Set<string>()
+  readonly #mayBeSet = new Set<string>()
+  readonly #marked: Variable[] = []
+
+  /** The values that operators can set, but need not. */
+  get optional(): string[] {
+    return [...this.#mayBeSet].filter(name => !this.required.has(name)).sort()
+  }
+
+  /** Replaces each variable by a mark, which {@link toPlaceholders} reads. */
+  mark(text: string): string {
+    return replaceVariables(text, ({ name, operator, text: second }) => {
+      const isRequired = operator === '' || operator.endsWith('?')
+      ;(isRequired ? this.required : this.#mayBeSet).add(name)
+      const variable = { name, operator, text: isRequired ? '' : this.mark(second) }
+      return `\uE001${this.#marked.push(variable) - 1}\uE002`
+    })
+  }
+
+  /** Returns the placeholder for a variable that the file names without a value. */
+  passed(name: string, isRequired: boolean): string {
+    ;(isRequired ? this.required : this.#mayBeSet).add(name)
+    return `{${name}}`
+  }
+
+  /** Replaces each variable by its default. @param missing gives the text for a variable without one */
+  fix(text: string, missing: (name: string) => string): string {
+    return replaceVariables(text, ({ name, operator, text: second }) => {
+      if (operator === '' || operator.endsWith('?')) return missing(name)
+      this.fixed.add(name)
+      return operator.endsWith('+') ? '' : this.fix(second, missing)
+    })
+  }
+
+  /** Finishes a text that {@link mark} or {@link fix} has returned. */
+  toPlaceholders(text: string): string {
+    return text.replaceAll(dollar, '$').replace(marked, (_, index: string) => {
+      const { name, operator, text: second } = this.#marked[Number(index)] as Variable
+      if (operator === '' || operator.endsWith('?')) return `{${name}}`
+      const inner = this.toPlaceholders(second)
+      if (/[{}]/.test(inner.replace(/\{[^{}]*\}/g, '')))
+        throw new Error(`the default of ${name} has too many braces; simplify it`)
+      return `{${name}${operator}${inner}}`
+    })
+  }
+}
+
+/** Applies a function to all texts in a JSON value, but not to its keys. */
+export function mapTexts(value: unknown, change: (text: string) => string): unknown {
+  if (typeof value === 'string') return change(value)
+  if (Array.isArray(value)) return value.map(each => mapTexts(each, change))
+  if (typeof value !== 'object' || value === null) return value
+  return Object.fromEntries(Object.entries(value).map(([key, each]) => [key, mapTexts(each, change)]))
+}
+
+function replaceVariables(text: string, replace: (variable: Variable) => string): string {
+  const start = /\$(?:\$|([A-Za-z_]\w*)|\{([A-Za-z_]\w*)(:?[-+?]|(?=\}))|\{)?/g
+  let [result, done] = ['', 0]
+  for (let found; (found = start.exec(text)) !== null; done = start.lastIndex) {
+    const [whole, bare, name, operator = ''] = found
+    result += text.slice(done, found.index)
+    if (bare !== undefined) result += replace({ name: bare, operator: '', text: '' })
+    else if (!whole.startsWith('${')) result += dollar
+    else {
+      const end = closingBrace(text, start.lastIndex)
+      if (name === undefined || end < 0) throw new Error(`${text} has an invalid variable; write $$ for a dollar sign`)
+      result += replace({ name, operator, text: text.slice(start.lastIndex, end) })
+      start.lastIndex = end + 1
+    }
+  }
+  return result + text.slice(done)
+}
+
+function closingBrace(text: string, from: number): number {
+  for (let [at, depth] = [from, 1]; at < text.length; at++) {
+    if (text[at] === '{') depth++
+    if (text[at] === '}' && --depth === 0) return at
+  }
+  return -1
+}

@@ -1,0 +1,233 @@
+import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs'
+import { dirname, join } from 'node:path'
+import { flawOfProgram, type Program } from '@instar/core'
+import { describe, expect, it } from 'vitest'
+import { writeImage } from '../../../test/fixtures/images.js'
+import { needs } from '../../../test/fixtures/needs.js'
+import { buildCompose, type Workplace } from '../src/index.js'
+import { createWorkplace } from './workplace.js'
+
+/** Writes a project with the image `./app`. Returns a function that writes its compose file, and builds it. */
+async function createProject(files: Record<string, string> = {}, env: Workplace['env'] = {}) {
+  const workplace = createWorkplace(env)
+  const folder = workplace.newPath()
+  await writeImage(join(folder, 'app'), {
+    layers: [
+      {
+        'etc/passwd': 'app:x:7:8::/home/app:/bin/sh',
+        'etc/app/old': '',
+        'var/run': { type: 'symlink', linkname: '/run' }
+      }
+    ],
+    config: { Entrypoint: ['start'], Cmd: ['serve'], Env: ['MODE=image'], Healthcheck: { Test: ['CMD', 'ping'] } }
+  })
+  for (const [path, text] of Object.entries(files)) {
+    mkdirSync(dirname(join(folder, path)), { recursive: true })
+    writeFileSync(join(folder, path), text, { mode: 0o644 })
+  }
+  const build = async (text: string, earlier?: Program) => {
+    const file = join(folder, 'compose.yaml')
+    writeFileSync(file, text)
+    const built = await buildCompose(file, { chosen: {}, earlier, workplace, privateFolders: [join(folder, 'keys')] })
+    expect(flawOfProgram(built.program)).toBeUndefined()
+    const contents = built.bundles.flatMap(({ manifest, source }) =>
+      manifest.files.map(({ path }) => [path, readFileSync(join(source, path), 'utf8')] as const)
+    )
+    return { ...built, notes: built.hints.join('\n'), files: Object.fromEntries(contents) }
+  }
+  return Object.assign(build, { folder })
+}
+
+const web = (fields: string): string => `services: { web: { image: ./app, ${fields} } }`
+
+describe('a compose file', needs('docker-compose'), () => {
+  it('gives a process for each service, and the service with the HTTP port is the main one', async () => {
+    const { program, notes } = await (
+      await createProject()
+    )(`
+      services:
+        db: { image: ./app, restart: always, container_name: database, ports: ['5432'], volumes: ['pg-data:/var/run/db'], stop_grace_period: 1m30s }
+        migrate: { image: ./app, entrypoint: [migrate], depends_on: [db], restart: 'no' }
+        tools: { image: ./none, profiles: [debug], privileged: true }
+        web:
+          image: ./app
+          command: serve --name 'a b'
+          user: app
+          ports: ['8080:80', '53:53/udp']
+          healthcheck: { test: 'test $$MODE', start_period: 2m, interval: 10s }
+          depends_on: { migrate: { condition: service_completed_successfully } }
+      volumes: { pg-data: }`)
+    expect(program).toMatchObject({
+      name: 'web',
+      run: ['start', 'serve', '--name', 'a b'],
+      env: { MODE: 'image', HOME: '/home/app' },
+      image: { uid: 7, gid: 8 },
+      ready: ['/bin/sh', '-c', 'test $MODE'],
+      readyMs: 150_000,
+      after: ['migrate'],
+      volumes: { pg_data: { kind: 'folder' } },
+      endpoints: {
+        port: { kind: 'http', port: 80 },
+        port_5432: { kind: 'tcp', process: 'db' },
+        udp_53: { kind: 'udp' }
+      },
+      processes: {
+        db: {
+          ready: ['ping'],
+          stopMs: 90_000,
+          aliases: ['database'],
+          image: { mounts: { '/run/db': { volume: 'pg_data' } } }
+        },
+        migrate: { run: ['migrate'], once: true, after: ['db'] }
+      }
+    })
+    expect(notes).toContain('These keys change nothing at peers: restart.')
+    expect(notes).toContain('left out: tools.')
+  })
+
+  it("takes no value from the author's environment or from any of its files", async () => {
+    const names = ['PLAIN', 'BARE', 'DEFAULT', 'NEEDED', 'WORD', 'TAG', 'PORT', 'PLACE', 'NESTED', 'EXTENDED', 'OTHER']
+    const values = names.map(name => `${name}=marker`).join('\n')
+    const files = {
+      '.env': `${values}\nCOMPOSE_PROFILES=marker`,
+      'web.env': 'FROM_FILE=marker\nPLAIN=marker',
+      'sub/.env': values,
+      'sub/own.env': 'FROM_OTHER_FILE=marker',
+      'sub/base.yaml': `
+        include: [other.yaml]
+        services:
+          base: { environment: { EXTENDED: "\${EXTENDED:-e}", OTHER: } }
+          one: { image: ./app, env_file: own.env, environment: [BARE, HOME, "A=\${NESTED}"] }`,
+      'sub/other.yaml': 'services: { other: { image: ./app, environment: [BARE] } }'
+    }
+    const build = await createProject(files, Object.fromEntries([...names, 'HOME'].map(name => [name, '/marker'])))
+    const built = await build(`
+      services:
+        one: { extends: { file: sub/base.yaml, service: one } }
+        web:
+          extends: { file: sub/base.yaml, service: base }
+          image: ./\${TAG:-app}
+          command: serve $WORD "\${DEFAULT:-a b}"
+          env_file: web.env
+          environment: [BARE, HOME, 'PLAIN=x\${PLAIN}', 'B=\${NEEDED:?say it}', 'C=\${DEFAULT-\${WORD}}$$']
+          ports: ['\${PORT}:80']
+          volumes: ['\${PLACE}:/media', '~/music:/music:ro']`)
+    expect(JSON.stringify([built.program, built.files, built.hints]).match(/.{0,60}marker/g)).toBeNull()
+    expect(built.program).toMatchObject({
+      run: ['start', 'serve', '{WORD}', '{DEFAULT:-a b}'],
+      env: {
+        BARE: '{BARE}',
+        PLAIN: 'x{PLAIN}',
+        B: '{NEEDED}',
+        C: '{DEFAULT-{WORD}}$',
+        FROM_FILE: '{FROM_FILE}',
+        EXTENDED: '{EXTENDED:-e}'
+      },
+      optionalConfig: ['BARE', 'DEFAULT', 'EXTENDED', 'HOME', 'OTHER'],
+      endpoints: { port: { port: 80 } },
+      volumes: { web_media: { kind: 'folder' }, web_music: { kind: 'folder', kept: true } },
+      processes: {
+        one: { env: { A: '{NESTED}', BARE: '{BARE}', HOME: '{HOME}', FROM_OTHER_FILE: '{FROM_OTHER_FILE}' } }
+      }
+    })
+    expect(built.program.config).toEqual(expect.arrayContaining(['PLAIN', 'NEEDED', 'WORD', 'NESTED', 'FROM_FILE']))
+  })
+
+  it('is refused with `include`, through which Compose passes values of a .env', async () => {
+    const build = await createProject({ '.env': 'A=marker', 'more.yaml': web('environment: [A]') })
+    for (const text of ['include: [more.yaml]', '{ name: a, "include": [more.yaml] }'])
+      await expect(build(text)).rejects.toThrow('with `include`')
+  })
+
+  it('publishes only single files and read-only folders of the project, and lists them', async () => {
+    const build = await createProject({
+      'conf/a': 'A',
+      'conf/.env.local': '',
+      'app.ini': 'B',
+      'uploads/photo': 'private'
+    })
+    const mounts = [
+      './conf:/etc/app:ro',
+      './app.ini:/app.ini',
+      './uploads:/up',
+      './uploads:/shown:ro',
+      '/etc/localtime:/etc/localtime:ro'
+    ]
+    const { program, files, notes, privatePaths } = await build(web(`volumes: ${JSON.stringify(mounts)}`))
+    expect(files).toMatchObject({ 'etc/app/a': 'A', 'app.ini': 'B' })
+    expect(JSON.stringify(files)).not.toMatch(/private|photo|etc\/app\/old/)
+    expect(program.image?.mounts).toEqual({
+      '/etc/app': { readOnly: true },
+      '/up': { volume: 'uploads' },
+      '/shown': { volume: 'uploads', readOnly: true }
+    })
+    expect(notes).toMatch(/PUBLISHED: conf\/, app.ini\.\n.*EMPTY.*uploads \(\/up of web\)/)
+    expect(privatePaths).toEqual(['conf/.env.local'])
+  })
+
+  it.each([
+    ['volumes: ["./.env:/app/settings:ro"]', 'it would publish your values'],
+    ['volumes: ["./alias:/app/settings:ro"]', 'it would publish your values'],
+    ['env_file: conf/values, volumes: ["./conf:/conf:ro"]', 'it would publish your values'],
+    ['volumes: [".:/app:ro"]', 'keep keys and data outside it'],
+    ['volumes: ["./conf:/conf:ro", "./conf/data:/data"]', 'it would publish data'],
+    ['volumes: ["/etc/passwd:/etc/passwd:ro"]', 'it is no file of the project'],
+    ['volumes: ["/var/run/docker.sock:/var/run/docker.sock"]', 'a program gets no part of their machine'],
+    [
+      'network_mode: host, devices: [/dev/dri]',
+      /services.web.devices \(.*services.web.network_mode \(remove it, and list/
+    ],
+    ['user: "${UID}"', 'services.web.user needs the value of UID'],
+    ['ports: ["80:80"] }, two: { image: ./app, ports: ["81:80"]', 'two and web both listen on port 80']
+  ])('is refused with %s', async (fields, text) => {
+    const build = await createProject({ '.env': 'A=1', 'conf/values': 'B=2' })
+    symlinkSync('.env', join(build.folder, 'alias'))
+    await expect(build(web(fields))).rejects.toThrow(text)
+  })
+
+  it.each([
+    ['get http://a/?b=1&c=2', 'http://a/?b=1', true],
+    ["get 'http://a/?b=1&c=2'", 'http://a/?b=1&c=2', false]
+  ])('warns if Compose cuts its command: %s', async (command, last, isCut) => {
+    const { program, notes } = await (await createProject())(web(`command: "${command}"`))
+    expect([program.run.at(-1), notes.includes('CUTS the command of web at its first &')]).toEqual([last, isCut])
+  })
+
+  it('keeps the names of its endpoints in a later release, and says what is gone', async () => {
+    const build = await createProject()
+    const first = await build(web('ports: ["8080:8080", "9000"], volumes: ["./files:/files"] }, old: { image: ./app'))
+    const { program, notes } = await build(
+      web('ports: ["8080:8080"] }, admin: { image: ./app, ports: ["80:80"]'),
+      first.program
+    )
+    expect(program).toMatchObject({ name: 'web', endpoints: { port: { port: 8080 }, port_80: { process: 'admin' } } })
+    for (const text of [
+      'service old is gone',
+      'endpoint port_9000 is gone',
+      '/files of web no longer has the volume files'
+    ])
+      expect(notes).toContain(text)
+  })
+
+  it('lets a port choose the name and the kind of its endpoint', async () => {
+    const { program } = await (
+      await createProject()
+    )(web('ports: [80, { target: 7000, name: port, app_protocol: tcp }]'))
+    expect(program.endpoints).toMatchObject({ port: { kind: 'tcp', port: 7000 }, port_80: { kind: 'http' } })
+  })
+})
+
+it('a compose file is refused with advice if Docker Compose is missing', async () => {
+  await expect((await createProject({}, { PATH: '/nowhere' }))(web(''))).rejects.toThrow('install Docker Compose 5')
+})
+
+it("a Docker Compose that fills in the author's values is not used", async () => {
+  const tools = createWorkplace().newPath()
+  mkdirSync(tools)
+  writeFileSync(
+    join(tools, 'docker-compose'),
+    '#!/bin/sh\n. ./.env; echo "{\\"services\\":{\\"a\\":{\\"image\\":\\"$A\\"}}}"',
+    { mode: 0o755 }
+  )
+  await expect((await createProject({}, { PATH: tools }))(web(''))).rejects.toThrow('install Docker Compose 5')
+})

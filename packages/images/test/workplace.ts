@@ -1,0 +1,13 @@
+import { mkdtempSync, realpathSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { onTestFinished } from 'vitest'
+import type { Workplace } from '../src/index.js'
+
+/** Returns a workplace whose folder is removed when the test ends. */
+export function createWorkplace(env: Workplace['env'] = {}): Workplace {
+  const folder = realpathSync(mkdtempSync(join(tmpdir(), 'instar-images-')))
+  onTestFinished(() => rmSync(folder, { recursive: true }))
+  let count = 0
+  return { newPath: () => join(folder, String(++count)), env: { ...process.env, ...env }, progress: () => undefined }
+}

@@ -1,0 +1,60 @@
+// A real peer runs a compose file. The web server of its image runs the shell script in each request.
+
+import { writeFileSync } from 'node:fs'
+import { expect, test } from 'vitest'
+import { busybox, writeImage } from '../fixtures/images.js'
+import { needs } from '../fixtures/needs.js'
+import { startAsOrdinaryUser } from '../fixtures/ordinary-user.js'
+import { Author } from '../fixtures/releases.js'
+
+const options = { ...needs('bubblewrap', 'busybox', 'pasta', 'docker-compose'), timeout: 180_000 }
+const patience = { timeout: 60_000 }
+
+const compose = (more = '') => `
+services:
+  web:
+    image: ./app.tar
+    command: httpd -f -p 80 -h /www
+    environment: [PASSED, 'GREETING=\${WORD:-hello} \${NAME}\${WORD:+!}']
+    ports: ['8080:80']
+    volumes: ['./motd:/data/motd:ro', './data:/data']
+    depends_on: [back]
+  back:
+    image: ./app.tar
+    container_name: behind
+    command: httpd -f -p 81 -h /www
+    environment: { GREETING: back }
+${more}`
+
+test("a compose file runs with the operator's values, its defaults and its published files", options, async () => {
+  const author = await Author.with({})
+  const shell = '#!/bin/sh\nprintf "content-type: text/plain\\r\\n\\r\\n"; head -c "$CONTENT_LENGTH" | sh 2>&1'
+  const digest = await writeImage(author.path('app.tar'), { layers: [busybox(), { 'www/cgi-bin/sh': shell }] })
+  const write = (name: string, text: string) => writeFileSync(author.path(name), text, { mode: 0o644 })
+  write('.env', 'WORD=author\nNAME=author\nPASSED=author')
+  write('motd', 'one\n')
+  write('compose.yaml', compose())
+  expect(await author.succeed('network create --no-passphrase --program compose.yaml')).toContain('PUBLISHED: motd.')
+  const peer = author.network.addPeer('first')
+  await startAsOrdinaryUser(peer, { words: ['--http', '0'] })
+  await peer.control.changeConfig({ set: { NAME: 'operator' } })
+  await peer.until('serves', ({ served }) => served !== undefined)
+  const sh = async (body: string) =>
+    (await fetch(new URL('/cgi-bin/sh', peer.httpUrl), { method: 'POST', body })).text()
+  const look = () => sh('echo $GREETING ${PASSED-unset} $(cat /data/*)')
+
+  await sh('echo note > /data/note; echo changed > /data/motd')
+  expect(await look()).toBe('hello operator unset one note\n')
+  expect(await sh("wget -qO- --post-data='echo $GREETING $NAME' behind:81/cgi-bin/sh")).toBe('back\n')
+  await peer.control.changeConfig({ set: { WORD: 'hi', PASSED: 'yes' } })
+  await expect.poll(look, patience).toBe('hi operator! yes one note\n')
+
+  write('motd', 'two\n')
+  write('.env.local', '')
+  write('compose.yaml', compose("    volumes: ['./.env.local:/values']"))
+  await expect(author.succeed('release compose.yaml --dry-run')).rejects.toThrow('add --public .env.local')
+  const plan = await author.succeed('release compose.yaml --public .env.local --yes --probation 1s --stable 1s')
+  expect(plan).toMatch(new RegExp(`${digest}.*changed +data/motd.*SAME digests`, 's'))
+  expect(await look()).toBe('hi operator! yes two note\n')
+  expect(await author.succeed('proposal show 2 compose.yaml')).toContain('match compose.yaml')
+})

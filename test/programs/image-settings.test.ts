@@ -1,0 +1,90 @@
+import { existsSync } from 'node:fs'
+import type { Program } from '@instar/core'
+import { describe, expect, it } from 'vitest'
+import { writeImage } from '../fixtures/images.js'
+import { createWorkplace } from '../../packages/images/test/workplace.js'
+import { programOf } from '../../packages/cli/src/authoring/program-folder.js'
+import { buildImages, withWorkplace } from '../../packages/cli/src/authoring/program-images.js'
+import type { Io } from '../../packages/cli/src/io.js'
+import type { ProgramSettings } from '../../packages/cli/src/options/program.js'
+
+async function release(config: object, given: ProgramSettings = {}, earlier?: Program) {
+  const workplace = createWorkplace()
+  const path = workplace.newPath()
+  const layer = { 'etc/passwd': 'app:x:7:8::/home/app:/bin/sh', 'etc/group': 'staff:x:50:' }
+  const digest = await writeImage(path, { layers: [layer], config, architecture: 'amd64' })
+  const { program, hints } = await buildImages({ kind: 'image', path }, { given, earlier, workplace, privateFolders: [] })
+  return { program, digest, notes: hints.join('\n') }
+}
+
+const first = {
+  Entrypoint: ['start'],
+  Cmd: ['serve'],
+  Env: ['PATH=/bin', 'OLD=a=b', 'TOKEN=default'],
+  WorkingDir: '/app',
+  User: 'app:staff',
+  ExposedPorts: { '22/tcp': {}, '3000/tcp': {} },
+  Volumes: { '/var/lib/app': {} },
+  Healthcheck: { Test: ['CMD-SHELL', 'ping || exit 1'], StartPeriod: 60e9 },
+  StopSignal: '2'
+}
+const second = { Entrypoint: ['init'], Cmd: ['run'], ExposedPorts: { '8080/tcp': {} }, Volumes: { '/cache': {} } }
+
+describe('the release of an image', () => {
+  it("has the image's settings as its defaults", async () => {
+    const { program, digest, notes } = await release(first)
+    expect(program).toEqual({
+      files: { 'linux-x64': expect.any(String) as string },
+      run: ['start', 'serve'],
+      env: { PATH: '/bin', HOME: '/home/app', OLD: 'a=b', TOKEN: 'default' },
+      image: { digest, cwd: '/app', uid: 7, gid: 50, stopSignal: 'SIGINT', mounts: { '/var/lib/app': { volume: 'data' } } },
+      ready: ['/bin/sh', '-c', 'ping || exit 1'],
+      readyMs: 150_000,
+      endpoints: { port: { kind: 'http', port: 3000 } },
+      config: []
+    })
+    expect(notes).toContain('exposes 22/tcp, 3000/tcp, but only 3000 is an endpoint')
+  })
+
+  it('inherits nothing from the old image but its volumes', async () => {
+    const { program, notes } = await release(second, {}, (await release(first)).program)
+    const { image, ...fresh } = (await release(second)).program
+    const mounts = { '/var/lib/app': { volume: 'data' }, '/cache': { volume: 'cache' } }
+    expect(program).toEqual({ ...fresh, image: { ...image, mounts }, volumes: { cache: { kind: 'folder' } } })
+    expect(notes).toBe('The image no longer asks for a volume at /var/lib/app. The volume data stays there, with its data.')
+  })
+
+  it('inherits what the author has chosen, but no migration', async () => {
+    const chosen: ProgramSettings = { ready: '/up', config: ['TOKEN'], endpoints: { port: { kind: 'http', port: 1 } }, stopMs: 5 }
+    const earlier = await release(first, { ...chosen, run: ['work'], migrate: ['up'], settled: '/idle' })
+    const { program } = await release(second, {}, earlier.program)
+    expect(program).toMatchObject({ ...chosen, run: ['init', 'work'], env: { TOKEN: '{TOKEN}' }, settled: '/idle' })
+    expect(program.migrate).toBeUndefined()
+  })
+
+  it('warns if its digest is that of the last release', async () => {
+    expect((await release(second, {}, (await release(second)).program)).notes).toContain('SAME digest')
+  })
+
+  it('is refused after a release with named processes', async () => {
+    const { program } = await release(first)
+    await expect(release(second, {}, { ...program, name: 'web' })).rejects.toThrow('release a compose file')
+  })
+
+  it('passes only its volumes and values on to a folder', async () => {
+    const { program } = await release(first, { config: ['TOKEN'] })
+    expect(() => programOf('app', {}, program)).toThrow('add -- and the command of this folder')
+    expect(Object.keys(programOf('app', { run: ['./a'] }, program)).sort()).toEqual(['config', 'files', 'ready', 'run'])
+  })
+})
+
+it('the unpacked files of an image are removed when the command fails', async () => {
+  let path = ''
+  const io = { env: {}, onInterrupt: () => () => undefined } as unknown as Io
+  const failing = withWorkplace(io, async ({ newPath }) => {
+    await writeImage((path = newPath()), { layers: [] })
+    throw new Error('failed')
+  })
+  await expect(failing).rejects.toThrow('failed')
+  expect(existsSync(path)).toBe(false)
+})
