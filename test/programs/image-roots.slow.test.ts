@@ -1,45 +1,13 @@
-// Real peers of an ordinary user run an image. Its web server runs the shell script in each request.
+// Real peers of an ordinary user run an image.
 
 import { mkdirSync, readdirSync } from 'node:fs'
-import type { LocalPeer } from '@instar/local-network'
 import { expect, test } from 'vitest'
-import { busybox, writeImage, type Layer } from '../fixtures/images.js'
-import { needs } from '../fixtures/needs.js'
+import type { Layer } from '../fixtures/images.js'
 import { startAsOrdinaryUser } from '../fixtures/ordinary-user.js'
 import { Author, quickly } from '../fixtures/releases.js'
+import { look, options, runs, serve, sh, writeShellImage } from './shell-image.js'
 
-const options = { ...needs('bubblewrap', 'busybox', 'pasta'), timeout: 240_000 }
 const patience = { timeout: 60_000 }
-
-const start = `#!/bin/sh
-echo starting > /dev/stdout || exit
-trap 'echo -n $(cat /name) >> /data/stops; exit' USR1
-[ -z "$INSTAR_REHEARSAL" ] || echo rehearsed >> /srv/note
-httpd -p 80 -h /www; httpd -p 28123 -h /www; touch /tmp/up; sleep 600 & wait`
-
-function writeShellImage(author: Author, name: string, more: Layer = {}, config: object = {}): Promise<string> {
-  const shell = '#!/bin/sh\nprintf "content-type: text/plain\\r\\n\\r\\n"; head -c "$CONTENT_LENGTH" | sh 2>&1'
-  return writeImage(author.path(`${name}.tar`), {
-    layers: [busybox(), { name, start, 'srv/sample': 'sample', 'www/cgi-bin/sh': shell, ...more }],
-    config: {
-      ...{ Cmd: ['/start'], WorkingDir: '/srv', StopSignal: 'SIGUSR1', ExposedPorts: { '80/tcp': {} } },
-      ...{ Volumes: { '/data': {} }, Healthcheck: { Test: ['CMD', 'test', '-e', '/tmp/up'] }, ...config }
-    }
-  })
-}
-
-async function sh(peer: LocalPeer, body: string): Promise<string> {
-  return (await (await fetch(new URL('/cgi-bin/sh', peer.httpUrl), { method: 'POST', body })).text()).trim()
-}
-
-async function serve(peer: LocalPeer, ...words: string[]): Promise<void> {
-  await startAsOrdinaryUser(peer, { words: ['--http', '0', ...words] })
-  await peer.until('serves', ({ served }) => served !== undefined)
-}
-
-const runs = (peer: LocalPeer, version: number) =>
-  peer.until(`runs version ${version}`, ({ running }) => running.version === version)
-const look = 'cat /name; echo; ls /srv; cat /srv/note /data/note 2> /dev/null'
 
 test('an image upgrades and rolls back at two peers, with its writes outside the volumes', options, async () => {
   const author = await Author.with({})

@@ -30,8 +30,8 @@ const addresses = [
 ]
 /** Without these options, pasta would open the machine's loopback to the program. */
 const closed = ['--no-map-gw', '--tcp-ns', 'none', '--udp-ns', 'none']
-/** Pasta would outlive a crashed peer, and keep the ports. So the end of its input kills its process group. */
-const leash = 'exec 3<&0; (trap "" TERM; read -r _ <&3; kill -KILL 0) > /dev/null 2>&1 & exec "$@" 3<&- < /dev/null'
+/** Pasta would outlive a crashed peer, and keep the ports. So the end of the shell's input kills its process group. */
+const leash = 'exec 3<&0; (trap "" TERM; read -r _ <&3; kill -KILL 0) > /dev/null 2>&1 & exec "$@" 3<&- < "$0"'
 const restartMs = 1000
 const startMsMax = 30_000
 
@@ -55,10 +55,11 @@ export class Pasta {
       const specs = own.map(({ host, port, inner }) => `${host}/${port}:${inner}`)
       return (own.length === 0 ? ['none'] : specs).flatMap(spec => [`--${protocol}-ports`, spec])
     })
-    // As root, pasta would become the user 65534, which cannot enter the network.
+    // As root, pasta would become the user 65534, which cannot enter the network. It may not even look at the holder, so
+    // it gets the namespace as its input.
     const target =
-      process.getuid?.() === 0 ? ['--runas', '0', '--no-netns-quit', '--netns', `/proc/${pid}/ns/net`] : [`${pid}`]
-    const pasta = new Pasta([findPasta(), '--foreground', '--quiet', ...addresses, ...closed, ...forwards, ...target])
+      process.getuid?.() === 0 ? ['--runas', '0', '--no-netns-quit', '--netns', '/proc/self/fd/0'] : [`${pid}`]
+    const pasta = new Pasta([`/proc/${pid}/ns/net`, findPasta(), '--foreground', '--quiet', ...addresses, ...closed, ...forwards, ...target])
     pasta.#spawn()
     for (const lateAt = performance.now() + startMsMax; !/^eth0\t0{8}\t/m.test(readProc(`${pid}/net/route`));) {
       if (pasta.#child === undefined || performance.now() > lateAt) {
@@ -83,7 +84,7 @@ export class Pasta {
   #spawn(): void {
     const stdio = ['pipe', 'ignore', 'pipe', ...hideDescriptors(3)] as const
     const options = { cwd: '/', env: {}, stdio: [...stdio], detached: true }
-    const child = assertSpawned(spawn('/bin/sh', ['-c', leash, 'instar-pasta', ...this.#words], options))
+    const child = assertSpawned(spawn('/bin/sh', ['-c', leash, ...this.#words], options))
     this.#child = child
     child.stderr?.on('data', (chunk: Buffer) => (this.#output = (this.#output + chunk.toString()).slice(-2000)))
     this.#ended = new Promise(resolve => child.once('close', resolve)).then(() => {

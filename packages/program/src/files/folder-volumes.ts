@@ -27,7 +27,7 @@ import {
   type Occupation
 } from './data-folder.js'
 import { directoryOf, findOccupant, isOfService, partsFileOf, setOccupant } from './directories.js'
-import { isRoot, rootNamesOf, writtenFilesIn, type WithImages } from './roots.js'
+import { isRoot, isSameProcess, rootNamesOf, writtenFilesIn, type WithImages } from './roots.js'
 
 type Declared = (Pick<Program, 'volumes'> & WithImages) | undefined
 
@@ -193,7 +193,7 @@ export class FolderVolumes {
   /** Deletes each snapshot, or sets it aside, if the host has done so with the data folder's snapshot of that state. */
   async tidy(): Promise<void> {
     const { state } = this.#paths
-    const ended = await this.#endRoots()
+    const ended = [...(await this.#endRoots()), ...this.#outdatedRoots()]
     for (const directory of this.#names().map(name => this.#realOf(name))) {
       const store = storeOf(directory)
       for (const space of noLinks.list(join(store, 'files'))) {
@@ -227,6 +227,18 @@ export class FolderVolumes {
       ended.push(directory)
     }
     return ended
+  }
+
+  /** Some upgrades keep their state, which would then collect roots for ever. Returns the directories of all but each process's last one. */
+  #outdatedRoots(): string[] {
+    const space = findOccupant(this.#paths.state)?.space
+    const unused = this.roots().filter(name => !this.#inUse.includes(name) && ownerOf(this.#realOf(name)) === space)
+    // Each mount changes the work folder.
+    const usedMs = (name: string) => statSync(join(this.#realOf(name), 'work'), { throwIfNoEntry: false })?.mtimeMs ?? 0
+    const isLater = (other: string, name: string) => isSameProcess(other, name) && usedMs(other) > usedMs(name)
+    return unused
+      .filter(name => usedMs(name) > 0 && unused.some(other => isLater(other, name)))
+      .map(name => this.#realOf(name))
   }
 
   /** Detaches all volumes from their states, because a backup replaces those states. */

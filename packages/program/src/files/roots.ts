@@ -32,6 +32,11 @@ export function rootNameOf(
   return `_${owner.replace(/\W/g, '_')}_${id}`
 }
 
+/** Whether two roots belong to processes with the same name. */
+export function isSameProcess(root: string, other: string): boolean {
+  return root.replace(/[^_]+$/, '') === other.replace(/[^_]+$/, '')
+}
+
 /** Lists the names of all roots of a program. */
 export function rootNamesOf(program: WithImages = {}): string[] {
   const all = Object.entries({ ...program.processes, [program.name ?? 'main']: program })

@@ -7,6 +7,7 @@ import { expect, it, onTestFinished } from 'vitest'
 import { needs } from '../../../../test/fixtures/needs.js'
 import { mountSmallDisk } from '../../../../test/fixtures/small-disk.js'
 import { beginStateBackup, emptyAdoptedFolder, fillDataFolder } from '../../src/files/state-backup.js'
+import { setOccupant } from '../../src/files/directories.js'
 import { FolderVolumes } from '../../src/files/folder-volumes.js'
 import { rootNamesOf } from '../../src/files/roots.js'
 
@@ -137,4 +138,18 @@ it('gives a new image an empty root, and keeps the old root as long as its state
   fs.mkdirSync(join(paths.state, 'aside/version-3.v3'), { recursive: true })
   await volumes.tidy()
   expect([await volumes.leftBehind(), setAside(), fs.readdirSync(paths.volumes).length]).toEqual([[], ['23'], 2])
+})
+
+it('keeps only the last unused root if upgrades keep their state', async () => {
+  const { paths, volumes } = create()
+  await setOccupant(paths.state, { phase: 'at', space: 'same' })
+  const programs = ['a', 'b', 'c'].map(digest => ({ image: { digest } }))
+  for (const [version, program] of programs.entries()) {
+    await volumes.enter(program, { version, space: 'same' }, signal)
+    const work = join(volumes.directoryOf(rootNamesOf(program)[0]!), 'work')
+    fs.mkdirSync(work)
+    fs.utimesSync(work, version + 1, version + 1)
+  }
+  await volumes.tidy()
+  expect(volumes.roots().sort()).toEqual(programs.slice(1).flatMap(rootNamesOf).sort())
 })

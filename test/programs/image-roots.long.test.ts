@@ -1,0 +1,91 @@
+// Images on unusual machines, and after faults.
+
+import { mkdirSync, readFileSync, symlinkSync } from 'node:fs'
+import { descendantsOf, readProc } from '@instar/sandbox'
+import type { LocalPeer } from '@instar/local-network'
+import { expect, test } from 'vitest'
+import { needs } from '../fixtures/needs.js'
+import { asOrdinaryUser, giveToOrdinaryUser } from '../fixtures/ordinary-user.js'
+import { Author, quickly } from '../fixtures/releases.js'
+import { look, options, runs, serve, sh, writeShellImage } from './shell-image.js'
+
+const patience = { timeout: 60_000 }
+const asRoot = { ...options, ...needs('root', 'bubblewrap', 'busybox', 'pasta') }
+
+async function authorOfImage(): Promise<[Author, LocalPeer]> {
+  const author = await Author.with({})
+  await writeShellImage(author, 'one')
+  await author.succeed('network create --no-passphrase --program one.tar')
+  return [author, author.network.addPeer('one')]
+}
+
+test.each([
+  ['as root', []],
+  [
+    "with the restrictions of systemd's unit",
+    [...asOrdinaryUser, '--no-new-privs', '--inh-caps=+net_bind_service', '--ambient-caps=+net_bind_service']
+  ]
+])('a peer runs and upgrades an image %s', asRoot, async (_, enter) => {
+  const [author, peer] = await authorOfImage()
+  await writeShellImage(author, 'two')
+  if (enter.length > 0) giveToOrdinaryUser(author.path('.'))
+  await peer.start({
+    enter,
+    env: { HOME: author.path('.') },
+    words: ['--http', '0', '--listen', '/ip4/127.0.0.1/tcp/0']
+  })
+  await peer.until('serves', ({ served }) => served !== undefined)
+  await sh(peer, 'rm /srv/sample; echo volume > /data/note')
+  await author.succeed(`release two.tar ${quickly}`)
+  expect(await sh(peer, look)).toBe('two\nsample\nvolume')
+})
+
+test('without pasta, a peer keeps its program running, and takes the image once pasta is there', asRoot, async () => {
+  const author = await Author.with({ 'plain/readme': '' })
+  await writeShellImage(author, 'one')
+  mkdirSync(author.path('path'))
+  const install = (tool: string): void => symlinkSync(`/usr/bin/${tool}`, author.path(`path/${tool}`))
+  install('bwrap')
+  await author.succeed(
+    'network create --no-passphrase --program plain --endpoint none -- {node} -e setInterval(Date,1e6)'
+  )
+  const peer = author.network.addPeer('one')
+  await peer.start({ env: { PATH: author.path('path') }, words: ['--http', '0'] })
+  await peer.until('serves', ({ served }) => served !== undefined)
+  const before = descendantsOf(peer.pid!).filter(pid => commandOf(pid).includes('setInterval'))
+  const { out, err } = await author.run(`release one.tar ${quickly} --endpoint port:http:80`)
+  expect((out + err).replace(/\s+/g, ' ')).toContain('install the package passt')
+  expect(descendantsOf(peer.pid!)).toEqual(expect.arrayContaining(before))
+  install('pasta')
+  await runs(peer, 2)
+})
+
+test('a failed migration and a kill leave the root as it was, and lost helpers come back', options, async () => {
+  const [author, peer] = await authorOfImage()
+  const change = 'echo changed > /srv/note; rm /srv/sample; [ -z "$INSTAR_REHEARSAL" ] || exit 0'
+  await serve(peer)
+  const migration = `${change}; echo migrating; sleep 3; exit 1`
+  await sh(peer, `echo old > /srv/note; echo '${migration}' > /data/migrate`)
+  await author.succeed('release one.tar --yes --no-wait --migrate sh\t/data/migrate')
+  await expect.poll(() => readFileSync(author.path('peer-1/log'), 'utf8'), patience).toContain('"msg":"migrating"')
+  await peer.kill()
+  await serve(peer)
+  await peer.until(
+    'has given up',
+    ({ versions }) => versions[0]?.phase === 'rolledBack' || versions[0]?.phase === 'failed'
+  )
+  const expected = 'one\nnote\nsample\nold'
+  expect(await sh(peer, look)).toBe(expected)
+
+  for (const helper of [/^[^\0]*\0--foreground.*--config-net/, /^[^\0]*node\0-e\0.*overlay/s]) {
+    const find = () => descendantsOf(peer.pid!).find(pid => helper.test(commandOf(pid)))
+    const killed = find()!
+    process.kill(killed, 'SIGKILL')
+    await expect.poll(() => find() ?? killed, patience).not.toBe(killed)
+    await expect.poll(() => sh(peer, look), patience).toBe(expected)
+  }
+})
+
+function commandOf(pid: number): string {
+  return readProc(`${pid}/cmdline`)
+}
