@@ -15,7 +15,7 @@ const patiently = { timeout: 120_000, interval: 500 }
 
 test(
   'Prometheus loses no delivery while Alertmanager drops the API that it uses',
-  { ...needs('promtool', 'the files of .ci/fetch-software'), timeout: 600_000 },
+  { ...needs('root', 'promtool', 'the files of .ci/fetch-software'), timeout: 600_000 },
   async () => {
     const [port, ownPort] = [await freePort(), await freePort()]
     const author = await Author.with({
@@ -29,11 +29,12 @@ alerting: { alertmanagers: [{ api_version: v1, timeout: 30s, static_configs: [{ 
       await cp(join(clone, '.cache/software', folder), author.path(folder), { recursive: true })
     await cp(join(clone, 'packages/examples/src/alertmanager/v2.ts'), author.path('v2.ts'))
     const places = { INSTAR_DATA: author.path('peer'), INSTAR_KEYS: author.path('keys') }
-    const terminal = new Terminal(author.path('.'), {
-      ...process.env,
-      ...places,
-      PATH: `${clone}/bin:${process.env['PATH']}`
-    })
+    const env = { ...process.env, ...places, PATH: `${clone}/bin:${process.env['PATH']}` }
+    // Debian's builds read their templates from a fixed path. The commands get that path in a mount namespace of their own.
+    const script =
+      'mount -t tmpfs none /usr/share/prometheus && mkdir "$0" && cp alertmanager-0.25.0/*.tmpl "$0" && exec "$@"'
+    const prefix = ['unshare', '--mount', 'sh', '-c', script, '/usr/share/prometheus/alertmanager']
+    const terminal = new Terminal(author.path('.'), env, prefix)
     onTestFinished(() => terminal.close())
     const page = (await readFile(join(clone, 'docs/start/alertmanager.md'), 'utf8'))
       .replace('/var/lib/alertmanager', 'data --no-passphrase')
@@ -52,10 +53,12 @@ alerting: { alertmanagers: [{ api_version: v1, timeout: 30s, static_configs: [{ 
       return Number(new RegExp(`^prometheus_notifications_${name}_total.* (\\d+)$`, 'm').exec(metrics)?.[1])
     }
     await expect.poll(() => count('sent'), patiently).toBeGreaterThan(5)
+    // Prometheus drops alerts until it has discovered its target.
+    const dropped = await count('dropped')
     await terminal.run(`${release!.command} --probation 1s --stable 5s`)
     const sent = await count('sent')
     await expect.poll(() => count('sent'), patiently).toBeGreaterThan(sent + 10)
-    expect([await count('errors'), await count('dropped')]).toEqual([0, 0])
+    expect([await count('errors'), await count('dropped')]).toEqual([0, dropped])
 
     // Alertmanager keeps alerts only in memory, so this one has come through the translator.
     const get = async (path: string) => (await fetch(`http://127.0.0.1:${port}/api/v2/${path}`)).text()

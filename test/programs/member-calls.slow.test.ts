@@ -4,6 +4,7 @@ import { once } from 'node:events'
 import { cp, readFile, writeFile } from 'node:fs/promises'
 import { connect } from 'node:net'
 import { join } from 'node:path'
+import { setTimeout as pause } from 'node:timers/promises'
 import type { LocalPeer } from '@instar/local-network'
 import type { ProgramMember } from '@instar/program'
 import { expect, onTestFinished, test } from 'vitest'
@@ -29,9 +30,12 @@ function keepSurveying(peers: readonly LocalPeer[]) {
   const answers = new Map<string, number>()
   const stopping = new AbortController()
   const loops = peers.map(async peer => {
-    while (!stopping.signal.aborted)
+    while (!stopping.signal.aborted) {
+      // The pause leaves processor time for the upgrade.
+      await pause(50)
       for (const answer of Object.values((await http(peer, '/survey').catch(thrown => [thrown])) as object))
         answers.set(String(answer), (answers.get(String(answer)) ?? 0) + 1)
+    }
   })
   const stop = async (): Promise<string[]> => {
     stopping.abort()
@@ -68,15 +72,18 @@ test(
       await peer.until(`runs ${version}`, ({ running }) => running.version === version)
       await load.more()
     }
-    for (const peer of [first, second]) {
-      await at(peer, 'peer approve 2')
-      await runs(peer, 2)
-    }
+    await at(second, 'peer approve 2')
+    await runs(second, 2)
     await at(second, 'halt --local 2 --yes')
     await runs(second, 1)
     await at(second, 'resume --local 2')
-    for (const peer of [second, third]) await at(peer, 'peer approve 2')
-    for (const peer of peers) await runs(peer, 2)
+    await second.until('serves both again', ({ served }) => served?.[1] === 2)
+    for (const peer of [first, third]) {
+      await at(peer, 'peer approve 2')
+      await runs(peer, 2)
+    }
+    // The first approval of this peer still holds.
+    await runs(second, 2)
     for (const peer of peers) await at(peer, 'peer approve 2')
     for (const peer of peers) await peer.until('has retired version 1', ({ served }) => served?.[0] === 2)
     await load.more()
@@ -90,8 +97,10 @@ test(
     expect(await author.fail(1, 'release bad --yes --probation 0s --stable 1h')).toMatch(/of its outgoing calls failed/)
     for (const peer of peers) await peer.until('runs version 2', ({ running }) => running.version === 2)
     await load.stop()
-    const logs = await Promise.all(peers.map(peer => at(peer, 'log --lines 10000')))
-    expect(logs.filter(each => each.includes('of its outgoing calls failed'))).toHaveLength(1)
+    const phases = await Promise.all(
+      peers.map(async peer => (await peer.status()).versions.find(each => each.version === 3)?.phase)
+    )
+    expect(phases.sort()).toEqual(['rolledBack', 'waiting', 'waiting'])
 
     // An absent member is refused at once, and no address changes with a restart.
     await third.kill()
@@ -198,6 +207,27 @@ test('a folder gets addresses by naming them, and is the only member in its rehe
     words: [],
     caller: first.id
   })
+})
+
+/** A POST takes a moment, and then needs an answer from the program's own address. */
+const nested = `
+import http from 'node:http'
+const [port, own] = process.argv.slice(2)
+http.createServer(async (request, response) => {
+  if (request.method === 'GET') return response.end('"inner"')
+  await new Promise(resolve => setTimeout(resolve, 500))
+  response.end(await (await fetch('http://' + own)).text())
+}).listen(port, '127.0.0.1')`
+
+test('a request that calls its own member finishes while the program is being replaced', { timeout }, async () => {
+  const author = await Author.with({ 'app/main.mjs': nested })
+  const [peer] = await author.start('--program app -- {node} main.mjs {port} {members.self.port}', 1)
+  const answers = [await http(peer, '/', {})]
+  const released = new AbortController()
+  const releasing = author.succeed(`release app ${quickly} --stop-timeout 5s`).finally(() => released.abort())
+  while (!released.signal.aborted) answers.push(await http(peer, '/', {}))
+  await releasing
+  expect(new Set(answers)).toEqual(new Set(['inner']))
 })
 
 test('a second listener gives callers without a header another version', { ...needs('python3'), timeout }, async () => {

@@ -25,6 +25,8 @@ interface Entry {
   readonly endpoint?: string | undefined
   /** Marks a GET or HEAD. The peer can send it again, so it does not keep other callers waiting for long. */
   readonly isRead?: boolean | undefined
+  /** Marks a request of the program itself. It passes while other requests finish, because they may be waiting for it. */
+  readonly isOwn?: boolean | undefined
   /** Asks a connection to end, because it would never end by itself. */
   readonly onDrain?: (() => void) | undefined
   /** Returns for how long the request's upload or download has not moved. Infinity if it has neither. */
@@ -46,6 +48,9 @@ export class ProgramGate {
   readonly #running = new InFlightMap<Request, true>()
   readonly #waiting = new Set<() => void>()
   #state: Target | 'holding' | undefined
+  /** The target of the last `open`. */
+  #last: Target | undefined
+  #isDraining = false
   readonly #onChange = new Set<() => void>()
   readonly #answers = new Map<string, number>()
   /** Counts the calls of `open` and `hold`. */
@@ -64,7 +69,8 @@ export class ProgramGate {
    * @param onCut called if the program must stop before the lease is released
    */
   enter(revision: number | 'any', onCut: () => void, entry?: Entry): ProgramLease | 'wait' | undefined {
-    const state = this.#state
+    const passes = this.#isDraining && entry?.isOwn === true && revision === this.#last?.revision
+    const state = passes ? this.#last : this.#state
     if (state === 'holding') return 'wait'
     if (state === undefined || (revision !== 'any' && revision !== state.revision)) return undefined
     const endpoint = entry?.endpoint ?? mainEndpoint
@@ -102,7 +108,7 @@ export class ProgramGate {
 
   /** Lets the waiting requests continue. Without a target program, all requests go to the host process. */
   open(target?: Target): void {
-    this.#state = target
+    this.#state = this.#last = target
     this.#changes++
     for (const wake of this.#waiting) wake()
   }
@@ -173,10 +179,14 @@ export class ProgramGate {
       for (const request of requests) this.#cut(request)
     }
     const begun = performance.now()
+    this.#isDraining = true
+    // The program's own requests may be waiting already. All others begin to wait again.
+    for (const wake of [...this.#waiting]) wake()
     await end(
       this.#requests().filter(each => each.isRead !== true),
       drainMs
     )
+    this.#isDraining = false
     await end(this.#requests(), Math.max(0, Math.min(drainMs, readDrainMs) - (performance.now() - begun)))
   }
 

@@ -6,6 +6,8 @@ import type { TunnelSocket } from '@instar/rpc'
 export interface MemberConnection {
   /** The id of the calling member. */
   readonly peer: string
+  /** Whether that is this peer. */
+  readonly isSelf: boolean
   /** Call `socket.report` before each answer that counts for the caller's error rate. */
   readonly socket: TunnelSocket
   /** Returns the served version that has the caller's contract. Ask for each call. @throws CallError if there is none */

@@ -49,7 +49,11 @@ export class GrpcDispatcher {
   #attempt(call: GrpcCall, target: Target, isRead: boolean): Promise<void> | 'wait' {
     const { programGate, endpoint, served, limits } = this.#init
     let pipe: GrpcPipe | undefined
-    const lease = programGate.enter(pipedRevision(served(), target), () => pipe?.cut(), { isRead, endpoint })
+    const lease = programGate.enter(pipedRevision(served(), target), () => pipe?.cut(), {
+      isRead,
+      endpoint,
+      isOwn: call.member?.isSelf
+    })
     if (lease === 'wait') return lease
     if (lease === undefined) return this.#callHost(call, target)
     try {

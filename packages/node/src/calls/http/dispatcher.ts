@@ -86,6 +86,7 @@ export class Dispatcher {
     const isRead = exchange.head.verb === 'GET' || exchange.head.verb === 'HEAD'
     const lease = this.#init.programGate.enter(target.revision, () => pipe?.cut(), {
       isRead,
+      isOwn: exchange.member?.isSelf,
       stillMs: () => pipe?.stillMs() ?? Infinity,
       endpoint: this.#init.endpoint
     })

@@ -17,6 +17,7 @@ import type { MemberProtocol, MemberServer } from '../member-connection.js'
 import { parseLabel, type Label, type ProxiedKind } from './label.js'
 
 export interface IncomingInit {
+  readonly self: string
   readonly state: () => Pick<PeerState, 'log' | 'lineage' | 'running' | 'versions'>
   readonly routes: () => Routes
   /** Returns the class in a member's certificate, or undefined if the peer is not admitted. */
@@ -74,7 +75,7 @@ export class IncomingConnections {
     return socket => {
       sockets.set(socket, label)
       socket.once('close', () => sockets.delete(socket))
-      server.acceptMember({ peer, socket, version: () => this.#versionFor(label) })
+      server.acceptMember({ peer, isSelf: peer === this.#init.self, socket, version: () => this.#versionFor(label) })
     }
   }
 

@@ -31,7 +31,7 @@ import { IncomingConnections, type IncomingInit } from './incoming.js'
 import { encodeLabel, type ProxiedKind } from './label.js'
 import { OutgoingConnections, type Destination } from './outgoing.js'
 
-export interface MemberCallsInit extends Omit<IncomingInit, 'state'> {
+export interface MemberCallsInit extends Omit<IncomingInit, 'state' | 'self'> {
   readonly state: () => Readonly<PeerState>
   readonly network: string
   readonly paths: Pick<DataPaths, 'members' | 'memberAddresses'>
@@ -72,7 +72,7 @@ export class MemberCalls implements MemberSource {
     const { paths, overlay, network, log, protocolOf } = init
     this.#init = init
     this.folder = paths.members
-    this.#incoming = new IncomingConnections(init)
+    this.#incoming = new IncomingConnections({ ...init, self: overlay.peerId })
     this.#outgoing = new OutgoingConnections({ dial: peer => this.#dial(peer), protocolOf })
     this.#addresses = new MemberAddresses({
       ...{ path: paths.memberAddresses, network, self: overlay.peerId, log },

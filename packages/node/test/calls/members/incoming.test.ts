@@ -22,6 +22,7 @@ function createReceiver() {
   ]
   const accepted: MemberConnection[] = []
   const incoming = new IncomingConnections({
+    self: 'self',
     state: () => ({ log, lineage: findLineage(log, 'Counter1'), running: 1, versions: versions as never }),
     routes: () => ({ entries }) as unknown as Routes,
     classOf: peer => (revoked.has(peer) ? undefined : peer),
