@@ -9,6 +9,7 @@ import type { LocalPeer } from '@instar/local-network'
 import type { ProgramMember } from '@instar/program'
 import { expect, onTestFinished, test } from 'vitest'
 import { freePort } from '../fixtures/free-port.js'
+import { busybox, writeImage } from '../fixtures/images.js'
 import { needs } from '../fixtures/needs.js'
 import { Author, http, quickly } from '../fixtures/releases.js'
 
@@ -229,6 +230,23 @@ test('a request that calls its own member finishes while the program is being re
   await releasing
   expect(new Set(answers)).toEqual(new Set(['inner']))
 })
+
+test(
+  'an image reads the file, and calls a member from its private network',
+  { ...needs('busybox', 'bubblewrap', 'pasta'), timeout },
+  async () => {
+    const author = await Author.with({})
+    const script = '#!/bin/sh\necho\necho "[$(cat $FILE), $(wget -qO- $OWN/inner)]"'
+    const layer = {
+      'www/inner': '"inner"',
+      'www/cgi-bin/outer': script,
+      start: '#!/bin/sh\nFILE=$1 OWN=$2 exec httpd -f -h /www'
+    }
+    await writeImage(author.path('app.tar'), { layers: [busybox(), layer], config: { ExposedPorts: { '80/tcp': {} } } })
+    const [peer] = await author.start('--program app.tar -- /start {members} {members.self.port}', 1)
+    expect(await http(peer, '/cgi-bin/outer')).toMatchObject([[{ id: peer.id, isSelf: true }], 'inner'])
+  }
+)
 
 test('a second listener gives callers without a header another version', { ...needs('python3'), timeout }, async () => {
   const author = await Author.with({})

@@ -117,11 +117,12 @@ function describeFiles({ files = {} }: Process): readonly string[] {
 
 function describeEndpoints(endpoints: readonly Endpoint[]): readonly string[] {
   if (endpoints.length === 0) return ['    endpoints: none']
-  return endpoints.map(({ name, kind, port, process, ready = 'port' }) => {
+  return endpoints.map(({ name, kind, port, process, openTo = [], ready = 'port' }) => {
     const byDefault = kind === 'udp' ? 'NOT checked' : 'must be open'
     const check = ready === 'port' ? byDefault : `check ${JSON.stringify(ready)}`
     const callers = isDirect({ kind }) ? 'callers FAIL during a switch' : 'callers wait during a switch'
-    return `    endpoint ${name}: ${kind}${port === undefined ? '' : ` on port ${port}`}${process === undefined ? '' : ` of ${process}`}, ${check}; ${callers}`
+    const members = openTo.length === 0 ? '' : `; open to the members of ${openTo.join(', ')}`
+    return `    endpoint ${name}: ${kind}${port === undefined ? '' : ` on port ${port}`}${process === undefined ? '' : ` of ${process}`}, ${check}; ${callers}${members}`
   })
 }
 
