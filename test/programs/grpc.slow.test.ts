@@ -5,17 +5,19 @@ import * as grpc from '@grpc/grpc-js'
 import { loadSync } from '@grpc/proto-loader'
 import type { LocalPeer } from '@instar/local-network'
 import { expect, onTestFinished, test } from 'vitest'
+import { freePort } from '../fixtures/free-port.js'
 import { exampleModule } from '../fixtures/modules.js'
 import { needs } from '../fixtures/needs.js'
-import { Author } from '../fixtures/releases.js'
+import { Author, quickly } from '../fixtures/releases.js'
 
 const timeout = 300_000
+const patiently = { timeout: 60_000 }
 const program = join(dirname(exampleModule('quotes/v1')), 'program')
 const protos = [1, 2].map(version => loadSync(join(program, `v${version}.proto`), { longs: Number, defaults: true }))
 
 /** An outside caller of grpc-js. It repeats no call by itself. */
-function callerAt(peer: LocalPeer) {
-  const client = new grpc.Client(new URL(peer.httpUrl).host, grpc.credentials.createInsecure(), {
+function callerAt(url: string) {
+  const client = new grpc.Client(new URL(url).host, grpc.credentials.createInsecure(), {
     'grpc.enable_retries': 0
   })
   onTestFinished(() => client.close())
@@ -48,12 +50,12 @@ test(
   { ...needs("Python's gRPC"), timeout },
   async () => {
     const author = await Author.with({})
-    const peers = await author.start(`--class ${exampleModule('quotes/v1')}`, 3)
+    const peers = await author.start(`--class ${exampleModule('quotes/v1')}`, 3, '--allow-programs')
     const [first] = peers
-    const callers = peers.map(callerAt)
+    const callers = peers.map(peer => callerAt(peer.httpUrl))
     const right = JSON.stringify({ dollars: [7, 7], failures: [] })
     for (const { ask } of callers)
-      await expect.poll(async () => JSON.stringify(await ask(1, 'Node/Compare')), { timeout }).toBe(right)
+      await expect.poll(async () => JSON.stringify(await ask(1, 'Node/Compare')), patiently).toBe(right)
 
     // Each round makes one program call both others, in the version that it runs.
     const load = { version: 1, rounds: 0, answers: new Set<string>(), isOver: false }
@@ -66,21 +68,18 @@ test(
     onTestFinished(() => void (load.isOver = true))
     const expectRight = async (): Promise<void> => {
       const before = load.rounds
-      await expect.poll(() => load.rounds, { timeout }).toBeGreaterThan(before + 20)
+      await expect.poll(() => load.rounds, patiently).toBeGreaterThan(before + 20)
       expect([...load.answers]).toEqual([right])
     }
     const untilRuns = (peer: LocalPeer, version: number) =>
-      peer.until(
-        `runs version ${version}`,
-        ({ running, host }) => running.version === version && host.status === 'up',
-        timeout
-      )
+      peer.until(`runs version ${version}`, ({ running }) => running.version === version)
 
     // Each trial lasts until its operator approves it.
-    const terms = '--schedule manual --probation 0s --stable 0s --health min-calls:100000 --retire-after 1s -o out'
+    const terms =
+      '--schedule manual --probation 0s --stable 0s --health min-calls:100000,idle-commit:1h --retire-after 1s -o out'
     await author.succeed(`release ${exampleModule('quotes/v2')} --yes --no-wait ${terms}`)
     for (const peer of peers)
-      await peer.until('waits', ({ versions }) => versions.some(({ phase }) => phase === 'waiting'), timeout)
+      await peer.until('waits', ({ versions }) => versions.some(({ phase }) => phase === 'waiting'))
     const [{ ask, count }] = callers as [(typeof callers)[0]]
     const expectBothVersions = async (): Promise<void> => {
       expect(await ask(1, 'Prices/Get', { name: 'tea' })).toEqual({ amount: 7 })
@@ -103,15 +102,16 @@ test(
     expect(await stream).toMatch(/^14 UNAVAILABLE/)
     await expectBothVersions()
     await expectRight()
-    await author.succeed('halt --local 2')
+    await author.succeed('halt --local 2 --yes')
     await untilRuns(first, 1)
     await expectRight()
     await author.succeed('resume --local 2')
+    // The earlier approval of the first peer still holds.
     for (const peer of peers.slice(1)) await peer.control.approve(2)
     for (const peer of peers) await untilRuns(peer, 2)
     load.version = 2
     for (const peer of peers) await author.succeed(`peer approve 2 --data ${peer.dataDirectory}`)
-    for (const peer of peers) await peer.until('has retired version 1', ({ served }) => served?.[0] === 2, timeout)
+    for (const peer of peers) await peer.until('has retired version 1', ({ served }) => served?.[0] === 2)
     await expectRight()
     expect(await ask(1, 'Prices/Get')).toMatch(/^9 FAILED_PRECONDITION: .*retired/)
 
@@ -119,11 +119,59 @@ test(
     await cp(program, author.path('broken'), { recursive: true })
     const server = await readFile(join(program, 'server.py'), 'utf8')
     await writeFile(author.path('broken/server.py'), server.replace('!= "tea"', '').replace('NOT_FOUND', 'INTERNAL'))
-    expect(await author.fail(1, 'release broken --yes --probation 0s --stable 1h')).toContain('Version 3 failed')
+    expect(await author.fail(1, 'release broken --yes --probation 0s --stable 1h')).toMatch(
+      /last in Quotes_Get called by/
+    )
     for (const peer of peers) await untilRuns(peer, 2)
     load.isOver = true
     await Promise.all(loads)
-    const logs = await Promise.all(peers.map(peer => author.succeed(`log --lines 10000 --data ${peer.dataDirectory}`)))
-    expect(logs.filter(each => each.includes('calls failed'))).toHaveLength(1)
+    const statuses = await Promise.all(peers.map(peer => peer.status()))
+    const phases = statuses.map(({ versions }) => versions.find(each => each.version === 3)?.phase)
+    expect(phases.filter(each => each === 'rolledBack' || each === 'trial')).toEqual(['rolledBack'])
+
+    await peers[2]!.kill()
+    const absent = {
+      dollars: [7],
+      failures: [expect.stringMatching(/^UNAVAILABLE: The call has not reached the member/)]
+    }
+    await expect.poll(() => ask(2, 'Node/Compare'), { timeout: 20_000 }).toEqual(absent)
+  }
+)
+
+test(
+  'a folder without a contract has a gRPC endpoint, and a rehearsal refuses a release that is not SERVING',
+  { ...needs("Python's gRPC", 'bubblewrap'), timeout },
+  async () => {
+    const author = await Author.with({})
+    const server = await readFile(join(program, 'server.py'), 'utf8')
+    const releases = {
+      one: server,
+      two: server.replace('=7 *', '=8 *'),
+      unready: server.replace('x08\\x01', 'x08\\x02')
+    }
+    for (const [name, text] of Object.entries(releases)) {
+      await cp(program, author.path(name), { recursive: true })
+      await writeFile(author.path(`${name}/server.py`), text)
+    }
+    const [peer] = await author.start(
+      '--program one --endpoint api:grpc:grpc -- /usr/bin/python3 server.py v1 {api} none',
+      1
+    )
+    const port = await freePort()
+    await author.succeed(`service config --set endpoint.api=${port}`)
+    const { ask, count } = callerAt(`http://127.0.0.1:${port}`)
+    await expect.poll(() => ask(1, 'Prices/Get', { name: 'tea' }), patiently).toEqual({ amount: 7 })
+    const stream = count(1)
+      .toArray()
+      .catch((error: Error) => error.message)
+    const released = author.succeed(`release two ${quickly}`)
+    const seen = new Set<string>(['{"amount":7}'])
+    while (seen.size < 2) seen.add(JSON.stringify(await ask(1, 'Prices/Get', { name: 'tea' })))
+    expect([...seen, await stream]).toEqual(['{"amount":7}', '{"amount":8}', expect.stringMatching(/^14 UNAVAILABLE/)])
+    await released
+    expect(await author.fail(1, `release unready ${quickly} --start-timeout 5s`)).toMatch(
+      /rehears.*did not say SERVING/s
+    )
+    expect((await peer.status()).running.version).toBe(2)
   }
 )

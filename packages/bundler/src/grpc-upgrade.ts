@@ -1,5 +1,5 @@
 import type { Contract, Method, SimulationDefinition } from '@instar/simulator-runtime'
-import { counterpartIn, isGrpcStream, isPassing } from '@instar/simulator-runtime/codec'
+import { counterpartIn, isGrpcStream, isPassing } from '@instar/simulator-runtime/grpc'
 import { changeOfMethod, grpcFacts } from './grpc-facts.js'
 
 interface GrpcUpgrade {

@@ -16,6 +16,7 @@ import { defaultHttpLimits, type HttpLimits } from '../src/calls/http/limits.js'
 import { Listener } from '../src/calls/http/listener.js'
 import type { Served } from '../src/calls/http/route-request.js'
 import type { HttpSettings } from '../src/calls/http/settings.js'
+import type { Router } from '../src/calls/rpc/router.js'
 import { createAccess } from './access-kit.js'
 
 interface Options extends Partial<HttpLimits> {
@@ -26,6 +27,10 @@ interface Options extends Partial<HttpLimits> {
   readonly program?: RequestListener
   /** The port of a gRPC server that acts as the program instead. */
   readonly grpcPort?: number
+  /** Default: version 1, with two routes. */
+  readonly serving?: Served
+  /** Acts as the host. */
+  readonly router?: Router
 }
 
 const methods = [
@@ -52,6 +57,8 @@ export async function startListener({
   refusal,
   program = echo,
   grpcPort,
+  serving = served,
+  router = () => Promise.reject(new Error('this test has no host')),
   ...given
 }: Options = {}) {
   const root = await mkdtemp(join(tmpdir(), 'instar-http-'))
@@ -69,12 +76,12 @@ export async function startListener({
   const listener = new Listener({
     ...{ limits, holdMs, keys, access, programGate: gate, log: pino({ enabled: false }) },
     settings: { address: '0', ...settings },
-    served: () => served,
+    served: () => serving,
     isProgram: () => true,
     isGrpc: () => grpcPort !== undefined,
     http2: { isExpected: () => grpcPort !== undefined, serve: (...given) => new GrpcConnection(...given) },
     rpc: {
-      router: () => Promise.reject(new Error('this test has no host')),
+      router,
       received: { add: (_caller, _header, outcome) => void outcomes.push(outcome) }
     },
     health: { windowOf: () => undefined, answered: () => undefined, abandoned: () => undefined },
@@ -107,5 +114,5 @@ export async function startListener({
     socket.write(bytes)
     return socket
   }
-  return { ...at, begin, ask, raw, gate, open, server, tokens, clock, outcomes }
+  return { ...at, begin, ask, raw, gate, open, server, listener, tokens, clock, outcomes }
 }

@@ -11,10 +11,12 @@ import { createServer, type AddressInfo, type Socket } from 'node:net'
 import { promisify } from 'node:util'
 import * as grpc from '@grpc/grpc-js'
 import { CallError } from '@instar/core'
-import { toGrpcBody } from '@instar/simulator-runtime/codec'
+
+import { decodeValue, encodeValue, toGrpcBody } from '@instar/simulator-runtime/codec'
 import { expect, onTestFinished, test } from 'vitest'
 import { checkListener } from '../../src/calls/check-listeners.js'
 import { refuseGrpc } from '../../src/calls/grpc/grpc-connection.js'
+import type { Served } from '../../src/calls/http/route-request.js'
 import { startListener } from '../http-listener.js'
 
 type Duplex = grpc.ServerDuplexStream<string, string>
@@ -30,8 +32,11 @@ function metadataOf(entries: Record<string, string | Buffer | string[]>): grpc.M
 const echo = (call: Duplex) => void call.on('data', text => call.write(text)).on('end', () => call.end())
 const failWith = (call: Duplex, code: number) => call.emit('error', { code, details: 'on purpose: 100 %' })
 
-function clientAt(port: number) {
-  const client = new grpc.Client(`127.0.0.1:${port}`, grpc.credentials.createInsecure(), { 'grpc.enable_retries': 0 })
+function clientAt(port: number, settings = {}) {
+  const client = new grpc.Client(`127.0.0.1:${port}`, grpc.credentials.createInsecure(), {
+    'grpc.enable_retries': 0,
+    ...settings
+  })
   onTestFinished(() => client.close())
   const open = (entries = {}, options = {}, path = '/test.Any/Call') => {
     const call = client.makeBidiStreamRequest<string, string>(path, ...codec, metadataOf(entries), options)
@@ -270,4 +275,79 @@ test('each call to an absent member gets UNAVAILABLE on a new connection', async
     expect(await ask('a')).toMatchObject({ code: status.UNAVAILABLE, details: error.message })
     await expect.poll(() => sockets.map(each => each.closed)).toEqual(Array(count).fill(true))
   }
+})
+
+/** Version 1 runs. A future simulation object passes `Call` on, translates `New`, and disallows `Watch`. */
+function mixedMode(): Served {
+  const method = (name: string, isStream: boolean, isPassed: boolean, more = {}) =>
+    ({
+      name,
+      kind: 'command',
+      http: { verb: 'POST', path: `/test.Any/${name}` },
+      grpc: { isStream, isPassed },
+      ...more
+    }) as const
+  const future = [
+    method('Call', true, true),
+    method('New', false, false),
+    method('Watch', true, false, { disallowed: 'not yet' })
+  ]
+  const named = { className: 'Any', implementation: '' }
+  const entries = [1, 2].map(
+    version => ({ version, revision: version, className: 'Any', chainId: '', state: 'served' }) as const
+  )
+  return {
+    running: 1,
+    routes: { entries, served: [1, 2], newest: 2 },
+    facades: [
+      { ...named, revision: 1, role: 'object', methods: [method('Call', true, false)] },
+      { ...named, revision: 2, role: 'future', methods: future }
+    ]
+  }
+}
+
+test('at another version, an unchanged stream is piped, a changed one is refused, and a unary call is translated', async () => {
+  const { ask, port } = await start(echo, {
+    serving: mixedMode(),
+    async router(_caller, { method }, envelope) {
+      const [, sent, args] = decodeValue(envelope) as [string, string[], Uint8Array]
+      const [request] = decodeValue(args) as [Uint8Array]
+      const answer = encodeValue(Buffer.from(`${method} ${Buffer.from(request).toString()}`))
+      return encodeValue([200, ['instar-trailer-colour', sent[sent.indexOf('colour') + 1]], answer])
+    }
+  })
+  const newer = { 'instar-version': '2', colour: 'red' }
+  expect(await ask('a', newer)).toMatchObject({ code: status.OK, texts: ['a'] })
+  expect(await ask('a', newer, {}, '/test.Any/Watch')).toMatchObject({
+    code: status.UNIMPLEMENTED,
+    details: expect.stringContaining('not yet') as string
+  })
+  const compressing = clientAt(port, { 'grpc.default_compression_algorithm': grpc.compressionAlgorithms.gzip })
+  const { texts, metadata } = await compressing.ask('a', newer, {}, '/test.Any/New')
+  expect([texts, metadata.getMap()]).toEqual([['New a'], { colour: 'red' }])
+  expect((await ask('a'.repeat(5e6), newer, {}, '/test.Any/New')).code).toBe(status.RESOURCE_EXHAUSTED)
+})
+
+test("a member's calls have its own version, and their statuses count for its error rate", async () => {
+  const { listener } = await start(call => call.on('data', code => failWith(call, Number(code))), {
+    serving: mixedMode()
+  })
+  const reports: string[] = []
+  const server = createServer(socket => {
+    const reporting = Object.assign(socket, { report: (outcome: string) => reports.push(outcome) })
+    listener.acceptMember({ peer: 'neighbour', socket: reporting as never, version: () => 1 })
+  })
+  await once(server.listen(0, '127.0.0.1'), 'listening')
+  onTestFinished(() => void server.close())
+  const { ask } = clientAt((server.address() as AddressInfo).port)
+  for (const code of [
+    status.NOT_FOUND,
+    status.UNAVAILABLE,
+    status.INVALID_ARGUMENT,
+    status.UNIMPLEMENTED,
+    status.INTERNAL
+  ])
+    await ask(`${code}`)
+  expect((await ask('a', { 'instar-version': '2' }, {}, '/test.Any/New')).code).toBe(status.UNIMPLEMENTED)
+  expect(reports).toEqual(['ok', 'InvalidInput', 'UnknownMethod', 'OutOfContract', 'UnknownMethod'])
 })

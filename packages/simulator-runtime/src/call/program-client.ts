@@ -1,5 +1,5 @@
 import type { Agent, IncomingMessage } from 'node:http'
-import type { ClientHttp2Session } from 'node:http2'
+import type { ClientHttp2Session, IncomingHttpHeaders } from 'node:http2'
 import { connect } from 'node:net'
 import { unescape } from 'node:querystring'
 import { CallError, defined, errorCodeOf, messageOf } from '@instar/core'
@@ -83,7 +83,7 @@ export class ProgramClient {
       this.#session = startGrpcSession(connect({ host: '127.0.0.1', port: this.#target.port, noDelay: true }))
     const { host = 'localhost', ...metadata } = http?.headers ?? {}
     const own = { ':path': path, ':authority': host, 'grpc-timeout': toGrpcTimeout(remainingMs + deadlineMarginMs) }
-    const called = callUnary(this.#session, { ...metadata, ...own }, grpc.request.encode(request), signal)
+    const called = callUnary(this.#session, { ...metadataOf(metadata), ...own }, grpc.request.encode(request), signal)
     const { status, headers, trailers, message } = await called.catch((error: Error) => {
       // If the connection has never opened, the call's error has the reason as its cause.
       throw unanswered(path, error.cause ?? error, false, { http, signal })
@@ -112,7 +112,7 @@ function unanswered(request: string, error: unknown, isRead: boolean, { http, si
 }
 
 /** Leaves out the headers that describe one message of gRPC itself. */
-function metadataOf(headers: HttpFailed['headers'], mark = ''): HttpFailed['headers'] {
+function metadataOf(headers: IncomingHttpHeaders, mark = ''): IncomingHttpHeaders {
   const kept = Object.entries(headers).filter(([name]) => !/^(:|content-|grpc-(status|message|.*encoding)$)/.test(name))
   return Object.fromEntries(kept.map(([name, value]) => [mark + name, value]))
 }

@@ -18,14 +18,7 @@ export {
   type ServedMethod
 } from './served-contract.js'
 export { fromHttpRequest, parameterNames, pathPattern, toHttpRequest } from '../contract/route-url.js'
-export {
-  counterpartIn,
-  httpStatusOfGrpc,
-  isGrpcStream,
-  isPassing,
-  toGrpcTrailers,
-  type GrpcStatus
-} from '../contract/grpc.js'
+export { httpStatusOfGrpc, toGrpcTrailers, type GrpcStatus } from '../contract/grpc.js'
 export {
   grpcHealthPath,
   grpcPrefixBytes,

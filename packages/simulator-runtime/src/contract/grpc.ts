@@ -31,6 +31,7 @@ export function toGrpcTrailers(status: GrpcStatus, message: string): Record<'grp
     'grpc-status': `${Object.keys(httpStatusOfGrpc).indexOf(status)}`,
     'grpc-message': message
       .slice(0, 600)
+      .trim()
       .toWellFormed()
       .replace(/[^ -$&-~]+/g, encodeURIComponent)
   }

@@ -59,7 +59,8 @@ export class GrpcPipe {
     const write = (part: Buffer): void => void (upstream.write(part) || call.stream.pause())
     call.forward({ write, end: () => upstream.end() }, init.repeatableBytesMax)
     if (init.isStream !== false) this.#looking = setInterval(() => this.#look(), lookEveryMs)
-    if (init.isStream === true) this.#markAsStream()
+    // The gate may cut a stream at once, so the pipe's owner must have the pipe first.
+    if (init.isStream === true) queueMicrotask(() => this.#markAsStream())
   }
 
   /** Ends the call, because the program is being stopped. */
