@@ -41,7 +41,10 @@ it(
     writeFileSync(config, JSON.stringify({ version: '0.1', storage, http: { addr: address } }))
     const registry = spawn('docker-registry', ['serve', config], { stdio: 'ignore' })
     const exited = once(registry, 'exit')
-    onTestFinished(async () => void (registry.kill() && (await exited)))
+    onTestFinished(async () => {
+      registry.kill()
+      await exited
+    })
     await vi.waitFor(() => fetch(`http://${address}/v2/`), 30_000)
     const digest = await writeImage(layout, [image('amd64'), image('arm64')])
     const name = `docker://${address}/app:1`
