@@ -112,7 +112,10 @@ async function open(
 
 function refusal({ program, version }: NetworkJob, reason: string, cause?: unknown): InstarError {
   const what = processesOf(program).some(each => each.image !== undefined) ? 'runs an image' : 'needs a private network'
-  return new InstarError('ProcessNotStarted', `Version ${version} ${what}, but ${reason}.`, { cause })
+  return new InstarError('ProcessNotStarted', `Version ${version} ${what}, but ${reason}.`, {
+    cause,
+    detail: { reason: 'machine' }
+  })
 }
 
 async function rootsOf({ program, volumes, folderOf }: NetworkJob): Promise<Map<string, RootLayers>> {

@@ -38,6 +38,7 @@ import { countDifferences } from './files/compare-folders.js'
 import { DirectoryCopy } from './files/copy-directory.js'
 import { sizeOfData } from './files/data-folder.js'
 import { directoryOf, makeDirectory } from './files/directories.js'
+import { assertNetworkPossible } from './program-network.js'
 import { databasesOf, withPort, type ProgramRunner } from './program-runner.js'
 import { makeRoundTrip, nothingCompared, type WithProgram } from './round-trip.js'
 import { hasTranslators, StateRecord } from './state-record.js'
@@ -84,6 +85,8 @@ export async function rehearseProgram(init: ProgramRehearsal): Promise<StateRehe
 }
 
 async function rehearseIn(init: OnCopy): Promise<Omit<StateRehearsalReport, 'elapsedMs'>> {
+  // A peer that lacks the sandbox or pasta waits here, and takes no turn in the roll-out.
+  await assertNetworkPossible(jobOf(init, init.plan.object))
   const begunMs = performance.now()
   const savingMs = (await databasesOf(jobOf(init, init.plan.object))?.measure()) ?? 0
   const { files, bytes, lastRoundMs, isTorn } = await copyFiles(init)
