@@ -48,7 +48,7 @@ test(
     const first = (await running()).indexOf(2)
     await readers[first]!.api('PUT', 'feeds/1/mark-all-as-read')
     expect(await readers[first]!.state()).toMatch(/^2\.[3-9].*, 0 unread articles/)
-    process.kill((await findBelow((await statusOf(servers[first]!)).pid, '/usr/bin/miniflux'))!, 'SIGSTOP')
+    process.kill((await findBelow(Number(await servers[first]!.run('cat pid')), '/usr/bin/miniflux'))!, 'SIGSTOP')
     expect(await outcome).toMatch(/ended with code.*missed \d+ probes.*process miniflux/s)
     await expect.poll(running, patiently).toEqual([1, 1])
     expect(await servers[first]!.run('instar log')).toMatch(/miniflux: .*Running database migrations.*current_version=1\d\d/)
@@ -82,7 +82,7 @@ exec postgres -c listen_addresses='*'`
 async function writeImages(folder: string): Promise<void> {
   const layer = (name: string) => readFile(join(root, `.cache/software/${name}.tar`))
   const data = '/var/lib/postgresql/data'
-  const own = { start: startPostgresql, 'etc/passwd': 'postgres:x:999:999::/:/bin/sh\n', 'run/postgresql/': '' }
+  const own = { start: startPostgresql, 'etc/passwd': 'postgres:x:999:999::/:/bin/sh\n', 'var/run/postgresql/': '' }
   await writeImage(join(folder, 'postgresql'), {
     layers: [await layer('postgresql-trixie'), own],
     config: {
@@ -108,7 +108,7 @@ function useImage({ folder }: Machine, suite: string): Promise<void> {
 
 async function start(one: Machine, two: Machine): Promise<void> {
   const configure = `echo ${password} | tee db.txt > admin.txt && ${commands('service config')}`
-  const open = (command: string) => command.replace('--http 8080', '--http 0.0.0.0:8080')
+  const open = (command: string) => `echo $$ > pid; ${command.replace('--http 8080', '--http 0.0.0.0:8080')}`
   for (const server of [one, two])
     onTestFinished(async ({ task }) => {
       if (task.result?.state === 'fail') console.error(await server.run('instar why; instar log | tail -40 || true'))

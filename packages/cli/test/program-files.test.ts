@@ -57,6 +57,20 @@ describe('an upgrade to a program', () => {
     ])
   })
 
+  it('builds the folder of each process, and checks its command in the files that it runs with', async () => {
+    shell('mkdir -p db; echo db > db/db; chmod +x db/db')
+    const build = async (worker: string) => {
+      const processes = `{ db: { files: 'db', run: ['./db'], env: { DIR: '{data}' } }, worker: { run: ['${worker}'] } }`
+      const stack = head.replace("ready: '/'", `$&, after: ['db'], processes: ${processes}`)
+      await writeFile(join(folder, 'stack.ts'), `${stack}\nexport default defineUpgrade({ from: api, to: program })`)
+      return instar('upgrade build stack.ts --title Stack -o stack')
+    }
+    expect((await build('./db')).err).toContain('runs ./db, but')
+    const { out } = await build('./serve')
+    expect(out).toContain('db for any platform: 1 file')
+    expect(out).toMatch(/Files of db.*\n.*added +db/)
+  })
+
   it.each([
     ['defineUpgrade({ from: api, to: program, transform() {} })', 'convert the files with a command'],
     [

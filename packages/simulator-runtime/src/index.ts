@@ -51,7 +51,7 @@ export {
   type ReadEntry
 } from './definition/define-class.js'
 export { defineProgram, migrate, type Migration } from './definition/define-program.js'
-export type { ProgramDefinition, ProgramOptions } from './definition/program-options.js'
+export type { ProcessOptions, ProgramDefinition, ProgramOptions } from './definition/program-options.js'
 export { translate, type SharedRoutes, type Translators } from './definition/translate.js'
 export {
   defineUpgrade,
