@@ -10,7 +10,7 @@ import { expect, onTestFinished, test } from 'vitest'
 import { writeImage } from '../fixtures/images.js'
 import { needs } from '../fixtures/needs.js'
 import { giveToOrdinaryUser } from '../fixtures/ordinary-user.js'
-import { findBelow } from '../fixtures/processes.js'
+import { findBelow, stateOf } from '../fixtures/processes.js'
 import { createMachines, type Machine } from '../fixtures/software/machines.js'
 import { patiently } from '../fixtures/software/server.js'
 import { commandsOf } from '../fixtures/terminal.js'
@@ -48,10 +48,12 @@ test(
     const first = (await running()).indexOf(2)
     await readers[first]!.api('PUT', 'feeds/1/mark-all-as-read')
     expect(await readers[first]!.state()).toMatch(/^2\.[3-9].*, 0 unread articles/)
-    process.kill((await findBelow(Number(await servers[first]!.run('cat pid')), '/usr/bin/miniflux'))!, 'SIGSTOP')
+    process.kill(await find(servers[first]!, '/usr/bin/miniflux'), 'SIGSTOP')
     expect(await outcome).toMatch(/ended with code.*missed \d+ probes.*process miniflux/s)
     await expect.poll(running, patiently).toEqual([1, 1])
-    expect(await servers[first]!.run('instar log')).toMatch(/miniflux: .*Running database migrations.*current_version=1\d\d/)
+    expect(await servers[first]!.run('instar log')).toMatch(
+      /miniflux: .*Running database migrations.*current_version=1\d\d/
+    )
     expect(await states()).toEqual(Array(2).fill('2.2.6, 2 unread articles'))
 
     // No request fails during a good release, and no acknowledged write is lost.
@@ -63,6 +65,14 @@ test(
       expect(new Set(stored.map(each => each.title))).toEqual(new Set(['All', ...titles]))
     }
     for (const state of await states()) expect(state).toMatch(/^2\.[3-9].*, 2 unread articles/)
+
+    // After the commit, a frozen Miniflux restarts alone. Its check gives up by itself, with an exit code.
+    const database = await find(one, 'postgres -c')
+    const frozen = await find(one, '/usr/bin/miniflux')
+    process.kill(frozen, 'SIGSTOP')
+    await expect.poll(() => stateOf(frozen), patiently).toBe('ended')
+    expect(await readers[0]!.state()).toContain('2 unread articles')
+    expect(await stateOf(database)).toBe('running')
 
     // Both numbers count all that has reached the machine, so the stack counts with its compressed size.
     const upgradeBytes = (await receivedBytes(two)) - stackBytes
@@ -120,11 +130,17 @@ async function start(one: Machine, two: Machine): Promise<void> {
   await two.run(open('instar join - --allow-programs --http 8080 --http-public < ticket.txt'), ['Press Ctrl-C…'])
   await two.run(configure)
   for (const server of [one, two])
-    await expect.poll(() => statusOf(server), { ...patiently, timeout: 900_000 }).toMatchObject({ host: { isIdle: true } })
+    await expect
+      .poll(() => statusOf(server), { ...patiently, timeout: 900_000 })
+      .toMatchObject({ host: { isIdle: true } })
 }
 
 async function statusOf({ folder }: Machine) {
   return createControlClient(await readControlAccess(join(folder, '.instar'))).status()
+}
+
+async function find({ run }: Machine, words: string): Promise<number> {
+  return (await findBelow(Number(await run('cat pid')), words))!
 }
 
 async function receivedBytes({ run }: Machine): Promise<number> {
@@ -133,20 +149,33 @@ async function receivedBytes({ run }: Machine): Promise<number> {
 
 async function offerFeed({ folder, address, run }: Machine): Promise<void> {
   const items = [1, 2].map(i => `<item><title>News ${i}</title><link>http://${address}/${i}</link></item>`)
-  await writeFile(join(folder, 'feed.xml'), `<rss version="2.0"><channel><title>News</title>${items.join('')}</channel></rss>`)
-  await Promise.race([run('exec python3 -m http.server 8000'), run(`until curl -s ${address}:8000; do sleep 0.2; done`)])
+  await writeFile(
+    join(folder, 'feed.xml'),
+    `<rss version="2.0"><channel><title>News</title>${items.join('')}</channel></rss>`
+  )
+  await Promise.race([
+    run('exec python3 -m http.server 8000'),
+    run(`until curl -s ${address}:8000; do sleep 0.2; done`)
+  ])
 }
 
 function readerOf(client: Machine, { address }: Machine) {
   const url = `http://${address}:8080`
   const api = (method: string, path: string, body?: object) =>
-    client.run(`curl -sS --fail-with-body -u admin:${password} -X ${method} ${url}/v1/${path} --json '${JSON.stringify(body ?? {})}'`)
+    client.run(
+      `curl -sS --fail-with-body -u admin:${password} -X ${method} ${url}/v1/${path} --json '${JSON.stringify(body ?? {})}'`
+    )
   return {
     api,
     subscribe: () => api('POST', 'feeds', { feed_url: `http://${client.address}:8000/feed.xml`, category_id: 1 }),
     /** Returns the version of the server, and what Newsboat finds there with an empty cache. */
     async state(): Promise<string> {
-      const settings = ['urls-source miniflux', `miniflux-url ${url}`, 'miniflux-login admin', `miniflux-password ${password}`]
+      const settings = [
+        'urls-source miniflux',
+        `miniflux-url ${url}`,
+        'miniflux-login admin',
+        `miniflux-password ${password}`
+      ]
       await writeFile(join(client.folder, `${address}.conf`), `${settings.join('\n')}\n`)
       const unread = await client.run(`newsboat -C ${address}.conf -c "$(mktemp -d -p .)/cache" -x reload print-unread`)
       return `${(JSON.parse(await api('GET', 'version')) as { version: string }).version}, ${unread.trim()}`

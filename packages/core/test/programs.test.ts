@@ -94,6 +94,25 @@ describe('a program with several processes', () => {
     expect(peer.disk.bundles).not.toContain(filesOf(11, 'linux-x64'))
   })
 
+  it('restarts a worker after ever longer pauses, but its server after a short one', () => {
+    const peer = peerWith(() => onArm, withDatabase(1))
+    const { simulation, state } = peer
+    const crash = (process: string): number => {
+      const cause = toReason('hostEnded', 'exit code 1', process)
+      peer.input({ fact: 'hostExited', plan: state.host.plan!.plan, cause, suspect: 1, crash: true })
+      return state.host.retryMonoMs - peer.now.monoMs
+    }
+    const pausesMs = ['worker', 'worker', 'worker', 'worker', 'main'].map(process => {
+      const pauseMs = crash(process)
+      simulation.run(() => state.host.status === 'up')
+      return Math.round(pauseMs / 1000)
+    })
+    expect(pausesMs).toEqual([0, 1, 2, 4, 1])
+    expect(crash('worker')).toBeGreaterThan(10_000)
+    expect(crash('main')).toBeLessThan(1500)
+    expect(state.host.crashes).toBe(6)
+  })
+
   it('is refused where one process has no files', () => {
     const peer = peerWith(() => onArm, withDatabase(1), withDatabase(2, ['linux-x64']))
     expect(refusedVersion(peer.state)?.words).toContain('has files for linux-x64, but this machine is linux-arm64')

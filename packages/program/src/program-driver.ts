@@ -94,6 +94,7 @@ export class ProgramDriver implements Driver {
 
   constructor(init: ProgramDriverInit) {
     this.#init = init
+    init.runner.onEnded = (exit, isMissing) => void this.#inTurn(() => this.#crashed(exit, isMissing))
   }
 
   get serving(): boolean {
@@ -308,7 +309,6 @@ export class ProgramDriver implements Driver {
       meta: recorded,
       facades: [this.#facadeOf(plan)]
     }
-    if (program !== this.#last?.program) this.#watch(program)
     this.#last = { plan, meta, facades, program }
     this.#isUp = true
     runner.release(plan)
@@ -345,15 +345,15 @@ export class ProgramDriver implements Driver {
       .finally(() => (this.#hostStart = undefined)))
   }
 
-  #watch(program: RunningProgram): void {
-    void program.ended.then(exit =>
-      this.#inTurn(async () => {
-        // The core must get the result of the last switch first.
-        await nextTurn()
-        if (this.#last?.program === program)
-          await this.#end({ ...exit, crash: { suspect: this.#last.plan.object.revision } })
-      })
-    )
+  async #crashed(exit: Pick<ServiceExit, 'cause' | 'process'>, isMissing: () => boolean): Promise<void> {
+    // The core must get the result of the last switch first.
+    await nextTurn()
+    const plan = this.#last?.plan
+    if (plan === undefined || !isMissing()) return
+    const crash = { suspect: plan.object.revision }
+    // The core may be in a long pause before it restarts another process.
+    if (!this.#isUp && exit.process !== undefined) this.#report({ ...exit, plan, crash })
+    await this.#end({ ...exit, crash })
   }
 
   async #end(exit: Omit<ServiceExit, 'plan'>): Promise<void> {

@@ -59,6 +59,8 @@ interface Run extends ReadyProcess {
 /** The name of a check of a program. Only `ready` exists for each process. */
 export type CheckName = 'ready' | 'caughtUp' | 'settled'
 
+/** Usual checks, such as `pg_isready`, wait three seconds for an answer. */
+const imageCheckGivesUpMs = 2500
 const workerAdvice = 'If it is a worker, release it with --endpoint none. A server must listen on {port} or $PORT'
 
 /** Starts, checks and stops the processes of one version. Do not call `start` or `stop` while one of them is in progress. */
@@ -218,6 +220,7 @@ export class ProgramProcesses {
     })
     return {
       ...{ name, checkMs: program.checkMs, ready: name === 'ready' ? process.ready : program[name] },
+      givesUpMs: process.image && imageCheckGivesUpMs,
       endpoints: endpoints.map(each => ({ ...each, connect: network?.connect })),
       launch: words => launch(job, words, { source: 'check', network })
     }

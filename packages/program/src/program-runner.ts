@@ -34,8 +34,6 @@ export interface RunningProgram {
   readonly port: number | undefined
   /** Aborts when a process has ended, or is being stopped. */
   readonly over: AbortSignal
-  /** Says how the first process has ended by itself, in a sentence without a full stop. */
-  readonly ended: Promise<Pick<ServiceExit, 'cause' | 'process'>>
 }
 
 interface Current extends RunningProgram {
@@ -49,6 +47,8 @@ export class ProgramRunner {
   readonly place: ProgramPlace
   /** Runs before a program starts, and when its configuration changes, so that the peer's listeners can follow. */
   onEndpoints: ((program: ProgramPlan, endpoints: readonly BoundEndpoint[]) => Promise<void>) | undefined
+  /** Runs when a process has ended. `isMissing` says whether the program still lacks it, and was not stopped by the peer. */
+  onEnded: ((exit: Pick<ServiceExit, 'cause' | 'process'>, isMissing: () => boolean) => void) | undefined
   readonly #ports: Ports
   readonly #watchdog: Watchdog | undefined
   /** The verified folders of bundles. They are not verified again while calls wait. */
@@ -199,25 +199,21 @@ export class ProgramRunner {
     await processes.start(job, process => this.#watch(process, processes))
     const over = new AbortController()
     const end = (): void => over.abort()
-    const ended: Current['ended'] = new Promise(resolve => {
-      for (const process of processes.runs) {
-        const onOver = (): void => {
-          end()
-          void process.ended.then(cause => resolve({ cause, ...defined({ process: nameOf(process.job) }) }))
-        }
-        if (process.over.aborted) return onOver()
-        process.over.addEventListener('abort', onOver, { signal: over.signal })
-      }
-    })
+    for (const process of processes.runs)
+      if (process.over.aborted) end()
+      else process.over.addEventListener('abort', end, { signal: over.signal })
     const port = processes.network?.mainPort ?? processes.endpoints.find(each => each.name === mainEndpoint)?.port
-    return (this.#current = { job, processes, port, key, over: over.signal, end, ended })
+    return (this.#current = { job, processes, port, key, over: over.signal, end })
   }
 
   #watch(process: ReadyProcess, processes: ProgramProcesses): void {
     const { job, endpoints, over, fail } = process
     const { version, program } = job
     if (isCalled(process)) over.addEventListener('abort', () => this.gate.hold())
-    const watched = { version, process: nameOf(job), isReplicated: program.replicated === true, restart: fail }
+    const named = defined({ process: nameOf(job) })
+    const isMissing = (): boolean => this.#current?.processes.runs.includes(process) === true
+    void process.ended.then(cause => this.onEnded?.({ cause, ...named }, isMissing))
+    const watched = { version, ...named, isReplicated: program.replicated === true, restart: fail }
     const answers = (): number => endpoints.reduce((sum, { name }) => sum + this.gate.answersAt(name), 0)
     void this.#watchdog?.watch({ ...watched, answers, check: () => processes.checkAlone(process) }, over)
   }

@@ -29,6 +29,8 @@ export interface ReadyCheck extends Pick<ProgramPlan, 'ready'> {
   readonly name?: string
   /** The least time that each check gets, if the operator has raised the limits. */
   readonly checkMs?: number | undefined
+  /** The checks of images give up by themselves. So a command that fails only after this time counts as unanswered. */
+  readonly givesUpMs?: number | undefined
   readonly endpoints: readonly Checked[]
   /** Starts a command with the program's folder, placeholders and environment. */
   readonly launch: (words: readonly string[]) => Promise<RunningCommand>
@@ -80,6 +82,7 @@ function* stepsOf({
   ready,
   endpoints,
   launch,
+  givesUpMs = Infinity,
   name = 'ready'
 }: ReadyCheck): Generator<(signal: AbortSignal) => Promise<Unready | undefined>> {
   for (const endpoint of endpoints) {
@@ -92,8 +95,9 @@ function* stepsOf({
   // Commands run only once the ports are open. Otherwise their failure would look like an answer of the program.
   for (const { ready: words, name: owner } of endpoints)
     if (Array.isArray(words))
-      yield async signal => checkCommand(`the check of its endpoint ${owner}`, await launch(words), signal)
-  if (Array.isArray(ready)) yield async signal => checkCommand(`its \`${name}\` command`, await launch(ready), signal)
+      yield async signal => checkCommand(`the check of its endpoint ${owner}`, await launch(words), givesUpMs, signal)
+  if (Array.isArray(ready))
+    yield async signal => checkCommand(`its \`${name}\` command`, await launch(ready), givesUpMs, signal)
 }
 
 /** Repeats the check until it passes, and then returns undefined. If `signal` aborts first, returns the last result. */
@@ -169,14 +173,19 @@ async function connectTo(endpoint: Checked, signal: AbortSignal): Promise<Socket
   }
 }
 
-async function checkCommand(what: string, command: RunningCommand, signal: AbortSignal): Promise<Unready | undefined> {
+async function checkCommand(
+  what: string,
+  command: RunningCommand,
+  givesUpMs: number,
+  signal: AbortSignal
+): Promise<Unready | undefined> {
   const killing = addAbortListener(signal, () => void command.kill())
   const exit = await command.exited
   killing[Symbol.dispose]()
   if (exit.code === 0) return undefined
   return signal.aborted
     ? { words: `${what} gave no answer`, isSilent: true }
-    : { words: `${what} failed with ${describeProcessExit(exit)}`, isSilent: false }
+    : { words: `${what} failed with ${describeProcessExit(exit)}`, isSilent: exit.uptimeMs >= givesUpMs }
 }
 
 function portWords(endpoint: Checked): string {

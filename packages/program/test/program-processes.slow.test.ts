@@ -61,6 +61,7 @@ function jobWith(options: Partial<ProgramPlan> = {}) {
   return runner.jobOf({ version: 1, program: { ...stack, ...options } }, { limits, values: {}, signal })
 }
 
+const nextEnd = () => new Promise(resolve => (runner.onEnded = resolve))
 const pathOf = (name: string) => join(folder, 'data', name)
 const order = async () => (await readFile(pathOf('order'), 'utf8')).trim().replaceAll('\n', ' ')
 const kill = async (name: string) => process.kill(Number(await readFile(pathOf(`${name}.pid`), 'utf8')), 'SIGKILL')
@@ -74,7 +75,8 @@ it('starts processes in order, stops them in reverse, and gives each its own tim
 })
 
 it('restarts a crashed process alone, and holds callers only if they go to that process', async () => {
-  const { ended, port } = await runner.start(jobWith(), 'old')
+  const { port } = await runner.start(jobWith(), 'old')
+  const ended = nextEnd()
   runner.release(plan)
   await writeFile(pathOf('worker.broken'), '')
   await kill('worker')
@@ -118,7 +120,8 @@ it('runs a migration while the processes before the main process run', async () 
 })
 
 it('restarts a frozen database, but not a process that waits for it', { timeout: 120_000 }, async () => {
-  const { ended } = await runner.start(jobWith(), 'old')
+  await runner.start(jobWith(), 'old')
+  const ended = nextEnd()
   await Promise.all(['app', 'db'].map(name => writeFile(pathOf(`${name}.hangs`), '')))
   expect(await runner.check(2000)).toMatchObject({ process: 'db', isSilent: true })
   expect(await ended).toMatchObject({ process: 'db', cause: expect.stringContaining('gave no answer') as string })

@@ -1,4 +1,7 @@
 import { backoffMs } from '../../config.js'
+import { endpointsOf, listensAt, processesOf } from '../../descriptor/program.js'
+import type { HostPlan } from '../../host-plan/host-plan.js'
+import type { Reason } from '../../reason.js'
 import type { HostExited } from '../../state/input.js'
 import { simulationCrashed } from '../../hosting/probation.js'
 import { pastCrashed } from './simulation-failed.js'
@@ -13,6 +16,11 @@ export function hostExited(turn: Turn, fact: HostExited): void {
   const { host } = state
   const { plan, cause, suspect, crash, by } = fact
   if (host.plan?.plan !== plan || host.switching !== undefined) return
+  if (host.status === 'down' && cause.process !== undefined) {
+    // One fault can end several processes of a program, so this is no further crash. But it must not wait for the pause of another.
+    host.retryMonoMs = Math.min(host.retryMonoMs, now.monoMs + state.config.timing.retryMinMs)
+    return
+  }
   host.status = 'down'
   host.isSpent = false
   host.lastError = cause
@@ -24,7 +32,7 @@ export function hostExited(turn: Turn, fact: HostExited): void {
   }
   host.failures++
   // If one method or call has crashed the host, the next host can probably serve the others. So it starts after a short pause at most.
-  const isKnown = suspect !== undefined || by !== undefined
+  const isKnown = (suspect !== undefined || by !== undefined) && !isBackground(host.plan, cause)
   const pauses = isKnown ? Math.min(host.failures - 1, 1) : host.failures - 1
   host.retryMonoMs = now.monoMs + (pauses === 0 ? 0 : backoffMs(state.config.timing, pauses))
 
@@ -45,4 +53,10 @@ export function hostExited(turn: Turn, fact: HostExited): void {
   recordObjectCrash(turn.state.host, turn.now.monoMs, cause)
   if (by === undefined) countHostCrash(turn, cause)
   crashedOnTrial(turn, cause, by)
+}
+
+/** Whether one of several processes has ended, and no callers wait for it. */
+function isBackground({ object: { program } }: HostPlan, cause: Reason): boolean {
+  const process = program && processesOf(program).find(each => each.name === cause.process)
+  return program !== undefined && process !== undefined && !endpointsOf(program).some(each => listensAt(process, each))
 }
