@@ -47,7 +47,9 @@ alerting: { alertmanagers: [{ api_version: v1, timeout: 30s, static_configs: [{ 
       cwd: author.path('.'),
       stdio: 'ignore'
     })
-    onTestFinished(async () => void (prometheus.kill('SIGKILL') && (await once(prometheus, 'exit'))))
+    onTestFinished(async () => {
+      if (prometheus.kill('SIGKILL')) await once(prometheus, 'exit')
+    })
     const count = async (name: string): Promise<number> => {
       const metrics = await (await fetch(`http://127.0.0.1:${ownPort}/metrics`)).text()
       return Number(new RegExp(`^prometheus_notifications_${name}_total.* (\\d+)$`, 'm').exec(metrics)?.[1])

@@ -40,7 +40,7 @@ function callerAt(url: string) {
       .toArray()
       .then(
         messages => messages.at(-1) as unknown,
-        (error: Error) => error.message
+        (error: unknown) => (error as Error).message
       )
   return { ask, count: (version: number) => start(version, 'Node/Count')({}) }
 }
@@ -96,7 +96,7 @@ test(
 
     const stream = count(1)
       .toArray()
-      .catch((error: Error) => error.message)
+      .catch((error: unknown) => (error as Error).message)
     await first.control.approve(2)
     await untilRuns(first, 2)
     expect(await stream).toMatch(/^14 UNAVAILABLE/)
@@ -163,7 +163,7 @@ test(
     await expect.poll(() => ask(1, 'Prices/Get', { name: 'tea' }), patiently).toEqual({ amount: 7 })
     const stream = count(1)
       .toArray()
-      .catch((error: Error) => error.message)
+      .catch((error: unknown) => (error as Error).message)
     const released = author.succeed(`release two ${quickly}`)
     const seen = new Set<string>(['{"amount":7}'])
     while (seen.size < 2) seen.add(JSON.stringify(await ask(1, 'Prices/Get', { name: 'tea' })))

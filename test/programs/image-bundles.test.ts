@@ -1,5 +1,15 @@
 // The way of an image's tree: from its layers into a bundle, and from the bundle into the root at a peer.
-import { chmodSync, lstatSync, mkdirSync, readdirSync, readFileSync, readlinkSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
+import {
+  chmodSync,
+  lstatSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  readlinkSync,
+  rmSync,
+  symlinkSync,
+  writeFileSync
+} from 'node:fs'
 import { join } from 'node:path'
 import { imageTreePath, parseImageTree, type Manifest } from '@instar/core'
 import { BundleStore } from '@instar/network/store'
@@ -51,14 +61,22 @@ function listing(root: string, folder = ''): string[] {
     const found = lstatSync(at)
     if (found.isSymbolicLink()) return `${path} → ${readlinkSync(at)}`
     const line = `${path} ${(found.mode & 0o7777).toString(8)}`
-    return found.isFile() ? `${line} ${found.mtimeMs / 1e11} ${readFileSync(at, 'utf8')}` : [line, ...listing(root, path)]
+    return found.isFile()
+      ? `${line} ${found.mtimeMs / 1e11} ${readFileSync(at, 'utf8')}`
+      : [line, ...listing(root, path)]
   })
 }
 
 const expected = [
   ...['.instar-image 755', `${imageTreePath} 644 17 foreign`, 'bin 755', 'bin/sh → /bin/su', 'bin/su 755 17 program'],
   ...['bin/twin 755 17 program', 'dangling → ../../nowhere', `${long.slice(0, 200)} 755`, `${long.slice(0, 401)} 755`],
-  ...[`${long} 644 17 long`, 'etc 755', 'etc/Case 644 17 upper', 'etc/a\\x2db 644 17 backslash', 'etc/case 644 17 lower'],
+  ...[
+    `${long} 644 17 long`,
+    'etc 755',
+    'etc/Case 644 17 upper',
+    'etc/a\\x2db 644 17 backslash',
+    'etc/case 644 17 lower'
+  ],
   ...['etc/empty 644 17 ', 'etc/shadow 600 17 closed', 'private 700', 'tmp 1777']
 ]
 
@@ -86,7 +104,11 @@ describe('the root of an image at a peer', () => {
     mkdirSync(outside)
     writeFileSync(join(outside, 'su'), 'mine')
     const before = listing(outside)
-    for (const [path, target] of Object.entries({ bin: outside, 'etc/case': join(outside, 'su'), 'tmp/extra': outside })) {
+    for (const [path, target] of Object.entries({
+      bin: outside,
+      'etc/case': join(outside, 'su'),
+      'tmp/extra': outside
+    })) {
       rmSync(join(root, path), { recursive: true, force: true })
       symlinkSync(target, join(root, path))
     }

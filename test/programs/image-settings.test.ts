@@ -13,7 +13,10 @@ async function release(config: object, given: ProgramSettings = {}, earlier?: Pr
   const path = workplace.newPath()
   const layer = { 'etc/passwd': 'app:x:7:8::/home/app:/bin/sh', 'etc/group': 'staff:x:50:' }
   const digest = await writeImage(path, { layers: [layer], config, architecture: 'amd64' })
-  const { program, hints } = await buildImages({ kind: 'image', path }, { given, earlier, workplace, privateFolders: [] })
+  const { program, hints } = await buildImages(
+    { kind: 'image', path },
+    { given, earlier, workplace, privateFolders: [] }
+  )
   return { program, digest, notes: hints.join('\n') }
 }
 
@@ -37,7 +40,14 @@ describe('the release of an image', () => {
       files: { 'linux-x64': expect.any(String) as string },
       run: ['start', 'serve'],
       env: { PATH: '/bin', HOME: '/home/app', OLD: 'a=b', TOKEN: 'default' },
-      image: { digest, cwd: '/app', uid: 7, gid: 50, stopSignal: 'SIGINT', mounts: { '/var/lib/app': { volume: 'data' } } },
+      image: {
+        digest,
+        cwd: '/app',
+        uid: 7,
+        gid: 50,
+        stopSignal: 'SIGINT',
+        mounts: { '/var/lib/app': { volume: 'data' } }
+      },
       ready: ['/bin/sh', '-c', 'ping || exit 1'],
       readyMs: 150_000,
       endpoints: { port: { kind: 'http', port: 3000 } },
@@ -51,11 +61,18 @@ describe('the release of an image', () => {
     const { image, ...fresh } = (await release(second)).program
     const mounts = { '/var/lib/app': { volume: 'data' }, '/cache': { volume: 'cache' } }
     expect(program).toEqual({ ...fresh, image: { ...image, mounts }, volumes: { cache: { kind: 'folder' } } })
-    expect(notes).toBe('The image no longer asks for a volume at /var/lib/app. The volume data stays there, with its data.')
+    expect(notes).toBe(
+      'The image no longer asks for a volume at /var/lib/app. The volume data stays there, with its data.'
+    )
   })
 
   it('inherits what the author has chosen, but no migration', async () => {
-    const chosen: ProgramSettings = { ready: '/up', config: ['TOKEN'], endpoints: { port: { kind: 'http', port: 1 } }, stopMs: 5 }
+    const chosen: ProgramSettings = {
+      ready: '/up',
+      config: ['TOKEN'],
+      endpoints: { port: { kind: 'http', port: 1 } },
+      stopMs: 5
+    }
     const earlier = await release(first, { ...chosen, run: ['work'], migrate: ['up'], settled: '/idle' })
     const { program } = await release(second, {}, earlier.program)
     expect(program).toMatchObject({ ...chosen, run: ['init', 'work'], env: { TOKEN: '{TOKEN}' }, settled: '/idle' })

@@ -34,7 +34,7 @@ function keepSurveying(peers: readonly LocalPeer[]) {
     while (!stopping.signal.aborted) {
       // The pause leaves processor time for the upgrade.
       await pause(50)
-      for (const answer of Object.values((await http(peer, '/survey').catch(thrown => [thrown])) as object))
+      for (const answer of Object.values((await http(peer, '/survey').catch((thrown: unknown) => [thrown])) as object))
         answers.set(String(answer), (answers.get(String(answer)) ?? 0) + 1)
     }
   })
@@ -43,7 +43,9 @@ function keepSurveying(peers: readonly LocalPeer[]) {
     await Promise.all(loops)
     return [...answers.keys()]
   }
-  onTestFinished(async () => void (await stop()))
+  onTestFinished(async () => {
+    await stop()
+  })
   const count = () => [...answers.values()].reduce((sum, each) => sum + each, 0)
   return { stop, more: () => expect.poll(count, patiently).toBeGreaterThan(count() + 60) }
 }
@@ -56,7 +58,7 @@ test(
     const peers = await author.start(`--class ${prices}/v1.ts`, 3, '--allow-programs')
     const [first, second, third] = peers as readonly [LocalPeer, LocalPeer, LocalPeer]
     const at = (peer: LocalPeer, line: string) => author.succeed(`${line} --data ${peer.dataDirectory}`)
-    const survey = async (peer: LocalPeer) => Object.values((await http(peer, '/survey')) as object)
+    const survey = async (peer: LocalPeer) => Object.values((await http(peer, '/survey')) as Record<string, string>)
     const good = ['7 dollars', '7 dollars', '7 dollars']
     for (const peer of peers) await expect.poll(() => survey(peer), patiently).toEqual(good)
     const listed = await Promise.all(peers.map(membersAt))

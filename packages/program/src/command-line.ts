@@ -75,14 +75,20 @@ export function toCommandLine(words: readonly string[], values: Values): Pick<Co
       ...(image === undefined && inheritedEnvironment()),
       ...values.databases.env,
       ...(image === undefined && implied),
-      ...Object.fromEntries(Object.entries(env).flatMap(([name, text]) => (isUnset(text) ? [] : [[name, fill(text)] as const]))),
+      ...Object.fromEntries(
+        Object.entries(env).flatMap(([name, text]) => (isUnset(text) ? [] : [[name, fill(text)] as const]))
+      ),
       ...defined({ INSTAR_REHEARSAL: isRehearsal ? '1' : undefined })
     }
   }
 }
 
 /** A declared value also has the forms of a shell, without the dollar sign: `{NAME:-default}`, `{NAME-default}` and `{NAME:+text}`. */
-function fillPlaceholders(word: string, known: ReadonlyMap<string, string | undefined>, declared: readonly string[]): string {
+function fillPlaceholders(
+  word: string,
+  known: ReadonlyMap<string, string | undefined>,
+  declared: readonly string[]
+): string {
   const withText = String.raw`(${declared.join('|') || '(?!)'})(:?)([-+])((?:[^{}]|\{[^{}]*\})*)`
   const placeholder = new RegExp(String.raw`(?<!\$)\{(?:([\w.]+)|${withText})\}`, 'g')
   return word.replace(placeholder, (whole, ...groups: Array<string | undefined>) => {

@@ -59,7 +59,16 @@ export class Pasta {
     // it gets the namespace as its input.
     const target =
       process.getuid?.() === 0 ? ['--runas', '0', '--no-netns-quit', '--netns', '/proc/self/fd/0'] : [`${pid}`]
-    const pasta = new Pasta([`/proc/${pid}/ns/net`, findPasta(), '--foreground', '--quiet', ...addresses, ...closed, ...forwards, ...target])
+    const pasta = new Pasta([
+      `/proc/${pid}/ns/net`,
+      findPasta(),
+      '--foreground',
+      '--quiet',
+      ...addresses,
+      ...closed,
+      ...forwards,
+      ...target
+    ])
     pasta.#spawn()
     for (const lateAt = performance.now() + startMsMax; !/^eth0\t0{8}\t/m.test(readProc(`${pid}/net/route`));) {
       if (pasta.#child === undefined || performance.now() > lateAt) {

@@ -29,7 +29,7 @@ function metadataOf(entries: Record<string, string | Buffer | string[]>): grpc.M
   return metadata
 }
 
-const echo = (call: Duplex) => void call.on('data', text => call.write(text)).on('end', () => call.end())
+const echo = (call: Duplex) => void call.on('data', (text: string) => call.write(text)).on('end', () => call.end())
 const failWith = (call: Duplex, code: number) => call.emit('error', { code, details: 'on purpose: 100 %' })
 
 function clientAt(port: number, settings = {}) {
@@ -82,7 +82,7 @@ test('metadata, messages and trailers pass in both directions', async () => {
   const sent = { 'key-bin': Buffer.from([0, 255]), colour: 'red', 'instar-caller': 'forged' }
   const { open, arrival } = await start(call => {
     call.sendMetadata(metadataOf({ first: '1' }))
-    call.on('data', text => call.write(text)).on('end', () => call.end(metadataOf({ last: '2' })))
+    call.on('data', (text: string) => call.write(text)).on('end', () => call.end(metadataOf({ last: '2' })))
   })
   const { call, ended } = open(sent)
   const headers = once(call, 'metadata') as Promise<[grpc.Metadata]>
@@ -208,7 +208,11 @@ test('a call that never reached the program is sent again, and one that the prog
   gate.open({ revision: 1, ports: new Map([['port', (closed.address() as AddressInfo).port]]) })
   closed.close()
   const entered = gate.enter.bind(gate)
-  gate.enter = (...args) => [entered(...args), reopen()][0] as ReturnType<typeof entered>
+  gate.enter = (...args) => {
+    const result = entered(...args)
+    reopen()
+    return result
+  }
   const ended = ask('once')
   expect(await once(await arrival(), 'data')).toEqual(['once'])
   server.forceShutdown()
@@ -335,7 +339,7 @@ test("a member's calls have its own version, and their statuses count for its er
   const reports: string[] = []
   const server = createServer(socket => {
     const reporting = Object.assign(socket, { report: (outcome: string) => reports.push(outcome) })
-    listener.acceptMember({ peer: 'neighbour', socket: reporting as never, version: () => 1 })
+    listener.acceptMember({ peer: 'neighbour', isSelf: false, socket: reporting as never, version: () => 1 })
   })
   await once(server.listen(0, '127.0.0.1'), 'listening')
   onTestFinished(() => void server.close())

@@ -70,7 +70,10 @@ test('the end of a tunnel fails its connections, and those that wait for an answ
   const [caller] = await connect()
   const [asked, failed] = [ask(), once(caller, 'error')]
   far.abort('the member has gone')
-  expect([await asked, ...(await failed)]).toMatchObject([{ code: 'Unreachable' }, { code: 'Unreachable' }])
+  expect([await asked, ...((await failed) as unknown[])]).toMatchObject([
+    { code: 'Unreachable' },
+    { code: 'Unreachable' }
+  ])
 })
 
 test.for([

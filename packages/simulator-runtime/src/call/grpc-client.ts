@@ -45,11 +45,12 @@ export function callUnary(
     let bytes = 0
     let first: IncomingHttpHeaders = {}
     let last: IncomingHttpHeaders | undefined
-    stream.on('response', received => (first = received)).on('trailers', received => (last = received))
-    stream.on(
-      'data',
-      (part: Buffer) => (bytes += part.byteLength) > messageBytesMax + grpcPrefixBytes || parts.push(part)
-    )
+    stream.on('response', received => (first = received))
+    stream.on('trailers', (received: IncomingHttpHeaders) => (last = received))
+    stream.on('data', (part: Buffer) => {
+      bytes += part.byteLength
+      if (bytes <= messageBytesMax + grpcPrefixBytes) parts.push(part)
+    })
     let failure = new Error('it sent no gRPC status')
     stream.on('error', (error: Error) => (failure = error))
     stream.on('close', () => {
@@ -63,7 +64,7 @@ export function callUnary(
   })
 }
 
-/** Asks gRPC's standard health service about the whole server, and closes the connection. Rejects like {@link callUnary}. */
+/** Asks gRPC's standard health service about the whole server, and closes the connection. Rejects if the call ends without a status. */
 export async function askGrpcHealth(
   connection: Duplex,
   headers: OutgoingHttpHeaders,

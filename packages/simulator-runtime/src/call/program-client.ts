@@ -84,9 +84,9 @@ export class ProgramClient {
     const { host = 'localhost', ...metadata } = http?.headers ?? {}
     const own = { ':path': path, ':authority': host, 'grpc-timeout': toGrpcTimeout(remainingMs + deadlineMarginMs) }
     const called = callUnary(this.#session, { ...metadataOf(metadata), ...own }, grpc.request.encode(request), signal)
-    const { status, headers, trailers, message } = await called.catch((error: Error) => {
+    const { status, headers, trailers, message } = await called.catch((error: unknown) => {
       // If the connection has never opened, the call's error has the reason as its cause.
-      throw unanswered(path, error.cause ?? error, false, { http, signal })
+      throw unanswered(path, (error as Error).cause ?? error, false, { http, signal })
     })
     if (status !== 'OK')
       throw new GrpcFailed(status, unescape(trailers['grpc-message']?.toString() ?? ''), metadataOf(trailers))

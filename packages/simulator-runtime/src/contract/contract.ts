@@ -1,5 +1,5 @@
 import type { StandardSchemaV1 } from '@standard-schema/spec'
-import type { GrpcDefinition } from './grpc.js'
+import type { GrpcDefinition } from './grpc-definition.js'
 import type { HttpRoute } from './route-url.js'
 
 /**

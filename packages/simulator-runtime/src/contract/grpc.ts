@@ -1,5 +1,8 @@
 import type { StandardSchemaV1 } from '@standard-schema/spec'
 import type { Contract, Method, MethodKind } from './contract.js'
+import type { GrpcDefinition } from './grpc-definition.js'
+
+export type * from './grpc-definition.js'
 
 /** For each status of gRPC, the HTTP status with the same meaning. The position of a name is its number. */
 export const httpStatusOfGrpc = {
@@ -35,42 +38,6 @@ export function toGrpcTrailers(status: GrpcStatus, message: string): Record<'grp
       .toWellFormed()
       .replace(/[^ -$&-~]+/g, encodeURIComponent)
   }
-}
-
-/** One field of a message. */
-export interface ProtoField {
-  readonly name: string
-  readonly number: number
-  /** A scalar type such as `int64`, or the full name of a message or an enum. */
-  readonly type: string
-  /** Such as `repeated`, `required` or `a map with string keys`. Absent for a plain field. */
-  readonly form?: string
-}
-
-/** A message or an enum, as the build compares it. The values of an enum are fields without a type. */
-export interface ProtoType {
-  readonly kind: 'message' | 'enum'
-  readonly fields: readonly ProtoField[]
-  /** The ranges of reserved numbers, including both ends. */
-  readonly reserved: ReadonlyArray<readonly number[]>
-}
-
-/** One direction of a gRPC method. */
-export interface GrpcSide {
-  /** The full name of the message. */
-  readonly type: string
-  readonly isStream: boolean
-  readonly encode: (message: unknown) => Uint8Array
-  /** Returns a plain object. Throws if the bytes are not such a message. */
-  readonly decode: (bytes: Uint8Array) => unknown
-}
-
-/** What a `.proto` file says about a method. */
-export interface GrpcDefinition {
-  readonly request: GrpcSide
-  readonly response: GrpcSide
-  /** Returns all messages and enums that the method uses, by their full names. */
-  readonly types: () => Readonly<Record<string, ProtoType>>
 }
 
 /** A method of a gRPC service. Its only argument is the request, and a field that is left out has its default value. */

@@ -103,7 +103,8 @@ function typesOf(messages: readonly protobuf.Type[]): Record<string, ProtoType> 
   const types: Record<string, ProtoType> = {}
   const used = new Set<protobuf.Type | protobuf.Enum>(messages)
   for (const type of used) {
-    const reserved = (type.reserved ?? []).filter(each => typeof each !== 'string')
+    // The library's types leave out that a message may have no list.
+    const reserved = ((type as Partial<typeof type>).reserved ?? []).filter(each => typeof each !== 'string')
     const isEnum = type instanceof protobuf.Enum
     const fields = isEnum
       ? Object.entries(type.values).map(([name, number]) => ({ name, number, type: '' }))

@@ -96,10 +96,13 @@ export class GrpcCall extends AdmittedRequest {
 
   /** Returns the whole request. @throws Refusal TooLarge, CallError Busy, DeadlineExceeded */
   async readAll(bytesMax: number): Promise<Buffer> {
-    const { promise, resolve } = Promise.withResolvers<void>()
-    this.addEventListener('abort', resolve)
-    this.forward({ write: () => void (this.canRepeat || resolve()), end: resolve }, bytesMax)
-    await promise
+    await new Promise<void>(end => {
+      this.addEventListener('abort', end)
+      const write = (): void => {
+        if (!this.canRepeat) end()
+      }
+      this.forward({ write, end }, bytesMax)
+    })
     this.stopForwarding()
     if (this.aborted) throw new CallError('DeadlineExceeded', { message: 'The caller has disconnected.' })
     if (this.canRepeat) return Buffer.concat(this.#kept)

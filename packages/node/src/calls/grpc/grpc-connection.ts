@@ -53,9 +53,9 @@ export class GrpcConnection implements Http2Connection {
       await this.#dispatcher.answer(call)
     } catch (thrown) {
       const error = admission.errorOf(thrown)
-      if (call === undefined) return respondOnly(stream, trailersOf(error))
-      call.report(outcomeOfError(error))
-      call.finish(trailersOf(error))
+      call?.report(outcomeOfError(error))
+      if (call === undefined) respondOnly(stream, trailersOf(error))
+      else call.finish(trailersOf(error))
     }
   }
 }

@@ -30,9 +30,9 @@ const nearDeadlineMs = 100
 /** Forwards one call of any kind to the program, and its answers back to the caller. Backpressure and cancellation work in both directions. */
 export class GrpcPipe {
   /** Resolves when the call no longer needs the program. Rejects with a CallError. */
-  readonly done: Promise<void>
+  readonly done: Promise<undefined>
   readonly #init: GrpcPipeInit
-  readonly #outcome = Promise.withResolvers<void>()
+  readonly #outcome = Promise.withResolvers<undefined>()
   readonly #upstream: ClientHttp2Stream
   /** Cancels the program's call. Node's `close` would first end the request, as if it were complete. */
   readonly #cancel = new AbortController()
@@ -56,7 +56,9 @@ export class GrpcPipe {
     )
     upstream.on('drain', () => this.#isOver || call.stream.resume())
     call.addEventListener('abort', this.#onCallerGone)
-    const write = (part: Buffer): void => void (upstream.write(part) || call.stream.pause())
+    const write = (part: Buffer): void => {
+      if (!upstream.write(part)) call.stream.pause()
+    }
     call.forward({ write, end: () => upstream.end() }, init.repeatableBytesMax)
     if (init.isStream !== false) this.#looking = setInterval(() => this.#look(), lookEveryMs)
     // The gate may cut a stream at once, so the pipe's owner must have the pipe first.
@@ -162,7 +164,7 @@ export class GrpcPipe {
     call.stopForwarding()
     if (isAnswered && this.#upstream.writableFinished) this.#upstream.resume()
     else this.#cancel.abort()
-    if (error === undefined) this.#outcome.resolve()
+    if (error === undefined) this.#outcome.resolve(undefined)
     else this.#outcome.reject(error)
   }
 }

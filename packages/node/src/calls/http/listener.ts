@@ -128,7 +128,7 @@ export class Listener {
   /** Node's own answer to a malformed request would not count for the member that has sent it. */
   readonly #onMemberError = (error: Error, socket: Socket): void => {
     const { member, exchange } = this.#connections.get(socket) ?? {}
-    const code = errorCodeOf(error) ?? ''
+    const code = errorCodeOf(error)
     const isMalformed = code.startsWith('HPE_') && code !== 'HPE_INVALID_EOF_STATE'
     if (!isMalformed || exchange !== undefined || !socket.writable) return void socket.destroy()
     member?.socket.report('InvalidInput', 'HTTP')

@@ -63,7 +63,7 @@ test(
       for (let i = 0; !load.isOver; i++)
         await ask(addresses[i % 3]!, 'put', `key-${i}`, 'value').then(
           () => load.acknowledged.push(`key-${i}`),
-          (error: Error) => load.failures.push(error.message)
+          (error: unknown) => load.failures.push((error as Error).message)
         )
     })()
     const untilMoreWrites = () =>
