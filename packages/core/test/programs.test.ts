@@ -95,22 +95,21 @@ describe('a program with several processes', () => {
   })
 
   it('restarts a worker after ever longer pauses, but its server after a short one', () => {
-    const peer = peerWith(() => onArm, withDatabase(1))
-    const { simulation, state } = peer
+    const peer = peerWith(() => ({ ...onArm, timing: defaultTiming }), withDatabase(1))
     const crash = (process: string): number => {
       const cause = toReason('hostEnded', 'exit code 1', process)
-      peer.input({ fact: 'hostExited', plan: state.host.plan!.plan, cause, suspect: 1, crash: true })
-      return state.host.retryMonoMs - peer.now.monoMs
+      peer.input({ fact: 'hostExited', plan: peer.state.host.plan!.plan, cause, suspect: 1, crash: true })
+      return peer.state.host.retryMonoMs - peer.now.monoMs
     }
     const pausesMs = ['worker', 'worker', 'worker', 'worker', 'main'].map(process => {
       const pauseMs = crash(process)
-      simulation.run(() => state.host.status === 'up')
+      peer.simulation.run(() => peer.state.host.status === 'up')
       return Math.round(pauseMs / 1000)
     })
     expect(pausesMs).toEqual([0, 1, 2, 4, 1])
     expect(crash('worker')).toBeGreaterThan(10_000)
     expect(crash('main')).toBeLessThan(1500)
-    expect(state.host.crashes).toBe(6)
+    expect(peer.state.host.crashes).toBe(6)
   })
 
   it('is refused where one process has no files', () => {

@@ -2,9 +2,13 @@
 //
 // A process starts when those that it names in `after` are ready, and stops before them. Processes that do not depend on each other start
 // and stop at the same time. If one ends, the others keep running, and the next `start` brings only that one back.
+//
+// A process without a check counts as ready at once, although it may still be starting. Many compose files have such a database, and rely on
+// Docker to restart the server until it can connect. So a process that ends early gets further tries while such a process is young.
 
 import { randomBytes } from 'node:crypto'
 import { once as onceEmitted } from 'node:events'
+import { setTimeout as delay } from 'node:timers/promises'
 import {
   defined,
   InstarError,
@@ -54,6 +58,8 @@ interface Run extends ReadyProcess {
   readonly stop: () => Promise<ProcessExit>
   /** Whether the last `ready` check has failed. */
   isUnready: boolean
+  /** Until this time of `performance.now()`, the process may still be starting. It is 0 if the process has passed a check. */
+  readonly unsureUntilMs: number
 }
 
 /** The name of a check of a program. Only `ready` exists for each process. */
@@ -61,6 +67,7 @@ export type CheckName = 'ready' | 'caughtUp' | 'settled'
 
 /** Usual checks, such as `pg_isready`, wait three seconds for an answer. */
 const imageCheckGivesUpMs = 2500
+const nextTryMs = 1000
 const workerAdvice = 'If it is a worker, release it with --endpoint none. A server must listen on {port} or $PORT'
 
 /** Starts, checks and stops the processes of one version. Do not call `start` or `stop` while one of them is in progress. */
@@ -194,11 +201,9 @@ export class ProgramProcesses {
     const needed = this.#neededBy(process)
     const signal = AbortSignal.any([job.signal, ...needed.map(each => each.over)])
     try {
-      signal.throwIfAborted()
-      const command = await launch(job, words, { source: 'program', network: this.network, group: this.#group })
-      await awaitReady({ ...job, signal }, command, check)
+      const command = await this.#launchUntilReady(job, words, check, signal)
       if (process.once === true) return void this.#done.add(process.name)
-      const run = this.#follow(job, command, check.endpoints)
+      const run = this.#follow(job, command, check)
       this.#runs.set(process.name, run)
       onReady?.(run)
     } catch (thrown) {
@@ -207,6 +212,30 @@ export class ProgramProcesses {
       throw new InstarError('HostFailed', `The ${subjectOfJob(job)} could not start, because ${await lost.ended}.`, {
         detail: { reason: 'programEnded', programFailed: true, process: lost.job.process.name }
       })
+    }
+  }
+
+  async #launchUntilReady(
+    job: ProgramJob,
+    words: readonly string[],
+    check: ReadyCheck,
+    signal: AbortSignal
+  ): Promise<RunningCommand> {
+    const { after, once } = job.process
+    // A second run of a failed migration could hide what the first one has left undone.
+    const unsureUntilMs = once === true ? 0 : Math.max(...after.map(name => this.#runs.get(name)?.unsureUntilMs ?? 0))
+    for (;;) {
+      signal.throwIfAborted()
+      const command = await launch(job, words, { source: 'program', network: this.network, group: this.#group })
+      try {
+        await awaitReady({ ...job, signal }, command, check)
+        return command
+      } catch (thrown) {
+        const hasEnded = thrown instanceof InstarError && thrown.detail['reason'] === 'programEnded'
+        if (!hasEnded || performance.now() >= unsureUntilMs) throw thrown
+      }
+      // The next round throws the reason of an abort.
+      await delay(nextTryMs, undefined, { signal }).catch(() => undefined)
     }
   }
 
@@ -226,7 +255,7 @@ export class ProgramProcesses {
     }
   }
 
-  #follow(job: ProgramJob, command: RunningCommand, endpoints: readonly BoundEndpoint[]): Run {
+  #follow(job: ProgramJob, command: RunningCommand, { endpoints, ready }: ReadyCheck): Run {
     const over = new AbortController()
     let cause: string | undefined
     const stop = (): Promise<ProcessExit> => {
@@ -243,7 +272,9 @@ export class ProgramProcesses {
       cause = words
       void stop()
     }
-    const run: Run = { job, command, endpoints, over: over.signal, ended, stop, fail, isUnready: false }
+    const hasCheck = endpoints.length > 0 || Array.isArray(ready)
+    const unsureUntilMs = hasCheck ? 0 : performance.now() + (job.process.readyMs ?? readyMsDefault)
+    const run: Run = { job, command, endpoints, over: over.signal, ended, stop, fail, isUnready: false, unsureUntilMs }
     return run
   }
 }

@@ -84,8 +84,10 @@ it('restarts a crashed process alone, and holds callers only if they go to that 
   expect(failed).toMatchObject([{ process: 'worker', lines: ['hello from worker'] }])
   expect(runner.gate.enter(1, vi.fn())).toHaveProperty('port')
 
+  const webEnded = nextEnd()
   process.kill(Number(await (await fetch(`http://127.0.0.1:${port}`)).text()), 'SIGKILL')
-  await expect.poll(() => runner.gate.enter(1, vi.fn())).toBe('wait')
+  expect(await webEnded).toMatchObject({ process: 'web' })
+  expect(runner.gate.enter(1, vi.fn())).toBe('wait')
   await expect(runner.keeps(jobWith())).rejects.toThrow('The process worker of version 1 ended before it was ready')
   expect(runner.gate.enter(1, vi.fn())).toHaveProperty('port')
 
@@ -103,6 +105,16 @@ it('names a process that fails its one run, starts none behind it, and stops the
   })
   expect(await order()).toBe('+db -db')
   expect(failed).toMatchObject([{ process: 'setup', lines: ['no such table'] }])
+})
+
+it('tries a server again while its database has no check, and may still be starting', async () => {
+  const db = { run: ['sh', '-c', 'cd {data}; until [ -e tried ]; do sleep 0.05; done; touch up; exec sleep 600'] }
+  const run = ['sh', '-c', 'cd {data}; [ -e up ] || { touch tried; exit 1; }; touch served; exec sleep 600']
+  const app = { run, ready: ['test', '-e', '{data}/served'], after: ['db'], endpoints: {} }
+  await runner.start(jobWith({ ...app, processes: { db } }), 'old')
+
+  const broken = { ...app, run: ['false'], ready: ['false'], processes: { db: { ...db, readyMs: 500 } } }
+  await expect(runner.start(jobWith(broken), 'old')).rejects.toThrow('app of version 1 ended before it was ready')
 })
 
 it('blames the database that dies while another process waits for it', async () => {
