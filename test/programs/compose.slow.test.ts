@@ -17,7 +17,7 @@ services:
     command: httpd -f -p 80 -h /www
     environment: [PASSED, 'GREETING=\${WORD:-hello} \${NAME}\${WORD:+!}']
     ports: ['8080:80']
-    volumes: ['./motd:/data/motd:ro', './data:/data']
+    volumes: ['./motd:/data/motd:ro', './data:/data', './app.ini:/app.ini']
     depends_on: [back]
   back:
     image: ./app.tar
@@ -32,7 +32,7 @@ test("a compose file runs with the operator's values, its defaults and its publi
   const digest = await writeImage(author.path('app.tar'), { layers: [busybox(), { 'www/cgi-bin/sh': shell }] })
   const write = (name: string, text: string) => writeFileSync(author.path(name), text, { mode: 0o644 })
   write('.env', 'WORD=author\nNAME=author\nPASSED=author')
-  write('motd', 'one\n')
+  for (const name of ['motd', 'app.ini']) write(name, 'one\n')
   write('compose.yaml', compose())
   expect(await author.succeed('network create --no-passphrase --program compose.yaml')).toContain('PUBLISHED: motd.')
   const peer = author.network.addPeer('first')
@@ -49,12 +49,15 @@ test("a compose file runs with the operator's values, its defaults and its publi
   await peer.control.changeConfig({ set: { WORD: 'hi', PASSED: 'yes' } })
   await expect.poll(look, patience).toBe('hi operator! yes one note\n')
 
-  write('motd', 'two\n')
+  // The program's write to a published file must not hide the author's next change.
+  expect(await sh('echo own >> /app.ini; cat /app.ini')).toBe('one\nown\n')
+  for (const name of ['motd', 'app.ini']) write(name, 'two\n')
   write('.env.local', '')
   write('compose.yaml', compose("    volumes: ['./.env.local:/values']"))
   await expect(author.succeed('release compose.yaml --dry-run')).rejects.toThrow('add --public .env.local')
   const plan = await author.succeed('release compose.yaml --public .env.local --yes --probation 1s --stable 1s')
   expect(plan).toMatch(new RegExp(`${digest}.*changed +data/motd.*SAME digests`, 's'))
   expect(await look()).toBe('hi operator! yes two note\n')
+  expect(await sh('cat /app.ini')).toBe('two\n')
   expect(await author.succeed('proposal show 2 compose.yaml')).toContain('match compose.yaml')
 })

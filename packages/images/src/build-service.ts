@@ -73,6 +73,10 @@ export class ServiceBuilder {
       if (names.length > 0)
         this.hints.push(`${reference} sets ${names.join(', ')} differently for ${both}. All peers get the first.`)
     }
+    if (/(^|[\s/(])(ps|pgrep|pidof)(\s|$)/.test([settings.ready].flat().join(' ')))
+      this.hints.push(
+        `The health check of ${service.name ?? reference} looks for a process, but a check does NOT see the program's processes. Replace or disable it in a compose file.`
+      )
     const files: Record<string, string> = {}
     for (const each of variants) files[each.platform] = await this.#bundle(each.root, service)
     const mounts = this.#mountsOf(service, Object.keys(first.settings.Volumes ?? {}), first.root, earlier)

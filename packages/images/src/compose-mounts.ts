@@ -35,7 +35,12 @@ export class ProjectMounts {
   readonly #writable: readonly string[]
   /** The name of the volume for each source. */
   readonly #volumes = new Map<string, string>()
-  readonly #lists = { published: new Set<string>(), empty: new Set<string>(), ignored: new Set<string>() }
+  readonly #lists = {
+    published: new Set<string>(),
+    written: new Set<string>(),
+    empty: new Set<string>(),
+    ignored: new Set<string>()
+  }
 
   constructor(init: MountsInit) {
     this.#init = init
@@ -46,9 +51,10 @@ export class ProjectMounts {
 
   /** The notes for the plan. */
   get hints(): string[] {
-    const { published, empty, ignored } = this.#lists
+    const { published, written, empty, ignored } = this.#lists
     const lines = [
       [published, 'These files of the project are PUBLISHED'],
+      [written, 'Writes to these files do NOT survive a new image or file. If they hold data, mount their folder'],
       [empty, 'These volumes start EMPTY, unless an operator binds or adopts a folder'],
       [ignored, 'These mounts change nothing at peers']
     ] as const
@@ -73,8 +79,9 @@ export class ProjectMounts {
       else if (path !== undefined && clockFiles.test(target) && !isInside(this.#project, path))
         this.#lists.ignored.add(target)
       else if (path !== undefined && this.#isPublished(mount, path, refuse)) {
-        files.set(target, await this.#publish(path, refuse))
+        files.set(target, await this.#publish(path, target, refuse))
         if (isReadOnly || isInVolume(target)) mounts[target] = { readOnly: true }
+        else this.#lists.written.add(relative(this.#project, path))
       } else {
         const volume = this.#volumeFor(name, target, path, source)
         if (path !== undefined && !this.#writable.includes(path) && volume !== 'data') this.kept.add(volume)
@@ -126,7 +133,7 @@ export class ProjectMounts {
     return name
   }
 
-  async #publish(path: string, refuse: (why: string) => Error): Promise<Content | Folder> {
+  async #publish(path: string, target: string, refuse: (why: string) => Error): Promise<Content | Folder> {
     const { privateFolders, compose, workplace } = this.#init
     const secret = privateFolders.map(realPathOf).find(each => isInside(path, each) || isInside(each, path))
     if (secret !== undefined) throw refuse(`it would publish ${secret}; keep keys and data outside it`)
@@ -142,23 +149,29 @@ export class ProjectMounts {
     this.#lists.published.add(isFile(path) ? shown : `${shown || '.'}/`)
     const isShut = (each: string): boolean => (statSync(each).mode & 0o044) === 0
     if (isFile(path)) {
-      if (isEnvironmentFile(shown) || (isShut(path) && !isShut(this.#project))) this.privatePaths.push(shown)
+      if ([shown, target].some(mayHoldValues) || (isShut(path) && !isShut(this.#project))) this.privatePaths.push(shown)
       return contentOf(path)
     }
     const { manifest, privatePaths } = await readProgramFiles(path)
-    this.privatePaths.push(...privatePaths.map(each => posix.join(shown, each)))
+    const doubtful = new Set([...privatePaths, ...manifest.files.map(each => each.path).filter(mayHoldValues)])
+    this.privatePaths.push(...[...doubtful].map(each => posix.join(shown, each)))
     const folder = createFolder()
     for (const each of manifest.folders ?? []) makeFolder(folder, each.split('/'))
     for (const { path: name } of manifest.files)
       put(folder, name.split('/'), { kind: 'file', content: contentOf(join(path, name)), layer: 0 })
-    for (const { path: name, target } of manifest.links ?? [])
-      put(folder, name.split('/'), {
+    for (const link of manifest.links ?? [])
+      put(folder, link.path.split('/'), {
         kind: 'symlink',
-        target: posix.relative(`/${posix.dirname(name)}`, `/${target}`) || '.',
+        target: posix.relative(`/${posix.dirname(link.path)}`, `/${link.target}`) || '.',
         layer: 0
       })
     return folder
   }
+}
+
+/** Projects with a compose file also keep values in files such as `db.env`. */
+function mayHoldValues(path: string): boolean {
+  return isEnvironmentFile(path.replace(/[^/]+(?=\.env$)/, ''))
 }
 
 function isFile(path: string): boolean {

@@ -167,6 +167,7 @@ function portHints(
         `${all.map(each => each.name).join(' and ')} expose ${port}. All services share one network, so only one can listen there.`
     ),
     ...gone.map(name => `The endpoint ${name} is gone, and its callers will fail.`),
+    ...(Object.keys(endpoints).length === 0 ? ['No service has `ports`, so no caller can reach the program.'] : []),
     ...(Object.keys(endpoints).length > 1
       ? ['The program is ready only when all its TCP ports are open. Remove unused ones from `ports`.']
       : [])

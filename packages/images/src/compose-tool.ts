@@ -108,7 +108,7 @@ export async function findCompose(workplace: Workplace): Promise<ComposeTool> {
  * shows neither that value's origin nor the key `include`. So this looks at the text.
  */
 function assertNoInclude(file: string): void {
-  if (/(^|[{,])[ \t]*["']?include["']?\s*:/m.test(readFileSync(file, 'utf8').replace(/^\uFEFF/, '')))
+  if (/(^|[{,?])[ \t]*["']?include["']?\s*:/m.test(readFileSync(file, 'utf8').replace(/^\uFEFF/, '')))
     throw new Error(
       'with `include`, Docker Compose can copy values of a .env into the release; use `extends`, or move the services into this file'
     )

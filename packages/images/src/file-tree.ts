@@ -1,7 +1,7 @@
 // The layers of an image are applied to a tree in memory. The contents of files go to numbered files, and links exist only in that tree. So
 // nothing can be written or deleted through a link, whatever a layer contains.
 
-import { writeFile } from 'node:fs/promises'
+import { closeSync, openSync, writeFileSync } from 'node:fs'
 import { entriesOf, namesOf, type TarEntry } from './tar-file.js'
 import type { Workplace } from './workplace.js'
 
@@ -81,7 +81,13 @@ async function nodeOf(
   if (type !== 'file' || Object.keys(pax ?? {}).some(key => key.startsWith('GNU.sparse.')))
     throw new Error(`its entry ${name} is not a plain file, a folder or a link`)
   const file = newPath()
-  await writeFile(file, content, { flag: 'wx', mode: 0o600 })
+  // Synchronous calls are much faster for thousands of small files.
+  const descriptor = openSync(file, 'wx', 0o600)
+  try {
+    for await (const chunk of content) writeFileSync(descriptor, chunk)
+  } finally {
+    closeSync(descriptor)
+  }
   const seconds = Math.min(Math.max(0, Math.floor(mtime.getTime() / 1000) || 0), 2 ** 32)
   return { kind: 'file', content: { file, bytes: size, mode, mtime: seconds }, layer }
 }

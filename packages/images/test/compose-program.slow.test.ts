@@ -135,7 +135,7 @@ describe('a compose file', needs('docker-compose'), () => {
 
   it('is refused with `include`, through which Compose passes values of a .env', async () => {
     const build = await createProject({ '.env': 'A=marker', 'more.yaml': web('environment: [A]') })
-    for (const text of ['include: [more.yaml]', '{ name: a, "include": [more.yaml] }'])
+    for (const text of ['include: [more.yaml]', '? include\n: [more.yaml]', '{ name: a, "include": [more.yaml] }'])
       await expect(build(text)).rejects.toThrow('with `include`')
   })
 
@@ -143,12 +143,15 @@ describe('a compose file', needs('docker-compose'), () => {
     const build = await createProject({
       'conf/a': 'A',
       'conf/.env.local': '',
+      'conf/db.env': '',
       'app.ini': 'B',
+      values: '',
       'uploads/photo': 'private'
     })
     const mounts = [
       './conf:/etc/app:ro',
       './app.ini:/app.ini',
+      './values:/.env:ro',
       './uploads:/up',
       './uploads:/shown:ro',
       '/etc/localtime:/etc/localtime:ro'
@@ -158,11 +161,14 @@ describe('a compose file', needs('docker-compose'), () => {
     expect(JSON.stringify(files)).not.toMatch(/private|photo|etc\/app\/old/)
     expect(program.image?.mounts).toEqual({
       '/etc/app': { readOnly: true },
+      '/.env': { readOnly: true },
       '/up': { volume: 'uploads' },
       '/shown': { volume: 'uploads', readOnly: true }
     })
-    expect(notes).toMatch(/PUBLISHED: conf\/, app.ini\.\n.*EMPTY.*uploads \(\/up of web\)/)
-    expect(privatePaths).toEqual(['conf/.env.local'])
+    expect(notes).toMatch(
+      /PUBLISHED: conf\/, app.ini, values\.\nWrites to .*: app.ini\.\n.*EMPTY.*uploads \(\/up of web\)/
+    )
+    expect(privatePaths).toEqual(['conf/.env.local', 'conf/db.env', 'values'])
   })
 
   it.each([
@@ -191,6 +197,11 @@ describe('a compose file', needs('docker-compose'), () => {
   ])('warns if Compose cuts its command: %s', async (command, last, isCut) => {
     const { program, notes } = await (await createProject())(web(`command: "${command}"`))
     expect([program.run.at(-1), notes.includes('CUTS the command of web at its first &')]).toEqual([last, isCut])
+  })
+
+  it('warns if no caller can reach it, and of a check that looks for a process', async () => {
+    const { notes } = await (await createProject())(web('healthcheck: { test: "ps aux | grep [s]erve" }'))
+    expect(notes).toMatch(/check of web looks for a process.*No service has `ports`/s)
   })
 
   it('keeps the names of its endpoints in a later release, and says what is gone', async () => {

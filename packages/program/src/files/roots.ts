@@ -1,6 +1,6 @@
 // A process with an image writes into a *root*: a hidden folder volume that lies over the image's files. Snapshots, rollbacks, rehearsals and
 // backups treat it like any volume. Its name depends on the image, so a new image starts with an empty root, and the old root stays with
-// the old state.
+// the old state. The files that a compose file publishes count as part of the image. Otherwise an earlier write could hide their change.
 
 import { execFile } from 'node:child_process'
 import { createHash, randomBytes } from 'node:crypto'
@@ -12,9 +12,10 @@ import type { ProcessPlan, ProgramPlan } from '@instar/core'
 import { noLinks } from '@instar/disk'
 
 /** The fields of a program or its plan that name images. */
-export type WithImages = Pick<ProgramPlan, 'name' | 'image'> & {
-  readonly processes?: Readonly<Record<string, Pick<ProcessPlan, 'image'>>> | undefined
-}
+export type WithImages = Pick<ProgramPlan, 'name'> &
+  WithImage & { readonly processes?: Readonly<Record<string, WithImage>> | undefined }
+
+type WithImage = Pick<ProcessPlan, 'image'> & { readonly bundle?: string }
 
 /** Whether a volume is a root. The name of a declared volume begins with a letter. */
 export function isRoot(name: string): boolean {
@@ -24,11 +25,11 @@ export function isRoot(name: string): boolean {
 /** Returns the name of the root of a process, if it has an image. A process with the files of the main process shares its root. */
 export function rootNameOf(
   program: WithImages,
-  { name, image }: Pick<ProcessPlan, 'name' | 'image'>
+  { name, image, bundle = '' }: WithImage & Pick<ProcessPlan, 'name'>
 ): string | undefined {
   if (image === undefined) return undefined
   const owner = program.processes?.[name]?.image === undefined ? (program.name ?? 'main') : name
-  const id = createHash('sha256').update(`${owner} ${image.digest}`).digest('hex').slice(0, 12)
+  const id = createHash('sha256').update(`${owner} ${image.digest} ${bundle}`).digest('hex').slice(0, 12)
   return `_${owner.replace(/\W/g, '_')}_${id}`
 }
 
@@ -40,7 +41,7 @@ export function isSameProcess(root: string, other: string): boolean {
 /** Lists the names of all roots of a program. */
 export function rootNamesOf(program: WithImages = {}): string[] {
   const all = Object.entries({ ...program.processes, [program.name ?? 'main']: program })
-  return all.flatMap(([name, { image }]) => rootNameOf(program, { name, image }) ?? [])
+  return all.flatMap(([name, process]) => rootNameOf(program, { ...process, name }) ?? [])
 }
 
 /** Whether an entry is the mark with which a root hides a deleted file of its image. */

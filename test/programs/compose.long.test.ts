@@ -1,0 +1,102 @@
+// A stack from a compose file after kills, rollbacks and restores. Each of its two web servers runs the shell script in each request.
+
+import { readFileSync, writeFileSync } from 'node:fs'
+import type { LocalPeer } from '@instar/local-network'
+import { expect, test } from 'vitest'
+import { needs } from '../fixtures/needs.js'
+import { findBelow, stateOf } from '../fixtures/processes.js'
+import { Author, quickly } from '../fixtures/releases.js'
+import { runs, serve, sh, writeShellImage } from './shell-image.js'
+
+const options = { ...needs('bubblewrap', 'busybox', 'pasta', 'docker-compose'), timeout: 600_000 }
+const patience = { timeout: 120_000 }
+
+/** The database has no check, and opens its port late. The web server exits if that port is closed. */
+const compose = (release: number, volumes: readonly string[], more = '') => `
+services:
+  web:
+    image: ./${release}.tar
+    command: [sh, -c, 'wget -qO- db:5432/cgi-bin/sh --post-data=true && exec httpd -f -p 80 -h /www']
+    ports: ['80']
+    volumes: ${JSON.stringify(volumes)}
+    depends_on: [db]
+  db:
+    image: ./1.tar
+    command: [sh, -c, 'sleep 1; exec httpd -f -p 5432 -h /www']
+    volumes: ['./db:/data']
+${more}`
+
+/** Changes a volume and the files of an image. It then waits while the database has the row `stall`. */
+const migration = `
+  migrate:
+    image: ./1.tar
+    volumes: ['./db:/data']
+    command:
+      - sh
+      - -c
+      - echo migrated >> /data/rows; [ -n "$$INSTAR_REHEARSAL" ] || [ -e /data/waited ] || { touch /data/waited; echo migrating; sleep 5; }
+  report:
+    image: ./1.tar
+    command: [sleep, '600']
+    depends_on: { migrate: { condition: service_completed_successfully } }`
+
+const inDatabase = (script: string) => `wget -qO- db:5432/cgi-bin/sh --post-data='${script}'`
+const write = (peer: LocalPeer, word: string) =>
+  sh(peer, [`echo ${word} | tee /data/rows /srv/rows`].flatMap(each => [each, inDatabase(each)]).join('; '))
+/** Returns the image of the web server, and what each server finds in its volume and outside it. */
+const look = async (peer: LocalPeer) => {
+  const read = 'echo $(cat /data/rows || echo -) $(cat /srv/rows || echo -)'
+  const quiet = `exec 2> /dev/null; ${read}`
+  return sh(peer, `echo "v$(cat /name), web $(${quiet}), db $(${inDatabase(quiet)})"`)
+}
+
+async function startStack(): Promise<[Author, LocalPeer]> {
+  const author = await Author.with({ 'compose.yaml': compose(1, ['./uploads:/data']) })
+  for (const name of ['1', '2']) await writeShellImage(author, name, {}, { Healthcheck: null, StopSignal: 'SIGTERM' })
+  await author.succeed('network create --no-passphrase --program compose.yaml')
+  const peer = author.network.addPeer('first')
+  await serve(peer)
+  await write(peer, 'old')
+  return [author, peer]
+}
+
+test('a stack migrates once after a kill in its switch, and its rollback covers all processes', options, async () => {
+  const [author, peer] = await startStack()
+  writeFileSync(author.path('compose.yaml'), compose(2, ['./uploads:/data'], migration))
+  await author.succeed('release compose.yaml --yes --stable 1h --no-wait')
+  await expect.poll(() => readFileSync(author.path('peer-1/log'), 'utf8'), patience).toContain('migrate: migrating')
+  const database = (await findBelow(peer.pid!, 'httpd -f -p 5432'))!
+  await peer.kill()
+  await serve(peer)
+  await runs(peer, 2)
+  expect(await stateOf(database)).toBe('ended')
+  expect(await look(peer)).toBe('v2, web old -, db old migrated old')
+
+  await write(peer, 'trial')
+  await peer.control.rollBack(2)
+  await runs(peer, 1)
+  expect(await look(peer)).toBe('v1, web old old, db old old')
+})
+
+test('a renamed volume keeps its data, and a backup restores the volumes and roots of a stack', options, async () => {
+  const [author, peer] = await startStack()
+  const release = (volumes: string[], words = quickly) => {
+    writeFileSync(author.path('compose.yaml'), compose(2, volumes))
+    return author.succeed(`release compose.yaml ${words}`)
+  }
+  await author.succeedAsOrdinaryUser('peer backup backup.tar.gz')
+  expect(await release(['./files:/data', './cache:/cache'])).toMatch(/no\s+longer\s+has\s+the\s+volume\s+uploads/)
+  expect(await look(peer)).toBe('v2, web - -, db old old')
+  await write(peer, 'new')
+  await release(['./uploads:/data'], '--yes --stable 1h --no-wait')
+  await runs(peer, 3)
+  expect(await look(peer)).toBe('v2, web old new, db new new')
+  await peer.control.rollBack(3)
+  await runs(peer, 2)
+  expect(await look(peer)).toBe('v2, web new new, db new new')
+
+  await peer.stop()
+  await author.succeedAsOrdinaryUser('peer restore backup.tar.gz --yes')
+  await serve(peer)
+  expect(await look(peer)).toMatch(/^v(1, web old old|2, web - -), db old old$/)
+})
