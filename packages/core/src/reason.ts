@@ -1,10 +1,12 @@
 // Announcements reach strangers, and the output of a service can contain passwords. So text from outside the core enters it only as the
 // field `withOutput` of a `Reason`. A plain string in the core is always Instar's own words. No decision reads the text of a reason.
 
-import { processName } from './descriptor/fields.js'
 import type { ErrorCode, InstarError } from './errors.js'
 import { raiseWords } from './time-limits.js'
 import { toClause } from './words.js'
+
+/** The name of a program's process, which is also its host name. Scheduling functions load this file, so it cannot use a schema. */
+export const processNamePattern = /^[a-z0-9][a-z0-9_.-]{0,62}$/i
 
 /** The failures that the code around the core reports, and the words with which a peer announces each of them. */
 const failureWords = {
@@ -101,7 +103,7 @@ const codesOfErrors: Partial<Record<ErrorCode, FailureCode>> = {
 /** Describes an error by its `detail.reason` if it has one, and else by its code. The message stays private. */
 export function reasonOfError({ code, message, detail }: InstarError, otherwise: FailureCode = 'failed'): Reason {
   const named = code === 'DiskFull' ? undefined : detail['reason']
-  const process = processName.safeParse(detail['process']).data
+  const process = typeof detail['process'] === 'string' ? processNamePattern.exec(detail['process'])?.[0] : undefined
   return toReason(isFailureCode(named) ? named : (codesOfErrors[code] ?? otherwise), message, process)
 }
 

@@ -1,4 +1,5 @@
 import * as z from 'zod'
+import { processNamePattern } from '../reason.js'
 
 /** Fields that several signed documents share. */
 export const hexDigest = z.string().regex(/^[0-9a-f]{64}$/)
@@ -56,4 +57,4 @@ export interface CodeRef {
 }
 
 /** The name of a program's process, which is also its host name. */
-export const processName = z.string().regex(/^[a-z0-9][a-z0-9_.-]{0,62}$/i, 'must be a host name such as worker')
+export const processName = z.string().regex(processNamePattern, 'must be a host name such as worker')
