@@ -34,7 +34,7 @@ test("a compose file runs with the operator's values, its defaults and its publi
   write('.env', 'WORD=author\nNAME=author\nPASSED=author')
   for (const name of ['motd', 'app.ini']) write(name, 'one\n')
   write('compose.yaml', compose())
-  expect(await author.succeed('network create --no-passphrase --program compose.yaml')).toContain('PUBLISHED: motd.')
+  expect(await author.succeed('network create --no-passphrase --program compose.yaml')).toContain('PUBLISHED: motd,')
   const peer = author.network.addPeer('first')
   await startAsOrdinaryUser(peer, { words: ['--http', '0'] })
   await peer.control.changeConfig({ set: { NAME: 'operator' } })
