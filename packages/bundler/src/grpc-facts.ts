@@ -43,15 +43,20 @@ export function changeOfMethod(
     const noun = old.kind === 'enum' ? 'value' : 'field'
     for (const field of old.fields) {
       const now = successorOf(field, next)
-      const isReserved = next.reserved.some(([low = 0, high = low]) => low <= field.number && field.number <= high)
-      if (now === undefined && isReserved && field.form !== 'required' && counted === 'incompatible') continue
+      const mayGo = isReserved(field, next) && field.form !== 'required' && counted === 'incompatible'
+      if (now === undefined && mayGo) continue
       if (now === undefined) return `the ${noun} ${oldName}.${field.name} was removed`
       const kind = before.types[field.type]?.kind
       const isNested = kind !== undefined && kind === after.types[now.type]?.kind
+      if (kind !== undefined && !isNested && field.type === now.type)
+        return `the type of the field ${oldName}.${field.name} is no ${kind} any more`
       const change = changeOfField(field, now, isNested)
       if (change !== undefined) return `the ${noun} ${oldName}.${field.name} ${change}`
       if (isNested) pairs.add(`${field.type} ${now.type}`)
     }
+    // The callers of a still older version would send or read the former field under that number.
+    const reused = next.fields.find(each => isReserved(each, old))
+    if (reused !== undefined) return `the ${noun} ${newName}.${reused.name} has the reserved number ${reused.number}`
     const added = next.fields.find(
       each => (counted === 'all' || each.form === 'required') && successorOf(each, old) === undefined
     )
@@ -59,6 +64,10 @@ export function changeOfMethod(
       return `the ${added.form === 'required' ? 'required ' : ''}${noun} ${newName}.${added.name} is new`
   }
   return undefined
+}
+
+function isReserved({ number }: ProtoField, { reserved }: ProtoType): boolean {
+  return reserved.some(([low = 0, high = low]) => low <= number && number <= high)
 }
 
 function successorOf({ name, number }: ProtoField, { fields }: ProtoType): ProtoField | undefined {

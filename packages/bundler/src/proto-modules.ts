@@ -138,12 +138,13 @@ function declarationOf(type: Declared, nameOf: NameOf): string {
       .map(each => `'${each}' | `)
       .join('')}number`
   const lines = type.fieldsArray.map(field => {
-    const { name, resolvedType, partOf, map, repeated } = field
+    const { name, resolvedType, partOf, map, repeated, hasPresence, required } = field
     const key = /^\w+$/.test(name) ? name : JSON.stringify(name)
     const item = resolvedType === null ? scalarOf(field.type) : nameOf(resolvedType)
     if (map || repeated) return `  ${key}: ${map ? `{ [key: string]: ${item} }` : `${item}[]`}`
-    if (partOf !== null) return `  ${key}?: ${item} | undefined`
-    return `  ${key}: ${item}${resolvedType !== null && 'fieldsArray' in resolvedType ? ' | null' : ''}`
+    const isMessage = resolvedType !== null && 'fieldsArray' in resolvedType
+    if (partOf !== null || (hasPresence && !required && !isMessage)) return `  ${key}?: ${item} | undefined`
+    return `  ${key}: ${item}${isMessage ? ' | null' : ''}`
   })
   return [`export interface ${nameOf(type)} {`, ...lines, '}'].join('\n')
 }

@@ -14,7 +14,7 @@ import { factsOf } from '../src/module-facts.js'
 const first = `syntax = "proto3"; package shop;
 service Prices { rpc Get(Article) returns (Price); rpc Watch(Article) returns (stream Tick); }
 message Article { string name = 1; repeated Article parts = 2; oneof key { uint32 id = 3; bytes code = 4; } }
-message Price { double amount = 1; Unit unit = 2; map<string, sint64> by_shop = 3; }
+message Price { double amount = 1; Unit unit = 2; map<string, sint64> by_shop = 3; reserved 8; }
 message Tick { int32 count = 1; }
 enum Unit { PIECE = 0; KILO = 1; }`
 
@@ -43,6 +43,8 @@ describe('the build', () => {
     ['double amount', 'repeated double amount', 'field shop.Price.amount was a plain field and is repeated'],
     ['map<string', 'map<int32', 'shop.Price.by_shop was a map with string keys and is a map with int32 keys'],
     ['oneof key { uint32 id = 3;', 'uint32 id = 3; oneof key {', 'shop.Article.id was in the oneof key and is a plain'],
+    ['reserved 8;', 'string note = 8;', 'field shop.Price.note has the reserved number 8'],
+    ['enum Unit { PIECE = 0; KILO = 1; }', 'message Unit {}', 'type of the field shop.Price.unit is no enum any more'],
     ['KILO = 1;', '', 'value shop.Unit.KILO was removed'],
     ['repeated Article parts', 'repeated Price parts', 'field shop.Article.name has changed its type from string to'],
     ['returns (Price)', 'returns (stream Price)', 'its response is now a stream'],
@@ -114,6 +116,18 @@ describe('a message', () => {
     expect(() => request.encode(article)).toThrow(words)
   })
 
+  it.for([
+    ['syntax = "proto2"', 'optional'],
+    ['syntax = "proto3"', 'optional'],
+    ['edition = "2023"', '']
+  ])('gains no value for an optional field that is not set, with %s', ([syntax, label]) => {
+    const { encode, decode } = contractOf(`${syntax}; package shop; service Prices { rpc Get(A) returns (A); }
+      message A { ${label} int32 count = 1; ${label} A inner = 2; repeated A list = 3; map<string, A> named = 4; }`)
+      .methods.Get.grpc.request
+    const empty = { inner: {}, list: [{}, { count: 0 }], named: { one: {} } }
+    expect(encode(decode(encode(empty)))).toEqual(encode(empty))
+  })
+
   it('may have the further fields of another version if it is complete', () => {
     expect(request.decode(request.encode({ name: 'tea', parts: [], size: 1 }))).toEqual({ name: 'tea', parts: [] })
   })
@@ -148,7 +162,7 @@ describe('the module of a .proto file', () => {
     expect(await written()).toContain('amount: number')
     await writeFile(join(project, 'api/shop.proto'), proto('int64'))
     await buildBundle({ entry: join(project, 'main.ts'), outDir: join(project, 'out') })
-    expect(await written()).toMatch(/at: Timestamp \| null.*amount: bigint/s)
+    expect(await written()).toMatch(/at: Timestamp \| null.*amount: bigint.*seconds: bigint/s)
     const facts = await inspectModule(join(project, 'out/files/main.mjs'))
     expect(facts.contract.methods).toMatchObject([
       { name: 'Prices_Get', kind: 'query', route: 'POST /shop.Prices/Get' }

@@ -47,7 +47,34 @@ function toSide(type: protobuf.Type, isStream = false): GrpcSide {
     type: nameOf(type),
     isStream,
     encode: message => type.encode(type.fromObject(checked(type, message))).finish(),
-    decode: bytes => type.toObject(type.decode(bytes), { longs: BigInt, enums: String, defaults: true })
+    decode(bytes) {
+      const message = type.decode(bytes)
+      const plain = type.toObject(message, { longs: BigInt, enums: String, defaults: true })
+      dropUnset(type, message, plain)
+      return plain
+    }
+  }
+}
+
+/** Whether a program can see that a field is not set, although the field is no message. In proto2 and in editions, that is the default. */
+function isOptional({ partOf, hasPresence, required, resolvedType }: protobuf.Field): boolean {
+  return partOf !== null || (hasPresence && !required && !(resolvedType instanceof protobuf.Type))
+}
+
+/** Removes the default values of optional fields. A translator would pass them on, and the program would take them for the caller's. */
+function dropUnset(type: protobuf.Type, message: object, plain: object): void {
+  for (const field of type.fieldsArray) {
+    const { name, resolvedType, map, repeated } = field
+    if (!Object.hasOwn(message, name)) {
+      if (isOptional(field)) Reflect.deleteProperty(plain, name)
+    } else if (resolvedType instanceof protobuf.Type) {
+      const itemsIn = (parent: object): object[] => {
+        const value = Reflect.get(parent, name) as Record<string, object>
+        return map || repeated ? Object.values(value) : [value]
+      }
+      const converted = itemsIn(plain)
+      for (const [i, item] of itemsIn(message).entries()) dropUnset(resolvedType, item, converted[i] as object)
+    }
   }
 }
 
@@ -68,7 +95,7 @@ function checked(type: protobuf.Type, message: unknown): Record<string, unknown>
   const unknown = Object.keys(message).find(name => !Object.hasOwn(type.fields, name))
   const valueOf = ({ name }: protobuf.Field): unknown => (Object.hasOwn(message, name) ? message[name] : undefined)
   // A complete message may have further fields, for example those of another version.
-  if (unknown !== undefined && type.fieldsArray.some(each => each.partOf === null && valueOf(each) === undefined))
+  if (unknown !== undefined && type.fieldsArray.some(each => !isOptional(each) && valueOf(each) === undefined))
     throw new TypeError(`${nameOf(type)} has no field ${unknown}`)
   for (const field of type.fieldsArray) {
     const value = valueOf(field) ?? undefined
