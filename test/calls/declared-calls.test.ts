@@ -114,6 +114,19 @@ describe('the plan', () => {
     expect(warnings(later, lows)).toEqual([expect.stringContaining(words)])
   })
 
+  test.each<[string, Partial<ClassUpgrade>, string[]]>([
+    ['{members}', { future: undefined }, ['future']],
+    ['{members.port}', { past: undefined }, ['past']],
+    ['{members}', {}, []],
+    ['{members}', { future: undefined, past: undefined, compatible: true }, []],
+    ['{members.raft}', { future: undefined, past: undefined }, []]
+  ])('of a program with %s and %o warns that its members need: %j', (word, upgrade, roles) => {
+    const endpoints = { port: { kind: 'grpc' }, raft: { kind: 'tcp' } } as const
+    const program = { files: { any: '0'.repeat(64) }, run: ['x', word], config: [], endpoints }
+    const log = logOf([classUpgrade(1, { program })], [classUpgrade(2, { program, ...upgrade })])
+    expect(callerWarnings(log, []).map(each => /has no `(\w+)`/.exec(each)?.[1])).toEqual(roles)
+  })
+
   test('has no warning if every caller is served and patched', () => {
     expect(warnings([[twinUpgrade(2, dated), gateway(2, 2)]])).toEqual([])
     expect(warnings([twin, [patchOf2(3, { simulations: [{ version: 2 }] })]])).toEqual([])

@@ -8,10 +8,13 @@ import {
   flawOfMemberCalls,
   InstarError,
   isOfClass,
+  isSameClass,
   lowestServable,
+  mainEndpoint,
   namePeers,
   pastChain,
   pastCodeOf,
+  programsCalledBy,
   startOf,
   upgradeAt,
   versionBefore,
@@ -61,6 +64,7 @@ export function assertCallsServed(log: VersionLog, peers: readonly ServingPeer[]
 export function callerWarnings(log: VersionLog, peers: readonly ServingPeer[]): string[] {
   const warnings = entryOf(log, log.length).descriptor.classes.flatMap(upgrade => [
     ...undeclaredCalls(log, upgrade),
+    ...untranslatedMembers(log, upgrade),
     ...callsOfUpgrade(upgrade).flatMap(called => partlyRetired(log, upgrade, called, peers)),
     ...unpatchedCallers(log, upgrade, peers)
   ])
@@ -119,6 +123,26 @@ function undeclaredCalls(log: VersionLog, upgrade: ClassUpgrade): string[] {
       return `${old}, but its twin does not declare that contract. Pass the old class as \`from\`.`
     return []
   })
+}
+
+/** The members of a program call each other in two versions during the roll-out. A trial counts no call that waits or is refused. */
+function untranslatedMembers(log: VersionLog, upgrade: ClassUpgrade): string[] {
+  const { oldClass = '', newClass, compatible, future, past } = upgrade
+  const start = startOf(upgrade, log.length)
+  const old = classesAt(log, start).get(oldClass)
+  if (old === undefined || compatible) return []
+  const callsItself = (release: ClassUpgrade, version: number): boolean =>
+    programsCalledBy(log, release, version).some(
+      ({ className, endpoints }) =>
+        isSameClass(log, className, newClass) &&
+        endpoints.some(({ name, kind }) => name === mainEndpoint && kind !== 'tcp')
+    )
+  const warning = (role: string, callers: string, receivers: string): string =>
+    `The members of ${newClass} call each other, but the upgrade has no \`${role}\`. During the roll-out, the calls of ${callers} members to ${receivers} ones fail. Add \`${role}: translate(…)\`, which needs no function for an unchanged method.`
+  return [
+    ...(future === undefined && callsItself(upgrade, log.length) ? [warning('future', 'new', 'old')] : []),
+    ...(past === undefined && callsItself(old, start) ? [warning('past', 'old', 'new')] : [])
+  ]
 }
 
 /** A twin answers with its own copy of the class. Other simulation objects pass their calls on, so their callers get a patch of the class. */
