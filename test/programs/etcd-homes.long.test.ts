@@ -1,4 +1,4 @@
-import { execFile, spawn } from 'node:child_process'
+import { execFile, spawn, type ChildProcessWithoutNullStreams } from 'node:child_process'
 import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
@@ -17,13 +17,32 @@ async function ask(address: string, ...words: string[]): Promise<string> {
   return (await promisify(execFile)(etcdctl, ['--endpoints', address, '--command-timeout', '40s', ...words])).stdout
 }
 
-/** Starts one `etcdctl watch`, and returns a function that lists the keys that it has printed. */
-function watch(address: string): () => string[] {
-  const child = spawn(etcdctl, ['--endpoints', address, 'watch', '--rev', '1', '--prefix', 'key-'])
-  onTestFinished(() => void child.kill())
+/**
+ * Runs `etcdctl watch`, and returns a function that lists the keys that it has printed. The command ends if its member has no leader, as
+ * after a restart. It then starts again from the next revision. After any other end, the function returns the command's error.
+ */
+function watch(address: string): () => string[] | string {
   let output = ''
-  child.stdout.on('data', (part: Buffer) => (output += part.toString()))
-  return () => keysIn(output)
+  let failure: string | undefined
+  let child: ChildProcessWithoutNullStreams
+  const start = (): void => {
+    // An empty store has the revision 1, and each write adds one.
+    const revision = keysIn(output).length + 2
+    child = spawn(etcdctl, ['--endpoints', address, 'watch', '--rev', `${revision}`, '--prefix', 'key-'])
+    let errors = ''
+    child.stdout.on('data', (part: Buffer) => (output += part.toString()))
+    child.stderr.on('data', (part: Buffer) => (errors += part.toString()))
+    child.on('close', () => {
+      if (failure === undefined && errors.includes('etcdserver: no leader')) start()
+      else failure ??= errors
+    })
+  }
+  start()
+  onTestFinished(() => {
+    failure = 'the test is over'
+    child.kill()
+  })
+  return () => failure ?? keysIn(output)
 }
 
 test(
@@ -82,7 +101,7 @@ test(
     for (const [i, address] of addresses.entries()) {
       const stored = keysIn(await ask(address, 'get', '--prefix', '--keys-only', '--sort-by', 'CREATE', 'key-'))
       expect(stored).toEqual(expect.arrayContaining(load.acknowledged))
-      await expect.poll(watches[i]!, patiently).toEqual(stored)
+      await expect.poll(watches[i]!, { timeout: 30_000 }).toEqual(stored)
     }
   }
 )

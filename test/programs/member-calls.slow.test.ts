@@ -238,7 +238,8 @@ test(
   { ...needs('busybox', 'bubblewrap', 'pasta'), timeout },
   async () => {
     const author = await Author.with({})
-    const script = '#!/bin/sh\necho\necho "[$(cat $FILE), $(wget -qO- $OWN/inner)]"'
+    const script =
+      '#!/bin/sh\nprintf "Content-Type: application/json\\r\\n\\r\\n"\necho "[$(cat $FILE), $(wget -qO- $OWN/inner)]"'
     const layer = {
       'www/inner': '"inner"',
       'www/cgi-bin/outer': script,

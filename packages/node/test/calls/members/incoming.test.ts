@@ -56,10 +56,11 @@ test.for([
   expect(names.filter((_, i) => answers[i] !== 'NotAdmitted')).toEqual(open)
 })
 
-test('a revoked member loses its open connections', async () => {
+test('a revoked member loses its open connections, and gets no new ones', async () => {
   const { revoked, connect } = createReceiver()
   const socket = (await connect('Gateway', 'port')) as TunnelSocket
   revoked.add('Gateway')
+  expect(await connect('Gateway', 'port')).toBe('NotYet')
   await expect.poll(() => socket.destroyed, { timeout: 10_000 }).toBe(true)
 })
 
