@@ -26,7 +26,7 @@ services:
     volumes: ['./db:/data']
 ${more}`
 
-/** Changes a volume and the files of an image. It then waits while the database has the row `stall`. */
+/** The migration adds a row, and then waits, so that the test can kill the peer. It runs at each start. */
 const migration = `
   migrate:
     image: ./1.tar
@@ -34,7 +34,7 @@ const migration = `
     command:
       - sh
       - -c
-      - echo migrated >> /data/rows; [ -n "$$INSTAR_REHEARSAL" ] || [ -e /data/waited ] || { touch /data/waited; echo migrating; sleep 5; }
+      - echo migrated >> /data/rows; [ -n "$$INSTAR_REHEARSAL" ] || { echo migrating; sleep 5; }
   report:
     image: ./1.tar
     command: [sleep, '600']
@@ -42,12 +42,11 @@ const migration = `
 
 const inDatabase = (script: string) => `wget -qO- db:5432/cgi-bin/sh --post-data='${script}'`
 const write = (peer: LocalPeer, word: string) =>
-  sh(peer, [`echo ${word} | tee /data/rows /srv/rows`].flatMap(each => [each, inDatabase(each)]).join('; '))
+  sh(peer, `echo ${word} | tee /data/rows /srv/rows; ${inDatabase(`echo ${word} | tee /data/rows /srv/rows`)}`)
 /** Returns the image of the web server, and what each server finds in its volume and outside it. */
 const look = async (peer: LocalPeer) => {
-  const read = 'echo $(cat /data/rows || echo -) $(cat /srv/rows || echo -)'
-  const quiet = `exec 2> /dev/null; ${read}`
-  return sh(peer, `echo "v$(cat /name), web $(${quiet}), db $(${inDatabase(quiet)})"`)
+  const read = 'exec 2> /dev/null; echo $(cat /data/rows || echo -) $(cat /srv/rows || echo -)'
+  return sh(peer, `echo "v$(cat /name), web $(${read}), db $(${inDatabase(read)})"`)
 }
 
 async function startStack(): Promise<[Author, LocalPeer]> {
@@ -60,7 +59,7 @@ async function startStack(): Promise<[Author, LocalPeer]> {
   return [author, peer]
 }
 
-test('a stack migrates once after a kill in its switch, and its rollback covers all processes', options, async () => {
+test('a kill undoes the migration of a stack, and a rollback covers all its processes', options, async () => {
   const [author, peer] = await startStack()
   writeFileSync(author.path('compose.yaml'), compose(2, ['./uploads:/data'], migration))
   await author.succeed('release compose.yaml --yes --stable 1h --no-wait')
@@ -85,18 +84,21 @@ test('a renamed volume keeps its data, and a backup restores the volumes and roo
     return author.succeed(`release compose.yaml ${words}`)
   }
   await author.succeedAsOrdinaryUser('peer backup backup.tar.gz')
-  expect(await release(['./files:/data', './cache:/cache'])).toMatch(/no\s+longer\s+has\s+the\s+volume\s+uploads/)
+  const plan = await release(['./files:/data', './cache:/cache'], `${quickly} --volume cache:kept`)
+  expect(plan).toMatch(/no\s+longer\s+has\s+the\s+volume\s+uploads/)
   expect(await look(peer)).toBe('v2, web - -, db old old')
   await write(peer, 'new')
-  await release(['./uploads:/data'], '--yes --stable 1h --no-wait')
+  await release(['./uploads:/data', './cache:/cache'], '--yes --stable 1h --no-wait')
   await runs(peer, 3)
+  await sh(peer, 'echo kept > /cache/note')
   expect(await look(peer)).toBe('v2, web old new, db new new')
   await peer.control.rollBack(3)
   await runs(peer, 2)
   expect(await look(peer)).toBe('v2, web new new, db new new')
+  expect(await sh(peer, 'cat /cache/note')).toBe('kept')
 
   await peer.stop()
   await author.succeedAsOrdinaryUser('peer restore backup.tar.gz --yes')
   await serve(peer)
-  expect(await look(peer)).toMatch(/^v(1, web old old|2, web - -), db old old$/)
+  expect(await look(peer)).toBe('v1, web old old, db old old')
 })
