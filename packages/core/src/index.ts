@@ -306,13 +306,13 @@ export {
 export type { MachineFacts, OldState } from './state/host-state.js'
 export { servedOldVersions, type Need } from './lifecycle/retire/retire.js'
 export { routesOf, servedRange, type VersionRoute, type Routes } from './hosting/routes.js'
-export { createPeerState, type PeerState, type VersionProgress } from './state/state.js'
+export { createPeerState, hasJoined, type PeerState, type VersionProgress } from './state/state.js'
 export { isRollbackRefused, nextVersion, effectiveBack, needsRoundTrip } from './hosting/goal.js'
 export type { RehearsedState, RoundTrip, RoundTripPlans } from './state/rehearsed-state.js'
 export { rehearsalPlan, type RehearsedPlans } from './lifecycle/introduce/rehearse-state.js'
 export { step } from './lifecycle/step.js'
 export { trialReport, type TrialReport } from './lifecycle/trial/trial-report.js'
-export { flawOfCertificate, isOfClass, type Admission } from './roster/admission.js'
+export { flawOfCertificate, hasService, isOfClass, noClass, type Admission } from './roster/admission.js'
 export {
   admittedPeers,
   announcedProgress,

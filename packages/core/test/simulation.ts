@@ -236,13 +236,13 @@ export class Simulation {
         if (from.announced !== announcement || this.#sent.get(from) === news) return
         this.#sent.set(from, news)
         for (const peer of this.peers)
-          peer.input({ fact: 'announcement', announcement, ageMs: 0, admission: certificate })
+          peer.input({ fact: 'announcement', announcement, ageMs: 0, admission: certificateOf(announcement) })
       })
     for (const peer of this.peers) {
       if (peer === from || !peer.isUp) continue
       for (const delayMs of this.options.faults?.delaysMs?.(from, peer) ?? [1 + this.random(50)])
         this.later(peer, delayMs, () =>
-          peer.input({ fact: 'announcement', announcement, ageMs: 0, admission: certificate })
+          peer.input({ fact: 'announcement', announcement, ageMs: 0, admission: certificateOf(announcement) })
         )
     }
   }
@@ -343,7 +343,13 @@ export class SimulatedPeer {
       for (const { announced, isUp } of others) {
         const silentMs = isUp ? undefined : 0
         if (announced !== undefined)
-          this.input({ fact: 'announcement', announcement: announced, ageMs: 0, silentMs, admission: certificate })
+          this.input({
+            fact: 'announcement',
+            announcement: announced,
+            ageMs: 0,
+            silentMs,
+            admission: certificateOf(announced)
+          })
       }
       for (const { id } of others.length === 0 ? [this] : others) this.input({ fact: 'synced', peer: id })
     })
@@ -895,4 +901,8 @@ function assertNoFalseCommit({ versions, floor }: Extract<Effect, { effect: 'ann
       phase === 'committed' && (version > floor || versions.findLastIndex(each => each.version === version) !== index)
   )
   if (isWrong) throw new Error(`a peer announces a commit that it has not made: ${JSON.stringify(versions)}`)
+}
+
+function certificateOf({ class: name }: Announcement): typeof certificate {
+  return name === 'none' ? { ...certificate, class: name } : certificate
 }

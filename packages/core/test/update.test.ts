@@ -27,7 +27,7 @@ function start(options: Partial<SimulationOptions> = {}) {
   let log = versions(1)
   simulation.publish(log[0]!.descriptor)
   for (const each of peers) each.boot()
-  simulation.run(() => peers.every(each => each.state.host.status === 'up'))
+  simulation.run(() => peers.every(({ state }) => state.host.status === 'up' || state.isWithoutService))
   function publish(...all: ReadonlyArray<Partial<Descriptor>>): void {
     for (const over of all) {
       log = appendVersion(log, descriptor(log, over))
@@ -50,6 +50,20 @@ it.each([
   ['0.2.0', '0.9.0', false]
 ])('Instar %s skips a series after %s: %s', (release, other, skips) => {
   expect(skipsSeries(release, other)).toBe(skips)
+})
+
+it('updates a member without a service, which loads no code of the service and delays no other peer', () => {
+  const config = ({ index }: SimulatedPeer) => ({
+    updates: { platform: 'linux-x64' },
+    ...(index === 0 && { className: 'none' })
+  })
+  const { peers, peer, publish, settle } = start({ peers: 3, config })
+  publish(serviceRelease, update('0.1.0'))
+  for (const _ of [1, 2]) settle()
+  expect(peers.map(({ state }) => [state.running, committedRelease(state)])).toEqual(
+    [0, 3, 3].map(each => [each, '0.1.0'])
+  )
+  expect([peer.state.host.plan, peer.state.bundles.get(classUpgrade(2).bundle)?.status]).toEqual([undefined, 'ready'])
 })
 
 it('refuses an update that also changes a class', () => {

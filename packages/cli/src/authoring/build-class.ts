@@ -2,7 +2,7 @@ import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
 import type { BuiltBundle, ModuleFacts } from '@instar/bundler'
-import { defined, InstarError, messageOf, classesAt, type ClassUpgrade, type VersionLog } from '@instar/core'
+import { defined, InstarError, messageOf, classesAt, noClass, type ClassUpgrade, type VersionLog } from '@instar/core'
 import { bundleFolderOf } from '@instar/node/control'
 import { describeAttempts } from '@instar/simulator-runtime/confinement'
 import { buildProgram, type BuiltProgram } from './build-program.js'
@@ -66,6 +66,8 @@ export async function toBuiltClass(
 ): Promise<BuiltClass> {
   try {
     const facts = await inspected
+    if (facts.newClass === noClass)
+      throw new InstarError('BadInput', `The name ${noClass} stands for a peer without a service: rename the class.`)
     const { attempts = [] } = facts
     const hints = attempts.length === 0 ? [] : [`When ${entry} was loaded, ${describeAttempts(attempts)}.`]
     const builtProgram = facts.program && (await buildProgram(facts.program, resolve(entry)))

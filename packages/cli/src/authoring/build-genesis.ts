@@ -9,6 +9,7 @@ import {
   filesOfProgram,
   InstarError,
   withRuntime,
+  noClass,
   type ClassUpgrade,
   type Descriptor,
   type StateKind,
@@ -31,6 +32,8 @@ export interface GenesisInit {
   readonly durability: 'os' | 'disk'
   readonly nowMs: number
   readonly token?: Token | undefined
+  /** Whether the first peer is a member without a service. */
+  readonly isWithoutService?: boolean
 }
 
 export interface Genesis {
@@ -123,7 +126,7 @@ export function buildGenesis(init: GenesisInit): Genesis {
         ledger: openAdmissionLedger(join(keysDirectory, admissionLedgerFile))
       }
       const certificates = new Map<string, Uint8Array>()
-      for (const { className } of classes) {
+      for (const className of init.isWithoutService === true ? [noClass] : classes.map(each => each.className)) {
         const terms = { network, peer, class: className, nowMs, lifeMs: Infinity }
         certificates.set(className, (await signCertificate(terms, keys)).bytes)
       }

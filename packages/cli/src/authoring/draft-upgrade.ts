@@ -17,7 +17,7 @@ import {
 } from '@instar/core'
 import { type PeerStatus } from '@instar/node/control'
 import type { UpgradeTerms } from '../options/upgrade.js'
-import { admittedPeersOf, assertNotBlocked, livePeersOf } from '../trust/roll-out.js'
+import { admittedPeersOf, assertNotBlocked, livePeersOf, runsService } from '../trust/roll-out.js'
 import { assertCallsServed, lowestServedOf } from './affected-callers.js'
 import { withoutUpgrade, type PublishedClasses } from './build-class.js'
 import type { BuiltSchedule } from './build-schedule.js'
@@ -111,7 +111,7 @@ export async function draftUpgrade(init: UpgradeInit): Promise<Draft> {
   const programFiles = [...new Map(files.map(each => [each.bundle, each])).values()]
   const lowestServed = livePeersOf(status).reduce(
     (low, each) => Math.min(low, each.served?.[0] ?? low),
-    status.joined ? status.running.version : log.length
+    runsService(status) ? status.running.version : log.length
   )
   const hints = [
     ...built.flatMap(({ change }) => change.hints),

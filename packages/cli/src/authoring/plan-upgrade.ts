@@ -22,18 +22,19 @@ import {
   upgradeAt,
   versionInUse,
   upgradeWords,
+  sizeWords,
+  shortPeer,
+  stateOf,
+  isLaterRelease,
+  skipsSeries,
+  traitsOf,
+  hasService,
   type ClassUpgrade,
   type CodeRef,
   type Descriptor,
   type UpgradeWords,
   type VersionLog,
-  sizeWords,
-  shortPeer,
-  stateOf,
-  type InstarUpdate,
-  isLaterRelease,
-  skipsSeries,
-  traitsOf
+  type InstarUpdate
 } from '@instar/core'
 import type { PeerStatus } from '@instar/node/control'
 import type { TrustState, UpgradeChange } from '@instar/signer'
@@ -45,6 +46,7 @@ import { sandbox } from './build-schedule.js'
 import { functionsIn } from './schedule-code.js'
 import { rollOutText, simulateRollOut, type RollOutPlan } from './simulate-roll-out.js'
 import { neededUpdates, newRequirements } from './requirements.js'
+import { runsService } from '../trust/roll-out.js'
 
 /** What an upgrade will probably do at each peer, according to what the local peer knows now. */
 export interface UpgradePlan {
@@ -109,7 +111,8 @@ export async function planUpgrade({ descriptor, manifests }: UpgradeChange, init
   const self: Known = { ...status, running: status.running.version, reachable: true, lastHeardMs: 0 }
   // Ignore announcements from peers that are not admitted (R21).
   const others = status.peers.filter(each => each.admitted)
-  const peers = status.joined ? [self, ...others] : others
+  const members = status.joined ? [self, ...others] : others
+  const peers = descriptor.instar === undefined ? members.filter(hasService) : members
   const halted = status.trust.halts.map(each => each.version)
   const tooOld = neededUpdates(log, peers, halted)
   return {
@@ -130,7 +133,7 @@ export async function planUpgrade({ descriptor, manifests }: UpgradeChange, init
     })),
     peers: peers.map(each => planPeer(each, log, descriptor)),
     rollOut: await planRollOut(peers, log, init),
-    ...(status.joined && defined({ stateBytes: status.host.stateBytes })),
+    ...(runsService(status) && defined({ stateBytes: status.host.stateBytes })),
     warnings: [
       ...callerWarnings(log, peers),
       ...databaseWarnings(descriptor),

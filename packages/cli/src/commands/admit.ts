@@ -1,4 +1,4 @@
-import { defined, InstarError } from '@instar/core'
+import { defined, InstarError, noClass } from '@instar/core'
 import { Option } from 'commander'
 import type { Command } from '../command.js'
 import { withPeer } from '../control/connect.js'
@@ -99,7 +99,8 @@ async function admit(names: readonly string[], options: Options, io: Io): Promis
         `Warning: ${peer} keeps using its certificate, which lasts longer, until you run instar member revoke ${certificate.serial}.`
       )
   }
-  for (const name of new Set(admittees.map(each => each.class))) assertClassIsKnown(name, trust.upgrades)
+  for (const name of new Set(admittees.map(each => each.class)))
+    if (name !== noClass) assertClassIsKnown(name, trust.upgrades)
   const keys = await admissionKeysOf(options, trusted, io)
   if (keys.signers.length < keys.threshold && out === undefined)
     throw new SignaturesNeeded(

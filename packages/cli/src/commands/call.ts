@@ -1,7 +1,7 @@
 import { readFile } from 'node:fs/promises'
 import { resolve } from 'node:path'
 import { inspect } from 'node:util'
-import { durationWords, type Json, defined, InstarError, messageOf, shortPeer } from '@instar/core'
+import { durationWords, defined, InstarError, messageOf, shortPeer, noClass, type Json } from '@instar/core'
 import { toJsonText, type ContractRequest, type DescribedContract } from '@instar/node/control'
 import type { Client } from '@instar/client'
 import type { Command } from '../command.js'
@@ -133,6 +133,8 @@ async function choosePeer(client: Client, options: Options): Promise<{ peer: str
   for (const { peer } of isOwn ? fitting.slice(0, 1) : fitting) {
     // If this peer cannot be reached, the next one may fit.
     const hello = await client.hello(peer, { signal }).catch(() => undefined)
+    if (hello?.class === noClass && isOwn)
+      throw new InstarError('BadInput', "The ticket's peer has no service: choose another with --peer or --class.")
     if (hello !== undefined && (options.class ?? hello.class) === hello.class) return { peer, running: hello.running }
   }
   const known = client

@@ -1,4 +1,4 @@
-import { InstarError, reportsFailure, shortPeer, defined } from '@instar/core'
+import { InstarError, reportsFailure, shortPeer, defined, hasService } from '@instar/core'
 import type { PeerStatus, Why } from '@instar/node/control'
 import type { AdmissionChange, AdmissionMetadata, TrustState, Exclusion, GroupConfiguration } from '@instar/signer'
 import type { Command } from '../command.js'
@@ -240,6 +240,10 @@ function addGroup(member: Command): void {
       const status = await withPeer(options, io, client => client.wholeStatus())
       const add = await resolveForSigning(options.add ?? [], status, io)
       const remove = await resolveForSigning(options.remove ?? [], status, io)
+      // It would grant no slot, and so block the whole group.
+      const idle = [status, ...status.peers].find(each => add.includes(each.peer) && !hasService(each))
+      if (idle !== undefined)
+        throw new InstarError('BadInput', `${idle.peer} has no service, so it cannot be in a group.`)
       await changeAdmission(
         async trusted => ({ groups: [await changed(name, { ...options, add, remove }, trusted)] }),
         options,

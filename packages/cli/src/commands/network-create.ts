@@ -1,6 +1,6 @@
 import { readdir, rm, writeFile } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
-import { InstarError, defined, foldersOf } from '@instar/core'
+import { InstarError, defined, foldersOf, noClass } from '@instar/core'
 import type { Workplace } from '@instar/images'
 import { dataPaths, isThere } from '@instar/node/control'
 import { buildClass } from '../authoring/build-class.js'
@@ -46,7 +46,7 @@ interface Options extends AdoptOptions, JsonOptions, WriteOptions, NewPassphrase
   readonly durability: 'os' | 'disk'
 }
 
-type BuildOptions = Options & { readonly workplace: Workplace }
+type BuildOptions = Options & { readonly workplace: Workplace; readonly isWithoutService: boolean }
 
 export function addNetworkCreate(network: Command): void {
   const command = network
@@ -59,7 +59,11 @@ export function addNetworkCreate(network: Command): void {
     .description(
       'Creates the keys and the trust documents of a new network, builds the classes of version 1, and prepares the data directory of the first peer. Start that peer with instar peer start. The first peer is already admitted; admit other peers with a ticket or with instar member admit. Keep the keys safe, because anyone who has them can publish upgrades for all peers. The keys are encrypted with a passphrase.'
     )
-    .option('--class <[name=]module>', 'the module that defines a class of version 1; may be repeated', collect)
+    .option(
+      '--class <[name=]module>',
+      'the module that defines a class of version 1; may be repeated; add --class none for a first peer without a service',
+      collect
+    )
     .option(
       '--program <dir>',
       'instead of --class: the folder, .tar.gz, container image or compose file of an existing program, which runs unchanged'
@@ -96,9 +100,18 @@ In a script, where you cannot type a passphrase:
   $ instar network create --class ./int-set.ts --data ./one --keys ./keys --passphrase-file ./secret`
     )
     .run((io, run: readonly string[], options: Options) =>
-      withWorkplace(io, workplace => create(run, { ...options, workplace }, io))
+      withWorkplace(io, workplace => create(run, { ...withoutNoClass(options), workplace }, io))
     )
   addDryRunOption(addNewPassphraseOptions(command))
+}
+
+/** Separates `--class none` from the modules. @throws InstarError BadInput */
+function withoutNoClass({ class: given = [], ...options }: Options): Omit<BuildOptions, 'workplace'> {
+  const modules = given.filter(each => each !== noClass)
+  const isWithoutService = modules.length < given.length
+  if (isWithoutService && options.adopt !== undefined)
+    throw new InstarError('BadInput', `A peer with --class ${noClass} has no data, so leave out --adopt.`)
+  return { ...options, ...(modules.length > 0 && { class: modules }), isWithoutService }
 }
 
 function foldersIn(adopt: Options['adopt']): string[] {
@@ -165,7 +178,12 @@ async function create(run: readonly string[], options: BuildOptions, io: Io): Pr
     })
   await maybeHideFromGit(options.keys, io)
   // The operator of the first peer has typed the program's command, which is consent to run it.
-  const config = defined({ name: options.name, allowPrograms: options.program !== undefined || undefined })
+  const config = defined({
+    name: options.name,
+    ...(options.isWithoutService
+      ? { className: noClass }
+      : { allowPrograms: options.program !== undefined || undefined })
+  })
   if (Object.keys(config).length > 0)
     await writeFile(join(directory, 'config.json'), `${JSON.stringify(config)}\n`, { mode: 0o600 })
   const record = {
@@ -205,13 +223,17 @@ async function buildModules(run: readonly string[], options: BuildOptions, io: I
   return modules
 }
 
-function nextCommands(at: string, { keys }: Options, { classes, hasPrograms }: Genesis): readonly string[] {
+function nextCommands(
+  at: string,
+  { keys, isWithoutService }: BuildOptions,
+  { classes, hasPrograms }: Genesis
+): readonly string[] {
   const allow = hasPrograms ? ' --allow-programs' : ''
   const named = classes.length === 1 ? [''] : classes.map(each => ` --class ${each}`)
   const joinCommand = (of: string) => `instar ticket --data ${at} --keys ${keys}${of} | instar join -`
   return [
     'Start its first peer:',
-    `  instar peer start --data ${at}${named[0] ?? ''}${allow}`,
+    `  instar peer start --data ${at}${isWithoutService ? '' : `${named[0] ?? ''}${allow}`}`,
     'Then, in another terminal, the next one:',
     ...named.map(of => `  ${joinCommand(of)} --data <another folder>${allow}`)
   ]

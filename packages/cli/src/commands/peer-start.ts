@@ -1,5 +1,5 @@
 import { join, resolve } from 'node:path'
-import { defined, InstarError, type Labels, parseTicket, flawOfLabels } from '@instar/core'
+import { defined, InstarError, parseTicket, flawOfLabels, noClass, type Labels } from '@instar/core'
 import type { PeerOptions as NodeOptions } from '@instar/node'
 import { isThere } from '@instar/node/control'
 import { InvalidArgumentError } from 'commander'
@@ -72,6 +72,8 @@ export function addJoin(program: Command): void {
       const ticket = await ticketOf(argument, io)
       const dataDirectory = dataDirectoryOf(options, io)
       const settings = settingsOf(options, io)
+      if (options.adopt !== undefined && options.class === noClass)
+        throw new InstarError('BadInput', `A peer with --class ${noClass} has no data, so leave out --adopt.`)
       if (options.adopt !== undefined) await assertStartOptions({ dataDirectory, ticket }, options, io)
       await maybeAdopt(options, dataDirectory, io)
       await start({ dataDirectory, ticket, ...settings }, options, io)
@@ -125,7 +127,7 @@ function addSettings(command: Command): Command {
   addAddressOptions(addNameOption(command))
     .option(
       '--class <name>',
-      'the class that the peer runs; it cannot change after the peer has joined (default: as before, the class in the invitation, or the only class of the network)'
+      'the class that the peer runs, or "none" for no service; it cannot change after the peer has joined (default: as before, the class in the invitation, or the only class of the network)'
     )
     .option('--group <name>', 'a replica group that the peer belongs to; may be repeated', collect)
     .option(

@@ -1,4 +1,4 @@
-import { defined } from '@instar/core'
+import { defined, hasService } from '@instar/core'
 import type { Peer, PeerOptions } from '@instar/node'
 import { readControlAccess, type ControlEvent } from '@instar/node/control'
 import { createControlClient } from '../control/control-client.js'
@@ -89,7 +89,7 @@ async function introduce(
     `peer     ${peer}`,
     `name     ${name}`,
     status.joined
-      ? `class    ${status.class}, version ${status.runs ?? running.version}`
+      ? `class    ${status.class}, ${hasService(status) ? `version ${status.runs ?? running.version}` : 'so it runs no service'}`
       : 'joining  it asks other peers for the current version',
     ...addresses.map(address => `address  ${address}`),
     ...Object.entries(urls).map(([kind, url]) => `${kind.padEnd(9)}${url}`),

@@ -1,4 +1,4 @@
-import { InstarError, defined, plural, shortPeer } from '@instar/core'
+import { InstarError, defined, plural, shortPeer, hasService } from '@instar/core'
 import type { RollOutPeer, NeededVersion, ControlEvent } from '@instar/node/control'
 import { Option } from 'commander'
 import type { Command } from '../command.js'
@@ -61,7 +61,15 @@ export function addStatus(program: Command): void {
       }
       const status = await withPeer(options, io, async client => client.status())
       const releases = options.history && (await withPeer(options, io, client => client.overview())).releases
-      io.result({ ...status, releases }, () => statusText(status, io, io.now(), releases))
+      // A member without a service has no versions of its own to show.
+      const rollOut =
+        status.joined && !hasService(status)
+          ? await withPeer(options, io, client => client.rollOut(undefined))
+          : undefined
+      io.result({ ...status, releases }, () => [
+        statusText(status, io, io.now(), releases),
+        rollOut === undefined ? [] : ['', `${rollOut.summary} See instar status ${rollOut.version}.`]
+      ])
       const { problems } = status
       if (options.check === true && problems.length > 0)
         throw new CheckFailed(

@@ -1,4 +1,4 @@
-import { encodeTicket, finite, parseTicket, type TicketInvitation } from '@instar/core'
+import { encodeTicket, finite, parseTicket, classesAt, noClass, type TicketInvitation } from '@instar/core'
 import type { Command } from '../command.js'
 import { withPeer } from '../control/connect.js'
 import type { ControlClient } from '../control/control-client.js'
@@ -26,7 +26,10 @@ export function addTicket(program: Command): void {
     )
     // INSTAR_KEYS must not turn a public ticket into a secret.
     .option('--keys <dir>', 'add an invitation, signed with the admission key in this keystore; has no default')
-    .option('--class <name>', 'the class that invited peers run (default: the class of the local peer)')
+    .option(
+      '--class <name>',
+      'the class that invited peers run, or "none" (default: the class of the local peer, or the only one)'
+    )
     .option('--group <name>', 'a replica group that invited peers may join; may be repeated', collect)
     .duration('--expires <duration>', 'how long the ticket admits new peers; at most 90d', '30d')
     .option(
@@ -75,12 +78,12 @@ async function invite(
   const { createInvitation } = await import('@instar/signer')
   const { group = [], memberFor: memberMs = Infinity } = options
   const status = await client.wholeStatus()
-  const className = options.class ?? localClass(status)
   const { addresses } = parseTicket(ticket)
   const named = status.peers.filter(({ peer, admitted }) => admitted && addresses.some(each => each.endsWith(peer)))
   const witnesses = [status, ...named].map(({ peer }) => peer)
-  const { network, trusted, upgrades } = await readTrust(client, io.now())
-  assertClassIsKnown(className, upgrades)
+  const { network, trusted, upgrades, log } = await readTrust(client, io.now())
+  const className = options.class ?? localClass(status, [...classesAt(log, log.length).keys()])
+  if (className !== noClass) assertClassIsKnown(className, upgrades)
   const { signers, threshold, ledger } = await admissionKeysOf(options, trusted.state, io)
   if (signers.length < threshold)
     throw new SignaturesNeeded(

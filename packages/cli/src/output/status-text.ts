@@ -2,12 +2,13 @@ import {
   durationWords,
   isDirect,
   mainEndpoint,
-  type Phase,
   setNewest,
   sizeWords,
   plural,
   shortPeer,
   stateOf,
+  hasService,
+  type Phase,
   type VersionState
 } from '@instar/core'
 import {
@@ -98,11 +99,15 @@ function peerLines(status: PeerStatus, output: Output, historyMax: number): Line
   return [
     `peer     ${status.name === undefined ? '' : `${status.name}  `}${status.peer}  ${status.class}${groups}${labels.join('')}`,
     `network  ${status.network.slice(0, 16)}…  newest v${status.newest}  trust ${freshness}`,
-    `runs     ${status.joined ? `v${status.runs ?? status.running.version}  serves ${served(status.served)}` : 'nothing yet'}  instar ${status.instar}${status.selfUpdate ? ' (updates itself)' : ''}`,
+    `runs     ${runsWords(status)}  instar ${status.instar}${status.selfUpdate ? ' (updates itself)' : ''}`,
     ...(status.untested === undefined ? [] : [`untested v${status.untested}: ${untestedWords}`]),
-    `host     ${host.pid === undefined ? (host.isIdle ? 'none (the program runs)' : output.style('red', 'not running')) : `pid ${host.pid}, up ${durationWords(host.uptimeMs)}`}, plan ${host.plan}, ${host.restarts} restarts, ${host.heldCalls} calls queued${host.stateBytes === undefined ? '' : `, state ${sizeWords(host.stateBytes)}`}`,
-    ...(status.endpoints ?? []).map(endpointLine),
-    `calls    ${shortened(calls.toReversed(), historyMax, '').join('; ') || 'none yet'}`,
+    ...(hasService(status)
+      ? [
+          `host     ${host.pid === undefined ? (host.isIdle ? 'none (the program runs)' : output.style('red', 'not running')) : `pid ${host.pid}, up ${durationWords(host.uptimeMs)}`}, plan ${host.plan}, ${host.restarts} restarts, ${host.heldCalls} calls queued${host.stateBytes === undefined ? '' : `, state ${sizeWords(host.stateBytes)}`}`,
+          ...(status.endpoints ?? []).map(endpointLine),
+          `calls    ${shortened(calls.toReversed(), historyMax, '').join('; ') || 'none yet'}`
+        ]
+      : []),
     ...shortened(status.needed.filter(({ callers }) => callers.length > 0).map(keptLine), historyMax),
     `peers    ${countsText(status.peerCounts, output)}`,
     ...(status.limits ?? []).map(
@@ -120,6 +125,11 @@ function peerLines(status: PeerStatus, output: Output, historyMax: number): Line
     ...((host.timers ?? 0) === 0 ? [] : [`timers   ${host.timers} set`]),
     ...admissionLines(status, output)
   ]
+}
+
+function runsWords(status: PeerStatus): string {
+  if (!hasService(status)) return 'no service'
+  return status.joined ? `v${status.runs ?? status.running.version}  serves ${served(status.served)}` : 'nothing yet'
 }
 
 function endpointLine({ name, kind, host, port, listeners }: NonNullable<PeerStatus['endpoints']>[number]): string {
@@ -230,22 +240,24 @@ function versionTable(
     stateText(each.phase, output) + (each.held && !isSettled(each.phase) ? output.style('yellow', ' (held)') : ''),
     durationWords(Math.max(0, nowMs - Date.parse(each.since))),
     each.lastPauseMs === undefined ? '' : durationWords(each.lastPauseMs),
-    spreadWords(each.spread, status.peerCounts, output),
+    spreadWords(each, status, output),
     versionWords(each)
   ])
+  if (past.length + rows.length === 0) return []
   const all = [...past, ...rows].sort(([a = ''], [b = '']) => Number(a.slice(1)) - Number(b.slice(1)))
   return [output.table(['VERSION', 'TITLE', 'STATE', 'FOR', 'PAUSE', 'RUN BY', 'REASON'], all)].flat()
 }
 
 /** Formats the number of other peers that run a version. Counts only admitted, reachable peers. */
 function spreadWords(
-  { running, failing }: PeerStatus['versions'][number]['spread'],
-  { admitted, silent }: PeerCounts,
+  { spread: { running, failing }, instar }: PeerStatus['versions'][number],
+  { peerCounts: { admitted, silent, withoutService = 0 } }: PeerStatus,
   output: Output
 ): string {
-  if (admitted === silent) return ''
+  const live = admitted - silent - (instar === undefined ? withoutService : 0)
+  if (live === 0) return ''
   const failed = failing === 0 ? '' : output.style('red', `, ${failing} failed`)
-  return `${running}/${admitted - silent}${failed}`
+  return `${running}/${live}${failed}`
 }
 
 function bannedTable(banned: NonNullable<PeerStatus['banned']>, output: Output): Lines {
@@ -264,7 +276,7 @@ export function peerTable(peers: readonly NeighbourStatus[], output: Output, { w
     shortPeer(each.peer),
     withIds ? each.peer : '',
     each.class,
-    `v${each.runs ?? each.running}`,
+    hasService(each) ? `v${each.runs ?? each.running}` : '',
     served(each.served),
     each.versions
       .map(

@@ -1,4 +1,4 @@
-import { defined, InstarError, shortPeer } from '@instar/core'
+import { defined, InstarError, shortPeer, noClass } from '@instar/core'
 import type { CertificateStatus, NeighbourStatus, PeerStatus } from '@instar/node/control'
 
 /** A peer that will get a certificate. The certificate names its class and groups. */
@@ -71,16 +71,15 @@ export function isRenewed(expires: string | undefined, nowMs: number): boolean {
 }
 
 /**
- * Returns the class of the local peer, which is the default class for new peers.
+ * Returns the class of the local peer, which is the default class for new peers. A member without a service takes the only one of `classes`.
  *
- * @throws InstarError BadInput if the local peer has not joined yet
+ * @throws InstarError BadInput if there is no such class
  */
-export function localClass({ joined, class: name }: PeerStatus): string {
-  if (joined) return name
-  throw new InstarError(
-    'BadInput',
-    'The local peer has not joined the network yet, so it has no class: give one with --class.'
-  )
+export function localClass({ joined, class: name }: PeerStatus, classes: readonly string[] = []): string {
+  const [only, other] = name === noClass ? classes : [name]
+  if (joined && only !== undefined && other === undefined) return only
+  const cause = joined ? 'has no service' : 'has not joined the network yet'
+  throw new InstarError('BadInput', `The local peer ${cause}, so it has no class: give one with --class.`)
 }
 
 function selfOf({ peer, class: name, admission }: PeerStatus): Counted {

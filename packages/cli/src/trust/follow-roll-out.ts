@@ -7,7 +7,7 @@ import type { Io } from '../io.js'
 import type { PeerOptions } from '../options/global.js'
 import { RollOutProgress } from '../output/roll-out-progress.js'
 import { obstacleOf, pendingPeersOf, type Obstacle } from './obstacle.js'
-import { admittedPeersOf, livePeersOf } from './roll-out.js'
+import { admittedPeersOf, livePeersOf, allMembersOf } from './roll-out.js'
 
 /** Waits before the next look at the status. The pause grows with the number of peers. */
 export function pauseAfter(status: PeerStatus): Promise<void> {
@@ -48,7 +48,7 @@ async function awaitEnd(log: VersionLog, progress: RollOutProgress, options: Pee
       throw new CheckFailed(`${error}. ${next}`)
     }
     // Only a visitor can see no live peer at all.
-    if (livePeersOf(status).length === 0)
+    if (!allMembersOf(status).some(each => each.reachable))
       throw new InstarError('Unreachable', `No member answers any more: see instar status ${version} at one of them.`)
     if (tally.end !== undefined && obstacle === undefined) {
       const { words, ...details } = tally.end
@@ -80,7 +80,11 @@ function serviceTally(shown: RollOut, status: PeerStatus): Tally {
   const silent = admittedPeersOf(status).filter(each => !each.reachable && each.floor < version).length
   const untested = live.filter(each => each.untested === version).length
   const later = silent === 0 ? '' : ` ${plural(silent, 'silent peer')} will get it later.`
-  const words = `Version ${version} is committed at ${peers} of ${peers} live peers.${later}${untestedNote(untested, peers)}`
+  const where =
+    peers === 0
+      ? 'is published, but no member with a service is live'
+      : `is committed at ${peers} of ${peers} live peers`
+  const words = `Version ${version} ${where}.${later}${untestedNote(untested, peers)}`
   return { shown, committed, peers, end: { words, silent, untested } }
 }
 

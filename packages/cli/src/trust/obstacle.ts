@@ -16,7 +16,7 @@ import type { PeerStatus } from '@instar/node/control'
 import { restartMsMax } from '../control/connect.js'
 import { forkWords } from './forks.js'
 import {
-  admittedPeersOf,
+  allMembersOf,
   doubtAt,
   failureAt,
   haltOf,
@@ -47,7 +47,7 @@ export function pendingPeersOf(status: PeerStatus, version: number): readonly Pe
 /** Returns the peers that can hold up an update of Instar. A silent peer counts if the update has failed there, or restarts it. */
 function updatingPeersOf(status: PeerStatus, version: number): readonly PeerProgress[] {
   return (
-    admittedPeersOf(status)
+    allMembersOf(status)
       // A peer lists a committed version only to report trouble of the service.
       .map(at => ({ ...at, versions: at.versions.filter(each => each.phase !== 'committed') }))
       .filter(at => at.reachable || isInstalling(at, version) || failureAt(at, version) !== undefined)

@@ -6,13 +6,14 @@ import {
   lacksUpgrade,
   reportsFailure,
   supersederOf,
-  type VersionLog,
   comparePhases,
   shortPeer,
   phaseWords,
   toClause,
   updateAt,
-  announcedCodeOf
+  announcedCodeOf,
+  hasService,
+  type VersionLog
 } from '@instar/core'
 import type { NeighbourStatus, PeerStatus } from '@instar/node/control'
 import type { ControlClient } from '../control/control-client.js'
@@ -25,8 +26,18 @@ export type PeerProgress = Pick<
   'peer' | 'class' | 'running' | 'floor' | 'served' | 'versions' | 'reachable' | 'untested'
 > & { readonly lastHeardMs?: number }
 
-/** Returns the local peer and all admitted peers. Announcements of other peers do not count (R21). */
+/** Whether the local peer has joined with a service. An author's peer can be a visitor, or a member without one. */
+export function runsService(status: PeerStatus): boolean {
+  return status.joined && hasService(status)
+}
+
+/** Returns the members that take part in the roll-outs of the service. */
 export function admittedPeersOf(status: PeerStatus): readonly PeerProgress[] {
+  return allMembersOf(status).filter(hasService)
+}
+
+/** Returns the local peer and all admitted peers, with or without a service. Announcements of other peers do not count (R21). */
+export function allMembersOf(status: PeerStatus): readonly PeerProgress[] {
   const running = status.running.version
   const { crashLoop } = status.host
   const versions = status.versions.flatMap((each): PeerProgress['versions'] => {
@@ -110,7 +121,7 @@ export function badVersionsOf(log: VersionLog, status: PeerStatus): readonly Bad
     versions: peer.versions.filter(each => !each.failsCalls && !(each.phase === 'committed' && isPassed(each.version)))
   }))
   const unresumed = peers.map(peer => ({ ...peer, versions: peer.versions.filter(each => each.isExcused !== true) }))
-  const floor = status.joined ? status.floor : peers.reduce((high, each) => Math.max(high, each.floor), 0)
+  const floor = runsService(status) ? status.floor : peers.reduce((high, each) => Math.max(high, each.floor), 0)
   return log.slice(Math.max(1, serviceVersionAt(log, floor) - 1)).flatMap(({ version, descriptor }) => {
     if (descriptor.instar !== undefined || supersederOf(log, version) !== undefined) return []
     const troubleAmong = (some: readonly PeerProgress[]) =>

@@ -9,7 +9,7 @@ import {
   type ShowWords
 } from '../announcement/announcement.js'
 import { isSameJson } from '../codec/json.js'
-import { chainIdPrefix, classAt, supersederOf, type Lineage } from '../version-log/version-log.js'
+import { chainIdPrefix, classAt, supersederOf } from '../version-log/version-log.js'
 import { divergedAt, floorOf } from '../state/history.js'
 import { defined } from '../primitives/defined.js'
 import { isBlockedHere } from '../gates/schedule-gate.js'
@@ -18,7 +18,7 @@ import { trialPolicy } from '../state/policy.js'
 import { resumeMarksOf } from '../gates/failures.js'
 import type { Phase } from '../phase.js'
 import { servedRange } from '../hosting/routes.js'
-import type { PeerState } from '../state/state.js'
+import { hasJoined, type PeerState } from '../state/state.js'
 import { crashLoopOf, crashLoopWords } from '../health/crashes.js'
 import type { Turn } from '../state/turn.js'
 import { doubtOf } from '../hosting/in-doubt.js'
@@ -27,32 +27,35 @@ import { isDownWithOld } from '../hosting/supervise.js'
 import { personNeededFor, personNeededForUpdate } from './needs-person.js'
 import { announcedUpdates } from './progress/update-progress.js'
 import { ownWords, wholeWords, inSentence } from '../reason.js'
+import { noClass } from '../roster/admission.js'
 
 const versionsMax = 16
 
 /** Announces the state of this peer if it has changed. The calling code adds the sequence number and limits the rate (§13). */
 export function announce(turn: Turn): void {
   const { state } = turn
-  if (state.lineage === undefined) return
-  const withOutput = contentOf(state, state.lineage, turn.now, words => wholeWords(words))
+  if (!hasJoined(state) || state.log.length === 0) return
+  const withOutput = contentOf(state, turn.now, words => wholeWords(words))
   if (isSameJson(withOutput, state.announcedWithOutput)) return
-  const content = contentOf(state, state.lineage, turn.now, words => ownWords(words))
+  const content = contentOf(state, turn.now, words => ownWords(words))
   state.announcedWithOutput = withOutput
   state.announced = content
   turn.effects.push({ effect: 'announce', content })
 }
 
-function contentOf(state: PeerState, lineage: Lineage, now: Now, show: ShowWords): AnnouncementContent {
-  const { log } = state
+function contentOf(state: PeerState, now: Now, show: ShowWords): AnnouncementContent {
+  const { log, lineage } = state
+  // A member without a service claims the newest version, so that Instar 0.2.0 keeps no older one for it.
+  const running = lineage === undefined ? log.length : state.running
   const served = servedRange(state)
   return {
-    class: classAt(log, lineage, state.running).className,
+    class: lineage === undefined ? noClass : classAt(log, lineage, running).className,
     ...defined({ name: state.config.name, slot: state.slots.own, updates: updatesOf(state, now, show) }),
     groups: [...state.config.groups],
     ...defined({ labels: Object.keys(state.config.labels).length === 0 ? undefined : { ...state.config.labels } }),
     ...loadOf(state),
-    running: { version: state.running, chainId: chainIdPrefix(log, state.running) ?? '' },
-    floor: floorOf(state),
+    running: { version: running, chainId: chainIdPrefix(log, running) ?? '' },
+    floor: lineage === undefined ? running : floorOf(state),
     ...defined({ served: served && ([...served] as [number, number]) }),
     versions: [
       ...supersededUpToFloor(state),

@@ -14,11 +14,13 @@ import {
   type VersionLog
 } from '../version-log/version-log.js'
 import { learnVersions } from '../state/history.js'
+import type { JournalEntry } from '../state/journal-entries.js'
 import type { Now } from '../now.js'
 import { serviceLocalStopOf } from '../state/local-stops.js'
-import { newestKnown, type PeerState } from '../state/state.js'
+import { newestKnown, hasJoined, type PeerState } from '../state/state.js'
 import { haltOrForkOf } from '../state/stop.js'
 import { wakeAtMono, type Turn } from '../state/turn.js'
+import { hasService, noClass } from '../roster/admission.js'
 
 /**
  * Joins the network at the first start (§14). The peer begins at the newest version that most other peers have committed; see
@@ -26,10 +28,16 @@ import { wakeAtMono, type Turn } from '../state/turn.js'
  */
 export function maybeJoin(turn: Turn): void {
   const { state } = turn
-  if (!state.started || state.lineage !== undefined || state.damage !== undefined || state.log.length === 0) return
-  const lineage = lineageToJoin(state)
-  if (lineage === undefined || state.config.isVisitor === true) return
+  if (!state.started || hasJoined(state) || state.damage !== undefined || state.log.length === 0) return
+  if (state.config.isVisitor === true) return
   if (!isAlone(state) && (waitsForTicketPeer(state) || !hasSyncedWithMember(state, turn.now))) return
+  if (state.config.className === noClass) {
+    state.isWithoutService = true
+    turn.entries.push(joinedWithoutService(state))
+    return
+  }
+  const lineage = lineageToJoin(state)
+  if (lineage === undefined) return
   const { committed, served } = versionsInUse(state, lineage, turn.now)
   // A stranger may have sent old documents. Their newest version can be one that the network has halted and skipped.
   if (committed > newestKnown(state)) return
@@ -45,6 +53,12 @@ export function maybeJoin(turn: Turn): void {
     { type: 'served', low: state.lowest }
   )
   learnVersions(turn)
+}
+
+/** Returns the journal entry which says that this peer is a member without a service. */
+export function joinedWithoutService({ log }: Readonly<PeerState>): JournalEntry {
+  const lineage = { since: 1, className: noClass }
+  return { type: 'joined', lineage, version: 1, chainId: chainIdPrefix(log, 1) ?? '' }
 }
 
 /** Whether a newcomer cannot join, because the network runs a version that is missing from the newcomer's trust documents. */
@@ -114,7 +128,11 @@ function acceptedFloor({ announcement: { floor, versions } }: RosterEntry): numb
 
 /** Returns the newest version that more than half of these peers have committed, or 0 without peers. */
 function committedByMost(state: Readonly<PeerState>, peers: readonly RosterEntry[]): number {
-  const floors = peers
+  // A member without a service announces the newest version, and has committed none. So it only counts if there is no other peer.
+  const voters = peers.some(each => hasService(each.announcement))
+    ? peers.filter(each => hasService(each.announcement))
+    : peers
+  const floors = voters
     .filter(({ announcement }) => announcement.floor < differsFrom(state, announcement))
     .map(acceptedFloor)
     .sort((a, b) => b - a)
@@ -180,9 +198,9 @@ const askedMax = 1000
 
 /** Records a neighbour with which this peer has completed a sync. See {@link hasSyncedWithMember}. */
 export function recordSyncedPeer(state: PeerState, peer: string): void {
-  const { asked, lineage, config } = state
+  const { asked, config } = state
   // A newcomer ignores what other neighbours relay before it has reached a peer of its ticket, so such a sync has brought no sample.
-  if (lineage === undefined && waitsForTicketPeer(state) && !config.namedPeers.has(peer)) return
+  if (!hasJoined(state) && waitsForTicketPeer(state) && !config.namedPeers.has(peer)) return
   const [oldest] = asked
   if (asked.size >= askedMax && oldest !== undefined) asked.delete(oldest)
   asked.add(peer)

@@ -31,7 +31,7 @@ import { simulationFailed } from './crashes/simulation-failed.js'
 import { maybeJoin, recordSyncedPeer } from './join.js'
 import { runRules, type Rule } from './run-rules.js'
 import { startBoot } from './start/start.js'
-import type { PeerState } from '../state/state.js'
+import { hasJoined, type PeerState } from '../state/state.js'
 import { applyStops, applyResumeOrders } from './orders/stops.js'
 import { databasesChecked, driveOutage } from './trial/database-outage.js'
 import { driveProbes, probeAnswered } from './trial/probe.js'
@@ -133,14 +133,30 @@ const rules: readonly Rule[] = [
   fillArchive,
   cleanUp,
   announce,
-  turn => wakeAtMono(turn, turn.now.monoMs + turn.state.config.timing.lookEveryMs)
+  lookAgain
 ]
 
 /** The rules of a peer that has not joined its network yet, or whose data is damaged. */
 const rulesBeforeJoin: readonly Rule[] = [followTrusted, maybeJoin]
 
-function rulesOf({ lineage, damage }: PeerState): readonly Rule[] {
-  return lineage === undefined || damage !== undefined ? rulesBeforeJoin : rules
+/** The rules of a member without a service. None of them starts a host or a rehearsal. */
+const rulesWithoutService: readonly Rule[] = [
+  followTrusted,
+  applyResumeOrders,
+  driveUpdates,
+  fillArchive,
+  cleanUp,
+  announce,
+  lookAgain
+]
+
+function lookAgain(turn: Turn): void {
+  wakeAtMono(turn, turn.now.monoMs + turn.state.config.timing.lookEveryMs)
+}
+
+function rulesOf(state: PeerState): readonly Rule[] {
+  if (!hasJoined(state) || state.damage !== undefined) return rulesBeforeJoin
+  return state.isWithoutService ? rulesWithoutService : rules
 }
 
 function unlessWalking(rule: Rule): Rule {

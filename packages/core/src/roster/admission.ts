@@ -23,6 +23,17 @@ export type Admission =
   /** The peer is not admitted. It can connect and sync, but cannot call, and its announcements have no effect on decisions. */
   | { readonly by: 'nothing'; readonly code: string; readonly reason: string }
 
+/**
+ * The class of a member without a service. No release may define it, so Instar 0.2.0 sees a class that it does not know, and leaves the
+ * member out of its waves too.
+ */
+export const noClass = 'none'
+
+/** Whether a peer runs a service, according to its announcement, its status or its certificate. */
+export function hasService(peer: { readonly class: string }): boolean {
+  return peer.class !== noClass
+}
+
 /** The class and version that a peer announces. */
 interface Runs {
   readonly class: string
@@ -49,6 +60,7 @@ export function flawOfCertificate(
  */
 export function isOfClass(log: VersionLog, { class: name, running }: Runs, certified: string): boolean {
   if (name === certified) return true
+  if (name === noClass || certified === noClass) return false
   const runs = findLineage(log, name, running.version)
   const may = findLineage(log, certified)
   return runs === undefined || may === undefined || (runs.since === may.since && runs.className === may.className)

@@ -3,7 +3,7 @@ import type { Placed } from './roll-out-position.js'
 import type { Now } from '../now.js'
 import type { Phase } from '../phase.js'
 import type { VersionLog } from '../version-log/version-log.js'
-import { flawOfCertificate, type Admission } from './admission.js'
+import { flawOfCertificate, hasService, type Admission } from './admission.js'
 
 /** What this peer knows about another one. */
 export interface RosterEntry {
@@ -78,6 +78,19 @@ export function admittedPeers(
   now: Now
 ): RosterEntry[] {
   return [...knowledge.roster.values()].filter(entry => isAdmitted(knowledge, entry, now)).sort(byPeer)
+}
+
+/** Returns the member with the oldest version that it can still run, even a silent or lapsed one. The lowest id breaks a tie. */
+export function memberFurthestBehind(state: {
+  readonly roster: { values(): Iterable<RosterEntry> }
+}): RosterEntry | undefined {
+  let lowest: RosterEntry | undefined
+  for (const entry of state.roster.values()) {
+    const order =
+      lowest === undefined ? -1 : entry.announcement.floor - lowest.announcement.floor || byPeer(entry, lowest)
+    if (order < 0 && entry.admission.by !== 'nothing' && hasService(entry.announcement)) lowest = entry
+  }
+  return lowest
 }
 
 /** Sorts entries by peer id. */

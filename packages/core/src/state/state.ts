@@ -71,7 +71,10 @@ export interface PeerState {
   isReset: boolean
   /** The version that the peer ran before that reset. A hold on all versions lets it join at no later one. */
   ranBeforeReset?: number | undefined
+  /** Undefined until the peer has joined, and at a member without a service. */
   lineage: Lineage | undefined
+  /** Whether the peer has joined as a member without a service. It then has no `versions`, and `running` stays 0. */
+  isWithoutService: boolean
   /** The version at which this peer joined the network. Its object has never run a lower version. */
   joinedAt: number
   /** The version that the object runs. While the phase of this version is `trial`, the peer can still roll back. */
@@ -370,6 +373,7 @@ export function createPeerState(config: PeerConfig): PeerState {
     asked: new Set(),
     isReset: false,
     lineage: undefined,
+    isWithoutService: false,
     joinedAt: 0,
     running: 0,
     versions: new Map(),
@@ -403,4 +407,9 @@ export function createPeerState(config: PeerConfig): PeerState {
 /** Returns the newest version that this peer knows. A diverged peer knows two histories, and the longer one counts. */
 export function newestKnown({ log, trusted }: Readonly<PeerState>): number {
   return Math.max(log.length, trusted.length)
+}
+
+/** Whether the peer has joined its network, with or without a service. */
+export function hasJoined({ lineage, isWithoutService }: Readonly<PeerState>): boolean {
+  return lineage !== undefined || isWithoutService
 }

@@ -25,7 +25,8 @@ export function PeersView() {
   // The status already has the most important peers, so a large network shows these first.
   const { value: others = status.peers } = useLive('/v1/peers?limit=500', loadAllPages)
   const states = new Map(newest?.peers.map(each => [each.peer, each.state]))
-  const stateOf = (peer: KnownPeer): string => states.get(peer.peer) ?? (peer.admitted ? 'waiting' : 'not admitted')
+  const stateOf = (peer: KnownPeer): string =>
+    states.get(peer.peer) ?? (!peer.admitted ? 'not admitted' : hasService(peer) ? 'waiting' : 'no service')
   const { shown, controls, pager } = useFinder(
     [ownPeer(status), ...others.toSorted((a, b) => compareNames(nameOf(a.peer), nameOf(b.peer)))],
     peer => `${nameOf(peer.peer)} ${peer.peer} ${peer.class} ${peer.groups.join(' ')} ${labelsOf(peer)}`,
@@ -39,7 +40,7 @@ export function PeersView() {
   const rows = shown.map(peer => [
     <PeerLink peer={peer.peer} />,
     peer.class,
-    `v${peer.runs ?? peer.running}`,
+    hasService(peer) ? `v${peer.runs ?? peer.running}` : '',
     <Badge state={peer.admitted ? stateOf(peer) : 'stopped'} text={stateOf(peer)} />,
     peer.peer === status.peer ? 'this peer' : contactOf(peer),
     ago(peer.lastHeardMs),
@@ -71,6 +72,10 @@ function ownPeer(status: PeerStatus): KnownPeer {
   return { ...status, ...contact, running: status.running.version, admitted, notAdmitted, certificate }
 }
 
+function hasService(peer: KnownPeer): boolean {
+  return peer.class !== 'none'
+}
+
 function labelsOf({ labels }: KnownPeer): string {
   return Object.entries(labels)
     .map(each => each.join('='))
@@ -92,12 +97,13 @@ export function PeerView({ id }: { id: string }) {
   const { served, certificate } = peer
   const { pid, isIdle, uptimeMs, restarts, stateBytes } = status.host
   const facts = {
-    Runs: `${peer.class}, version ${peer.runs ?? peer.running}`,
+    Runs: hasService(peer) ? `${peer.class}, version ${peer.runs ?? peer.running}` : 'no service',
     Serves: served === undefined ? 'nothing' : [...new Set(served)].map(each => `version ${each}`).join(' to '),
     Reached: why.self ? <Words text={overview.reached} /> : contactOf(peer),
     'Last heard': !why.self && ago(peer.lastHeardMs),
     Service:
       why.self &&
+      hasService(peer) &&
       `${pid === undefined ? (isIdle ? 'none (the program runs)' : 'not running') : `up for ${durationWords(uptimeMs)}`}, ${plural(restarts, 'restart')}`,
     State: why.self && stateBytes !== undefined && sizeWords(stateBytes),
     Groups: peer.groups.join(', '),

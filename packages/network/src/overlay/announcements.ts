@@ -8,15 +8,16 @@ import {
   isLive,
   silentForMs,
   messageOf,
+  setNewest,
+  shortPeer,
+  hasJoined,
   type Admission,
   type Announcement,
   type AnnouncementContent,
   type RosterEntry,
   type Verdict,
   type Fact,
-  type PeerState,
-  setNewest,
-  shortPeer
+  type PeerState
 } from '@instar/core'
 import pLimit from 'p-limit'
 import { countsAt, unlessBackdated, type Announcer } from '../admission/admission-checker.js'
@@ -341,7 +342,7 @@ export class Announcements {
    */
   #listensTo(neighbour: string): boolean {
     const { state } = this.#init.engine
-    return state.lineage !== undefined || !waitsForTicketPeer(state) || state.config.namedPeers.has(neighbour)
+    return hasJoined(state) || !waitsForTicketPeer(state) || state.config.namedPeers.has(neighbour)
   }
 
   /** Whether this peer accepts what a neighbour reports about other peers. */
@@ -352,7 +353,7 @@ export class Announcements {
   #mayGossip(envelope: Uint8Array, from: string): boolean {
     const { engine, overlay } = this.#init
     // Gossip is no random sample, even from a peer of the ticket: it brings the peers that announce most often.
-    const needsSample = engine.state.lineage === undefined && !isAlone(engine.state) && waitsForTicketPeer(engine.state)
+    const needsSample = !hasJoined(engine.state) && !isAlone(engine.state) && waitsForTicketPeer(engine.state)
     if (!needsSample && this.isAdmitted(from)) return true
     const about = claimedSignerOf(envelope)
     return about === undefined || about === overlay.peerId || (about === from && this.#listensTo(from))

@@ -76,11 +76,13 @@ export async function copyPeer(init: CopyPeerInit, signal: AbortSignal): Promise
   // The copy contains the peer's key, so it must not lie in the scratch folder, which a class can read.
   const folder = `backup-${randomBytes(6).toString('hex')}.new`
   const to = dataPaths(join(from.root, folder))
+  const whileClosed = async (work: () => Promise<BackupIndex>) =>
+    engine.state.isWithoutService ? { result: await work(), pauseMs: 0 } : driver.whileClosed(work)
   const copy = async (): Promise<PeerCopy> => {
     const finishState = await beginStateBackup(from.state, to.state, signal)
     const roots = init.volumes.roots()
     const finishVolumes = await beginVolumes([...foldersOf(program, 'rolled back'), ...roots], from, to, signal)
-    const { result: index, pauseMs } = await driver.whileClosed(async (): Promise<BackupIndex> => {
+    const { result: index, pauseMs } = await whileClosed(async (): Promise<BackupIndex> => {
       if (!isDeepStrictEqual([programOf(engine.state)?.volumes, init.volumes.roots()], [program?.volumes, roots]))
         throw new InstarError('BadInput', 'A release has changed the volumes during the backup: try again.')
       const dataFolder = await finishState()

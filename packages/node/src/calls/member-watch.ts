@@ -3,6 +3,7 @@ import {
   groupsOf,
   isAdmitted,
   isLive,
+  noClass,
   type Admission,
   type Now,
   type PeerState,
@@ -36,7 +37,7 @@ export interface FoundMember {
   readonly member: ListedMember
 }
 
-/** Derives the list behind `ctx.members` from the roster: all admitted peers, whether they are up or not (§9). */
+/** Derives the list behind `ctx.members` from the roster: all admitted peers with a service, whether they are up or not (§9). */
 export class MemberWatch {
   readonly #init: MemberWatchInit
   #log: VersionLog | undefined
@@ -81,7 +82,7 @@ export class MemberWatch {
     if (!this.#init.signal.aborted) this.#scanAfter(scanEveryMs)
     const { log } = this.#init.state()
     const now = this.#init.now()
-    const found = [...this.#self(now), ...this.#others(now)]
+    const found = [...this.#self(now), ...this.#others(now)].filter(each => each.className !== noClass)
     const before = this.#found
     if (log === this.#log && found.length === before.length && found.every((each, i) => isSame(each, before[i]))) return
     this.#log = log

@@ -1,4 +1,4 @@
-import { defined, chainIdPrefix, classAt, floorOf, isAdmittedPeer, instarVersion } from '@instar/core'
+import { defined, chainIdPrefix, classAt, floorOf, isAdmittedPeer, instarVersion, noClass } from '@instar/core'
 import type { Overlay } from '@instar/network'
 import { helloAddressesMax, helloRevokedMax, helloVersionsMax, widestFirst, type Hello } from '@instar/rpc'
 import { admissionOf, isPeerRevoked, type TrustState } from '@instar/signer'
@@ -26,7 +26,7 @@ export function helloOf(
     role: 'peer',
     peer: overlay.peerId,
     ...(state.lineage === undefined
-      ? {}
+      ? state.isWithoutService && { class: noClass }
       : {
           class: classAt(state.log, state.lineage, state.running).className,
           running: state.running,

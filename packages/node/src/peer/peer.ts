@@ -1,6 +1,6 @@
 import { mkdir } from 'node:fs/promises'
 import { join } from 'node:path'
-import { InstarError, instarVersion } from '@instar/core'
+import { InstarError, instarVersion, noClass } from '@instar/core'
 import { installedPaths, isHostCommand, endOrphans } from '@instar/host'
 import { findState } from '@instar/driver'
 import { findSandbox } from '@instar/sandbox'
@@ -56,7 +56,8 @@ async function assemblePeer(options: PeerOptions): Promise<Peer> {
   })
   try {
     const keys = keyFoldersOf(directory.paths.root, options.onlineKeys?.directory)
-    const found = await findSandbox(directory.paths, config.sandbox, keys, installedPaths())
+    const found =
+      config.className === noClass ? {} : await findSandbox(directory.paths, config.sandbox, keys, installedPaths())
     const journal = await Journal.open(directory.paths.journal)
     const log = options.log ?? openLog(directory.paths.log)
     try {
@@ -274,9 +275,9 @@ export class Peer {
 
   /** Gives the core its journal and the version of the state on disk. @throws InstarError StateDamaged */
   async #startCore(): Promise<void> {
-    const { directory, journal, log, engine, trust, bundles, stateTables } = this.#parts
+    const { config, directory, journal, log, engine, trust, bundles, stateTables } = this.#parts
     await stateTables.look(this.#stopping.signal, 0)
-    const found = await findState(directory.paths.state, stateTables.whole)
+    const found = config.className === noClass ? undefined : await findState(directory.paths.state, stateTables.whole)
     const entries = toEntries(journal.records, type => log.warn({ type }, 'ignored a journal entry of another release'))
     engine.input({
       fact: 'start',

@@ -1,12 +1,15 @@
 import { filesOfProgram } from '../../descriptor/program.js'
-import type { ClassUpgrade } from '../../descriptor/descriptor.js'
+import { bundlesOfUpgrade, type ClassUpgrade } from '../../descriptor/descriptor.js'
 import { functionsOf, type Schedule } from '../../descriptor/schedule.js'
 import { backoffMs } from '../../config.js'
 import { bundlesToRun, currentAndPendingUpgrades } from '../../hosting/programs.js'
 import { neededReleases } from '../../hosting/releases.js'
 import type { LoadOutcome } from '../../state/input.js'
-import type { BundleState } from '../../state/state.js'
+import type { BundleState, PeerState } from '../../state/state.js'
 import { nextEffectId, wakeAtMono, type Turn } from '../../state/turn.js'
+import { memberFurthestBehind } from '../../roster/entry.js'
+import { haltOrForkOf } from '../../state/stop.js'
+import { classesAt, supersederOf } from '../../version-log/version-log.js'
 
 /** Fetches a bundle if it is missing, and retries after failures. */
 export function ensureBundle(turn: Turn, bundle: string): BundleState {
@@ -42,12 +45,24 @@ export function ensureFunctions(turn: Turn, { strategy }: Schedule): readonly Bu
   return functionsOf(strategy).map(({ bundle }) => ensureBundle(turn, bundle))
 }
 
-/** If this peer is an archive, fetches the files of programs and of Instar for all platforms, so that they outlive the author's peer. */
+/** At an archive or a member without a service, fetches the code for all platforms, so that it outlives the author's peer. */
 export function fillArchive(turn: Turn): void {
-  if (!turn.state.config.archive) return
+  if (!turn.state.config.archive && !turn.state.isWithoutService) return
   for (const bundle of neededReleases(turn.state)) ensureBundle(turn, bundle)
   for (const { upgrade } of currentAndPendingUpgrades(turn.state))
     for (const { bundle } of filesOfProgram(upgrade.program)) ensureBundle(turn, bundle)
+  if (turn.state.isWithoutService)
+    for (const bundle of upgradesOfMembers(turn.state).flatMap(bundlesOfUpgrade)) ensureBundle(turn, bundle)
+}
+
+/** Returns the code of all classes that a member runs or has yet to install. Older code may be gone from all peers. */
+function upgradesOfMembers(state: PeerState): readonly ClassUpgrade[] {
+  const { log } = state
+  const lowest = Math.min(memberFurthestBehind(state)?.announcement.floor ?? Infinity, log.length)
+  const later = log
+    .slice(lowest)
+    .filter(({ version }) => supersederOf(log, version) === undefined && haltOrForkOf(state, version) === undefined)
+  return [...classesAt(log, lowest).values(), ...later.flatMap(each => each.descriptor.classes)]
 }
 
 export function fetched(turn: Turn, bundle: BundleState, outcome: LoadOutcome): void {

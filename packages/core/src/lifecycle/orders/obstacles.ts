@@ -25,7 +25,8 @@ export type OperatorOrder = 'approve' | 'goNow' | 'hold' | 'resume' | 'rollBack'
  */
 export function obstacleToOrder(state: State, order: OperatorOrder, version: number | undefined): string | undefined {
   if (version === undefined) return order === 'resume' ? toResumeAll(state) : undefined
-  const obstacle = obstacles[order](state, version)
+  const isForService = state.isWithoutService && !isUpdate(state, version)
+  const obstacle = isForService ? 'this peer has no service' : obstacles[order](state, version)
   return obstacle && `Version ${version} cannot be ${participles[order]} here: ${obstacle}.`
 }
 

@@ -1,7 +1,7 @@
 import { neededBundles, type NeededBundles } from './needed.js'
 import type { Now } from '../../now.js'
 import { retainedStates } from './old-states.js'
-import type { PeerState } from '../../state/state.js'
+import { hasJoined, type PeerState } from '../../state/state.js'
 import { nextEffectId, type Turn } from '../../state/turn.js'
 
 /** The bundles and states that a clean-up would keep now. */
@@ -18,10 +18,10 @@ export function previewCleanUp(state: Readonly<PeerState>, now: Now): Staying {
 }
 
 /** Returns in words why no clean-up is possible now, or undefined if it is possible. */
-export function whyNotCleaned({ host, lineage }: Readonly<PeerState>): string | undefined {
-  if (lineage === undefined) return 'this peer has not joined its network yet'
+export function whyNotCleaned(state: Readonly<PeerState>): string | undefined {
+  if (!hasJoined(state)) return 'this peer has not joined its network yet'
   // Do not clean up during a host switch. The switch builds a new state that is not recorded yet, so the clean-up would delete it.
-  return host.switching === undefined ? undefined : 'its host process is being replaced'
+  return state.host.switching === undefined ? undefined : 'its host process is being replaced'
 }
 
 /** Removes bundles and old states that nothing needs. This happens regularly, and when the operator asks for it. */

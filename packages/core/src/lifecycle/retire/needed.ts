@@ -1,7 +1,7 @@
 import { bundlesOfUpgrade } from '../../descriptor/descriptor.js'
 import { neededReleases } from '../../hosting/releases.js'
 import { durationWords, shortPeer } from '../../words.js'
-import { admittedPeers, byPeer, type RosterEntry } from '../../roster/entry.js'
+import { admittedPeers, memberFurthestBehind } from '../../roster/entry.js'
 import { classAt } from '../../version-log/version-log.js'
 import { bundlesOf } from '../../hosting/goal.js'
 import { rollbackTargetOf } from '../../state/history.js'
@@ -28,7 +28,7 @@ export interface NeededBundles {
  */
 export function neededBundles(state: Readonly<PeerState>, now: Now): NeededBundles {
   const { lineage, log, trusted, host } = state
-  const unsure = whyUnsure(state, now)
+  const unsure = state.isWithoutService ? undefined : whyUnsure(state, now)
   if (unsure !== undefined) return { bundles: 'all', because: unsure }
   if (lineage === undefined || state.config.archive)
     return { bundles: 'all', because: 'this peer is an archive: it keeps every bundle' }
@@ -111,14 +111,9 @@ function stateFloors(state: Readonly<PeerState>, now: Now): Floor[] {
   }))
 }
 
-/** Returns the oldest version that any member can still run. If several peers tie, the reason mentions the lowest peer id. */
+/** Returns the oldest version that any member can still run. */
 function memberFloors(state: Readonly<PeerState>): Floor[] {
-  let lowest: RosterEntry | undefined
-  for (const entry of state.roster.values()) {
-    const order =
-      lowest === undefined ? -1 : entry.announcement.floor - lowest.announcement.floor || byPeer(entry, lowest)
-    if (order < 0 && entry.admission.by !== 'nothing') lowest = entry
-  }
+  const lowest = memberFurthestBehind(state)
   if (lowest === undefined) return []
   const { peer, floor } = lowest.announcement
   return [

@@ -16,6 +16,7 @@ import { newProgress, setPhase, wakeAtMono, wakeAtWall, type Turn } from '../../
 import { defined } from '../../primitives/defined.js'
 import { durationWords, plural } from '../../words.js'
 import type { Reason } from '../../reason.js'
+import { hasService } from '../../roster/admission.js'
 
 /**
  * Stops serving old versions, lowest first (§14). A version is retired when all of these conditions hold:
@@ -116,7 +117,13 @@ function needOf(
   if (next === undefined)
     return { version, reason: 'no later version changes this class, so its calls go to the object itself', peers: [] }
   const rule = next.retirement
-  const behind = peersWhere(state, now, 'behind', version, ({ announcement }) => announcement.floor <= version)
+  const behind = peersWhere(
+    state,
+    now,
+    'behind',
+    version,
+    ({ announcement }) => hasService(announcement) && announcement.floor <= version
+  )
   const { usedAtMs, fromMs } = lastUseOf(state, version)
   const quietLeftMs = Math.max(0, fromMs + rule.quietMs - servingMs(state, now))
   const notAfterMs = dateOf(state, version)

@@ -20,6 +20,7 @@ import { foldTrial } from '../trial/trial-journal.js'
 import { abortWalk, isWalkStopped, walkTo } from '../upgrade/multi-version-upgrade.js'
 import { endWalk, newProgress, newRehearsal, setPhase, type Turn } from '../../state/turn.js'
 import { fromStoredReason } from '../../reason.js'
+import { noClass } from '../../roster/admission.js'
 
 /**
  * Starts a peer: rebuilds its state from the journal, and compares it with the state database (§11). The next step depends on the last
@@ -98,6 +99,8 @@ function isOfLog(log: VersionLog, entry: JournalEntry): boolean {
 function fold(state: PeerState, entry: Exclude<JournalEntry, { type: 'update' }>, { wallMs, monoMs }: Now): void {
   switch (entry.type) {
     case 'joined':
+      state.isWithoutService = entry.lineage.className === noClass
+      if (state.isWithoutService) break
       state.lineage = { since: entry.lineage.since, className: entry.lineage.className }
       state.joinedAt = entry.version
       state.running = entry.version

@@ -40,6 +40,7 @@ import { countStandstill } from '../schedule/standstill.js'
 import { lacksProbeBaseline } from '../trial/probe.js'
 import { missingForCommit, recordTrialCalls } from '../trial/trial.js'
 import { defined } from '../../primitives/defined.js'
+import { hasService } from '../../roster/admission.js'
 
 /** Moves the updates of Instar on. Call it before `driveSlots`. */
 export function driveUpdates(turn: Turn): void {
@@ -268,9 +269,17 @@ function versionWaitingFor(state: PeerState, update: number): number | undefined
 /** Lists the connected members, each with a small bundle that it must have: the module of its class. */
 function sourcesOf({ state, now }: Turn): Array<{ peer: string; bundle: string }> {
   const { log, neighbours = [], roster } = state
-  const members = peersWhere(state, now, 'sources', 0, peer => peer.announcement.served !== undefined)
+  const members = peersWhere(
+    state,
+    now,
+    'sources',
+    0,
+    ({ announcement }) => announcement.served !== undefined || !hasService(announcement)
+  )
   return neighbours.flatMap(peer => {
-    const announced = members.has(peer) ? roster.get(peer)?.announcement : undefined
+    const own = members.has(peer) ? roster.get(peer)?.announcement : undefined
+    // A member without a service keeps the code that this peer runs.
+    const announced = own && (hasService(own) ? own : state.announced)
     const upgrade = announced && classesAt(log, Math.min(announced.running.version, log.length)).get(announced.class)
     return upgrade === undefined ? [] : { peer, bundle: upgrade.bundle }
   })

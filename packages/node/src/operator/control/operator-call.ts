@@ -1,4 +1,4 @@
-import { CallError, InstarError, isAdmitted, type Json } from '@instar/core'
+import { CallError, InstarError, isAdmitted, noClass, type Json } from '@instar/core'
 import type { Overlay } from '@instar/network'
 import { callWithValues, contractMethod, parseServedContract } from '@instar/simulator-runtime/codec'
 import type { CallAnswer, CallRequest, ContractRequest, DescribedContract } from '../schema/control-types.js'
@@ -42,7 +42,10 @@ async function ask(
 ): Promise<Omit<CallAnswer, 'result'> & { readonly value: unknown }> {
   const peer =
     request.peer ?? (request.class === undefined ? overlay.peerId : anyPeerOf(engine, overlay.peerId, request.class))
-  const version = request.version ?? engine.state.running
+  const { isWithoutService, roster, running } = engine.state
+  if (isWithoutService && peer === overlay.peerId) throw withoutService(peer)
+  const version =
+    request.version ?? (isWithoutService ? (roster.get(peer)?.announcement.running.version ?? 1) : running)
   if (version === 0)
     throw new CallError('NotYet', {
       message: 'This peer has not joined the network yet, so it runs no version: wait, or name a version to call',
@@ -76,6 +79,11 @@ async function classOf(
   const here = engine.routes().entries.find(entry => entry.version === version)
   if (here !== undefined) return here.className
   const hello = await rpc.helloOf(peer, { signal })
+  if (hello.class === noClass) throw withoutService(peer)
   if (hello.class !== undefined) return hello.class
   throw new CallError('NotYet', { message: `${peer} has not joined the network yet`, retryAfterMs: 1000 })
+}
+
+function withoutService(peer: string): InstarError {
+  return new InstarError('BadInput', `${peer} has no service: choose another peer with --class or --peer.`)
 }

@@ -204,8 +204,11 @@ function createReader(
 
   function readCondition(condition: Condition, { serving }: HostStats): void {
     problems.set(condition.problems.length)
-    for (const [is, count] of Object.entries(condition.peerCounts)) peers.set({ is }, count)
-    up.set(Number(serving && (condition.host.crashLoop ?? condition.host.unready) === undefined))
+    const { withoutService: _, ...counts } = condition.peerCounts
+    for (const [is, count] of Object.entries(counts)) peers.set({ is }, count)
+    // An alert must not fire for a service that does not exist.
+    if (init.state().isWithoutService) up.remove()
+    else up.set(Number(serving && (condition.host.crashLoop ?? condition.host.unready) === undefined))
     paused.reset()
     for (const version of condition.pausedVersions) paused.set({ version }, 1)
   }

@@ -9,6 +9,7 @@ import {
   isAdmitted,
   reportsFailure,
   stateOf,
+  hasJoined,
   type AnnouncementContent,
   type Descriptor,
   type Now,
@@ -22,7 +23,7 @@ import type { Logger } from 'pino'
 import * as z from 'zod'
 import { stepKindSchema, type RollOutHistory, type StepKind } from '../schema/roll-out.js'
 import { detailOf, supersededWords } from '../status/status-words.js'
-import { withUpdate } from '../status/updates-shown.js'
+import { withUpdate, takesPart } from '../status/updates-shown.js'
 
 const releasesMax = 20
 /** Above this number of steps in all, the oldest releases are dropped. The newest release always stays. */
@@ -127,8 +128,8 @@ export class HistoryRecorder {
 
   /** Call this after each change of the peer's state. */
   changed(): void {
-    const { log, lineage, roster } = this.#init.state()
-    if (!this.#isRunning || lineage === undefined) return
+    const { log, roster } = this.#init.state()
+    if (!this.#isRunning || !hasJoined(this.#init.state())) return
     if (log !== this.#log) this.#followLog(log)
     if (this.#releases.length > 0)
       this.#readTimer ??= setTimeout(() => this.#readRoster(), readAfterMs + roster.size).unref()
@@ -204,6 +205,7 @@ export class HistoryRecorder {
     const [log, running, nowMs] = [this.#log, announced.running.version, Math.round(this.#init.now().wallMs)]
     if (!this.#isRunning || running > log.length) return
     for (const { version, peers } of this.#releases.filter(each => each.version <= log.length)) {
+      if (!takesPart(log, announced, version)) continue
       const before = peers.get(peer) ?? []
       if (before.length === 0 && (running > version || peers.size >= peersOfReleaseMax)) continue
       const steps = withAnnouncedSteps(before, announced, entryOf(log, version).descriptor, nowMs)

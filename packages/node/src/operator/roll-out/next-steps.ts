@@ -16,10 +16,11 @@ import {
   supersederOf,
   termsOf,
   upgradeAt,
+  updateAt,
+  hasJoined,
   type Now,
   type OperatorOrder,
-  type PeerState,
-  updateAt
+  type PeerState
 } from '@instar/core'
 import type { OperatorAction, RollOut, SuggestedCommand } from '../schema/roll-out.js'
 import { rollbackTerms } from '../status/why.js'
@@ -47,8 +48,8 @@ export function actionsFor(state: Readonly<PeerState>, version: number, now: Now
   }
   // The record that only passes an update offers nothing.
   const progress = (updateAt(state.log, version) ? state.update.versions : state.versions).get(version)
-  if (progress === undefined || state.lineage === undefined) return actions
-  const upgrade = upgradeAt(state.log, state.lineage, version)
+  if (progress === undefined || !hasJoined(state)) return actions
+  const upgrade = state.lineage && upgradeAt(state.log, state.lineage, version)
   const schedule = termsOf(state, progress)?.schedule
   if (progress.phase === 'trial') {
     if (progress.trial?.failure !== undefined || doubtOf(progress) !== undefined)

@@ -9,22 +9,23 @@ import {
   durationWords,
   upgradeWords,
   versionStates,
+  isLive,
+  updateAt,
+  updateWords,
+  versionInUse,
+  hasService,
   type Descriptor,
   type Now,
   type PeerState,
   type VersionState,
-  isLive,
   type Schedule,
-  type UpgradeWords,
-  updateAt,
-  updateWords,
-  versionInUse
+  type UpgradeWords
 } from '@instar/core'
 import { strategyWords } from '@instar/signer'
 import type { Overview, RollOut, RollOutPeer } from '../schema/roll-out.js'
 import type { PeerStatus } from '../schema/status.js'
 import { reachWords, supersededWords, untestedWords, versionWords } from '../status/status-words.js'
-import { withUpdate } from '../status/updates-shown.js'
+import { withUpdate, takesPart } from '../status/updates-shown.js'
 import { standingIn, type HistoryRecorder } from './history.js'
 import { actionsFor, commandsFor } from './next-steps.js'
 import { wavesOf, type Participant } from './waves.js'
@@ -77,7 +78,10 @@ export function rollOutOf(knowledge: Knowledge, version: number): RollOut {
 export function overviewOf(knowledge: Knowledge): Overview {
   const { state, status } = knowledge
   const members = membersOf(knowledge)
-  const runners = Map.groupBy(members, ({ announced }) => announced.running.version)
+  const runners = Map.groupBy(
+    members.filter(each => hasService(each.announced)),
+    ({ announced }) => announced.running.version
+  )
   const releases = state.log.toReversed().map(({ version, descriptor: { title, createdAt, instar } }) => ({
     ...{
       version,
@@ -106,8 +110,11 @@ export function overviewOf(knowledge: Knowledge): Overview {
 export function pausedVersions(knowledge: Knowledge): number[] {
   const members = membersOf(knowledge)
   const { state, status } = knowledge
+  const floor = hasService(status)
+    ? status.floor
+    : members.reduce((low, each) => Math.min(low, each.announced.floor), status.floor)
   return state.log
-    .slice(Math.max(1, status.floor - 1))
+    .slice(Math.max(1, floor - 1))
     .map(({ version }) => version)
     .filter(version => outcomeOf(state, rowsOf(knowledge, members, version), version).outcome === 'paused')
 }
@@ -125,27 +132,30 @@ function membersOf({ state, now }: Knowledge): Member[] {
 
 function rowsOf({ state: { log }, status, history }: Knowledge, members: readonly Member[], version: number): Row[] {
   const here = status.versions.find(each => each.version === version && supersededWords(log, version) === undefined)
-  return members.map(({ peer, reachable, ...member }) => {
-    const announced = withUpdate(log, member.announced, version)
-    const { state, detail = history.failureAt(peer, version) ?? '' } = standingIn(log, announced, version)
-    // This peer knows more about itself than it announces, such as the progress of a download.
-    const own = peer === status.peer && here !== undefined && state !== 'committed' ? versionWords(here) : ''
-    return {
-      ...{
-        peer,
-        announced,
-        class: announced.class,
-        running: versionInUse(log, announced.running.version, announced.instar),
-        state,
-        reachable
-      },
-      sinceMs: history.movedMs(peer, version),
-      ...defined({
-        detail: own || detail || (state === 'committed' && announced.untested === version ? untestedWords : undefined),
-        waitsFor: state === 'waiting' ? waitWords(announced, version) : undefined
-      })
-    }
-  })
+  return members
+    .filter(each => takesPart(log, each.announced, version))
+    .map(({ peer, reachable, ...member }) => {
+      const announced = withUpdate(log, member.announced, version)
+      const { state, detail = history.failureAt(peer, version) ?? '' } = standingIn(log, announced, version)
+      // This peer knows more about itself than it announces, such as the progress of a download.
+      const own = peer === status.peer && here !== undefined && state !== 'committed' ? versionWords(here) : ''
+      return {
+        ...{
+          peer,
+          announced,
+          class: announced.class,
+          running: versionInUse(log, announced.running.version, announced.instar),
+          state,
+          reachable
+        },
+        sinceMs: history.movedMs(peer, version),
+        ...defined({
+          detail:
+            own || detail || (state === 'committed' && announced.untested === version ? untestedWords : undefined),
+          waitsFor: state === 'waiting' ? waitWords(announced, version) : undefined
+        })
+      }
+    })
 }
 
 const awaited = {
@@ -182,13 +192,15 @@ function outcomeOf(
     const where = running.length === 0 ? 'no peer runs it' : `it still runs at ${of(running)}`
     return { outcome: 'stopped', summary: `${name} is ${stop}, and ${where}.` }
   }
+  if (rows.length === 0)
+    return { outcome: 'complete', summary: `${name} is published, and no member has a service yet.` }
   const committed = rows.filter(each => each.state === 'committed')
   const failed = rows.filter(each => each.state === 'failed')
   const failedAt = namesOf(failed)
   // In an update, a peer that has not opted in counts as stopped, and one that restarts is silent for a while.
-  const takesPart = (row: Row): boolean =>
+  const isCounted = (row: Row): boolean =>
     update ? row.state !== 'stopped' && (row.reachable || row.state !== 'waiting') : row.reachable
-  const isOver = rows.every(each => !takesPart(each) || each.state === 'committed' || each.state === 'failed')
+  const isOver = rows.every(each => !isCounted(each) || each.state === 'committed' || each.state === 'failed')
   // The failure and the pause must come from different peers, so that one liar cannot raise the alarm.
   const waitsForFailures = ({ announced, reachable, state }: Row): boolean =>
     reachable &&

@@ -224,7 +224,8 @@ const peerCountsSchema = z.object({
   admitted: count.describe('Admitted peers, which take part in upgrade decisions.'),
   silent: count.describe('Admitted peers that are unreachable.'),
   failing: count.describe('Admitted peers with a failed version or a crashing host.'),
-  connected: count.describe('Known peers that are connected to this one now.')
+  connected: count.describe('Known peers that are connected to this one now.'),
+  withoutService: count.optional().describe('Live members of the class `none`. Absent if there is none.')
 })
 
 const name = z

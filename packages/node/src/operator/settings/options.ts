@@ -7,12 +7,13 @@ import {
   flawOfLabels,
   InstarError,
   parseTicket,
+  flawOfPeerName,
+  toPeerName,
+  noClass,
   type Labels,
   type Ticket,
   type TicketInvitation,
-  type Timing,
-  flawOfPeerName,
-  toPeerName
+  type Timing
 } from '@instar/core'
 import { dataPaths } from '@instar/disk'
 import { defaultHoldLimits, type HoldLimits } from '@instar/host'
@@ -44,7 +45,7 @@ export interface PeerOptions {
    * network.
    */
   readonly ticket?: string
-  /** The class that the peer runs. It can be left out if the network has only one. */
+  /** The class that the peer runs, or `none` for a member without a service. It can be left out if the network has only one. */
   readonly className?: string
   readonly groups?: readonly string[]
   /** The name under which operators see this peer. Default: the name of the data directory, or of the machine. */
@@ -168,6 +169,7 @@ export async function settleConfig(options: PeerOptions, seed: string | undefine
   for (const use of ['listen', 'announce', 'bootstrap'] as const) assertAddresses(use, next[use] ?? [])
   if (next.http !== undefined) assertHttp(next.http)
   if (next.tcp !== undefined) assertTcp(next.tcp)
+  if (className === noClass) assertNoService(next)
   return {
     async save() {
       // The file may be read-only. So write it only if something has changed.
@@ -199,6 +201,13 @@ export async function settleConfig(options: PeerOptions, seed: string | undefine
     queue: Object.freeze({ ...defaultHoldLimits, ...(next.queue as Partial<HoldLimits>) }),
     timing: Object.freeze({ ...defaultTiming, ...(next.timing as Partial<Timing>), ...options.timing })
   }
+}
+
+/** Refuses the options that only a service can use. @throws InstarError BadInput */
+function assertNoService({ http, tcp, groups = [] }: StoredConfig): void {
+  const [option] = Object.keys(defined({ '--http': http, '--tcp': tcp, '--group': groups[0] }))
+  if (option !== undefined)
+    throw new InstarError('BadInput', `A peer with --class ${noClass} has no service, so leave out ${option}.`)
 }
 
 /** Removes the saved options that let callers in without a token, and returns their names on the command line. @throws InstarError BadConfig */

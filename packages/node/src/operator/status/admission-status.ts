@@ -5,6 +5,7 @@ import {
   isAlone,
   toIsoEnd,
   toIsoTime,
+  hasJoined,
   type Admission,
   type Now,
   type PeerState
@@ -49,8 +50,8 @@ export function admissionStatus(
 
 /** Whether this peer is new and has not synced with a neighbour yet. Such a peer may lack the document that lists the admission rules. */
 export function isNewcomer(state: Readonly<PeerState>): boolean {
-  const { lineage, log, synced } = state
-  return log.length === 0 || (lineage === undefined && !synced && !isAlone(state))
+  const { log, synced } = state
+  return log.length === 0 || (!hasJoined(state) && !synced && !isAlone(state))
 }
 
 /** Whether a peer has restarted after the network declared it permanently gone. */

@@ -7,21 +7,22 @@ import {
   serves,
   supersederOf,
   exclusionReason,
-  type Announcement,
-  type Now,
-  type PeerState,
-  type RosterEntry,
   shortPeer,
   isLive,
   silentForMs,
   canRun,
-  updateAt
+  updateAt,
+  hasService,
+  type Announcement,
+  type Now,
+  type PeerState,
+  type RosterEntry
 } from '@instar/core'
 import type { Contacts } from '@instar/network'
 import { certificateStatus } from './admission-status.js'
 import type { PeerQuery } from '../schema/control-types.js'
 import type { NeighbourStatus, PeerCounts, PeerPage, VersionStatus } from '../schema/status.js'
-import { announcedVersions, runsShown, shownVersions } from './updates-shown.js'
+import { announcedVersions, runsShown, shownVersions, takesPart } from './updates-shown.js'
 
 /** The maximum number of peers listed in the status. The rest are only counted, to keep the status small. */
 const namedMax = 40
@@ -72,6 +73,7 @@ export function surveyPeers(
 
   const countOf = (kind: Kind): number => byKind.get(kind)?.length ?? 0
   const counts = { admitted: roster.size - countOf('stranger'), failing: countOf('failing'), silent: 0, connected: 0 }
+  let withoutService = 0
   const spread = new Map<number, Spread>()
   for (const { version, phase } of shownVersions(state))
     if (phase !== 'retired') spread.set(version, { known: 0, running: 0, failing: 0 })
@@ -81,12 +83,13 @@ export function surveyPeers(
       if (kind === 'stranger') continue
       if (!isLive(entry)) counts.silent++
       else addTo(spread, state, entry.announcement)
+      if (isLive(entry) && !hasService(entry.announcement)) withoutService++
     }
   }
 
   const named = pick(byKind)
   const peers = named.map(entry => briefly(neighbourStatus(state, entry, now, contacts)))
-  return { peerCounts: { known: roster.size, ...counts }, peers, spread }
+  return { peerCounts: { known: roster.size, ...counts, ...(withoutService > 0 && { withoutService }) }, peers, spread }
 }
 
 /**
@@ -101,7 +104,10 @@ function waitedFor(
     .filter(({ version, phase }) => version > running && (phase === 'introduced' || phase === 'waiting'))
     .sort((a, b) => a.version - b.version)
   const isLate = (announcement: Announcement): boolean =>
-    next !== undefined && announcement.floor < next.version && !serves(announcement, next.version)
+    next !== undefined &&
+    hasService(announcement) &&
+    announcement.floor < next.version &&
+    !serves(announcement, next.version)
   return entry => awaited.has(entry.announcement.peer) || (isLate(entry.announcement) && isLive(entry))
 }
 
@@ -122,6 +128,7 @@ function versionsShown({ log, running }: Readonly<PeerState>, announcement: Anno
 function addTo(spread: ReadonlyMap<number, Spread>, state: Readonly<PeerState>, announcement: Announcement): void {
   const [{ running }, versions] = [announcement, versionsShown(state, announcement)]
   for (const [version, counts] of spread) {
+    if (!takesPart(state.log, announcement, version)) continue
     const progress = versions.find(each => each.version === version)
     const update = updateAt(state.log, version)
     const isRun = update ? canRun(`>=${update.release}`, announcement.instar) : running.version >= version

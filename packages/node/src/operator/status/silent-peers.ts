@@ -3,12 +3,13 @@ import {
   silentForMs,
   namePeers,
   waitsForTicketPeer,
+  shortPeer,
+  hasJoined,
   type Need,
   type Now,
   type PeerState,
   type PeerWait,
-  type RosterEntry,
-  shortPeer
+  type RosterEntry
 } from '@instar/core'
 import type { Contacts } from '@instar/network'
 import { failureWords } from '@instar/rpc'
@@ -32,7 +33,7 @@ export function silenceProblems(
   { waits, needs }: { readonly waits: readonly PeerWait[]; readonly needs: readonly Need[] }
 ): string[] {
   const { failures } = contacts
-  if (state.lineage === undefined)
+  if (!hasJoined(state))
     return failures === undefined || !(contacts.aloneSinceMs !== undefined || waitsForTicketPeer(state))
       ? []
       : [`This peer cannot connect to ${failureWords(failures)}. It keeps trying. ${checkAdvice}`]

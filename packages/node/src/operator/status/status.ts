@@ -27,19 +27,20 @@ import {
   servedRange,
   trialReport,
   classAt,
-  type Now,
-  type PeerState,
-  type RehearsedState,
-  type TrialReport,
   isRollbackRefused,
   refusedVersion,
-  type VersionProgress,
   phaseWords,
   toClause,
   bundlesOfVersion,
   updateAt,
   wholeWords,
-  reasonCodeOf
+  reasonCodeOf,
+  hasJoined,
+  type Now,
+  type PeerState,
+  type RehearsedState,
+  type TrialReport,
+  type VersionProgress
 } from '@instar/core'
 import { fallbackProblems } from '@instar/program'
 import type { FetchProgress, BannedPeer, Contacts } from '@instar/network'
@@ -96,7 +97,7 @@ export interface StatusSources {
 /** Creates the status that `instar status` shows. */
 export function statusOf(state: Readonly<PeerState>, from: StatusSources, now: Now): PeerStatus {
   const { config, lineage, log } = state
-  const running = Math.max(state.running, 1)
+  const running = Math.max(state.isWithoutService ? log.length : state.running, 1)
   const served = servedRange(state)
   const diverged = divergedAt(state)
   const bad = badVerdictOf(state)
@@ -117,11 +118,11 @@ export function statusOf(state: Readonly<PeerState>, from: StatusSources, now: N
     epoch: Math.max(state.epoch, 1),
     addresses: [...from.addresses],
     ...defined({ reach: from.reach, unreachable: from.contacts.failures?.slice() }),
-    joined: lineage !== undefined,
+    joined: hasJoined(state),
     running: { version: running, chainId: chainIdPrefix(log, running) ?? '' },
     ...runsShown(log, running, config.instar),
     newest: Math.max(log.length, 1),
-    floor: Math.max(lineage === undefined ? 1 : floorOf(state), 1),
+    floor: lineage === undefined ? running : Math.max(floorOf(state), 1),
     ...defined({ served: served && ([...served] as [number, number]), diverged }),
     ...defined({ untested: untestedVersionOf(state), failsCalls: bad && { ...bad, cause: wholeWords(bad.cause) } }),
     clock: from.clock,
@@ -279,7 +280,7 @@ function crashLoopStatus(state: Readonly<PeerState>, now: Now): Pick<HostStatus,
 function problemsOf(state: Readonly<PeerState>, from: StatusSources, now: Now): string[] {
   const problems = [...from.problems]
   if (state.damage !== undefined) problems.push(state.damage)
-  if (state.lineage === undefined) problems.push(whyNotJoined(state, now))
+  if (!hasJoined(state)) problems.push(whyNotJoined(state, now))
   const { host } = state
   const refused = refusedVersion(state)
   if (refused !== undefined) problems.push(refused.words)

@@ -1,10 +1,6 @@
 // Every peer passes the version of an update at once. Users must see how far the installation of its release has come instead.
 
 import {
-  type AnnouncementContent,
-  type PeerState,
-  type VersionLog,
-  type VersionProgress,
   committedRelease,
   entryOf,
   firstTooNew,
@@ -18,7 +14,13 @@ import {
   updateProgressIn,
   updateStopOf,
   versionInUse,
-  wholeWords
+  wholeWords,
+  hasJoined,
+  hasService,
+  type AnnouncementContent,
+  type PeerState,
+  type VersionLog,
+  type VersionProgress
 } from '@instar/core'
 
 /** Returns the progress of all versions at this peer, in ascending order. Retired versions are included. */
@@ -49,6 +51,11 @@ export function announcedVersions(log: VersionLog, announced: AnnouncementConten
   // A peer lists a committed version only to report trouble of the service.
   const ofService = versions.filter(({ version, phase }) => phase === 'committed' || !updateAt(log, version))
   return [...ofService, ...(updates?.versions ?? [])]
+}
+
+/** Whether a member takes part in the roll-out of a version. One without a service takes only updates of Instar. */
+export function takesPart(log: VersionLog, announced: AnnouncementContent, version: number): boolean {
+  return hasService(announced) || updateAt(log, version) !== undefined
 }
 
 /** Returns the field `runs` of a status. */
@@ -97,7 +104,7 @@ export function tooOldProblem(state: Readonly<PeerState>): string | undefined {
   if (needed === undefined || state.halted.has(needed.version)) return undefined
   if ([...state.update.versions.values()].some(({ phase }) => !isStopped(phase) && !isFailurePhase(phase)))
     return undefined
-  const updatesItself = state.config.updates !== undefined && state.lineage !== undefined
+  const updatesItself = state.config.updates !== undefined && hasJoined(state)
   const remedy = updatesItself ? ', or ask the authors to publish it with `instar release --instar <archive>`' : ''
   return `Version ${needed.version} needs Instar ${needed.runtime}, and this peer runs ${release}: install the newer Instar here${remedy}.`
 }

@@ -20,12 +20,7 @@ import {
   trialReport,
   upgradeAt,
   upgradeWords,
-  type Admission,
   waitedForBySchedule,
-  type GateState,
-  type Now,
-  type PeerState,
-  type VersionProgress,
   durationWords,
   phaseWords,
   silentForMs,
@@ -33,7 +28,13 @@ import {
   serviceHaltOf,
   updateAt,
   versionInUse,
-  wholeWords
+  wholeWords,
+  hasService,
+  type Admission,
+  type GateState,
+  type Now,
+  type PeerState,
+  type VersionProgress
 } from '@instar/core'
 import type { Fault } from '@instar/host'
 import { fallbackReason } from '@instar/program'
@@ -126,6 +127,7 @@ function toReason({ className, version, role, method, kind, count, lastWallMs, c
 
 function summaryHere(state: Readonly<PeerState>, versions: readonly VersionReason[]): string {
   if (state.damage !== undefined) return state.damage
+  if (state.isWithoutService) return 'It runs no service, so it installs no version.'
   if (state.lineage === undefined) return 'It has not joined the network yet.'
   const diverged = divergedAt(state)
   if (diverged !== undefined) return `It is diverged: ${divergedWords(state, diverged)}.`
@@ -264,6 +266,9 @@ function whyThere(state: Readonly<PeerState>, now: Now, peer: string): Why {
     }
   })
   const silence = lastHeardMs === 0 ? 'it is up' : `it has been silent for ${durationWords(lastHeardMs)}`
-  const summary = `It has announced that it runs version ${versionInUse(state.log, announcement.running.version, announcement.instar)} and knows versions up to ${announcement.newest}; ${silence}.${stranger}`
+  const runs = hasService(announcement)
+    ? `version ${versionInUse(state.log, announcement.running.version, announcement.instar)}`
+    : 'no service'
+  const summary = `It has announced that it runs ${runs} and knows versions up to ${announcement.newest}; ${silence}.${stranger}`
   return { peer: announcement.peer, self: false, lastHeardMs, summary, facades: [], versions, faults: [] }
 }
