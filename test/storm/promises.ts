@@ -27,9 +27,14 @@ export class Operator {
   holdsAll = false
   highest = Infinity
   readonly approved = new Set<number>()
+  asks = false
+
+  isUnanswered(version: number): boolean {
+    return this.asks && !this.approved.has(version)
+  }
 
   refuses(version: number): boolean {
-    return this.holdsAll || this.held.has(version) || version > this.highest
+    return this.isUnanswered(version) || this.holdsAll || this.held.has(version) || version > this.highest
   }
 }
 
@@ -71,6 +76,9 @@ export class Promises implements Observer {
   effect(peer: SimulatedPeer, effect: Effect): void {
     if (effect.effect === 'switchHost') this.#convert(peer, effect.plan)
     if (effect.effect === 'updateInstar' && effect.task.step === 'restart') this.#checkNo(peer, effect.task.version)
+    const loaded = versionsRunBy(effect).find(each => this.operators[peer.index]!.isUnanswered(each))
+    if (loaded !== undefined)
+      throw new Breach('D', `peer ${peer.index} runs code of version ${loaded} before its operator has answered`)
     if (effect.effect === 'announce')
       for (const each of [...effect.content.versions, ...(effect.content.pastFailures ?? [])])
         if ((reportsFailure(each) || 'doubt' in each) && each.isExcused !== true) this.#troubled.add(each.version)
@@ -78,6 +86,8 @@ export class Promises implements Observer {
     for (const entry of effect.entries) {
       if (entry.type !== 'phase' || updateAt(peer.state.log, entry.version) !== undefined) continue
       if (entry.phase === 'preparing') this.#checkUpgrade(peer, entry.version)
+      const [, revert] = /^version (\d+) reverts it$/.exec(entry.cause ?? '') ?? []
+      if (entry.phase === 'rollingBack' && revert !== undefined) this.#checkNo(peer, Number(revert))
       if (entry.phase === 'committed') this.#checkCommit(peer, entry.version)
     }
   }
@@ -193,4 +203,12 @@ export class Promises implements Observer {
         `peer ${peer.index} commits version ${version}, although all calls of its trial have failed`
       )
   }
+}
+
+/** Returns the versions whose code an effect runs before their installation. */
+function versionsRunBy(effect: Effect): readonly number[] {
+  if (effect.effect === 'rehearse' || effect.effect === 'rehearseState') return [effect.version]
+  if (effect.effect === 'evaluateSchedule') return [effect.inputs.version]
+  if (effect.effect === 'switchHost') return effect.plan.future.map(each => each.revision)
+  return effect.effect === 'updateInstar' && effect.task.step === 'rehearse' ? [effect.task.version] : []
 }

@@ -48,6 +48,14 @@ const stories = {
     { does: 'halt --local', thenMs: minuteMs },
     { does: 'resume', ...settles }
   ),
+  'a peer that asks gets a release, a revert, an update and a deadline': ofProgram(
+    { does: 'ask', at: 1 },
+    release({ back: 'exact' }),
+    { does: 'peer approve', at: 1, ...settles },
+    { does: 'revert', on: 'current', ...settles },
+    { does: 'update', ...settles },
+    { does: 'a week passes', ...settles }
+  ),
   'an operator approves a version above the highest allowed one': ofProgram(
     release({}),
     { does: 'peer policy highest-version' },
@@ -100,6 +108,20 @@ it.for<[what: string, steps: Step[], next: string]>([
   const { world } = storm
   world.pass(30 * minuteMs)
   expect(obstacleOf(world.log, world.status(world.peers[0]!))?.next).toContain(next)
+})
+
+it.for([0, 1, 2])('lets the other peers and release go on while peer %i asks', async at => {
+  const storm = new Storm(ofProgram())
+  const { world } = storm
+  for (const step of [{ does: 'ask', at } as const, release({}), { does: 'update', ...settles } as const])
+    await storm.take(step)
+  const others = world.peers.filter(each => each.index !== at)
+  expect(others.map(each => [each.isCommittedAt(3), world.status(each).problems])).toEqual([
+    [true, []],
+    [true, []]
+  ])
+  expect(world.status(world.peers[at]!)).toMatchObject({ floor: 1, problems: [] })
+  expect(obstacleOf(world.log, world.status(others[0]!))).toBeUndefined()
 })
 
 it('lets that command wait for a peer that restarts, but not for ever', async () => {
@@ -167,6 +189,12 @@ describe('a planted mistake', () => {
           return fact
         }
       }
+    ],
+    [
+      'D',
+      'the rule ask has no effect',
+      'a peer that asks gets a release, a revert, an update and a deadline',
+      { fact: fact => (fact.fact === 'policy' ? undefined : fact) }
     ],
     [
       'E',

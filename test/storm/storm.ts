@@ -30,6 +30,7 @@ const events = [
   'split',
   'idle',
   'hold all',
+  'ask',
   'a week passes',
   'fork'
 ] as const
@@ -143,6 +144,7 @@ export class Storm {
     if (given.does === 'release') return author.release(peer, given.change)
     if (given.does === 'revert') return author.revert(peer, given.on)
     if (given.does === 'hold all') return this.#order(peer, 'halt --local', undefined)
+    if (given.does === 'ask') return this.#order(peer, 'peer policy ask on', undefined)
     if (isOrder(given))
       return newest === 1 ? 'skipped' : this.#order(peer, given.does, Math.max(2, newest - (given.back ?? 0)))
     this.#happen(peer, given)
@@ -193,6 +195,9 @@ export class Storm {
       if (version === undefined) operator.holdsAll = true
       else operator.held.add(version)
       return obstacle
+    } else if (command.startsWith('peer policy ask')) {
+      operator.asks = command.endsWith('on')
+      peer.input({ fact: 'policy', set: { ask: operator.asks }, unset: [] })
     } else if (command === 'peer policy highest-version') {
       operator.highest = version ?? Infinity
       peer.input(
@@ -340,7 +345,8 @@ export class Storm {
     }
     this.#pass(minuteMs)
     for (const peer of world.peers) {
-      const { holdsAll, held, highest } = promises.operators[peer.index]!
+      const { holdsAll, held, highest, asks } = promises.operators[peer.index]!
+      if (asks) this.#order(peer, 'peer policy ask off', undefined)
       if (highest !== Infinity) this.#order(peer, 'peer policy highest-version', undefined)
       for (const version of [...(holdsAll ? [undefined] : []), ...held]) this.#order(peer, 'resume --local', version)
     }

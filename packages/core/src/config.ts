@@ -122,6 +122,8 @@ export function isFinalFailure(
 export interface LocalPolicy {
   /** If true, the peer starts no upgrades. With `unload`, it also runs no code of a newer version, whatever `keepOut` says. */
   readonly hold: boolean | 'unload'
+  /** Whether the peer loads and installs only versions that the operator has approved one by one; see `lacksConsent`. */
+  readonly ask: boolean
   /** Whether the operator approves every version in advance. Schedules such as `manual` wait for an approval. */
   readonly approve: boolean
   /** Whether the peer upgrades without waiting for schedules. `highestVersion` and `windows` still apply. */
@@ -151,6 +153,7 @@ export type PolicyOverrides = { readonly [Field in PolicyField]?: LocalPolicy[Fi
 /** The policy of a peer without any settings. */
 export const defaultPolicy: LocalPolicy = Object.freeze({
   hold: false,
+  ask: false,
   approve: false,
   goNow: false,
   keepOut: false,

@@ -264,9 +264,16 @@ export { isJournalEntry, type JournalEntry, type OperatorCommand } from './state
 export { isAdmittedPeer, differsFrom, stoppingShare } from './gates/count.js'
 export { alarmingDoubts, alarmingFailures, isPaused } from './gates/pause.js'
 export { downtimeGate, lacksApproval } from './gates/schedule-gate.js'
-export { guides, hasSyncedWithMember, waitsForTicketPeer, waitsForUnknownVersion, isAlone } from './lifecycle/join.js'
+export {
+  guides,
+  hasSyncedWithMember,
+  unapprovedFirstVersion,
+  waitsForTicketPeer,
+  waitsForUnknownVersion,
+  isAlone
+} from './lifecycle/join.js'
 export { obstacleToOrder, type OperatorOrder } from './lifecycle/orders/obstacles.js'
-export { carriedStops, localStopOf, type LocalStop, type StoredStops } from './state/local-stops.js'
+export { carriedStops, lacksConsent, localStopOf, type LocalStop, type StoredStops } from './state/local-stops.js'
 export { compactEntries } from './lifecycle/start/compact.js'
 export { divergedAt, floorOf } from './state/history.js'
 export { snapshotRevertOf } from './state/snapshot-revert.js'

@@ -1,5 +1,12 @@
 import { describe, expect, it } from 'vitest'
-import { carriedStops, compactEntries, localStopOf, obstacleToOrder, type Fact } from '../src/index.js'
+import {
+  carriedStops,
+  compactEntries,
+  localStopOf,
+  obstacleToOrder,
+  unapprovedFirstVersion,
+  type Fact
+} from '../src/index.js'
 import { classUpgrade, repair, versions } from './descriptors.js'
 import { onePeer, phaseOf } from './one-peer.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
@@ -184,5 +191,74 @@ describe('a command', () => {
       'instar resume --local'
     ])
     peer.simulation.run(() => peer.isSettledAt(2))
+  })
+})
+
+describe('a peer that asks', () => {
+  /** Returns a peer at version 1 that asks, and knows `count` versions. It records the effects that run code. */
+  function asking(count: number) {
+    const [simulation, peer] = onePeer(1, undefined, false, true)
+    simulation.run(() => peer.state.host.status === 'up')
+    peer.input(policy({ ask: true, approve: true, goNow: true }))
+    const ran: string[] = []
+    peer.killAt = (_, effect) => {
+      const loads = effect.effect === 'switchHost' && effect.plan.future.length > 0
+      if (loads || ['rehearse', 'rehearseState', 'evaluateSchedule'].includes(effect.effect)) ran.push(effect.effect)
+      return false
+    }
+    for (const { descriptor } of versions(count).slice(1)) simulation.publish(descriptor)
+    wait(peer)
+    return { peer, ran }
+  }
+
+  it('only downloads, despite the deadline, other rules, a signed resume and a restart', () => {
+    const { peer, ran } = asking(2)
+    peer.trust({ fact: 'resume', version: 2, order: 'first' })
+    restart(peer)
+    wait(peer)
+    expect([peer.state.running, ran]).toEqual([1, []])
+    expect(peer.disk.bundles).toContain(classUpgrade(2).bundle)
+    expect(peer.announced?.versions).toMatchObject([{ version: 2, code: 'approval', isBlocked: true }])
+  })
+
+  it('installs only the approved version, and keeps the approval across a restart', () => {
+    const { peer } = asking(3)
+    expect(obstacleToOrder(peer.state, 'approve', 3)).toContain('instar peer approve 2')
+    expect(obstacleToOrder(peer.state, 'approve', 2)).toBeUndefined()
+    peer.input(order('approve', 2))
+    // The answer must not allow a long pause that only the rehearsal will show.
+    expect(peer.state.versions.get(2)?.approved).toBe(false)
+    for (const _ of [1, 2]) restart(peer)
+    wait(peer)
+    expect([phaseOf(peer, 2), phaseOf(peer, 3)]).toEqual(['committed', 'halted'])
+  })
+
+  it('still keeps code out during a hold that would load it', () => {
+    const { peer, ran } = asking(2)
+    peer.input(policy({ hold: true }))
+    wait(peer)
+    expect(ran).toEqual([])
+  })
+
+  it('rolls a trial back unasked, and asks before it tries that version again', () => {
+    const peer = reach('trial')
+    peer.input(policy({ ask: true }))
+    peer.trust({ fact: 'halt', version: 2, unload: false, reason: 'it is bad' })
+    wait(peer)
+    expect(peer.state.running).toBe(1)
+    peer.trust({ fact: 'resume', version: 2, order: 'first' })
+    wait(peer)
+    expect([peer.state.running, localStopOf(peer.state, 2)?.scope]).toEqual([1, 'unapproved'])
+  })
+
+  it('keeps asking after a restore, and joins again after a reset only with an approval', () => {
+    const { peer } = asking(1)
+    const carried = carriedStops({ journal: peer.disk.journal, policy: {} }, { journal: [], policy: {} })
+    peer.kill()
+    Object.assign(peer.disk, { meta: undefined, journal: [{ type: 'reset', atMs: 0, ran: 1 }, ...carried] })
+    peer.boot()
+    expect(unapprovedFirstVersion(peer.state, { wallMs: 0, monoMs: 0 })).toBe(1)
+    peer.input(order('approve', 1))
+    expect(unapprovedFirstVersion(peer.state, { wallMs: 0, monoMs: 0 })).toBeUndefined()
   })
 })

@@ -45,6 +45,8 @@ export function dataPaths(directory: string) {
     httpKeys: join(root, 'http-keys'),
     /** The steps of all members through the newest releases. */
     history: join(root, 'history.json'),
+    /** The events that the command `notify` has got, or has yet to get. */
+    events: join(root, 'events.json'),
     log: join(root, 'log'),
     audit: join(root, 'audit'),
     /** The list of host processes that may still be running. */

@@ -146,10 +146,10 @@ export async function planUpgrade({ descriptor, manifests }: UpgradeChange, init
 
 /** Says in one line for each kind of member what it will do with an update. */
 function planUpdate({ release }: InstarUpdate, members: readonly Known[]): string[] {
-  const byOutcome = Map.groupBy(members, ({ instar, selfUpdate }) => {
+  const byOutcome = Map.groupBy(members, ({ instar, selfUpdate, asks }) => {
     if (!isLaterRelease(release, instar)) return `Already on Instar ${instar}`
     if (selfUpdate === undefined) return `Not opted in, so staying on Instar ${instar}`
-    return `Updating from Instar ${instar}, ${skipsSeries(release, instar) ? 'but only through updates to the series in between' : 'with one restart of the service'}`
+    return `Updating from Instar ${instar}${asks ? " after its operator's approval" : ''}, ${skipsSeries(release, instar) ? 'but only through updates to the series in between' : 'with one restart of the service'}`
   })
   return [...byOutcome].map(([outcome, peers]) => `${outcome}: ${namePeers(peers.map(each => each.peer))}.`)
 }
@@ -173,7 +173,17 @@ function logBefore({ version, network, previous }: Descriptor, known: readonly D
 
 type Known = Pick<
   PeerStatus['peers'][number],
-  'peer' | 'class' | 'groups' | 'labels' | 'running' | 'served' | 'reachable' | 'lastHeardMs' | 'instar' | 'selfUpdate'
+  | 'peer'
+  | 'class'
+  | 'groups'
+  | 'labels'
+  | 'running'
+  | 'served'
+  | 'reachable'
+  | 'lastHeardMs'
+  | 'instar'
+  | 'selfUpdate'
+  | 'asks'
 > & {
   readonly versions: ReadonlyArray<
     Pick<PeerStatus['versions'][number], 'version' | 'phase' | 'reason'> & { held?: boolean }
@@ -227,7 +237,8 @@ function planPeer(peer: Known, log: VersionLog, { version, runtime, supersedes, 
     const servesAfter = [low, reverts === undefined ? running : version] as const
     const will = reverts === undefined ? 'stay' : 'revert'
     const approval =
-      reverts === 'snapshot' && classesAt(log, running).get(peer.class)?.program !== undefined
+      (reverts === 'snapshot' && classesAt(log, running).get(peer.class)?.program !== undefined) ||
+      (reverts !== undefined && peer.asks)
         ? ["its operator's approval"]
         : []
     return { ...place, will, servesBefore: [low, running], servesAfter, blockers: [...approval, ...blockers] }
@@ -242,7 +253,7 @@ function planPeer(peer: Known, log: VersionLog, { version, runtime, supersedes, 
     will: 'upgrade',
     servesBefore: [low, high],
     servesAfter: [Math.max(low, lowestServable(log, lineage, version)), version],
-    blockers
+    blockers: [...(peer.asks ? ["its operator's approval"] : []), ...blockers]
   }
 }
 

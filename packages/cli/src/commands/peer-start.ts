@@ -174,6 +174,8 @@ Settings, with examples (an empty value, as in --set metrics=, restores the defa
   selfUpdate=true                 install the authors' updates of Instar, which run outside the sandbox
   archive=true                    keep the code of all versions
   shareOutput=true                let members read the output of a failed version
+  policy.ask=true                 install later versions only after instar peer approve
+  notify=/usr/local/bin/on-event  run this shell command with each event as JSON
   timing.heapMiB=1024             see docs/reference/configuration.md for timing, queue and policy`
 
 /** Checks the options of a start before a command writes anything. @throws InstarError BadInput, BadConfig */

@@ -1,5 +1,5 @@
 import { setTimeout as pause } from 'node:timers/promises'
-import { durationWords, InstarError, sizeWords } from '@instar/core'
+import { durationWords, InstarError, sizeWords, defined } from '@instar/core'
 import type { RehearsalReport } from '@instar/node/control'
 import type { Command } from '../command.js'
 import { withPeer } from '../control/connect.js'
@@ -9,6 +9,8 @@ import type { Output } from '../io.js'
 import { addDryRunOption, type PeerOptions, type WriteOptions } from '../options/global.js'
 import { parseVersion } from '../options/values.js'
 import type { Lines } from '../output/lines.js'
+import { confirm } from '../options/confirm.js'
+import { approvalText } from '../output/approval-text.js'
 
 export function addPeerUpgradeCommands(peer: Command): void {
   for (const add of [addPeerApprove, addPeerRehearse]) add(peer)
@@ -20,28 +22,35 @@ function addPeerApprove(peer: Command): void {
     .argument('<version>', 'the version to upgrade to', parseVersion)
     .summary('approve an upgrade on this peer')
     .description(
-      'Approves an upgrade on this peer. An upgrade with the schedule "manual" waits for this approval, and so does a revert to the snapshot, which sets newer writes aside. With --now, the peer does not wait for any schedule, for a maintenance window, or for other peers to serve the version. If its rehearsal is in doubt, or failures or doubts at other peers have paused the roll-out, the approval lets this peer upgrade anyway. The command fails if a halt, a fork, a failure, a hold (instar halt --local) or the policy rule "highest-version" blocks the upgrade. If you approve a version during its trial, the peer turns off the health checks of that trial. After the commit, an approval accepts a bad verdict on the calls.'
+      'Approves an upgrade on this peer, and shows its title, notes, pause and way back. With the policy rule "ask", every version waits for this approval, and a terminal asks you to confirm it. An upgrade with the schedule "manual" waits for it too, and so does a revert to the snapshot, which sets newer writes aside. With --now, the peer does not wait for any schedule, for a maintenance window, or for other peers to serve the version. If its rehearsal is in doubt, or failures or doubts at other peers have paused the roll-out, the approval lets this peer upgrade anyway. The command fails if a halt, a fork, a failure, a hold (instar halt --local) or the policy rule "highest-version" blocks the upgrade. If you approve a version during its trial, the peer turns off the health checks of that trial. After the commit, an approval accepts a bad verdict on the calls.'
     )
     .option('--now', 'do not wait for the schedule')
     .examples('instar peer approve 2 --data ./one', 'instar peer approve 2 --now --data ./one')
     .run(async (io, version: number, options: PeerOptions & WriteOptions & { readonly now?: boolean }) => {
       const { dryRun: isDry = false, now = false } = options
-      await withPeer(options, io, async client => {
-        const { floor, versions } = await client.status()
-        if (
-          version <= floor &&
-          !versions.some(each => each.version === version && each.instar && each.phase !== 'committed')
+      const { floor, versions, joined, asks } = await withPeer(options, io, client => client.status())
+      const shown = versions.find(each => each.version === version)
+      if (joined && version <= floor && (shown?.instar === undefined || shown.phase === 'committed'))
+        throw new CheckFailed(
+          `This peer has committed v${floor}, so v${version} needs no approval: name a later version.`
         )
-          throw new CheckFailed(
-            `This peer has committed v${floor}, so v${version} needs no approval: name a later version.`
-          )
-        const stop = isDry ? versions.find(each => each.version === version)?.stop : undefined
-        if (stop !== undefined)
-          throw new InstarError('BadInput', `Version ${version} cannot be approved here: ${stop}.`)
-        await (isDry ? client.rollOut(version) : client.approve(version, { now }))
+      if (isDry && shown?.stop !== undefined)
+        throw new InstarError('BadInput', `Version ${version} cannot be approved here: ${shown.stop}.`)
+      const { approval } = shown ?? {}
+      if (shown !== undefined && approval !== undefined) {
+        io.line(approvalText(shown))
+        if (asks && io.canAsk && !io.isJson) await confirm(`Approve version ${version}?`, options, io)
+      }
+      await withPeer(options, io, async client => {
+        await (isDry
+          ? client.rollOut(version)
+          : client.approve(version, { now, ...defined({ chainId: approval?.chainId }) }))
       })
       const what = `v${version} at this peer${now ? ', without waiting for the schedule' : ''}`
-      io.result({ approved: version, now, dryRun: isDry }, () => `${isDry ? 'Would approve' : 'Approved'} ${what}.`)
+      io.result(
+        { approved: version, now, dryRun: isDry, ...defined({ approval }) },
+        () => `${isDry ? 'Would approve' : 'Approved'} ${what}.`
+      )
     })
   addDryRunOption(command)
 }

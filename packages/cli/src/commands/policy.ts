@@ -38,6 +38,7 @@ ${Object.entries(policyRules)
 
 What each rule does:
   hold                blocks all upgrades; with "unload", no code of a newer version runs
+  ask                 loads and installs only versions that you have approved with instar peer approve
   approve             approves every upgrade that has the schedule "manual"
   go-now              skips all schedules; maintenance windows still apply
   highest-version     blocks all versions above the given version
@@ -114,6 +115,7 @@ const policyRules: Readonly<Record<string, RuleWords>> = {
     parse: words => ({ hold: one(words, { on: true, unload: 'unload', off: false } as const) }),
     show: value => (value === 'unload' ? value : onOff(value))
   },
+  ask: { rule: 'ask', form: 'on | off', parse: words => ({ ask: isOn(words) }), show: onOff },
   approve: { rule: 'approve', form: 'on | off', parse: words => ({ approve: isOn(words) }), show: onOff },
   'go-now': { rule: 'goNow', form: 'on | off', parse: words => ({ goNow: isOn(words) }), show: onOff },
   'highest-version': {

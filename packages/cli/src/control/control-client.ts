@@ -96,8 +96,10 @@ export function createControlClient(access: ControlAccess, signal?: AbortSignal)
     ticket: async (): Promise<string> => (await ask<{ ticket: string }>('GET', '/v1/ticket')).ticket,
     log: async (linesMax: number): Promise<readonly string[]> =>
       (await ask<{ lines: string[] }>('GET', `/v1/log?lines=${linesMax}`)).lines,
-    approve: (version: number, { now = false }: { readonly now?: boolean } = {}): Promise<void> =>
-      ask('POST', '/v1/approve', { version, now }),
+    approve: (
+      version: number,
+      { now = false, ...seen }: { readonly now?: boolean; readonly chainId?: string } = {}
+    ): Promise<void> => ask('POST', '/v1/approve', { version, now, ...seen }),
     rollBack: (version: number): Promise<void> => ask('POST', '/v1/roll-back', { version }),
     hold: (target: HoldTarget): Promise<void> => ask('POST', '/v1/hold', targetOf(target)),
     resume: (target: HoldTarget): Promise<void> => ask('POST', '/v1/resume', targetOf(target)),

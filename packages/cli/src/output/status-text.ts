@@ -25,6 +25,7 @@ import {
 } from '@instar/node/control'
 import type { Output } from '../io.js'
 import type { Lines } from './lines.js'
+import { approvalText } from './approval-text.js'
 
 /** Maximum number of rows in a table of peers, unless the user passes `--peers`. */
 export const peerRowsMax = 40
@@ -40,7 +41,7 @@ export function inPages<T>(rows: readonly T[], table: (page: readonly T[]) => Li
 const pageRows = 100
 
 /** The status lists only this many peers and this many entries of each history, so that it fits a screen. */
-const shownMax = { peers: 10, history: 3 }
+const shownMax = { peers: 10, history: 3, notes: 12 }
 
 /**
  * Returns the output of `instar status`: the peer, its current versions, the most important other peers, and all problems.
@@ -60,6 +61,7 @@ export function statusText(status: PeerStatus, output: Output, nowMs: number, re
     ],
     [peerTable(peers, output), ...(more > 0 ? [`and ${more} more: instar status --peers`] : [])]
   ]
+  sections.push(...status.versions.map(each => approvalText(each, shownMax.notes)))
   if (status.banned !== undefined) sections.push(bannedTable(status.banned, output))
   if (status.problems.length > 0) sections.push(status.problems.map(problem => output.style('red', `! ${problem}`)))
   return sections
@@ -99,7 +101,7 @@ function peerLines(status: PeerStatus, output: Output, historyMax: number): Line
   return [
     `peer     ${status.name === undefined ? '' : `${status.name}  `}${status.peer}  ${status.class}${groups}${labels.join('')}`,
     `network  ${status.network.slice(0, 16)}…  newest v${status.newest}  trust ${freshness}`,
-    `runs     ${runsWords(status)}  instar ${status.instar}${status.selfUpdate ? ' (updates itself)' : ''}`,
+    `runs     ${runsWords(status)}  instar ${status.instar}${status.selfUpdate ? ' (updates itself)' : ''}${status.asks ? '  asks before each version' : ''}`,
     ...(status.untested === undefined ? [] : [`untested v${status.untested}: ${untestedWords}`]),
     ...(hasService(status)
       ? [

@@ -1,5 +1,5 @@
 import { setTimeout } from 'node:timers/promises'
-import { entryOf, InstarError, type VersionLog, plural, toClause, updateAt } from '@instar/core'
+import { entryOf, InstarError, plural, toClause, updateAt, namePeers, type VersionLog } from '@instar/core'
 import type { PeerStatus, RollOut } from '@instar/node/control'
 import { withPeer, acrossRestarts } from '../control/connect.js'
 import { CheckFailed } from '../exit-code.js'
@@ -7,7 +7,7 @@ import type { Io } from '../io.js'
 import type { PeerOptions } from '../options/global.js'
 import { RollOutProgress } from '../output/roll-out-progress.js'
 import { obstacleOf, pendingPeersOf, type Obstacle } from './obstacle.js'
-import { admittedPeersOf, livePeersOf, allMembersOf } from './roll-out.js'
+import { admittedPeersOf, livePeersOf, allMembersOf, awaitsConsent } from './roll-out.js'
 
 /** Waits before the next look at the status. The pause grows with the number of peers. */
 export function pauseAfter(status: PeerStatus): Promise<void> {
@@ -15,7 +15,7 @@ export function pauseAfter(status: PeerStatus): Promise<void> {
 }
 
 /**
- * Prints the progress of the log's last version until all live peers have committed it.
+ * Prints the progress of the log's last version until all live peers have committed it, or wait for their operators' consent.
  *
  * @throws CheckFailed with the peer, its error and the next command, if the roll-out cannot finish
  */
@@ -35,7 +35,10 @@ async function awaitEnd(log: VersionLog, progress: RollOutProgress, options: Pee
     withPeer(options, io, async client => [await client.rollOut(version), await client.wholeStatus()] as const)
   for (let unhinderedAtMs = io.now(); ;) {
     const [rollOut, status] = await (isUpdate ? acrossRestarts(look, io) : look())
-    const tally = isUpdate ? updateTally(rollOut) : serviceTally(rollOut, status)
+    const asking = allMembersOf(status).flatMap(each =>
+      each.reachable && awaitsConsent(log, each, version) ? each.peer : []
+    )
+    const tally = isUpdate ? updateTally(rollOut, asking) : serviceTally(rollOut, status, asking)
     const counts = { version, committed: tally.committed, peers: tally.peers }
     progress.show(tally.shown, livePeersOf(status), io.now())
     const obstacle = obstacleOf(log, status) ?? tally.stop
@@ -53,7 +56,11 @@ async function awaitEnd(log: VersionLog, progress: RollOutProgress, options: Pee
     if (tally.end !== undefined && obstacle === undefined) {
       const { words, ...details } = tally.end
       progress.close()
-      io.result({ ...counts, done: true, ...details }, () => io.style('green', words))
+      const answer = `It waits for consent at ${namePeers(asking)}. Each operator answers with instar peer approve; see instar status ${version}.`
+      io.result({ ...counts, done: true, ...details, ...(asking.length > 0 && { asking }) }, () => [
+        io.style('green', words),
+        asking.length === 0 ? [] : io.style('yellow', answer)
+      ])
       return
     }
     await pauseAfter(status)
@@ -71,25 +78,26 @@ interface Tally {
   readonly end?: { readonly words: string; readonly silent?: number; readonly untested?: number }
 }
 
-function serviceTally(shown: RollOut, status: PeerStatus): Tally {
+function serviceTally(shown: RollOut, status: PeerStatus, asking: readonly string[]): Tally {
   const { version } = shown
   const live = livePeersOf(status)
   const peers = live.length
-  const committed = peers - pendingPeersOf(status, version).length
-  if (committed < peers) return { shown, committed, peers }
+  const pending = pendingPeersOf(status, version)
+  const committed = peers - pending.length
+  if (pending.some(each => !asking.includes(each.peer))) return { shown, committed, peers }
   const silent = admittedPeersOf(status).filter(each => !each.reachable && each.floor < version).length
   const untested = live.filter(each => each.untested === version).length
   const later = silent === 0 ? '' : ` ${plural(silent, 'silent peer')} will get it later.`
   const where =
     peers === 0
       ? 'is published, but no member with a service is live'
-      : `is committed at ${peers} of ${peers} live peers`
-  const words = `Version ${version} ${where}.${later}${untestedNote(untested, peers)}`
+      : `is committed at ${committed} of ${peers} live peers`
+  const words = `Version ${version} ${where}.${later}${untestedNote(untested, committed)}`
   return { shown, committed, peers, end: { words, silent, untested } }
 }
 
 /** A peer that has not opted in to updates of Instar counts as stopped, and takes no part. */
-function updateTally(rollOut: RollOut): Tally {
+function updateTally(rollOut: RollOut, asking: readonly string[]): Tally {
   const { version, outcome, summary, states } = rollOut
   const peers = rollOut.peers.filter(each => each.state !== 'stopped')
   const tally = { shown: { ...rollOut, peers }, committed: states.committed, peers: peers.length }
@@ -97,7 +105,11 @@ function updateTally(rollOut: RollOut): Tally {
   if (outcome === 'stopped')
     return { ...tally, stop: { error: toClause(summary), next: `For the next step, ${see}`, patience: 0 } }
   const others = states.committed < rollOut.peers.length ? ` For the others, ${see}` : ''
-  return outcome === 'complete' ? { ...tally, end: { words: summary + others } } : tally
+  const isLeft = ({ peer, state, reachable }: RollOut['peers'][number]): boolean =>
+    state !== 'committed' && !asking.includes(peer) && (reachable || state !== 'waiting')
+  return outcome === 'complete' || (asking.length > 0 && !peers.some(isLeft))
+    ? { ...tally, end: { words: summary + others } }
+    : tally
 }
 
 function untestedNote(untested: number, peers: number): string {

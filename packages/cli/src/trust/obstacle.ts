@@ -23,6 +23,7 @@ import {
   isRollingBack,
   isWithoutUpgrade,
   livePeersOf,
+  awaitsConsent,
   type PeerProgress
 } from './roll-out.js'
 
@@ -65,7 +66,9 @@ const longPatience = 3
 export function obstacleOf(log: VersionLog, status: PeerStatus): Obstacle | undefined {
   const version = log.length
   const isUpdate = updateAt(log, version) !== undefined
-  const pending = isUpdate ? updatingPeersOf(status, version) : pendingPeersOf(status, version)
+  const behind = isUpdate ? updatingPeersOf(status, version) : pendingPeersOf(status, version)
+  // An operator may take weeks to answer, so the command does not wait for that.
+  const pending = behind.filter(each => !awaitsConsent(log, each, version))
   if (pending.length === 0) return undefined
   const fork = status.trust.forks.find(each => each <= version)
   if (fork !== undefined) return { ...forkWords(fork), patience: 0 }

@@ -23,7 +23,7 @@ import type { ControlClient } from '../control/control-client.js'
 /** The progress of one peer, in the form in which peers announce it. */
 export type PeerProgress = Pick<
   NeighbourStatus,
-  'peer' | 'class' | 'running' | 'floor' | 'served' | 'versions' | 'reachable' | 'untested'
+  'peer' | 'class' | 'running' | 'floor' | 'served' | 'versions' | 'reachable' | 'untested' | 'asks'
 > & { readonly lastHeardMs?: number }
 
 /** Whether the local peer has joined with a service. An author's peer can be a visitor, or a member without one. */
@@ -69,6 +69,13 @@ export function failureAt({ peer, versions }: PeerProgress, version: number): st
 export function doubtAt({ peer, versions }: PeerProgress, version: number): string | undefined {
   const doubt = versions.find(each => each.version === version)?.doubt
   return doubt && `Version ${version} is in doubt at peer ${shortPeer(peer)}: ${toClause(doubt)}`
+}
+
+/** Whether a peer with the rule `ask` waits for its operator's answer on this version, or on one that must come first. */
+export function awaitsConsent(log: VersionLog, { asks, versions }: PeerProgress, version: number): boolean {
+  const isOnTheWay = (other: number): boolean =>
+    other === version || (other < version && (updateAt(log, version) ?? updateAt(log, other)) === undefined)
+  return asks === true && versions.some(each => each.code === 'approval' && isOnTheWay(each.version))
 }
 
 /** Whether a peer is rolling back, and no attempt has failed so far. */

@@ -143,6 +143,8 @@ const announcementSchema = z.object({
   untested: versionNumber.optional(),
   /** The newest committed version that has passed at the peer with real calls. */
   tested: versionNumber.optional(),
+  /** Set if the peer has the rule `ask`. A version that waits for the answer has the code `approval`. */
+  asks: z.literal(true).optional(),
   /** Present if the peer takes updates of Instar: the release that it has committed, and its progress with later ones. */
   updates: z.object({ committed: z.string().max(40), versions: z.array(pendingSchema).max(updatesMax) }).optional(),
   /** The newest superseded versions that had failed at this peer. A peer that does not know the repair yet still needs these reports. */

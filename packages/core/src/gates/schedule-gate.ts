@@ -6,7 +6,7 @@ import { hasCededTurn, isLeftOutOfGroups } from '../hosting/standing.js'
 import { refusedVersion, unavailableBundle } from '../hosting/programs.js'
 import type { Now } from '../now.js'
 import { isStopped, isFailurePhase } from '../phase.js'
-import { localStopOf, serviceLocalStopOf } from '../state/local-stops.js'
+import { localStopOf, serviceLocalStopOf, isApprovedHere } from '../state/local-stops.js'
 import { effectivePolicy } from '../state/policy.js'
 import type { PeerState, VersionProgress } from '../state/state.js'
 import { announcesCrashLoop, isAdmitted, isBlockedAt, phaseAt, serves, type RosterEntry } from '../roster/entry.js'
@@ -21,8 +21,9 @@ import { placeOf } from '../roster/roll-out-position.js'
 import { doubtOf } from '../hosting/in-doubt.js'
 import { restartLoopOf } from '../health/crashes.js'
 import { hasLasted } from '../state/program-check.js'
-import { inSentence, wholeWords, type Reason } from '../reason.js'
+import { inSentence, wholeWords, type Words, type Reason } from '../reason.js'
 import { installationOf, termsOf } from '../state/terms.js'
+import { keptOutReason } from '../state/stop.js'
 
 /**
  * Whether the schedule lets this peer upgrade now (§1). The operator's policy always applies. Normally, all other peers must also serve the
@@ -64,6 +65,7 @@ export function isBlockedHere(state: PeerState, version: number, now: Now): bool
   return [...state.versions.values()].some(each => {
     if (each.version <= state.running || each.version > version || each.phase === 'superseded') return false
     if (isFailurePhase(each.phase)) return each.version < version || each.hasFailedEarly
+    if (keptOutReason(state, each.version) !== undefined) return true
     if (each.lack !== undefined || each.neededConfig !== undefined || each.isBuildSlow) return true
     if (isRetrying(state, each) || doubtOf(each) !== undefined) return true
     // A peer on hold still serves the version, and other peers must wait for that.
@@ -93,7 +95,7 @@ function isRetrying(state: PeerState, { version, phase, attempt }: VersionProgre
 /** Whether the schedule needs an approval that the operator of this peer has not given. */
 export function lacksApproval(state: PeerState, progress: VersionProgress, { strategy }: Schedule): boolean {
   const { approve, goNow } = effectivePolicy(state)
-  return needsApproval(strategy) && !(progress.approved || progress.goNow || approve || goNow)
+  return needsApproval(strategy) && !(isApprovedHere(progress) || approve || goNow)
 }
 
 function isPastDeadline(state: PeerState, schedule: Schedule, version: number, now: Now): boolean {
@@ -111,7 +113,10 @@ export function policyGate(
   now: Now
 ): GateState {
   const stop = isUpdate ? localStopOf(state, version) : serviceLocalStopOf(state, version)
-  if (stop !== undefined) return closed('schedule', '§1', stop.reason, [], { kind: 'approval' })
+  if (stop !== undefined) {
+    const why: Words = stop.scope === 'unapproved' ? { code: 'approval', words: stop.reason } : stop.reason
+    return closed('schedule', '§1', why, [], { kind: 'approval' })
+  }
   const { windows } = effectivePolicy(state)
   // A version that does not change this peer's class causes no downtime, so it needs no maintenance window.
   if (windows === undefined || schedule === undefined || goNow || isInWindow(windows, now.wallMs)) return open

@@ -14,7 +14,7 @@ import { divergedAt, floorOf } from '../state/history.js'
 import { defined } from '../primitives/defined.js'
 import { isBlockedHere } from '../gates/schedule-gate.js'
 import type { Now } from '../now.js'
-import { trialPolicy } from '../state/policy.js'
+import { trialPolicy, effectivePolicy } from '../state/policy.js'
 import { resumeMarksOf } from '../gates/failures.js'
 import type { Phase } from '../phase.js'
 import { servedRange } from '../hosting/routes.js'
@@ -51,6 +51,7 @@ function contentOf(state: PeerState, now: Now, show: ShowWords): AnnouncementCon
   return {
     class: lineage === undefined ? noClass : classAt(log, lineage, running).className,
     ...defined({ name: state.config.name, slot: state.slots.own, updates: updatesOf(state, now, show) }),
+    ...(effectivePolicy(state).ask && { asks: true }),
     groups: [...state.config.groups],
     ...defined({ labels: Object.keys(state.config.labels).length === 0 ? undefined : { ...state.config.labels } }),
     ...loadOf(state),

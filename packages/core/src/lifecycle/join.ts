@@ -10,13 +10,14 @@ import {
   findLineage,
   supersederOf,
   upgradePathTo,
+  updateAt,
   type Lineage,
   type VersionLog
 } from '../version-log/version-log.js'
 import { learnVersions } from '../state/history.js'
 import type { JournalEntry } from '../state/journal-entries.js'
 import type { Now } from '../now.js'
-import { serviceLocalStopOf } from '../state/local-stops.js'
+import { serviceLocalStopOf, lacksConsent } from '../state/local-stops.js'
 import { newestKnown, hasJoined, type PeerState } from '../state/state.js'
 import { haltOrForkOf } from '../state/stop.js'
 import { wakeAtMono, type Turn } from '../state/turn.js'
@@ -43,6 +44,8 @@ export function maybeJoin(turn: Turn): void {
   if (committed > newestKnown(state)) return
   const version = newestAllowed(state, lineage.since, committed)
   if (version === undefined || version >= (firstTooNew(state.log, 0, state.config.instar)?.version ?? Infinity)) return
+  // A new peer does not ask, because its operator has just chosen to join.
+  if (unapprovedFirstVersion(state, turn.now) !== undefined) return
   state.lineage = lineage
   state.joinedAt = version
   state.running = version
@@ -222,7 +225,7 @@ function newestAllowed(state: Readonly<PeerState>, since: number, committed: num
   const isStopped = (version: number): boolean => {
     const scope = serviceLocalStopOf(state, version)?.scope
     if (scope === 'all') return version > Math.max(since, state.ranBeforeReset ?? 0)
-    return scope !== undefined && supersederOf(state.log, version) === undefined
+    return scope !== undefined && scope !== 'unapproved' && supersederOf(state.log, version) === undefined
   }
   const newest = Math.max(since, Math.min(committed, state.log.length))
   let highest = since - 1
@@ -230,6 +233,15 @@ function newestAllowed(state: Readonly<PeerState>, since: number, committed: num
   for (let version = highest; version >= since; version--)
     if (supersederOf(state.log, version) === undefined && haltOrForkOf(state, version) === undefined) return version
   return undefined
+}
+
+/** Returns the version at which a peer that asks would begin after its reset, if the operator has yet to approve it. */
+export function unapprovedFirstVersion(state: Readonly<PeerState>, now: Now): number | undefined {
+  const lineage = state.isReset && !hasJoined(state) ? lineageToJoin(state) : undefined
+  let version = lineage && newestAllowed(state, lineage.since, versionsInUse(state, lineage, now).committed)
+  // The number of an update of Instar stands for the service's version before it.
+  while (version !== undefined && updateAt(state.log, version) !== undefined) version--
+  return version !== undefined && lacksConsent(state, version) ? version : undefined
 }
 
 /** Whether this peer must choose its initial version without asking other peers. */

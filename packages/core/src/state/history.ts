@@ -123,11 +123,10 @@ export function followTrusted(turn: Turn): void {
     dropWalkInto(turn, at)
     // Reset the rejected versions to `known` in the journal. If the root key holders later accept them after all, a restart must not
     // continue from their old phases.
-    for (const { version } of [...state.versions.values()].filter(each => each.version >= at)) {
-      setPhase(turn, version, 'known')
-      state.versions.delete(version)
-    }
+    for (const { version } of state.versions.values()) if (version >= at) setPhase(turn, version, 'known')
   }
+  // An approval, even one from before the join, must not pass to another version with the same number.
+  for (const version of [...state.versions.keys()]) if (version >= at) state.versions.delete(version)
   state.log = trusted
 }
 

@@ -132,6 +132,7 @@ export type JournalEntry =
  * The commands that an operator can give for one version.
  *
  * - `approve`: approves a manual upgrade, or lets a trial succeed.
+ * - `consent`: answers the rule `ask`, and a `manual` schedule. The first `approve` at a peer that asks means only this.
  * - `goNow`: upgrades without waiting for the schedule.
  * - `passPause`: upgrades although the version has failed at other peers. An `approve` during a pause implies this.
  * - `passDoubt`: upgrades although the rehearsal is in doubt. An `approve` during that doubt implies this.
@@ -139,7 +140,15 @@ export type JournalEntry =
  * - `resume`: ends a hold, clears a failure, and restarts a trial's health checks.
  * - `rollBack`: ends a trial with a rollback. It implies `hold`, which gets its own journal entry.
  */
-export type OperatorCommand = 'approve' | 'goNow' | 'passPause' | 'passDoubt' | 'hold' | 'resume' | 'rollBack'
+export type OperatorCommand =
+  | 'approve'
+  | 'consent'
+  | 'goNow'
+  | 'passPause'
+  | 'passDoubt'
+  | 'hold'
+  | 'resume'
+  | 'rollBack'
 
 /** Whether a value from a journal file has a type that this release knows. */
 export function isJournalEntry(value: unknown): value is JournalEntry {

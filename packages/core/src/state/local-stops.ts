@@ -1,20 +1,23 @@
 // The ways in which an operator says no (§1). A hold names one version. The policy's `hold` stops all versions, and its `highestVersion`
-// those above a number. `keepOut` and `hold: unload` also keep the code of the stopped versions out.
+// those above a number. `keepOut` and `hold: unload` also keep the code of the stopped versions out. With `ask`, each version is
+// stopped and kept out until the operator approves it.
 //
 // Only the operator ends a local stop. So holds are not part of a version's progress, which rollbacks, restores and signed orders reset.
 
 import { defaultPolicy, type LocalPolicy, type PolicyOverrides } from '../config.js'
 import { defined } from '../primitives/defined.js'
-import { chainIdPrefix, supersederOf, updateAt } from '../version-log/version-log.js'
+import { chainIdPrefix, supersederOf, updateAt, upgradeAt } from '../version-log/version-log.js'
 import { rollbackTargetOf } from './history.js'
 import type { JournalEntry } from './journal-entries.js'
 import { effectivePolicy } from './policy.js'
-import type { Hold, PeerState } from './state.js'
+import type { Hold, PeerState, VersionProgress } from './state.js'
+import { lacksUpgrade } from '../version-log/layout.js'
+import { isFailurePhase, occupiesLimit } from '../phase.js'
 
 /** The operator's no to one version. */
 export interface LocalStop {
-  /** Whether the operator has stopped this version, all versions above a number, or all versions. */
-  readonly scope: 'version' | 'above' | 'all'
+  /** Whether the operator has stopped this version, all versions above a number, all versions, or all that are not approved. */
+  readonly scope: 'version' | 'above' | 'all' | 'unapproved'
   /** Whether the peer loads none of the version's code, even for a rehearsal. */
   readonly keepsCodeOut: boolean
   /** The command that takes the stop back. */
@@ -24,28 +27,55 @@ export interface LocalStop {
 }
 
 /** Returns the operator's no to a version of the service or to an update of Instar. Of several stops, it returns the narrowest. */
-export function localStopOf(
-  state: Readonly<PeerState>,
-  version: number,
-  hasOwnHold = isHeld(state, version)
-): LocalStop | undefined {
+export function localStopOf(state: Readonly<PeerState>, version: number, isPassed = false): LocalStop | undefined {
+  const isUnapproved = !isPassed && lacksConsent(state, version)
   const { hold, highestVersion = Infinity, keepOut } = effectivePolicy(state)
   const stop = (scope: LocalStop['scope'], words: string, command: string): LocalStop => {
-    const keepsCodeOut = keepOut || hold === 'unload'
+    const keepsCodeOut = keepOut || hold === 'unload' || isUnapproved
     const reason = `${words}${keepsCodeOut ? ', and keeps its code out' : ''}; \`${command}\` ends that`
     return { scope, keepsCodeOut, command, reason }
   }
-  if (hasOwnHold) return stop('version', 'an operator has put it on hold', `instar resume --local ${version}`)
+  if (!isPassed && isHeld(state, version))
+    return stop('version', 'an operator has put it on hold', `instar resume --local ${version}`)
   if (version > highestVersion) {
     const words = `the policy of this peer allows no version above ${highestVersion}`
     return stop('above', words, `instar peer policy highest-version ${version}`)
   }
-  return hold ? stop('all', 'an operator has put it on hold with all versions', 'instar resume --local') : undefined
+  if (hold) return stop('all', 'an operator has put it on hold with all versions', 'instar resume --local')
+  if (!isUnapproved) return undefined
+  const command = `instar peer approve ${version}`
+  return {
+    scope: 'unapproved',
+    keepsCodeOut: true,
+    command,
+    reason: `this peer asks its operator first; \`${command}\` allows it`
+  }
 }
 
-/** Like `localStopOf`, for the service. It passes the number of a held update of Instar, which would otherwise block all later versions. */
+/** Whether the rule `ask` stops a version. A version that brings no code for this peer needs no approval. */
+export function lacksConsent(state: Readonly<PeerState>, version: number): boolean {
+  const { log, lineage, running } = state
+  if (!effectivePolicy(state).ask || version > log.length) return false
+  const isUpdate = updateAt(log, version) !== undefined
+  const progress = (isUpdate ? state.update.versions : state.versions).get(version)
+  const { phase = 'known' } = progress ?? {}
+  // A failed version is stopped anyway. The peer asks when a resume has ended that.
+  if (isApprovedHere(progress) || isFailurePhase(phase)) return false
+  if (isUpdate) return progress !== undefined && !occupiesLimit(phase)
+  if (lineage === undefined) return !state.isWithoutService
+  if (version <= running) return false
+  const isRevert = log[version - 1]?.descriptor.reverts !== undefined && lacksUpgrade(log, lineage, running, version)
+  return isRevert || upgradeAt(log, lineage, version) !== undefined
+}
+
+/** Whether the operator has approved this very version. The rules `approve` and `goNow` do not count. */
+export function isApprovedHere(progress: VersionProgress | undefined): boolean {
+  return progress !== undefined && (progress.consented === true || progress.approved || progress.goNow)
+}
+
+/** Like `localStopOf`, for the service. It passes the number of a held or unapproved update of Instar, which would otherwise block all later versions. */
 export function serviceLocalStopOf(state: Readonly<PeerState>, version: number): LocalStop | undefined {
-  return localStopOf(state, version, isHeld(state, version) && updateAt(state.log, version) === undefined)
+  return localStopOf(state, version, updateAt(state.log, version) !== undefined)
 }
 
 /** Whether the operator holds this very version. */
@@ -100,12 +130,13 @@ export interface StoredStops {
 /** Returns the entries to append to the journal of `next`, so that all that `present` stops stays stopped after a restore or a reset. */
 export function carriedStops(present: StoredStops, next: StoredStops): JournalEntry[] {
   const [mine, theirs] = [readStops(present), readStops(next)]
-  const { hold, highestVersion = Infinity, keepOut } = mine.policy
+  const { hold, highestVersion = Infinity, keepOut, ask } = mine.policy
   const strength = (value: LocalPolicy['hold']): number => [false, true, 'unload'].indexOf(value)
   const stricter: PolicyOverrides = {
     ...(strength(hold) > strength(theirs.policy.hold) && { hold }),
     ...(highestVersion < (theirs.policy.highestVersion ?? Infinity) && { highestVersion }),
-    ...(keepOut && !theirs.policy.keepOut && { keepOut })
+    ...(keepOut && !theirs.policy.keepOut && { keepOut }),
+    ...(ask && !theirs.policy.ask && { ask })
   }
   const policy = { type: 'policy', set: { ...theirs.overrides, ...stricter } } as const
   return [...holdEntries(mine.holds, next.journal), ...(Object.keys(stricter).length === 0 ? [] : [policy])]

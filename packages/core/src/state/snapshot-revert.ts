@@ -3,6 +3,7 @@ import { classAt, upgradeAt } from '../version-log/version-log.js'
 import { rollbackTargetOf } from './history.js'
 import { removedFeatureAt } from './removed-features.js'
 import type { PeerState } from './state.js'
+import { isApprovedHere } from './local-stops.js'
 
 /** A signed revert that asks this peer to return its program to the snapshot from before the running version (§4). */
 interface SnapshotRevert {
@@ -10,6 +11,8 @@ interface SnapshotRevert {
   readonly isApproved: boolean
   /** Undefined until a host has listed the old states. */
   readonly hasSnapshot: boolean | undefined
+  /** Says what the revert loses, as a clause. */
+  readonly effect: string
   /** Says what the revert does or waits for, as a clause. */
   readonly reason: string
 }
@@ -23,12 +26,11 @@ export function snapshotRevertOf(state: Readonly<PeerState>, repair: number): Sn
   if (upgrade === undefined || !isRevertibleToSnapshot(upgrade)) return undefined
   const target = rollbackTargetOf(state, running)
   if (removedFeatureAt(state, running, target) !== undefined) return undefined
-  const { approved = false, goNow = false } = versions.get(repair) ?? {}
-  const isApproved = approved || goNow
+  const isApproved = isApprovedHere(versions.get(repair))
   const { codeVersion } = classAt(log, lineage, target)
   const hasSnapshot = oldStates?.some(each => each.version === codeVersion)
   const effect = `it returns to the data from before version ${running}, and sets all newer writes aside`
   const wait = isApproved ? '' : `; \`instar peer approve ${repair}\` allows that`
   const reason = hasSnapshot === false ? `this peer has no snapshot from before version ${running}` : effect + wait
-  return { isApproved, hasSnapshot, reason }
+  return { isApproved, hasSnapshot, effect, reason }
 }

@@ -212,6 +212,8 @@ export interface VersionProgress {
   retryMonoMs: number
   /** The id of the effect whose result this phase waits for. */
   effect: number | undefined
+  /** Whether the operator has answered the rule `ask`. Unlike `approved`, this passes no check that comes later, such as a long pause. */
+  consented?: true | undefined
   approved: boolean
   goNow: boolean
   /** Whether the operator has approved the version while failures at other peers had paused its roll-out. */

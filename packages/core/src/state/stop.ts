@@ -23,9 +23,13 @@ export function stopOf(state: Readonly<PeerState>, version: number): Stop | unde
   const by = supersederOf(state.log, version)
   if (by !== undefined) return { phase: 'superseded', rule: '§4', reason: `version ${by} supersedes it` }
   const keptOut = keptOutReason(state, version)
-  if (keptOut !== undefined) return { phase: 'halted', rule: '§1', reason: keptOut }
-  if (!isLeftBehind(state, version)) return haltOrForkOf(state, version)
+  const local = keptOut === undefined ? undefined : ({ phase: 'halted', rule: '§1', reason: keptOut } as const)
+  if (local !== undefined && serviceLocalStopOf(state, version)?.scope !== 'unapproved') return local
+  // The peer asks its operator only if an approval would help.
+  const question = local && (haltOrForkOf(state, version) ?? ({ ...local, code: 'approval' } as const))
+  if (!isLeftBehind(state, version)) return question ?? haltOrForkOf(state, version)
   const revert = snapshotRevertOf(state, version)
+  if (revert === undefined && question !== undefined) return question
   const reason = revert?.reason ?? `it has no upgrade from version ${state.running}, which runs here`
   const needsApproval = revert?.isApproved === false && revert.hasSnapshot !== false
   return { phase: 'halted', rule: '§4', reason, ...(needsApproval && { code: 'approval' }) }

@@ -30,6 +30,7 @@ export interface UpdateRecord {
   readonly version: number
   readonly chainId: string
   phase: Phase
+  consented?: true | undefined
   approved: boolean
   held: boolean
   goNow: boolean

@@ -1,13 +1,14 @@
 import type { OperatorAction, RollOut } from '@instar/node/control'
 import { useLayoutEffect, useRef, useState } from 'preact/hooks'
 import { ask, useNetwork } from './api.js'
-import { Advice, Badge, Card, Command, PeerLink, Words } from './elements.js'
+import { Advice, Badge, Card, Command, PeerLink, Words, Facts } from './elements.js'
 
 /** Shows what people can do about a version: buttons for this peer, and commands for the whole network. */
 export function NextSteps({ rollOut }: { rollOut: RollOut }) {
   const { status, nameOf, withNames } = useNetwork()
   const { peers, commands, outcome, version } = rollOut
   const own = peers.find(each => each.peer === status.peer)
+  const { title, approval } = status.versions.find(each => each.version === version) ?? {}
   const isStuck = outcome === 'paused' || outcome === 'stopped'
   const here = own && (
     <Card key="here" title="This peer" aside={<Badge state={own.state} />}>
@@ -25,6 +26,17 @@ export function NextSteps({ rollOut }: { rollOut: RollOut }) {
           {down.map(nameOf).join(', ') || 'none'}.
         </p>
       ))}
+      {approval && (
+        <Facts
+          of={{
+            Title: title,
+            Notes: approval.notes !== '' && <span class="notes">{approval.notes}</span>,
+            Loss: approval.loss,
+            Pause: approval.pause,
+            'Way back': approval.back
+          }}
+        />
+      )}
       <Actions key={version} rollOut={rollOut} />
     </Card>
   )

@@ -28,6 +28,13 @@ export function OverviewView() {
       </Heading>
       <Notices title="Problems" tone="failed" texts={status.problems} />
       <Notices title="Warnings" tone="stopped" texts={status.warnings ?? []} />
+      {status.versions
+        .filter(each => each.approval !== undefined && each.version !== newest?.version)
+        .map(({ version }) => (
+          <p key={version} class="banner stopped">
+            <a href={`#/releases/${version}`}>Version {version}</a> waits for your approval.
+          </p>
+        ))}
       {newest && (
         <div class="columns">
           <Card

@@ -5,7 +5,12 @@ import * as z from 'zod'
 import { toEntries } from './engine.js'
 
 const stopsSchema = z
-  .object({ hold: z.literal([true, false, 'unload']), highestVersion: z.int().min(1), keepOut: z.boolean() })
+  .object({
+    hold: z.literal([true, false, 'unload']),
+    highestVersion: z.int().min(1),
+    keepOut: z.boolean(),
+    ask: z.boolean()
+  })
   .partial()
 
 /** Reads the files of a stopped peer that contain its local stops. It skips what is damaged, because damage is a usual reason for a restore. */
@@ -14,10 +19,10 @@ export async function readStoredStops({ journal, config }: DataPaths): Promise<S
   const file = maybeParseJson((await readFile(config, 'utf8').catch(unlessMissing)) ?? '') as
     | { policy?: unknown }
     | undefined
-  const { hold, highestVersion, keepOut } = stopsSchema.safeParse(file?.policy).data ?? {}
+  const { hold, highestVersion, keepOut, ask } = stopsSchema.safeParse(file?.policy).data ?? {}
   return {
     journal: toEntries(intactRecords(bytes), () => undefined),
-    policy: defined({ hold, highestVersion, keepOut })
+    policy: defined({ hold, highestVersion, keepOut, ask })
   }
 }
 

@@ -12,6 +12,7 @@ import type { Foundation } from './foundation.js'
 import { clusterGate } from './member-parts.js'
 import type { NetworkParts } from './network-parts.js'
 import type { ObjectParts } from './object-parts.js'
+import { Notifier } from '../operator/notify/notifier.js'
 
 /** Creates the parts for operators: the control API, the metrics and the listeners for callers. */
 export function createOperatorParts(foundation: Foundation, network: NetworkParts, object: ObjectParts) {
@@ -21,7 +22,18 @@ export function createOperatorParts(foundation: Foundation, network: NetworkPart
   const listeners = createListeners({ ...foundation, ...network, ...object })
   const parts = { ...foundation, ...network, ...object, ...listeners }
 
-  const reporter = new StatusReporter({
+  const notifier =
+    config.notify === undefined
+      ? undefined
+      : new Notifier({
+          ...{ command: config.notify, path: paths.events, network: config.network, log },
+          state: () => parts.engine.state,
+          problems: (): readonly string[] => reporter.status().problems,
+          onChange: () => events.emit('statusChanged')
+        })
+  events.on('stateChanged', () => notifier?.changed())
+  const reporter: StatusReporter = new StatusReporter({
+    notifier,
     whyNoSandbox: foundation.whyNoSandbox,
     ...parts,
     renewal: renewal === undefined || signer === undefined ? undefined : { signer, status: () => renewal.status() },
@@ -46,7 +58,7 @@ export function createOperatorParts(foundation: Foundation, network: NetworkPart
   const server = new ControlServer({ dataDirectory: paths.root, control, instar: instarVersion, log, now: wallMs })
   const metricsServer =
     config.metrics && new MetricsServer({ address: config.metrics, metrics: () => control.metrics(), log })
-  return { reporter, server, metricsServer, ...listeners }
+  return { reporter, notifier, server, metricsServer, ...listeners }
 }
 
 function createListeners(parts: Foundation & NetworkParts & ObjectParts) {

@@ -235,6 +235,7 @@ export class Peer {
     for (const warning of this.warnings()) log.warn(warning)
     await parts.server.start()
     await parts.metricsServer?.start()
+    await parts.notifier?.start()
     this.#assertNotStopped()
     log.info(
       { peer: overlay.peerId, network, addresses: overlay.addresses(), epoch: directory.bootEpoch },
@@ -305,6 +306,7 @@ export class Peer {
     this.#stopping.abort()
     // Wait for `start` to finish, so that it cannot start more components. Any error from `start` goes to the caller of `start`.
     await this.#starting?.catch(() => undefined)
+    await parts.notifier?.stop()
     await Promise.all([
       parts.rpc.stop(),
       this.#http?.stop(),

@@ -23,7 +23,7 @@ import { recentCrashes } from '../../health/crashes.js'
 import { isStuckRollingBack } from '../trial/trial.js'
 import type { PeerState, VersionProgress } from '../../state/state.js'
 import { nextEffectId, setPhase, wakeAtMono, type Turn } from '../../state/turn.js'
-import { inSentence, type Words } from '../../reason.js'
+import { inSentence, reasonCodeOf, type Words } from '../../reason.js'
 
 /**
  * Moves each pending version from `known` to `introduced`, so that the peer serves it before upgrading (§2). The peer fetches the code,
@@ -38,7 +38,7 @@ export function introduceVersions(turn: Turn): void {
     if (progress === undefined) return
     if (progress.phase === 'superseded') continue
     introduce(turn, progress)
-    if (!isSettledIntroduction(progress)) prefetchAbove(turn, version)
+    if (!isSettledIntroduction(progress)) prefetchFrom(turn, version)
     if (!isSettledIntroduction(progress)) return
   }
 }
@@ -72,13 +72,15 @@ function isSettledIntroduction(progress: VersionProgress): boolean {
   )
 }
 
-/** Prefetches the bundles of later versions, without loading their code. */
-function prefetchAbove(turn: Turn, version: number): void {
+/** Prefetches the bundles of later versions and of those that wait for an approval, without loading their code. */
+function prefetchFrom(turn: Turn, version: number): void {
   const { state } = turn
-  for (let above = version + 1; above <= state.log.length; above++) {
+  for (let above = version; above <= state.log.length; above++) {
     const upgrade = state.lineage === undefined ? undefined : upgradeAt(state.log, state.lineage, above)
-    // Prefetch only versions in the phase `known`. This also skips halted, forked and superseded versions.
-    if (upgrade === undefined || state.versions.get(above)?.phase !== 'known') continue
+    // The author's peer may be gone when the operator answers. Halted, forked and superseded versions are skipped.
+    const { phase, reason } = state.versions.get(above) ?? {}
+    const isWanted = phase === 'halted' ? reasonCodeOf(reason) === 'approval' : phase === 'known' && above > version
+    if (upgrade === undefined || !isWanted) continue
     ensureClass(turn, upgrade)
     ensureFunctions(turn, upgrade.schedule)
   }

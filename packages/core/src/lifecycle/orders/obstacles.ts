@@ -36,7 +36,7 @@ const participles = { approve: 'approved', goNow: 'approved', hold: 'held', resu
 function toApprove(state: State, version: number): string | undefined {
   if (badVerdictOf(state)?.version === version) return undefined
   if (isInstalled(state, version)) return 'it needs no approval, because this peer has installed or passed it'
-  const own = whyStopped(state, version)
+  const own = whyStopped(state, version, true)
   if (own !== undefined || isUpdate(state, version) || version === state.running) return own
   if (snapshotRevertOf(state, version)?.hasSnapshot === false)
     return `this peer has no snapshot from before version ${state.running}; ask the authors for a repair`
@@ -97,8 +97,8 @@ function toResumeAll(state: State): string | undefined {
   return undefined
 }
 
-/** Returns what keeps this peer from a version until a person acts. */
-function whyStopped(state: State, version: number): string | undefined {
+/** Returns what keeps this peer from a version until a person acts. @param isApproved whether that person approves the version now */
+function whyStopped(state: State, version: number, isApproved = false): string | undefined {
   const progress = progressAt(state, version)
   if (isUpdate(state, version) && state.config.updates === undefined)
     return 'this peer has not opted in to updates of Instar; start it with --set selfUpdate=true'
@@ -106,7 +106,13 @@ function whyStopped(state: State, version: number): string | undefined {
   if (by !== undefined && progress?.phase !== 'trial') return `version ${by} supersedes it`
   const signed = isUpdate(state, version) ? updateStopOf(state, version) : haltOrForkOf(state, version)
   const unusable = isUpdate(state, version) && progress && isStopped(progress.phase) ? progress.reason : undefined
-  return signed?.reason ?? whyStoppedHere(state, version) ?? whyFailed(state, version) ?? ownWords(unusable)
+  const isAnswered = isApproved && localStopOf(state, version)?.scope === 'unapproved'
+  return (
+    signed?.reason ??
+    (isAnswered ? undefined : whyStoppedHere(state, version)) ??
+    whyFailed(state, version) ??
+    ownWords(unusable)
+  )
 }
 
 function whyStoppedHere(state: State, version: number): string | undefined {

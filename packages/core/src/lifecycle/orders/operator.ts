@@ -2,7 +2,7 @@ import { isPaused } from '../../gates/pause.js'
 import type { OperatorCommand } from '../../state/journal-entries.js'
 import { chainIdPrefix, updateAt } from '../../version-log/version-log.js'
 import { isFailurePhase, occupiesLimit } from '../../phase.js'
-import { isHeld } from '../../state/local-stops.js'
+import { isHeld, lacksConsent } from '../../state/local-stops.js'
 import { holdAll } from '../../state/policy.js'
 import { stopOf } from '../../state/stop.js'
 import { toUpdateEntry, updateProgressOf } from '../progress/update-progress.js'
@@ -23,6 +23,7 @@ export function applyOperatorOrder(turn: Turn, word: OperatorCommand, version: n
     if (word === 'hold' || word === 'resume') holdAll(turn, word === 'hold')
     return
   }
+  if (word === 'approve' && lacksConsent(state, version)) return applyOperatorOrder(turn, 'consent', version)
   const wasHeld = isHeld(state, version)
   const isUpdate = updateAt(state.log, version) !== undefined
   const { phase = 'known' } = installationOf(state, version) ?? {}
@@ -81,6 +82,7 @@ export function foldOrder({ versions }: PeerState, version: number, word: Operat
 }
 
 function applyOrder(progress: VersionProgress, word: OperatorCommand): void {
+  if (word === 'consent') progress.consented = true
   if (word === 'approve') progress.approved = true
   if (word === 'goNow') progress.goNow = true
   if (word === 'passPause') progress.passesPause = true

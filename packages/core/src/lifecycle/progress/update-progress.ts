@@ -60,14 +60,15 @@ export function isUpdateBlocked(state: PeerState, progress: VersionProgress, now
 export function toUpdateEntry(state: Readonly<PeerState>, progress: UpdateProgress): JournalEntry {
   const { version, chainId, phase, approved, goNow, passesPause } = progress
   const held = isHeld(state, version)
-  const { cause, readyMs, afterResume, isExcused, before } = progress
+  const { cause, readyMs, afterResume, isExcused, before, consented } = progress
   const optional = defined({
     cause: wholeWords(cause),
     reason: toStoredReason(cause),
     readyMs,
     afterResume,
     isExcused,
-    before
+    before,
+    consented
   })
   return { type: 'update', version, chainId, phase, approved, held, goNow, passesPause, ...optional }
 }

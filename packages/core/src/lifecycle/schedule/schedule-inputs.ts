@@ -24,7 +24,7 @@ export function scheduleInputs(
   return {
     version,
     nowMs: now.wallMs,
-    approved: progress.approved || effectivePolicy(state).approve,
+    approved: progress.approved || progress.consented === true || effectivePolicy(state).approve,
     stableMs,
     isWholeClass,
     ...schedulePeers(state, progress, { self, isWholeClass }, now)

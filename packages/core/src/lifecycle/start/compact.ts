@@ -56,6 +56,7 @@ export function compactEntries(state: Readonly<PeerState>, now: Now): readonly J
     const of = { version, chainId: chainId(version) }
     if (rehearsal.passed !== undefined) entries.push({ type: 'rehearsed', ...of, ...rehearsal.passed })
     if (progress.trial !== undefined) entries.push({ type: 'trial', ...of, ...compactTrial(progress.trial, now) })
+    if (progress.consented) entries.push({ type: 'operator', word: 'consent', ...of })
     if (approved) entries.push({ type: 'operator', word: 'approve', ...of })
     if (goNow) entries.push({ type: 'operator', word: 'goNow', ...of })
     if (progress.passesPause) entries.push({ type: 'operator', word: 'passPause', ...of })

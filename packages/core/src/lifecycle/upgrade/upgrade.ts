@@ -30,6 +30,7 @@ import { restMsOf, scheduleInputs } from '../schedule/schedule-inputs.js'
 import { noteWaits } from '../schedule/wait-times.js'
 import { inSentence } from '../../reason.js'
 import { termsOf } from '../../state/terms.js'
+import { localStopOf } from '../../state/local-stops.js'
 
 /**
  * Begins the upgrade to the next version if all four checks (trust, health, limit and schedule) allow it. Otherwise records the reason for
@@ -127,6 +128,8 @@ export function maybeEvaluateSchedule(turn: Turn, progress: VersionProgress): vo
   const { state, now } = turn
   const upgrade = termsOf(state, progress)
   if (upgrade === undefined || progress.effect !== undefined) return
+  // A scheduling function is code of the version too.
+  if (localStopOf(state, progress.version)?.keepsCodeOut === true) return
   const { schedule } = upgrade
   const overdueMs = overdueFromMs(state, schedule, progress.version)
   // Set no wake-up for a deadline that has passed. If something else still blocks the upgrade, the peer would wake up in a tight loop.

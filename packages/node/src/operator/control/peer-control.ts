@@ -1,4 +1,4 @@
-import { downloadWords, encodeTicket } from '@instar/core'
+import { downloadWords, encodeTicket, InstarError } from '@instar/core'
 import type { ClassDriver, FaultRecord } from '@instar/host'
 import type { ProgramOutput } from '@instar/program'
 import {
@@ -63,6 +63,7 @@ import type { Overview, RollOut, RollOutHistory } from '../schema/roll-out.js'
 import { withSharedOutput } from '../status/shared-output.js'
 import type { Why } from '../schema/why.js'
 import { submitAll, trustDocumentsOf } from './trust-documents.js'
+import { assertStillAwaited } from '../status/approval-shown.js'
 
 export interface PeerControllerInit extends ConfigControlInit {
   readonly config: PeerConfiguration
@@ -158,7 +159,11 @@ export class PeerController {
    *
    * @throws InstarError `BadInput` if the version is stopped, has failed or is committed
    */
-  async approve(version: number, { now = false }: { readonly now?: boolean } = {}): Promise<void> {
+  async approve(
+    version: number,
+    { now = false, chainId }: { readonly now?: boolean; readonly chainId?: string } = {}
+  ): Promise<void> {
+    if (chainId !== undefined) assertStillAwaited(this.#init.engine.state, version, chainId)
     await operate(this.#init.engine, now ? 'goNow' : 'approve', version)
   }
 
@@ -184,6 +189,12 @@ export class PeerController {
 
   /** Changes rules of the operator's policy. Resolves when the change is stored. */
   async changePolicy({ set = {}, unset = [] }: PolicyChange): Promise<readonly ShownRule[]> {
+    const { previous = '' } = this.#init.engine.state.update.launch.trial ?? {}
+    if (set.ask === true && previous.startsWith('0.2.'))
+      throw new InstarError(
+        'BadInput',
+        `Instar ${previous} does not ask, and may still return: wait until the update is committed.`
+      )
     this.#init.engine.input({ fact: 'policy', set: toOverrides(set), unset })
     await this.#init.engine.kept()
     return this.policy()

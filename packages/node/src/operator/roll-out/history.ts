@@ -22,7 +22,7 @@ import pLimit from 'p-limit'
 import type { Logger } from 'pino'
 import * as z from 'zod'
 import { stepKindSchema, type RollOutHistory, type StepKind } from '../schema/roll-out.js'
-import { detailOf, supersededWords } from '../status/status-words.js'
+import { detailOf, supersededWords, phaseForUsers } from '../status/status-words.js'
 import { withUpdate, takesPart } from '../status/updates-shown.js'
 
 const releasesMax = 20
@@ -71,7 +71,8 @@ export function standingIn(log: VersionLog, announced: AnnouncementContent, vers
   const listed = versions.find(each => each.version === version)
   if (progress !== undefined && reportsFailure(progress))
     return { state: 'failed', kind: 'failed', detail: listed === progress ? detailOf(listed) : undefined }
-  const phase = listed?.phase ?? (version <= Math.max(floor, running.version) ? 'committed' : 'known')
+  const phase =
+    (listed && phaseForUsers(listed)) ?? (version <= Math.max(floor, running.version) ? 'committed' : 'known')
   const superseded = supersededWords(log, version)
   if (superseded !== undefined) {
     const detail = running.version === version ? `${superseded}, but still running` : superseded

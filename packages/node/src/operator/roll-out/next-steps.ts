@@ -11,19 +11,20 @@ import {
   isPaused,
   isRollbackRefused,
   lacksApproval,
-  snapshotRevertOf,
   stateOf,
   supersederOf,
   termsOf,
   upgradeAt,
   updateAt,
   hasJoined,
+  defined,
   type Now,
   type OperatorOrder,
   type PeerState
 } from '@instar/core'
 import type { OperatorAction, RollOut, SuggestedCommand } from '../schema/roll-out.js'
 import { rollbackTerms } from '../status/why.js'
+import { awaitedApprovalOf } from '../status/approval-shown.js'
 
 const orders = { approve: 'approve', hold: 'hold', resume: 'resume', 'roll-back': 'rollBack' } satisfies Record<
   string,
@@ -66,9 +67,15 @@ export function actionsFor(state: Readonly<PeerState>, version: number, now: Now
   if (!isAhead(state, progress) || supersederOf(state.log, version) !== undefined || hold) return actions
 
   const isStopped = haltOrForkOf(state, version, state.halted.get(version)) !== undefined
-  const revert = snapshotRevertOf(state, version)
-  if (revert?.isApproved === false && revert.hasSnapshot !== false && !isStopped)
-    offer('Approve', 'approve', 'This peer returns to its snapshot, and sets all newer writes aside.', risky)
+  const { chainId, loss } = awaitedApprovalOf(state, progress) ?? {}
+  const seen = { body: { version, ...defined({ chainId }) } }
+  if (loss !== undefined)
+    offer('Approve', 'approve', 'This peer returns to its snapshot, and sets all newer writes aside.', {
+      ...risky,
+      ...seen
+    })
+  else if (scope === 'unapproved' && chainId !== undefined)
+    offer('Approve', 'approve', 'This peer tests the version, and installs it in its turn.', seen)
   if (isFailurePhase(progress.phase)) {
     if (!isStopped) offer('Try again', 'resume', 'This peer tries the version once more.')
   } else if (held) offer('Resume', 'resume', 'This peer ends the hold, and follows the schedule again.')
@@ -84,9 +91,12 @@ export function actionsFor(state: Readonly<PeerState>, version: number, now: Now
     else if (doubtOf(progress) !== undefined)
       offer('Upgrade anyway', 'approve', 'This peer stops the service, although it may not start again.', risky)
     else if (!downtimeGate(state, progress).open)
-      offer('Approve', 'approve', 'This peer upgrades, although that takes longer than callers can wait.', risky)
+      offer('Approve', 'approve', 'This peer upgrades, although that takes longer than callers can wait.', {
+        ...risky,
+        ...seen
+      })
     else if (progress.wait?.kind === 'approval' || (schedule !== undefined && lacksApproval(state, progress, schedule)))
-      offer('Approve', 'approve', 'This peer upgrades when its other checks pass.')
+      offer('Approve', 'approve', 'This peer upgrades when its other checks pass.', seen)
     else if (!progress.goNow)
       offer('Upgrade now', 'approve', 'This peer waits neither for the schedule nor for a maintenance window.', skip)
     offer('Hold', 'hold', 'This peer does not upgrade until you resume it, even after the deadline.')

@@ -168,7 +168,8 @@ const awaited = {
 }
 
 function waitWords({ versions }: Member['announced'], version: number): string | undefined {
-  const { phase = 'known', wait } = versions.find(each => each.version === version) ?? {}
+  const { phase = 'known', wait, code } = versions.find(each => each.version === version) ?? {}
+  if (code === 'approval') return awaited.approval
   if (wait === undefined) return phase === 'known' || phase === 'fetching' ? 'the download' : undefined
   const [first, second] = wait.kind === 'peers' ? (wait.for ?? []) : []
   return first === undefined ? awaited[wait.kind] : `${shortPeer(first)}${second === undefined ? '' : ' and others'}`
@@ -215,8 +216,13 @@ function outcomeOf(
   if (doubts.length > 0 && rows.some(each => each.state === 'waiting' && waitsForFailures(each)))
     return { outcome: 'paused', summary: `${name} is in doubt at ${namesOf(doubts)}, so its roll-out is paused.` }
   const failures = failed.length === 0 ? '' : `, and has failed at ${failedAt}`
+  const asking = rows.filter(each => each.announced.asks && each.waitsFor === awaited.approval)
+  const approvals = asking.length === 0 ? '' : `, and waits for an approval at ${namesOf(asking)}`
   if (!isOver)
-    return { outcome: 'underWay', summary: `${name} is rolling out: it is committed at ${of(committed)}${failures}.` }
+    return {
+      outcome: 'underWay',
+      summary: `${name} is rolling out: it is committed at ${of(committed)}${failures}${approvals}.`
+    }
   if (failed.length > committed.length) return { outcome: 'paused', summary: `${name} has failed at ${failedAt}.` }
   const where = committed.length === rows.length && rows.length > 1 ? `all ${rows.length} peers` : of(committed)
   return { outcome: 'complete', summary: `${name} is committed at ${where}${failures}.` }

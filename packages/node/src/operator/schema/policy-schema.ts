@@ -25,6 +25,7 @@ const fields = {
   hold: z
     .literal([true, false, 'unload'])
     .describe('The peer upgrades to no new version. With `unload`, it runs none of their code.'),
+  ask: z.boolean().describe('The peer loads and installs only versions that its operator has approved.'),
   approve: z.boolean().describe('Every version counts as approved, for schedules that wait for an approval.'),
   goNow: z.boolean().describe('The peer does not wait for the schedule of a version.'),
   highestVersion: z.int().min(1).describe('The peer upgrades to no version above this one.'),
@@ -46,6 +47,7 @@ export const policyFileSchema = z.strictObject(fields).partial()
 export const policyOverridesSchema = z
   .strictObject({
     hold: fields.hold.nullable(),
+    ask: fields.ask.nullable(),
     approve: fields.approve.nullable(),
     goNow: fields.goNow.nullable(),
     highestVersion: fields.highestVersion.nullable(),

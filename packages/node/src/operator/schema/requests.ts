@@ -10,7 +10,11 @@ const bytes = z.base64().describe('base64')
 
 export const approvalSchema = z.object({
   version,
-  now: z.boolean().optional().describe('Do not wait for the schedule.')
+  now: z.boolean().optional().describe('Do not wait for the schedule.'),
+  chainId: z
+    .string()
+    .optional()
+    .describe('The `chainId` of the `approval` that the operator has seen. The request fails if that is outdated.')
 })
 
 export const trialSchema = z.object({ version })

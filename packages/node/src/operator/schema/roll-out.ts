@@ -43,7 +43,7 @@ const actionSchema = z.object({
   effect: z.string().describe('What the action does, and what it loses.'),
   isRisky: z.boolean().describe('Whether the operator should confirm the effect first.'),
   path: z.string().describe('A POST of `body` to this path of the control API performs the action.'),
-  body: z.object({ version: version.optional(), now: z.boolean().optional() })
+  body: z.object({ version: version.optional(), now: z.boolean().optional(), chainId: z.string().optional() })
 })
 
 export const rollOutSchema = z.object({

@@ -3,6 +3,7 @@ import * as z from 'zod'
 import { trialReportSchema } from './trial.js'
 import { programLimitsSchema } from './program-limits.js'
 import { roundTripSchema } from './round-trip.js'
+import { awaitedApprovalSchema } from './approval.js'
 
 const version = z.int().min(1)
 const count = z.int().min(0)
@@ -79,6 +80,7 @@ const versionStatusSchema = z.object({
     .string()
     .optional()
     .describe('The hold or rule of this peer that stops the version, and the command that ends it.'),
+  approval: awaitedApprovalSchema.optional(),
   progress: z
     .object({
       stage: z.string(),
@@ -249,6 +251,7 @@ export const neighbourStatusSchema = z.object({
   labels,
   instar: z.string().describe('The release of Instar that the peer has announced.'),
   selfUpdate: z.literal(true).optional().describe('Set if the peer has opted in to updates of Instar.'),
+  asks: z.literal(true).optional().describe('Set if the peer has the rule `ask`.'),
   runs: z
     .int()
     .min(1)
@@ -328,6 +331,7 @@ export const peerStatusSchema = z.object({
   labels,
   instar: z.string().describe('The release of Instar that this peer runs.'),
   selfUpdate: z.literal(true).optional().describe('Set if the peer has opted in to updates of Instar.'),
+  asks: z.literal(true).optional().describe('Set if the peer has the rule `ask`.'),
   runs: z
     .int()
     .min(1)

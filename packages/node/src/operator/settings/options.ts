@@ -103,6 +103,7 @@ export interface PeerConfiguration {
   readonly http: HttpSettings | undefined
   readonly tcp: TcpSettings | undefined
   readonly metrics: ListenAddress | undefined
+  readonly notify: string | undefined
   /** One warning for each removed setting in the options or the file. */
   readonly warnings: readonly string[]
   /** The invitation from the ticket, which the peer uses to create its own certificate (§5). The invitation itself is never stored. */
@@ -192,6 +193,7 @@ export async function settleConfig(options: PeerOptions, seed: string | undefine
     programLimits: next.programLimits ?? {},
     allowPrograms: next.allowPrograms ?? false,
     metrics: next.metrics === undefined ? undefined : parseListenAddress(next.metrics),
+    notify: next.notify,
     public: next.public ?? false,
     http:
       next.public === true && next.http !== undefined && next.http.requireToken !== true

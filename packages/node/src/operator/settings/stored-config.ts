@@ -59,6 +59,8 @@ const settingsSchema = z.strictObject({
   tcp: tcpSettingsSchema.optional(),
   /** Marks a peer of `instar dev`, which does not rehearse patches, and can let a debugger attach. */
   dev: z.strictObject({ inspectPort: z.int().min(1).max(65_535).optional() }).optional(),
+  /** A shell command that gets each event as JSON on its standard input. */
+  notify: z.string().min(1).optional(),
   metrics: z.string().optional()
 })
 

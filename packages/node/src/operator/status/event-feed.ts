@@ -1,7 +1,8 @@
-import { defined, setNewest, type PeerState, type Phase, wholeWords } from '@instar/core'
+import { defined, setNewest, wholeWords, reasonCodeOf, type PeerState, type Phase } from '@instar/core'
 import type { ControlEvent } from '../schema/events.js'
 import type { NeighbourStatus, PeerStatus } from '../schema/status.js'
 import { shownVersions } from './updates-shown.js'
+import { phaseForUsers } from './status-words.js'
 
 /** All changes within this interval are combined into one status event. */
 const statusEveryMs = 100
@@ -75,7 +76,8 @@ export class EventFeed {
   }
 
   #reportPhases(areReasonsDue: boolean): void {
-    for (const { version, phase, reason: why } of shownVersions(this.#init.state())) {
+    for (const { version, phase: own, reason: why } of shownVersions(this.#init.state())) {
+      const phase = phaseForUsers({ phase: own, code: reasonCodeOf(why) })
       const reason = wholeWords(why)
       const reported = this.#phases.get(version)
       if (reported?.phase === phase && (reported.reason === reason || !areReasonsDue)) continue

@@ -23,6 +23,7 @@ import { certificateStatus } from './admission-status.js'
 import type { PeerQuery } from '../schema/control-types.js'
 import type { NeighbourStatus, PeerCounts, PeerPage, VersionStatus } from '../schema/status.js'
 import { announcedVersions, runsShown, shownVersions, takesPart } from './updates-shown.js'
+import { phaseForUsers } from './status-words.js'
 
 /** The maximum number of peers listed in the status. The rest are only counted, to keep the status small. */
 const namedMax = 40
@@ -218,14 +219,20 @@ function neighbourStatus(
     labels: { ...announcement.labels },
     instar: announcement.instar,
     ...(announcement.updates && { selfUpdate: true }),
+    ...defined({ asks: announcement.asks }),
     epoch: announcement.epoch,
     running: announcement.running.version,
     ...runsShown(state.log, announcement.running.version, announcement.instar),
     floor: announcement.floor,
     ...defined({ served: announcement.served, untested: announcement.untested }),
     versions: versionsShown(state, announcement).map(each => {
-      const { version, phase, reason, code, doubt, failsCalls } = each
-      return { version, phase, ...defined({ reason, code, doubt, failsCalls }), ...marksOf(state, each) }
+      const { version, reason, code, doubt, failsCalls } = each
+      return {
+        version,
+        phase: phaseForUsers(each),
+        ...defined({ reason, code, doubt, failsCalls }),
+        ...marksOf(state, each)
+      }
     }),
     lastHeardMs: silentForMs(entry, now.monoMs),
     reachable: isLive(entry),

@@ -60,6 +60,7 @@ export interface StatusReporterInit {
   readonly watchdog: Pick<Watchdog, 'problem'>
   readonly endpoints: Pick<EndpointListeners, 'status' | 'problems'>
   readonly memberCalls: { readonly problem: string | undefined }
+  readonly notifier?: { readonly problem: string | undefined } | undefined
   readonly rpc: Rpc
   readonly performer: Performer
   readonly stateRehearsals: StateRehearsals
@@ -151,6 +152,7 @@ export class StatusReporter {
         init.watchdog.problem,
         ...init.endpoints.problems,
         init.memberCalls.problem,
+        init.notifier?.problem,
         ...outboxProblems(hostStats?.outbox),
         ...expiryProblems(expiries, wallMs()),
         ...unsignedProblems(trust.state(), engine.state),

@@ -27,6 +27,11 @@ export function versionWords({ phase, reason, progress, trial }: VersionStatus):
     .join(': ')
 }
 
+/** The core stops a version that waits for an approval like a halted one. Users see it as waiting. */
+export function phaseForUsers({ phase, code }: { readonly phase: Phase; readonly code?: string | undefined }): Phase {
+  return phase === 'halted' && code === 'approval' ? 'waiting' : phase
+}
+
 /** Returns the text beside a state. Undefined if the state says it all. */
 export function detailOf({
   phase,

@@ -36,6 +36,8 @@ import {
   wholeWords,
   reasonCodeOf,
   hasJoined,
+  effectivePolicy,
+  unapprovedFirstVersion,
   type Now,
   type PeerState,
   type RehearsedState,
@@ -61,9 +63,10 @@ import { marksOf, surveyPeers } from './known-peers.js'
 import { silenceProblems } from './silent-peers.js'
 import type { StateRehearsals } from '../../engine/state-rehearsals.js'
 import { neededVersions } from './needed-versions.js'
-import { supersededWords } from './status-words.js'
+import { supersededWords, phaseForUsers } from './status-words.js'
 import { stopProblems } from './stops-shown.js'
 import { runsShown, shownVersions, updateProblems } from './updates-shown.js'
+import { awaitedApprovalOf } from './approval-shown.js'
 
 /** The status data that comes from outside the core. */
 export interface StatusSources {
@@ -115,6 +118,7 @@ export function statusOf(state: Readonly<PeerState>, from: StatusSources, now: N
     labels: { ...config.labels },
     instar: config.instar,
     ...(config.updates && { selfUpdate: true }),
+    ...(effectivePolicy(state).ask && { asks: true }),
     epoch: Math.max(state.epoch, 1),
     addresses: [...from.addresses],
     ...defined({ reach: from.reach, unreachable: from.contacts.failures?.slice() }),
@@ -180,7 +184,8 @@ function versionStatus(
   const { passed } = progress.rehearsal
   const listed = updateAt(state.log, version) === undefined ? state.announced : state.announced?.updates
   const announced = listed?.versions.find(each => each.version === version)
-  const stop = localStopOf(state, version)
+  const local = localStopOf(state, version)
+  const stop = local?.scope === 'unapproved' ? undefined : local
   // The policy stops no upgrade that has begun.
   const isPending = isAhead(state, progress) && phase !== 'committed'
   const isInForce = phase !== 'superseded' && (isPending || (phase === 'trial' && stop?.scope === 'version'))
@@ -197,7 +202,7 @@ function versionStatus(
     ...(announced && marksOf(state, announced)),
     since: new Date(progress.sinceWallMs).toISOString(),
     held: stop !== undefined && stop.scope !== 'above',
-    ...defined({ stop: isInForce ? stop?.reason : undefined }),
+    ...defined({ stop: isInForce ? stop?.reason : undefined, approval: awaitedApprovalOf(state, progress) }),
     ...defined({ progress: shown, trial: trial && toTrialStatus(trial), lastPauseMs: pause }),
     spread,
     ...defined({ rehearsed: passed === undefined || version <= state.running ? undefined : rehearsedShown(passed) })
@@ -213,7 +218,7 @@ export function shownPhase(
   const failure = isDownWithOld(state, version) ? cause : undefined
   const replaced = phase === 'committed' && version < running ? supersededWords(log, version) : undefined
   return replaced === undefined
-    ? { phase, reason: wholeWords(failure ?? reason ?? cause) }
+    ? { phase: phaseForUsers({ phase, code: reasonCodeOf(reason) }), reason: wholeWords(failure ?? reason ?? cause) }
     : { phase: 'superseded', reason: replaced }
 }
 
@@ -348,6 +353,9 @@ function whyNotJoined(state: Readonly<PeerState>, now: Now): string {
     return 'It has not joined yet: other peers run a version that it does not know, so it waits for newer trust documents.'
   if (firstTooNew(state.log, 0, state.config.instar) !== undefined)
     return 'It has not joined yet: its Instar is too old for the network, so install a newer one.'
+  const unapproved = unapprovedFirstVersion(state, now)
+  if (unapproved !== undefined)
+    return `It has not joined again, because it asks first: \`instar peer approve ${unapproved}\` lets it install version ${unapproved}.`
   const block = state.log.map(({ version }) => haltOrForkOf(state, version)).find(each => each !== undefined)
   if (block !== undefined)
     return `It has not joined yet: there is no version to begin with, as ${toClause(block.reason)}.`
@@ -355,7 +363,7 @@ function whyNotJoined(state: Readonly<PeerState>, now: Now): string {
   const asked = state.config.className
   const since = findLineage(state.log, asked ?? known[0] ?? '')?.since ?? 0
   const stop = localStopOf(state, since)
-  if (stop !== undefined && stop.scope !== 'all')
+  if (stop?.scope === 'version' || stop?.scope === 'above')
     return `It has not joined yet: its class begins at version ${since}, and ${stop.reason}.`
   const flaw = asked === undefined ? 'The network has several classes' : `The network has no class ${asked}`
   return `${flaw}; it knows ${known.join(', ')}: start the peer with --class and one of them.`

@@ -5,9 +5,10 @@ import {
   isLeftBehind,
   snapshotRevertOf,
   supersederOf,
-  type PeerState,
   toClause,
-  updateAt
+  updateAt,
+  lacksConsent,
+  type PeerState
 } from '@instar/core'
 import { decisionsOf, forksOf, haltsOf, type TrustState } from '@instar/signer'
 import type { TrustStatus } from '../schema/status.js'
@@ -68,8 +69,9 @@ function missingUpgrades(state: Readonly<PeerState>): string[] {
   const { log, running } = state
   return log
     .filter(({ version }) => isLeftBehind(state, version) && supersederOf(log, version) === undefined)
-    .map(({ version }) => {
+    .flatMap(({ version }) => {
       const revert = snapshotRevertOf(state, version)
+      if (revert === undefined && lacksConsent(state, version)) return []
       if (revert === undefined)
         return `Version ${version} has no upgrade from version ${running}, which runs here. If this peer cannot roll back, ask the authors for a release with \`--supersedes ${running} --from ${running}=<module>\`.`
       const help =

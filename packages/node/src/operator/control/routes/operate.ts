@@ -1,6 +1,7 @@
 import * as z from 'zod'
 import { fromBase64 } from '../../schema/base64.js'
 import { defineRoute, type ControlRoute } from '../route.js'
+import { defined } from '@instar/core'
 
 const done = { done: true } as const
 
@@ -14,7 +15,8 @@ export const operateRoutes: readonly ControlRoute[] = [
       'Approve a version at this peer, or skip the wait for its schedule. The trust, health and limit checks still apply.',
     body: 'Approval',
     answer: 'Done',
-    handle: (control, { body }) => control.approve(body.version, { now: body.now ?? false }).then(() => done)
+    handle: (control, { body }) =>
+      control.approve(body.version, { now: body.now ?? false, ...defined({ chainId: body.chainId }) }).then(() => done)
   }),
   defineRoute({
     method: 'POST',

@@ -1,0 +1,158 @@
+// Finds the events for the command `notify`. They follow from the peer's state, and not from its steps. So an event is found after a
+// restart too, and a record of what was already reported keeps it from being repeated.
+
+import {
+  chainIdPrefix,
+  classAt,
+  committedRelease,
+  defined,
+  entryOf,
+  floorOf,
+  isAhead,
+  isFailurePhase,
+  localStopOf,
+  publishedUpdates,
+  stateOf,
+  toClause,
+  wholeWords,
+  type PeerState,
+  type VersionProgress
+} from '@instar/core'
+import * as z from 'zod'
+import { awaitedApprovalSchema } from '../schema/approval.js'
+import { awaitedApprovalOf } from '../status/approval-shown.js'
+
+/** One event, without the fields that all events of a peer share. */
+export const newsSchema = z.object({
+  event: z.enum(['waits', 'committed', 'failed', 'problemBegan', 'problemEnded']),
+  text: z.string(),
+  version: z.int().optional(),
+  title: z.string().optional(),
+  approval: awaitedApprovalSchema.optional()
+})
+export type News = z.output<typeof newsSchema>
+
+/** What was already reported. */
+export const reportedSchema = z.object({
+  /** The committed version of the service, and that of Instar's release. */
+  committed: z.object({ service: z.int(), instar: z.int() }).partial(),
+  /** The waits and failures of versions, by their chain ids. */
+  versions: z.record(z.string(), z.array(z.string())),
+  /** The text of each problem, by its subject. */
+  problems: z.record(z.string(), z.string())
+})
+export type Reported = z.output<typeof reportedSchema>
+
+/** Returns the new waits, commits and failures at this peer, and adds them to `reported`. */
+export function releaseNews(state: Readonly<PeerState>, reported: Reported): News[] {
+  const before = reported.versions
+  const news: News[] = []
+  reported.versions = {}
+  for (const progress of [...state.versions.values(), ...state.update.versions.values()]) {
+    const { version, phase, isUpdate } = progress
+    const chainId = chainIdPrefix(state.log, version)
+    const isPassed = !isUpdate && (version <= floorOf(state) || state.log[version - 1]?.descriptor.instar !== undefined)
+    if (chainId === undefined || isPassed) continue
+    const found = failureOf(state, progress) ?? waitOf(state, progress)
+    // A version that is tried again can fail again.
+    const kinds = (before[chainId] ?? []).filter(
+      kind => kind !== 'failed' || found?.kind === kind || stateOf(phase) === 'stopped'
+    )
+    if (found !== undefined && !kinds.includes(found.kind)) {
+      kinds.push(found.kind)
+      news.push(found.news)
+    }
+    if (kinds.length > 0) reported.versions[chainId] = kinds
+  }
+  return [...commitNews(state, reported), ...news]
+}
+
+interface Found {
+  /** Each kind is reported once for a version. */
+  readonly kind: string
+  readonly news: News
+}
+
+function about({ log }: Readonly<PeerState>, version: number, event: News['event'], words: string): News {
+  const { title } = entryOf(log, version).descriptor
+  return { event, version, title, text: `Version ${version} (${title}) ${toClause(words)}.` }
+}
+
+function failureOf(
+  state: Readonly<PeerState>,
+  { version, phase, cause, trial, pastFailure }: VersionProgress
+): Found | undefined {
+  const hasFailed = isFailurePhase(phase) || phase === 'rollingBack' || (trial?.failure ?? pastFailure) !== undefined
+  // A revert, a halt or the operator can also end a version.
+  if (!hasFailed || cause === undefined || ['replaced', 'halted', 'operator'].includes(cause.code)) return undefined
+  return { kind: 'failed', news: about(state, version, 'failed', `has failed: ${wholeWords(cause)}`) }
+}
+
+/** A wait for a download or for other peers is no event, because it ends soon or becomes a problem. */
+function waitOf(state: Readonly<PeerState>, progress: VersionProgress): Found | undefined {
+  const { version, phase, wait, reason } = progress
+  if (!isAhead(state, progress) || phase === 'superseded') return undefined
+  const waits = (kind: string, words: string): Found => ({ kind, news: about(state, version, 'waits', words) })
+  const [approval, stop] = [awaitedApprovalOf(state, progress), localStopOf(state, version)]
+  if (approval !== undefined) {
+    const { kind, news } = waits(stop?.scope ?? 'approval', `waits for \`instar peer approve ${version}\``)
+    return { kind, news: { ...news, approval } }
+  }
+  if (stop !== undefined) return stop.scope === 'unapproved' ? undefined : waits('stop', `waits: ${stop.reason}`)
+  return wait?.kind === 'time' ? waits('time', `waits: ${wholeWords(reason) ?? 'its time has not come'}`) : undefined
+}
+
+/** The first look only records what runs. A revert or a restore lowers a number, which is no commit. */
+function commitNews(state: Readonly<PeerState>, reported: Reported): News[] {
+  const { log, lineage } = state
+  const before = reported.committed
+  const service = lineage && classAt(log, lineage, floorOf(state)).codeVersion
+  const instar = publishedUpdates(log).find(each => each.release === committedRelease(state))?.version ?? 0
+  reported.committed = defined({ service, instar: log.length === 0 ? undefined : instar })
+  return (['service', 'instar'] as const).flatMap(part => {
+    const version = reported.committed[part] ?? 0
+    return version > (before[part] ?? Infinity) ? about(state, version, 'committed', 'is committed') : []
+  })
+}
+
+/** Turns the lists of problems into events. It ignores a problem that lasts only a moment, and a short gap in a problem. */
+export class ProblemNews {
+  readonly #limits: { readonly beginMs: number; readonly endMs: number }
+  /** For each subject, since when it is present although not reported, or absent although reported. */
+  #differsSinceMs = new Map<string, number>()
+
+  constructor(limits: { readonly beginMs: number; readonly endMs: number }) {
+    this.#limits = limits
+  }
+
+  /** Returns the problems that have begun or ended, and updates `reported`. */
+  of(problems: readonly string[], reported: Reported, nowMs: number): News[] {
+    const present = new Map(problems.map(text => [subjectOf(text), text]))
+    const known = new Map(Object.entries(reported.problems))
+    const before = this.#differsSinceMs
+    const news: News[] = []
+    this.#differsSinceMs = new Map()
+    for (const [subject, text] of new Map([...known, ...present])) {
+      const isNew = !known.has(subject)
+      if (!isNew && present.has(subject)) continue
+      const sinceMs = before.get(subject) ?? nowMs
+      if (nowMs - sinceMs < (isNew ? this.#limits.beginMs : this.#limits.endMs)) {
+        this.#differsSinceMs.set(subject, sinceMs)
+      } else if (isNew) {
+        known.set(subject, text)
+        news.push({ event: 'problemBegan', text })
+      } else {
+        known.delete(subject)
+        news.push({ event: 'problemEnded', text: `This problem has ended: ${text}` })
+      }
+    }
+    reported.problems = Object.fromEntries(known)
+    return news
+  }
+}
+
+/** Returns the first clause of a problem, without the times and counts that change while it lasts. */
+function subjectOf(problem: string): string {
+  const [clause = ''] = problem.split(/[:.;] /)
+  return clause.replace(/(?<![Vv]ersion )\b\d[\w.:-]*( (ms|s|min|h|d|days?)\b)?/g, '#').replace(/#( #)+/g, '#')
+}

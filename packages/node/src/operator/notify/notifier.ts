@@ -1,0 +1,209 @@
+import { spawn } from 'node:child_process'
+import { randomUUID } from 'node:crypto'
+import { readFile } from 'node:fs/promises'
+import { setTimeout as pause } from 'node:timers/promises'
+import {
+  backoffMs,
+  durationWords,
+  explainingLine,
+  maybeParseJson,
+  messageOf,
+  toClause,
+  toOneLine,
+  toPrintableJson,
+  type PeerState
+} from '@instar/core'
+import { replaceFile } from '@instar/disk'
+import type { Logger } from 'pino'
+import * as z from 'zod'
+import { monoMs, wallMs } from '../../clock.js'
+import { newsSchema, ProblemNews, releaseNews, reportedSchema, type News } from './news.js'
+
+export interface NotifierInit {
+  /** The operator's shell command. */
+  readonly command: string
+  /** The file with the events that are reported or queued. */
+  readonly path: string
+  readonly network: string
+  readonly state: () => Readonly<PeerState>
+  readonly problems: () => readonly string[]
+  /** Runs when `problem` has changed. */
+  readonly onChange: () => void
+  readonly log: Pick<Logger, 'warn'>
+}
+
+/** With the default pauses, the attempts for one event take about an hour. */
+const attemptsMax = 20
+const queuedMax = 100
+/** Some problems last only for a moment, for example between the arrival of a release and that of its timestamp. */
+const problemBeginsMs = 3000
+
+const fileSchema = z.object({
+  reported: reportedSchema,
+  queue: z.array(newsSchema.extend({ id: z.string(), at: z.string() })),
+  /** The failed attempts for the first event of the queue. */
+  attempts: z.int(),
+  /** How many events were given up since the last one that arrived. */
+  missed: z.int()
+})
+
+/**
+ * Runs the operator's command for each event, one at a time and in order. Nothing in the peer waits for the command. An event stays in a
+ * file until the command has succeeded, so a kill can repeat an event, but not lose it.
+ */
+export class Notifier {
+  readonly #init: NotifierInit
+  readonly #stopping = new AbortController()
+  #file: z.output<typeof fileSchema> = {
+    reported: { committed: {}, versions: {}, problems: {} },
+    queue: [],
+    attempts: 0,
+    missed: 0
+  }
+  #savedText = ''
+  #problemNews: ProblemNews | undefined
+  #timer: NodeJS.Timeout | undefined
+  #saving = Promise.resolve()
+  #delivering: Promise<void> | undefined
+  /** Says why the command fails, until it succeeds again. */
+  problem: string | undefined
+
+  constructor(init: NotifierInit) {
+    this.#init = init
+  }
+
+  /** Reads the file, and sends the events that are left. Call it when the core has started. Never fails. */
+  async start(): Promise<void> {
+    const { path, state, log } = this.#init
+    // Without its file, the peer reports the present waits and problems once more.
+    this.#savedText = await readFile(path, 'utf8').catch(() => '')
+    const { data } = fileSchema.safeParse(maybeParseJson(this.#savedText))
+    if (data !== undefined) this.#file = data
+    else if (this.#savedText !== '') log.warn(`${path} is damaged, so events for the command notify may be lost`)
+    // After a start, a problem with other peers takes some time to show again.
+    this.#problemNews = new ProblemNews({ beginMs: problemBeginsMs, endMs: 2 * state().config.timing.lookEveryMs })
+    this.changed()
+    this.#lookAtProblems(this.#problemNews)
+  }
+
+  /** Call this after each change of the core's state. */
+  changed(): void {
+    if (this.#problemNews !== undefined) this.#add(releaseNews(this.#init.state(), this.#file.reported))
+  }
+
+  /** Ends a running command. Its event is sent again after the next start. */
+  async stop(): Promise<void> {
+    this.#problemNews = undefined
+    clearTimeout(this.#timer)
+    this.#stopping.abort()
+    await this.#delivering
+    await this.#saving
+  }
+
+  #lookAtProblems(news: ProblemNews): void {
+    const { problems, state } = this.#init
+    const others = problems().filter(each => each !== this.problem)
+    this.#add(news.of(others, this.#file.reported, monoMs()))
+    // A status takes longer to build in a large network.
+    this.#timer = setTimeout(() => this.#lookAtProblems(news), 1000 + state().roster.size).unref()
+  }
+
+  #add(news: readonly News[]): void {
+    const { queue } = this.#file
+    const at = new Date(wallMs()).toISOString()
+    queue.push(...news.map(each => ({ ...each, id: randomUUID(), at })))
+    // The first event may be on its way.
+    while (queue.length > queuedMax) this.#giveUp(1)
+    this.#save()
+    if (queue.length > 0) this.#delivering ??= this.#deliver()
+  }
+
+  #giveUp(index: number): void {
+    const [event] = this.#file.queue.splice(index, 1)
+    this.#file.missed++
+    this.#init.log.warn({ event }, 'an event was given up, because the command notify keeps failing')
+  }
+
+  async #deliver(): Promise<void> {
+    const { command, network, state, onChange, log } = this.#init
+    const { peer, name, timing } = state().config
+    const { signal } = this.#stopping
+    const file = this.#file
+    for (let [event] = file.queue; event !== undefined; [event] = file.queue) {
+      await this.#saving
+      const { missed } = file
+      const json = toPrintableJson(
+        JSON.stringify({ ...event, text: toOneLine(event.text), network, peer, name, missed })
+      )
+      const failure = await runCommand(command, `${json}\n`, timing.loadMs, signal)
+      if (failure === undefined) {
+        file.queue.shift()
+        Object.assign(file, { attempts: 0, missed: file.missed - missed })
+      } else if (signal.aborted) break
+      else log.warn({ event, failure }, 'the command notify has failed')
+      if (failure === undefined || file.attempts > 0)
+        this.problem =
+          failure && `The command of the setting notify fails, so events wait or get lost: ${toClause(failure)}.`
+      if (failure !== undefined && ++file.attempts >= attemptsMax) {
+        this.#giveUp(0)
+        file.attempts = 0
+      }
+      this.#save()
+      onChange()
+      // The pause fails only if the peer stops.
+      if (file.attempts > 0) await pause(backoffMs(timing, file.attempts), undefined, { signal }).catch(() => undefined)
+    }
+    this.#delivering = undefined
+  }
+
+  /** A full disk must not stop the events, because one of them reports it. */
+  #save(): void {
+    const { path, log } = this.#init
+    const text = JSON.stringify(this.#file)
+    if (text === this.#savedText) return
+    this.#savedText = text
+    this.#saving = this.#saving
+      .then(() => replaceFile(path, text, 0o600))
+      .catch((err: unknown) => log.warn({ err }, 'could not store the events for the command notify'))
+  }
+}
+
+/** Runs a shell command, and returns why it has failed. Kills its process group after the time limit. Never rejects. */
+function runCommand(command: string, input: string, limitMs: number, signal: AbortSignal): Promise<string | undefined> {
+  if (signal.aborted) return Promise.resolve('the peer stops')
+  const { INSTAR_PASSPHRASE: _, ...env } = process.env
+  return new Promise<string | undefined>(resolve => {
+    const child = spawn('/bin/sh', ['-c', command], {
+      cwd: '/',
+      env,
+      detached: true,
+      stdio: ['pipe', 'ignore', 'pipe']
+    })
+    let printed = ''
+    const end = (failure: string | undefined): void => {
+      clearTimeout(timer)
+      signal.removeEventListener('abort', kill)
+      child.stderr.destroy()
+      resolve(failure)
+    }
+    const kill = (): void => {
+      try {
+        if (child.pid !== undefined) process.kill(-child.pid, 'SIGKILL')
+      } catch {
+        // The command has just ended.
+      }
+      end(`it has not ended within ${durationWords(limitMs)} (timing.loadMs)`)
+    }
+    const timer = setTimeout(kill, limitMs)
+    signal.addEventListener('abort', kill)
+    child.on('error', thrown => end(messageOf(thrown)))
+    // A process that the command leaves behind can keep the pipe open, so the last output gets only a moment.
+    child.on('exit', (code, how) => {
+      if (code === 0) end(undefined)
+      else setTimeout(() => end(explainingLine(printed) || `it ended with ${how ?? `code ${code}`}`), 100)
+    })
+    child.stderr.on('data', (chunk: Buffer) => (printed = (printed + chunk.toString()).slice(-2000)))
+    // A command need not read its input.
+    child.stdin.on('error', () => undefined).end(input)
+  }).catch(messageOf)
+}

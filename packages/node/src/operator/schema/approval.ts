@@ -1,0 +1,14 @@
+import * as z from 'zod'
+
+/** What an operator needs to know before approving a version. */
+export const awaitedApprovalSchema = z
+  .object({
+    chainId: z.string().describe('Identifies the version, because a fork can give its number to another one.'),
+    notes: z.string().describe("The authors' text. It can contain control characters."),
+    pause: z.string().describe('How long calls will wait.'),
+    back: z.string().describe('What a rollback keeps and loses.'),
+    loss: z.string().optional().describe('The data that the installation itself gives up.')
+  })
+  .describe("Present while the version waits for this operator's approval.")
+
+export type AwaitedApproval = z.output<typeof awaitedApprovalSchema>

@@ -1,0 +1,77 @@
+import {
+  chainIdPrefix,
+  defined,
+  downtimeGate,
+  durationWords,
+  effectivePolicy,
+  entryOf,
+  haltOrForkOf,
+  InstarError,
+  isAhead,
+  lacksApproval,
+  lacksConsent,
+  localStopOf,
+  snapshotRevertOf,
+  stateOf,
+  termsOf,
+  updateWords,
+  upgradeAt,
+  upgradeWords,
+  type PeerState,
+  type VersionProgress
+} from '@instar/core'
+import type { AwaitedApproval } from '../schema/approval.js'
+import { shownVersions } from './updates-shown.js'
+
+/** Describes a version that waits for this operator's approval, because of the rule `ask`, its schedule, its pause or a loss of data. */
+export function awaitedApprovalOf(state: Readonly<PeerState>, progress: VersionProgress): AwaitedApproval | undefined {
+  if (!waitsForApproval(state, progress)) return undefined
+  const { log, lineage } = state
+  const { version } = progress
+  const { notes, instar, classes } = entryOf(log, version).descriptor
+  const chainId = chainIdPrefix(log, version) ?? ''
+  if (instar !== undefined)
+    return { chainId, notes, pause: 'the peer and its service restart once', back: updateWords(instar).back }
+  // A peer that must roll back before a revert has no upgrade to it yet.
+  const upgrade = (lineage && upgradeAt(log, lineage, version)) ?? classes[0]
+  const back = upgrade && upgradeWords(upgrade, { old: 'the old version', new: `version ${version}` }).back
+  const pause = pauseWords(state, progress, upgrade?.needs?.pauseMs)
+  return { chainId, notes, pause, back: back ?? '', ...defined({ loss: snapshotRevertOf(state, version)?.effect }) }
+}
+
+/** Checks that an approval is for what the operator has seen. @throws InstarError BadInput */
+export function assertStillAwaited(state: Readonly<PeerState>, version: number, chainId: string): void {
+  const progress = shownVersions(state).find(each => each.version === version)
+  if (progress === undefined || awaitedApprovalOf(state, progress)?.chainId !== chainId)
+    throw new InstarError(
+      'BadInput',
+      `The version ${version} that you have seen no longer waits for your approval: see \`instar status\`.`
+    )
+}
+
+function waitsForApproval(state: Readonly<PeerState>, progress: VersionProgress): boolean {
+  const { version, phase, isUpdate } = progress
+  const isPending = stateOf(phase) === 'waiting' || (phase === 'halted' && !isUpdate)
+  if (!isPending || !isAhead(state, progress) || haltOrForkOf(state, version, state.halted.get(version))) return false
+  if ((localStopOf(state, version)?.scope ?? 'unapproved') !== 'unapproved') return false
+  const revert = snapshotRevertOf(state, version)
+  if (revert !== undefined) return !revert.isApproved && revert.hasSnapshot !== false
+  const schedule = termsOf(state, progress)?.schedule
+  return (
+    lacksConsent(state, version) ||
+    (schedule !== undefined && lacksApproval(state, progress, schedule)) ||
+    !downtimeGate(state, progress).open
+  )
+}
+
+/** The rehearsal measures the pause, but a peer that asks rehearses only after the approval. */
+function pauseWords(state: Readonly<PeerState>, { rehearsal, version }: VersionProgress, allowedMs = 0): string {
+  const { pauseMs, skipped } = rehearsal.passed ?? {}
+  if (pauseMs !== undefined)
+    return `about ${durationWords(Math.max(1, pauseMs))}${skipped === undefined ? '' : ', plus the migration and the start'}`
+  if (effectivePolicy(state).windows !== undefined) return 'not measured yet; it begins in a maintenance window'
+  const limitMs = Math.max(state.config.holdMs ?? 0, allowedMs)
+  return lacksConsent(state, version)
+    ? `not measured yet; the peer asks again if its rehearsal predicts more than ${durationWords(limitMs)}`
+    : 'not measured yet'
+}
