@@ -49,6 +49,23 @@ test(`the last release and this build ${relation}`, async () => {
   await (isRefused ? expectRefusals : expectOneNetwork)(last, current)
 }, 1_200_000)
 
+test('a peer of the last release joins and upgrades through a member without a service, and passes a peer that asks', async () => {
+  const home = await createHome()
+  const [last, current] = [await installLast(home), new Installation(clone, home)]
+  await current.create('one', undefined, ['--set', 'policy.ask=true'])
+  await current.launch('vendor', await current.run('one', 'ticket', '--keys', 'keys', '--class', 'none'))
+  await current.until('vendor', 'has joined', ({ joined }) => joined)
+  await last.start('old', await current.run('vendor', 'ticket', '--keys', 'keys'))
+  await current.release('vendor', 2, undefined, 'waves')
+  const { banned, problems, peerCounts } = await last.committed('old', 2)
+  expect({ banned, problems, peerCounts }).toMatchObject({
+    banned: undefined,
+    problems: [],
+    peerCounts: { admitted: 2 }
+  })
+  await current.until('one', 'still asks', ({ floor, versions }) => floor === 1 && versions.some(each => each.approval))
+}, 1_200_000)
+
 test('a returning peer of the last release obeys halts and revocations, and updates itself, although it cannot read a version', async () => {
   // At the commit of a release, this build has the same number, so it is no update.
   if (release === instarVersion) return

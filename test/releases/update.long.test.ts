@@ -187,3 +187,19 @@ test("an update of Instar is judged by a program's check through the listener", 
   await instarAt(peer, 'resume', '--local', '2')
   await untilAt(peer, next, 2, 'committed')
 })
+
+test(
+  'a member without a service takes an update, and a peer that asks runs none of it unanswered',
+  { timeout },
+  async () => {
+    await createNetwork({ classes: [fixtureModule('counter')] })
+    const asking = (await network.startPeers(['a'], { words: [...optedIn, '--set', 'policy.ask=true'] }))[0]!
+    const vendor = (await network.startPeers(['vendor'], { className: 'none', words: optedIn }))[0]!
+    await vendor.until('has joined', ({ joined }) => joined)
+    expect(await releaseUpdate(vendor, next, '--schedule', 'eager')).toContain('waits for consent')
+    await untilAt(vendor, next, 2, 'committed')
+    expect(await startsAt(asking)).toEqual([])
+    expect(await instarAt(asking, 'peer', 'approve', '2')).toContain('restart once')
+    await untilAt(asking, next, 2, 'committed')
+  }
+)
