@@ -904,5 +904,5 @@ function assertNoFalseCommit({ versions, floor }: Extract<Effect, { effect: 'ann
 }
 
 function certificateOf({ class: name }: Announcement): typeof certificate {
-  return name === 'none' ? { ...certificate, class: name } : certificate
+  return name === 'none' && certificate.by === 'certificate' ? { ...certificate, class: name } : certificate
 }
