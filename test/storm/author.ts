@@ -27,41 +27,46 @@ export interface Change extends Pick<Code, 'flaw' | 'flawAt'> {
   readonly hasExtra?: boolean
   readonly back?: 'exact' | 'none' | undefined
   readonly schedule?: 'eager' | 'manual' | 'rolling' | undefined
+  /** Only a storm with channels reads this. */
+  readonly channel?: string | undefined
 }
 
 /** The options that the author adds when a message names them. */
 export interface Advice {
   readonly supersedes?: number
   readonly from?: readonly number[]
+  /** The versions of `--from` without a module. */
+  readonly builtOn?: readonly number[]
   /** Set once the command has asked about a migration: the starts for which it wants a separate answer. */
   readonly migrates?: readonly number[]
 }
 
 /** The author's files and command. */
-interface Sources {
+export interface Sources {
   readonly format: number
+  readonly needs?: readonly number[]
   readonly run: readonly string[]
 }
 
-const className = 'Counter1'
+export const className = 'Counter1'
 const dayMs = 1440 * minuteMs
 
 export class Author {
-  readonly #world: World
-  readonly #isProgram: boolean
+  protected readonly world: World
+  protected readonly isProgram: boolean
   /** The sources from which each version of the service was released. */
-  readonly #sources = new Map<number, Sources>()
+  protected readonly sources = new Map<number, Sources>()
   /** The versions whose halt came from `instar revert`. */
   readonly reverted = new Set<number>()
-  #lastId = 0
+  protected lastId = 0
   /** Called with each release, its author's command, and whether the author chose what it supersedes. */
   onRelease: ((published: Descriptor, run: readonly string[], isChosen: boolean) => void) | undefined
   /** Changes what the command knows. Only a planted mistake does that. */
   distort: (knowledge: Knowledge) => Knowledge = knowledge => knowledge
 
   constructor(world: World, isProgram: boolean) {
-    this.#world = world
-    this.#isProgram = isProgram
+    this.world = world
+    this.isProgram = isProgram
   }
 
   /** Creates the network at a peer. */
@@ -69,9 +74,9 @@ export class Author {
     const run = ['./serve', '{data}']
     const files = this.#bundle({ id: 0, format: 0 })
     const program = { files: { any: files }, run, ready: '/', config: [] }
-    const code = this.#isProgram ? ({ program, state: 'directory' } as const) : { bundle: files }
-    this.#sources.set(1, { format: 0, run })
-    this.#world.sign(
+    const code = this.isProgram ? ({ program, state: 'directory' } as const) : { bundle: files }
+    this.sources.set(1, { format: 0, run })
+    this.world.sign(
       peer,
       descriptor([], { classes: [classUpgrade(1, { ...code, contract: contractHash(contractOf(0)) })] })
     )
@@ -79,7 +84,7 @@ export class Author {
 
   /** Whether a peer has all documents. A release at another peer would fork the version. */
   canWorkAt(peer: SimulatedPeer): boolean {
-    const world = this.#world
+    const world = this.world
     return (
       peer.isUp && peer.state.lineage !== undefined && world.machineOf(peer).documentsCount === world.documents.length
     )
@@ -87,24 +92,24 @@ export class Author {
 
   /** Runs `instar release`, and adds the options that its errors name. Returns the last error if the author has to give up. */
   async release(peer: SimulatedPeer, change: Change, advice: Advice = {}): Promise<string | undefined> {
-    const id = ++this.#lastId
+    const id = ++this.lastId
     const base = this.#newestSources()
-    const run = change.hasExtra === true && this.#isProgram ? [...base.run, `--flag-${id}`] : base.run
+    const run = change.hasExtra === true && this.isProgram ? [...base.run, `--flag-${id}`] : base.run
     const code = { id, format: change.migrates === true ? id : base.format, flaw: change.flaw, flawAt: change.flawAt }
     for (let options = advice; ;) {
       const program = { ...(run !== base.run && { run: [...run] }) }
       const migrate = this.#migrations(code, change, options)
       const sources = [undefined, ...(options.from ?? [])].map(from => this.#source(code, from, base, change))
       const choices = {
-        ...this.#terms(change),
+        ...this.terms(change),
         supersedes: options.supersedes,
-        ...(this.#isProgram && { program, migrate })
+        ...(this.isProgram && { program, migrate })
       }
-      const draft = await draftRelease(sources, choices, this.#knowledge(peer)).catch(messageOfError)
+      const draft = await draftRelease(sources, choices, this.knowledge(peer)).catch(messageOfError)
       if (typeof draft !== 'string') {
-        this.#sources.set(draft.descriptor.version, { format: code.format, run })
+        this.sources.set(draft.descriptor.version, { format: code.format, run })
         this.onRelease?.(draft.descriptor, run, options.supersedes !== undefined)
-        this.#world.sign(peer, draft.descriptor)
+        this.world.sign(peer, draft.descriptor)
         return undefined
       }
       const more = withAdvice(options, draft)
@@ -114,11 +119,14 @@ export class Author {
   }
 
   /** Runs `instar revert`. Returns its error, if it has one. */
-  async revert(peer: SimulatedPeer, on: Way | undefined): Promise<string | undefined> {
-    const world = this.#world
+  async revert(peer: SimulatedPeer, on: Way | undefined, channel?: string): Promise<string | undefined> {
+    const world = this.world
     try {
-      const target = revertTargetOf(this.#knowledge(peer), on)
-      const { version, lowest } = target
+      const target = revertTargetOf(this.knowledge(peer), on, channel)
+      const {
+        version,
+        course: { lowest }
+      } = target
       const halt = (): void => {
         const unload = world.log[version - 1]!.descriptor.classes.some(each => each.future !== undefined)
         world.sign(peer, { fact: 'halt', version, unload, reason: revertMark })
@@ -127,11 +135,11 @@ export class Author {
       if (haltOf(world.status(peer), version) === undefined) halt()
       world.pass(5000)
       if (!this.canWorkAt(peer)) return 'The peer has stopped.'
-      const result = await draftRevert(target, { ...this.#terms({}), on }, this.#knowledge(peer))
+      const result = await draftRevert(target, { ...this.terms({}), on }, this.knowledge(peer))
       if (result.outcome === 'done' && !this.reverted.has(version)) halt()
       if (result.outcome !== 'publish')
         return result.outcome === 'stays' ? `${result.error}. ${result.next}` : undefined
-      this.#sources.set(result.draft.descriptor.version, this.#newestSources(lowest, new Set()))
+      this.sources.set(result.draft.descriptor.version, this.sourcesAt(lowest))
       world.sign(peer, result.draft.descriptor)
       return undefined
     } catch (thrown) {
@@ -141,36 +149,38 @@ export class Author {
 
   /** Runs `instar release --instar`. */
   update(peer: SimulatedPeer, isBad: boolean): void {
-    const release = `0.3.${++this.#lastId}`
-    if (isBad) this.#world.badUpdates.add(release)
-    const { nowMs, deadline, deadlineSpread } = this.#terms({})
+    const release = `0.3.${++this.lastId}`
+    if (isBad) this.world.badUpdates.add(release)
+    const { nowMs, deadline, deadlineSpread } = this.terms({})
     const schedule = {
       ...{ strategy: { type: 'waves' } as const, deadlineSpreadMs: deadlineSpread },
       deadline: new Date(nowMs + deadline).toISOString()
     }
     const instar = { release, files: { 'linux-x64': sha256Hex(release) }, schedule, stableMs: minuteMs }
-    this.#world.sign(
-      peer,
-      descriptor(this.#world.log, { classes: [], instar, createdAt: new Date(nowMs).toISOString() })
-    )
+    this.world.sign(peer, descriptor(this.world.log, { classes: [], instar, createdAt: new Date(nowMs).toISOString() }))
   }
 
   /** Answers the question for each start truthfully, once the command has asked. */
   #migrations({ format }: Code, change: Change, { from = [], migrates }: Advice): Migration[] {
     const command = format === 0 ? undefined : ['./migrate', String(format)]
     if (migrates === undefined) return change.migrates === true ? [{ command }] : []
-    const hasRun = (start: number) => this.#newestSources(start, new Set()).format >= format
+    const hasRun = (start: number) => this.sourcesAt(start).format >= format
     return [
       { command },
       ...[...from, ...migrates].map(start => ({ from: start, command: hasRun(start) ? undefined : command }))
     ]
   }
 
-  #newestSources(highest = Infinity, without = this.reverted): Sources {
-    return [...this.#sources].findLast(([version]) => version <= highest && !without.has(version))![1]
+  /** Returns the sources of the code that a version runs. */
+  protected sourcesAt(version: number): Sources {
+    return this.#newestSources(version, new Set())
   }
 
-  #terms({ back, schedule }: Change): ReleaseTerms {
+  #newestSources(highest = Infinity, without = this.reverted): Sources {
+    return [...this.sources].findLast(([version]) => version <= highest && !without.has(version))![1]
+  }
+
+  terms({ back, schedule }: Change): ReleaseTerms {
     const strategies = {
       rolling: { type: 'rolling', maxUnavailable: 1 },
       eager: { type: 'eager' },
@@ -178,20 +188,20 @@ export class Author {
     } as const
     const strategy: Strategy = schedule === undefined ? { type: 'waves' } : strategies[schedule]
     return {
-      ...{ title: 'storm', notes: '', nowMs: this.#world.simulation.wallMs(), back },
+      ...{ title: 'storm', notes: '', nowMs: this.world.simulation.wallMs(), back },
       ...{ schedule: { strategy, bundles: [], hints: [] }, deadline: 7 * dayMs, deadlineSpread: 10 * minuteMs },
       ...{ stable: minuteMs, probation: 20_000, retireAfter: dayMs }
     }
   }
 
-  #knowledge(peer: SimulatedPeer): Knowledge {
-    const { log } = this.#world
+  knowledge(peer: SimulatedPeer): Knowledge {
+    const { log } = this.world
     const at = (name: string, version: number) => Promise.resolve(this.#published(classesAt(log, version).get(name)!))
-    return this.distort({ log, status: this.#world.status(peer), published: { at } })
+    return this.distort({ log, status: this.world.status(peer), published: { at } })
   }
 
   #published({ bundle, program }: ClassUpgrade): BuiltClass {
-    if (program === undefined) return classOf(bundle, this.#world.codes.get(bundle)!.format)
+    if (program === undefined) return classOf(bundle, this.world.codes.get(bundle)!.format)
     const { migrate: _, ...inherited } = program
     const { facts, ...module } = classOf(bundle, 0)
     const builtProgram = { program: inherited, bundles: [], hints: [] }
@@ -200,13 +210,13 @@ export class Author {
 
   #source(code: Code, from: number | undefined, base: Sources, { hasExtra }: Change): Source {
     const entry = `release-${code.id}`
-    if (this.#isProgram) {
+    if (this.isProgram) {
       const files = { any: this.#bundle(code) }
       const readFolder = (program: Program) =>
         Promise.resolve({ program: { ...program, files }, bundles: [], hints: [] })
       return { entry, from, readFolder }
     }
-    const { log, codes } = this.#world
+    const { log, codes } = this.world
     const { format } = from === undefined ? base : codes.get(classesAt(log, from).get(className)!.bundle)!
     const module = classOf(this.#bundle(code, format), code.format)
     const ways =
@@ -220,18 +230,22 @@ export class Author {
 
   #bundle(code: Code, fromFormat = code.format): string {
     const bundle = sha256Hex(`release ${code.id} from format ${fromFormat}`)
-    this.#world.codes.set(bundle, code)
+    this.world.codes.set(bundle, code)
     return bundle
   }
 }
 
 /** Adds the first options that a message names. */
 export function withAdvice(advice: Advice, message: string): Advice {
-  const [supersedes, from, migrated] = [/--supersedes (\d+)/, /--from (\d+)=/, /--migrate (\d+)=/].map(
+  const [supersedes, from, migrated] = [/--supersedes (\d+)/, /--from (\d+)=/, /--migrate "?(\d+)=/].map(
     option => option.exec(message)?.[1]
   )
+  const bare = /--from (\d+)(?![\d=])/.exec(message)?.[1]
+  if (bare !== undefined && !advice.builtOn?.includes(Number(bare)))
+    return { ...advice, builtOn: added(advice.builtOn, bare) }
   return {
     ...advice,
+    ...(advice.builtOn && { builtOn: advice.builtOn.filter(each => each !== Number(from)) }),
     ...(supersedes !== undefined && { supersedes: Number(supersedes) }),
     ...(from !== undefined && { from: added(advice.from, from) }),
     ...(message.includes('--migrate') && { migrates: added(advice.migrates, migrated) })
@@ -242,11 +256,11 @@ function added(versions: readonly number[] = [], version: string | undefined): r
   return version === undefined ? versions : [...new Set([...versions, Number(version)])]
 }
 
-function contractOf(format: number): BuiltClass['facts']['contract'] {
+export function contractOf(format: number): BuiltClass['facts']['contract'] {
   return { name: className, methods: [{ name: `get${format}`, kind: 'query' }] }
 }
 
-function classOf(bundle: string, format: number): BuiltClass {
+export function classOf(bundle: string, format: number): BuiltClass {
   const facts = { kind: 'class', newClass: className, contract: contractOf(format), state: 'managed' } as const
   return {
     built: { bundle, entry: `${bundle.slice(0, 8)}.js` } as BuiltClass['built'],
@@ -257,7 +271,7 @@ function classOf(bundle: string, format: number): BuiltClass {
 }
 
 /** A command may refuse the author. Any other exception is a fault of Instar. */
-function messageOfError(thrown: unknown): string {
+export function messageOfError(thrown: unknown): string {
   if (thrown instanceof InstarError) return thrown.message
   throw thrown
 }

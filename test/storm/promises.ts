@@ -8,7 +8,10 @@ import {
   type Descriptor,
   type Effect,
   type Fact,
-  type HostPlan
+  type HostPlan,
+  channelOf,
+  channelsOf,
+  wayOf
 } from '@instar/core'
 import type { PeerStatus } from '@instar/node/control'
 import type { SimulatedPeer } from '../../packages/core/test/simulation.js'
@@ -26,6 +29,7 @@ export class Operator {
   readonly held = new Set<number>()
   holdsAll = false
   highest = Infinity
+  channel = 'stable'
   readonly approved = new Set<number>()
   asks = false
 
@@ -46,6 +50,8 @@ export interface Mistake {
 
 export class Promises implements Observer {
   readonly operators: readonly Operator[]
+  /** The versions for which the author has said what they replace or read. */
+  readonly chosen = new Set<number>()
   readonly #world: World
   readonly #mistake: Mistake
   /** For each peer and version, the formats to which its data was converted. */
@@ -101,6 +107,7 @@ export class Promises implements Observer {
 
   /** A: a release has its author's command, and supersedes no version without a reason. */
   checkRelease({ classes, supersedes, version }: Descriptor, run: readonly string[], isChosen: boolean): void {
+    if (isChosen || supersedes.length > 0) this.chosen.add(version)
     for (const { program } of classes)
       if (program !== undefined && program.run.join() !== run.join())
         throw new Breach(
@@ -154,6 +161,17 @@ export class Promises implements Observer {
   #convert(peer: SimulatedPeer, { steps }: HostPlan): void {
     const migrations = this.#migrations[peer.index]!
     for (const step of steps) {
+      const { needs } = this.#world.codeOf(step)
+      if (needs !== undefined || peer.state.log[step.to - 1]!.descriptor.channels !== undefined) {
+        const ran = [
+          ...(step.included ?? []),
+          ...(step.transform === 'none' || step.isOnlyIncluded ? [] : [step])
+        ].flatMap(each => each.program?.migrate?.[1]?.split(',').map(Number) ?? this.#world.codeOf(each).converts ?? [])
+        // The author of a revert has said that the old code reads this data.
+        const isRevert = peer.state.log[step.to - 1]!.descriptor.reverts !== undefined
+        migrations.set(step.to, isRevert ? (needs ?? []) : [...(migrations.get(step.from) ?? []), ...ran])
+        continue
+      }
       const format =
         step.program?.migrate?.[1] ?? (step.transform === 'none' ? undefined : this.#world.codeOf(step).format)
       migrations.set(step.to, [...(migrations.get(step.from) ?? []), ...(format === undefined ? [] : [Number(format)])])
@@ -163,6 +181,8 @@ export class Promises implements Observer {
   /** A: no migration is skipped, and none runs twice. */
   #checkData(peer: SimulatedPeer, { object }: HostPlan): void {
     const { log, joinedAt } = peer.state
+    const { needs } = this.#world.codeOf(object)
+    if (needs !== undefined && joinedAt === 1) return this.#checkMigrations(peer, object.version, needs)
     if (object.program === undefined || joinedAt > 1 || log[object.version - 1]?.descriptor.reverts !== undefined)
       return
     const formats = this.#migrations[peer.index]!.get(object.version) ?? []
@@ -172,6 +192,33 @@ export class Promises implements Observer {
       throw new Breach('A', `peer ${peer.index} has run a migration twice for version ${object.version}`)
   }
 
+  /** A, with channels: the data has had each migration that the code needs exactly once, and none of a channel that the code does not know. */
+  #checkMigrations(peer: SimulatedPeer, version: number, needs: readonly number[]): void {
+    const had = this.#migrations[peer.index]!.get(version) ?? []
+    const breach = (words: string) =>
+      new Breach(
+        'A',
+        `peer ${peer.index} runs version ${version}, which needs the migrations [${needs.join()}], ${words} [${had.join()}]`
+      )
+    if (needs.some(each => !had.includes(each))) throw breach('on unconverted data')
+    if (new Set(had).size < had.length) throw breach('and has run one twice')
+    const { log, lineage } = peer.state
+    const isChosen =
+      this.chosen.has(version) ||
+      lineage!.ran?.some(each => this.chosen.has(each) || log[each - 1]!.descriptor.supersedes.length > 0)
+    if (had.some(each => !needs.includes(each)) && !isChosen) throw breach('on newer data')
+  }
+
+  /** D: a peer installs only the releases of its operator's channel, and those from which that channel has started. */
+  #checkChannel(peer: SimulatedPeer, version: number): void {
+    const { channel } = this.operators[peer.index]!
+    const offered = peer.state.log
+      .filter(each => channelsOf(each.descriptor).includes(channel))
+      .map(each => each.version)
+    if (!offered.includes(version) && !(version < (offered[0] ?? 0)))
+      throw new Breach('D', `peer ${peer.index} installs version ${version}, which is not for its channel ${channel}`)
+  }
+
   #checkNo(peer: SimulatedPeer, version: number): void {
     if (this.operators[peer.index]!.refuses(version))
       throw new Breach('D', `peer ${peer.index} installs version ${version}, although its operator has said no`)
@@ -179,9 +226,15 @@ export class Promises implements Observer {
 
   #checkUpgrade(peer: SimulatedPeer, version: number): void {
     const { log, lineage, roster, running, halted, forked } = peer.state
-    for (let passed = running + 1; passed <= version; passed++)
-      if (updateAt(log, passed) === undefined && supersederOf(log, passed) === undefined) this.#checkNo(peer, passed)
-    if (supersederOf(log, version) !== undefined || halted.has(version) || [...forked].some(each => each <= version))
+    const { channel } = this.operators[peer.index]!
+    this.#checkChannel(peer, version)
+    for (const passed of wayOf(log, channel, running))
+      if (passed <= version && updateAt(log, passed) === undefined) this.#checkNo(peer, passed)
+    if (
+      supersederOf(log, version, channel) !== undefined ||
+      halted.has(version) ||
+      [...forked].some(each => each <= version)
+    )
       throw new Breach('E', `peer ${peer.index} installs version ${version}, which is stopped`)
     const hasWaves = ['waves', 'rolling'].includes(upgradeAt(log, lineage!, version)!.schedule.strategy.type)
     if (!hasWaves || this.#released.has(version) || this.#wasApproved(peer)) return
@@ -189,6 +242,7 @@ export class Promises implements Observer {
     for (const { announcement, silentMonoMs } of roster.size < 7 ? roster.values() : [])
       if (
         silentMonoMs === undefined &&
+        channelOf(announcement) === channel &&
         announcement.versions.some(each => each.version === version && each.phase === 'trial' && each.doubt)
       )
         throw new Breach('E', `peer ${peer.index} installs version ${version}, whose trial is in doubt at a live peer`)

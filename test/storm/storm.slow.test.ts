@@ -5,13 +5,22 @@ import { describe, expect, it } from 'vitest'
 import { obstacleOf } from '../../packages/cli/src/trust/obstacle.js'
 import { budget } from '../property-budget.js'
 import type { Mistake } from './promises.js'
-import { scenarios, Storm, type Scenario, type Step } from './storm.js'
+import { scenarios, Storm, type Scenario, type Step, scenariosWithChannels } from './storm.js'
 import { minuteMs } from './world.js'
 
 it('keeps all promises through any releases, orders and faults', { timeout: budget(600_000, 7_200_000) }, async () => {
   const keepsPromises = fc.asyncProperty(fc.noBias(scenarios), scenario => new Storm(scenario).run())
   await fc.assert(keepsPromises, { numRuns: budget(100, 5000), includeErrorInReport: true })
 })
+
+it(
+  'keeps all promises with channels, promotions and changes of channel',
+  { timeout: budget(600_000, 7_200_000) },
+  async () => {
+    const keepsPromises = fc.asyncProperty(fc.noBias(scenariosWithChannels), scenario => new Storm(scenario).run())
+    await fc.assert(keepsPromises, { numRuns: budget(25, 2000), includeErrorInReport: true })
+  }
+)
 
 const settles = { thenMs: 15 * minuteMs }
 const release = (change: Extract<Step, { does: 'release' }>['change'], rest = settles): Step => ({

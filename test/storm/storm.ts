@@ -1,17 +1,31 @@
 // The storm: releases, orders and faults in any order. Afterwards the faults end, and people do only what Instar advises.
-import { canRun, obstacleToOrder, phaseWords, supersederOf, updateAt, type OperatorOrder } from '@instar/core'
+import {
+  canRun,
+  obstacleToOrder,
+  phaseWords,
+  supersederOf,
+  updateAt,
+  type OperatorOrder,
+  getsVersion,
+  hasNoWay,
+  isOffWay,
+  newestOf
+} from '@instar/core'
 import fc from 'fast-check'
 import { obstacleOf } from '../../packages/cli/src/trust/obstacle.js'
 import type { SimulatedPeer } from '../../packages/core/test/simulation.js'
 import { Author, withAdvice, type Advice, type Change } from './author.js'
 import { Breach, Promises, type Mistake } from './promises.js'
 import { flaws, minuteMs, stateOf, troubles, World } from './world.js'
+import { ChannelAuthor } from './channel-author.js'
 
 /** One step of a storm. `at` selects a peer, and `back` counts versions back from the newest. Some time passes after each step. */
 export type Step = { readonly at?: number; readonly thenMs?: number } & (
   | ({ readonly does: 'release' } & { readonly change: Change })
   | { readonly does: 'revert'; readonly on?: 'current' | 'snapshot' | undefined }
   | { readonly does: 'update'; readonly isBad?: boolean }
+  | { readonly does: 'promote'; readonly from: string; readonly to: string }
+  | { readonly does: 'peer policy channel'; readonly channel: string }
   | { readonly does: (typeof orders)[number]; readonly back?: number }
   | { readonly does: (typeof events)[number] }
   | { readonly does: 'trouble'; readonly trouble: (typeof troubles)[number] | undefined }
@@ -39,6 +53,8 @@ export interface Scenario {
   readonly seed: number
   readonly peersCount: number
   readonly isProgram: boolean
+  /** The channel that each peer follows at first. Without it, the network has no channels. */
+  readonly channels?: readonly string[]
   readonly steps: readonly Step[]
 }
 
@@ -49,30 +65,52 @@ const step = (weight: number, fields: object) => ({
   weight,
   arbitrary: fc.record({ ...fields, ...timed }) as fc.Arbitrary<Step>
 })
-const change = fc.record({
+const changeFields = {
   ...{ flaw: sometimes(fc.constantFrom(...flaws)), flawAt: sometimes(fc.nat(2)) },
   ...{ migrates: fc.boolean(), hasExtra: fc.boolean(), back: sometimes(fc.constantFrom('exact', 'none'), 4) },
   schedule: sometimes(fc.constantFrom('eager', 'manual', 'rolling'), 4)
-})
+}
+const change = fc.record(changeFields)
+
+const commonSteps = [
+  step(2, { does: fc.constant('revert'), on: sometimes(fc.constantFrom('current', 'snapshot')) }),
+  step(2, { does: fc.constant('update'), isBad: fc.boolean() }),
+  step(6, { does: fc.constantFrom(...orders), back: fc.constantFrom(0, 0, 0, 1, 2) }),
+  step(7, { does: fc.constantFrom(...events) }),
+  step(1, { does: fc.constant('trouble'), trouble: fc.constantFrom(...troubles) })
+]
+const stepsOf = (...kinds: typeof commonSteps) =>
+  fc.array(fc.oneof(...kinds, ...commonSteps), { minLength: 1, maxLength: 14, size: 'max' })
 
 /** Most networks are small, because three peers are enough for most failures, and large networks take long. */
-export const scenarios: fc.Arbitrary<Scenario> = fc.record({
+const network = {
   seed: fc.nat(),
   peersCount: fc.oneof(
     { weight: 80, arbitrary: fc.integer({ min: 3, max: 5 }) },
     { weight: 1, arbitrary: fc.integer({ min: 6, max: 20 }) }
   ),
-  isProgram: fc.boolean(),
-  steps: fc.array(
-    fc.oneof(
-      step(7, { does: fc.constant('release'), change }),
-      step(2, { does: fc.constant('revert'), on: sometimes(fc.constantFrom('current', 'snapshot')) }),
-      step(2, { does: fc.constant('update'), isBad: fc.boolean() }),
-      step(6, { does: fc.constantFrom(...orders), back: fc.constantFrom(0, 0, 0, 1, 2) }),
-      step(7, { does: fc.constantFrom(...events) }),
-      step(1, { does: fc.constant('trouble'), trouble: fc.constantFrom(...troubles) })
-    ),
-    { minLength: 1, maxLength: 14, size: 'max' }
+  isProgram: fc.boolean()
+}
+
+export const scenarios: fc.Arbitrary<Scenario> = fc.record({
+  ...network,
+  steps: stepsOf(step(7, { does: fc.constant('release'), change }))
+})
+
+const channel = fc.constantFrom('stable', 'stable', 'beta', 'beta', 'v1')
+const changeInChannel = fc.record({
+  ...changeFields,
+  flaw: sometimes(fc.constantFrom(...flaws), 4),
+  channel: fc.oneof(channel, channel, channel, fc.constant('all'))
+})
+
+export const scenariosWithChannels: fc.Arbitrary<Scenario> = fc.record({
+  ...network,
+  channels: fc.array(channel, { minLength: 5, maxLength: 5 }),
+  steps: stepsOf(
+    step(14, { does: fc.constant('release'), change: changeInChannel }),
+    step(4, { does: fc.constant('promote'), from: channel, to: channel }),
+    step(4, { does: fc.constant('peer policy channel'), channel })
   )
 })
 
@@ -93,16 +131,25 @@ export class Storm {
     const world = (this.world = new World(scenario.seed, scenario.peersCount))
     this.#scenario = scenario
     this.promises = world.observer = new Promises(world, mistake)
-    this.author = new Author(world, scenario.isProgram)
+    this.author = new (scenario.channels === undefined ? Author : ChannelAuthor)(world, scenario.isProgram)
     this.author.distort = ({ status, ...rest }) => ({ ...rest, status: mistake.status?.(status) ?? status })
     this.author.onRelease = (published, run, isChosen) => {
       const { version, supersedes } = published
-      this.#say(`  version ${version}${supersedes.length === 0 ? '' : ` supersedes ${supersedes.join(', ')}`}`)
+      const starts = published.classes.map(
+        ({ from = version - 1, migrations }) => `${from}${migrations ? `+${migrations.join('+')}` : ''}`
+      )
+      const ways =
+        published.channels === undefined
+          ? ''
+          : ` for ${JSON.stringify(published.channels).replaceAll('"', '')} from ${starts.join(', ')}`
+      this.#say(`  version ${version}${ways}${supersedes.length === 0 ? '' : ` supersedes ${supersedes.join(', ')}`}`)
       this.promises.checkRelease(published, run, isChosen)
     }
     for (const peer of world.peers) peer.boot()
     this.author.create(world.peers[0]!)
     world.pass(minuteMs, () => world.peers.every(peer => peer.state.host.status === 'up'))
+    for (const peer of scenario.channels === undefined ? [] : world.peers)
+      this.#choose(peer, scenario.channels![peer.index % scenario.channels!.length]!)
   }
 
   /** Runs the steps and the recovery. @throws Error with the broken promise and the transcript */
@@ -139,15 +186,25 @@ export class Storm {
   async #do(peer: SimulatedPeer, given: Step): Promise<string | undefined> {
     const { world, author } = this
     const newest = world.log.length
-    const needsKeys = ['release', 'revert', 'update', 'fork'].includes(given.does)
+    const needsKeys = ['release', 'promote', 'revert', 'update', 'fork'].includes(given.does)
     if (needsKeys && (!author.canWorkAt(peer) || peer.state.forked.size > 0)) return 'skipped'
     if (given.does === 'release') return author.release(peer, given.change)
     if (given.does === 'revert') return author.revert(peer, given.on)
+    if (given.does === 'promote') return (author as ChannelAuthor).promote(peer, given.from, given.to)
+    if (given.does === 'peer policy channel') return this.#choose(peer, given.channel)
     if (given.does === 'hold all') return this.#order(peer, 'halt --local', undefined)
     if (given.does === 'ask') return this.#order(peer, 'peer policy ask on', undefined)
     if (isOrder(given))
       return newest === 1 ? 'skipped' : this.#order(peer, given.does, Math.max(2, newest - (given.back ?? 0)))
     this.#happen(peer, given)
+    return undefined
+  }
+
+  #choose(peer: SimulatedPeer, channel: string): string | undefined {
+    if (!peer.isUp) return 'skipped'
+    peer.killAt = undefined
+    this.promises.operators[peer.index]!.channel = channel
+    peer.input({ fact: 'policy', set: { channel }, unset: [] })
     return undefined
   }
 
@@ -282,14 +339,19 @@ export class Storm {
     const release = update?.descriptor.instar?.release ?? '0.3.0'
     const isWanted = config.updates !== undefined && !badUpdates.has(release) && !halted.has(update?.version ?? 0)
     const isUpdated = !isWanted || (canRun(`>=${release}`, config.instar) && peer.disk.launch?.trial === undefined)
-    return isUpdated && (log.length === 1 || peer.isCommittedAt(log.length))
+    const { channel } = this.promises.operators[peer.index]!
+    const newest = newestOf(log, channel) ?? 1
+    const waits =
+      hasNoWay(log, { channel, running: peer.state.running }) && peer.announced?.floor === peer.state.running
+    return isUpdated && (newest === 1 || waits || peer.isCommittedAt(newest))
   }
 
   /** G: good releases on healthy machines arrive by themselves. */
   #expectNoPerson(): void {
     this.#settle()
     for (const peer of this.world.peers) {
-      const [problem] = this.promises.status(peer).problems
+      // A peer that has changed its channel may have to wait for it.
+      const problem = this.promises.status(peer).problems.find(each => !each.includes('has caught up'))
       if (!this.#hasArrived(peer) || problem !== undefined)
         throw new Breach('G', `peer ${peer.index} needs a person: ${problem}`)
     }
@@ -298,7 +360,15 @@ export class Storm {
   /** C: at a standstill, each peer waits for a person's choice or for other peers, or reports a problem. So does `release`. */
   #checkWaits(): void {
     const { world, promises } = this
-    const waiting = world.peers.filter(peer => peer.isUp && (peer.announced?.floor ?? Infinity) < peer.state.log.length)
+    const waiting = world.peers.filter(peer => {
+      const { log, running } = peer.state
+      const { channel } = promises.operators[peer.index]!
+      const floor = peer.announced?.floor ?? Infinity
+      if (!peer.isUp || !hasNoWay(log, { channel, running })) return peer.isUp && floor < (newestOf(log, channel) ?? 0)
+      if (promises.status(peer).channelWait === undefined)
+        throw new Breach('C', `peer ${peer.index} does not say that it waits for its channel`)
+      return false
+    })
     const troubled = waiting.filter(peer => !this.#waitsByChoice(peer) && !this.#waitsForPeers(peer))
     for (const peer of troubled) {
       const { problems, versions, floor } = promises.status(peer)
@@ -311,14 +381,18 @@ export class Storm {
         )
       if (peer.state.forked.size > 0 && !problems.some(each => each.includes('fork')))
         throw new Breach('F', `peer ${peer.index} does not name the fork`)
-      const isFollowed = this.author.canWorkAt(peer) && updateAt(world.log, world.log.length) === undefined
+      const isFollowed =
+        this.author.canWorkAt(peer) &&
+        updateAt(world.log, world.log.length) === undefined &&
+        getsVersion(world.log, { ...peer.state.lineage, running: peer.state.running }, world.log.length)
       if (isFollowed && obstacleOf(world.log, promises.status(peer)) === undefined)
         throw new Breach('C', `release waits for ever for peer ${peer.index}: ${reason}`)
     }
   }
 
-  #nextOf({ announced, state }: SimulatedPeer) {
-    return announced?.versions.find(({ version }) => version > announced.floor && !supersederOf(state.log, version))
+  #nextOf(peer: SimulatedPeer) {
+    const { announced } = peer
+    return announced?.versions.find(({ version }) => version > announced.floor && !isOffWay(stateOf(peer), version))
   }
 
   #waitsByChoice(peer: SimulatedPeer): boolean {
@@ -364,7 +438,7 @@ export class Storm {
       for (const version of peer.state.forked) this.#order(peer, 'network resolve', version)
       if (advice !== undefined) {
         this.#say(`peer ${peer.index}: release of good code ${JSON.stringify(advice).replaceAll('"', '')}`)
-        const error = await author.release(peer, {}, advice)
+        const error = await author.release(peer, { channel: 'all' }, advice)
         if (error !== undefined)
           throw new Breach('B', `release refuses good code, and names no option that helps: ${error}`)
       }
@@ -403,6 +477,10 @@ export class Storm {
     }
     if (tried.size > size) return undefined
     if (ending !== '') return withAdvice({}, ending)
+    const missed = behind
+      .filter(each => each.isUp)
+      .flatMap(each => this.promises.status(each).problems.filter(problem => problem.includes('has caught up')))
+    if (missed.length > 0) return missed.reduce(withAdvice, {})
     this.#say('A week passes.')
     this.world.simulation.wallJumpMs += 8 * 1440 * minuteMs
     return undefined
@@ -420,6 +498,7 @@ function isOrder(given: Step): given is Extract<Step, { readonly does: (typeof o
 /** Whether a step leaves the machines healthy, and publishes only good code with a schedule that needs no person. */
 function isHarmless(given: Step): boolean {
   if (given.does === 'release') return given.change.flaw === undefined && given.change.schedule !== 'manual'
+  if (given.does === 'promote' || given.does === 'peer policy channel') return true
   return given.does === 'update'
     ? given.isBad !== true
     : ['idle', 'crash', 'a week passes', 'return'].includes(given.does)

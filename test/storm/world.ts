@@ -31,6 +31,9 @@ export interface Code {
   readonly id: number
   /** The format of the data that the code expects. Only a migration changes the format. */
   readonly format: number
+  /** With channels: the ids of all migrations that the code expects, and of those that its own transform does. */
+  readonly needs?: readonly number[]
+  readonly converts?: readonly number[]
   readonly flaw?: (typeof flaws)[number] | undefined
   /** The only peer at which the flaw shows. By default, it shows everywhere. */
   readonly flawAt?: number | undefined

@@ -50,6 +50,10 @@ const tasks: Readonly<Record<string, Readonly<Record<string, Entry>>>> = {
       summary: 'build, sign and publish a version, and follow its roll-out',
       command: async () => (await import('./commands/release.js')).addRelease
     },
+    promote: {
+      summary: 'offer the code of a version to another channel',
+      command: async () => (await import('./commands/promote.js')).addPromote
+    },
     revert: {
       summary: 'take the newest release back at every peer',
       command: async () => (await import('./commands/revert.js')).addRevert

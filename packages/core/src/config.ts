@@ -14,6 +14,8 @@ export interface PeerConfig {
   readonly name?: string
   /** The labels that the operator has given to this peer. The schedule of any peer can read them. */
   readonly labels: Labels
+  /** The channel that the peer's ticket has fixed. It overrides the policy. */
+  readonly fixedChannel?: string | undefined
   /** The release of Instar, for announcements. */
   readonly instar: string
   /** Whether the peer runs without neighbours. If so, a new peer begins at version 1 without waiting for announcements. */
@@ -128,6 +130,8 @@ export interface LocalPolicy {
   readonly approve: boolean
   /** Whether the peer upgrades without waiting for schedules. `highestVersion` and `windows` still apply. */
   readonly goNow: boolean
+  /** The channel whose releases the peer installs. Default: `stable`. */
+  readonly channel?: string
   /** The highest version that the peer is allowed to upgrade to. Default: no limit. */
   readonly highestVersion?: number
   /**

@@ -391,3 +391,29 @@ export {
 export { type Launch, type UpdateTask } from './state/update.js'
 export { newProgress } from './state/turn.js'
 export { isAhead, termsOf } from './state/terms.js'
+
+export { channelName, stableChannel } from './descriptor/fields.js'
+export { hasOwnMigration } from './descriptor/descriptor.js'
+export { baseOf, channelsOf, flawOfChannels, parentsOf } from './descriptor/starts.js'
+export {
+  channelField,
+  channelToJoin,
+  channelWaitOf,
+  isOffWay,
+  isOfOwnChannel,
+  isOfOtherChannel,
+  ownChannel,
+  supersederHere,
+  usesChannels
+} from './state/way.js'
+export {
+  ancestryOf,
+  belongsTo,
+  channelOf,
+  hasNoWay,
+  includedMigrations,
+  migrationAt,
+  missingMigrations,
+  getsVersion
+} from './version-log/channels.js'
+export { channelsOfLog, hasChannels, isOfferedTo, newestOf, wayOf } from './version-log/version-log.js'

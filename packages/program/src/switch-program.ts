@@ -189,14 +189,20 @@ async function convert(init: ProgramSwitch, { from, to, step }: StateChange, rec
   // Without this, the disk could fill up with one state for each version.
   await deleteOtherDirectories(newer.stateDirectory, spacesOf(recorded), signal)
   clock.reached('transforming', { transform: { to: to.current, done: 0 } })
-  await snapshotAndMigrate(runner, newer, { from: from.spaces.object, to: to.spaces.object, isReverse })
+  await snapshotAndMigrate(
+    runner,
+    newer,
+    { from: from.spaces.object, to: to.spaces.object, isReverse },
+    (step?.included ?? []).map(each => jobOf(init, each))
+  )
 }
 
-/** Keeps the files and rows of the state `from` as a snapshot. The data folder continues as `to`, and gets the migration, if any. */
+/** Keeps the files and rows of the state `from` as a snapshot. The data folder continues as `to`, and gets the `included` migrations and its own. */
 export function snapshotAndMigrate(
   runner: ProgramRunner,
   newer: ProgramJob,
-  { from, to, isReverse }: { readonly from: string; readonly to: string; readonly isReverse: boolean }
+  { from, to, isReverse }: { readonly from: string; readonly to: string; readonly isReverse: boolean },
+  included: readonly ProgramJob[] = []
 ): Promise<void> {
   const command = isReverse ? newer.program.reverse : newer.program.migrate
   invariant(command !== undefined || !isReverse, 'the core refuses a transform function for a program')
@@ -207,6 +213,8 @@ export function snapshotAndMigrate(
     await enterVolumes(job, to)
     await databasesOf(job)?.enter(to)
     if (job.parts !== undefined) await recordParts(job.parts, from)
+    for (const each of included)
+      if (each.program.migrate !== undefined) await runMigration({ ...each, signal: job.signal }, each.program.migrate)
     if (command !== undefined) await runMigration(job, command)
   })
 }

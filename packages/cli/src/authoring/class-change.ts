@@ -6,7 +6,7 @@ import type { BuiltClass } from './build-class.js'
 export interface ClassChange {
   readonly fields: Pick<
     ClassUpgrade,
-    'oldClass' | 'newClass' | 'compatible' | 'future' | 'past' | 'transform' | 'state' | 'program'
+    'oldClass' | 'newClass' | 'compatible' | 'future' | 'past' | 'transform' | 'migrations' | 'state' | 'program'
   >
   /** Present if the module has a reverse transform for rolling back the upgrade. `loses` describes the data lost in a rollback. */
   readonly reverse?: { readonly loses: string }

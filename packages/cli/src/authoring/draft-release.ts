@@ -9,7 +9,17 @@ import {
   updateAt,
   type ClassUpgrade,
   type Program,
-  type VersionLog
+  type VersionLog,
+  channelsOf,
+  belongsTo,
+  ancestryOf,
+  entryOf,
+  newestOf,
+  getsVersion,
+  channelOf,
+  parentsOf,
+  supersederOf,
+  stableChannel
 } from '@instar/core'
 import type { ProgramSettings } from '../options/program.js'
 import { admittedPeersOf, badVersionsOf, isReverted, livePeersOf, troubleAt } from '../trust/roll-out.js'
@@ -18,7 +28,16 @@ import type { BuiltProgram } from './build-program.js'
 import { draftUpgrade, type Draft, type Knowledge, type ReleaseTerms } from './draft-upgrade.js'
 import { assertMigrationsDecided, migrationFrom, type Migration } from './migrations.js'
 import { programOf } from './program-folder.js'
-import { lowestStartOf, versionsAbove, type StartModule } from './superseding.js'
+import { type StartModule } from './superseding.js'
+import { chooseCourse, courseAfter, parentsOfCourse, type Course } from './course.js'
+import {
+  assertBaseIsKnown,
+  assertNoMigrationTwice,
+  checkWays,
+  furtherStartsOf,
+  migrationHints
+} from './channel-checks.js'
+import { type RepairOptions } from '../options/upgrade.js'
 
 // Decides what `instar release` publishes (promise A). The result depends only on the arguments, which bring the functions that read code.
 
@@ -30,14 +49,13 @@ export type Source = { readonly entry: string; readonly from?: number | undefine
 )
 
 /** The author's choices for a release. */
-export interface ReleaseChoices extends ReleaseTerms {
-  readonly supersedes?: number | 'none' | undefined
+export interface ReleaseChoices extends ReleaseTerms, RepairOptions {
   readonly program?: ProgramSettings
   readonly migrate?: readonly Migration[] | undefined
 }
 
 /**
- * Drafts the next version. It inherits from the newest release that was not reverted. By default, it supersedes the versions of
+ * Drafts the next version. It inherits from the newest release of its channel that was not reverted. By default, it supersedes the versions of
  * `badVersionsOf`.
  *
  * @throws InstarError BadInput
@@ -48,47 +66,129 @@ export async function draftRelease(
   knowledge: Knowledge
 ): Promise<Draft> {
   const { log, status } = knowledge
-  const { supersedes, migrate: migrations = [] } = choices
-  const bad = supersedes === undefined ? badVersionsOf(log, status).find(each => !each.isResumed) : undefined
-  const lowest = lowestStartOf(log, supersedes === 'none' ? undefined : (supersedes ?? bad?.version))
-  const base = log.findLast(({ version }) => !updateAt(log, version) && !isReverted(status, version))?.version ?? 1
-  assertUsable(sources, choices, lowest, log.length)
-  const mainStart = mainStartOf(sources, log, lowest)
-  assertMigrationsUsed(migrations, [mainStart ?? lowest, ...sources.map(each => each.from)])
+  const { migrate: migrations = [] } = choices
+  const { causes, ...chosen } = chooseCourse(log, status, choices)
+  assertBaseIsKnown(log, chosen, status, choices)
+  const course = withIncludesOfRepaired(chosen, knowledge)
+  const { lowest } = course
+  const lines = newestCodeOf(course, knowledge)
+  const base = baseOfSettings(log, lines)
+  assertUsable(sources, choices, course, log.length)
+  const mainStart = mainStartOf(sources, log, course)
+  const implied = [...parentsOfCourse(course).slice(1), ...furtherStartsOf(log, course, status)].filter(
+    start => !choices.from?.some(each => each.version === start && each.entry === 'none')
+  )
+  assertMigrationsUsed(migrations, [mainStart ?? lowest, ...implied, ...sources.map(each => each.from)])
   const modules: StartModule[] = []
   for (const source of sources) {
-    if ('readModule' in source) {
-      modules.push({ ...(await source.readModule()), from: source.from })
-      continue
-    }
-    const from = source.from ?? mainStart
-    const start = from ?? lowest
-    const migrate = migrationFrom(migrations, start)?.command
-    const { builtProgram: earlier, ...inherited } = await inheritedProgram(knowledge, base, start, source.entry)
-    const given = { ...choices.program, ...defined({ migrate }) }
-    const builtProgram = await ('readImages' in source
-      ? source.readImages(given, earlier?.program)
-      : source.readFolder(programOf(source.entry, given, earlier?.program)))
-    modules.push({ ...inherited, builtProgram, source: source.entry, hints: builtProgram.hints, from })
+    const read = await readerOf(source, choices, knowledge, base)
+    const from = source.from ?? ('readModule' in source ? undefined : mainStart)
+    modules.push({ ...(await read(from ?? lowest)), from })
+    for (const start of source.from === undefined ? implied : [])
+      modules.push({ ...(await read(start)), from: start, isImplied: true })
   }
-  const draft = await draftUpgrade({ ...choices, ...knowledge, modules, lowest, base })
+  const decided = [...sources, ...migrations].flatMap(each => each.from ?? [])
+  const draft = await draftUpgrade({ ...choices, ...knowledge, modules, course, base, decided })
+  if (course.channels !== undefined) assertNoMigrationTwice(draft.log, decided)
+  const ways = checkWays(draft.log, status, choices)
   const named = sources.filter(each => 'readModule' in each)
-  assertMigrationsDecided(draft.descriptor, {
-    ...{ log, base, migrations, members: admittedPeersOf(status) },
-    ...{ namedStarts: named.flatMap(each => each.from ?? []), isFolder: named.length < sources.length }
-  })
-  const superseded = bad === undefined ? [] : [`${bad.cause}. This release supersedes it.`]
+  for (const each of lines)
+    assertMigrationsDecided(draft.descriptor, {
+      ...{ log: draft.log, base: each, migrations, members: admittedPeersOf(status) },
+      ...{ namedStarts: named.flatMap(each => each.from ?? []), isFolder: named.length < sources.length }
+    })
+  const superseded = causes.map(cause => `${cause}. This release supersedes it.`)
   return {
     ...draft,
-    hints: [...superseded, ...leftOutHints(draft, knowledge), ...changeHints(draft, knowledge), ...draft.hints]
+    hints: [
+      ...superseded,
+      ...ways,
+      ...migrationHints(draft.log),
+      ...leftOutHints(draft, knowledge),
+      ...changeHints(draft, knowledge),
+      ...draft.hints
+    ]
   }
 }
 
+/** Returns a function that gives the code of a source for one start. Files are read once for each migration. */
+async function readerOf(
+  source: Source,
+  choices: ReleaseChoices,
+  knowledge: Knowledge,
+  base: number
+): Promise<(start: number) => Promise<BuiltClass>> {
+  if ('readModule' in source) {
+    const module = await source.readModule()
+    return () => Promise.resolve(module)
+  }
+  const built = new Map<string, BuiltProgram>()
+  return async start => {
+    const { builtProgram: earlier, ...inherited } = await inheritedProgram(knowledge, base, start, source.entry)
+    // An answer for one version also holds for the others with its layout.
+    const layoutAt = (version: number) => layoutOf(knowledge.log, inherited.facts.newClass, version)
+    const answered =
+      choices.migrate?.flatMap(({ from }) => (from !== undefined && layoutAt(from) === layoutAt(start) ? from : [])) ??
+      []
+    const migrate = migrationFrom(
+      choices.migrate ?? [],
+      answered.includes(start) ? start : (answered[0] ?? start)
+    )?.command
+    const given = { ...choices.program, ...defined({ migrate }) }
+    const builtProgram =
+      built.get(String(migrate)) ??
+      (await ('readImages' in source
+        ? source.readImages(given, earlier?.program)
+        : source.readFolder(programOf(source.entry, given, earlier?.program))))
+    built.set(String(migrate), builtProgram)
+    return { ...inherited, builtProgram, source: source.entry, hints: builtProgram.hints }
+  }
+}
+
+/** A repair of a promotion still contains the promoted changes. After a revert, it does not. */
+function withIncludesOfRepaired(course: Course, knowledge: Knowledge): Course {
+  const { log } = knowledge
+  if (course.channels === undefined) return course
+  const repaired = ancestryOf(log, newestCodeOf(course, knowledge)).filter(each => course.supersedes.includes(each))
+  const included = repaired
+    .flatMap(each => parentsOf(entryOf(log, each).descriptor))
+    .filter(each => supersederOf(log, each) === undefined)
+  return courseAfter(log, course.channels, [...course.includes, ...included])
+}
+
+/** Returns the versions that the new code follows: in each channel the newest that was not reverted, and the included ones. */
+function newestCodeOf({ channels, lowest, includes }: Course, { log, status }: Knowledge): readonly number[] {
+  const newest = Object.entries(channels ?? { [stableChannel]: lowest }).map(([channel, base]) => {
+    if (newestOf(log, channel) === undefined) return base
+    return (
+      log.findLast(
+        ({ version }) => belongsTo(log, version, channel) && !updateAt(log, version) && !isReverted(status, version)
+      )?.version ?? 1
+    )
+  })
+  return [...new Set([...newest, ...includes])]
+}
+
+/** Where channels meet, a program inherits from the one that has changed its settings since they parted, or else from the newest. */
+function baseOfSettings(log: VersionLog, lines: readonly number[]): number {
+  const shared =
+    ancestryOf(log, lines).findLast(version => lines.every(each => ancestryOf(log, [each]).includes(version))) ?? 1
+  const settingsAt = (version: number) =>
+    [...classesAt(log, version).values()].map(each => [each.contract, settingsOf(each)])
+  const changed = lines.filter(each => !isSameJson(settingsAt(each), settingsAt(shared)))
+  return Math.max(...(changed.length === 0 ? lines : changed))
+}
+
 /** Checks that each option has a start and a source to which it applies. */
-function assertUsable(sources: readonly Source[], choices: ReleaseChoices, lowest: number, newest: number): void {
+function assertUsable(
+  sources: readonly Source[],
+  choices: ReleaseChoices,
+  { lowest, channels }: Course,
+  newest: number
+): void {
   const { program = {}, migrate = [] } = choices
   for (const { from = lowest } of [...sources, ...migrate])
-    if (from < lowest || from > newest)
+    if ((channels === undefined && from < lowest) || from > newest)
       throw new InstarError(
         'BadInput',
         `No peer upgrades from version ${from}, because this release starts from ${lowest === newest ? `version ${lowest}` : `the versions ${lowest} to ${newest}`}: correct --from or --supersedes.`
@@ -102,11 +202,11 @@ function assertUsable(sources: readonly Source[], choices: ReleaseChoices, lowes
 }
 
 /** If the folders of `--from` cover the lowest start, returns the newest start that they leave to the main folder. */
-function mainStartOf(sources: readonly Source[], log: VersionLog, lowest: number): number | undefined {
+function mainStartOf(sources: readonly Source[], log: VersionLog, { lowest, supersedes }: Course): number | undefined {
   const [name = ''] = [...classesAt(log, lowest)].find(([, each]) => each.program !== undefined) ?? []
   const isCovered = (start: number): boolean =>
     sources.some(({ from }) => from !== undefined && layoutOf(log, name, from) === layoutOf(log, name, start))
-  return isCovered(lowest) ? versionsAbove(log, lowest).find(start => !isCovered(start)) : undefined
+  return isCovered(lowest) ? supersedes.find(start => !isCovered(start)) : undefined
 }
 
 function assertMigrationsUsed(migrations: readonly Migration[], starts: ReadonlyArray<number | undefined>): void {
@@ -140,19 +240,25 @@ async function inheritedProgram(
 }
 
 /** Names the live peers that will not get the release, because an earlier version has failed there and is not superseded. */
-function leftOutHints({ log }: Draft, { status }: Knowledge): string[] {
-  return badVersionsOf(log, status).flatMap(({ version }) => {
-    const peers = livePeersOf(status).filter(each => each.floor < version && troubleAt(each, version) !== undefined)
-    const names = peers.slice(0, 3).map(each => shortPeer(each.peer))
-    return peers.length === 0
-      ? []
-      : `Version ${version} has not passed at ${plural(peers.length, 'peer')} (${names.join(', ')}), and this release waits behind it there. To let those peers skip it, add --supersedes ${version}.`
-  })
+function leftOutHints({ log, descriptor }: Draft, { status }: Knowledge): string[] {
+  return channelsOf(descriptor)
+    .flatMap(channel => badVersionsOf(log, status, channel))
+    .flatMap(({ version, channel }) => {
+      const peers = livePeersOf(status).filter(
+        each => channelOf(each) === channel && each.floor < version && troubleAt(each, version) !== undefined
+      )
+      const names = peers.slice(0, 3).map(each => shortPeer(each.peer))
+      return peers.length === 0
+        ? []
+        : `Version ${version} has not passed at ${plural(peers.length, 'peer')} (${names.join(', ')}), and this release waits behind it there. To let those peers skip it, add --supersedes ${version}.`
+    })
 }
 
 /** Lists the settings of a program that differ from what live peers run. Inherited settings are easy to overlook. */
 function changeHints({ descriptor, log }: Draft, { status }: Knowledge): string[] {
-  const peers = livePeersOf(status).filter(each => each.running < descriptor.version)
+  const peers = livePeersOf(status).filter(
+    each => each.running < descriptor.version && getsVersion(log, each, descriptor.version)
+  )
   return [...Map.groupBy(peers, each => `${each.running} ${each.class}`).values()].flatMap(same => {
     const { running, class: name } = same[0] ?? { running: 1, class: '' }
     const before = settingsOf(classesAt(log, running).get(name))

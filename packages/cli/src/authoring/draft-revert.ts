@@ -10,19 +10,23 @@ import {
   plural,
   shortPeer,
   updateAt,
-  type VersionLog
+  type VersionLog,
+  channelOf,
+  channelsOfLog,
+  newestOf,
+  stableChannel,
+  wayOf
 } from '@instar/core'
-import type { PeerStatus } from '@instar/node/control'
 import {
   admittedPeersOf,
   badVersionsOf,
   isRollingBack,
-  livePeersOf,
   serviceVersionAt,
   type PeerProgress
 } from '../trust/roll-out.js'
 import { draftUpgrade, type Draft, type Knowledge, type ReleaseTerms } from './draft-upgrade.js'
-import { lowestStartOf, versionsAbove, type StartModule } from './superseding.js'
+import { type StartModule } from './superseding.js'
+import { courseAfter, type Course } from './course.js'
 
 // Decides what `instar revert` does. The command halts the version of `revertTargetOf`, waits for the rollbacks, and then calls `draftRevert`.
 
@@ -41,27 +45,39 @@ export interface RevertChoices extends Omit<ReleaseTerms, 'title'> {
   readonly on?: Way | undefined
 }
 
-/** A revert halts `version`, and brings back the code of `lowest`. */
+/** A revert halts `version`, and brings back the code of the course's `lowest` in one channel. */
 export interface RevertTarget {
   readonly version: number
-  readonly lowest: number
+  readonly channel: string
+  readonly course: Course
+}
+
+/** Returns the channels in which a revert takes a release back. A halt stops a version in all channels, so they all go back. */
+export function channelsToRevert(log: VersionLog, named: readonly string[] = channelsOfLog(log)): readonly string[] {
+  const newest = Math.max(...named.map(each => newestOf(log, each) ?? 0))
+  if (newest > 0) return channelsOfLog(log).filter(each => newestOf(log, each) === newest)
+  throw new InstarError(
+    'BadInput',
+    `There is nothing to revert, because the channel ${named.join(' or ')} has no release.`
+  )
 }
 
 /** Returns what a revert takes back. @throws InstarError BadInput if there is nothing to revert, or `on` does not work */
-export function revertTargetOf({ log, status }: Knowledge, on: Way | undefined): RevertTarget {
-  const version = serviceVersionAt(log, log.length)
-  const lowest =
-    version === 1 ? 1 : lowestStartOf(log, badVersionsOf(log, status).find(each => !each.isResumed)?.version ?? version)
+export function revertTargetOf({ log, status }: Knowledge, on: Way | undefined, channel = stableChannel): RevertTarget {
+  const version = serviceVersionAt(log, newestOf(log, channel) ?? 1)
+  const first = badVersionsOf(log, status, channel).find(each => !each.isResumed)?.version ?? version
+  const lowest = wayOf(log, channel).findLast(each => each < first) ?? 1
+  const course = courseAfter(log, { [channel]: lowest })
+  const members = admittedPeersOf(status).filter(each => channelOf(each) === channel)
   // One way back can fail at a peer, and the authors then try the other.
-  const isSecondTry =
-    on !== undefined && admittedPeersOf(status).some(each => isBadCode(log, each.class, each.running, lowest))
+  const isSecondTry = on !== undefined && members.some(each => isBadCode(log, each.class, each.running, course))
   if (version === 1 || (entryOf(log, version).descriptor.reverts !== undefined && !isSecondTry))
     throw new InstarError(
       'BadInput',
       `There is nothing to revert, because version ${version} is ${version === 1 ? 'the first version' : 'already a revert'}: publish other code with instar release.`
     )
-  if (on !== undefined) assertPossible(on, log, lowest, status)
-  return { version, lowest }
+  if (on !== undefined) assertPossible(on, log, course, members)
+  return { version, channel, course }
 }
 
 /** What a revert needs after its halt: nothing, a further version, or code from the author for a peer that cannot go back. */
@@ -72,18 +88,18 @@ export type RevertOutcome =
 
 /** Drafts the version that brings the old code back to the peers that the halt has not rolled back. @throws InstarError BadInput */
 export async function draftRevert(
-  { lowest }: RevertTarget,
+  { channel, course }: RevertTarget,
   choices: RevertChoices,
   knowledge: Knowledge
 ): Promise<RevertOutcome> {
   const { log, status } = knowledge
   const kept = admittedPeersOf(status).filter(
-    each => !isRollingBack(each) && isBadCode(log, each.class, each.running, lowest)
+    each => channelOf(each) === channel && !isRollingBack(each) && isBadCode(log, each.class, each.running, course)
   )
   const [first] = kept
   if (first === undefined) return { outcome: 'done' }
-  if (choices.on !== undefined || kept.some(each => canGoBack(log, each, lowest)))
-    return { outcome: 'publish', draft: await draftPrevious(lowest, choices, knowledge) }
+  if (choices.on !== undefined || kept.some(each => canGoBack(log, each, course.lowest)))
+    return { outcome: 'publish', draft: await draftPrevious(course, choices, knowledge) }
   const { peer, running } = first
   const lacks =
     classesAt(log, running).get(first.class)?.program === undefined
@@ -91,7 +107,7 @@ export async function draftRevert(
       : 'reverse migration'
   const cause = updateAt(log, running) === undefined ? `it has no ${lacks}` : passedUpdate
   const error = `Version ${serviceVersionAt(log, running)} stays at ${plural(kept.length, 'peer')}, such as ${shortPeer(peer)}: its state may have another layout, and ${cause}`
-  const offers = waysFrom(log, first.class, running, lowest).map(way => `instar revert --on ${way} ${ways[way]}.`)
+  const offers = waysFrom(log, first.class, running, course).map(way => `instar revert --on ${way} ${ways[way]}.`)
   const next =
     offers.join(' ') ||
     `Write an upgrade (defineUpgrade) from version ${running} to the old class, with a transform that converts the state back. Then run instar release <old code> --from ${running}=<upgrade>. If the old code reads the new state as it is, name the old code in --from too.`
@@ -99,8 +115,8 @@ export async function draftRevert(
 }
 
 /** Whether a class has code at `version` that a revert to `lowest` must replace. An earlier revert has the old code already. */
-function isBadCode(log: VersionLog, name: string, version: number, lowest: number): boolean {
-  if (version <= lowest || version > log.length) return false
+function isBadCode(log: VersionLog, name: string, version: number, { lowest, supersedes }: Course): boolean {
+  if (!supersedes.includes(version)) return false
   const [good, now] = [lowest, version].map(each => classesAt(log, each).get(name))
   const isOldCode = isSameJson(
     [now?.bundle, filesOfProgram(now?.program)],
@@ -110,9 +126,9 @@ function isBadCode(log: VersionLog, name: string, version: number, lowest: numbe
 }
 
 /** Returns the values of `--on` that work for the peers that run a class at `version`. */
-function waysFrom(log: VersionLog, name: string, version: number, lowest: number): Way[] {
-  const [good, now] = [lowest, version].map(each => classesAt(log, each).get(name))
-  if (now?.program === undefined || !isBadCode(log, name, version, lowest)) return []
+function waysFrom(log: VersionLog, name: string, version: number, course: Course): Way[] {
+  const [good, now] = [course.lowest, version].map(each => classesAt(log, each).get(name))
+  if (now?.program === undefined || !isBadCode(log, name, version, course)) return []
   const works = {
     current: good?.program !== undefined && good.contract === now.contract,
     snapshot: isRevertibleToSnapshot(now) && updateAt(log, version) === undefined
@@ -120,17 +136,19 @@ function waysFrom(log: VersionLog, name: string, version: number, lowest: number
   return (['current', 'snapshot'] as const).filter(way => works[way])
 }
 
-function assertPossible(on: Way, log: VersionLog, lowest: number, status: PeerStatus): void {
+function assertPossible(on: Way, log: VersionLog, course: Course, members: readonly PeerProgress[]): void {
   if (
     on === 'snapshot' &&
-    livePeersOf(status).some(({ running }) => running > lowest && updateAt(log, running) !== undefined)
+    members.some(
+      ({ running, reachable }) => reachable && running > course.lowest && updateAt(log, running) !== undefined
+    )
   )
     throw new InstarError(
       'BadInput',
       `--on snapshot does not work, because ${passedUpdate}: run instar revert without --on.`
     )
-  for (const version of versionsAbove(log, lowest))
-    for (const name of classesAt(log, version).keys()) if (waysFrom(log, name, version, lowest).includes(on)) return
+  for (const version of course.supersedes)
+    for (const name of classesAt(log, version).keys()) if (waysFrom(log, name, version, course).includes(on)) return
   const which =
     on === 'current'
       ? 'whose contract has not changed'
@@ -148,23 +166,24 @@ function canGoBack(log: VersionLog, { class: name, running, served }: PeerProgre
 /** Returns the code of version `lowest` for each class that has changed since, with the starts that `--on` adds or removes. */
 async function previousModules(
   { log, published }: Knowledge,
-  lowest: number,
+  course: Course,
   on: Way | undefined
 ): Promise<StartModule[]> {
+  const { lowest } = course
   const modules: StartModule[] = []
   for (const [name, good] of classesAt(log, lowest)) {
-    const changed = versionsAbove(log, lowest).filter(version => classesAt(log, version).get(name) !== good)
+    const changed = course.supersedes.filter(version => classesAt(log, version).get(name) !== good)
     if (changed.length === 0) continue
-    const chosen = changed.filter(version => on !== undefined && waysFrom(log, name, version, lowest).includes(on))
+    const chosen = changed.filter(version => on !== undefined && waysFrom(log, name, version, course).includes(on))
     const module = { ...(await published.at(name, lowest)), notFrom: on === 'snapshot' ? chosen : [] }
-    const reverted = changed.filter(version => !isBadCode(log, name, version, lowest))
+    const reverted = changed.filter(version => !isBadCode(log, name, version, course))
     const starts = [lowest, ...reverted, ...(on === 'current' ? chosen : [])]
     modules.push(...starts.map(from => ({ ...module, from })))
   }
   return modules
 }
 
-async function draftPrevious(lowest: number, choices: RevertChoices, knowledge: Knowledge): Promise<Draft> {
+async function draftPrevious(course: Course, choices: RevertChoices, knowledge: Knowledge): Promise<Draft> {
   const { log } = knowledge
   const { on } = choices
   const built = await draftUpgrade({
@@ -173,9 +192,9 @@ async function draftPrevious(lowest: number, choices: RevertChoices, knowledge: 
     ...choices,
     ...knowledge,
     reverts: on === 'snapshot' ? on : true,
-    title: `Revert to version ${lowest}`,
-    lowest,
-    modules: await previousModules(knowledge, lowest, on)
+    title: `Revert to version ${course.lowest}`,
+    course,
+    modules: await previousModules(knowledge, course, on)
   })
   const hints = (built.descriptor.withoutUpgradeFrom ?? []).flatMap(version =>
     [...classesAt(log, version).values()]

@@ -13,9 +13,13 @@ import {
   builtRuntime,
   withRuntime,
   updateAt,
-  traitsOf
+  traitsOf,
+  flawOfChannels,
+  stableChannel,
+  channelOf,
+  channelsOf
 } from '@instar/core'
-import { type PeerStatus } from '@instar/node/control'
+import type { PeerStatus } from '@instar/node/control'
 import type { UpgradeTerms } from '../options/upgrade.js'
 import { admittedPeersOf, assertNotBlocked, livePeersOf, runsService } from '../trust/roll-out.js'
 import { assertCallsServed, lowestServedOf } from './affected-callers.js'
@@ -29,11 +33,13 @@ import {
   assertNotOlderCode,
   assignStarts,
   startsWithoutUpgrade,
-  versionsAbove,
   type BuiltStart,
-  type StartModule
+  type StartModule,
+  isChosen
 } from './superseding.js'
 import { twinHints } from './twin-hints.js'
+import { parentsOfCourse, type Course } from './course.js'
+import { includeMigrations } from './migrations.js'
 
 // Turns built modules into the descriptor of the next version. Nothing here does I/O, reads a clock or needs a key.
 
@@ -55,8 +61,9 @@ export interface UpgradeInit extends ReleaseTerms, Knowledge {
   /** Whether the new version only brings back earlier code. */
   readonly reverts?: Descriptor['reverts']
   readonly modules: readonly StartModule[]
-  /** The lowest version from which peers upgrade. The new version supersedes all later ones (§4). */
-  readonly lowest: number
+  readonly course: Course
+  /** The starts for which the author has named the migration, so that they get no other. */
+  readonly decided?: readonly number[]
   /** The version from which a class inherits its durability. Default: each start. */
   readonly base?: number
 }
@@ -73,15 +80,17 @@ export interface Draft {
 
 /** Writes the descriptor of the version after the newest known one. @throws InstarError BadInput if peers could not install it */
 export async function draftUpgrade(init: UpgradeInit): Promise<Draft> {
-  const { log, lowest, status } = init
+  const { log, course, status } = init
+  const { lowest, supersedes, channels, includes } = course
   const newest = entryOf(log, log.length)
-  const built = await assignStarts(init.modules, init, async (module, start) => {
+  const assigned = await assignStarts(init.modules, log, course, async (module, start) => {
     const change = await changeAt(module, start, init)
     const health = healthOf(module, change, init.health)
     return { ...change, hints: [...module.hints, ...change.hints], ...defined({ health }) }
   })
   await assertOneContract(init.modules)
-  const missing = startsWithoutUpgrade(built, log, lowest)
+  const built = withWholeStarts(assigned, init).map(each => includeMigrations(each, init))
+  const missing = startsWithoutUpgrade(built, log, lowest, supersedes)
   const draft: Descriptor = {
     format: 1,
     network: newest.descriptor.network,
@@ -91,7 +100,8 @@ export async function draftUpgrade(init: UpgradeInit): Promise<Draft> {
     notes: init.notes,
     createdAt: new Date(init.nowMs).toISOString(),
     runtime: builtRuntime,
-    supersedes: versionsAbove(log, lowest),
+    supersedes: [...supersedes],
+    ...defined({ channels, includes: includes.length === 0 ? undefined : [...includes] }),
     ...defined({
       withoutUpgradeFrom: missing.length === 0 ? undefined : missing,
       reverts: init.reverts
@@ -101,6 +111,12 @@ export async function draftUpgrade(init: UpgradeInit): Promise<Draft> {
       ...classUpgradeOf(module, change, classesAt(log, start), init)
     }))
   }
+  const flaw = flawOfChannels(draft)
+  if (flaw !== undefined)
+    throw new InstarError(
+      'BadInput',
+      `This release is not possible: ${flaw}. Keep the contract, or add ${stableChannel} to --channel.`
+    )
   const descriptor = withRuntime(withContracts(draft, built, init))
   const extended = appendVersion(log, descriptor)
   assertCallsServed(extended, admittedPeersOf(status))
@@ -109,13 +125,15 @@ export async function draftUpgrade(init: UpgradeInit): Promise<Draft> {
   const bundles = [...new Map(code.map(each => [each.bundle, each])).values()]
   const files = init.modules.flatMap(each => each.builtProgram?.bundles ?? [])
   const programFiles = [...new Map(files.map(each => [each.bundle, each])).values()]
-  const lowestServed = livePeersOf(status).reduce(
-    (low, each) => Math.min(low, each.served?.[0] ?? low),
-    runsService(status) ? status.running.version : log.length
-  )
+  const lowestServed = livePeersOf(status)
+    .filter(each => channelsOf(descriptor).includes(channelOf(each)))
+    .reduce(
+      (low, each) => Math.min(low, each.served?.[0] ?? low),
+      runsService(status) ? status.running.version : log.length
+    )
   const hints = [
     ...built.flatMap(({ change }) => change.hints),
-    ...missing.map(
+    ...(channels === undefined ? missing : []).map(
       each =>
         `No live peer runs version ${each}, so the new code gets the state of version ${lowest}, without the changes of version ${each}.`
     ),
@@ -129,6 +147,30 @@ export async function draftUpgrade(init: UpgradeInit): Promise<Draft> {
     ...init.schedule.hints
   ]
   return { descriptor, log: extended, bundles, programFiles, hints: [...new Set(hints)] }
+}
+
+/**
+ * A version has the same code at all peers. So a start in another channel needs an upgrade of each class that differs there. Drops the
+ * starts that lack one, unless the release needs them.
+ *
+ * @throws InstarError BadInput
+ */
+function withWholeStarts(built: readonly BuiltStart[], { log, course }: UpgradeInit): readonly BuiltStart[] {
+  const { lowest, supersedes } = course
+  const others = [...parentsOfCourse(course), ...built.map(each => each.start)].filter(
+    each => each !== lowest && !supersedes.includes(each)
+  )
+  const partial = startsWithoutUpgrade(built, log, lowest, others)
+  const needed = partial.find(
+    start =>
+      parentsOfCourse(course).includes(start) ||
+      built.some(each => each.start === start && each.module.from === start && isChosen(each.module))
+  )
+  if (needed === undefined) return built.filter(each => !partial.includes(each.start))
+  throw new InstarError(
+    'BadInput',
+    `The versions ${lowest} and ${needed} differ in a class for which this release has no module: name a module for each class that differs.`
+  )
 }
 
 /** Adds the called contracts to a descriptor. This comes last, because a class may call a contract of the same release. */
@@ -160,10 +202,14 @@ async function changeAt(module: StartModule, start: number, init: UpgradeInit): 
   const { log, published } = init
   const { facts } = module
   const known = classesAt(log, start)
-  const isNamed = module.from !== undefined
+  const isNamed = isChosen(module)
   const patch = async (code: StartModule): Promise<ClassChange> => {
     const before = { ...(await published.at(facts.newClass, start)).facts, version: start }
-    const change = await patchOf(code, before, init.lowest < log.length && !isNamed)
+    const change = await patchOf(
+      code,
+      before,
+      init.course.supersedes.length + parentsOfCourse(init.course).length > 1 && !isNamed
+    )
     if (!isNamed) assertNotOlderCode(code, log, start)
     return change
   }
@@ -182,7 +228,7 @@ async function changeAt(module: StartModule, start: number, init: UpgradeInit): 
     const hint = `Version ${start} already has the contract to which ${module.source} leads. So its peers get the module as a patch, and no transform runs.`
     return { ...change, hints: [hint, ...change.hints] }
   }
-  if (module.from === undefined) assertNotRepeated(log, module, start)
+  if (!isNamed) assertNotRepeated(log, module, start)
   return changeOf(module, known, start === log.length ? undefined : start)
 }
 
@@ -192,12 +238,9 @@ async function changeAt(module: StartModule, start: number, init: UpgradeInit): 
  *
  * @throws InstarError BadInput if the version has neither contract
  */
-async function isInstalled(
-  { facts, source, from }: StartModule,
-  start: number,
-  { log, published }: UpgradeInit
-): Promise<boolean> {
+async function isInstalled(module: StartModule, start: number, { log, published }: UpgradeInit): Promise<boolean> {
   const { compareContracts } = await import('@instar/bundler')
+  const { facts, source } = module
   const { oldContract, contract } = facts
   const name = [oldContract?.name, contract.name].find(each => classesAt(log, start).has(each ?? ''))
   if (oldContract === undefined || name === undefined) return false
@@ -209,7 +252,7 @@ async function isInstalled(
   const { difference } = compareContracts(running.facts.contract, oldContract)
   if (difference === undefined) return false
   if (compareContracts(running.facts.contract, contract).difference === undefined) return true
-  if (from !== undefined) return false
+  if (isChosen(module)) return false
   throw new InstarError(
     'BadInput',
     `${source} does not start from the contract of version ${start}: ${difference}. Correct its \`from\`, or add --from ${start}=<module> with an upgrade from version ${start}.`
@@ -231,7 +274,11 @@ function classUpgradeOf(
       'BadInput',
       `The running version of ${newClass} is a replicated program, but the new one does not say so: add \`replicated: true\`, or \`replicated: false\` if it has left its cluster.`
     )
-  const rollback = rollbackModeOf(change, init.back)
+  // `--back` is for the release's own changes, which included migrations go beyond.
+  const rollback = rollbackModeOf(
+    change,
+    change.fields.migrations === undefined || init.back === 'none' ? init.back : undefined
+  )
   assertStillSupported(source, { ...change.fields, ...rollback }, before)
   return {
     ...change.fields,

@@ -11,11 +11,23 @@ import {
   startOf,
   upgradeAt,
   upgradePathTo,
-  type ClassUpgrade,
   type Descriptor,
-  type VersionLog
+  type VersionLog,
+  ancestryOf,
+  hasOwnMigration,
+  migrationAt,
+  missingMigrations,
+  versionBefore,
+  channelOf,
+  channelsOf,
+  entryOf,
+  defined,
+  parentsOf
 } from '@instar/core'
 import type { PeerProgress } from '../trust/roll-out.js'
+import { codeOf } from './channel-checks.js'
+import { parentsOfCourse, type Course } from './course.js'
+import { type BuiltStart } from './superseding.js'
 
 /** One value of `--migrate`. Without `from`, it is for all starts. Without `command`, no migration runs. */
 export interface Migration {
@@ -28,9 +40,72 @@ export function migrationFrom(migrations: readonly Migration[], start: number): 
   return migrations.findLast(each => each.from === start) ?? migrations.findLast(each => each.from === undefined)
 }
 
+/** Adds the migrations of other channels that the state of a start lacks. @throws InstarError BadInput if the contract changes too */
+export function includeMigrations(
+  built: BuiltStart,
+  {
+    log,
+    course,
+    decided = []
+  }: { readonly log: VersionLog; readonly course: Course; readonly decided?: readonly number[] }
+): BuiltStart {
+  const {
+    start,
+    module,
+    change: { fields, reverse: _reverse, ...change }
+  } = built
+  const lineage = fields.oldClass === undefined ? undefined : findLineage(log, fields.oldClass, start)
+  const isDecided = decided.some(
+    each => layoutOf(log, fields.oldClass ?? '', each) === layoutOf(log, fields.oldClass ?? '', start)
+  )
+  if (course.channels === undefined || lineage === undefined || isDecided) return built
+  const missing = missingMigrations(log, lineage, start, parentsOfCourse(course))
+  const earlier = missing.flatMap(each => migrationAt(log, lineage, each) ?? [])
+  // A repair in one channel may have repeated, mended or dropped a migration that another channel still has.
+  const contained = ancestryOf(log, parentsOfCourse(course))
+  for (const repair of contained) {
+    const bad = entryOf(log, repair).descriptor.supersedes.find(
+      each => contained.includes(each) && migrationAt(log, lineage, each) !== undefined
+    )
+    if (bad === undefined || !(missing.includes(bad) || missing.includes(repair))) continue
+    const option =
+      fields.program === undefined
+        ? `--from ${start}=<module>`
+        : `--migrate "${start}=<command>", or --migrate ${start}=none`
+    throw new InstarError(
+      'BadInput',
+      `Version ${repair} has replaced the migration of version ${bad} in only some channels. Say what runs at the peers with version ${start}: release with ${option}.`
+    )
+  }
+  // The module that leads to the new contract has the migration of that change.
+  if (earlier.every(each => !each.compatible && !fields.compatible)) return built
+  if (!fields.compatible || earlier.some(each => !each.compatible))
+    throw new InstarError(
+      'BadInput',
+      `The peers with version ${start} would get another contract and the migration of version ${missing.join(' and ')} at once. First bring the channels together with instar promote, or add --from ${start}=<module> with one upgrade that does both.`
+    )
+  const migrations = [...missing, ...(fields.transform === 'none' ? [] : [log.length + 1])]
+  // Only the code that has brought a migration can reverse it.
+  const { loses, program: own, bundle } = earlier[0] ?? {}
+  const isReversible =
+    migrations.length === 1 &&
+    loses !== undefined &&
+    bundle === module.built.bundle &&
+    isSameJson(filesOfProgram(own), filesOfProgram(fields.program))
+  const program = fields.program && { ...fields.program, ...(isReversible && defined({ reverse: own?.reverse })) }
+  return {
+    ...built,
+    change: {
+      ...change,
+      fields: { ...fields, ...defined({ program }), transform: 'whole', migrations },
+      ...(isReversible && { reverse: { loses } })
+    }
+  }
+}
+
 /** What the author of a repair has said, and what the members run. */
 export interface RepairFacts {
-  /** The versions before the repair. */
+  /** All versions, with the repair as the last. */
   readonly log: VersionLog
   /** The version that the new code follows: the newest one that was not reverted. */
   readonly base: number
@@ -42,29 +117,37 @@ export interface RepairFacts {
 }
 
 /** Checks that the author has decided on each superseded migration that a member lacks. @throws InstarError BadInput */
-export function assertMigrationsDecided({ version, supersedes, classes }: Descriptor, facts: RepairFacts): void {
+export function assertMigrationsDecided(descriptor: Descriptor, facts: RepairFacts): void {
+  const { version, supersedes, classes } = descriptor
   const { log, base, members, migrations, namedStarts, isFolder } = facts
-  const lowest = version - 1 - supersedes.length
+  const startFrom = (at: number, { channel }: PeerProgress): number =>
+    versionBefore(log, { ran: [at], channel }, version)
   const starts = classes.flatMap(upgrade => {
     const start = startOf(upgrade, version)
     const name = upgrade.oldClass
     if (name === undefined || classesAt(log, base).get(upgrade.newClass)?.contract !== upgrade.contract) return []
     // A member on trial can still roll back to its floor.
-    const member = members.find(each => [each.floor, each.running].some(at => Math.max(lowest, at) === start))
+    const member = members.find(
+      each =>
+        channelsOf(descriptor).includes(channelOf(each)) &&
+        [each.floor, each.running].some(at => at < version && startFrom(at, each) === start)
+    )
     const isNamed = [...migrations.map(each => each.from), ...namedStarts].some(
       from => from !== undefined && layoutOf(log, name, from) === layoutOf(log, name, start)
     )
-    const lacks = migrationsBetween(log, name, start, base)[0]
-    return member === undefined ? [] : { upgrade, name, start, member, isNamed, lacks }
+    const lacks = migrationsBetween(log, name, start, base).find(each => supersedes.includes(each))
+    // With channels, a peer can come to the base at any time.
+    const isBase = descriptor.channels !== undefined && parentsOf(descriptor).includes(start)
+    const peer = member === undefined ? `a peer with version ${start}` : `peer ${shortPeer(member.peer)}`
+    return member === undefined && !isBase ? [] : { upgrade, name, start, peer, isNamed, lacks }
   })
   const behind = starts.find(each => each.lacks !== undefined)
-  for (const { upgrade, name, start, member, isNamed, lacks } of starts) {
+  for (const { upgrade, name, start, peer, isNamed, lacks } of starts) {
     if (isNamed || behind === undefined) continue
-    const peer = `peer ${shortPeer(member.peer)}`
     const isOldCode = isSameJson(codeOf(upgrade), codeOf(classesAt(log, start).get(name)))
     if (
       lacks !== undefined &&
-      upgrade.transform === 'none' &&
+      !hasOwnMigration(upgrade, version) &&
       migrationFrom(migrations, start) === undefined &&
       !isOldCode
     ) {
@@ -75,7 +158,7 @@ export function assertMigrationsDecided({ version, supersedes, classes }: Descri
         `This release supersedes version ${lacks}, whose migration ${peer} lacks. If the new code needs that migration, add ${runs}. If it reads the data of version ${start}, add --migrate none.`
       )
     }
-    if (lacks === undefined && isFolder && upgrade.transform !== 'none')
+    if (lacks === undefined && isFolder && hasOwnMigration(upgrade, version))
       throw new InstarError(
         'BadInput',
         `The migration of version ${behind.lacks} has already run at ${peer}, which runs version ${start}. Say what runs there now: add --migrate ${start}=none, or --migrate "${start}=<command>".`
@@ -91,15 +174,14 @@ function migrationsBetween(log: VersionLog, className: string, start: number, en
   return upgradePathTo(log, lineage, end).filter(version => {
     // A version without an upgrade from this start converts the data as it does for other peers.
     const upgrade = upgradeAt(log, lineage, version) ?? upgradeAt(log, found, version)
-    return version > start && upgrade !== undefined && upgrade.transform !== 'none'
+    const isNew =
+      version > start ||
+      (entryOf(log, version).descriptor.channels !== undefined && !ancestryOf(log, [start]).includes(version))
+    return isNew && upgrade !== undefined && hasOwnMigration(upgrade, version)
   })
 }
 
 function upgradeCommand(log: VersionLog, className: string, version: number): string | undefined {
   const words = classesAt(log, version).get(className)?.program?.migrate
   return words?.map(word => (/\s/.test(word) ? `'${word}'` : word)).join(' ')
-}
-
-function codeOf(upgrade: ClassUpgrade | undefined): unknown[] {
-  return [upgrade?.bundle, filesOfProgram(upgrade?.program)]
 }

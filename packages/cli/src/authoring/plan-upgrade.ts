@@ -34,7 +34,12 @@ import {
   type Descriptor,
   type UpgradeWords,
   type VersionLog,
-  type InstarUpdate
+  type InstarUpdate,
+  channelOf,
+  channelsOf,
+  startsOf,
+  getsVersion,
+  wayOf
 } from '@instar/core'
 import type { PeerStatus } from '@instar/node/control'
 import type { TrustState, UpgradeChange } from '@instar/signer'
@@ -47,6 +52,7 @@ import { functionsIn } from './schedule-code.js'
 import { rollOutText, simulateRollOut, type RollOutPlan } from './simulate-roll-out.js'
 import { neededUpdates, newRequirements } from './requirements.js'
 import { runsService } from '../trust/roll-out.js'
+import { planWays, waysText, type WayPlan } from './plan-ways.js'
 
 /** What an upgrade will probably do at each peer, according to what the local peer knows now. */
 export interface UpgradePlan {
@@ -56,7 +62,12 @@ export interface UpgradePlan {
   readonly title: string
   readonly classes: readonly ClassPlan[]
   readonly peers: readonly PeerPlan[]
+  /** The waves in the first channel that has peers. */
   readonly rollOut: RollOutPlan
+  /** The waves in further channels. */
+  readonly furtherRollOuts?: ReadonlyArray<RollOutPlan & { readonly channel: string }>
+  /** The ways of the members of each channel. Absent in a network without channels. */
+  readonly ways?: readonly WayPlan[]
   /** What peers need for this version, but did not need before. */
   readonly requirements: readonly string[]
   /** Size of the local peer's state, if known. An upgrade that builds a second state needs about this much extra disk space. */
@@ -112,9 +123,21 @@ export async function planUpgrade({ descriptor, manifests }: UpgradeChange, init
   // Ignore announcements from peers that are not admitted (R21).
   const others = status.peers.filter(each => each.admitted)
   const members = status.joined ? [self, ...others] : others
-  const peers = descriptor.instar === undefined ? members.filter(hasService) : members
+  const serving = members.filter(hasService)
+  const peers = (descriptor.instar === undefined ? serving : members).filter(each =>
+    getsVersion(log, each, descriptor.version)
+  )
+  const [first = [], ...further] =
+    descriptor.channels === undefined
+      ? [peers]
+      : channelsOf(descriptor)
+          .map(channel => peers.filter(each => channelOf(each) === channel))
+          .filter(each => each.length > 0)
+  const furtherRollOuts = []
+  for (const each of further)
+    furtherRollOuts.push({ channel: channelOf(each[0] ?? {}), ...(await planRollOut(each, log, init)) })
   const halted = status.trust.halts.map(each => each.version)
-  const tooOld = neededUpdates(log, peers, halted)
+  const tooOld = neededUpdates(log, members, halted)
   return {
     version: descriptor.version,
     title: descriptor.title,
@@ -122,7 +145,7 @@ export async function planUpgrade({ descriptor, manifests }: UpgradeChange, init
     classes: descriptor.classes.map(each => ({
       ...defined({ oldClass: each.oldClass }),
       newClass: each.newClass,
-      ...defined({ from: descriptor.supersedes.length === 0 ? undefined : startOf(each, descriptor.version) }),
+      ...defined({ from: startsOf(descriptor).length === 1 ? undefined : startOf(each, descriptor.version) }),
       bundle: each.bundle,
       bundleBytes: sizes.get(each.bundle) ?? 0,
       disk: diskWords(each),
@@ -132,10 +155,12 @@ export async function planUpgrade({ descriptor, manifests }: UpgradeChange, init
       })
     })),
     peers: peers.map(each => planPeer(each, log, descriptor)),
-    rollOut: await planRollOut(peers, log, init),
+    rollOut: await planRollOut(first, log, init),
+    ...(further.length > 0 && { furtherRollOuts }),
+    ...defined({ ways: planWays(log, serving) }),
     ...(runsService(status) && defined({ stateBytes: status.host.stateBytes })),
     warnings: [
-      ...callerWarnings(log, peers),
+      ...callerWarnings(log, serving),
       ...databaseWarnings(descriptor),
       ...(status.joined ? (status.warnings ?? []) : [])
     ],
@@ -175,6 +200,7 @@ type Known = Pick<
   PeerStatus['peers'][number],
   | 'peer'
   | 'class'
+  | 'channel'
   | 'groups'
   | 'labels'
   | 'running'
@@ -197,9 +223,9 @@ async function planRollOut(members: readonly Known[], log: VersionLog, init: Pla
   const missing = functionsIn(descriptor).find(code => init.codeOf(code) === undefined)
   if (missing !== undefined)
     return { waves: [], approvals: [], warnings: [`The waves cannot be shown without the code of ${missing.entry}.`] }
-  const peers = members.map(({ peer, class: name, groups, labels, running, reachable }) => {
+  const peers = members.map(({ peer, class: name, channel, groups, labels, running, reachable }) => {
     const found = findLineage(log, name, running)
-    const lineage = found && { ...found, ran: [running] }
+    const lineage = found && { ...found, ran: [running], channel }
     const facts = { peer, groups, labels, running, reachable, place: placeOf(peer, chainId), load: 0, overstays: false }
     return {
       facts: { ...facts, class: (lineage && classNameAt(log, lineage, version)) ?? name },
@@ -220,12 +246,12 @@ async function planRollOut(members: readonly Known[], log: VersionLog, init: Pla
   })
 }
 
-function planPeer(peer: Known, log: VersionLog, { version, runtime, supersedes, reverts }: Descriptor): PeerPlan {
+function planPeer(peer: Known, log: VersionLog, { version, runtime, reverts }: Descriptor): PeerPlan {
   const found = findLineage(log, peer.class, peer.running)
-  const lineage = found === undefined ? undefined : { ...found, ran: [peer.running] }
+  const lineage = found === undefined ? undefined : { ...found, ran: [peer.running], channel: peer.channel }
   const upgrade = lineage === undefined ? undefined : upgradeAt(log, lineage, version)
   const low = peer.served?.[0] ?? peer.running
-  const first = [...rangeOf(peer.running + 1, version - 1)].filter(each => !supersedes.includes(each))
+  const first = wayOf(log, channelOf(peer), peer.running).filter(each => each < version)
   const blockers = [
     ...(peer.reachable ? [] : [`silent for ${durationWords(peer.lastHeardMs)}`]),
     ...(canRun(runtime, peer.instar) ? [] : [`it runs Instar ${peer.instar}, but the upgrade needs ${runtime}`]),
@@ -286,10 +312,6 @@ function diskWords(upgrade: ClassUpgrade): string {
   return words[transform]
 }
 
-function* rangeOf(from: number, to: number): Generator<number> {
-  for (let each = from; each <= to; each++) yield each
-}
-
 export function planText(plan: UpgradePlan, output: Output): Lines {
   const { version, title, classes, peers } = plan
   if (plan.update !== undefined) return plan.update
@@ -304,18 +326,34 @@ export function planText(plan: UpgradePlan, output: Output): Lines {
 
 /** Returns the part of a plan that says what each peer will do, and what delays it. */
 export function peerPlanText(
-  { peers, rollOut, stateBytes, blockers, requirements, warnings = [], update }: UpgradePlan,
+  {
+    peers,
+    rollOut,
+    furtherRollOuts = [],
+    ways,
+    stateBytes,
+    blockers,
+    requirements,
+    warnings = [],
+    update
+  }: UpgradePlan,
   output: Output
 ): Lines {
   if (update !== undefined) return update
   const shown = [...peers].sort((a, b) => b.blockers.length - a.blockers.length).slice(0, peerRowsMax)
   return [
+    ...(ways === undefined ? [] : [waysText(ways, output), '']),
     output.table(
       ['PEER', 'CLASS', 'RUNS', 'WILL', 'SERVES BEFORE', 'AFTER', 'DELAYED BY'],
       shown.map(each => peerRow(each))
     ),
     ...(peers.length > shown.length ? [`and ${peers.length - shown.length} more: list all with --json`] : []),
     rollOutText(rollOut, output),
+    ...furtherRollOuts.map(each => [
+      '',
+      `The channel ${each.channel} has waves of its own:`,
+      rollOutText(each, output)
+    ]),
     ...(stateBytes === undefined ? [] : ['', `The state of this peer now has ${sizeWords(stateBytes)}.`]),
     ...requirements.map(each => `New requirement: ${each}. A peer that lacks it does not upgrade.`),
     ...warnings.map(each => `Warning: ${each}`),

@@ -49,6 +49,7 @@ function requirementsOf({ needs = {}, program }: ClassUpgrade): string[] {
 /** A member, live or silent, as it has last announced itself. */
 export interface Member {
   readonly peer: string
+  readonly channel?: string | undefined
   readonly running: number
   readonly instar: string
   readonly selfUpdate?: unknown
@@ -70,13 +71,13 @@ export function neededUpdates(log: VersionLog, members: readonly Member[], halte
 }
 
 function adviceFor(
-  { running, instar, selfUpdate }: Member,
+  { running, channel, instar, selfUpdate }: Member,
   log: VersionLog,
   halted: readonly number[]
 ): string | undefined {
   const seesAll = canRun(readsOutlines, instar)
   const stop = seesAll
-    ? firstTooNew(log, running, instar)
+    ? firstTooNew(log, running, instar, channel)
     : log.slice(running).find(each => needsNewerInstar(each, instar))
   if (stop === undefined) return undefined
   const cause = `version ${stop.version} needs Instar ${stop.descriptor.runtime}, not ${instar}.`

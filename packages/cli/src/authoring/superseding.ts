@@ -1,6 +1,5 @@
 import {
   classesAt,
-  entryOf,
   filesOfProgram,
   InstarError,
   layoutOf,
@@ -10,6 +9,7 @@ import {
 } from '@instar/core'
 import type { BuiltClass } from './build-class.js'
 import type { ClassChange } from './class-change.js'
+import { type Course } from './course.js'
 
 // Peers can upgrade to a repair from several versions, its starts (§4). A module is written for the state of one start. It is reused only
 // for starts with the same layout, because the same contract says nothing about the stored data.
@@ -17,6 +17,8 @@ import type { ClassChange } from './class-change.js'
 /** A built module. `from` is the version that the author has named for it with `--from`. */
 export interface StartModule extends BuiltClass {
   readonly from?: number | undefined
+  /** Set if `from` is no choice of the author. The module is then written for the newest state, and the start gets the migrations that it lacks. */
+  readonly isImplied?: boolean
   /** The starts that get no upgrade from this module, even if it fits their layout. */
   readonly notFrom?: readonly number[]
 }
@@ -29,29 +31,6 @@ export interface BuiltStart {
 }
 
 /**
- * Returns the lowest start of the next version. A repair of a repair also supersedes the versions that the first repair superseded.
- *
- * @throws InstarError BadInput if the version cannot be superseded
- */
-export function lowestStartOf(log: VersionLog, supersedes: number | undefined): number {
-  if (supersedes === undefined) return log.length
-  if (supersedes < 2 || supersedes > log.length)
-    throw new InstarError(
-      'BadInput',
-      `Version ${supersedes} cannot be superseded: the network has the versions 1 to ${log.length}, and version 1 can never be superseded.`
-    )
-  let lowest = supersedes
-  for (let version = log.length; version >= lowest; version--)
-    lowest = Math.min(lowest, ...entryOf(log, version).descriptor.supersedes)
-  return lowest - 1
-}
-
-/** Returns the versions above `lowest`, the newest first. */
-export function versionsAbove(log: VersionLog, lowest: number): number[] {
-  return Array.from({ length: log.length - lowest }, (_, i) => log.length - i)
-}
-
-/**
  * Gives each module its starts. A module without `--from` is for the lowest start. If another module covers that start, it is for the
  * newest start that is left.
  *
@@ -60,21 +39,26 @@ export function versionsAbove(log: VersionLog, lowest: number): number[] {
  */
 export async function assignStarts(
   modules: readonly StartModule[],
-  { log, lowest }: { readonly log: VersionLog; readonly lowest: number },
+  log: VersionLog,
+  course: Course,
   changeAt: (module: StartModule, start: number) => Promise<ClassChange>
 ): Promise<readonly BuiltStart[]> {
-  const starts = [lowest, ...versionsAbove(log, lowest)]
+  const starts = [
+    ...new Set([course.lowest, ...course.supersedes, ...modules.flatMap(each => (course.channels && each.from) ?? [])])
+  ]
   const own: BuiltStart[] = []
   const cover = (newClass: string, start: number): BuiltStart | undefined => {
     const found = own.filter(each => each.change.fields.newClass === newClass && fits(log, each, start))
     return found.find(each => each.start === start) ?? found.at(-1)
   }
-  for (const module of modules.toSorted((a, b) => (b.from ?? 0) - (a.from ?? 0))) {
+  for (const module of modules.toSorted((a, b) => rankOf(b) - rankOf(a))) {
     const { newClass } = module.facts
     const free = starts.filter(at => !own.some(each => each.start === at && each.change.fields.newClass === newClass))
-    const start = module.from ?? free.find(each => cover(newClass, each) === undefined) ?? free[0]
+    const open = free.filter(each => each === course.lowest || course.supersedes.includes(each))
+    const start = module.from ?? open.find(each => cover(newClass, each) === undefined) ?? open[0]
+    if (module.isImplied === true && isChosen(cover(newClass, start ?? 0)?.module)) continue
     if (start !== undefined && free.includes(start)) own.push({ start, module, change: await changeAt(module, start) })
-    else if (!own.some(each => each.module.source === module.source))
+    else if (module.isImplied !== true && !own.some(each => each.module.source === module.source))
       throw new InstarError(
         'BadInput',
         `No peer would use ${module.source}, because another module upgrades to ${newClass} from the same version: leave one of them out.`
@@ -86,17 +70,32 @@ export async function assignStarts(
     .flatMap(start => names.flatMap(name => cover(name, start) ?? []).map(each => ({ ...each, start })))
 }
 
+/** The author's modules for one start come first, and the implied starts last. */
+function rankOf({ from = 0, isImplied }: StartModule): number {
+  return isImplied === true ? -1 : from
+}
+
+/** Whether the author has named the start of a module. */
+export function isChosen(module: StartModule | undefined): boolean {
+  return module?.from !== undefined && module.isImplied !== true
+}
+
 function fits(log: VersionLog, { start, module, change: { fields } }: BuiltStart, other: number): boolean {
   if (module.notFrom?.includes(other) === true) return false
   const name = fields.oldClass ?? fields.newClass
   return layoutOf(log, name, other) === layoutOf(log, name, start)
 }
 
-/** Returns the superseded versions from which some class needs an upgrade and has none, the newest first. */
-export function startsWithoutUpgrade(built: readonly BuiltStart[], log: VersionLog, lowest: number): number[] {
+/** Returns those of these starts from which some class needs an upgrade and has none. */
+export function startsWithoutUpgrade(
+  built: readonly BuiltStart[],
+  log: VersionLog,
+  lowest: number,
+  starts: readonly number[]
+): number[] {
   const good = classesAt(log, lowest)
   const classesCount = new Set(built.map(each => each.change.fields.newClass)).size
-  return versionsAbove(log, lowest).filter(start => {
+  return starts.filter(start => {
     const upgraded = built.filter(each => each.start === start).map(each => each.change.fields.oldClass)
     const superseded = [...classesAt(log, start)].filter(([name, upgrade]) => upgrade !== good.get(name))
     return upgraded.length < classesCount || superseded.some(([name]) => !upgraded.includes(name))

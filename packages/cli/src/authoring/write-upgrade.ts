@@ -85,7 +85,10 @@ export async function buildNext(
   io: Io
 ): Promise<BuiltUpgrade> {
   const privateFolders = [dataDirectoryOf(options, io), resolve(io.cwd, keysDirectoryOf(options, io))]
-  const named = [...paths.map(entry => ({ entry, version: undefined })), ...(options.from ?? [])]
+  const named = [
+    ...paths.map(entry => ({ entry, version: undefined })),
+    ...(options.from ?? []).flatMap(({ version, entry = 'none' }) => (entry === 'none' ? [] : { version, entry }))
+  ]
   const reading = named.map(async ({ entry, version: from }): Promise<Source> => {
     const source = await sourceAt(entry, io.cwd)
     const { kind, path } = source

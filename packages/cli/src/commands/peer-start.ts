@@ -9,7 +9,7 @@ import { type JsonOptions, dataDirectoryOf, addNameOption } from '../options/glo
 import { addPassphraseOption, passphraseOf, type PassphraseOptions } from '../options/keystore.js'
 import { addListenerOptions, listenersOf, type ListenerOptions } from '../options/listeners.js'
 import { addAdoptOptions, maybeAdopt, type AdoptOptions } from '../options/program.js'
-import { collect, parseCount } from '../options/values.js'
+import { collect, parseCount, parseChannel } from '../options/values.js'
 import { launchPeer } from './launch-peer.js'
 
 interface Options extends JsonOptions, ListenerOptions, PassphraseOptions {
@@ -20,6 +20,7 @@ interface Options extends JsonOptions, ListenerOptions, PassphraseOptions {
   readonly class?: string
   readonly group?: readonly string[]
   readonly label?: Labels
+  readonly channel?: string
   readonly public?: boolean
   readonly allowPrograms?: boolean
   readonly set?: readonly string[]
@@ -64,6 +65,11 @@ export function addJoin(program: Command): void {
     '--at-version <number>',
     'with --adopt: the version that wrote the imported data (default: 1)',
     parseCount
+  )
+  command.option(
+    '--channel <name>',
+    'the channel whose releases the peer installs (default: that of the ticket, or stable)',
+    parseChannel
   )
   addSettings(command)
     .onlyWith('--adopt', ['--copy', '--at-version'])
@@ -200,7 +206,8 @@ function settingsOf(options: Options, io: Io): Omit<NodeOptions, 'dataDirectory'
       labels: options.label,
       allowPrograms: options.allowPrograms,
       public: options.public,
-      settings: options.set
+      settings:
+        options.channel === undefined ? options.set : [`policy.channel=${options.channel}`, ...(options.set ?? [])]
     }),
     ...onlineKeysOf(options, io)
   }

@@ -14,7 +14,7 @@ import { withPeer } from '../control/connect.js'
 import type { Io, Output } from '../io.js'
 import { addDryRunOption, type PeerOptions, type WriteOptions } from '../options/global.js'
 import { parseWindow, windowWords } from '../options/schedule.js'
-import { parseDuration } from '../options/values.js'
+import { parseDuration, parseChannel } from '../options/values.js'
 
 const sources = { default: 'the default', file: 'config.json', operator: 'instar peer policy' } as const
 
@@ -41,6 +41,7 @@ What each rule does:
   ask                 loads and installs only versions that you have approved with instar peer approve
   approve             approves every upgrade that has the schedule "manual"
   go-now              skips all schedules; maintenance windows still apply
+  channel             installs the releases of this channel; the peer waits until one upgrades from its version
   highest-version     blocks all versions above the given version
   keep-out            does not even load versions that are blocked by "hold" or "highest-version"
   windows             lets upgrades begin only inside the given maintenance windows
@@ -118,6 +119,12 @@ const policyRules: Readonly<Record<string, RuleWords>> = {
   ask: { rule: 'ask', form: 'on | off', parse: words => ({ ask: isOn(words) }), show: onOff },
   approve: { rule: 'approve', form: 'on | off', parse: words => ({ approve: isOn(words) }), show: onOff },
   'go-now': { rule: 'goNow', form: 'on | off', parse: words => ({ goNow: isOn(words) }), show: onOff },
+  channel: {
+    rule: 'channel',
+    form: 'a name, like beta or stable',
+    parse: words => ({ channel: parseChannel(words.join(' ')) }),
+    show: value => value as string
+  },
   'highest-version': {
     rule: 'highestVersion',
     form: 'a version, or none',

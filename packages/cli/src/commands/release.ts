@@ -18,6 +18,7 @@ import {
 } from '../options/upgrade.js'
 import { releaseUpgrade } from '../signing/release-upgrade.js'
 import { addTicketOption, maybeVisit, type TicketOptions } from '../signing/visit-network.js'
+import { parseChannels } from '../options/values.js'
 
 interface SourceOptions extends RepairOptions, ProgramOptions {
   readonly title?: string
@@ -30,7 +31,7 @@ type Words = readonly [string, ...string[]]
 /** The options that only a release of the service has. */
 const serviceFlags = [
   ...['before-last', 'needs', 'health', 'probation', 'durability', 'back', 'irreversible', 'public'],
-  ...['supersedes', 'from', 'retire-after', 'retire-by'],
+  ...['channel', 'supersedes', 'from', 'retire-after', 'retire-by'],
   ...['migrate', 'ready', 'settled', 'config', 'volume', 'endpoint', 'after-restore', 'start-timeout', 'stop-timeout']
 ].map(name => `--${name}`)
 
@@ -47,6 +48,7 @@ export function addRelease(program: Command): void {
       'instar release ./counter.ts --keys ./keys',
       'instar release ./color-set.ts --title Colours --yes --no-wait',
       'instar release ./gitea-1.25.5',
+      'instar release ./gitea-1.26.0-rc0 --channel beta',
       'instar release docker://miniflux/miniflux:2.3.0',
       'instar release compose.yaml',
       'instar release --instar ./instar-0.3.0-linux-x64.tgz',
@@ -98,6 +100,11 @@ function addSources(command: Command): Command {
       "one module for each class that changes; or a program's folder, .tar.gz or image, followed by -- and its command if the command changes; or a compose file"
     )
     .option('--title <text>', 'the title that operators see (default: the name of the module or folder)')
+    .option(
+      '--channel <names>',
+      'the channels that get the release, such as beta, stable,beta or all (default: stable)',
+      parseChannels
+    )
     .option(
       '--migrate <command>',
       'for a folder or an image: a command in quotes that converts the data before the new release starts; later releases do not repeat it. In a repair, "none" runs no migration, and 2=<command> or 2=none applies only to the peers that run version 2',

@@ -1,11 +1,11 @@
 import { mkdir } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
-import { entryOf, InstarError, occupiesLimit, type VersionLog } from '@instar/core'
+import { entryOf, InstarError, occupiesLimit, type VersionLog, updateAt } from '@instar/core'
 import type { PeerStatus } from '@instar/node/control'
 import { Option } from 'commander'
 import { buildSchedule } from '../authoring/build-schedule.js'
-import { proposeDraft } from '../authoring/build-upgrade.js'
-import { draftRevert, revertTargetOf, ways, type Way } from '../authoring/draft-revert.js'
+import { proposeDraft, type NetworkView } from '../authoring/build-upgrade.js'
+import { draftRevert, revertTargetOf, ways, type Way, channelsToRevert } from '../authoring/draft-revert.js'
 import { readNetwork } from '../authoring/write-upgrade.js'
 import type { Command } from '../command.js'
 import { withPeer } from '../control/connect.js'
@@ -17,8 +17,10 @@ import { signAndPublish, type MakeProposal } from '../signing/sign-and-publish.j
 import { withKeystore } from '../trust/keystore.js'
 import { pauseAfter } from '../trust/follow-roll-out.js'
 import { haltOf, isReverted, livePeersOf, revertMark } from '../trust/roll-out.js'
+import { parseChannels } from '../options/values.js'
+import { channelsNamed } from '../authoring/course.js'
 
-type Options = OpenedOptions & { readonly reason?: string; readonly on?: Way }
+type Options = OpenedOptions & { readonly reason?: string; readonly on?: Way; readonly channel?: readonly string[] }
 
 export function addRevert(program: Command): void {
   const command = program
@@ -27,6 +29,7 @@ export function addRevert(program: Command): void {
       "Halts the service's newest release, so that peers on trial roll back. If a peer has committed the release, the command also publishes the previous code as a repair, and follows its roll-out. It takes that code from your peer, so you need no old source. If the release has changed the layout of the state, committed peers go back by its reverse transform or its twin. Without either, a program needs --on, and for a class the command says what to write. A program's layout counts as changed unless it was released with --back exact."
     )
     .option('--reason <text>', 'your reason, shown to all operators')
+    .option('--channel <names>', 'take back the newest release of these channels (default: of all)', parseChannels)
     .addOption(
       new Option(
         '--on <data>',
@@ -39,17 +42,26 @@ export function addRevert(program: Command): void {
       'instar revert --on snapshot',
       'instar revert --reason "loses orders" --schedule eager --yes'
     )
-    .run(async (io, options: ReleaseOptions & Pick<Options, 'reason' | 'on'>) =>
+    .run(async (io, options: ReleaseOptions & Pick<Options, 'reason' | 'on' | 'channel'>) =>
       revert(await withKeystore(options, io), io)
     )
 }
 
 async function revert(options: Options, io: Io): Promise<void> {
-  const before = await readNetwork(options, io)
+  let view: NetworkView | undefined = await readNetwork(options, io)
+  const named = options.channel && channelsNamed(options.channel, view.log, view.status)
+  // Each channel returns to its own previous code, with a version of its own.
+  for (const channel of channelsToRevert(view.log, named)) {
+    await revertIn(channel, view ?? (await readNetwork(options, io)), options, io)
+    view = undefined
+  }
+}
+
+async function revertIn(channel: string, before: NetworkView, options: Options, io: Io): Promise<void> {
   const { log, status } = before
-  const target = revertTargetOf(before, options.on)
+  const target = revertTargetOf(before, options.on, channel)
   const { version } = target
-  if (version < log.length)
+  if (updateAt(log, log.length) !== undefined)
     io.line(
       `Version ${log.length} updates Instar, so this command looks at version ${version}. To stop the update instead, run instar halt ${log.length}.`
     )

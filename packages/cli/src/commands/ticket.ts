@@ -5,13 +5,14 @@ import type { ControlClient } from '../control/control-client.js'
 import { SignaturesNeeded } from '../exit-code.js'
 import type { Io } from '../io.js'
 import { addKeystoreOptions, type KeystoreOptions, keystoreFlags } from '../options/keystore.js'
-import { collect, parseDuration } from '../options/values.js'
+import { collect, parseDuration, parseChannel } from '../options/values.js'
 import { localClass } from '../signing/admittees.js'
 import { admissionKeysOf, assertClassIsKnown } from '../trust/keystore.js'
 import { readTrust } from '../trust/read-trust.js'
 
 interface Options extends Omit<KeystoreOptions, 'keys'> {
   readonly keys?: string
+  readonly channel?: string
   readonly class?: string
   readonly group?: readonly string[]
   readonly expires: number
@@ -26,6 +27,11 @@ export function addTicket(program: Command): void {
     )
     // INSTAR_KEYS must not turn a public ticket into a secret.
     .option('--keys <dir>', 'add an invitation, signed with the admission key in this keystore; has no default')
+    .option(
+      '--channel <name>',
+      'the channel that new peers follow; their operators cannot choose another one',
+      parseChannel
+    )
     .option(
       '--class <name>',
       'the class that invited peers run, or "none" (default: the class of the local peer, or the only one)'
@@ -45,7 +51,7 @@ export function addTicket(program: Command): void {
     .run(async (io, options: Options) => {
       const { keys } = options
       await withPeer(options, io, async client => {
-        const ticket = await client.ticket()
+        const ticket = encodeTicket({ ...parseTicket(await client.ticket()), channel: options.channel })
         if (keys === undefined) {
           io.result({ ticket }, () => ticket)
           return

@@ -1,11 +1,10 @@
 import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import { invariant } from '@instar/core'
+import { invariant, stableChannel, wayOf } from '@instar/core'
 import { finishProposals, loadKeystore } from '@instar/signer'
 import type { BuiltClass } from '../authoring/build-class.js'
 import { proposeDraft } from '../authoring/build-upgrade.js'
 import { draftUpgrade } from '../authoring/draft-upgrade.js'
-import { lowestStartOf } from '../authoring/superseding.js'
 import { newBundlesOf, uploadBundles } from '../authoring/upload-bundles.js'
 import { writeBuilt } from '../authoring/write-upgrade.js'
 import type { ControlClient } from '../control/control-client.js'
@@ -14,6 +13,7 @@ import { submitDocuments } from '../signing/publish-proposals.js'
 import { addSignatures, availableSigners } from '../signing/sign-proposal.js'
 import { onlineKeysOf } from '../trust/keystore.js'
 import { readTrust } from '../trust/read-trust.js'
+import { courseAfter } from '../authoring/course.js'
 
 interface Release {
   readonly title: string
@@ -62,7 +62,7 @@ export class Publisher {
     const draft = await draftUpgrade({
       ...{ ...terms, title, modules, log, status },
       published: { at: async name => this.#classNamed(name) },
-      lowest: lowestStartOf(log, after < log.length ? after + 1 : undefined),
+      course: courseAfter(log, { [stableChannel]: wayOf(log, stableChannel).findLast(each => each <= after) ?? 1 }),
       // For a way back, the new host would also load the old code, and repeat its output.
       ...(staysOnTrial ? { stable: dayMs } : { stable: 0, back: 'none' }),
       nowMs: io.now()

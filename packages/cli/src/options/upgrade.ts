@@ -120,13 +120,15 @@ export function addReleaseOptions(command: Command): Command {
 /** A module or a program's folder for the peers that run one version, as in `--from 1=./from-one.ts`. */
 interface NamedStart {
   readonly version: number
-  readonly entry: string
+  /** Absent if the release is built on that version. `none` leaves its peers without an upgrade. */
+  readonly entry?: string
 }
 
 /** Options of an upgrade that supersedes bad versions (§4). */
 export interface RepairOptions {
-  readonly supersedes?: number | 'none'
+  readonly supersedes?: number | 'none' | undefined
   readonly from?: readonly NamedStart[]
+  readonly channel?: readonly string[]
 }
 
 export function addRepairOptions(command: Command): Command {
@@ -137,8 +139,8 @@ export function addRepairOptions(command: Command): Command {
       text => (text === 'none' ? text : parseVersion(text))
     )
     .option(
-      '--from <version>=<module>',
-      'use this module or folder for the peers that run <version>, whose state it must read or convert; may be repeated',
+      '--from <version>[=<module>]',
+      'upgrade from this version; may be repeated. A version alone says that your code is built on it: the release supersedes later versions of its channel, and includes the migrations of another channel. With a module or folder, its peers get that code, which must read or convert their state. With "none", they get no upgrade',
       collectStart
     )
 }
@@ -149,6 +151,7 @@ function collectStart(text: string, before: readonly NamedStart[] = []): readonl
 
 function parseStart(text: string): NamedStart {
   const at = text.indexOf('=')
+  if (/^v?\d+$/.test(text)) return { version: parseVersion(text) }
   if (at < 1 || at === text.length - 1)
     throw new InvalidArgumentError('The value must name a version and a module: 2=./from-two.ts.')
   return { version: parseVersion(text.slice(0, at)), entry: text.slice(at + 1) }

@@ -1,4 +1,5 @@
 import { InvalidArgumentError } from 'commander'
+import { channelName } from '@instar/core'
 
 /** Parses a version such as `2` or `v2`. @throws InvalidArgumentError */
 export function parseVersion(text: string): number {
@@ -40,4 +41,17 @@ export function parseMoment(text: string, nowMs: number): string {
   if (!/^\d{4}-\d{2}-\d{2}T.*Z$/.test(text) || Number.isNaN(ms))
     throw new InvalidArgumentError('A time has the form 2026-03-01T12:00:00Z, or 7d for 7 days from now.')
   return new Date(ms).toISOString()
+}
+
+/** Parses the name of a channel. @throws InvalidArgumentError */
+export function parseChannel(text: string): string {
+  if (channelName.safeParse(text).success) return text
+  throw new InvalidArgumentError(
+    'The name of a channel has up to 30 lower-case letters, digits, dots and hyphens, begins with a letter, and is not "all".'
+  )
+}
+
+/** Parses `all`, or names of channels with commas between them. A repeated option adds to the list. @throws InvalidArgumentError */
+export function parseChannels(text: string, before: readonly string[] = []): readonly string[] {
+  return [...before, ...text.split(',').map(each => (each === 'all' ? each : parseChannel(each)))]
 }

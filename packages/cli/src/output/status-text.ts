@@ -9,7 +9,9 @@ import {
   stateOf,
   hasService,
   type Phase,
-  type VersionState
+  type VersionState,
+  channelOf,
+  stableChannel
 } from '@instar/core'
 import {
   detailOf,
@@ -102,6 +104,9 @@ function peerLines(status: PeerStatus, output: Output, historyMax: number): Line
     `peer     ${status.name === undefined ? '' : `${status.name}  `}${status.peer}  ${status.class}${groups}${labels.join('')}`,
     `network  ${status.network.slice(0, 16)}…  newest v${status.newest}  trust ${freshness}`,
     `runs     ${runsWords(status)}  instar ${status.instar}${status.selfUpdate ? ' (updates itself)' : ''}${status.asks ? '  asks before each version' : ''}`,
+    ...(status.channel === undefined && status.channelWait === undefined
+      ? []
+      : [`channel  ${channelOf(status)}${status.channelWait === undefined ? '' : `: ${status.channelWait}`}`]),
     ...(status.untested === undefined ? [] : [`untested v${status.untested}: ${untestedWords}`]),
     ...(hasService(status)
       ? [
@@ -253,10 +258,10 @@ function versionTable(
 /** Formats the number of other peers that run a version. Counts only admitted, reachable peers. */
 function spreadWords(
   { spread: { running, failing }, instar }: PeerStatus['versions'][number],
-  { peerCounts: { admitted, silent, withoutService = 0 } }: PeerStatus,
+  { peerCounts: { admitted, silent, withoutService = 0, inOtherChannels = 0 } }: PeerStatus,
   output: Output
 ): string {
-  const live = admitted - silent - (instar === undefined ? withoutService : 0)
+  const live = admitted - silent - (instar === undefined ? withoutService + inOtherChannels : 0)
   if (live === 0) return ''
   const failed = failing === 0 ? '' : output.style('red', `, ${failing} failed`)
   return `${running}/${live}${failed}`
@@ -278,6 +283,7 @@ export function peerTable(peers: readonly NeighbourStatus[], output: Output, { w
     shortPeer(each.peer),
     withIds ? each.peer : '',
     each.class,
+    each.channel ?? (hasService(each) && peers.some(peer => peer.channel !== undefined) ? stableChannel : ''),
     hasService(each) ? `v${each.runs ?? each.running}` : '',
     served(each.served),
     each.versions
@@ -290,7 +296,10 @@ export function peerTable(peers: readonly NeighbourStatus[], output: Output, { w
     each.instar,
     reasonOf(each, output)
   ])
-  return output.table(['PEER', 'ID', 'CLASS', 'RUNS', 'SERVES', 'PENDING', 'HEARD', 'INSTAR', 'REASON'], rows)
+  return output.table(
+    ['PEER', 'ID', 'CLASS', 'CHANNEL', 'RUNS', 'SERVES', 'PENDING', 'HEARD', 'INSTAR', 'REASON'],
+    rows
+  )
 }
 
 /** Returns the reason shown beside another peer in the status table. "Not admitted" takes priority over any announced reason. */

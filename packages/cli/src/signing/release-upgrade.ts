@@ -16,7 +16,7 @@ import { assertNotForked, isFork } from '../trust/forks.js'
 import type { OpenKeys } from '../trust/keystore.js'
 import { writeProposal, readTrust } from '../trust/read-trust.js'
 import { followRollOut } from '../trust/follow-roll-out.js'
-import { assertCodeIsHeld, assertNotBlocked, livePeersOf } from '../trust/roll-out.js'
+import { assertCodeIsHeld, assertNotBlocked, peersGetting } from '../trust/roll-out.js'
 import { awaitTimestamp, handOver, publishProposals, type Finished } from './publish-proposals.js'
 import { addSignatures, askToSign, availableSigners, missingSignatures } from './sign-proposal.js'
 import type { VisitOptions } from './visit-network.js'
@@ -128,7 +128,7 @@ async function showPlan(
   const classes = descriptor.classes.filter(each => each.program === undefined && !isOnSameState(each))
   const checks = await checksOf({ ...descriptor, classes }, resolve(io.cwd, options.out))
   const files = await fileChangesOf(
-    { ...built, liveVersions: livePeersOf(status).map(each => each.running) },
+    { ...built, liveVersions: peersGetting(built.log, status, descriptor.version).map(each => each.running) },
     options,
     io
   )

@@ -1,5 +1,5 @@
 import { setTimeout } from 'node:timers/promises'
-import { entryOf, InstarError, plural, toClause, updateAt, namePeers, type VersionLog } from '@instar/core'
+import { entryOf, InstarError, plural, toClause, updateAt, namePeers, type VersionLog, getsVersion } from '@instar/core'
 import type { PeerStatus, RollOut } from '@instar/node/control'
 import { withPeer, acrossRestarts } from '../control/connect.js'
 import { CheckFailed } from '../exit-code.js'
@@ -7,7 +7,7 @@ import type { Io } from '../io.js'
 import type { PeerOptions } from '../options/global.js'
 import { RollOutProgress } from '../output/roll-out-progress.js'
 import { obstacleOf, pendingPeersOf, type Obstacle } from './obstacle.js'
-import { admittedPeersOf, livePeersOf, allMembersOf, awaitsConsent } from './roll-out.js'
+import { admittedPeersOf, allMembersOf, awaitsConsent, peersGetting } from './roll-out.js'
 
 /** Waits before the next look at the status. The pause grows with the number of peers. */
 export function pauseAfter(status: PeerStatus): Promise<void> {
@@ -36,11 +36,11 @@ async function awaitEnd(log: VersionLog, progress: RollOutProgress, options: Pee
   for (let unhinderedAtMs = io.now(); ;) {
     const [rollOut, status] = await (isUpdate ? acrossRestarts(look, io) : look())
     const asking = allMembersOf(status).flatMap(each =>
-      each.reachable && awaitsConsent(log, each, version) ? each.peer : []
+      each.reachable && getsVersion(log, each, version) && awaitsConsent(log, each, version) ? each.peer : []
     )
-    const tally = isUpdate ? updateTally(rollOut, asking) : serviceTally(rollOut, status, asking)
+    const tally = isUpdate ? updateTally(rollOut, asking) : serviceTally(log, rollOut, status, asking)
     const counts = { version, committed: tally.committed, peers: tally.peers }
-    progress.show(tally.shown, livePeersOf(status), io.now())
+    progress.show(tally.shown, peersGetting(log, status, version), io.now())
     const obstacle = obstacleOf(log, status) ?? tally.stop
     if (obstacle === undefined) unhinderedAtMs = io.now()
     else if (io.now() - unhinderedAtMs >= obstacle.patience * options.timeout) {
@@ -78,21 +78,24 @@ interface Tally {
   readonly end?: { readonly words: string; readonly silent?: number; readonly untested?: number }
 }
 
-function serviceTally(shown: RollOut, status: PeerStatus, asking: readonly string[]): Tally {
+function serviceTally(log: VersionLog, shown: RollOut, status: PeerStatus, asking: readonly string[]): Tally {
   const { version } = shown
-  const live = livePeersOf(status)
+  const live = peersGetting(log, status, version)
   const peers = live.length
-  const pending = pendingPeersOf(status, version)
+  const pending = pendingPeersOf(log, status, version)
   const committed = peers - pending.length
   if (pending.some(each => !asking.includes(each.peer))) return { shown, committed, peers }
-  const silent = admittedPeersOf(status).filter(each => !each.reachable && each.floor < version).length
+  const silent = admittedPeersOf(status).filter(
+    each => !each.reachable && each.floor < version && getsVersion(log, each, version)
+  ).length
   const untested = live.filter(each => each.untested === version).length
   const later = silent === 0 ? '' : ` ${plural(silent, 'silent peer')} will get it later.`
+  const of = shown.channels === undefined ? '' : ` in ${shown.channels.join(' and ')}`
   const where =
     peers === 0
       ? 'is published, but no member with a service is live'
       : `is committed at ${committed} of ${peers} live peers`
-  const words = `Version ${version} ${where}.${later}${untestedNote(untested, committed)}`
+  const words = `Version ${version} ${where}${of}.${later}${untestedNote(untested, committed)}`
   return { shown, committed, peers, end: { words, silent, untested } }
 }
 

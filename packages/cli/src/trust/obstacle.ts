@@ -10,7 +10,10 @@ import {
   toClause,
   updateAt,
   type Descriptor,
-  type VersionLog
+  type VersionLog,
+  channelOf,
+  channelsOf,
+  getsVersion
 } from '@instar/core'
 import type { PeerStatus } from '@instar/node/control'
 import { restartMsMax } from '../control/connect.js'
@@ -22,9 +25,9 @@ import {
   haltOf,
   isRollingBack,
   isWithoutUpgrade,
-  livePeersOf,
   awaitsConsent,
-  type PeerProgress
+  type PeerProgress,
+  peersGetting
 } from './roll-out.js'
 
 /** Why a roll-out cannot finish without a person. `error` is a sentence without a full stop, and `next` has the remedy. */
@@ -40,9 +43,11 @@ export interface Obstacle {
   readonly isLocal?: boolean
 }
 
-/** Returns the live peers that have not committed a version, or at which it has failed since. */
-export function pendingPeersOf(status: PeerStatus, version: number): readonly PeerProgress[] {
-  return livePeersOf(status).filter(each => each.floor < version || failureAt(each, version) !== undefined)
+/** Returns the live peers of its channels that have not committed a version, or at which it has failed since. */
+export function pendingPeersOf(log: VersionLog, status: PeerStatus, version: number): readonly PeerProgress[] {
+  return peersGetting(log, status, version).filter(
+    each => each.floor < version || failureAt(each, version) !== undefined
+  )
 }
 
 /** Returns the peers that can hold up an update of Instar. A silent peer counts if the update has failed there, or restarts it. */
@@ -66,7 +71,7 @@ const longPatience = 3
 export function obstacleOf(log: VersionLog, status: PeerStatus): Obstacle | undefined {
   const version = log.length
   const isUpdate = updateAt(log, version) !== undefined
-  const behind = isUpdate ? updatingPeersOf(status, version) : pendingPeersOf(status, version)
+  const behind = isUpdate ? updatingPeersOf(status, version) : pendingPeersOf(log, status, version)
   // An operator may take weeks to answer, so the command does not wait for that.
   const pending = behind.filter(each => !awaitsConsent(log, each, version))
   if (pending.length === 0) return undefined
@@ -95,10 +100,11 @@ function isBusy({ versions }: PeerProgress): boolean {
 /** Goes through the versions that a peer must still pass, and returns the first obstacle. */
 function obstacleAt(log: VersionLog, status: PeerStatus, at: PeerProgress): Obstacle | undefined {
   const { peer, floor, versions } = at
-  const repair = `Release a fix with instar release${otherWayBack(entryOf(log, log.length).descriptor)}.`
+  const repair = repairWords(entryOf(log, log.length).descriptor)
   const patience = versions.some(each => each.phase === 'rollingBack') ? 1 : 0
   for (const { version } of log.slice(Math.min(floor, log.length - 1))) {
-    if (supersederOf(log, version) !== undefined || updateAt(log, version) !== undefined) continue
+    const isOnWay = supersederOf(log, version, channelOf(at)) === undefined && getsVersion(log, at, version)
+    if (!isOnWay || updateAt(log, version) !== undefined) continue
     const halt = haltOf(status, version)
     const there = versions.find(each => each.version === version)
     const trouble =
@@ -185,7 +191,7 @@ function leftBehind(log: VersionLog, { peer, running, versions }: PeerProgress, 
   if (descriptor.reverts === 'snapshot' && version === log.length) {
     // An operator may take any time to approve, as with a manual schedule.
     if (announcedCodeOf(there ?? {}) === 'approval') return undefined
-    const next = `Release a fix with instar release${otherWayBack(descriptor)}.`
+    const next = repairWords(descriptor)
     return { ...rest, error: `${stays}: ${there?.reason ?? 'it has not answered'}`, next }
   }
   const reason = descriptor.reverts === 'snapshot' ? there?.reason : back?.reason
@@ -194,6 +200,11 @@ function leftBehind(log: VersionLog, { peer, running, versions }: PeerProgress, 
     error: `${stays}: ${reason ?? `version ${version} has no upgrade from it`}`,
     next: `If its operator's policy does not delay it, write an upgrade from version ${running}, and run instar release <module> --supersedes ${running} --from ${running}=<upgrade>.`
   }
+}
+
+function repairWords(descriptor: Descriptor): string {
+  const option = descriptor.channels === undefined ? '' : ` --channel ${channelsOf(descriptor).join()}`
+  return `Release a fix with instar release${option}${otherWayBack(descriptor)}.`
 }
 
 function otherWayBack({ reverts, classes }: Descriptor): string {

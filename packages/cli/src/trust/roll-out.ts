@@ -13,7 +13,14 @@ import {
   updateAt,
   announcedCodeOf,
   hasService,
-  type VersionLog
+  type VersionLog,
+  channelOf,
+  channelsOf,
+  hasNoWay,
+  newestOf,
+  stableChannel,
+  getsVersion,
+  wayOf
 } from '@instar/core'
 import type { NeighbourStatus, PeerStatus } from '@instar/node/control'
 import type { ControlClient } from '../control/control-client.js'
@@ -23,7 +30,7 @@ import type { ControlClient } from '../control/control-client.js'
 /** The progress of one peer, in the form in which peers announce it. */
 export type PeerProgress = Pick<
   NeighbourStatus,
-  'peer' | 'class' | 'running' | 'floor' | 'served' | 'versions' | 'reachable' | 'untested' | 'asks'
+  'peer' | 'class' | 'channel' | 'running' | 'floor' | 'served' | 'versions' | 'reachable' | 'untested' | 'asks'
 > & { readonly lastHeardMs?: number }
 
 /** Whether the local peer has joined with a service. An author's peer can be a visitor, or a member without one. */
@@ -56,6 +63,11 @@ export function allMembersOf(status: PeerStatus): readonly PeerProgress[] {
 /** Like {@link admittedPeersOf}, but without silent peers. */
 export function livePeersOf(status: PeerStatus): readonly PeerProgress[] {
   return admittedPeersOf(status).filter(each => each.reachable)
+}
+
+/** Returns the live peers that get a version: those of its channels that have a way to it. */
+export function peersGetting(log: VersionLog, status: PeerStatus, version: number): readonly PeerProgress[] {
+  return livePeersOf(status).filter(each => getsVersion(log, each, version))
 }
 
 /** Describes how a version has failed at a peer, or returns undefined. */
@@ -110,32 +122,39 @@ export function troubleAt(peer: PeerProgress, version: number): string | undefin
 /** A version that is halted, has failed or is in doubt. `cause` is a sentence without a full stop. */
 export interface BadVersion {
   readonly version: number
+  readonly channel: string
   readonly cause: string
   /** Whether the authors have resumed the version since each of its failures and doubts. A release then does not supersede it. */
   readonly isResumed: boolean
 }
 
-/** Returns the bad versions that no version supersedes, lowest first. A version no longer counts once the local peer is past it. */
-export function badVersionsOf(log: VersionLog, status: PeerStatus): readonly BadVersion[] {
-  const live = livePeersOf(status)
+/** Returns the bad versions on the way of a channel, lowest first. A version no longer counts once the local peer is past it. */
+export function badVersionsOf(log: VersionLog, status: PeerStatus, channel = stableChannel): readonly BadVersion[] {
+  const members = admittedPeersOf(status).filter(each => channelOf(each) === channel && !hasNoWay(log, each))
+  const live = members.filter(each => each.reachable)
+  const newest = newestOf(log, channel) ?? 1
   // A later version can keep a committed one from starting. If no live peer still waits for that one, it blocks no release.
   const isPassed = (version: number): boolean =>
-    version < serviceVersionAt(log, log.length) && live.every(each => each.floor >= version)
+    version < serviceVersionAt(log, newest) && live.every(each => each.floor >= version)
   // A failure still counts if its peer has gone silent, because the version may be the cause.
   // A bad verdict after the commit makes no release supersede, because any caller can cause it.
-  const peers = admittedPeersOf(status).map(peer => ({
+  const peers = members.map(peer => ({
     ...peer,
     versions: peer.versions.filter(each => !each.failsCalls && !(each.phase === 'committed' && isPassed(each.version)))
   }))
   const unresumed = peers.map(peer => ({ ...peer, versions: peer.versions.filter(each => each.isExcused !== true) }))
-  const floor = runsService(status) ? status.floor : peers.reduce((high, each) => Math.max(high, each.floor), 0)
-  return log.slice(Math.max(1, serviceVersionAt(log, floor) - 1)).flatMap(({ version, descriptor }) => {
-    if (descriptor.instar !== undefined || supersederOf(log, version) !== undefined) return []
+  const highest = peers.reduce(
+    (high, each) => Math.max(high, each.floor),
+    peers.length === 0 && channel !== stableChannel ? newest : 0
+  )
+  const floor = members.find(each => each.peer === status.peer)?.floor ?? highest
+  return wayOf(log, channel).flatMap(version => {
+    if (version < Math.max(2, serviceVersionAt(log, floor)) || updateAt(log, version) !== undefined) return []
     const troubleAmong = (some: readonly PeerProgress[]) =>
       [failureAt, doubtAt].flatMap(at => some.map(each => at(each, version))).find(Boolean)
     const open = haltOf(status, version) ?? troubleAmong(unresumed)
     const cause = open ?? troubleAmong(peers)
-    return cause === undefined ? [] : [{ version, cause, isResumed: open === undefined }]
+    return cause === undefined ? [] : [{ version, channel, cause, isResumed: open === undefined }]
   })
 }
 
@@ -152,9 +171,12 @@ export function isWithoutUpgrade(log: VersionLog, peer: PeerProgress, version: n
  * @throws InstarError BadInput
  */
 export function assertNotBlocked(log: VersionLog, status: PeerStatus): void {
-  const { version: next, supersedes, reverts } = entryOf(log, log.length).descriptor
-  const peers = livePeersOf(status)
-  for (const { version, cause, isResumed } of badVersionsOf(log, status).filter(each => each.version < next)) {
+  const { descriptor } = entryOf(log, log.length)
+  const { version: next, supersedes, reverts, channels } = descriptor
+  const getting = peersGetting(log, status, next)
+  const bad = channelsOf(descriptor).flatMap(channel => badVersionsOf(log, status, channel))
+  for (const { version, channel, cause, isResumed } of bad.filter(each => each.version < next)) {
+    const peers = getting.filter(each => channelOf(each) === channel && getsVersion(log, each, version))
     const behind = peers.filter(each => each.floor < version)
     const troubled = behind.filter(each => troubleAt(each, version) !== undefined)
     // The authors may go on without the peers that have failed: after a resume, or once all other peers have committed.
@@ -169,7 +191,11 @@ export function assertNotBlocked(log: VersionLog, status: PeerStatus): void {
       `${cause}. Version ${next} would wait behind it: build again with --supersedes ${version}, or first finish the roll-out with instar ${goOn} ${version}.`
     )
   }
-  const left = reverts === undefined ? peers.find(each => isWithoutUpgrade(log, each, next)) : undefined
+  // With channels, the author may leave members behind; see `checkWays`.
+  const left =
+    reverts === undefined && channels === undefined
+      ? getting.find(each => isWithoutUpgrade(log, each, next))
+      : undefined
   if (left === undefined) return
   const before = next - supersedes.length - 1
   throw new InstarError(
@@ -185,16 +211,20 @@ export function assertNotBlocked(log: VersionLog, status: PeerStatus): void {
  * @throws InstarError BadInput
  */
 export async function assertCodeIsHeld(log: VersionLog, status: PeerStatus, client: ControlClient): Promise<void> {
-  const peers = livePeersOf(status)
+  const next = entryOf(log, log.length).descriptor
+  const included = next.classes.flatMap(each => each.migrations ?? [])
   for (const { version, descriptor } of log.slice(1, -1)) {
+    const peers = peersGetting(log, status, version).filter(each => getsVersion(log, each, next.version))
     const hasFetched = ({ floor, versions }: PeerProgress): boolean =>
       floor >= version || versions.some(each => each.version === version && comparePhases(each.phase, 'fetching') > 0)
-    if (peers.length === 0 || peers.some(hasFetched) || supersederOf(log, version) !== undefined) continue
+    const isAwaited = peers.length > 0 && !peers.some(hasFetched) && supersederOf(log, version) === undefined
+    if (!isAwaited && !included.includes(version)) continue
+    const remedy = isAwaited ? `build again with --supersedes ${version}, or first` : 'first'
     for (const bundle of new Set(descriptor.classes.flatMap(bundlesOfUpgrade))) {
       if ((await client.bundle(bundle)).complete || (await client.copies(bundle)).some(each => each.complete)) continue
       throw new InstarError(
         'BadInput',
-        `No connected member has the code of version ${version}, so version ${log.length} would wait behind it: build again with --supersedes ${version}, or first run instar peer add-bundle with that code.`
+        `No connected member has the code of version ${version}, so version ${log.length} would wait behind it: ${remedy} run instar peer add-bundle with that code.`
       )
     }
   }

@@ -1,7 +1,9 @@
 import { defined, appendVersion, type ClassUpgrade, type VersionLog } from '@instar/core'
 import { describe, expect, it } from 'vitest'
 import type { ClassChange } from '../../src/authoring/class-change.js'
-import { assignStarts, lowestStartOf, startsWithoutUpgrade, type StartModule } from '../../src/authoring/superseding.js'
+import { assignStarts, startsWithoutUpgrade, type StartModule } from '../../src/authoring/superseding.js'
+import { chooseCourse, courseAfter } from '../../src/authoring/course.js'
+import { type PeerStatus } from '@instar/node/control'
 
 const network = '0'.repeat(64)
 const at = '2030-01-01T00:00:00.000Z'
@@ -46,10 +48,11 @@ async function assign(lowest: number, sources: readonly string[], versions = log
   })
   const change = async ({ facts: { newClass } }: StartModule) =>
     ({ fields: { oldClass: newClass, newClass } }) as ClassChange
-  const built = await assignStarts(modules, { log: versions, lowest }, change)
+  const course = courseAfter(versions, { stable: lowest })
+  const built = await assignStarts(modules, versions, course, change)
   return {
     starts: built.map(each => `${each.start} ${each.module.source}`),
-    missing: startsWithoutUpgrade(built, versions, lowest)
+    missing: startsWithoutUpgrade(built, versions, lowest, course.supersedes)
   }
 }
 
@@ -57,6 +60,11 @@ function withFourth(upgrade: Partial<ClassUpgrade>, supersedes: number[] = []): 
   const { descriptor, chainId } = log[2]!
   const classes = [{ ...upgradeOf('Set', 'Set', 'f'), compatible: true, transform: 'none' as const, ...upgrade }]
   return appendVersion(log, { ...descriptor, version: 4, previous: chainId, supersedes, classes })
+}
+
+function lowestStartOf(versions: VersionLog, supersedes: number): number {
+  const status = { running: {}, host: {}, versions: [], peers: [] } as unknown as PeerStatus
+  return chooseCourse(versions, status, { supersedes }).lowest
 }
 
 describe('a repair', () => {

@@ -1,6 +1,14 @@
 import * as z from 'zod'
 import { parseBoundedJson, toCanonicalJson, type Json } from '../codec/json.js'
-import { chainIdPrefix, className, groupName, hexDigest, peerIdText, versionNumber } from '../descriptor/fields.js'
+import {
+  chainIdPrefix,
+  className,
+  groupName,
+  hexDigest,
+  peerIdText,
+  versionNumber,
+  channelName
+} from '../descriptor/fields.js'
 import { isFailurePhase, phases } from '../phase.js'
 import { accept, ignore, reject, type Verdict } from '../verdict.js'
 import { labelsSchema, peerNamePattern } from '../descriptor/labels.js'
@@ -115,6 +123,8 @@ const announcementSchema = z.object({
   /** The name that the operator has given to the peer. It is only for display: any peer can announce any name. */
   name: z.string().regex(peerNamePattern).optional(),
   class: className,
+  /** The channel that the peer follows. Absent for the stable channel. */
+  channel: channelName.optional(),
   groups: z.array(groupName).max(16),
   /** Present if the peer is a member of a group with a limit (§3). */
   slot: slotSchema.optional(),

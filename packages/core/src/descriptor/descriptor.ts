@@ -12,7 +12,8 @@ import {
   hexDigest,
   isoTime,
   versionNumber,
-  releaseNumber
+  releaseNumber,
+  channelName
 } from './fields.js'
 import { accept, reject, type Verdict } from '../verdict.js'
 import { healthSchema } from '../health/policy.js'
@@ -20,7 +21,7 @@ import { needsSchema } from './needs.js'
 import { filesOfProgram, flawOfReplicated, programSchema } from './program.js'
 import { runtimePattern } from './runtime.js'
 import { functionsOf, scheduleSchema, soakMsOf, partsOf } from './schedule.js'
-import { flawOfStarts } from './starts.js'
+import { flawOfStarts, flawOfChannels } from './starts.js'
 
 /** The size limit of a descriptor. */
 export const descriptorBytesMax = 64 * 1024
@@ -76,6 +77,11 @@ const classUpgradeSchema = z.strictObject({
   past: z.enum(simulationModels).optional(),
   /** How the new state is created; see {@link transformKinds}. */
   transform: z.enum(transformKinds),
+  /**
+   * Present if the peer lacks migrations of another channel (§4): the versions whose migrations run, in order. The list ends with this
+   * version if it has a migration of its own. `transform` is then `whole`.
+   */
+  migrations: z.array(versionNumber).min(1).max(64).optional(),
   /** See {@link stateKinds}. In Instar 0.2.0, a class could also have a directory; see `removedFeatureOf`. */
   state: z.enum(stateKinds),
   /**
@@ -138,7 +144,14 @@ export const descriptorSchema = z.strictObject({
   createdAt: isoTime,
   /** The releases of Instar that can run this version, for example `>=0.1.0` (§16). */
   runtime: z.string().regex(runtimePattern),
-  /** The bad versions that this version replaces, in descending order (§4). They must be the versions immediately before it. */
+  /**
+   * The channels that get this version, each with the version that it follows there (§4). Absent in a network without channels, and in an
+   * update of Instar.
+   */
+  channels: z.record(channelName, versionNumber).optional(),
+  /** The versions of other channels whose changes this version contains. */
+  includes: z.array(versionNumber).min(1).max(64).optional(),
+  /** The bad versions that this version replaces, in descending order (§4). Without `channels`, they lie immediately before it. */
   supersedes: z.array(versionNumber).max(64),
   /** The superseded versions from which some class has no upgrade. A peer that has committed such a version stays there (§4). */
   withoutUpgradeFrom: z.array(versionNumber).min(1).max(64).optional(),
@@ -154,7 +167,16 @@ export const descriptorSchema = z.strictObject({
 
 /** These fields keep their form and meaning in all later releases, so that every peer can read them in every descriptor (§16). */
 const outlineSchema = descriptorSchema
-  .pick({ network: true, version: true, previous: true, title: true, createdAt: true, runtime: true, supersedes: true })
+  .pick({
+    network: true,
+    version: true,
+    previous: true,
+    title: true,
+    createdAt: true,
+    runtime: true,
+    channels: true,
+    supersedes: true
+  })
   .strip()
 
 /** A release of Instar, and the terms on which peers update to it. */
@@ -236,13 +258,25 @@ export function callsOfUpgrade({
   return [...calls, ...simulationCalls, ...simulations.flatMap(each => each.calls ?? [])]
 }
 
-function supersedesInOrder({ version, supersedes }: Pick<Descriptor, 'version' | 'supersedes'>): boolean {
+function supersedesInOrder({ version, supersedes, channels }: z.infer<typeof outlineSchema>): boolean {
+  if (channels !== undefined) {
+    const bases = Object.values(channels)
+    return (
+      bases.length > 0 &&
+      bases.every(each => each < version) &&
+      supersedes.every((each, i) => each < (supersedes[i - 1] ?? version) && each > 1 && !bases.includes(each))
+    )
+  }
+
   return supersedes.every((each, i) => each === version - 1 - i && each > 1)
 }
 
 function flawOf(descriptor: Descriptor): string | undefined {
   const { version, classes } = descriptor
-  if (!supersedesInOrder(descriptor)) return 'superseded versions must lie directly below this one, without a gap'
+  if (!supersedesInOrder(descriptor))
+    return descriptor.channels === undefined
+      ? 'superseded versions must lie directly below this one, without a gap'
+      : 'each channel must follow an earlier version that is not superseded'
   if (version === 1 && classes.some(each => each.oldClass !== undefined))
     return 'the genesis descriptor has no old classes'
   if (version === 1 && descriptor.previous !== descriptor.network)
@@ -251,6 +285,7 @@ function flawOf(descriptor: Descriptor): string | undefined {
     .map(
       each =>
         flawOfReferences(each, version) ??
+        flawOfMigrations(each, version) ??
         flawOfTwin(each) ??
         flawOfExact(each) ??
         flawOfBack(each) ??
@@ -259,7 +294,7 @@ function flawOf(descriptor: Descriptor): string | undefined {
         flawOfReplicated(each)
     )
     .find(flaw => flaw !== undefined)
-  return flawOfUpdate(descriptor) ?? flawOfStarts(descriptor) ?? classFlaw
+  return flawOfUpdate(descriptor) ?? flawOfChannels(descriptor) ?? flawOfStarts(descriptor) ?? classFlaw
 }
 
 function flawOfUpdate({ instar, classes, version, supersedes }: Descriptor): string | undefined {
@@ -270,6 +305,22 @@ function flawOfUpdate({ instar, classes, version, supersedes }: Descriptor): str
   if (beforeLast !== undefined || partsOf(strategy).some(({ type }) => type === 'function' || type === 'afterClass'))
     return 'the schedule of an update of Instar cannot use a scheduling function, `afterClass` or `beforeLast`'
   return flawOfSoak({ ...instar, newClass: 'Instar' })
+}
+
+function flawOfMigrations(
+  { newClass, migrations, compatible, transform }: ClassUpgrade,
+  version: number
+): string | undefined {
+  if (migrations === undefined) return undefined
+  const isInOrder = migrations.every((each, i) => each < (migrations[i + 1] ?? version + 1))
+  return isInOrder && compatible && transform === 'whole'
+    ? undefined
+    : `the upgrade to ${newClass} can list only earlier migrations, in order, and must then keep its contract and have the transform \`whole\``
+}
+
+/** Whether a class upgrade to `version` converts the state with its own code, and not only with that of earlier versions. */
+export function hasOwnMigration({ migrations, transform }: ClassUpgrade, version: number): boolean {
+  return migrations?.includes(version) ?? transform !== 'none'
 }
 
 /** Checks that a class upgrade names no version that comes after it. */

@@ -14,6 +14,9 @@ export interface Feature {
 
 /** Everything that descriptors have gained since 0.2.0 (§16). `test/releases/formats.test.ts` fails if a line is missing. */
 export const features: readonly Feature[] = [
+  { field: 'channels', since: '0.3.0' },
+  { field: 'includes', since: '0.3.0' },
+  { field: 'classes.migrations', since: '0.3.0' },
   { field: 'classes.program.settled', since: '0.3.0' },
   { field: 'classes.program.endpoints.*.openTo', since: '0.3.0' },
   { field: 'classes.program', value: membersPattern, since: '0.3.0' },

@@ -15,7 +15,7 @@ type Code = Pick<ClassUpgrade, 'state' | 'program'>
  * @param before the class that the upgrade replaces. Without it, only the new class counts.
  */
 export function removedFeatureOf(
-  upgrade: Code & Pick<ClassUpgrade, 'transform' | 'back'>,
+  upgrade: Code & Pick<ClassUpgrade, 'transform' | 'back' | 'migrations'>,
   before?: Code
 ): RemovedFeature | undefined {
   const { program, transform, back } = upgrade
@@ -24,7 +24,8 @@ export function removedFeatureOf(
   if (before === undefined) return undefined
   if (before.state !== upgrade.state) return otherKind
   if (program === undefined) return undefined
-  const hasFunction = (transform !== 'none' && !program.migrate) || (back === 'transform' && !program.reverse)
+  const hasFunction =
+    (transform !== 'none' && !program.migrate && !upgrade.migrations) || (back === 'transform' && !program.reverse)
   return hasFunction ? transformFunction : undefined
 }
 

@@ -1,12 +1,17 @@
+import { stableChannel } from './fields.js'
+
 /** The part of a descriptor that defines from which versions its class upgrades start. */
 interface Starting {
   readonly version: number
+  readonly channels?: Readonly<Record<string, number>> | undefined
+  readonly includes?: readonly number[] | undefined
   readonly supersedes: readonly number[]
   readonly withoutUpgradeFrom?: readonly number[] | undefined
   readonly classes: ReadonlyArray<{
     readonly from?: number | undefined
     readonly oldClass?: string | undefined
     readonly newClass: string
+    readonly compatible?: boolean
   }>
 }
 
@@ -15,22 +20,55 @@ export function startOf({ from }: { readonly from?: number | undefined }, versio
   return from ?? version - 1
 }
 
+/** Returns the channels that get a version of the service. */
+export function channelsOf({ channels }: Pick<Starting, 'channels'>): readonly string[] {
+  return channels === undefined ? [stableChannel] : Object.keys(channels).sort()
+}
+
+/** Returns the version that this one follows in a channel. For a channel that does not get it, the stable channel counts, or the oldest base. */
+export function baseOf({ version, channels, supersedes }: Omit<Starting, 'classes'>, channel = stableChannel): number {
+  if (channels === undefined) return version - 1 - supersedes.length
+  const own = [channel, stableChannel].find(each => Object.hasOwn(channels, each))
+  return (own === undefined ? undefined : channels[own]) ?? Math.min(...Object.values(channels))
+}
+
+/** Returns the versions whose changes this version contains: those that it follows, and those that it includes. */
+export function parentsOf(descriptor: Omit<Starting, 'classes'>): readonly number[] {
+  const bases = channelsOf(descriptor).map(channel => baseOf(descriptor, channel))
+  return [...new Set([...bases, ...(descriptor.includes ?? [])])]
+}
+
 /**
- * Returns the versions from which peers can upgrade directly to this version, in descending order (§4). There are several only if the
- * descriptor supersedes other versions.
+ * Returns the versions from which peers can upgrade directly to this version, in descending order (§4). There are several if the
+ * descriptor supersedes other versions, or takes in peers from other channels.
  */
-export function startsOf({ version, supersedes }: Pick<Starting, 'version' | 'supersedes'>): readonly number[] {
-  return [version - 1, ...supersedes.map(each => each - 1)]
+export function startsOf(descriptor: Starting): readonly number[] {
+  const { version, channels, supersedes, classes } = descriptor
+  const further = channels === undefined ? [] : classes.map(each => startOf(each, version))
+  return [...new Set([...parentsOf(descriptor), ...supersedes, ...further])].sort((a, b) => b - a)
+}
+
+/** Checks the fields for channels. Only a release for the stable channel may bring a new contract, so contracts stay in one line (§4). */
+export function flawOfChannels(descriptor: Starting): string | undefined {
+  const { version, channels, includes, classes } = descriptor
+  if (channels === undefined) return includes && '`includes` needs `channels`'
+  if (classes.length === 0) return 'an update of Instar is for all channels, and names none'
+  if (startsOf(descriptor).some(each => each >= version)) return 'it must start from earlier versions'
+  const changed = classes.find(({ newClass }) => !classes.some(each => each.newClass === newClass && each.compatible))
+  return changed === undefined || Object.hasOwn(channels, stableChannel)
+    ? undefined
+    : `it brings a new contract of ${changed.newClass}, which only a release for the channel ${stableChannel} may do`
 }
 
 /**
  * Checks that each class has exactly one upgrade from each possible starting version (§4). If the class did not exist at a starting
  * version, that upgrade has no `oldClass`. Upgrades may be missing only from the versions in `withoutUpgradeFrom`.
  */
-export function flawOfStarts({ version, supersedes, withoutUpgradeFrom = [], classes }: Starting): string | undefined {
+export function flawOfStarts(descriptor: Starting): string | undefined {
+  const { version, channels, supersedes, withoutUpgradeFrom = [], classes } = descriptor
   if (withoutUpgradeFrom.some(each => !supersedes.includes(each)))
     return '`withoutUpgradeFrom` may list only superseded versions'
-  const starts = startsOf({ version, supersedes })
+  const starts = startsOf(descriptor)
   if (classes.some(each => each.from === version - 1))
     return `a class upgrade from version ${version - 1} must not contain \`from\`: that is the default`
   for (const start of starts) {
@@ -48,7 +86,7 @@ export function flawOfStarts({ version, supersedes, withoutUpgradeFrom = [], cla
         !classes.some(each => each.newClass === newClass && startOf(each, version) === start)
     )
     if (missing !== undefined)
-      return `it supersedes version ${version - starts.length + 1}, and the class ${newClass} cannot be reached from version ${missing}`
+      return `${channels === undefined ? `it supersedes version ${version - starts.length + 1}, and ` : ''}the class ${newClass} cannot be reached from version ${missing}`
   }
   const stray = classes.find(each => !starts.includes(startOf(each, version)))
   return stray === undefined

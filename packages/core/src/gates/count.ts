@@ -9,8 +9,9 @@ import { SortedList } from '../roster/sorted-list.js'
 import { byId, type RosterQuery, type Tallies } from '../roster/tally.js'
 import { updateProgressIn } from '../hosting/releases.js'
 import { isStopped } from '../phase.js'
-import { updateAt } from '../version-log/version-log.js'
+import { updateAt, hasChannels } from '../version-log/version-log.js'
 import { updatingClass } from '../state/terms.js'
+import { channelOf, getsVersion } from '../version-log/channels.js'
 
 /** How many peers must report a problem to stop an upgrade, as a fraction of the admitted peers. Each class is counted separately. */
 export const stoppingShare = 0.05
@@ -31,8 +32,9 @@ function countPeers<Item>(
 }
 
 /**
- * Like `countPeers`, for a question about the roll-out of a version. If the version is an update of Instar, the question sees only the peers
- * that take it, as one class, and with the progress of its installation.
+ * Like `countPeers`, for a question about the roll-out of a version. Each channel has its own roll-out, so the question sees only the peers
+ * of this peer's channel. If the version is an update of Instar, it sees all peers that take it, as one class, and with the progress of its
+ * installation.
  */
 export function countInRollOut<Item>(
   state: Readonly<PeerState>,
@@ -42,7 +44,11 @@ export function countInRollOut<Item>(
   const { log } = state
   const { name, version, keyOf, listing } = question
   const update = updateAt(log, version)
-  if (update === undefined) return countPeers(state, now, question)
+  if (update === undefined)
+    return countPeers(state, now, {
+      ...question,
+      keyOf: peer => (isInRollOut(state, peer, version) ? keyOf(peer) : undefined)
+    })
   const asUpdating = (peer: CountedPeer): CountedPeer | undefined => {
     const { announcement } = peer
     const there = updateProgressIn(announcement, { ...update, version })
@@ -65,6 +71,17 @@ export function countInRollOut<Item>(
     keyOf: read(keyOf),
     listing: { ...listing, itemOf: read(peer => listing.itemOf(peer)) }
   })
+}
+
+/** Whether another peer takes a version of the service in the same channel as this peer. */
+export function isInRollOut(
+  { log, lineage, isWithoutService }: Readonly<PeerState>,
+  { announcement }: CountedPeer,
+  version: number
+): boolean {
+  const channel = channelOf(announcement)
+  if (channel !== channelOf(lineage ?? {}) && !isWithoutService) return false
+  return !hasChannels(log) || getsVersion(log, { channel, running: announcement.running.version }, version)
 }
 
 /** Returns the key under which this peer counts in the roll-out of a version; see `CountedPeer.objectsIn`. */
@@ -118,9 +135,15 @@ export function stoppingClasses(
     .sort(([a], [b]) => (a < b ? -1 : 1))
 }
 
-/** Counts the other admitted peers that run this peer's class and share its history up to this version. */
+/** Counts the other admitted peers that run this peer's class in its channel, and share its history up to this version. */
 export function admittedOfOwnClass(state: Readonly<PeerState>, version: number, now: Now): number {
-  return peersWhere(state, now, 'admitted of own class', version, peer => peer.isOwnClass).length
+  return peersWhere(
+    state,
+    now,
+    'admitted of own class',
+    version,
+    peer => peer.isOwnClass && isInRollOut(state, peer, version)
+  ).length
 }
 
 /** Returns the first version at which another peer follows a different history (§6), or Infinity if no difference is known. */

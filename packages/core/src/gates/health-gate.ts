@@ -11,6 +11,7 @@ import { trialPolicy } from '../state/policy.js'
 import { supersederOf, updateAt, upgradeAt, type VersionLog } from '../version-log/version-log.js'
 import { closed, namePeers, open, type GateState } from '../state/gate.js'
 import { inSentence } from '../reason.js'
+import { channelOf } from '../version-log/channels.js'
 
 const untried: ReadonlySet<Phase> = new Set<Phase>([
   'known',
@@ -87,7 +88,7 @@ function whoTried(log: VersionLog, objections: RosterQuery<string>): RosterQuery
 
 function hasTried({ announcement, committed }: CountedPeer, log: VersionLog, version: number): boolean {
   // A peer that has committed the repair of a version may have skipped that version.
-  if (committed >= (supersederOf(log, version) ?? Infinity)) return false
+  if (committed >= (supersederOf(log, version, channelOf(announcement)) ?? Infinity)) return false
   const phase = phaseAt(announcement, version, committed)
   return phase !== undefined && !untried.has(phase)
 }

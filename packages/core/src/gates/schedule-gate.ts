@@ -24,6 +24,7 @@ import { hasLasted } from '../state/program-check.js'
 import { inSentence, wholeWords, type Words, type Reason } from '../reason.js'
 import { installationOf, termsOf } from '../state/terms.js'
 import { keptOutReason } from '../state/stop.js'
+import { isOfOtherChannel } from '../state/way.js'
 
 /**
  * Whether the schedule lets this peer upgrade now (§1). The operator's policy always applies. Normally, all other peers must also serve the
@@ -169,9 +170,12 @@ export function mustSettle(state: Readonly<PeerState>, progress: VersionProgress
  * Whether a version repairs or reverts one that this peer has installed, or that has failed here. At any other peer it has nothing to
  * repair, and so no reason to interrupt work.
  */
-export function isRepairHere({ log, running, versions }: Readonly<PeerState>, { version }: VersionProgress): boolean {
+export function isRepairHere(state: Readonly<PeerState>, { version }: VersionProgress): boolean {
+  const { log, running, versions } = state
   const { supersedes } = entryOf(log, version).descriptor
-  return supersedes.some(each => each <= running || versions.get(each)?.pastFailure !== undefined)
+  return supersedes.some(
+    each => (each <= running && !isOfOtherChannel(state, each)) || versions.get(each)?.pastFailure !== undefined
+  )
 }
 
 /**
@@ -259,9 +263,12 @@ export function othersServe(state: PeerState, { version, readyMs }: VersionProgr
 }
 
 /** Whether a version changes no contract since the code that runs here. Other peers then answer its calls at the version that they serve. */
-function keepsContracts({ log, lineage, running }: PeerState, version: number): boolean {
+function keepsContracts(state: PeerState, version: number): boolean {
+  const { log, lineage, running } = state
   const since = lineage === undefined ? running : classAt(log, lineage, running).codeVersion
-  return log.slice(since, version).every(({ descriptor }) => descriptor.classes.every(each => each.compatible))
+  return log
+    .slice(since, version)
+    .every(each => isOfOtherChannel(state, each.version) || each.descriptor.classes.every(one => one.compatible))
 }
 
 /** Whether a peer does not serve the version yet, but will probably do so soon. */

@@ -115,11 +115,21 @@ export interface UpgradeStep extends CodeRef {
   /** The chain id prefix of version `to`. */
   readonly chainId: string
   readonly transform: TransformKind
+  /** The migrations of another channel that run before the step's own, in order (§4). */
+  readonly included?: readonly IncludedMigration[]
+  /** Set if the step runs only those. */
+  readonly isOnlyIncluded?: true
   /** Set for a patch that a later step replaces. The host does not load its code, so the bundle may be missing. */
   readonly isSkipped?: true
   /** The revisions of the contract before and after the upgrade. They are equal if the upgrade does not change the contract. */
   readonly fromRevision: number
   readonly toRevision: number
+}
+
+/** The migration of an earlier version, with the code of that version. */
+export interface IncludedMigration extends CodeRef {
+  readonly version: number
+  readonly program?: ProgramPlan
 }
 
 /** A rollback step, which undoes one upgrade by running its reverse transform (§8). */
@@ -139,12 +149,26 @@ export type StateKind = (typeof stateKinds)[number]
 /** Returns all modules that a host with this plan loads. */
 export function codeOfPlan({ object, past, future, steps, reverse = [], rollback }: HostPlan): readonly CodeRef[] {
   const run = steps.filter(step => step.isSkipped !== true)
-  return [object, ...past, ...future, ...run, ...reverse, ...(rollback?.by === 'exact' ? [rollback.object] : [])]
+  return [
+    object,
+    ...past,
+    ...future,
+    ...run,
+    ...run.flatMap(step => step.included ?? []),
+    ...reverse,
+    ...(rollback?.by === 'exact' ? [rollback.object] : [])
+  ]
 }
 
 /** Returns all programs whose commands the peer may run for a host with this plan. */
 export function programsOfPlan({ object, steps, reverse = [], rollback }: HostPlan): readonly ProgramPlan[] {
-  const parts = [object, ...steps, ...reverse, ...(rollback?.by === 'exact' ? [rollback.object] : [])]
+  const parts = [
+    object,
+    ...steps,
+    ...steps.flatMap(step => step.included ?? []),
+    ...reverse,
+    ...(rollback?.by === 'exact' ? [rollback.object] : [])
+  ]
   return parts.flatMap(each => each.program ?? [])
 }
 

@@ -4,6 +4,7 @@ import { contractIdOf } from '../version-log/same-contract.js'
 import { supersederOf, upgradeAt, upgradePathTo, type Lineage, type VersionLog } from '../version-log/version-log.js'
 import { canExtendChain } from './can-extend-chain.js'
 import type { CodeRef, SimulationModel } from '../descriptor/fields.js'
+import { channelOf } from '../version-log/channels.js'
 
 // These functions say which versions an object can serve beside its own (§7). Each contract change in between needs a simulation object
 // that fits into the chain.
@@ -75,7 +76,8 @@ export function pastCodeOf(
   for (const version of upgradePathTo(log, lineage, object).toReversed()) {
     if (version <= original.version) break
     const upgrade = upgradeAt(log, lineage, version)
-    if (upgrade?.simulations === undefined || (supersederOf(log, version) ?? Infinity) <= object) continue
+    if (upgrade?.simulations === undefined || (supersederOf(log, version, channelOf(lineage)) ?? Infinity) <= object)
+      continue
     // After a repair, peers have the same simulation object from different versions. So compare what it connects, and not its version.
     const found = upgrade.simulations.find(
       each =>

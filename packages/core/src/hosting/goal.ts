@@ -1,7 +1,7 @@
 import { traitsOf } from '../traits.js'
 import { isSameJson } from '../codec/json.js'
 import { invariant } from '../errors.js'
-import { isOnSameState, isSkippable, type ClassUpgrade } from '../descriptor/descriptor.js'
+import { isOnSameState, isSkippable, type ClassUpgrade, hasOwnMigration } from '../descriptor/descriptor.js'
 import {
   codeOfPlan,
   programsOfPlan,
@@ -33,6 +33,7 @@ import { codeOf, codeOfStep } from './programs.js'
 import type { PeerState } from '../state/state.js'
 import { defined } from '../primitives/defined.js'
 import { bundlesOfProgram } from '../descriptor/program.js'
+import { includedMigrations } from '../version-log/channels.js'
 
 /**
  * Decides which versions the host process must serve, based on the phases of all versions. This is the only place that makes this decision.
@@ -295,6 +296,10 @@ function upgradeSteps(state: PeerState, lineage: Lineage, object: number): Upgra
     const upgrade = upgradeAt(state.log, lineage, v)
     if (upgrade === undefined) continue
     const after = classAt(state.log, lineage, v)
+    const included = includedMigrations(state.log, lineage, upgrade).map(each => ({
+      version: each.version,
+      ...codeOfStep(state.config, each.upgrade, before.upgrade)
+    }))
     steps.push({
       from: before.codeVersion,
       to: v,
@@ -303,6 +308,7 @@ function upgradeSteps(state: PeerState, lineage: Lineage, object: number): Upgra
       toRevision: after.revision,
       transform: upgrade.transform,
       ...(v < last && isSkippable(upgrade) && { isSkipped: true }),
+      ...(included.length > 0 && { included, ...(!hasOwnMigration(upgrade, v) && { isOnlyIncluded: true }) }),
       ...codeOfStep(state.config, upgrade, before.upgrade)
     })
     before = after

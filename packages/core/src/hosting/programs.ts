@@ -16,6 +16,7 @@ import type { PeerConfig, Timing } from '../config.js'
 import { isStopped } from '../phase.js'
 import { removedFeatureAt } from '../state/removed-features.js'
 import type { PeerState } from '../state/state.js'
+import { includedMigrations } from '../version-log/channels.js'
 
 /** Returns the code of a class upgrade for a host plan. Omits the external program if this peer may not or cannot run it. */
 export function codeOf(
@@ -63,15 +64,18 @@ export function codeOfStep(config: PeerConfig, newer: ClassUpgrade, older: Class
   return isNamed ? { ...code, program: { ...code.program, previous } } : code
 }
 
-/** Returns the bundles that this peer needs to run a class upgrade: the module, and a program's files for this platform. */
-export function bundlesToRun(config: PeerConfig, upgrade: ClassUpgrade): readonly string[] {
-  const { program } = codeOf(config, upgrade)
-  return program === undefined ? [upgrade.bundle] : [upgrade.bundle, ...bundlesOfProgram(program)]
+/** Returns the bundles that this peer needs for a class upgrade and its included migrations: modules, and files for this platform. */
+export function bundlesToRun({ config, log, lineage }: Readonly<PeerState>, upgrade: ClassUpgrade): readonly string[] {
+  const included = lineage === undefined ? [] : includedMigrations(log, lineage, upgrade)
+  return [upgrade, ...included.map(each => each.upgrade)].flatMap(each => {
+    const { program } = codeOf(config, each)
+    return program === undefined ? [each.bundle] : [each.bundle, ...bundlesOfProgram(program)]
+  })
 }
 
 /** Returns a bundle of a class upgrade that this peer has tried to fetch in vain, if there is one. */
-export function unavailableBundle({ config, bundles }: Readonly<PeerState>, upgrade: ClassUpgrade): string | undefined {
-  return bundlesToRun(config, upgrade).find(id => (bundles.get(id)?.attempt ?? 0) > 0)
+export function unavailableBundle(state: Readonly<PeerState>, upgrade: ClassUpgrade): string | undefined {
+  return bundlesToRun(state, upgrade).find(id => (state.bundles.get(id)?.attempt ?? 0) > 0)
 }
 
 /** Returns why this peer refuses to run a version: it needs a removed feature, or a program that cannot run here. */

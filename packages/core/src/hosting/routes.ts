@@ -1,4 +1,4 @@
-import { chainIdPrefix, classAt, supersederOf } from '../version-log/version-log.js'
+import { chainIdPrefix, classAt } from '../version-log/version-log.js'
 import { divergedAt, isSkipped } from '../state/history.js'
 import { isLeftOut } from './probation.js'
 import { keptOutReason } from '../state/stop.js'
@@ -6,6 +6,8 @@ import { comparePhases, isFailurePhase, occupiesLimit } from '../phase.js'
 import { newestKnown, type PeerState } from '../state/state.js'
 import { defined } from '../primitives/defined.js'
 import { ownWords } from '../reason.js'
+import { isOfOtherChannel, supersederHere } from '../state/way.js'
+import { contractIdAt } from '../version-log/same-contract.js'
 
 /** How the peer answers calls at one version (R2, R3). */
 export interface VersionRoute {
@@ -68,7 +70,7 @@ export function routesOf(state: PeerState): Routes {
   // Superseded code counts as provisional. It may never have passed a trial: a repair can end that trial, and then be rolled back.
   const awaitsRepair =
     state.running < log.length &&
-    (supersederOf(log, classAt(log, lineage, state.running).codeVersion) ?? 0) > state.running
+    (supersederHere(state, classAt(log, lineage, state.running).codeVersion) ?? 0) > state.running
   const isChanging = awaitsRepair || [...state.versions.values()].some(({ phase }) => occupiesLimit(phase))
   const entries = log
     .filter(({ version }) => version >= lineage.since)
@@ -77,8 +79,17 @@ export function routesOf(state: PeerState): Routes {
       const base = { version, chainId: chainIdPrefix(log, version) ?? '', className: at.className }
       const phase = state.versions.get(version)?.phase
       if (version > state.running && phase === 'forked') return { ...base, state: 'forked' }
+      // A caller may have learned its version from a peer of another channel. The same contract gets the same answers here.
+      if (
+        isOfOtherChannel(state, version) &&
+        contractIdAt(log, lineage, version) === contractIdAt(log, lineage, state.running)
+      ) {
+        if (served === undefined) return { ...base, state: 'notYet' }
+        const { revision } = classAt(log, lineage, state.running)
+        return { ...base, state: 'served', revision, ...(isChanging && { isProvisional: true }) }
+      }
       if (phase === 'superseded' || isSkipped(state, version)) {
-        const by = supersederOf(log, version)
+        const by = supersederHere(state, version)
         return { ...base, state: 'superseded', ...defined({ by }) }
       }
       if (version > state.running && phase === 'halted') {

@@ -28,6 +28,7 @@ import { personNeededFor, personNeededForUpdate } from './needs-person.js'
 import { announcedUpdates } from './progress/update-progress.js'
 import { ownWords, wholeWords, inSentence } from '../reason.js'
 import { noClass } from '../roster/admission.js'
+import { channelField, isOfOtherChannel, supersederHere } from '../state/way.js'
 
 const versionsMax = 16
 
@@ -52,6 +53,7 @@ function contentOf(state: PeerState, now: Now, show: ShowWords): AnnouncementCon
     class: lineage === undefined ? noClass : classAt(log, lineage, running).className,
     ...defined({ name: state.config.name, slot: state.slots.own, updates: updatesOf(state, now, show) }),
     ...(effectivePolicy(state).ask && { asks: true }),
+    ...channelField(state),
     groups: [...state.config.groups],
     ...defined({ labels: Object.keys(state.config.labels).length === 0 ? undefined : { ...state.config.labels } }),
     ...loadOf(state),
@@ -148,7 +150,7 @@ function withCrashLoop(
 function supersededUpToFloor(state: PeerState): Announcement['versions'] {
   const { log } = state
   const floor = floorOf(state)
-  const version = skippedByRejectedRepair(state) ?? (supersederOf(log, floor) === undefined ? undefined : floor)
+  const version = skippedByRejectedRepair(state) ?? (supersederHere(state, floor) === undefined ? undefined : floor)
   return version === undefined ? [] : [{ version, chainId: chainIdPrefix(log, version) ?? '', phase: 'superseded' }]
 }
 
@@ -160,9 +162,9 @@ function skippedByRejectedRepair(state: PeerState): number | undefined {
   return log.find(({ version }) => version < rejected && (supersederOf(log, version) ?? 0) >= rejected)?.version
 }
 
-function pastFailuresOf({ versions }: PeerState): Pick<AnnouncementContent, 'pastFailures'> {
-  const failures = [...versions.values()].flatMap(({ version, pastFailure }) =>
-    pastFailure === undefined ? [] : [{ version, ...pastFailure }]
+function pastFailuresOf(state: PeerState): Pick<AnnouncementContent, 'pastFailures'> {
+  const failures = [...state.versions.values()].flatMap(({ version, pastFailure }) =>
+    pastFailure === undefined || isOfOtherChannel(state, version) ? [] : [{ version, ...pastFailure }]
   )
   if (failures.length === 0) return {}
   return { pastFailures: failures.sort((a, b) => a.version - b.version).slice(-pastFailuresMax) }
@@ -173,6 +175,8 @@ function unsettled(state: PeerState, now: Now, show: ShowWords): Announcement['v
   return (
     [...state.versions.values()]
       .filter(({ version, phase }) => version >= state.lowest && !(isSettled(phase) && version <= state.running))
+      // A switch to a version goes on for a moment after a change of the channel.
+      .filter(({ version, phase }) => phase !== 'superseded' || !isOfOtherChannel(state, version))
       // During an upgrade through several versions, the peer announces only the target version.
       .filter(({ version }) => !(walk?.isBegun === true && version > walk.from && version < walk.to))
       .sort((a, b) => a.version - b.version)

@@ -8,11 +8,11 @@ import {
   chainIdPrefix,
   classesAt,
   findLineage,
-  supersederOf,
   upgradePathTo,
   updateAt,
   type Lineage,
-  type VersionLog
+  type VersionLog,
+  newestOf
 } from '../version-log/version-log.js'
 import { learnVersions } from '../state/history.js'
 import type { JournalEntry } from '../state/journal-entries.js'
@@ -22,6 +22,8 @@ import { newestKnown, hasJoined, type PeerState } from '../state/state.js'
 import { haltOrForkOf } from '../state/stop.js'
 import { wakeAtMono, type Turn } from '../state/turn.js'
 import { hasService, noClass } from '../roster/admission.js'
+import { channelToJoin, isOffWay, isOfOtherChannel } from '../state/way.js'
+import { channelOf } from '../version-log/channels.js'
 
 /**
  * Joins the network at the first start (§14). The peer begins at the newest version that most other peers have committed; see
@@ -43,7 +45,11 @@ export function maybeJoin(turn: Turn): void {
   // A stranger may have sent old documents. Their newest version can be one that the network has halted and skipped.
   if (committed > newestKnown(state)) return
   const version = newestAllowed(state, lineage.since, committed)
-  if (version === undefined || version >= (firstTooNew(state.log, 0, state.config.instar)?.version ?? Infinity)) return
+  if (
+    version === undefined ||
+    version >= (firstTooNew(state.log, 0, state.config.instar, channelToJoin(state))?.version ?? Infinity)
+  )
+    return
   // A new peer does not ask, because its operator has just chosen to join.
   if (unapprovedFirstVersion(state, turn.now) !== undefined) return
   state.lineage = lineage
@@ -79,18 +85,22 @@ function lineageToJoin({ config, log }: Readonly<PeerState>): Lineage | undefine
 }
 
 /**
- * Returns the newest version that most admitted peers have committed, and the oldest version that is still served.
+ * Returns the newest version that most admitted peers of the channel have committed, and the oldest version that is still served.
  *
  * Other classes prove nothing about this class's code: a peer commits a version at once if the version does not change its class. So most
  * peers of this class must have committed the version too. If all of them are silent, they can only lower the version.
  */
 function versionsInUse(state: Readonly<PeerState>, lineage: Lineage, now: Now): { committed: number; served: number } {
-  const all = guides(state, now)
-  const committed = Math.min(committedByMost(state, all), committedByTicketPeer(state, all))
+  const isOfChannel = ({ announcement }: RosterEntry): boolean => channelOf(announcement) === channelToJoin(state)
+  const all = guides(state, now).filter(isOfChannel)
+  const committed =
+    all.length === 0
+      ? newestForFirstPeer(state, now)
+      : Math.min(committedByMost(state, all), committedByTicketPeer(state, all))
   const ofClass = entriesOf(
     state,
     peersWhere(state, now, `class ${classKey(lineage)}`, 0, peer => peer.objectsIn === classKey(lineage))
-  )
+  ).filter(isOfChannel)
   const live = ofClass.filter(({ announcement }) => guideIds(state, now).has(announcement.peer))
   if (live.length > 0)
     return { committed: Math.min(committed, committedByMost(state, live)), served: lowestServed(live) }
@@ -102,6 +112,14 @@ function versionsInUse(state: Readonly<PeerState>, lineage: Lineage, now: Now): 
     committed: Math.min(committed, floor),
     served: Math.max(served, lowestServed(ofClass))
   }
+}
+
+/** Returns where a peer begins if only peers of other channels are live: at the newest version of its channel. It is 0 without such peers. */
+function newestForFirstPeer(state: Readonly<PeerState>, now: Now): number {
+  const others = guides(state, now)
+  if (others.length === 0) return 0
+  const committed = committedByMost(state, others)
+  return committed > newestKnown(state) ? committed : (newestOf(state.log, channelToJoin(state)) ?? 0)
 }
 
 /** Returns the lowest version that the first peer of a class must serve, so that it answers the calls of all classes at `committed`. */
@@ -224,14 +242,15 @@ export function discardOrdersBeforeJoin({ versions, running }: PeerState): void 
 function newestAllowed(state: Readonly<PeerState>, since: number, committed: number): number | undefined {
   const isStopped = (version: number): boolean => {
     const scope = serviceLocalStopOf(state, version)?.scope
+    if (version <= state.log.length && isOfOtherChannel(state, version)) return false
     if (scope === 'all') return version > Math.max(since, state.ranBeforeReset ?? 0)
-    return scope !== undefined && scope !== 'unapproved' && supersederOf(state.log, version) === undefined
+    return scope !== undefined && scope !== 'unapproved' && !isOffWay(state, version)
   }
   const newest = Math.max(since, Math.min(committed, state.log.length))
   let highest = since - 1
   while (highest < newest && !isStopped(highest + 1)) highest++
   for (let version = highest; version >= since; version--)
-    if (supersederOf(state.log, version) === undefined && haltOrForkOf(state, version) === undefined) return version
+    if (!isOffWay(state, version) && haltOrForkOf(state, version) === undefined) return version
   return undefined
 }
 

@@ -112,7 +112,7 @@ function neededByMachine(state: PeerState, progress: VersionProgress, now: Now):
   if (!canRunHere || progress.lack !== undefined || refusedVersion(state)?.version === version) return 'machine'
   if (progress.neededConfig !== undefined) return 'config'
   const upgrade = lineage && upgradeAt(log, lineage, version)
-  if (upgrade !== undefined && bundlesToRun(config, upgrade).some(id => isStalled(state, id, now))) return 'download'
+  if (upgrade !== undefined && bundlesToRun(state, upgrade).some(id => isStalled(state, id, now))) return 'download'
   if ((phase === 'rehearsing' && attempt > 1) || (rehearsal.cause !== undefined && rehearsal.attempt > 1))
     return 'rehearsal'
   if (attempt > 1) return 'attempt'

@@ -70,6 +70,7 @@ function readBySchedules(entry: RosterEntry | undefined): readonly unknown[] {
     pastFailures,
     tested,
     className,
+    entry.announcement.channel,
     groups,
     labels,
     running,

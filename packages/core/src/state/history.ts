@@ -17,6 +17,7 @@ import { isSwitching, type Phase } from '../phase.js'
 import type { PeerState, VersionProgress } from './state.js'
 import { newProgress, setPhase, type Turn, newRehearsal, newWaited } from './turn.js'
 import { defined } from '../primitives/defined.js'
+import { channelField, usesChannels } from './way.js'
 
 // A peer keeps two version histories, because authors can fork a version by signing two descriptors for it (§6). `log` is the peer's own
 // history, which always contains the running version. `trusted` is the network's history. They differ if the root key holders reject a
@@ -215,7 +216,7 @@ function logThrough(trusted: VersionLog, others: readonly Descriptor[], tip: Ver
 }
 
 /**
- * Updates `lineage.ran`, the list of superseded versions that this object has run (§4). Versions that were skipped or rolled back are not
+ * Updates `lineage.channel`, and `lineage.ran`, the list of superseded versions that this object has run (§4). Versions that were skipped or rolled back are not
  * listed.
  */
 export function updateRanVersions(state: PeerState): void {
@@ -224,14 +225,15 @@ export function updateRanVersions(state: PeerState): void {
   const ran: number[] = []
   for (let version = joinedAt; version <= Math.min(running, log.length); version++) {
     const isOwn = version === joinedAt || versions.get(version)?.phase !== 'superseded'
-    if (isOwn && supersederOf(log, version) !== undefined) ran.push(version)
+    if (isOwn && (usesChannels(state) || supersederOf(log, version) !== undefined)) ran.push(version)
   }
-  if (ran.join() === (lineage.ran ?? []).join()) return
+  const { channel } = channelField(state)
+  if (ran.join() === (lineage.ran ?? []).join() && channel === lineage.channel) return
   const { since, className } = lineage
-  state.lineage = { since, className, ...defined({ ran: ran.length === 0 ? undefined : ran }) }
+  state.lineage = { since, className, ...defined({ ran: ran.length === 0 ? undefined : ran, channel }) }
 }
 
-/** Whether this object skipped the version, and so never served it, because a later version superseded it (§4). */
+/** Whether this object skipped the version, and so never served it, because it was off its way (§4). */
 export function isSkipped({ log, lineage, running }: Readonly<PeerState>, version: number): boolean {
   return lineage !== undefined && version < running && !upgradePathTo(log, lineage, running).includes(version)
 }

@@ -6,13 +6,14 @@
 
 import { defaultPolicy, type LocalPolicy, type PolicyOverrides } from '../config.js'
 import { defined } from '../primitives/defined.js'
-import { chainIdPrefix, supersederOf, updateAt, upgradeAt } from '../version-log/version-log.js'
+import { chainIdPrefix, updateAt, upgradeAt } from '../version-log/version-log.js'
 import { rollbackTargetOf } from './history.js'
 import type { JournalEntry } from './journal-entries.js'
 import { effectivePolicy } from './policy.js'
 import type { Hold, PeerState, VersionProgress } from './state.js'
 import { lacksUpgrade } from '../version-log/layout.js'
 import { isFailurePhase, occupiesLimit } from '../phase.js'
+import { isOffWay } from './way.js'
 
 /** The operator's no to one version. */
 export interface LocalStop {
@@ -90,7 +91,7 @@ export function heldOnTheWayTo(state: Readonly<PeerState>, version: number): num
     each =>
       each <= version &&
       each > rollbackTargetOf(state, version) &&
-      (each === version || supersederOf(state.log, each) === undefined) &&
+      (each === version || !isOffWay(state, each)) &&
       serviceLocalStopOf(state, each)?.scope === 'version'
   )
 }
@@ -130,13 +131,16 @@ export interface StoredStops {
 /** Returns the entries to append to the journal of `next`, so that all that `present` stops stays stopped after a restore or a reset. */
 export function carriedStops(present: StoredStops, next: StoredStops): JournalEntry[] {
   const [mine, theirs] = [readStops(present), readStops(next)]
-  const { hold, highestVersion = Infinity, keepOut, ask } = mine.policy
+  const { hold, highestVersion = Infinity, keepOut, ask, channel } = mine.policy
   const strength = (value: LocalPolicy['hold']): number => [false, true, 'unload'].indexOf(value)
   const stricter: PolicyOverrides = {
     ...(strength(hold) > strength(theirs.policy.hold) && { hold }),
     ...(highestVersion < (theirs.policy.highestVersion ?? Infinity) && { highestVersion }),
     ...(keepOut && !theirs.policy.keepOut && { keepOut }),
-    ...(ask && !theirs.policy.ask && { ask })
+    ...(ask && !theirs.policy.ask && { ask }),
+    // An older choice could move the peer to a channel that its operator has left.
+    ...(channel !== undefined && channel !== theirs.policy.channel && { channel }),
+    ...(mine.overrides.channel === null && { channel: null })
   }
   const policy = { type: 'policy', set: { ...theirs.overrides, ...stricter } } as const
   return [...holdEntries(mine.holds, next.journal), ...(Object.keys(stricter).length === 0 ? [] : [policy])]

@@ -1,7 +1,8 @@
 import { removedFeatureOf, type RemovedFeature } from '../descriptor/removed.js'
-import { classAt, supersederOf, versionBefore } from '../version-log/version-log.js'
+import { classAt, versionBefore } from '../version-log/version-log.js'
 import { floorOf } from './history.js'
 import type { PeerState } from './state.js'
+import { isOffWay } from './way.js'
 
 /**
  * Returns the removed feature that this peer needs to run a version, to upgrade to it, or to roll back from its trial.
@@ -30,7 +31,7 @@ export function neededRemovedFeature(
 ): (RemovedFeature & { readonly version: number }) | undefined {
   const { log, lineage, running } = state
   for (let each = log.length; lineage !== undefined && each >= running; each--) {
-    if (each > running && supersederOf(log, each) !== undefined) continue
+    if (each > running && isOffWay(state, each)) continue
     const removed = removedFeatureAt(state, each)
     if (removed === undefined) continue
     const version = classAt(log, lineage, each).codeVersion

@@ -4,6 +4,7 @@ import { rollbackTargetOf } from './history.js'
 import { removedFeatureAt } from './removed-features.js'
 import type { PeerState } from './state.js'
 import { isApprovedHere } from './local-stops.js'
+import { isOfOtherChannel } from './way.js'
 
 /** A signed revert that asks this peer to return its program to the snapshot from before the running version (§4). */
 interface SnapshotRevert {
@@ -21,7 +22,8 @@ interface SnapshotRevert {
 export function snapshotRevertOf(state: Readonly<PeerState>, repair: number): SnapshotRevert | undefined {
   const { log, lineage, running, oldStates, versions } = state
   if (log[repair - 1]?.descriptor.reverts !== 'snapshot' || lineage === undefined) return undefined
-  if (running === state.joinedAt || !lacksUpgrade(log, lineage, running, repair)) return undefined
+  if (running === state.joinedAt || isOfOtherChannel(state, repair) || !lacksUpgrade(log, lineage, running, repair))
+    return undefined
   const upgrade = upgradeAt(log, lineage, running)
   if (upgrade === undefined || !isRevertibleToSnapshot(upgrade)) return undefined
   const target = rollbackTargetOf(state, running)

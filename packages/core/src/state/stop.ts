@@ -5,6 +5,7 @@ import { serviceLocalStopOf } from './local-stops.js'
 import { snapshotRevertOf } from './snapshot-revert.js'
 import type { Halt, PeerState } from './state.js'
 import { lacksUpgrade } from '../version-log/layout.js'
+import { isOfOtherChannel, ownChannel, supersederHere } from './way.js'
 
 /** The reason why this peer must stop working on a version, such as a halt or a fork. It applies even if all upgrade checks pass. */
 export interface Stop {
@@ -20,8 +21,14 @@ export interface Stop {
  * because the peer skips a superseded version anyway (R4).
  */
 export function stopOf(state: Readonly<PeerState>, version: number): Stop | undefined {
-  const by = supersederOf(state.log, version)
-  if (by !== undefined) return { phase: 'superseded', rule: '§4', reason: `version ${by} supersedes it` }
+  if (isOfOtherChannel(state, version))
+    return {
+      phase: 'superseded',
+      rule: '§4',
+      reason: `it is not on this peer's way in the channel ${ownChannel(state)}`
+    }
+  const by = supersederHere(state, version)
+  if (by !== undefined) return supersededBy(by)
   const keptOut = keptOutReason(state, version)
   const local = keptOut === undefined ? undefined : ({ phase: 'halted', rule: '§1', reason: keptOut } as const)
   if (local !== undefined && serviceLocalStopOf(state, version)?.scope !== 'unapproved') return local
@@ -33,6 +40,10 @@ export function stopOf(state: Readonly<PeerState>, version: number): Stop | unde
   const reason = revert?.reason ?? `it has no upgrade from version ${state.running}, which runs here`
   const needsApproval = revert?.isApproved === false && revert.hasSnapshot !== false
   return { phase: 'halted', rule: '§4', reason, ...(needsApproval && { code: 'approval' }) }
+}
+
+function supersededBy(repair: number): Stop {
+  return { phase: 'superseded', rule: '§4', reason: `version ${repair} supersedes it` }
 }
 
 /** Whether a repair has no upgrade from the version that this peer runs (§4). */
@@ -53,7 +64,8 @@ export function serviceHaltOf({ log, halted }: Readonly<PeerState>, version: num
 
 /** Like `stopOf`, for the installation of an update of Instar. */
 export function updateStopOf(state: Readonly<PeerState>, version: number): Stop | undefined {
-  if (supersederOf(state.log, version) !== undefined) return stopOf(state, version)
+  const by = supersederOf(state.log, version)
+  if (by !== undefined) return supersededBy(by)
   return haltOrForkOf(state, version, state.halted.get(version))
 }
 

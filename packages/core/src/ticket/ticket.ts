@@ -4,7 +4,7 @@ import * as z from 'zod'
 import { certificateBytesMax } from '../announcement/announcement.js'
 import { fromHex, sha256Hex } from '../codec/hash.js'
 import { parseBoundedJson, toCanonicalJson } from '../codec/json.js'
-import { hexDigest } from '../descriptor/fields.js'
+import { hexDigest, channelName } from '../descriptor/fields.js'
 import { InstarError } from '../errors.js'
 import { tokenSecretPattern } from '../call/token.js'
 
@@ -18,6 +18,8 @@ export interface Ticket {
   readonly invitation?: TicketInvitation | undefined
   /** The secret of a token, with which a client can call every peer. A ticket with a token must be kept secret. */
   readonly token?: string | undefined
+  /** The channel that the new peer follows. Its operator cannot choose another one. */
+  readonly channel?: string | undefined
 }
 
 /** The invitation in a ticket. Peers verify it before they admit the new peer. */
@@ -37,6 +39,7 @@ const ticketSchema = z.object({
   network: hexDigest,
   addresses: z.array(z.string().min(1).max(256).startsWith('/')).max(addressesMax),
   token: z.string().regex(tokenSecretPattern).optional(),
+  channel: channelName.optional(),
   invitation: z
     .object({ document: z.base64().max(Math.ceil(certificateBytesMax / 3) * 4), secret: z.base64().max(256) })
     .optional()
@@ -49,15 +52,19 @@ const ticketSchema = z.object({
  * @throws InstarError BadInput if `parseTicket` would refuse the ticket
  */
 export function encodeTicket(ticket: Ticket): string {
-  const { network, addresses, invitation, token } = ticket
-  const checked = ticketSchema.safeParse({ network, addresses, invitation, token })
+  const { network, addresses, invitation, token, channel } = ticket
+  const checked = ticketSchema.safeParse({ network, addresses, invitation, token, channel })
   if (!checked.success) {
     throw new InstarError('BadInput', `A ticket cannot contain this: ${oneLine(checked.error)}.`)
   }
   const body = toCanonicalJson({
     network,
     addresses,
-    ...defined({ token, invitation: invitation && { document: invitation.document, secret: invitation.secret } })
+    ...defined({
+      token,
+      channel,
+      invitation: invitation && { document: invitation.document, secret: invitation.secret }
+    })
   })
   const text = prefix + toString(concat([body, checksumOf(body)]), 'base58btc')
   if (text.length > ticketCharactersMax)

@@ -1,6 +1,7 @@
 import { startOf, startsOf } from '../descriptor/starts.js'
 import type { Descriptor } from '../descriptor/descriptor.js'
-import { entryOf, findLineage, upgradeAt, type VersionLog } from './version-log.js'
+import { entryOf, findLineage, upgradeAt, type VersionLog, hasChannels } from './version-log.js'
+import { includedMigrations } from './channels.js'
 
 /**
  * Checks a descriptor that supersedes other versions (§4). It must contain a class upgrade from every version that a peer may run, and all
@@ -8,10 +9,11 @@ import { entryOf, findLineage, upgradeAt, type VersionLog } from './version-log.
  *
  * @param log the versions before the descriptor
  */
-export function flawInHistory(
-  log: VersionLog,
-  { version, supersedes, withoutUpgradeFrom = [], classes }: Descriptor
-): string | undefined {
+export function flawInHistory(log: VersionLog, descriptor: Descriptor): string | undefined {
+  const { version, channels, supersedes, withoutUpgradeFrom = [], classes } = descriptor
+  if (channels !== undefined) return flawOfIncluded(log, descriptor)
+  if (hasChannels(log) && classes.length > 0)
+    return `the network has channels, so version ${version} has to name its own`
   const lowest = supersedes.at(-1)
   if (lowest === undefined) return undefined
   for (const superseded of supersedes) {
@@ -19,7 +21,7 @@ export function flawInHistory(
     if (stepped !== undefined && stepped < lowest)
       return `version ${superseded} supersedes version ${stepped}, so version ${version} has to supersede it too: lower versions have no other path`
   }
-  for (const start of startsOf({ version, supersedes })) {
+  for (const start of startsOf(descriptor)) {
     if (withoutUpgradeFrom.includes(start)) continue
     for (const touched of supersedes.filter(each => each <= start)) {
       for (const { newClass } of entryOf(log, touched).descriptor.classes) {
@@ -31,6 +33,20 @@ export function flawInHistory(
     }
   }
   return undefined
+}
+
+function flawOfIncluded(log: VersionLog, { version, classes }: Descriptor): string | undefined {
+  const flawed = classes.find(upgrade => {
+    const lineage = findLineage(log, upgrade.newClass)
+    const found = lineage === undefined ? [] : includedMigrations(log, lineage, upgrade)
+    return (
+      found.filter(each => each.upgrade.compatible).length <
+      (upgrade.migrations ?? []).filter(each => each < version).length
+    )
+  })
+  return (
+    flawed && `the upgrade to ${flawed.newClass} includes a version that has no migration, or that changes the contract`
+  )
 }
 
 /** Returns the name of a class at a later version. Undefined if no upgrade path leads from the earlier version to the later one. */

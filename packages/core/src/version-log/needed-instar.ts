@@ -1,12 +1,20 @@
 import { canRun } from '../descriptor/runtime.js'
-import { supersederOf, type VersionEntry, type VersionLog } from './version-log.js'
+import { type VersionEntry, type VersionLog, wayOf, entryOf } from './version-log.js'
+import { stableChannel } from '../descriptor/fields.js'
 
 /** Whether a release of Instar is too old for a version (§16). No release can run a version of which it has only the outline. */
 export function needsNewerInstar({ descriptor }: VersionEntry, release: string): boolean {
   return descriptor.outlineOf !== undefined || !canRun(descriptor.runtime, release)
 }
 
-/** Returns the first version above `running` at which a peer must stop, because its release of Instar is too old. */
-export function firstTooNew(log: VersionLog, running: number, release: string): VersionEntry | undefined {
-  return log.slice(running).find(each => needsNewerInstar(each, release) && !supersederOf(log, each.version))
+/** Returns the first version on its way at which a peer must stop, because its release of Instar is too old. */
+export function firstTooNew(
+  log: VersionLog,
+  running: number,
+  release: string,
+  channel = stableChannel
+): VersionEntry | undefined {
+  return wayOf(log, channel, running)
+    .map(version => entryOf(log, version))
+    .find(each => needsNewerInstar(each, release))
 }

@@ -6,8 +6,10 @@ import {
   findLineage,
   supersederOf,
   type Lineage,
-  type VersionLog
+  type VersionLog,
+  wayOf
 } from './version-log.js'
+import { belongsTo, channelOf } from './channels.js'
 
 /** A class and a version, as a call names them. */
 export interface CalledClass {
@@ -78,7 +80,8 @@ export function callsContract(
   contractId: string | undefined
 ): boolean {
   return log.slice(Math.max(lineage.since, Math.min(floor, log.length)) - 1).some(({ version }) => {
-    if (version > running && supersederOf(log, version) !== undefined) return false
+    if (version > running && !wayOf(log, channelOf(lineage), running).includes(version)) return false
+    if (version < running && !belongsTo(log, version, channelOf(lineage)) && version !== floor) return false
     const { className, codeVersion } = classAt(log, lineage, version)
     // A repair has one class upgrade for each start, and the peer may have taken any of them.
     return entryOf(log, codeVersion).descriptor.classes.some(

@@ -6,8 +6,9 @@ import {
   type Descriptor,
   type InstarUpdate
 } from '../descriptor/descriptor.js'
-import { startOf } from '../descriptor/starts.js'
+import { startOf, baseOf, channelsOf, parentsOf, startsOf } from '../descriptor/starts.js'
 import { invariant } from '../errors.js'
+import { stableChannel } from '../descriptor/fields.js'
 
 /** One trusted version of the network. Its chain id distinguishes it from other versions with the same number (§6). */
 export interface VersionEntry {
@@ -58,10 +59,11 @@ export function appendVersion(log: VersionLog, descriptor: Descriptor): VersionL
 
 /** A version of the service builds on earlier ones. If one of those is only an outline, this peer would misread the later one too (§16). */
 function readableAfter(log: VersionLog, descriptor: Descriptor, hash: string): Descriptor {
-  const { version, supersedes, instar, outlineOf } = descriptor
+  const { instar, outlineOf } = descriptor
   if (instar !== undefined || outlineOf !== undefined || log.every(each => each.descriptor.outlineOf === undefined))
     return descriptor
-  const unread = upgradePathTo(log, { since: 1, className: '' }, version - 1 - supersedes.length)
+  const unread = parentsOf(descriptor)
+    .flatMap(parent => upgradePathTo(log, { since: 1, className: '' }, parent))
     .map(each => entryOf(log, each).descriptor)
     .findLast(each => each.outlineOf !== undefined)
   return unread === undefined ? descriptor : toOutline({ ...descriptor, runtime: unread.runtime }, hash)
@@ -85,17 +87,30 @@ export interface Lineage {
   readonly className: string
   /**
    * The superseded versions that this peer's object has run. Absent if there are none. These versions stay in this object's upgrade path,
-   * while other objects skip them (§4).
+   * while other objects skip them (§4). In a network with channels, the list has all versions that the object has run.
    */
   readonly ran?: readonly number[]
+  /** The channel that the peer follows. Absent for the stable channel. */
+  readonly channel?: string | undefined
 }
 
 // Objects can take different upgrade paths (§4). If version 4 supersedes versions 2 and 3, an object can reach it directly from version 1,
 // 2 or 3. So a path is computed backwards from its end. Each step leads to the nearest lower version, skipping superseded versions that
-// this object never ran.
+// this object never ran. A version with `channels` names its steps: from the object's last version if it can, or else from its base.
 
 /** Returns the version before the given one on an object's upgrade path, or 0 if there is none. */
-export function versionBefore(log: VersionLog, { ran }: Pick<Lineage, 'ran'>, version: number): number {
+export function versionBefore(
+  log: VersionLog,
+  { ran, channel }: Pick<Lineage, 'ran' | 'channel'>,
+  version: number
+): number {
+  if (version >= channelsIn(log).since) {
+    const { descriptor } = entryOf(log, version)
+    if (descriptor.channels === undefined) return newestOf(log.slice(0, version), stableChannel) ?? 0
+    const last = ran?.findLast(each => each < version)
+    return last !== undefined && startsOf(descriptor).includes(last) ? last : baseOf(descriptor, channel)
+  }
+
   let lowest = version
   for (let v = version - 1; v >= 1; v--) {
     lowest = Math.min(lowest, v + 1 - entryOf(log, v + 1).descriptor.supersedes.length)
@@ -111,10 +126,83 @@ export function upgradePathTo(log: VersionLog, lineage: Lineage, version: number
   return way.reverse()
 }
 
-/** Returns the lowest later version that supersedes this one (§4), or undefined. */
-export function supersederOf(log: VersionLog, version: number): number | undefined {
-  for (let v = version + 1; v <= log.length; v++) if (entryOf(log, v).descriptor.supersedes.includes(version)) return v
+/**
+ * Returns the lowest later version that supersedes this one (§4), or undefined. A version is not superseded while it is on the way of
+ * `channel`, or by default on that of any channel.
+ */
+export function supersederOf(log: VersionLog, version: number, channel?: string): number | undefined {
+  for (let v = version + 1; v <= log.length; v++) {
+    if (!entryOf(log, v).descriptor.supersedes.includes(version)) continue
+    const ways = hasChannels(log) ? (channel === undefined ? channelsOfLog(log) : [channel]) : []
+    return ways.some(each => wayOf(log, each).includes(version)) ? undefined : v
+  }
   return undefined
+}
+
+/** What a log says about channels. */
+interface Channels {
+  /** The first version that names channels, or Infinity. */
+  readonly since: number
+  readonly newest: ReadonlyMap<string, number>
+  /** The results of `wayOf`, by channel and start. */
+  readonly ways: Map<string, readonly number[]>
+}
+
+const channelsByLog = new WeakMap<VersionLog, Channels>()
+
+function channelsIn(log: VersionLog): Channels {
+  const known = channelsByLog.get(log)
+  if (known !== undefined) return known
+  const since = log.find(each => each.descriptor.channels !== undefined)?.version ?? Infinity
+  const newest = new Map<string, number>()
+  for (const { version, descriptor } of log)
+    if (version < since || descriptor.channels !== undefined)
+      for (const each of channelsOf(descriptor)) newest.set(each, version)
+  const channels = { since, newest, ways: new Map<string, readonly number[]>() }
+  channelsByLog.set(log, channels)
+  return channels
+}
+
+/** Whether any version names channels. */
+export function hasChannels(log: VersionLog): boolean {
+  return channelsIn(log).since !== Infinity
+}
+
+/** Returns the channels that have a release. The stable channel comes first. */
+export function channelsOfLog(log: VersionLog): readonly string[] {
+  return [...channelsIn(log).newest.keys()]
+}
+
+/** Returns the newest version of a channel, or undefined if it has none. */
+export function newestOf(log: VersionLog, channel: string): number | undefined {
+  return channelsIn(log).newest.get(channel)
+}
+
+/** Whether a version was released for a channel. Once a network has channels, the number of an update of Instar is in none of them. */
+export function isOfferedTo(log: VersionLog, version: number, channel: string): boolean {
+  const { descriptor } = entryOf(log, version)
+  return (
+    (version < channelsIn(log).since || descriptor.channels !== undefined) && channelsOf(descriptor).includes(channel)
+  )
+}
+
+/**
+ * Returns the versions that a peer of a channel installs after `running`, in order (§4). Without `running`, it is the whole way of the
+ * channel. The way is empty if no upgrades lead from `running` to the newest version of the channel.
+ */
+export function wayOf(log: VersionLog, channel: string, running = 0): readonly number[] {
+  const { newest, ways } = channelsIn(log)
+  let version = newest.get(channel) ?? 0
+  // Other peers can invent any number of channels and versions, so those must not fill the cache.
+  if (version <= running) return []
+  const key = `${channel} ${running}`
+  const known = ways.get(key)
+  if (known !== undefined) return known
+  const way: number[] = []
+  for (; version > running; version = versionBefore(log, { ran: [running], channel }, version)) way.push(version)
+  const found = version === running ? way.reverse() : []
+  ways.set(key, found)
+  return found
 }
 
 /** The name, the code and the contract that a class has at one version. */

@@ -7,7 +7,7 @@ import { useContext, useEffect, useState } from 'preact/hooks'
 export interface Network {
   readonly overview: Overview
   readonly status: PeerStatus
-  /** The roll-out of the newest version. Undefined until the peer knows a version. */
+  /** The roll-out of the newest version of the peer's channel. Undefined until the peer knows a version. */
   readonly newest: RollOut | undefined
   /** The peer's clock. The browser may run on another machine. */
   readonly nowMs: number
@@ -91,7 +91,10 @@ export async function loadNetwork(): Promise<Network> {
     ask<PeerStatus>('/v1/status'),
     ask<{ names: Record<string, string> }>('/v1/names')
   ])
-  const newest = overview.releases.length === 0 ? undefined : await ask<RollOut>('/v1/roll-out')
+  const newest =
+    overview.releases.length === 0
+      ? undefined
+      : await ask<RollOut>(`/v1/roll-out${overview.newest === undefined ? '' : `?version=${overview.newest}`}`)
   const byId = new Map(Object.entries(names))
   const nameOf = (peer: string): string => byId.get(peer) ?? shortPeer(peer)
   const namer = createNamer(byId)

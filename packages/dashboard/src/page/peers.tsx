@@ -51,7 +51,15 @@ export function PeersView() {
       <Heading title="Peers">Each peer announces its own state. Search by name, id, class, group or label.</Heading>
       <Card title={plural(status.peerCounts.known + 1, 'peer')} aside={controls}>
         <Table
-          head={['Name', 'Class', 'Runs', `Version ${status.newest}`, 'Reached', 'Last heard', 'Instar']}
+          head={[
+            'Name',
+            'Class',
+            'Runs',
+            `Version ${newest?.version ?? status.newest}`,
+            'Reached',
+            'Last heard',
+            'Instar'
+          ]}
           rows={rows}
           empty="No peer matches."
         />

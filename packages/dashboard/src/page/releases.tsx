@@ -18,12 +18,13 @@ const stepNames: Readonly<Record<StepKind, string>> = {
 }
 
 export function ReleasesView() {
-  const rows = useNetwork().overview.releases.map(({ version, title, createdAt, runBy, stop }) => [
+  const rows = useNetwork().overview.releases.map(({ version, title, createdAt, runBy, stop, channels }) => [
     <span>
       <span class="version">v{version}</span>{' '}
       <a href={`#/releases/${version}`}>
         <bdi>{title}</bdi>
       </a>{' '}
+      {channels !== undefined && <span class="muted">{channels.join(', ')} </span>}
       {stop !== undefined && <Badge state="stopped" text={stop} />}
     </span>,
     runBy === 0 ? <span class="muted">no peer</span> : plural(runBy, 'peer'),

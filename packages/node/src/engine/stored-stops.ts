@@ -1,14 +1,15 @@
 import { readFile } from 'node:fs/promises'
 import { decodeJournal, defined, maybeParseJson, unlessMissing, type StoredStops } from '@instar/core'
 import type { DataPaths } from '@instar/disk'
-import * as z from 'zod'
 import { toEntries } from './engine.js'
+import * as z from 'zod'
 
 const stopsSchema = z
   .object({
     hold: z.literal([true, false, 'unload']),
     highestVersion: z.int().min(1),
     keepOut: z.boolean(),
+    channel: z.string(),
     ask: z.boolean()
   })
   .partial()
@@ -19,10 +20,10 @@ export async function readStoredStops({ journal, config }: DataPaths): Promise<S
   const file = maybeParseJson((await readFile(config, 'utf8').catch(unlessMissing)) ?? '') as
     | { policy?: unknown }
     | undefined
-  const { hold, highestVersion, keepOut, ask } = stopsSchema.safeParse(file?.policy).data ?? {}
+  const { hold, highestVersion, keepOut, ask, channel } = stopsSchema.safeParse(file?.policy).data ?? {}
   return {
     journal: toEntries(intactRecords(bytes), () => undefined),
-    policy: defined({ hold, highestVersion, keepOut, ask })
+    policy: defined({ hold, highestVersion, keepOut, ask, channel })
   }
 }
 

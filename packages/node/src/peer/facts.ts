@@ -9,6 +9,7 @@ export function coreConfig(peer: string, config: PeerConfiguration, isFirst: boo
   return {
     peer,
     className: config.className,
+    fixedChannel: config.fixedChannel,
     groups: config.groups,
     name: config.name,
     labels: config.labels,

@@ -50,6 +50,8 @@ export interface StepCode {
   readonly initialize: Initialize | undefined
   readonly initializePast: Initialize | undefined
   readonly verify: Verify | undefined
+  /** The transforms that run before this one, in order. Each reads the result of the one before. */
+  readonly earlier?: readonly StepCode[]
 }
 
 /**
@@ -112,7 +114,22 @@ export async function loadCode(plan: HostPlan, load: (ref: CodeRef) => Promise<u
 }
 
 /** Loads the code of one upgrade step. @throws InstarError BundleLoadFailed */
-export function loadStep(step: UpgradeStep, load: (ref: CodeRef) => Promise<unknown>): Promise<StepCode> {
+export async function loadStep(step: UpgradeStep, load: (ref: CodeRef) => Promise<unknown>): Promise<StepCode> {
+  const earlier: StepCode[] = []
+  const own = step.isOnlyIncluded === true ? [] : [{ ...step, version: step.to }]
+  for (const each of step.included === undefined ? [] : [...step.included, ...own])
+    earlier.push(
+      await readModule(
+        each,
+        `The migration of version ${each.version}`,
+        definition => migrationCode(definition, step),
+        load
+      )
+    )
+  const last = earlier.pop()
+  // `verify` compares with the state that its own transform has read.
+  if (last !== undefined) return earlier.length === 0 ? last : { ...last, earlier, verify: undefined }
+
   return readModule(step, `The upgrade to version ${step.to}`, definition => stepCode(definition, step), load)
 }
 
@@ -187,6 +204,11 @@ function stepCode(definition: Definition, step: UpgradeStep): StepCode {
         throw new TypeError('the descriptor names a transform by entries, but the upgrade has none')
       return { ...code, entries }
   }
+}
+
+/** The descriptor of a step with included migrations does not say of which kind each transform is. */
+function migrationCode(definition: Definition, step: UpgradeStep): StepCode {
+  return stepCode(definition, { ...step, transform: upgradeOf(definition).entries === undefined ? 'whole' : 'entries' })
 }
 
 const carriedOver = {

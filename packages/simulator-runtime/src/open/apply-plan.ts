@@ -1,6 +1,6 @@
 import { invariant, type StateMeta, type UpgradeStep } from '@instar/core'
 import { reverseMapping, stepMapping, twinMapping } from '../build/state-mapping.js'
-import { failedAt, type LoadedCode } from '../code/load-code.js'
+import { failedAt, type LoadedCode, type StepCode } from '../code/load-code.js'
 import type { HostRuntimeInit } from '../host-types.js'
 import { initialState } from '../state/initial-state.js'
 import { Layer } from '../state/layer.js'
@@ -50,8 +50,7 @@ async function transform(init: ApplyPlanInit, change: StateChange, made: Made, r
   const named = spacesOf(recorded)
   await deleteOtherSpaces(db, space => named.has(space), { signal, pause: () => Promise.resolve() })
   const name = `version ${to.current} of ${plan.className}`
-  if (step !== undefined && 'transform' in step)
-    await runTransform(init, to.current, name, await upgradeWork(init, step, from, made))
+  if (step !== undefined && 'transform' in step) await upgrade(init, step, name, from, made)
   else
     await runTransform(
       init,
@@ -61,14 +60,31 @@ async function transform(init: ApplyPlanInit, change: StateChange, made: Made, r
     )
 }
 
-async function upgradeWork(
-  { db, code }: ApplyPlanInit,
+/** Runs the transforms of one step. No record names the states between them, so they are deleted like those of a failed attempt. */
+async function upgrade(
+  init: ApplyPlanInit,
   step: UpgradeStep,
+  name: string,
   { spaces }: StateMeta,
   made: Made
+): Promise<void> {
+  const last = init.code.steps.get(step.to)
+  invariant(last !== undefined, 'a host has loaded the code of each transform')
+  let { object } = spaces
+  for (const [i, code] of [...(last.earlier ?? []), last].entries()) {
+    const next = code === last ? made : { object: `${made.object}-${i}`, past: `${made.past}-${i}` }
+    await runTransform(init, step.to, name, await upgradeWork(init, step, code, { ...spaces, object }, next))
+    object = next.object
+  }
+}
+
+async function upgradeWork(
+  { db }: ApplyPlanInit,
+  step: UpgradeStep,
+  stepCode: StepCode,
+  spaces: StateMeta['spaces'],
+  made: Made
 ): Promise<TransformWork> {
-  const stepCode = code.steps.get(step.to)
-  invariant(stepCode !== undefined, 'a host has loaded the code of each transform')
   const { map, entries, transform } = stepCode
   if (map !== undefined) {
     const prefixes = { old: prefixOf(spaces.object), new: prefixOf(made.object), notes: notesPrefixOf(made.object) }

@@ -9,7 +9,7 @@ import type { BundleState, PeerState } from '../../state/state.js'
 import { nextEffectId, wakeAtMono, type Turn } from '../../state/turn.js'
 import { memberFurthestBehind } from '../../roster/entry.js'
 import { haltOrForkOf } from '../../state/stop.js'
-import { classesAt, supersederOf } from '../../version-log/version-log.js'
+import { classesAt, supersederOf, channelsOfLog, hasChannels, newestOf } from '../../version-log/version-log.js'
 
 /** Fetches a bundle if it is missing, and retries after failures. */
 export function ensureBundle(turn: Turn, bundle: string): BundleState {
@@ -35,7 +35,7 @@ export function ensureBundle(turn: Turn, bundle: string): BundleState {
 
 /** Fetches the bundles that this peer needs to run a class upgrade. Returns the first one that is still missing. */
 export function ensureClass(turn: Turn, upgrade: ClassUpgrade): BundleState | undefined {
-  return bundlesToRun(turn.state.config, upgrade)
+  return bundlesToRun(turn.state, upgrade)
     .map(bundle => ensureBundle(turn, bundle))
     .find(each => each.status !== 'ready')
 }
@@ -51,6 +51,10 @@ export function fillArchive(turn: Turn): void {
   for (const bundle of neededReleases(turn.state)) ensureBundle(turn, bundle)
   for (const { upgrade } of currentAndPendingUpgrades(turn.state))
     for (const { bundle } of filesOfProgram(upgrade.program)) ensureBundle(turn, bundle)
+  const { log } = turn.state
+  for (const channel of hasChannels(log) ? channelsOfLog(log) : [])
+    for (const upgrade of classesAt(log, newestOf(log, channel) ?? 1).values())
+      for (const bundle of bundlesOfUpgrade(upgrade)) ensureBundle(turn, bundle)
   if (turn.state.isWithoutService)
     for (const bundle of upgradesOfMembers(turn.state).flatMap(bundlesOfUpgrade)) ensureBundle(turn, bundle)
 }

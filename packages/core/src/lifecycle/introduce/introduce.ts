@@ -5,7 +5,7 @@ import { isOnSameState, type ClassUpgrade } from '../../descriptor/descriptor.js
 import { durationWords } from '../../words.js'
 import type { HostPlan } from '../../host-plan/host-plan.js'
 import { loadingGates } from '../../gates/all-gates.js'
-import { classAt, supersederOf, upgradeAt } from '../../version-log/version-log.js'
+import { classAt, upgradeAt } from '../../version-log/version-log.js'
 import { maybeMarkBuildAsSlow } from './building.js'
 import { ensureClass, ensureFunctions } from './bundles.js'
 import { backoffMs, isFinalFailure } from '../../config.js'
@@ -24,6 +24,7 @@ import { isStuckRollingBack } from '../trial/trial.js'
 import type { PeerState, VersionProgress } from '../../state/state.js'
 import { nextEffectId, setPhase, wakeAtMono, type Turn } from '../../state/turn.js'
 import { inSentence, reasonCodeOf, type Words } from '../../reason.js'
+import { isOffWay } from '../../state/way.js'
 
 /**
  * Moves each pending version from `known` to `introduced`, so that the peer serves it before upgrading (§2). The peer fetches the code,
@@ -193,9 +194,10 @@ function isClear(turn: Turn, progress: VersionProgress, step: PreflightStep): bo
  * Whether the peer is still cancelling a host switch to a superseded version. That switch may yet succeed. Until it ends, the peer does not
  * know from which version the next upgrade starts (§4).
  */
-function isUndecided({ versions, running, log }: PeerState, version: number): boolean {
+function isUndecided(state: PeerState, version: number): boolean {
+  const { versions, running } = state
   const between = [...versions.values()].filter(each => each.version > running && each.version < version)
-  return between.some(each => isSwitching(each.phase) && supersederOf(log, each.version) !== undefined)
+  return between.some(each => isSwitching(each.phase) && isOffWay(state, each.version))
 }
 
 function rehearse(turn: Turn, progress: VersionProgress): void {

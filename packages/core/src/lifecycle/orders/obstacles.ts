@@ -12,6 +12,7 @@ import { snapshotRevertOf } from '../../state/snapshot-revert.js'
 import type { PeerState, VersionProgress } from '../../state/state.js'
 import { haltOrForkOf, stopOf, updateStopOf } from '../../state/stop.js'
 import { supersederOf, updateAt, upgradeAt } from '../../version-log/version-log.js'
+import { isOffWay, isOfOtherChannel, ownChannel, supersederHere } from '../../state/way.js'
 
 type State = Readonly<PeerState>
 
@@ -26,7 +27,17 @@ export type OperatorOrder = 'approve' | 'goNow' | 'hold' | 'resume' | 'rollBack'
 export function obstacleToOrder(state: State, order: OperatorOrder, version: number | undefined): string | undefined {
   if (version === undefined) return order === 'resume' ? toResumeAll(state) : undefined
   const isForService = state.isWithoutService && !isUpdate(state, version)
-  const obstacle = isForService ? 'this peer has no service' : obstacles[order](state, version)
+  // A hold may come before a change of the channel, and its end after one.
+  const isForeign =
+    !isUpdate(state, version) &&
+    isOfOtherChannel(state, version) &&
+    order !== 'hold' &&
+    !(order === 'resume' && isHeld(state, version))
+  const obstacle = isForeign
+    ? `it is not on this peer's way in the channel ${ownChannel(state)}`
+    : isForService
+      ? 'this peer has no service'
+      : obstacles[order](state, version)
   return obstacle && `Version ${version} cannot be ${participles[order]} here: ${obstacle}.`
 }
 
@@ -43,7 +54,7 @@ function toApprove(state: State, version: number): string | undefined {
   // Peers install versions in order (R4). A peer that has not joined yet may begin after any of them.
   const first = state.lineage === undefined ? version : state.running + (isOnHeldTrial(state) ? 0 : 1)
   for (let earlier = first; earlier < version; earlier++) {
-    if (supersederOf(state.log, earlier) !== undefined || isUpdate(state, earlier)) continue
+    if (isOffWay(state, earlier) || isUpdate(state, earlier)) continue
     const stopped = whyStopped(state, earlier)
     if (stopped !== undefined) return `it waits for version ${earlier}, and ${stopped}`
   }
@@ -89,7 +100,9 @@ function toResume(state: State, version: number): string | undefined {
 function toResumeAll(state: State): string | undefined {
   if (effectivePolicy(state).hold) return undefined
   for (const { version } of state.log) {
-    const isOver = isInstalled(state, version) || supersederOf(state.log, version) !== undefined
+    const isOver =
+      isInstalled(state, version) ||
+      (isUpdate(state, version) ? supersederOf(state.log, version) !== undefined : isOffWay(state, version))
     const stopped = isOver ? undefined : (whyStoppedHere(state, version) ?? whyFailed(state, version))
     if (stopped !== undefined)
       return `This peer has no hold on all versions. Version ${version} stays stopped: ${stopped}.`
@@ -102,7 +115,7 @@ function whyStopped(state: State, version: number, isApproved = false): string |
   const progress = progressAt(state, version)
   if (isUpdate(state, version) && state.config.updates === undefined)
     return 'this peer has not opted in to updates of Instar; start it with --set selfUpdate=true'
-  const by = supersederOf(state.log, version)
+  const by = supersederHere(state, version)
   if (by !== undefined && progress?.phase !== 'trial') return `version ${by} supersedes it`
   const signed = isUpdate(state, version) ? updateStopOf(state, version) : haltOrForkOf(state, version)
   const unusable = isUpdate(state, version) && progress && isStopped(progress.phase) ? progress.reason : undefined

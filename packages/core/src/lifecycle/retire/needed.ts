@@ -1,14 +1,26 @@
-import { bundlesOfUpgrade } from '../../descriptor/descriptor.js'
+import { bundlesOfUpgrade, type ClassUpgrade } from '../../descriptor/descriptor.js'
 import { neededReleases } from '../../hosting/releases.js'
 import { durationWords, shortPeer } from '../../words.js'
 import { admittedPeers, memberFurthestBehind } from '../../roster/entry.js'
-import { classAt } from '../../version-log/version-log.js'
+import {
+  classAt,
+  channelsOfLog,
+  classesAt,
+  entryOf,
+  findLineage,
+  hasChannels,
+  newestOf
+} from '../../version-log/version-log.js'
 import { bundlesOf } from '../../hosting/goal.js'
-import { rollbackTargetOf } from '../../state/history.js'
+import { rollbackTargetOf, floorOf } from '../../state/history.js'
 import { isAlone } from '../join.js'
 import type { Now } from '../../now.js'
 import { retainedStates } from './old-states.js'
 import type { PeerState } from '../../state/state.js'
+import { belongsTo, channelOf, missingMigrations } from '../../version-log/channels.js'
+import { isOfOtherChannel, ownChannel } from '../../state/way.js'
+import { stableChannel } from '../../descriptor/fields.js'
+import { hasService } from '../../roster/admission.js'
 
 /** The bundles that the peer must keep. `because` gives the operator the reason, as a part of a sentence. */
 export interface NeededBundles {
@@ -36,12 +48,50 @@ export function neededBundles(state: Readonly<PeerState>, now: Now): NeededBundl
   const lowest = others.reduce((low, each) => (each.version < low.version ? each : low), first)
   const from = classAt(log, lineage, Math.max(lowest.version, lineage.since)).codeVersion
   const needed = new Set(neededReleases(state))
-  for (const history of [log, trusted])
-    for (const { version, descriptor } of history)
-      if (version >= from) for (const bundle of descriptor.classes.flatMap(bundlesOfUpgrade)) needed.add(bundle)
+  const own = [...log, ...trusted].filter(
+    ({ version }) => version >= from && (log !== trusted || !isOfOtherChannel(state, version))
+  )
+  for (const upgrade of [...own.flatMap(each => each.descriptor.classes), ...neededByChannels(state)])
+    for (const bundle of bundlesOfUpgrade(upgrade)) needed.add(bundle)
   for (const plan of [host.plan, host.switching?.plan])
     if (plan !== undefined) for (const bundle of bundlesOf(plan)) needed.add(bundle)
   return { bundles: needed, because: `everything from version ${from} on stays: ${lowest.because}` }
+}
+
+/**
+ * Returns the code that channels need: the newest of each channel, the ways of their members, and the migrations that a member lacks, which
+ * a later release may include. So an old line does not keep all releases of the others.
+ */
+function neededByChannels(state: Readonly<PeerState>): ClassUpgrade[] {
+  const { log, roster } = state
+  if (!hasChannels(log)) return []
+  const members = [...roster.values()]
+    .filter(each => each.admission.by !== 'nothing' && hasService(each.announcement))
+    .map(each => each.announcement)
+  const places = [
+    { channel: stableChannel, floor: newestOf(log, stableChannel) ?? 1 },
+    { channel: ownChannel(state), floor: floorOf(state) },
+    ...members
+  ]
+  const newest = channelsOfLog(log).flatMap(channel => newestOf(log, channel) ?? [])
+  const lineages = [...classesAt(log, newest[0] ?? 1).keys()].flatMap(name => findLineage(log, name) ?? [])
+  const distinct = new Map(places.map(each => [`${channelOf(each)} ${each.floor}`, each]))
+  return [
+    ...newest.flatMap(version => [...classesAt(log, version).values()]),
+    ...[...distinct.values()]
+      .filter(({ floor }) => floor <= log.length)
+      .flatMap(place => {
+        const ahead = log
+          .slice(place.floor)
+          .map(each => each.version)
+          .filter(each => belongsTo(log, each, channelOf(place)))
+        const missing = lineages.flatMap(lineage => missingMigrations(log, lineage, place.floor, newest))
+        return [
+          ...classesAt(log, place.floor).values(),
+          ...[...ahead, ...missing].flatMap(each => entryOf(log, each).descriptor.classes)
+        ]
+      })
+  ]
 }
 
 /** Says for which member this peer keeps older code than it needs itself. Undefined if there is no such member. */
@@ -111,9 +161,12 @@ function stateFloors(state: Readonly<PeerState>, now: Now): Floor[] {
   }))
 }
 
-/** Returns the oldest version that any member can still run. */
+/** Returns the oldest version that a member of this channel can still run. */
 function memberFloors(state: Readonly<PeerState>): Floor[] {
-  const lowest = memberFurthestBehind(state)
+  const own = [...state.roster.values()].filter(
+    each => !hasChannels(state.log) || channelOf(each.announcement) === ownChannel(state)
+  )
+  const lowest = memberFurthestBehind({ roster: own })
   if (lowest === undefined) return []
   const { peer, floor } = lowest.announcement
   return [

@@ -3,11 +3,11 @@ import type { ClassUpgrade } from '../../descriptor/descriptor.js'
 import { postponedMs } from '../../gates/schedule-gate.js'
 import { trustGate } from '../../gates/trust-gate.js'
 import { namePeers } from '../../state/gate.js'
-import { type RosterEntry } from '../../roster/entry.js'
+import type { RosterEntry } from '../../roster/entry.js'
 import { peersWhere } from '../../gates/count.js'
 import type { Sequence } from '../../roster/sorted-list.js'
 import { callsContract, contractIdAt } from '../../version-log/same-contract.js'
-import { classAt, upgradeAt, upgradePathTo } from '../../version-log/version-log.js'
+import { classAt, upgradeAt, upgradePathTo, type Lineage } from '../../version-log/version-log.js'
 import type { Now } from '../../now.js'
 import { floorOf, isSkipped } from '../../state/history.js'
 import { lastUseOf, recordUnusedTime, servingMs } from './unused-time.js'
@@ -17,6 +17,9 @@ import { defined } from '../../primitives/defined.js'
 import { durationWords, plural } from '../../words.js'
 import type { Reason } from '../../reason.js'
 import { hasService } from '../../roster/admission.js'
+import { isOfOtherChannel } from '../../state/way.js'
+import { channelOf } from '../../version-log/channels.js'
+import type { CountedPeer } from '../../roster/counted-peer.js'
 
 /**
  * Stops serving old versions, lowest first (§14). A version is retired when all of these conditions hold:
@@ -32,7 +35,8 @@ import { hasService } from '../../roster/admission.js'
 export function retireVersions(turn: Turn): void {
   const { state } = turn
   if (state.lineage === undefined) return
-  for (let version = state.lowest; version < floorOf(state); version++) recordUnusedTime(turn, version)
+  for (let version = state.lowest; version < floorOf(state); version++)
+    if (!isOfOtherChannel(state, version)) recordUnusedTime(turn, version)
   while (state.lowest < floorOf(state)) {
     const version = state.lowest
     if (passSkipped(turn, version)) continue
@@ -99,6 +103,7 @@ export function servedOldVersions(state: PeerState, now: Now): readonly Need[] {
   if (state.lineage === undefined) return []
   const needs: Need[] = []
   for (let version = state.lowest; version < floorOf(state); version++) {
+    if (isOfOtherChannel(state, version)) continue
     const need = needOf(state, version, now)
     const entries = [...need.peers].flatMap(peer => state.roster.get(peer) ?? [])
     needs.push({ ...need, peers: entries.map(entry => toPeerBehind(entry)) })
@@ -117,13 +122,7 @@ function needOf(
   if (next === undefined)
     return { version, reason: 'no later version changes this class, so its calls go to the object itself', peers: [] }
   const rule = next.retirement
-  const behind = peersWhere(
-    state,
-    now,
-    'behind',
-    version,
-    ({ announcement }) => hasService(announcement) && announcement.floor <= version
-  )
+  const behind = peersWhere(state, now, 'behind', version, peer => needsVersion(state, peer, version, next))
   const { usedAtMs, fromMs } = lastUseOf(state, version)
   const quietLeftMs = Math.max(0, fromMs + rule.quietMs - servingMs(state, now))
   const notAfterMs = dateOf(state, version)
@@ -152,6 +151,20 @@ function needOf(
   return { ...known, quietLeftMs, reason: `it is retired after ${durationWords(rule.quietMs, 'exact')} without a call` }
 }
 
+/** Whether another peer can still run a version. A peer of another channel may stay behind for years, and needs only its contract. */
+function needsVersion(
+  { log, lineage }: PeerState,
+  { announcement }: CountedPeer,
+  version: number,
+  next: ClassUpgrade
+): boolean {
+  const { floor } = announcement
+  if (!hasService(announcement)) return false
+  if (lineage === undefined || channelOf(announcement) === channelOf(lineage)) return floor <= version
+  if (next.compatible || floor < lineage.since || floor > log.length) return false
+  return floor <= version || contractIdAt(log, lineage, floor) === contractIdAt(log, lineage, version)
+}
+
 function callerReason(state: PeerState, version: number, now: Now): string | undefined {
   const { log, lineage, running } = state
   if (lineage === undefined) return undefined
@@ -162,10 +175,17 @@ function callerReason(state: PeerState, version: number, now: Now): string | und
     return "this peer's class calls its contract: it is served until a release ends these calls"
   const callers = peersWhere(state, now, 'callers', version, ({ objectsAs, announcement }) => {
     const versions = { floor: announcement.floor, running: announcement.running.version }
-    return objectsAs !== undefined && callsContract(log, { lineage: objectsAs, ...versions }, contractId)
+    return (
+      objectsAs !== undefined &&
+      callsContract(log, { lineage: withChannel(objectsAs, announcement.channel), ...versions }, contractId)
+    )
   })
   if (callers.length === 0) return undefined
   return `the class of ${plural(callers.length, 'peer')} calls its contract (${namePeers(callers)}): it is served until a release ends these calls`
+}
+
+function withChannel(lineage: Lineage, channel: string | undefined): Lineage {
+  return channel === undefined ? lineage : { ...lineage, channel }
 }
 
 function timerReason({ host, log, lineage }: PeerState, version: number): string | undefined {

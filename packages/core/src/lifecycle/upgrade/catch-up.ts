@@ -6,7 +6,7 @@ import { healthGate } from '../../gates/health-gate.js'
 import { askForSlot } from '../../gates/limit-gate.js'
 import { contactGate, mayBypassStrategy, policyGate, strategyGate } from '../../gates/schedule-gate.js'
 import { trustGate } from '../../gates/trust-gate.js'
-import { peersWhere, admittedOfOwnClass } from '../../gates/count.js'
+import { peersWhere, admittedOfOwnClass, isInRollOut } from '../../gates/count.js'
 import { chainIdPrefix, upgradeAt } from '../../version-log/version-log.js'
 import { unavailableBundle } from '../../hosting/programs.js'
 import { ensureClass } from '../introduce/bundles.js'
@@ -185,7 +185,13 @@ function canBeWalked(turn: Turn, progress: VersionProgress): boolean {
  * version.
  */
 export function isCommittedElsewhere(state: PeerState, version: number, now: Now): boolean {
-  const committed = peersWhere(state, now, 'committed', version, peer => peer.isOwnClass && peer.committed >= version)
+  const committed = peersWhere(
+    state,
+    now,
+    'committed',
+    version,
+    peer => peer.isOwnClass && isInRollOut(state, peer, version) && peer.committed >= version
+  )
   return committed.length > admittedOfOwnClass(state, version, now) / 2
 }
 

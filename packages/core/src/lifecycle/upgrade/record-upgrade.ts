@@ -101,7 +101,8 @@ function reintroduceRepair(turn: Turn, left: number, before: Lineage): void {
   for (const progress of [...versions.values()]) {
     const { version, phase } = progress
     if (version <= left || !(phase === 'rehearsing' || isInHost(phase))) continue
-    if (upgradeAt(log, before, version)?.bundle === upgradeAt(log, lineage, version)?.bundle) continue
+    const [was, is] = [before, lineage].map(each => upgradeAt(log, each, version))
+    if (was?.bundle === is?.bundle && was?.migrations?.join() === is?.migrations?.join()) continue
     stopWork(turn, progress)
     startAgain(turn, progress)
   }

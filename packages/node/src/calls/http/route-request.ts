@@ -92,9 +92,11 @@ function toTarget(at: ServedVersion, method: RoutedMethod | undefined): Target {
  */
 function onePerContract({ routes, running }: Served): number[] {
   const versions: number[] = []
+  const current = routes.entries.find(each => each.version === running)?.revision
   let last: number | undefined
   for (const { version, revision } of routes.entries) {
-    if (revision === undefined) continue
+    // The numbers of other channels repeat the running contract, in any place.
+    if (revision === undefined || (revision === current && version !== running)) continue
     if (revision !== last) versions.push(version)
     else if (version <= running) versions[versions.length - 1] = version
     last = revision

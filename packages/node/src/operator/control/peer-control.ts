@@ -18,7 +18,7 @@ import type { PeerCopy } from '../../backup/copy-peer.js'
 import { readNow } from '../../clock.js'
 import type { PeerMetrics } from '../metrics/peer-metrics.js'
 import { tailOf } from './log.js'
-import type { PeerConfiguration } from '../settings/options.js'
+import { type PeerConfiguration, fixedChannelError } from '../settings/options.js'
 import { rehearseForOperator, type StateRehearsals, type RehearsalReport } from '../../engine/state-rehearsals.js'
 import { toOverrides } from '../schema/policy-schema.js'
 import { shownPolicy, type ShownRule } from '../settings/shown-policy.js'
@@ -190,11 +190,14 @@ export class PeerController {
   /** Changes rules of the operator's policy. Resolves when the change is stored. */
   async changePolicy({ set = {}, unset = [] }: PolicyChange): Promise<readonly ShownRule[]> {
     const { previous = '' } = this.#init.engine.state.update.launch.trial ?? {}
-    if (set.ask === true && previous.startsWith('0.2.'))
+    if ((set.ask === true || typeof set.channel === 'string') && previous.startsWith('0.2.'))
       throw new InstarError(
         'BadInput',
-        `Instar ${previous} does not ask, and may still return: wait until the update is committed.`
+        `Instar ${previous} ${set.ask === true ? 'does not ask' : 'knows no channels'}, and may still return: wait until the update is committed.`
       )
+    const { fixedChannel } = this.#init.engine.state.config
+    if (fixedChannel !== undefined && (set.channel !== undefined || unset.includes('channel')))
+      throw fixedChannelError(fixedChannel)
     this.#init.engine.input({ fact: 'policy', set: toOverrides(set), unset })
     await this.#init.engine.kept()
     return this.policy()

@@ -204,7 +204,7 @@ function createReader(
 
   function readCondition(condition: Condition, { serving }: HostStats): void {
     problems.set(condition.problems.length)
-    const { withoutService: _, ...counts } = condition.peerCounts
+    const { withoutService: _, inOtherChannels: _others, ...counts } = condition.peerCounts
     for (const [is, count] of Object.entries(counts)) peers.set({ is }, count)
     // An alert must not fire for a service that does not exist.
     if (init.state().isWithoutService) up.remove()

@@ -16,14 +16,15 @@ import {
   type PeerState,
   type RosterEntry,
   type VersionLog,
-  type VersionState
+  type VersionState,
+  channelOf
 } from '@instar/core'
-import pLimit from 'p-limit'
 import type { Logger } from 'pino'
-import * as z from 'zod'
 import { stepKindSchema, type RollOutHistory, type StepKind } from '../schema/roll-out.js'
 import { detailOf, supersededWords, phaseForUsers } from '../status/status-words.js'
 import { withUpdate, takesPart } from '../status/updates-shown.js'
+import pLimit from 'p-limit'
+import * as z from 'zod'
 
 const releasesMax = 20
 /** Above this number of steps in all, the oldest releases are dropped. The newest release always stays. */
@@ -73,7 +74,7 @@ export function standingIn(log: VersionLog, announced: AnnouncementContent, vers
     return { state: 'failed', kind: 'failed', detail: listed === progress ? detailOf(listed) : undefined }
   const phase =
     (listed && phaseForUsers(listed)) ?? (version <= Math.max(floor, running.version) ? 'committed' : 'known')
-  const superseded = supersededWords(log, version)
+  const superseded = supersededWords(log, version, channelOf(announced))
   if (superseded !== undefined) {
     const detail = running.version === version ? `${superseded}, but still running` : superseded
     return { state: 'stopped', kind: 'stopped', detail }

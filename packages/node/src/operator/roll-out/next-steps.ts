@@ -20,7 +20,12 @@ import {
   defined,
   type Now,
   type OperatorOrder,
-  type PeerState
+  type PeerState,
+  channelsOf,
+  hasChannels,
+  isOffWay,
+  newestOf,
+  stableChannel
 } from '@instar/core'
 import type { OperatorAction, RollOut, SuggestedCommand } from '../schema/roll-out.js'
 import { rollbackTerms } from '../status/why.js'
@@ -64,7 +69,12 @@ export function actionsFor(state: Readonly<PeerState>, version: number, now: Now
     if (held) offer('Resume', 'resume', 'This peer ends the hold, and can then commit the version.')
   }
   if (hold) offer('Resume', 'resume', 'This peer ends its hold on all versions.', { body: {} })
-  if (!isAhead(state, progress) || supersederOf(state.log, version) !== undefined || hold) return actions
+  if (
+    !isAhead(state, progress) ||
+    (progress.isUpdate ? supersederOf(state.log, version) !== undefined : isOffWay(state, version)) ||
+    hold
+  )
+    return actions
 
   const isStopped = haltOrForkOf(state, version, state.halted.get(version)) !== undefined
   const { chainId, loss } = awaitedApprovalOf(state, progress) ?? {}
@@ -113,14 +123,21 @@ export function commandsFor(
   if (version === 1 || supersederOf(log, version) !== undefined) return []
   if (forked.has(version)) return [{ purpose: 'See how to resolve the fork', command: 'instar network resolve --help' }]
   const isUpdate = updateAt(log, version) !== undefined
-  const canRevert = !isUpdate && version === log.length && entryOf(log, version).descriptor.reverts === undefined
-  const revert = canRevert ? [{ purpose: 'Take the release back', command: 'instar revert' }] : []
+  const { descriptor } = entryOf(log, version)
+  const channels = channelsOf(descriptor).filter(each => newestOf(log, each) === version)
+  const option = hasChannels(log) && channels.length > 0 ? ` --channel ${channels.join()}` : ''
+  const canRevert = !isUpdate && channels.length > 0 && descriptor.reverts === undefined
+  const revert = canRevert ? [{ purpose: 'Take the release back', command: `instar revert${option}` }] : []
   if (outcome === 'underWay')
     return [{ purpose: 'Stop the roll-out', command: `instar halt ${version} --reason <text>` }, ...revert]
-  if (outcome !== 'paused' && !halted.has(version)) return revert
+  const isNewer = outcome === 'complete' && canRevert && version > (newestOf(log, stableChannel) ?? 0)
+  const promote = isNewer
+    ? [{ purpose: 'Offer the release to the stable channel', command: `instar promote ${version} ${stableChannel}` }]
+    : []
+  if (outcome !== 'paused' && !halted.has(version)) return [...promote, ...revert]
   return [
     ...revert,
-    { purpose: 'Release a repair', command: `instar release ${isUpdate ? '--instar <archive>' : '<code>'}` },
+    { purpose: 'Release a repair', command: `instar release ${isUpdate ? '--instar <archive>' : `<code>${option}`}` },
     { purpose: 'Go on with this release', command: `instar resume ${version} --reason <text>` }
   ]
 }

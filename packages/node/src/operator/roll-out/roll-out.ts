@@ -19,7 +19,11 @@ import {
   type PeerState,
   type VersionState,
   type Schedule,
-  type UpgradeWords
+  type UpgradeWords,
+  channelsOf,
+  isOfOtherChannel,
+  usesChannels,
+  isOfOwnChannel
 } from '@instar/core'
 import { strategyWords } from '@instar/signer'
 import type { Overview, RollOut, RollOutPeer } from '../schema/roll-out.js'
@@ -60,6 +64,7 @@ export function rollOutOf(knowledge: Knowledge, version: number): RollOut {
     title: descriptor.title,
     notes: descriptor.notes,
     createdAt: descriptor.createdAt,
+    ...channelsShown(descriptor),
     signedBy: history.signersOf(version),
     upgrades: termsOf(descriptor),
     outcome,
@@ -82,7 +87,8 @@ export function overviewOf(knowledge: Knowledge): Overview {
     members.filter(each => hasService(each.announced)),
     ({ announced }) => announced.running.version
   )
-  const releases = state.log.toReversed().map(({ version, descriptor: { title, createdAt, instar } }) => ({
+  const releases = state.log.toReversed().map(({ version, descriptor, descriptor: { title, createdAt, instar } }) => ({
+    ...channelsShown(descriptor),
     ...{
       version,
       title,
@@ -93,9 +99,17 @@ export function overviewOf(knowledge: Knowledge): Overview {
     },
     ...defined({ stop: stopWords(state, version) })
   }))
-  const rest = { releases, reached: reachWords(status.reach) }
+  const isOwn = ({ version }: { version: number }): boolean =>
+    updateAt(state.log, version) !== undefined || !isOfOtherChannel(state, version)
+  const newest = usesChannels(state) ? releases.find(isOwn)?.version : undefined
+  const rest = { releases, reached: reachWords(status.reach), ...defined({ newest }) }
   if (!status.joined) return { summary: 'This peer has not joined the network yet.', level: 'bad', ...rest }
-  const { outcome, summary } = outcomeOf(state, rowsOf(knowledge, members, status.newest), status.newest)
+  const version = newest ?? status.newest
+  const { outcome, summary } = outcomeOf(
+    state,
+    rowsOf(knowledge, inOwnChannel(state, members, version), version),
+    version
+  )
   if (outcome === 'paused' || outcome === 'stopped') return { summary, level: 'bad', ...rest }
   const { length } = status.problems
   if (length === 0) return { summary, level: outcome === 'complete' ? 'good' : 'busy', ...rest }
@@ -116,7 +130,22 @@ export function pausedVersions(knowledge: Knowledge): number[] {
   return state.log
     .slice(Math.max(1, floor - 1))
     .map(({ version }) => version)
-    .filter(version => outcomeOf(state, rowsOf(knowledge, members, version), version).outcome === 'paused')
+    .filter(
+      version =>
+        outcomeOf(state, rowsOf(knowledge, inOwnChannel(state, members, version), version), version).outcome ===
+        'paused'
+    )
+}
+
+function channelsShown(descriptor: Descriptor): { channels?: string[] } {
+  return descriptor.channels === undefined ? {} : { channels: [...channelsOf(descriptor)] }
+}
+
+/** The trouble of another channel is no alarm for this peer's operator. */
+function inOwnChannel(state: Readonly<PeerState>, members: readonly Member[], version: number): readonly Member[] {
+  return members.filter(
+    ({ announced }) => updateAt(state.log, version) !== undefined || isOfOwnChannel(state, announced)
+  )
 }
 
 /** Returns this peer and the admitted peers. Announcements of other peers do not count (R21). */
@@ -150,6 +179,7 @@ function rowsOf({ state: { log }, status, history }: Knowledge, members: readonl
         },
         sinceMs: history.movedMs(peer, version),
         ...defined({
+          channel: announced.channel,
           detail:
             own || detail || (state === 'committed' && announced.untested === version ? untestedWords : undefined),
           waitsFor: state === 'waiting' ? waitWords(announced, version) : undefined
@@ -185,7 +215,10 @@ function outcomeOf(
   version: number
 ): Pick<RollOut, 'outcome' | 'summary'> {
   const update = updateAt(state.log, version)
-  const name = update ? `Instar ${update.release} (version ${version})` : `Version ${version}`
+  const { channels } = channelsShown(entryOf(state.log, version).descriptor)
+  const name = update
+    ? `Instar ${update.release} (version ${version})`
+    : `Version ${version}${channels === undefined ? '' : ` (${channels.join(', ')})`}`
   const of = (some: readonly Row[]): string => `${some.length} of ${plural(rows.length, 'peer')}`
   const stop = stopWords(state, version)
   if (stop !== undefined) {

@@ -16,7 +16,8 @@ import {
   type PeerState,
   type VersionState,
   updateAt,
-  traitsOf
+  traitsOf,
+  channelOf
 } from '@instar/core'
 
 /** A member, and where a version stands there. */
@@ -53,9 +54,16 @@ export function wavesOf(
   }
   const byUpgrade = Map.groupBy(participants, ({ announced }) => {
     const lineage = findLineage(log, announced.class, announced.running.version)
-    return lineage && upgradeAt(log, lineage, version)
+    return (
+      lineage &&
+      upgradeAt(log, announced.channel === undefined ? lineage : { ...lineage, channel: announced.channel }, version)
+    )
   })
-  for (const [upgrade, members] of byUpgrade) {
+  // Each channel has its own waves.
+  const rollOuts = [...byUpgrade].flatMap(([upgrade, all]) =>
+    [...Map.groupBy(all, each => channelOf(each.announced)).values()].map(members => ({ upgrade, members }))
+  )
+  for (const { upgrade, members } of rollOuts) {
     if (upgrade?.oldClass === undefined) continue
     const peers = members.map(each => toShownPeer(each, version, chainId))
     const waves = sortIntoWaves(upgradeOrderOf(upgrade.schedule.strategy), peers)

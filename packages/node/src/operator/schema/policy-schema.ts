@@ -1,4 +1,4 @@
-import { defaultPolicy, weekdays, type LocalPolicy, type PolicyOverrides } from '@instar/core'
+import { defaultPolicy, weekdays, type LocalPolicy, type PolicyOverrides, channelName } from '@instar/core'
 import * as z from 'zod'
 
 const timeOfDay = /^([01]\d|2[0-3]):[0-5]\d$/
@@ -28,6 +28,7 @@ const fields = {
   ask: z.boolean().describe('The peer loads and installs only versions that its operator has approved.'),
   approve: z.boolean().describe('Every version counts as approved, for schedules that wait for an approval.'),
   goNow: z.boolean().describe('The peer does not wait for the schedule of a version.'),
+  channel: channelName.describe('The channel whose releases the peer installs. Default: `stable`.'),
   highestVersion: z.int().min(1).describe('The peer upgrades to no version above this one.'),
   keepOut: z.boolean().describe('The peer loads no code of a version that `hold` or `highestVersion` stops.'),
   windows: z
@@ -50,6 +51,7 @@ export const policyOverridesSchema = z
     ask: fields.ask.nullable(),
     approve: fields.approve.nullable(),
     goNow: fields.goNow.nullable(),
+    channel: fields.channel.nullable(),
     highestVersion: fields.highestVersion.nullable(),
     keepOut: fields.keepOut.nullable(),
     windows: fields.windows.nullable(),

@@ -10,16 +10,25 @@ export const stepKindSchema = z.enum(['downloading', ...versionStates])
 
 const suggestedCommandSchema = z.object({ purpose: z.string(), command: z.string() })
 
+const channels = z
+  .array(z.string())
+  .optional()
+  .describe('The channels that get the version. Absent in a network without channels.')
+
 export const overviewSchema = z.object({
   summary: z.string().describe('One sentence on the state of the network.'),
   level: z.enum(['good', 'busy', 'bad']).describe('`busy` during a roll-out, and `bad` if a person is needed.'),
   reached: z.string().describe('How other machines reach this peer. The text is a sentence fragment.'),
+  newest: version
+    .optional()
+    .describe("The newest version for this peer's channel. Absent in a network without channels."),
   releases: z
     .array(
       z.object({
         version,
         title: z.string(),
         createdAt: isoTime,
+        channels,
         runBy: count.describe('The members that run exactly this version.'),
         stop: z.string().optional().describe('Why no peer upgrades to the version.')
       })
@@ -30,6 +39,7 @@ export const overviewSchema = z.object({
 const rollOutPeerSchema = z.object({
   peer: z.string(),
   class: z.string(),
+  channel: z.string().optional().describe('Absent for `stable`.'),
   running: version,
   state: z.enum(versionStates),
   waitsFor: z.string().optional().describe('Completes "waiting for …" in a few words.'),
@@ -51,6 +61,7 @@ export const rollOutSchema = z.object({
   title: z.string(),
   notes: z.string(),
   createdAt: isoTime,
+  channels,
   signedBy: z
     .array(z.string())
     .describe('The keys that signed the list in which this peer first saw the version as the newest. Can be empty.'),

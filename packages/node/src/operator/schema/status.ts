@@ -1,9 +1,9 @@
 import { phases, rehearsalDoubts } from '@instar/core'
-import * as z from 'zod'
 import { trialReportSchema } from './trial.js'
 import { programLimitsSchema } from './program-limits.js'
 import { roundTripSchema } from './round-trip.js'
 import { awaitedApprovalSchema } from './approval.js'
+import * as z from 'zod'
 
 const version = z.int().min(1)
 const count = z.int().min(0)
@@ -226,6 +226,9 @@ const peerCountsSchema = z.object({
   admitted: count.describe('Admitted peers, which take part in upgrade decisions.'),
   silent: count.describe('Admitted peers that are unreachable.'),
   failing: count.describe('Admitted peers with a failed version or a crashing host.'),
+  inOtherChannels: count
+    .optional()
+    .describe('Live members that follow another channel than this peer. Absent if there is none.'),
   connected: count.describe('Known peers that are connected to this one now.'),
   withoutService: count.optional().describe('Live members of the class `none`. Absent if there is none.')
 })
@@ -239,6 +242,8 @@ const labels = z
   .record(z.string(), z.string())
   .describe('Labels that the operator has set for the peer. Schedules can read them.')
 
+const channel = z.string().optional().describe('The channel that the peer follows. Absent for `stable`.')
+
 const untested = version
   .optional()
   .describe('A committed version that has had no calls, or too few for a verdict. The peer goes on judging it.')
@@ -249,6 +254,7 @@ export const neighbourStatusSchema = z.object({
   groups: z.array(z.string()),
   name,
   labels,
+  channel,
   instar: z.string().describe('The release of Instar that the peer has announced.'),
   selfUpdate: z.literal(true).optional().describe('Set if the peer has opted in to updates of Instar.'),
   asks: z.literal(true).optional().describe('Set if the peer has the rule `ask`.'),
@@ -329,6 +335,7 @@ export const peerStatusSchema = z.object({
     .describe('The groups of this peer that limit how many members may be down at once.'),
   name,
   labels,
+  channel,
   instar: z.string().describe('The release of Instar that this peer runs.'),
   selfUpdate: z.literal(true).optional().describe('Set if the peer has opted in to updates of Instar.'),
   asks: z.literal(true).optional().describe('Set if the peer has the rule `ask`.'),
@@ -362,6 +369,10 @@ export const peerStatusSchema = z.object({
       'Whether the peer has joined the network. Before that, class and versions are those that it was started with.'
     ),
   running: z.object({ version, chainId: z.string() }),
+  channelWait: z
+    .string()
+    .optional()
+    .describe('Why the peer gets no release of its channel, after a change of the channel.'),
   newest: version.describe('The newest version whose descriptor this peer trusts.'),
   floor: version,
   served: z.tuple([version, version]).optional(),

@@ -78,6 +78,8 @@ export interface PeerOptions {
 export interface PeerConfiguration {
   readonly network: string
   readonly className: string | undefined
+  /** The channel that a ticket has fixed. */
+  readonly fixedChannel: string | undefined
   readonly groups: readonly string[]
   readonly name: string
   readonly labels: Labels
@@ -160,12 +162,16 @@ export async function settleConfig(options: PeerOptions, seed: string | undefine
   const given = defined({
     ...withOptions(stored ?? {}, options),
     ...({ format: 1, network, className } as const),
+    channel: ticket?.channel ?? stored?.channel,
     groups: [...(options.groups ?? stored?.groups ?? invited?.terms.groups ?? [])],
     labels: Object.keys(labels).length === 0 ? undefined : labels,
     bootstrap: invitedBy.length > 0 ? [] : stored?.bootstrap
   })
   const set = withSettings(given, options.settings ?? [], warn)
   const next = { ...set, bootstrap: [...(set.bootstrap ?? []), ...invitedBy] }
+  const chosen = next.policy?.channel
+  if (next.channel !== undefined && chosen !== stored?.policy?.channel && (chosen ?? next.channel) !== next.channel)
+    throw fixedChannelError(next.channel)
   const { listen = listenDefault, announce = [], bootstrap } = next
   for (const use of ['listen', 'announce', 'bootstrap'] as const) assertAddresses(use, next[use] ?? [])
   if (next.http !== undefined) assertHttp(next.http)
@@ -179,6 +185,7 @@ export async function settleConfig(options: PeerOptions, seed: string | undefine
     warnings: [...warnings],
     network,
     className: next.className,
+    fixedChannel: next.channel,
     askedClass: options.className ?? invitedTo ?? (next.className === className ? undefined : next.className),
     groups: next.groups ?? [],
     name,
@@ -210,6 +217,14 @@ function assertNoService({ http, tcp, groups = [] }: StoredConfig): void {
   const [option] = Object.keys(defined({ '--http': http, '--tcp': tcp, '--group': groups[0] }))
   if (option !== undefined)
     throw new InstarError('BadInput', `A peer with --class ${noClass} has no service, so leave out ${option}.`)
+}
+
+/** Returns the error for an operator who chooses a channel, although the ticket has fixed one. */
+export function fixedChannelError(channel: string): InstarError {
+  return new InstarError(
+    'BadInput',
+    `The ticket of this peer has fixed the channel ${channel}: ask for a ticket with another channel, and run instar join with it.`
+  )
 }
 
 /** Removes the saved options that let callers in without a token, and returns their names on the command line. @throws InstarError BadConfig */

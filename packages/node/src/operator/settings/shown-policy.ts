@@ -17,10 +17,15 @@ export type PolicyRule = (typeof policyFieldSchema.options)[number]
  * @param file - the policy of the configuration file
  */
 export function shownPolicy(state: Readonly<PeerState>, file: object): readonly ShownRule[] {
-  const holds = effectivePolicy(state)
-  return policyFieldSchema.options.map(rule => {
-    const value = holds[rule]
-    const from = rule in state.policy ? 'operator' : rule in file ? 'file' : 'default'
-    return { rule, ...defined({ value: value as Json | undefined }), from }
-  })
+  const { fixedChannel } = state.config
+  const holds = { ...effectivePolicy(state), ...defined({ channel: fixedChannel }) }
+  // The command of Instar 0.2.0 cannot show the rule `channel`.
+  return policyFieldSchema.options
+    .filter(rule => rule !== 'channel' || holds.channel !== undefined)
+    .map(rule => {
+      if (rule === 'channel' && fixedChannel !== undefined) return { rule, value: fixedChannel, from: 'file' }
+      const value = holds[rule]
+      const from = rule in state.policy ? 'operator' : rule in file ? 'file' : 'default'
+      return { rule, ...defined({ value: value as Json | undefined }), from }
+    })
 }

@@ -1,5 +1,14 @@
 import { readFile } from 'node:fs/promises'
-import { defaultTiming, defined, errorCodeOf, InstarError, maybeParseJson, messageOf, type Timing } from '@instar/core'
+import {
+  defaultTiming,
+  defined,
+  errorCodeOf,
+  InstarError,
+  maybeParseJson,
+  messageOf,
+  type Timing,
+  channelName
+} from '@instar/core'
 import { onDisk, replaceFile, toPathError } from '@instar/disk'
 import { limitsSchema, sandboxSchema } from '@instar/sandbox'
 import * as z from 'zod'
@@ -72,6 +81,8 @@ const configSchema = z.strictObject({
     .optional(),
   name: z.string().optional(),
   className: z.string().optional(),
+  /** The channel that a ticket has fixed. */
+  channel: channelName.optional(),
   groups: z.array(z.string()).optional(),
   /** Key-value labels, such as a region, that upgrade schedules can read. */
   labels: z.record(z.string(), z.string()).optional(),

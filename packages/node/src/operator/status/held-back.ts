@@ -9,7 +9,6 @@ import {
   firstOf,
   namePeers,
   remedyWords,
-  supersederOf,
   firstClosed,
   haltOrForkOf,
   healthGate,
@@ -24,10 +23,12 @@ import {
   type VersionProgress,
   toClause,
   bundlesOfVersion,
-  wholeWords
+  wholeWords,
+  isOffWay
 } from '@instar/core'
 import type { FetchProgress } from '@instar/network'
 import { revokeCommand } from './silent-peers.js'
+import { channelOption } from './status-words.js'
 
 /** The status may start warning about a pending upgrade this long before the upgrade's deadline. */
 const warningMs = 86_400_000
@@ -104,7 +105,7 @@ function badVerdict(state: Readonly<PeerState>): string[] {
   if (bad === undefined) return []
   const { version, cause } = bad
   return [
-    `Version ${version} is committed here, and then failed with real calls: ${toClause(wholeWords(cause))}. This ends when the figures recover. Release a repair, or run \`instar revert\`. If you have removed the cause, \`instar resume --local ${version}\` counts the calls anew. If the figures are normal, \`instar peer approve ${version}\` accepts them.`
+    `Version ${version} is committed here, and then failed with real calls: ${toClause(wholeWords(cause))}. This ends when the figures recover. Release a repair, or run \`instar revert${channelOption(state)}\`. If you have removed the cause, \`instar resume --local ${version}\` counts the calls anew. If the figures are normal, \`instar peer approve ${version}\` accepts them.`
   ]
 }
 
@@ -120,7 +121,7 @@ function stoppedByPeers(state: Readonly<PeerState>, progress: VersionProgress, n
 /** Reports a roll-out that has failed or is paused. Every peer reports it, even one that has committed the version. */
 function failedElsewhere(state: Readonly<PeerState>, version: number, now: Now): string[] {
   // The peers that wait for an update of Instar report its failures.
-  const isReported = supersederOf(state.log, version) === undefined && updateAt(state.log, version) === undefined
+  const isReported = !isOffWay(state, version) && updateAt(state.log, version) === undefined
   const peers = isReported ? alarmingFailures(state, version, now) : []
   const [first] = firstOf(peers, 1)
   if (first === undefined) return []
@@ -128,19 +129,19 @@ function failedElsewhere(state: Readonly<PeerState>, version: number, now: Now):
   // After a plain release, the waiting peers would still pass through a version that has only a bad verdict.
   const repair = announced?.failsCalls === true ? `a repair with \`--supersedes ${version}\`` : 'a repair'
   return [
-    `Version ${version} has failed at ${namePeers(peers)}: ${announcedClause(announced?.reason)}. \`instar why\` there shows the whole error. Release ${repair}, run \`instar revert\`, or go on with \`instar resume ${version}\`. If the reports are false, ${revokeCommand(version, [...peers])} excludes all of them.`
+    `Version ${version} has failed at ${namePeers(peers)}: ${announcedClause(announced?.reason)}. \`instar why\` there shows the whole error. Release ${repair}, run \`instar revert${channelOption(state)}\`, or go on with \`instar resume ${version}\`. If the reports are false, ${revokeCommand(version, [...peers])} excludes all of them.`
   ]
 }
 
 /** Reports a trial in doubt at other peers, while it holds the roll-out. */
 function inDoubtElsewhere(state: Readonly<PeerState>, version: number, now: Now): string[] {
-  const isOver = supersederOf(state.log, version) !== undefined || haltOrForkOf(state, version) !== undefined
+  const isOver = isOffWay(state, version) || haltOrForkOf(state, version) !== undefined
   const peers = isOver || updateAt(state.log, version) !== undefined ? [] : alarmingDoubts(state, version, now)
   const [first] = firstOf(peers, 1)
   if (first === undefined) return []
   const announced = state.roster.get(first)?.announcement.versions.find(each => each.version === version)
   return [
-    `Version ${version} is in doubt at ${namePeers(peers)}, so later waves wait: ${announcedClause(announced?.doubt)}. Release a repair, run \`instar revert\`, or go on with \`instar resume ${version}\`.`
+    `Version ${version} is in doubt at ${namePeers(peers)}, so later waves wait: ${announcedClause(announced?.doubt)}. Release a repair, run \`instar revert${channelOption(state)}\`, or go on with \`instar resume ${version}\`.`
   ]
 }
 

@@ -16,7 +16,9 @@ import {
   type Announcement,
   type Now,
   type PeerState,
-  type RosterEntry
+  type RosterEntry,
+  channelOf,
+  isOfOwnChannel
 } from '@instar/core'
 import type { Contacts } from '@instar/network'
 import { certificateStatus } from './admission-status.js'
@@ -75,6 +77,9 @@ export function surveyPeers(
   const countOf = (kind: Kind): number => byKind.get(kind)?.length ?? 0
   const counts = { admitted: roster.size - countOf('stranger'), failing: countOf('failing'), silent: 0, connected: 0 }
   let withoutService = 0
+  const inOtherChannels = [...byKind]
+    .flatMap(([kind, entries]) => (kind === 'stranger' ? [] : entries))
+    .filter(each => isLive(each) && hasService(each.announcement) && !isOfOwnChannel(state, each.announcement)).length
   const spread = new Map<number, Spread>()
   for (const { version, phase } of shownVersions(state))
     if (phase !== 'retired') spread.set(version, { known: 0, running: 0, failing: 0 })
@@ -90,7 +95,8 @@ export function surveyPeers(
 
   const named = pick(byKind)
   const peers = named.map(entry => briefly(neighbourStatus(state, entry, now, contacts)))
-  return { peerCounts: { known: roster.size, ...counts, ...(withoutService > 0 && { withoutService }) }, peers, spread }
+  const apart = defined({ withoutService: withoutService || undefined, inOtherChannels: inOtherChannels || undefined })
+  return { peerCounts: { known: roster.size, ...counts, ...apart }, peers, spread }
 }
 
 /**
@@ -98,7 +104,7 @@ export function surveyPeers(
  * serve the next version yet (§1).
  */
 function waitedFor(
-  { versions, running }: Readonly<PeerState>,
+  { versions, running, lineage }: Readonly<PeerState>,
   awaited: ReadonlySet<string>
 ): (entry: RosterEntry) => boolean {
   const [next] = [...versions.values()]
@@ -107,6 +113,7 @@ function waitedFor(
   const isLate = (announcement: Announcement): boolean =>
     next !== undefined &&
     hasService(announcement) &&
+    channelOf(announcement) === channelOf(lineage ?? {}) &&
     announcement.floor < next.version &&
     !serves(announcement, next.version)
   return entry => awaited.has(entry.announcement.peer) || (isLate(entry.announcement) && isLive(entry))
@@ -129,7 +136,8 @@ function versionsShown({ log, running }: Readonly<PeerState>, announcement: Anno
 function addTo(spread: ReadonlyMap<number, Spread>, state: Readonly<PeerState>, announcement: Announcement): void {
   const [{ running }, versions] = [announcement, versionsShown(state, announcement)]
   for (const [version, counts] of spread) {
-    if (!takesPart(state.log, announcement, version)) continue
+    const isOwn = isOfOwnChannel(state, announcement) || updateAt(state.log, version) !== undefined
+    if (!isOwn || !takesPart(state.log, announcement, version)) continue
     const progress = versions.find(each => each.version === version)
     const update = updateAt(state.log, version)
     const isRun = update ? canRun(`>=${update.release}`, announcement.instar) : running.version >= version
@@ -217,6 +225,7 @@ function neighbourStatus(
     class: announcement.class,
     groups: [...announcement.groups],
     labels: { ...announcement.labels },
+    ...defined({ channel: announcement.channel }),
     instar: announcement.instar,
     ...(announcement.updates && { selfUpdate: true }),
     ...defined({ asks: announcement.asks }),

@@ -9,7 +9,10 @@ import {
   stateOf,
   supersederOf,
   type Phase,
-  type VersionLog
+  type VersionLog,
+  ownChannel,
+  usesChannels,
+  type PeerState
 } from '@instar/core'
 import type { PeerStatus, VersionStatus } from '../schema/status.js'
 
@@ -46,10 +49,15 @@ export function detailOf({
 }
 
 /** Completes the sentence "The version is …" for a version that a later one has replaced. Undefined for all other versions. */
-export function supersededWords(log: VersionLog, version: number): string | undefined {
-  const by = supersederOf(log, version)
+export function supersededWords(log: VersionLog, version: number, channel?: string): string | undefined {
+  const by = supersederOf(log, version, channel)
   if (by === undefined) return undefined
   return `${entryOf(log, by).descriptor.reverts === undefined ? 'superseded' : 'reverted'} by version ${by}`
+}
+
+/** Returns the option with which an author's command reaches this peer's channel. Empty in a network without channels. */
+export function channelOption(state: Readonly<PeerState>): string {
+  return usesChannels(state) && !state.isWithoutService ? ` --channel ${ownChannel(state)}` : ''
 }
 
 function progressWords(progress: VersionStatus['progress']): string | undefined {

@@ -42,7 +42,12 @@ import {
   type PeerState,
   type RehearsedState,
   type TrialReport,
-  type VersionProgress
+  type VersionProgress,
+  channelField,
+  channelToJoin,
+  channelWaitOf,
+  isOfOtherChannel,
+  ownChannel
 } from '@instar/core'
 import { fallbackProblems } from '@instar/program'
 import type { FetchProgress, BannedPeer, Contacts } from '@instar/network'
@@ -63,7 +68,7 @@ import { marksOf, surveyPeers } from './known-peers.js'
 import { silenceProblems } from './silent-peers.js'
 import type { StateRehearsals } from '../../engine/state-rehearsals.js'
 import { neededVersions } from './needed-versions.js'
-import { supersededWords, phaseForUsers } from './status-words.js'
+import { supersededWords, phaseForUsers, channelOption } from './status-words.js'
 import { stopProblems } from './stops-shown.js'
 import { runsShown, shownVersions, updateProblems } from './updates-shown.js'
 import { awaitedApprovalOf } from './approval-shown.js'
@@ -116,6 +121,8 @@ export function statusOf(state: Readonly<PeerState>, from: StatusSources, now: N
     groups: [...config.groups],
     ...defined({ limits: limitsOf(state, now) }),
     labels: { ...config.labels },
+    ...channelField(state),
+    ...defined({ channelWait: channelWaitOf(state) }),
     instar: config.instar,
     ...(config.updates && { selfUpdate: true }),
     ...(effectivePolicy(state).ask && { asks: true }),
@@ -216,7 +223,8 @@ export function shownPhase(
 ): Pick<VersionStatus, 'phase' | 'reason'> {
   const { log, running } = state
   const failure = isDownWithOld(state, version) ? cause : undefined
-  const replaced = phase === 'committed' && version < running ? supersededWords(log, version) : undefined
+  const replaced =
+    phase === 'committed' && version < running ? supersededWords(log, version, ownChannel(state)) : undefined
   return replaced === undefined
     ? { phase: phaseForUsers({ phase, code: reasonCodeOf(reason) }), reason: wholeWords(failure ?? reason ?? cause) }
     : { phase: 'superseded', reason: replaced }
@@ -293,7 +301,7 @@ function problemsOf(state: Readonly<PeerState>, from: StatusSources, now: Now): 
   if (loop !== undefined) {
     const standing = state.versions.get(state.running)?.phase === 'trial' ? 'on trial' : 'committed'
     problems.push(
-      `Version ${state.running} is ${standing}, and ${wholeWords(crashLoopWords(loop))}. Release a repair, or run \`instar revert\`.`
+      `Version ${state.running} is ${standing}, and ${wholeWords(crashLoopWords(loop))}. Release a repair, or run \`instar revert${channelOption(state)}\`.`
     )
   }
   if (host.status === 'down' && host.lastError !== undefined && wholeWords(host.lastError) !== wholeWords(loop?.cause))
@@ -351,17 +359,22 @@ function whyNotJoined(state: Readonly<PeerState>, now: Now): string {
     return 'It has not joined yet: it waits for the first complete exchange with an admitted peer.'
   if (waitsForUnknownVersion(state, now))
     return 'It has not joined yet: other peers run a version that it does not know, so it waits for newer trust documents.'
-  if (firstTooNew(state.log, 0, state.config.instar) !== undefined)
+  if (firstTooNew(state.log, 0, state.config.instar, channelToJoin(state)) !== undefined)
     return 'It has not joined yet: its Instar is too old for the network, so install a newer one.'
   const unapproved = unapprovedFirstVersion(state, now)
   if (unapproved !== undefined)
     return `It has not joined again, because it asks first: \`instar peer approve ${unapproved}\` lets it install version ${unapproved}.`
-  const block = state.log.map(({ version }) => haltOrForkOf(state, version)).find(each => each !== undefined)
+  const block = state.log
+    .filter(({ version }) => !isOfOtherChannel(state, version))
+    .map(({ version }) => haltOrForkOf(state, version))
+    .find(each => each !== undefined)
   if (block !== undefined)
     return `It has not joined yet: there is no version to begin with, as ${toClause(block.reason)}.`
   const known = [...new Set(state.log.flatMap(({ descriptor }) => descriptor.classes.map(each => each.newClass)))]
   const asked = state.config.className
   const since = findLineage(state.log, asked ?? known[0] ?? '')?.since ?? 0
+  if (since > 0 && isOfOtherChannel(state, since))
+    return `It has not joined yet: the channel ${channelToJoin(state)} has no release of its class.`
   const stop = localStopOf(state, since)
   if (stop?.scope === 'version' || stop?.scope === 'above')
     return `It has not joined yet: its class begins at version ${since}, and ${stop.reason}.`

@@ -8,7 +8,11 @@ import {
   toClause,
   updateAt,
   lacksConsent,
-  type PeerState
+  type PeerState,
+  channelWaitOf,
+  isOffWay,
+  newestOf,
+  ownChannel
 } from '@instar/core'
 import { decisionsOf, forksOf, haltsOf, type TrustState } from '@instar/signer'
 import type { TrustStatus } from '../schema/status.js'
@@ -42,9 +46,14 @@ export function stopProblems(state: Readonly<PeerState>, stops: Stops): string[]
     ...(diverged === undefined ? [] : [`This peer is diverged: ${divergedWords(state, diverged)}.`]),
     ...flawedRepairs(state),
     ...missingUpgrades(state),
+    ...missedReleases(state),
     ...stops.forks.map(version => forkProblem(version, stops)),
     ...stops.halts
-      .filter(({ version }) => version === state.running || supersederOf(state.log, version) === undefined)
+      .filter(
+        ({ version }) =>
+          version === state.running ||
+          (updateAt(state.log, version) ? supersederOf(state.log, version) === undefined : !isOffWay(state, version))
+      )
       .filter(({ version }) => !isOutdatedUpdate(state.log, version))
       .map(halt => haltProblem(state, halt))
   ]
@@ -68,7 +77,7 @@ function flawedRepairs({ log }: Readonly<PeerState>): string[] {
 function missingUpgrades(state: Readonly<PeerState>): string[] {
   const { log, running } = state
   return log
-    .filter(({ version }) => isLeftBehind(state, version) && supersederOf(log, version) === undefined)
+    .filter(({ version }) => isLeftBehind(state, version) && !isOffWay(state, version))
     .flatMap(({ version }) => {
       const revert = snapshotRevertOf(state, version)
       if (revert === undefined && lacksConsent(state, version)) return []
@@ -78,6 +87,15 @@ function missingUpgrades(state: Readonly<PeerState>): string[] {
         revert.hasSnapshot === false ? ' Ask the authors for `instar revert --on current`, or for a repair.' : ''
       return `Version ${version} reverts version ${running}: ${revert.reason}.${help}`
     })
+}
+
+/** The operator has chosen to wait for the channel. The wait is a problem once the peer misses newer releases. */
+function missedReleases(state: Readonly<PeerState>): string[] {
+  const [wait, channel] = [channelWaitOf(state), ownChannel(state)]
+  if (wait === undefined || (newestOf(state.log, channel) ?? 0) < state.running) return []
+  return [
+    `Releases pass this peer by: ${wait}. Ask the authors for a release with \`--channel ${channel} --from ${state.running}\`, or return to the previous channel.`
+  ]
 }
 
 function forkProblem(version: number, { forkSides }: Stops): string {

@@ -20,12 +20,19 @@ import {
   type AnnouncementContent,
   type PeerState,
   type VersionLog,
-  type VersionProgress
+  type VersionProgress,
+  isOfOtherChannel,
+  channelToJoin,
+  ownChannel,
+  supersederOf,
+  getsVersion
 } from '@instar/core'
 
 /** Returns the progress of all versions at this peer, in ascending order. Retired versions are included. */
 export function shownVersions(state: Readonly<PeerState>): VersionProgress[] {
-  const shown = new Map(state.versions)
+  const shown = new Map(
+    [...state.versions].filter(([version, { phase }]) => phase !== 'superseded' || !isOfOtherChannel(state, version))
+  )
   const pending = pendingUpdates(state)
   for (const update of publishedUpdates(state.log)) {
     const { announced = { instar: state.config.instar } } = state
@@ -34,7 +41,7 @@ export function shownVersions(state: Readonly<PeerState>): VersionProgress[] {
     const createdMs = Date.parse(entryOf(state.log, version).descriptor.createdAt)
     if (!pending.includes(update)) {
       // The release is installed, even if an earlier version of the service keeps the peer from passing this one.
-      if (version > state.running && passed?.phase !== 'superseded')
+      if (version > state.running && supersederOf(state.log, version) === undefined)
         shown.set(version, newProgress(version, 'committed', passed?.sinceWallMs ?? createdMs))
       continue
     }
@@ -55,7 +62,10 @@ export function announcedVersions(log: VersionLog, announced: AnnouncementConten
 
 /** Whether a member takes part in the roll-out of a version. One without a service takes only updates of Instar. */
 export function takesPart(log: VersionLog, announced: AnnouncementContent, version: number): boolean {
-  return hasService(announced) || updateAt(log, version) !== undefined
+  return (
+    (hasService(announced) || updateAt(log, version) !== undefined) &&
+    getsVersion(log, { channel: announced.channel, running: announced.running.version }, version)
+  )
 }
 
 /** Returns the field `runs` of a status. */
@@ -100,7 +110,9 @@ export function updateProblems({ update, config }: Readonly<PeerState>): string[
 /** Reports a version that needs a newer Instar, unless the peer is about to install an update. */
 export function tooOldProblem(state: Readonly<PeerState>): string | undefined {
   const release = committedRelease(state)
-  const needed = firstTooNew(state.log, state.lineage === undefined ? 0 : state.running, release)?.descriptor
+  const [running, channel] =
+    state.lineage === undefined ? [0, channelToJoin(state)] : [state.running, ownChannel(state)]
+  const needed = firstTooNew(state.log, running, release, channel)?.descriptor
   if (needed === undefined || state.halted.has(needed.version)) return undefined
   if ([...state.update.versions.values()].some(({ phase }) => !isStopped(phase) && !isFailurePhase(phase)))
     return undefined

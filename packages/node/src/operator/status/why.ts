@@ -13,7 +13,6 @@ import {
   InstarError,
   isFailurePhase,
   isStopped,
-  supersederOf,
   peerWaits,
   exclusionReason,
   refusedVersion,
@@ -34,7 +33,12 @@ import {
   type GateState,
   type Now,
   type PeerState,
-  type VersionProgress
+  type VersionProgress,
+  channelWaitOf,
+  isOffWay,
+  ownChannel,
+  usesChannels,
+  versionBefore
 } from '@instar/core'
 import type { Fault } from '@instar/host'
 import { fallbackReason } from '@instar/program'
@@ -104,7 +108,8 @@ export function rollbackTerms(
   if (upgrade === undefined) return undefined
   const fallback = fallbackReason(state, progress)
   const here = fallback === undefined ? upgrade : { ...upgrade, back: 'copy' as const }
-  const words = upgradeWords(here, { old: `version ${version - 1}`, new: `version ${version}` })
+  const old = usesChannels(state) ? versionBefore(state.log, state.lineage, version) : version - 1
+  const words = upgradeWords(here, { old: `version ${old}`, new: `version ${version}` })
   return {
     back: fallback === undefined ? words.back : `${words.back}; this mode applies here, because ${fallback}`,
     backLosesWrites: here.back === 'exact' ? !here.compatible : here.back !== 'none',
@@ -139,9 +144,11 @@ function summaryHere(state: Readonly<PeerState>, versions: readonly VersionReaso
   const onTrial = state.versions.get(state.running)?.phase === 'trial'
   if (onTrial) return `It runs version ${runs}, which is still on trial.`
   if (pending.length === 0) {
+    const wait = channelWaitOf(state)
+    if (wait !== undefined) return `It runs version ${runs}: ${wait}.`
     const stop = localStopOf(state, state.running + 1)
     const held = stop === undefined ? '' : ` The next version will wait: ${stop.reason}.`
-    return `It runs version ${runs}, the newest that it knows.${held}`
+    return `It runs version ${runs}, the newest that it knows${usesChannels(state) ? ` in the channel ${ownChannel(state)}` : ''}.${held}`
   }
   return `It runs version ${runs}; ${pending.length === 1 ? `version ${pending[0]?.version} is` : `${pending.length} versions are`} pending.`
 }
@@ -178,8 +185,7 @@ function blockedWords(state: Readonly<PeerState>, { version, phase, reason }: Ve
     return undefined
   for (let earlier = state.running; earlier < version; earlier++) {
     const progress = state.versions.get(earlier)
-    if (progress === undefined || progress.phase === 'committed' || supersederOf(state.log, earlier) !== undefined)
-      continue
+    if (progress === undefined || progress.phase === 'committed' || isOffWay(state, earlier)) continue
     const hasFailed = isFailurePhase(progress.phase) || progress.trial?.failure !== undefined
     if (hasFailed || serviceHaltOf(state, earlier) !== undefined)
       return `It is blocked by version ${earlier}, which ${hasFailed ? 'has failed here' : 'is halted'}. The authors can supersede both with \`instar release <code> --supersedes ${earlier}\`, or try again with \`instar resume ${earlier}\`.`
@@ -268,9 +274,10 @@ function whyThere(state: Readonly<PeerState>, now: Now, peer: string): Why {
     }
   })
   const silence = lastHeardMs === 0 ? 'it is up' : `it has been silent for ${durationWords(lastHeardMs)}`
+  const channel = announcement.channel === undefined ? '' : `follows the channel ${announcement.channel}, `
   const runs = hasService(announcement)
     ? `version ${versionInUse(state.log, announcement.running.version, announcement.instar)}`
     : 'no service'
-  const summary = `It has announced that it runs ${runs} and knows versions up to ${announcement.newest}; ${silence}.${stranger}`
+  const summary = `It has announced that it ${channel}runs ${runs} and knows versions up to ${announcement.newest}; ${silence}.${stranger}`
   return { peer: announcement.peer, self: false, lastHeardMs, summary, facades: [], versions, faults: [] }
 }

@@ -14,7 +14,10 @@ import {
   sizeWords,
   plural,
   durationWords,
-  updateWords
+  updateWords,
+  baseOf,
+  channelsOf,
+  startsOf
 } from '@instar/core'
 import type { JsonObject } from '../../metadata/canonical.js'
 import { readTargets, type TargetsMetadata } from '../../metadata/targets.js'
@@ -30,6 +33,7 @@ export function describeUpgrade(trusted: TrustState, change: UpgradeChange, body
   return [
     `version ${descriptor.version} "${descriptor.title}" of network ${trusted.network.slice(0, 8)}`,
     `created ${descriptor.createdAt}, for Instar ${descriptor.runtime}`,
+    ...describeChannels(descriptor),
     ...(descriptor.supersedes.length === 0 ? [] : [describeSuperseding(descriptor)]),
     ...(descriptor.withoutUpgradeFrom ?? []).map(start => describeMissingStart(start, descriptor)),
     ...descriptor.classes.flatMap(each => describeClass(each, change)),
@@ -40,6 +44,16 @@ export function describeUpgrade(trusted: TrustState, change: UpgradeChange, body
       others(trusted.targets?.model.upgrades ?? new Map()),
       others(readTargets(body).upgrades)
     )
+  ]
+}
+
+function describeChannels(descriptor: Descriptor): readonly string[] {
+  const { channels, includes = [] } = descriptor
+  return [
+    ...(channels === undefined
+      ? []
+      : channelsOf(descriptor).map(each => `for the channel ${each}, after version ${baseOf(descriptor, each)}`)),
+    ...includes.map(each => `contains the changes of version ${each}`)
   ]
 }
 
@@ -69,6 +83,9 @@ function describeClass(upgrade: ClassUpgrade, { manifests, descriptor }: Upgrade
   return [
     `${oldClass === undefined ? `adds class ${newClass}` : `upgrades class ${oldClass} → ${newClass}`}${describeStart(upgrade, descriptor)}`,
     `  code: ${entry} in bundle ${bundle}, ${size}`,
+    ...(upgrade.migrations ?? [])
+      .filter(each => each < descriptor.version)
+      .map(each => `  first runs the MIGRATION of version ${each}, with the code of that version`),
     ...(upgrade.calls ?? []).map(each => `  calls the contract of ${each.className} from version ${each.version}`),
     ...(upgrade.simulations ?? []).map(
       each => `  replaces the past simulation object of the upgrade to version ${each.version}`
@@ -153,8 +170,8 @@ function describeMissingStart(start: number, { reverts }: Descriptor): string {
     : `has NO upgrade from version ${start}: a peer that has committed it stays there until a later repair has one`
 }
 
-function describeStart(upgrade: ClassUpgrade, { version, supersedes }: Descriptor): string {
-  return supersedes.length === 0 ? '' : `, for peers that run version ${startOf(upgrade, version)}`
+function describeStart(upgrade: ClassUpgrade, descriptor: Descriptor): string {
+  return startsOf(descriptor).length === 1 ? '' : `, for peers that run version ${startOf(upgrade, descriptor.version)}`
 }
 
 /** Describes how quickly peers start serving the new version, and the version's system requirements (§2b). */

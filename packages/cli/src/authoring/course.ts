@@ -1,0 +1,161 @@
+// Decides from which versions a release upgrades (§4). The release follows one version in each of its channels, and so supersedes the later
+// ones there. It can also include versions of other channels. Without channels, this is one base and the versions above it.
+import {
+  ancestryOf,
+  belongsTo,
+  channelOf,
+  channelsOfLog,
+  entryOf,
+  hasChannels,
+  InstarError,
+  newestOf,
+  stableChannel,
+  updateAt,
+  wayOf,
+  type VersionLog,
+  upgradePathTo,
+  versionBefore
+} from '@instar/core'
+import type { PeerStatus } from '@instar/node/control'
+import type { RepairOptions } from '../options/upgrade.js'
+import { admittedPeersOf, badVersionsOf } from '../trust/roll-out.js'
+
+/** The place of the next version among the earlier ones. */
+export interface Course {
+  /** The version that it follows in each channel. Absent in a network without channels. */
+  readonly channels?: Readonly<Record<string, number>>
+  /** The base in the first channel. A module without `--from` is written for it. */
+  readonly lowest: number
+  /** The newest comes first. */
+  readonly supersedes: readonly number[]
+  /** The versions of other channels whose changes it contains. */
+  readonly includes: readonly number[]
+}
+
+/** Returns the channels that `--channel` names. The stable channel comes first. */
+export function channelsNamed(
+  names: readonly string[] = [stableChannel],
+  log: VersionLog,
+  status: PeerStatus
+): readonly string[] {
+  const all = [...channelsOfLog(log), ...admittedPeersOf(status).map(channelOf)]
+  const named = new Set(names.flatMap(each => (each === 'all' ? all : each)))
+  return [...named].sort((a, b) => Number(b === stableChannel) - Number(a === stableChannel) || (a < b ? -1 : 1))
+}
+
+/** Returns the course of a version that follows these bases. */
+export function courseAfter(
+  log: VersionLog,
+  bases: Readonly<Record<string, number>>,
+  included: readonly number[] = []
+): Course {
+  const entries = Object.entries(bases)
+  const lowest = entries[0]?.[1] ?? log.length
+  if (!hasChannels(log) && entries.every(([channel]) => channel === stableChannel))
+    return {
+      lowest,
+      supersedes: log
+        .slice(lowest)
+        .map(each => each.version)
+        .reverse(),
+      includes: []
+    }
+  const left = entries.flatMap(([channel, base]) => wayOf(log, channel).filter(each => each > base))
+  // Peers can still run what those versions have superseded.
+  const all = new Set(left.flatMap(each => [each, ...entryOf(log, each).descriptor.supersedes]))
+  const supersedes = [...all].sort((a, b) => b - a)
+  // A release that supersedes a version does so in all its channels.
+  for (const [channel, base] of entries) {
+    const first = upgradePathTo(log, { since: 1, className: '', channel }, base).find(each => all.has(each))
+    if (first !== undefined)
+      return courseAfter(log, { ...bases, [channel]: versionBefore(log, { channel }, first) }, included)
+  }
+  const contained = ancestryOf(log, Object.values(bases))
+  const includes = [...new Set(included)]
+    .filter(each => !contained.includes(each) && !all.has(each))
+    .sort((a, b) => b - a)
+  return { channels: bases, lowest, supersedes, includes }
+}
+
+/** Returns the versions whose changes the next version contains: its bases, and the included ones. */
+export function parentsOfCourse({ channels = {}, lowest, includes }: Course): readonly number[] {
+  return [...new Set([lowest, ...Object.values(channels), ...includes])]
+}
+
+/** Returns the versions that `--from` names without a module. */
+export function builtOn({ from = [] }: RepairOptions): readonly number[] {
+  return from.filter(each => each.entry === undefined).map(each => each.version)
+}
+
+/** What the author's options and the bad versions make of a release. `causes` says why it supersedes versions by default. */
+export interface ChosenCourse extends Course {
+  readonly causes: readonly string[]
+}
+
+/**
+ * Applies `--channel`, `--from` and `--supersedes`. By default, the release supersedes the versions of `badVersionsOf`.
+ *
+ * @param promoted the version whose code the release has. A new channel starts from it
+ * @throws InstarError BadInput
+ */
+export function chooseCourse(
+  log: VersionLog,
+  status: PeerStatus,
+  options: RepairOptions,
+  promoted?: number
+): ChosenCourse {
+  const { supersedes } = options
+  const named = builtOn(options)
+  const channels = channelsNamed(options.channel, log, status)
+  assertVersionsExist(log, options, channels)
+  const causes = new Set<string>()
+  const baseIn = (channel: string): number => {
+    const way = wayOf(log, channel)
+    const before = (version: number): number => way.findLast(each => each < version) ?? 1
+    const [newest, own] = [way.at(-1), way.findLast(each => named.includes(each))]
+    if (newest === undefined)
+      return (
+        named[0] ??
+        promoted ??
+        (channels.includes(stableChannel) ? baseIn(stableChannel) : (newestOf(log, stableChannel) ?? 1))
+      )
+    if (typeof supersedes === 'number' && belongsTo(log, supersedes, channel))
+      return Math.min(before(supersedes), own ?? Infinity)
+    const bad =
+      supersedes === undefined && own === undefined
+        ? badVersionsOf(log, status, channel).find(each => !each.isResumed)
+        : undefined
+    if (bad === undefined) return own ?? newest
+    causes.add(bad.cause)
+    return before(bad.version)
+  }
+  const bases = Object.fromEntries(channels.map(channel => [channel, baseIn(channel)]))
+  return { ...courseAfter(log, bases, [...named, ...(promoted === undefined ? [] : [promoted])]), causes: [...causes] }
+}
+
+function assertVersionsExist(
+  log: VersionLog,
+  { supersedes, from = [] }: RepairOptions,
+  channels: readonly string[]
+): void {
+  const refuse = (message: string): never => {
+    throw new InstarError('BadInput', message)
+  }
+  if (typeof supersedes === 'number' && (supersedes < 2 || supersedes > log.length))
+    refuse(
+      `Version ${supersedes} cannot be superseded: the network has the versions 1 to ${log.length}, and version 1 can never be superseded.`
+    )
+  if (typeof supersedes === 'number' && !channels.some(each => belongsTo(log, supersedes, each)))
+    refuse(`Version ${supersedes} is not in the channel ${channels.join(' or ')}: correct --supersedes or --channel.`)
+  for (const { version, entry } of from) {
+    // The drafting checks the versions of modules, and names the possible ones.
+    if (entry !== undefined && !hasChannels(log) && channels.join() === stableChannel) continue
+    const isStart =
+      version <= log.length && (updateAt(log, version) === undefined || belongsTo(log, version, stableChannel))
+    if (!isStart) refuse(`The service has no version ${version}: correct --from.`)
+    if (entry === undefined && !channelsOfLog(log).some(each => wayOf(log, each).includes(version)))
+      refuse(
+        `Version ${version} is superseded, so no release can be built on it: name a module for its peers, as in --from ${version}=<module>.`
+      )
+  }
+}

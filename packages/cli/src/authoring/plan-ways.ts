@@ -1,0 +1,89 @@
+import {
+  baseOf,
+  channelOf,
+  channelsOf,
+  channelsOfLog,
+  entryOf,
+  findLineage,
+  hasChannels,
+  hasNoWay,
+  hasOwnMigration,
+  lacksUpgrade,
+  newestOf,
+  upgradeAt,
+  classesAt,
+  type VersionLog,
+  wayOf
+} from '@instar/core'
+import type { Output } from '../io.js'
+import type { Lines } from '../output/lines.js'
+
+/** The way of the members of one channel that run the same version. A channel without members has the way of a newcomer. */
+export interface WayPlan {
+  readonly channel: string
+  readonly running: number
+  readonly peersCount: number
+  /** The versions to come, each with the versions whose migrations run on the way to it. */
+  readonly steps: ReadonlyArray<{ readonly version: number; readonly migrations: readonly number[] }>
+  /** Set if no upgrades lead to the newest version of the channel. */
+  readonly hasNoWay?: true
+}
+
+interface Member {
+  readonly channel?: string | undefined
+  readonly running: number
+}
+
+/** Lists the ways in all channels. Undefined for a network without channels, and for an update of Instar. @param log ends with the release */
+export function planWays(log: VersionLog, members: readonly Member[]): WayPlan[] | undefined {
+  const { descriptor } = entryOf(log, log.length)
+  const channels = new Set([...channelsOfLog(log), ...members.map(channelOf)])
+  if (descriptor.instar !== undefined || (!hasChannels(log) && channels.size === 1)) return undefined
+  return [...channels].flatMap(channel => {
+    const own = members.filter(each => channelOf(each) === channel && each.running <= log.length)
+    const start = channelsOf(descriptor).includes(channel) ? baseOf(descriptor, channel) : (newestOf(log, channel) ?? 1)
+    const places = own.length === 0 ? [start] : [...new Set(own.map(each => each.running))].sort((a, b) => a - b)
+    return places.map(running => ({
+      channel,
+      running,
+      peersCount: own.filter(each => each.running === running).length,
+      ...stepsFrom(log, channel, running)
+    }))
+  })
+}
+
+function stepsFrom(log: VersionLog, channel: string, running: number): Pick<WayPlan, 'steps' | 'hasNoWay'> {
+  const lineages = [...classesAt(log, running).keys()]
+    .flatMap(name => findLineage(log, name, running) ?? [])
+    .map(each => ({ ...each, ran: [running], channel }))
+  const way = wayOf(log, channel, running)
+  const isLeft = way.some(
+    version =>
+      entryOf(log, version).descriptor.reverts === undefined &&
+      lineages.some(each => lacksUpgrade(log, each, running, version))
+  )
+  if (isLeft || (newestOf(log, channel) !== undefined && hasNoWay(log, { channel, running })))
+    return { steps: [], hasNoWay: true }
+  const migrationsTo = (version: number): number[] =>
+    lineages
+      .flatMap(each => upgradeAt(log, each, version) ?? [])
+      .flatMap(upgrade => upgrade.migrations ?? (hasOwnMigration(upgrade, version) ? version : []))
+  return { steps: way.map(version => ({ version, migrations: [...new Set(migrationsTo(version))] })) }
+}
+
+/** Formats the ways as a table, such as `v1 → v3 → v4 (migration of v2)`. */
+export function waysText(ways: readonly WayPlan[], output: Output): Lines {
+  const wayWords = ({ running, steps, hasNoWay }: WayPlan): string => {
+    if (steps.length === 0) return `stays at v${running}${hasNoWay ? ': NO WAY leads on from there' : ''}`
+    const words = steps.map(({ version, migrations }) =>
+      migrations.length === 0
+        ? `v${version}`
+        : `v${version} (${migrations.length === 1 ? 'migration' : 'migrations'} of ${migrations.map(each => `v${each}`).join(', ')})`
+    )
+    return [`v${running}`, ...words].join(' → ')
+  }
+  return output.table(
+    ['CHANNEL', 'PEERS', 'WAY'],
+    ways.map(each => [each.channel, String(each.peersCount), wayWords(each)])
+  )
+}

@@ -1,0 +1,71 @@
+// Says which versions are on this peer's way (§4). The peer skips all others: those that are superseded, and those of other channels.
+import { stableChannel } from '../descriptor/fields.js'
+import { belongsTo, hasNoWay, channelOf } from '../version-log/channels.js'
+import { hasChannels, newestOf, supersederOf, wayOf } from '../version-log/version-log.js'
+import type { PeerState } from './state.js'
+
+type State = Readonly<PeerState>
+
+/** Returns the channel that this peer follows. */
+export function ownChannel({ config, policy }: State): string {
+  return config.fixedChannel ?? (policy.channel === undefined ? config.policy.channel : policy.channel) ?? stableChannel
+}
+
+/** Whether another peer follows this peer's channel. A member without a service watches all channels. */
+export function isOfOwnChannel(state: State, other: { readonly channel?: string | undefined }): boolean {
+  return state.isWithoutService || channelOf(other) === ownChannel(state)
+}
+
+/** Returns the field `channel` of an announcement or a status. */
+export function channelField(state: State): { readonly channel?: string } {
+  const channel = ownChannel(state)
+  return channel === stableChannel ? {} : { channel }
+}
+
+/** Returns the channel on whose way a newcomer begins. Until its own channel has a release, that is the stable one. */
+export function channelToJoin(state: State): string {
+  return newestOf(state.log, ownChannel(state)) === undefined ? stableChannel : ownChannel(state)
+}
+
+/** Whether the network has channels, or this peer follows one. */
+export function usesChannels(state: State): boolean {
+  return hasChannels(state.log) || ownChannel(state) !== stableChannel
+}
+
+/** Returns the version that supersedes this one in this peer's channel, or undefined. */
+export function supersederHere(state: State, version: number): number | undefined {
+  if (state.isWithoutService) return supersederOf(state.log, version)
+  return supersederOf(state.log, version, state.lineage === undefined ? channelToJoin(state) : ownChannel(state))
+}
+
+/** Whether this peer does not install a version, or has left it out, or must get a repair of it. */
+export function isOffWay(state: State, version: number): boolean {
+  return supersederHere(state, version) !== undefined || isOfOtherChannel(state, version)
+}
+
+/** Whether only the channels keep a version from this peer. Such a version is nothing that the peer shows, announces or waits for. */
+export function isOfOtherChannel(state: State, version: number): boolean {
+  const { log, lineage, running } = state
+  if (
+    !usesChannels(state) ||
+    state.isWithoutService ||
+    version > log.length ||
+    lineage?.ran?.includes(version) === true
+  )
+    return false
+  if (lineage === undefined) return !belongsTo(log, version, channelToJoin(state))
+  const channel = ownChannel(state)
+  if (supersederHere(state, version) !== undefined) return !belongsTo(log, version, channel)
+  if (version > running) return !wayOf(log, channel, running).includes(version)
+  return version > state.joinedAt || !belongsTo(log, version, channelToJoin(state))
+}
+
+/** Says why this peer gets no release of its channel, as a clause. Undefined if it has a way. */
+export function channelWaitOf(state: State): string | undefined {
+  const { log, lineage, running } = state
+  const channel = ownChannel(state)
+  if (lineage === undefined || !hasNoWay(log, { channel, running })) return undefined
+  const newest = newestOf(log, channel)
+  if (newest === undefined) return `the channel ${channel} has no release yet, so this peer stays at version ${running}`
+  return `this peer stays at version ${running} until the channel ${channel} has caught up, because its version ${newest} has no upgrade from there`
+}

@@ -1,0 +1,97 @@
+// A channel is a way through the one signed list of versions (§4, decision 34). `wayOf` computes that way. These functions say who takes
+// part in a version, and which migrations it contains.
+import { hasOwnMigration, type ClassUpgrade } from '../descriptor/descriptor.js'
+import { stableChannel } from '../descriptor/fields.js'
+import { parentsOf, startOf } from '../descriptor/starts.js'
+import {
+  classNameAt,
+  entryOf,
+  hasChannels,
+  isOfferedTo,
+  newestOf,
+  updateAt,
+  wayOf,
+  type Lineage,
+  type VersionLog
+} from './version-log.js'
+
+/** Where a peer stands. */
+export interface Position {
+  /** Absent for the stable channel. */
+  readonly channel?: string | undefined
+  readonly running: number
+}
+
+/** Returns the channel that an announcement, a status or a lineage names. */
+export function channelOf({ channel = stableChannel }: { readonly channel?: string | undefined }): string {
+  return channel
+}
+
+/** Whether a version is on the way of a channel, or was so before a repair superseded it. */
+export function belongsTo(log: VersionLog, version: number, channel: string): boolean {
+  return isOfferedTo(log, version, channel) || wayOf(log, channel).includes(version)
+}
+
+/** Whether a peer waits until its channel has a release that upgrades from the running version. This follows a change of the channel. */
+export function hasNoWay(log: VersionLog, peer: Position): boolean {
+  const { running } = peer
+  const channel = channelOf(peer)
+  return running <= log.length && running !== newestOf(log, channel) && wayOf(log, channel, running).length === 0
+}
+
+/** Whether a peer counts in the roll-out of a version. All peers count for an update of Instar, and in a network without channels. */
+export function getsVersion(log: VersionLog, peer: Position, version: number): boolean {
+  const { running } = peer
+  const channel = channelOf(peer)
+  if (version > log.length || updateAt(log, version) !== undefined || version === running) return true
+  if (!hasChannels(log)) return channel === stableChannel
+  if (!belongsTo(log, version, channel) || hasNoWay(log, peer)) return false
+  // A version that has left the way still counts its failures.
+  return version < running || wayOf(log, channel, running).includes(version) || !wayOf(log, channel).includes(version)
+}
+
+/** Returns these versions and all whose changes they contain, in ascending order. A superseded version is not among the latter. */
+export function ancestryOf(log: VersionLog, versions: readonly number[]): readonly number[] {
+  const found = new Set(versions)
+  for (const version of found)
+    for (const parent of parentsOf(entryOf(log, version).descriptor)) if (parent > 0) found.add(parent)
+  return [...found].sort((a, b) => a - b)
+}
+
+/**
+ * Returns the class upgrade that has the migration of a version, or undefined if the version has none of its own. A migration that only
+ * some of its starts get merely makes up for an earlier one.
+ */
+export function migrationAt(log: VersionLog, lineage: Lineage, version: number): ClassUpgrade | undefined {
+  const { descriptor } = entryOf(log, version)
+  const [name, parents] = [
+    version < lineage.since ? undefined : classNameAt(log, lineage, version),
+    parentsOf(descriptor)
+  ]
+  const upgrades = descriptor.classes.filter(each => each.newClass === name && parents.includes(startOf(each, version)))
+  return upgrades.every(each => hasOwnMigration(each, version)) ? upgrades[0] : undefined
+}
+
+/** Returns the versions whose migrations the code of `versions` needs, but which have not run on the state of `start`. */
+export function missingMigrations(
+  log: VersionLog,
+  lineage: Lineage,
+  start: number,
+  versions: readonly number[]
+): number[] {
+  const has = new Set(ancestryOf(log, [start]))
+  return ancestryOf(log, versions).filter(each => !has.has(each) && migrationAt(log, lineage, each) !== undefined)
+}
+
+/** Returns the earlier migrations that a class upgrade includes, in order, each with the class upgrade that has its code. */
+export function includedMigrations(
+  log: VersionLog,
+  lineage: Lineage,
+  including: ClassUpgrade
+): Array<{ readonly version: number; readonly upgrade: ClassUpgrade }> {
+  return (including.migrations ?? []).flatMap(each => {
+    const isOwn = log[each - 1]?.descriptor.classes.includes(including) ?? true
+    const upgrade = isOwn ? undefined : migrationAt(log, lineage, each)
+    return upgrade === undefined ? [] : { version: each, upgrade }
+  })
+}

@@ -1,0 +1,123 @@
+// Cases of channels that the storm's search does not judge. They run its simulated peers and the real drafting of the commands.
+import {
+  bundlesOfVersion,
+  encodeDescriptor,
+  parseDescriptor,
+  previewCleanUp,
+  routesOf,
+  type Descriptor
+} from '@instar/core'
+import { expect, it } from 'vitest'
+import { draftRelease } from '../../packages/cli/src/authoring/draft-release.js'
+import { planWays } from '../../packages/cli/src/authoring/plan-ways.js'
+import { obstacleOf, pendingPeersOf } from '../../packages/cli/src/trust/obstacle.js'
+import type { Change } from './author.js'
+import { Storm, type Step } from './storm.js'
+import { minuteMs, stateOf } from './world.js'
+
+const release = (change: Change, thenMs = 8 * minuteMs): Step => ({ does: 'release', change, thenMs })
+
+/** Starts one peer for each of these channels, and takes the steps. */
+async function after(channels: readonly string[], steps: readonly Step[], isProgram = true) {
+  const storm = new Storm({ seed: 3, peersCount: channels.length, isProgram, channels, steps: [] })
+  for (const step of [{ does: 'return', thenMs: 10_000 } as const, ...steps]) await storm.take(step)
+  const { world } = storm
+  return { storm, world, running: () => world.peers.map(each => each.state.running), first: world.peers[0]! }
+}
+
+it('lets a version for all channels go on in one, although it has failed in the other', async () => {
+  const { world, running, first } = await after(
+    ['stable', 'stable', 'beta'],
+    [release({ channel: 'all', flaw: 'start', flawAt: 2 })]
+  )
+  expect(running()).toEqual([2, 2, 1])
+  expect(world.status(first).problems).toEqual([])
+})
+
+it('neither supersedes nor reports a failed or halted beta in the stable channel', async () => {
+  const { world, running, first } = await after(
+    ['stable', 'beta'],
+    [release({ channel: 'beta', flaw: 'start' }), { does: 'halt' }, release({})]
+  )
+  expect(world.log[2]!.descriptor).toMatchObject({ channels: { stable: 1 }, supersedes: [] })
+  expect(running()).toEqual([3, 1])
+  const status = world.status(first)
+  expect([status.problems, status.versions.map(each => each.version).includes(2)]).toEqual([[], false])
+  expect([pendingPeersOf(world.log, status, 3), obstacleOf(world.log, status)]).toEqual([[], undefined])
+})
+
+it('refuses to take the way from an absent member, and names the options', async () => {
+  const { storm, first } = await after(
+    ['stable', 'beta'],
+    [release({ channel: 'beta', migrates: true }), { does: 'leave', at: 1, thenMs: 3 * minuteMs }]
+  )
+  const draft = (from: Array<{ version: number; entry: string }>) =>
+    draftRelease(
+      [{ entry: 'fix', readFolder: program => Promise.resolve({ program, bundles: [], hints: [] }) }],
+      { ...storm.author.terms({}), channel: ['beta'], supersedes: 2, migrate: [{}], from },
+      storm.author.knowledge(first)
+    )
+  await expect(draft([])).rejects.toThrow(/no way from version 2.*--from 2=<module or folder>.*--from 2=none/)
+  const { log } = await draft([{ version: 2, entry: 'none' }])
+  expect(planWays(log, [{ channel: 'beta', running: 2 }])).toContainEqual({
+    channel: 'beta',
+    running: 2,
+    peersCount: 1,
+    steps: [],
+    hasNoWay: true
+  })
+})
+
+it('lets a peer that has left the beta wait without blocking a fix, and takes it in with the promotion', async () => {
+  const { storm, world, running } = await after(
+    ['stable', 'beta'],
+    [
+      release({ channel: 'beta', migrates: true }),
+      { does: 'peer policy channel', channel: 'stable', at: 1, thenMs: 10_000 },
+      release({})
+    ]
+  )
+  expect(running()).toEqual([3, 2])
+  expect(world.status(world.peers[1]!).problems).toEqual([expect.stringContaining('--channel stable --from 2')])
+  await storm.take({ does: 'promote', from: 'beta', to: 'stable', thenMs: 8 * minuteMs })
+  expect(storm.transcript.join('\n')).toContain('from 3+2, 2')
+  expect(running()).toEqual([4, 4])
+})
+
+it('keeps the code of an old line, but not all releases since then', async () => {
+  const stable = Array.from({ length: 4 }, () => release({}, 4 * minuteMs))
+  const { storm, world, first } = await after(['stable', 'v1'], [release({ channel: 'v1' }), ...stable])
+  for (let weeks = 0; weeks < 2; weeks++) await storm.take({ does: 'a week passes', thenMs: minuteMs })
+  first.state.lowest = first.state.running
+  world.pass(minuteMs)
+  const { bundles } = previewCleanUp(stateOf(first), first.now).bundles
+  const isKept = ({ descriptor }: { descriptor: Descriptor }) =>
+    bundles === 'all' || bundlesOfVersion(descriptor).every(each => bundles.has(each))
+  expect(world.log.filter(isKept).map(each => each.version)).toEqual([2, 5, 6])
+})
+
+it('answers a call at the number of another channel only if the contract is the same', async () => {
+  const { world } = await after(
+    ['stable', 'beta'],
+    [release({ channel: 'beta' }), release({ migrates: true, hasExtra: true })],
+    false
+  )
+  const statesAt = (index: number) => routesOf(stateOf(world.peers[index]!)).entries.map(each => each.state)
+  expect([statesAt(0), statesAt(1)]).toEqual([
+    ['served', 'superseded', 'served'],
+    ['served', 'served', 'superseded']
+  ])
+})
+
+it('refuses a new contract outside the stable channel, and needs Instar 0.3.0 for a channel', async () => {
+  const { world } = await after(
+    ['stable', 'beta'],
+    [release({ channel: 'all', migrates: true, hasExtra: true }, 0)],
+    false
+  )
+  const { descriptor } = world.log[1]!
+  expect([descriptor.runtime, parseDescriptor(encodeDescriptor(descriptor)).verdict]).toEqual(['>=0.3.0', 'accept'])
+  expect(parseDescriptor(encodeDescriptor({ ...descriptor, channels: { beta: 1 } }))).toMatchObject({
+    detail: expect.stringContaining('only a release for the channel stable') as string
+  })
+})
