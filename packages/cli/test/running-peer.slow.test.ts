@@ -239,7 +239,7 @@ describe('a wrong command line is explained in one sentence:', () => {
     [['peer', 'approve'], /missing required argument 'version'/],
     [['peer', 'approve', 'two'], /A version is a positive whole number\./],
     [['halt', '--local', 'two'], /A version is a positive whole number\./],
-    [['peer', 'policy', 'holds', 'on'], /There is no rule holds\. The rules are hold, approve,/],
+    [['peer', 'policy', 'holds', 'on'], /There is no rule holds\. The rules are hold, ask,/],
     [
       ['peer', 'policy', 'windows', 'mun 1-2'],
       /"mun 1-2" is not a valid value of windows\. Expected: one or more like/

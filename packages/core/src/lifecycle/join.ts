@@ -15,7 +15,6 @@ import {
   newestOf
 } from '../version-log/version-log.js'
 import { learnVersions } from '../state/history.js'
-import type { JournalEntry } from '../state/journal-entries.js'
 import type { Now } from '../now.js'
 import { serviceLocalStopOf, lacksConsent } from '../state/local-stops.js'
 import { newestKnown, hasJoined, type PeerState } from '../state/state.js'
@@ -36,7 +35,8 @@ export function maybeJoin(turn: Turn): void {
   if (!isAlone(state) && (waitsForTicketPeer(state) || !hasSyncedWithMember(state, turn.now))) return
   if (state.config.className === noClass) {
     state.isWithoutService = true
-    turn.entries.push(joinedWithoutService(state))
+    const chainId = chainIdPrefix(state.log, 1) ?? ''
+    turn.entries.push({ type: 'joined', lineage: { since: 1, className: noClass }, version: 1, chainId })
     return
   }
   const lineage = lineageToJoin(state)
@@ -62,12 +62,6 @@ export function maybeJoin(turn: Turn): void {
     { type: 'served', low: state.lowest }
   )
   learnVersions(turn)
-}
-
-/** Returns the journal entry which says that this peer is a member without a service. */
-export function joinedWithoutService({ log }: Readonly<PeerState>): JournalEntry {
-  const lineage = { since: 1, className: noClass }
-  return { type: 'joined', lineage, version: 1, chainId: chainIdPrefix(log, 1) ?? '' }
 }
 
 /** Whether a newcomer cannot join, because the network runs a version that is missing from the newcomer's trust documents. */
