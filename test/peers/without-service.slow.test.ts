@@ -1,3 +1,4 @@
+import { execSync } from 'node:child_process'
 import { readdirSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
@@ -12,7 +13,9 @@ test('an author releases, reverts and backs up through a member without a servic
   const author = await Author.with({ 'one/main.mjs': server('one'), 'two/main.mjs': server('two') })
   await author.succeed('network create --no-passphrase --class none --program one -- {node} main.mjs {port}')
   const vendor = author.network.addPeer('vendor')
-  await vendor.start()
+  // Only the vendor's peer can then sign the timestamp that each release needs.
+  execSync('mkdir -m 700 online && mv keys/snapshot-* keys/timestamp-* online', { cwd: author.path('.') })
+  await vendor.start({ words: ['--online-keys', author.path('online')] })
   expect(await author.succeed('status --check')).toMatch(/runs +no service[^]*no member has a service yet/)
 
   // The first customer has only the vendor's peer to learn from.
