@@ -1,16 +1,22 @@
 # Unpacks packages of any Debian suite, for the scripts that fetch software. The script sets `work`, a temporary folder.
 # It uses this machine's Debian mirror, and apt checks Debian's signatures. It installs nothing, and leaves the system's apt state alone.
 
-# Usage: from_debian <folder> <suite> <command of apt-get that downloads> <package>...
-from_debian() (
-  local folder=$1 suite=$2 keyring=/usr/share/keyrings/debian-archive-keyring.gpg mirror= deb
-  shift 2
+debian_mirror() {
+  local mirror=
   ! grep -qsx ID=debian /etc/os-release || mirror=$(apt-get indextargets --no-release-info --format '$(REPO_URI)' \
     "Release: $(. /etc/os-release && echo "$VERSION_CODENAME")" 'Component: main' | sed -n 1p)
   if [ -z "$mirror" ]; then
-    echo "The packages of $suite were not fetched: use a Debian machine whose apt sources name a Debian mirror." >&2
-    exit 1
+    echo "Debian's packages were not fetched: use a Debian machine whose apt sources name a Debian mirror." >&2
+    return 1
   fi
+  echo "$mirror"
+}
+
+# Usage: from_debian <folder> <suite> <command of apt-get that downloads> <package>...
+from_debian() (
+  local folder=$1 suite=$2 keyring=/usr/share/keyrings/debian-archive-keyring.gpg mirror deb
+  shift 2
+  mirror=$(debian_mirror) || exit
   chmod 755 "$work" # apt downloads as a user without privileges
   mkdir -p "$work/$suite/"{lists/partial,cache,empty}
   cd "$work/$suite"

@@ -115,7 +115,7 @@ const rows: readonly Row[] = [
   { line: 'network show', effect: prints(/Genesis/) },
   { line: 'ticket --json', effect: prints(/^\{"ticket":"[^"]+"\}/), refuses: ['--expires 1d', '--trust-clock'] },
   { line: 'call add 5', effect: prints(/v1 at/), refuses: [`${data} --ticket x`] },
-  { line: 'peer unit', effect: prints(/ExecStart/), refuses: [timeout] },
+  { line: 'peer uninstall', effect: prints(/nothing was removed/), refuses: [timeout] },
   { line: 'peer gc --json', effect: prints(/"dryRun":false/), refuses: [timeout] },
   { line: 'peer add-bundle app/counter.ts', effect: prints(/Added/) },
   { line: 'peer policy highest-version 7', effect: shows('peer policy', /v7/) },

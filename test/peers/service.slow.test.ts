@@ -4,7 +4,7 @@
 import { execFile, spawn, type ChildProcess } from 'node:child_process'
 import { once } from 'node:events'
 import { existsSync } from 'node:fs'
-import { mkdir, readdir, readFile, symlink, writeFile } from 'node:fs/promises'
+import { readdir, readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { encodeTicket, parseTicket } from '@instar/core'
@@ -148,12 +148,8 @@ test(
   }
 )
 
-async function unitOf(...words: readonly string[]): Promise<string> {
-  return (await run(command, ['peer', 'unit', '--data', ...words])).stdout
-}
-
 test('the commands of the systemd unit start a peer and stop it cleanly', async () => {
-  const unit = await unitOf(service.dataDirectory)
+  const unit = (await run(command, ['peer', 'start', '--install', '--dry-run', '--data', service.dataDirectory])).stdout
   const wordsOf = (name: string) => new RegExp(`^${name}=-?(.*)$`, 'm').exec(unit)![1]!.split(' ')
   const { child, ended } = await startService(wordsOf('ExecStart'), {})
   const processes = [child.pid, ...(await hostsOf(child.pid!))]
@@ -164,41 +160,12 @@ test('the commands of the systemd unit start a peer and stop it cleanly', async 
   expect(await ended).toMatchObject({ code: 0, out: expect.stringMatching(/Stopped\.\n$/) as string })
 })
 
-test('the unit allows an adopted folder and a low port, and quotes its paths', async () => {
-  const data = join(network.directory, '100% $mine')
-  await mkdir(join(data, 'state'), { recursive: true })
-  await expect(unitOf(data)).rejects.toThrow('No peer has run')
-  const sandbox = { read: ['/home/ann/fonts'], write: ['/srv/exports'] }
-  await writeFile(join(data, 'config.json'), JSON.stringify({ http: { address: '0.0.0.0:80' }, sandbox }))
-  await writeFile(join(data, 'state.binding'), JSON.stringify({ folder: '/usr' }))
-  // A class could have made this link.
-  await symlink('/etc', join(data, 'state/data'))
-  const unit = await unitOf(data, '--', '--online-keys', '/keys')
-  expect(unit).toContain(`peer start --online-keys /keys --data "${network.directory}/100%% $$mine"\n`)
-  expect(unit).toContain(`ReadWritePaths="${network.directory}/100%% $mine" /usr\n`)
-  expect(await unitOf(data, '--', '--online-keys=keys')).toContain(`--online-keys ${process.cwd()}/keys `)
-  await expect(unitOf(data, '--', '--nonsense')).rejects.toThrow('has no option --nonsense')
-  expect(unit).toMatch(/ProtectHome=read-only\n.*ReadWritePaths=-\/srv\/exports\n/s)
-  expect(unit).toContain('CAP_NET_BIND_SERVICE')
-  expect(await unitOf(service.dataDirectory)).not.toContain('CAP_NET_BIND_SERVICE')
-  await writeFile(join(data, 'config.json'), '{}')
-  await writeFile(join(data, 'service-config.json'), JSON.stringify({ 'endpoint.ssh': 'public:[::]:22' }))
-  expect(await unitOf(data)).toContain('CAP_NET_BIND_SERVICE')
-})
-
 test('a peer that npx has started stops together with npx, which does not forward SIGTERM', async () => {
   const words = ['npx', '--offline', 'instar', 'peer', 'start', '--data', service.dataDirectory]
   const { child, ended } = await startService(words, process.env as Record<string, string>, clone)
   child.kill('SIGTERM')
   // Waiting for npx's output to end also waits for the peer, because the peer inherits that stream.
   expect((await ended).out).toMatch(/Stopped\.\n$/)
-})
-
-test('systemd-analyze finds no fault in the unit', needs('systemd-analyze'), async () => {
-  const file = join(network.directory, 'instar.service')
-  await writeFile(file, await unitOf(service.dataDirectory))
-  const { stdout, stderr } = await run('systemd-analyze', ['verify', '--man=no', file])
-  expect((stdout + stderr).split('\n').filter(line => line.includes('instar.service'))).toEqual([])
 })
 
 describe('a second user', needs('root', 'a clone that all users can read'), () => {

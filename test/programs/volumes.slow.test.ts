@@ -41,7 +41,7 @@ test('a folder is rolled back and restored with the data, and a kept folder is n
   expect(await bind('uploads')).not.toHaveProperty('unread')
   await expect.poll(() => peer.control.config(), patience).not.toHaveProperty('pending')
   expect(await http(peer, '/a')).toBe('one a a a')
-  expect(await author.succeed('peer unit')).toContain(
+  expect(await author.succeed(`peer start --install --dry-run --data ${peer.dataDirectory}`)).toContain(
     `ReadWritePaths=${[peer.dataDirectory, ...['data', 'disk', 'uploads'].map(name => author.path(name))].join(' ')}\n`
   )
 

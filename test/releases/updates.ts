@@ -28,7 +28,7 @@ export function laterRelease(series: number, patch = 0): string {
 /** Runs first in each process of a candidate. It logs the start, and obeys the file `fault` beside the peer's data directory. */
 const prelude = String.raw`
 const [fs, net] = ['fs', 'net'].map(name => process.getBuiltinModule(name))
-const [, home, peer] = /^(.*)\/(peer-\d+)\//.exec(import.meta.filename)
+const [, home = '/tmp', peer] = /^(.*)\/(peer-\d+)\//.exec(import.meta.filename) ?? []
 const role = process.env.INSTAR_RUNS_AS
 fs.appendFileSync(home + '/starts', [peer, role, RELEASE].join(' ') + '\n')
 const has = fault => fs.existsSync(home + '/fault') && fs.readFileSync(home + '/fault', 'utf8') === role + ' ' + fault
@@ -51,7 +51,8 @@ if (has('is cut off')) {
 }
 `
 
-const ownNode = `node_modules/node-${process.platform}-${process.arch}/bin/node`
+/** The path of Node in an archive. */
+export const ownNode = `node_modules/node-${process.platform}-${process.arch}/bin/node`
 
 /** A lean archive lacks the files that a peer never loads, because its programs are bundled. Its Node is a script that starts ours. */
 const leftOut = [
@@ -65,7 +66,7 @@ let packed: Promise<string> | undefined
 afterAll(async () => rm((await packed) ?? '', { recursive: true, force: true }))
 
 /** Packs this clone. The file `open.tgz` lacks the two blocks that end an archive, so that further entries can replace earlier ones. */
-async function pack(isWhole: boolean): Promise<string> {
+async function pack(isWhole: boolean, node: string): Promise<string> {
   const folder = await mkdtemp(join(tmpdir(), 'instar-archives-'))
   const options = ['--blocking-factor=1', ...(isWhole ? [] : leftOut.map(each => `--exclude=${each}`))]
   const script = `import { packServer } from ${JSON.stringify(join(clone, 'scripts/pack-server.mjs'))}
@@ -74,13 +75,13 @@ async function pack(isWhole: boolean): Promise<string> {
   await run(process.execPath, ['--input-type=module', '--eval', script], { cwd: folder })
   if (isWhole) return folder
   await mkdir(join(folder, 'instar', ownNode, '..'), { recursive: true })
-  await writeFile(join(folder, 'instar', ownNode), `#!/bin/sh\nexec '${process.execPath}' "$@"\n`, { mode: 0o755 })
+  await writeFile(join(folder, 'instar', ownNode), `#!/bin/sh\nexec '${node}' "$@"\n`, { mode: 0o755 })
   return folder
 }
 
-/** Returns the archive of this clone under a later number. The first call of a test file decides whether it has all files. */
-export async function archiveOf(release: string, isWhole = false): Promise<string> {
-  const folder = await (packed ??= pack(isWhole))
+/** Returns the archive of this clone under a later number. The first call of a test file decides whether it has all files, or which Node it starts. */
+export async function archiveOf(release: string, isWhole = false, node = process.execPath): Promise<string> {
+  const folder = await (packed ??= pack(isWhole, node))
   const edits: Record<string, (text: string) => string> = {
     'package.json': text => text.replace(`"version": "${instarVersion}"`, `"version": "${release}"`),
     'bin/instar.js': text => text.replace('\n', () => `\n{${prelude.replace('RELEASE', `'${release}'`)}}\n`),

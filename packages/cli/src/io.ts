@@ -10,6 +10,8 @@ export interface ProcessIo {
   /** Opens a terminal area that the command can redraw in place. Absent if the output is not a terminal. */
   readonly openPage?: () => Promise<Page<string>>
   readonly hasColours: boolean
+  /** Whether the output goes to systemd's journal, where each line of `err` is a warning. */
+  readonly isJournal?: boolean
   readonly env: Readonly<Record<string, string | undefined>>
   readonly cwd: string
   readonly now: () => number

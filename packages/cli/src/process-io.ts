@@ -1,3 +1,4 @@
+import { fstatSync } from 'node:fs'
 import { emitKeypressEvents } from 'node:readline'
 import { createInterface } from 'node:readline/promises'
 import { Writable } from 'node:stream'
@@ -24,9 +25,11 @@ export function createProcessIo(): ProcessIo {
     if (errorCodeOf(error) !== 'EPIPE') throw error
     process.exit(brokenPipeExitCode)
   })
+  const isJournal = isJournalStream(env['JOURNAL_STREAM'])
   return {
+    isJournal,
     out: text => void process.stdout.write(text),
-    err: text => void process.stderr.write(text),
+    err: text => void process.stderr.write(isJournal ? text.replaceAll(/^(?=.)/gm, warningMark) : text),
     env,
     cwd: process.cwd(),
     ...defined({ openPage: isTerminal ? openPage : undefined }),
@@ -43,6 +46,16 @@ export function createProcessIo(): ProcessIo {
     becomeScript: (words, variables) => process.execve?.('/bin/sh', ['sh', ...words], variables),
     exit: code => process.exit(code)
   }
+}
+
+/** The journal gives a line with this beginning the priority `warning`. */
+const warningMark = '<4>'
+
+/** systemd names the journal's socket by its device and inode, because a process whose output goes elsewhere inherits the variable too. */
+function isJournalStream(named: string | undefined): boolean {
+  if (named === undefined) return false
+  const { dev, ino } = fstatSync(2, { bigint: true })
+  return named === `${dev}:${ino}`
 }
 
 function onKey(listener: (key: string) => void): () => void {
@@ -122,10 +135,11 @@ async function askAtTerminal(question: string): Promise<string> {
 async function askSecretAtTerminal(question: string): Promise<string> {
   if (!process.stdin.isTTY)
     throw new InstarError('BadInput', 'This command asks for a secret, and there is no terminal.')
-  process.stderr.write(question)
   // Discard what the line editor prints and keep no history. Otherwise the secret would be visible or stored.
   const output = new Writable({ write: (_, __, done) => done() })
   const terminal = createInterface({ input: process.stdin, output, terminal: true, historySize: 0 })
+  // The terminal has stopped echoing only now, and a script answers at once.
+  process.stderr.write(question)
   try {
     return await new Promise<string>((resolve, reject) => {
       const leave = () => reject(new InstarError('Stopped', 'Cancelled, so nothing was changed.'))

@@ -27,7 +27,7 @@ const tasks: Readonly<Record<string, Readonly<Record<string, Entry>>>> = {
       subcommands: [
         async () => (await import('./commands/peer-start.js')).addPeerStart,
         async () => (await import('./commands/peer.js')).addPeerCommands,
-        async () => (await import('./commands/peer-unit.js')).addPeerUnit,
+        async () => (await import('./commands/peer-uninstall.js')).addPeerUninstall,
         async () => (await import('./commands/policy.js')).addPeerPolicy,
         async () => (await import('./commands/peer-upgrade.js')).addPeerUpgradeCommands
       ]
@@ -136,7 +136,7 @@ export async function createProgram(io: Io, argv?: readonly string[]): Promise<C
   }
   const program: Command = new Command(io, 'instar')
     .description('Upgrades a distributed service while it runs, without a central server.')
-    .option('--data <dir>', "the peer's folder (default: $INSTAR_DATA, or .instar)")
+    .option('--data <dir>', "the peer's folder (default: $INSTAR_DATA, .instar, or installed)")
     .option('--json', 'print one JSON object per line, for scripts')
     .option('--timeout <duration>', 'give up after this time, such as 10s or 5m', parseDuration)
     .option('--completion <shell>', 'print a completion script for bash, zsh or fish')

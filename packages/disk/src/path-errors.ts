@@ -30,10 +30,11 @@ export function toPathError(path: string, thrown: unknown): InstarError | undefi
 /**
  * Throws if the process runs as root in another user's data directory. That user would be unable to open the files that root creates.
  *
+ * @param owned a path whose owner is the peer's user
  * @throws InstarError AccessDenied
  */
-export function assertNotRootIn(root: string, identityKey: string): void {
-  const owner = process.getuid?.() === 0 ? statSync(identityKey, { throwIfNoEntry: false })?.uid : undefined
+export function assertNotRootIn(root: string, owned: string): void {
+  const owner = process.geteuid?.() === 0 ? statSync(owned, { throwIfNoEntry: false })?.uid : undefined
   if (owner === undefined || owner === 0) return
   const user = userName(owner)
   throw new InstarError(
@@ -68,7 +69,7 @@ function fileAbove(path: string): string {
 
 function notAllowed(path: string): string {
   const { at, owner } = ownerOf(resolve(path))
-  const user = userName(process.getuid?.())
+  const user = userName(process.geteuid?.())
   return owner === user
     ? `The user ${user} may not use ${path}: look at its mode, and at the modes of the directories above it.`
     : `The user ${user} may not use ${at}, which belongs to ${owner}: run the command as ${owner}, or change the owner.`

@@ -66,7 +66,15 @@ export { auditTail, checkAudit, type AuditHead } from '@instar/network/store'
 export { createFirstIdentity } from './storage/first-peer.js'
 export { readGenesisSeed, writeGenesisSeed, type GenesisSeed, type SeedBundle } from './storage/genesis-seed.js'
 export { storeProgramFiles } from './storage/store-program-files.js'
-export { bundleFolderOf, bundlesFolderOf, dataPaths, isInside, isThere, toPathError } from '@instar/disk'
+export {
+  assertNotRootIn,
+  bundleFolderOf,
+  bundlesFolderOf,
+  dataPaths,
+  isInside,
+  isThere,
+  toPathError
+} from '@instar/disk'
 export { instarVersion } from '@instar/core'
 export { toJsonText } from './calls/http/reply.js'
 export type { PeerCopy } from './backup/copy-peer.js'

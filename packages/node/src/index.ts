@@ -4,7 +4,13 @@ export { assertPeerOptions, createPeer, type Peer } from './peer/peer.js'
 export { resetPeer } from './peer/reset-peer.js'
 export { restorePeer, type RestoreOffer } from './peer/restore-peer.js'
 export type { PeerOptions } from './operator/settings/options.js'
-export { adoptFolders, stoppedPeerConfig } from './operator/settings/stopped-peer.js'
+export {
+  adoptFolders,
+  configBeforeStart,
+  grantedPaths,
+  stoppedPeerConfig,
+  writableFolders
+} from './operator/settings/stopped-peer.js'
 export { instarVersion } from '@instar/core'
 export { summariseData } from './peer/summarise-data.js'
 export { isOptedIn, maybeExcuseStart, needsLauncher } from './storage/launcher-files.js'

@@ -14,7 +14,7 @@ export function hintFor(output: string, view: View): string | undefined {
       .findLast(each => isWrite || isWithheld(each, view))
     const setting = isWrite ? 'sandbox.write=<folder>' : 'sandbox.read=<folder> or sandbox.write=<folder>'
     if (path !== undefined)
-      return `the sandbox protects ${path}: if the service needs it, start the peer with --set ${setting}`
+      return `the sandbox protects ${path}: if the service needs it, restart the peer with --set ${setting}`
     if (isWrite) return `the sandbox keeps a release read-only: write to {data}, or to a folder of --set ${setting}`
   }
   return undefined

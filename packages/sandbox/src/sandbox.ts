@@ -92,7 +92,7 @@ export async function findSandbox(
   keys: readonly string[] = [],
   installed: readonly string[] = []
 ): Promise<FoundSandbox> {
-  if (setting === false) return { whyNoSandbox: 'it is switched off: start the peer with --set sandbox= to use it' }
+  if (setting === false) return { whyNoSandbox: 'it is switched off: restart the peer with --set sandbox= to use it' }
   const [read = [], write = []] = [setting.read, setting.write].map(each => each?.map(path => resolve(path)))
   const secrets = [...privatePaths('/etc'), ...privatePaths('/usr/local')]
   const sandbox: Sandbox = {

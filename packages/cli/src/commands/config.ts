@@ -1,13 +1,12 @@
-import { createReadStream } from 'node:fs'
-import { resolve } from 'node:path'
-import { InstarError, messageOf } from '@instar/core'
-import { configCharactersMax, configNamePattern, type ConfigChange, type ConfigReport } from '@instar/node/control'
+import { InstarError } from '@instar/core'
+import { configNamePattern, type ConfigChange, type ConfigReport } from '@instar/node/control'
 import { Option } from 'commander'
 import type { Command } from '../command.js'
 import { withPeer } from '../control/connect.js'
 import type { Io } from '../io.js'
-import { parseEnvFile } from '../options/env-file.js'
+import { readText, valuesInFile } from '../options/env-file.js'
 import { addDryRunOption, type PeerOptions, type WriteOptions, dataDirectoryOf } from '../options/global.js'
+import { asPeerUser } from '../options/installed-peer.js'
 
 interface Options extends PeerOptions, WriteOptions {
   readonly set?: string
@@ -77,10 +76,7 @@ async function changeOf({ set: name, file, remove }: Options, io: Io): Promise<C
       `The value for ${name} is empty: to remove it, use instar service config --remove ${name}.`
     )
   }
-  if (file === undefined) return undefined
-  const set = parseEnvFile(await readText(io, file))
-  if (Object.keys(set).length > 0) return { set }
-  throw new InstarError('BadInput', 'The input contains no values: write one NAME=value on each line.')
+  return file === undefined ? undefined : { set: await valuesInFile(io, file) }
 }
 
 async function change(io: Io, options: Options, wanted: ConfigChange): Promise<void> {
@@ -107,7 +103,8 @@ async function askPeer(io: Io, options: PeerOptions, wanted?: ConfigChange): Pro
     if (!(thrown instanceof InstarError) || thrown.code !== 'PeerNotRunning') throw thrown
   }
   const { stoppedPeerConfig } = await import('@instar/node')
-  return stoppedPeerConfig(dataDirectoryOf(options, io), wanted)
+  const directory = dataDirectoryOf(options, io)
+  return asPeerUser(directory, () => stoppedPeerConfig(directory, wanted))
 }
 
 /** Validates configuration names. The error omits an invalid name, because it is often a secret typed in the wrong place. */
@@ -117,23 +114,4 @@ function assertNames(names: readonly string[]): void {
       'BadInput',
       'The name of a value must begin with a letter, and have at most 64 letters, digits and underscores.'
     )
-}
-
-/** Reads a file, or standard input for `-`. @throws InstarError BadInput */
-async function readText(io: Io, file: string): Promise<string> {
-  const decoder = new TextDecoder('utf-8', { fatal: true })
-  let text = ''
-  try {
-    for await (const part of file === '-' ? io.input() : createReadStream(resolve(io.cwd, file))) {
-      text += decoder.decode(part as Uint8Array, { stream: true })
-      if (text.length > configCharactersMax) throw new Error(`it has more than ${configCharactersMax} characters`)
-    }
-    return text + decoder.decode()
-  } catch (cause) {
-    throw new InstarError(
-      'BadInput',
-      `${file === '-' ? 'Standard input' : file} cannot be read as text: ${messageOf(cause)}.`,
-      { cause }
-    )
-  }
 }

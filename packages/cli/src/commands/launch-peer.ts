@@ -3,7 +3,7 @@
 import { fileURLToPath } from 'node:url'
 import { InstarError, defined, errorCodeOf } from '@instar/core'
 import type { PeerOptions } from '@instar/node'
-import { instarVersion } from '@instar/node/control'
+import { assertNotRootIn, instarVersion } from '@instar/node/control'
 import { withPeer } from '../control/connect.js'
 import { type Io, passphraseVariable } from '../io.js'
 import { runPeer } from './run-peer.js'
@@ -42,6 +42,8 @@ export async function launchPeer(io: Io, options: PeerOptions, keyWords: readonl
   const env = defined({ ...others, [passphraseVariable]: onlineKeys && passphrase }) as Record<string, string>
   if (!(await needsLauncher(options)))
     return runPeer(io, { ...options, runsAs: 'installed' }, () => becomeScript(words, env))
+  // The launcher would run the files of another user as root.
+  assertNotRootIn(dataDirectory, dataDirectory)
   await assertNotRunning(dataDirectory, io)
   becomeScript(words, { ...env, INSTAR_OPTIONS: JSON.stringify(remembered) })
 }

@@ -9,20 +9,17 @@ import { fileChangesText } from '../authoring/file-changes.js'
 import { assertOutside, buildFolder, contains, routelessProgram } from '../authoring/program-folder.js'
 import { buildImages, sourceAt, withWorkplace } from '../authoring/program-images.js'
 import type { Command } from '../command.js'
+import { assertInstallable, installPeer } from '../install/install-peer.js'
 import type { Io } from '../io.js'
-import {
-  addDryRunOption,
-  type JsonOptions,
-  type WriteOptions,
-  dataDirectoryOf,
-  addNameOption
-} from '../options/global.js'
+import { addDryRunOption, type JsonOptions, addNameOption, newDirectoryOf } from '../options/global.js'
+import { addInstallOptions, installFlags, type InstallOptions } from '../options/install.js'
 import {
   addNewPassphraseOptions,
   newProtectionOf,
   unencryptedWords,
   type NewPassphraseOptions
 } from '../options/keystore.js'
+import { addAddressOptions } from '../options/listeners.js'
 import {
   addAdoptOptions,
   maybeAdopt,
@@ -35,13 +32,15 @@ import { collect } from '../options/values.js'
 import { maybeHideFromGit } from '../trust/keystore.js'
 import { createToken } from '../trust/new-token.js'
 
-interface Options extends AdoptOptions, JsonOptions, WriteOptions, NewPassphraseOptions, ProgramOptions {
+interface Options extends AdoptOptions, JsonOptions, InstallOptions, NewPassphraseOptions, ProgramOptions {
   readonly class?: readonly string[]
   readonly token?: string
   readonly program?: string
   readonly data?: string
   readonly keys: string
   readonly name?: string
+  readonly listen?: readonly string[]
+  readonly announce?: readonly string[]
   readonly title: string
   readonly durability: 'os' | 'disk'
 }
@@ -57,7 +56,7 @@ export function addNetworkCreate(network: Command): void {
     )
     .summary('create a new network')
     .description(
-      'Creates the keys and the trust documents of a new network, builds the classes of version 1, and prepares the data directory of the first peer. Start that peer with instar peer start. The first peer is already admitted; admit other peers with a ticket or with instar member admit. Keep the keys safe, because anyone who has them can publish upgrades for all peers. The keys are encrypted with a passphrase.'
+      'Creates the keys and the trust documents of a new network, builds the classes of version 1, and prepares the data directory of the first peer. Start that peer with instar peer start, or on a server with --install. The first peer is already admitted; admit other peers with a ticket or with instar member admit. Keep the keys safe, because anyone who has them can publish upgrades for all peers. The keys are encrypted with a passphrase.'
     )
     .option(
       '--class <[name=]module>',
@@ -69,7 +68,7 @@ export function addNetworkCreate(network: Command): void {
       'instead of --class: the folder, .tar.gz, container image or compose file of an existing program, which runs unchanged'
     )
   addProgramOptions(addNameOption(command), 'port').keys('folder for the new private keys')
-  addAdoptOptions(command)
+  addAddressOptions(addInstallOptions(addAdoptOptions(command)))
     .option(
       '--token <name>',
       'also create a token with which a client can call all methods for a year, and print its secret'
@@ -81,7 +80,7 @@ export function addNetworkCreate(network: Command): void {
       'os'
     )
     .onlyWith('--adopt', ['--copy'])
-    .without('--timeout')
+    .onlyWith('--install', [...installFlags, '--listen', '--announce'])
     .addHelpText(
       'after',
       `
@@ -144,9 +143,12 @@ async function create(run: readonly string[], options: BuildOptions, io: Io): Pr
       'BadInput',
       'Say what the network runs: either --class <module>, or --program <dir> with its options, followed by -- and its command.'
     )
-  const directory = dataDirectoryOf(options, io)
-  if ((await isThere(directory)) && (await readdir(directory)).length > 0)
-    throw new InstarError('BadInput', `${directory} is not empty: name a new folder for the first peer.`)
+  const directory = newDirectoryOf(options, io)
+  const install = options.install && prepareInstall(directory, options, io)
+  if ((await isThere(directory)) && (await readdir(directory)).length > 0) {
+    const other = install === undefined ? '' : ' To start the peer that is there, run instar peer start --install.'
+    throw new InstarError('BadInput', `${directory} is not empty: name a new folder for the first peer.${other}`)
+  }
   assertKeysOutsideData(options, io)
   const first = options.token === undefined ? undefined : createToken({ name: options.token, scope: 'write' }, io.now())
   // Ask for the passphrase before the slow build, so that the user learns at once if it is missing.
@@ -165,7 +167,7 @@ async function create(run: readonly string[], options: BuildOptions, io: Io): Pr
       keys: resolve(io.cwd, options.keys)
     }
     io.result(record, () => `Would create a network with ${genesis.classes.join(', ')} in ${directory}.`)
-    return
+    return install?.()
   }
   const network = await maybeAdopt(options, directory, io)
     .then(() => genesis.write(directory, resolve(io.cwd, options.keys), protection))
@@ -200,8 +202,21 @@ async function create(run: readonly string[], options: BuildOptions, io: Io): Pr
     ...(first === undefined ? [] : [`The secret of the token ${first.token.name}, shown only now: ${first.secret}`]),
     'One stolen key is enough to control this network. Require several signers with instar keys rotate: with 3 of 4 keys, one dishonest holder can do no harm.',
     '',
-    ...nextCommands(options.data ?? directory, options, genesis)
+    install === undefined ? nextCommands(options.data ?? directory, options, genesis) : []
   ])
+  await install?.()
+}
+
+/** Checks the machine before any key exists. The returned function installs the first peer. */
+function prepareInstall(dataDirectory: string, options: Options, io: Io): () => Promise<void> {
+  assertInstallable(dataDirectory, options)
+  if (contains(dataDirectory, resolve(io.cwd, options.keys)))
+    throw new InstarError(
+      'BadInput',
+      `The peer's user would own the keys in ${dataDirectory}: name another folder with --keys.`
+    )
+  const addresses = defined({ listen: options.listen, announce: options.announce?.filter(each => each !== 'none') })
+  return () => installPeer({ peer: { dataDirectory, ...addresses }, options, isFirstPeer: true }, io)
 }
 
 async function buildModules(run: readonly string[], options: BuildOptions, io: Io): Promise<GenesisInit['modules']> {
@@ -209,7 +224,7 @@ async function buildModules(run: readonly string[], options: BuildOptions, io: I
   if (options.program !== undefined) {
     const source = await sourceAt(options.program, io.cwd)
     const given = [options.keys, ...foldersIn(options.adopt)].map(each => resolve(io.cwd, each))
-    const privateFolders = [dataDirectoryOf(options, io), ...given]
+    const privateFolders = [newDirectoryOf(options, io), ...given]
     if (source.kind !== 'folder' && source.kind !== 'module') {
       const built = await buildImages(source, { ...options, privateFolders, given: settings })
       return [{ name: undefined, module: await routelessProgram(built, source.path) }]

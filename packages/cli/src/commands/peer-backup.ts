@@ -1,14 +1,17 @@
 import { existsSync } from 'node:fs'
-import { access, constants, lstat, stat } from 'node:fs/promises'
+import { access, constants, lstat, open, stat, type FileHandle } from 'node:fs/promises'
 import { dirname, join, resolve } from 'node:path'
-import { durationWords, InstarError, sizeWords, unlessMissing } from '@instar/core'
+import { closing, durationWords, InstarError, sizeWords, unlessMissing } from '@instar/core'
 import { dataPaths } from '@instar/node/control'
 import type { Command } from '../command.js'
 import { withPeer } from '../control/connect.js'
 import { isFolder } from '../files.js'
+import { installPeer, prepareDirectory } from '../install/install-peer.js'
 import type { Io } from '../io.js'
 import { confirm } from '../options/confirm.js'
-import { dataDirectoryOf, type JsonOptions, type PeerOptions, type WriteOptions } from '../options/global.js'
+import { dataDirectoryOf, newDirectoryOf, type JsonOptions, type PeerOptions } from '../options/global.js'
+import type { InstallOptions } from '../options/install.js'
+import { asOwnerOf, asPeerUser } from '../options/installed-peer.js'
 
 export function addPeerBackup(peer: Command): void {
   peer
@@ -45,7 +48,8 @@ async function backUp(io: Io, name: string, options: PeerOptions): Promise<void>
   const interrupted = new AbortController()
   const forget = io.onInterrupt(() => interrupted.abort())
   try {
-    await writeBackup(join(dataDirectoryOf(options, io), folder), file, interrupted.signal)
+    const directory = dataDirectoryOf(options, io)
+    await writeBackup(join(directory, folder), file, interrupted.signal, work => asPeerUser(directory, work))
   } catch (thrown) {
     throw interrupted.signal.aborted ? new InstarError('Stopped', 'The backup was interrupted.') : thrown
   } finally {
@@ -58,7 +62,7 @@ async function backUp(io: Io, name: string, options: PeerOptions): Promise<void>
   ])
 }
 
-export interface RestoreOptions extends JsonOptions, WriteOptions {
+export interface RestoreOptions extends JsonOptions, InstallOptions {
   readonly data?: string
   readonly yes?: true
   readonly asIs?: true
@@ -70,10 +74,12 @@ export async function restoreAsIs(io: Io, name: string | undefined, options: Res
   if (name !== undefined) throw new InstarError('BadInput', `--as-is takes no file or version: leave out ${name}.`)
   const { acceptDataFolder } = await import('@instar/node/backup')
   const isDry = options.dryRun === true
-  const result = await acceptDataFolder(dataDirectoryOf(options, io), async folder => {
+  const directory = dataDirectoryOf(options, io)
+  const ask = async (folder: string): Promise<boolean> => {
     const question = `The service will run on ${folder} as it is now, without a migration. Accept it?`
     return confirm(question, options, io)
-  })
+  }
+  const result = await asPeerUser(directory, () => acceptDataFolder(directory, ask))
   io.result(
     result,
     () => `${isDry ? 'Would accept' : 'Accepted'} ${result.folder}. A running peer then starts the service by itself.`
@@ -82,22 +88,28 @@ export async function restoreAsIs(io: Io, name: string | undefined, options: Res
 
 /** Carries out `instar peer restore` for a backup. */
 export async function restoreFile(io: Io, name: string, options: RestoreOptions): Promise<void> {
-  const [file, dataDirectory] = [resolve(io.cwd, name), dataDirectoryOf(options, io)]
+  const installs = options.install === true
+  const [file, dataDirectory] = [resolve(io.cwd, name), (installs ? newDirectoryOf : dataDirectoryOf)(options, io)]
   if (!existsSync(file) || isFolder(file)) throw new InstarError('BadInput', `${name} is not a version or a file.`)
   const { restoreBackup } = await import('@instar/node/backup')
+  if (installs) await prepareDirectory(dataDirectory, options)
+  const asUser = installs ? asOwnerOf : asPeerUser
   io.line(`Unpacking and checking ${name}.`)
-  const result = await restoreBackup({
-    ...{ file, dataDirectory, now: io.now },
-    queuedCalls: options.queuedCalls,
-    async confirm({ made, peer, dataFolder }) {
-      if (dataFolder?.isAdopted === false && !dataFolder.path.startsWith(join(dataPaths(dataDirectory).root, '/')))
-        io.line(
-          `Warning: the files were in ${dataFolder.path}. A service that has stored this path needs the old --data.`
-        )
-      const question = `${peer} will lack all writes since ${made}, and must not run anywhere else. Restore it in ${dataDirectory}?`
-      return confirm(question, options, io)
-    }
-  })
+  const restore = (opened: FileHandle) =>
+    restoreBackup({
+      ...{ file, opened, dataDirectory, now: io.now },
+      queuedCalls: options.queuedCalls,
+      async confirm({ made, peer, dataFolder }) {
+        if (dataFolder?.isAdopted === false && !dataFolder.path.startsWith(join(dataPaths(dataDirectory).root, '/')))
+          io.line(
+            `Warning: the files were in ${dataFolder.path}. A service that has stored this path needs the old --data.`
+          )
+        const question = `${peer} will lack all writes since ${made}, and must not run anywhere else. Restore it in ${dataDirectory}?`
+        return confirm(question, options, io)
+      }
+    })
+  // The peer's user may be unable to open the backup.
+  const result = await closing(await open(file), opened => asUser(dataDirectory, () => restore(opened)))
   const { restored, aside, peer, version, made } = result
   io.result(result, () => [
     `${restored ? 'Restored' : 'The backup is intact. Would restore'} ${peer} at version ${version}, as it was at ${made}.`,
@@ -110,10 +122,13 @@ export async function restoreFile(io: Io, name: string, options: RestoreOptions)
             each =>
               `The first start fills the database ${each}, which must be empty. To name another one, first run instar service config --set database.${each}.`
           ),
-          'Run instar peer start. The peer then catches up, and its status says if it lacks the code of an old version.'
+          installs
+            ? []
+            : 'Run instar peer start. The peer then catches up, and its status says if it lacks the code of an old version.'
         ]
       : [])
   ])
+  if (installs) await installPeer({ peer: { dataDirectory }, options }, io)
 }
 
 function coverageLines(coverage: string | undefined): string[] {

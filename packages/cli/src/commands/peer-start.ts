@@ -4,15 +4,18 @@ import type { PeerOptions as NodeOptions } from '@instar/node'
 import { isThere } from '@instar/node/control'
 import { InvalidArgumentError } from 'commander'
 import type { Command } from '../command.js'
+import { needsSudo } from '../control/connect.js'
 import type { Io } from '../io.js'
-import { type JsonOptions, dataDirectoryOf, addNameOption } from '../options/global.js'
+import { type JsonOptions, dataDirectoryOf, addDryRunOption, addNameOption, newDirectoryOf } from '../options/global.js'
+import { addInstallOptions, installFlags, type InstallOptions } from '../options/install.js'
+import { isInstalled, isInUnit, optionsLeftForUnit } from '../options/installed-peer.js'
 import { addPassphraseOption, passphraseOf, type PassphraseOptions } from '../options/keystore.js'
-import { addListenerOptions, listenersOf, type ListenerOptions } from '../options/listeners.js'
+import { addAddressOptions, addListenerOptions, listenersOf, type ListenerOptions } from '../options/listeners.js'
 import { addAdoptOptions, maybeAdopt, type AdoptOptions } from '../options/program.js'
 import { collect, parseCount, parseChannel } from '../options/values.js'
 import { launchPeer } from './launch-peer.js'
 
-interface Options extends JsonOptions, ListenerOptions, PassphraseOptions {
+interface Options extends JsonOptions, InstallOptions, ListenerOptions, PassphraseOptions {
   readonly data?: string
   readonly name?: string
   readonly listen?: readonly string[]
@@ -33,11 +36,12 @@ export function addPeerStart(peer: Command): void {
     .command('start')
     .summary('start a peer')
     .description(
-      'Runs a peer in the foreground and prints its events. Ctrl-C stops the peer once the calls in progress have ended. A second Ctrl-C stops it immediately. In both cases, the peer keeps its state. The peer remembers all options except those for online keys, so you need to give them only once.'
+      'Runs a peer in the foreground and prints its events. Ctrl-C stops the peer once the calls in progress have ended. A second Ctrl-C stops it immediately. In both cases, the peer keeps its state. The peer remembers all options except those for online keys, so you need to give them only once.\n\nFor a peer that was installed with --install, the command restarts its systemd unit with the given options, and also remembers those for online keys.'
     )
   addSettings(command)
     .examples(
       'instar peer start --data ./one',
+      'instar peer start --install --data /srv/one',
       'instar peer start --data ./one --listen /ip4/0.0.0.0/tcp/4001 --group north',
       'instar peer start --data ./one --listen /ip4/0.0.0.0/tcp/4001 --announce /ip4/192.0.2.7/tcp/4001',
       'instar peer start --data ./one --label region=eu --label rack=7',
@@ -45,9 +49,12 @@ export function addPeerStart(peer: Command): void {
       'instar peer start --data ./one --online-keys ./online --passphrase-file ./secret --signer 1/2'
     )
     .run(async (io, options: Options) => {
-      const dataDirectory = dataDirectoryOf(options, io)
-      await assertBegun(dataDirectory)
-      await start({ dataDirectory, ...settingsOf(options, io) }, options, io)
+      const dataDirectory = (options.install === true ? newDirectoryOf : dataDirectoryOf)(options, io)
+      const installs = usesSystemd(command, dataDirectory, options)
+      // The launcher passes these options on in its own way.
+      const left = io.env['INSTAR_RUNS_AS'] === undefined ? optionsLeftForUnit(dataDirectory) : {}
+      if (left.ticket === undefined) await assertBegun(dataDirectory)
+      await (installs ? install : start)({ ...left, dataDirectory, ...settingsOf(options, io) }, options, io)
     })
 }
 
@@ -55,11 +62,12 @@ export function addJoin(program: Command): void {
   const command = program
     .command('join')
     .argument(
-      '<ticket>',
-      'a ticket from any peer of the network (see instar ticket), or - to read it from standard input'
+      '[ticket]',
+      'a ticket from any peer of the network (see instar ticket), or - to read it from standard input',
+      '-'
     )
     .description(
-      'Starts a new peer that joins the network of the ticket. The peer verifies the trust documents, fetches the code and runs until Ctrl-C. For later starts, use instar peer start. If all other peers have changed their addresses, run instar join with a new ticket on the existing data directory: the peer keeps its state and uses the new addresses. If the ticket contains an invitation, the peer also becomes a member. A ticket with an invitation is a secret, so you must pass it on standard input.'
+      "Starts a new peer that joins the network of the ticket. The peer verifies the trust documents, fetches the code and runs until Ctrl-C. For later starts, use instar peer start. If all other peers have changed their addresses, run instar join with a new ticket on the existing data directory: the peer keeps its state and uses the new addresses. If the ticket contains an invitation, the peer also becomes a member. A ticket with an invitation is a secret, so you must pass it on standard input.\n\nOn a server, add --install. The command then copies an unpacked archive of Instar to /opt/instar, and gives the folders of --adopt to the peer's user. You can repeat it, which restarts the peer. instar peer uninstall undoes it."
     )
   addAdoptOptions(command).option(
     '--at-version <number>',
@@ -73,30 +81,63 @@ export function addJoin(program: Command): void {
   )
   addSettings(command)
     .onlyWith('--adopt', ['--copy', '--at-version'])
-    .examples('instar ticket --data ./one --keys ./keys | instar join - --data ./two')
+    .examples(
+      'instar ticket --data ./one --keys ./keys | instar join - --data ./two',
+      'instar join --install --allow-programs --file production.env < ticket.txt'
+    )
     .run(async (io, argument: string, options: Options & AdoptOptions) => {
+      // Several messages advise a new ticket for an existing peer. For root, that may be the installed one.
+      const isForExisting = options.install !== true && process.geteuid?.() === 0
+      const dataDirectory = (isForExisting ? dataDirectoryOf : newDirectoryOf)(options, io)
+      const installs = usesSystemd(command, dataDirectory, options)
+      if (installs) (await import('../install/install-peer.js')).assertInstallable(dataDirectory, options)
       const ticket = await ticketOf(argument, io)
-      const dataDirectory = dataDirectoryOf(options, io)
-      const settings = settingsOf(options, io)
       if (options.adopt !== undefined && options.class === noClass)
         throw new InstarError('BadInput', `A peer with --class ${noClass} has no data, so leave out --adopt.`)
-      if (options.adopt !== undefined) await assertStartOptions({ dataDirectory, ticket }, options, io)
-      await maybeAdopt(options, dataDirectory, io)
-      await start({ dataDirectory, ticket, ...settings }, options, io)
+      await (installs ? install : start)({ dataDirectory, ticket, ...settingsOf(options, io) }, options, io)
     })
 }
 
-async function start(peer: NodeOptions, options: Options, io: Io): Promise<void> {
-  const { onlineKeys, passphraseFile, signer } = options
-  if (onlineKeys === undefined) return launchPeer(io, peer, [])
+/** Whether systemd must run the peer. A second process could not use the directory of the installed peer, so the command restarts its unit. */
+function usesSystemd(command: Command, directory: string, { install: isAsked }: Options): boolean {
+  if (isAsked !== true && (!isInstalled(directory) || isInUnit())) {
+    command.refuse(installFlags, 'without --install')
+    return false
+  }
+  if (isInstalled(directory) && process.geteuid?.() !== 0) throw needsSudo()
+  return true
+}
+
+async function install({ onlineKeys, ...peer }: NodeOptions, options: Options & AdoptOptions, io: Io): Promise<void> {
+  const { installPeer } = await import('../install/install-peer.js')
+  const keyWords =
+    options.onlineKeys === undefined ? undefined : onlineKeys === undefined ? [] : keyWordsOf(options, io)
+  return installPeer({ peer, keyWords, options }, io)
+}
+
+async function start(peer: NodeOptions, options: Options & AdoptOptions, io: Io): Promise<void> {
+  const { dryRun, adopt } = options
+  const data = peer.dataDirectory
+  if (dryRun === true || adopt !== undefined) await (await import('@instar/node')).assertPeerOptions(peer)
+  if (dryRun === true) {
+    io.result({ dryRun, data }, () => `The options are valid. Would run a peer in ${data}.`)
+    return
+  }
+  await maybeAdopt(options, data, io)
+  if (peer.onlineKeys === undefined) return launchPeer(io, peer, [])
   const { isOptedIn } = await import('@instar/node')
   // An update restarts the peer when no person is there to type the passphrase.
   const keys = onlineKeysOf(options, { ...io, canAsk: io.canAsk && !(await isOptedIn(peer)) })
-  return launchPeer(io, { ...peer, ...keys }, [
-    ...['--online-keys', onlineKeys],
-    ...(passphraseFile === undefined ? [] : ['--passphrase-file', passphraseFile]),
+  return launchPeer(io, { ...peer, ...keys }, keyWordsOf(options, io))
+}
+
+/** Returns the options for online keys. Their paths are absolute, because systemd starts the peer in another folder. */
+function keyWordsOf({ onlineKeys = '', passphraseFile, signer }: Options, io: Io): string[] {
+  return [
+    ...['--online-keys', resolve(io.cwd, onlineKeys)],
+    ...(passphraseFile === undefined ? [] : ['--passphrase-file', resolve(io.cwd, passphraseFile)]),
     ...(signer === undefined ? [] : ['--signer', `${signer.index || signer.signers}/${signer.signers}`])
-  ])
+  ]
 }
 
 /** Reads the ticket. @throws InstarError BadTicket, or BadInput for an invitation on the command line */
@@ -115,22 +156,8 @@ async function ticketOf(argument: string, io: Io): Promise<string> {
   return argument
 }
 
-function addAddressOptions(command: Command): Command {
-  return command
-    .option(
-      '--listen <multiaddr>',
-      'address to listen on; may be repeated (default: as before, or a free port on all interfaces)',
-      collect
-    )
-    .option(
-      '--announce <multiaddr>',
-      'address at which other peers reach this peer, for example behind a router, or "none"; may be repeated (default: as before, or the addresses that it listens on)',
-      collect
-    )
-}
-
 function addSettings(command: Command): Command {
-  addAddressOptions(addNameOption(command))
+  addAddressOptions(addNameOption(addDryRunOption(addInstallOptions(command))))
     .option(
       '--class <name>',
       'the class that the peer runs, or "none" for no service; it cannot change after the peer has joined (default: as before, the class in the invitation, or the only class of the network)'
@@ -145,7 +172,7 @@ function addSettings(command: Command): Command {
     .option('--public', 'let anyone call this peer without a token, over libp2p and HTTP (default: as before, or off)')
     .option(
       '--online-keys <dir>',
-      'keystore with a snapshot key and a timestamp key; the peer then signs new snapshots and timestamps automatically, so authors do not have to sign them'
+      'keystore with a snapshot key and a timestamp key, or "none"; the peer then signs new snapshots and timestamps automatically, so authors do not have to sign them'
     )
     .option(
       '--signer <i/S>',
@@ -154,7 +181,6 @@ function addSettings(command: Command): Command {
     )
   return addListenerOptions(addPassphraseOption(command))
     .option('--set <name=value>', 'store one of the settings below in config.json; may be repeated', collect)
-    .without('--timeout')
     .addHelpText('after', settingsHelp)
     .showHelpAfterError('(--help lists the options, and the settings that --set <name=value> changes)')
 }
@@ -184,16 +210,6 @@ Settings, with examples (an empty value, as in --set metrics=, restores the defa
   notify=/usr/local/bin/on-event  run this shell command with each event as JSON
   timing.heapMiB=1024             see docs/reference/configuration.md for timing, queue and policy`
 
-/** Checks the options of a start before a command writes anything. @throws InstarError BadInput, BadConfig */
-export async function assertStartOptions(
-  peer: Pick<NodeOptions, 'dataDirectory' | 'ticket'>,
-  options: Options,
-  io: Io
-): Promise<void> {
-  const { assertPeerOptions } = await import('@instar/node')
-  await assertPeerOptions({ ...peer, ...settingsOf(options, io) })
-}
-
 function settingsOf(options: Options, io: Io): Omit<NodeOptions, 'dataDirectory'> {
   return {
     ...defined({
@@ -215,7 +231,7 @@ function settingsOf(options: Options, io: Io): Omit<NodeOptions, 'dataDirectory'
 
 function onlineKeysOf(options: Options, io: Io): Pick<NodeOptions, 'onlineKeys'> {
   const { onlineKeys, signer } = options
-  if (onlineKeys !== undefined)
+  if (onlineKeys !== undefined && onlineKeys !== 'none')
     return { onlineKeys: { directory: resolve(io.cwd, onlineKeys), passphrase: passphraseOf(options, io), ...signer } }
   if (signer === undefined && options.passphraseFile === undefined) return {}
   throw new InstarError('BadInput', '--signer and --passphrase-file work only together with --online-keys: add it.')

@@ -13,6 +13,8 @@ import {
   type JsonOptions,
   dataDirectoryOf
 } from '../options/global.js'
+import { addInstallOptions, installFlags } from '../options/install.js'
+import { asPeerUser } from '../options/installed-peer.js'
 import type { Lines } from '../output/lines.js'
 import { addPeerAddBundle } from './peer-add-bundle.js'
 import { addPeerBackup, restoreAsIs, restoreFile, type RestoreOptions } from './peer-backup.js'
@@ -124,7 +126,8 @@ function addPeerRestore(peer: Command): void {
       ])
     )
     .confirms()
-    .without('--timeout')
+    .onlyWith('--install', installFlags)
+    .notWith('--install', ['--dry-run', '--as-is'])
     .addHelpText(
       'after',
       '\nExample:\n  $ instar peer stop --data ./one\n  $ instar peer restore 1 --data ./one\n  $ instar peer restore /backup/peer.tar.gz'
@@ -132,7 +135,7 @@ function addPeerRestore(peer: Command): void {
     .run(async (io, text: string | undefined, options: RestoreOptions) => {
       if (options.asIs === true) return restoreAsIs(io, text, options)
       if (text !== undefined && !/^\d+$/.test(text)) return restoreFile(io, text, options)
-      command.refuse(['--queued-calls'], 'without the file of a backup')
+      command.refuse(['--queued-calls', '--install'], 'without the file of a backup')
       if (text === undefined) command.refuse(['--yes'], 'without a file or a version to restore')
       const dataDirectory = dataDirectoryOf(options, io)
       const version = text === undefined ? undefined : Number(text)
@@ -141,12 +144,14 @@ function addPeerRestore(peer: Command): void {
       const { restorePeer } = await import('@instar/node')
       const ask = (offer: RestoreOffer) =>
         confirm(`${lossOf(offer)} Restore the state of version ${offer.version}?`, options, io)
-      const { offer, done } = await restorePeer({
-        dataDirectory,
-        version,
-        now: io.now,
-        ...defined({ confirm: version === undefined ? undefined : ask })
-      })
+      const { offer, done } = await asPeerUser(dataDirectory, () =>
+        restorePeer({
+          dataDirectory,
+          version,
+          now: io.now,
+          ...defined({ confirm: version === undefined ? undefined : ask })
+        })
+      )
       if (!done) {
         io.result({ ...offer, restored: false }, () => [
           `${offer.peer} runs version ${offer.running}. Available states:`,
@@ -161,7 +166,7 @@ function addPeerRestore(peer: Command): void {
           `Restored the state of version ${offer.version} from ${toIsoTime(offer.sinceMs)} at ${offer.peer}. The peer will run version ${offer.version} and will not upgrade until you run instar resume --local. To undo the restore: instar peer restore ${offer.running}.`
       )
     })
-  addDryRunOption(command)
+  addDryRunOption(addInstallOptions(command))
 }
 
 function lossOf({ running, version, sinceMs, coverage }: RestoreOffer): string {
@@ -196,7 +201,7 @@ function addPeerReset(peer: Command): void {
         return
       }
       const { resetPeer } = await import('@instar/node')
-      const reset = await resetPeer({ dataDirectory, now: io.now })
+      const reset = await asPeerUser(dataDirectory, () => resetPeer({ dataDirectory, now: io.now }))
       const { peer, aside, moved, adopted, closed, joinsAsNewcomer } = reset
       const next = joinsAsNewcomer
         ? 'At its next start, the peer connects to another one and joins the network again'

@@ -3,6 +3,7 @@ import type { Peer, PeerOptions } from '@instar/node'
 import { readControlAccess, type ControlEvent } from '@instar/node/control'
 import { createControlClient } from '../control/control-client.js'
 import { interruptedExitCode } from '../exit-code.js'
+import { copyToJournal, maybeReportReady } from '../install/report-to-systemd.js'
 import type { Io, Output } from '../io.js'
 import { countsText, createEventLines } from '../output/status-text.js'
 import { keepTicksFast } from './fast-ticks.js'
@@ -19,7 +20,8 @@ export async function runPeer(io: Io, peerOptions: PeerOptions, restart?: () => 
   try {
     // Load the large node package only here, so that all other commands start quickly.
     const { createPeer } = await import('@instar/node')
-    const peer = await createPeer(peerOptions)
+    const onLog = usesJournal(io) ? (line: string) => copyToJournal(line, io) : undefined
+    const peer = await createPeer({ ...peerOptions, ...defined({ onLog }) })
     // The peer can fail before the `await` below. Without this handler, Node would then end the process.
     peer.stopped.catch(() => undefined)
     // Ignore errors of `stop` here, because `peer.stopped` reports them too.
@@ -43,15 +45,22 @@ export async function runPeer(io: Io, peerOptions: PeerOptions, restart?: () => 
   }
 }
 
-async function serve(peer: Peer, dataDirectory: string, output: Output): Promise<void> {
+function usesJournal(io: Io): boolean {
+  return io.isJournal === true && !io.isJson
+}
+
+async function serve(peer: Peer, dataDirectory: string, output: Io): Promise<void> {
   await peer.start()
+  // Do not wait, because the peer's first events would be missed.
+  void maybeReportReady(output)
   setTimeout(limitYoungGeneration, codeCachedAfterMs).unref()
   await introduce(
     dataDirectory,
     defined({ http: peer.httpUrl(), tcp: peer.tcpUrl(), metrics: peer.metricsUrl() }),
     output
   )
-  for (const warning of peer.warnings())
+  // The journal gets these warnings from the log.
+  for (const warning of usesJournal(output) ? [] : peer.warnings())
     output.result({ type: 'warning', warning }, () => output.style('yellow', `! ${warning}`))
   await Promise.race([peer.stopped, follow(dataDirectory, output)])
 }
@@ -79,7 +88,7 @@ class Interrupts {
 async function introduce(
   dataDirectory: string,
   urls: { http?: string; tcp?: string; metrics?: string },
-  output: Output
+  output: Io
 ): Promise<void> {
   const client = createControlClient(await readControlAccess(dataDirectory))
   const [status, ticket] = [await client.status(), await client.ticket()]
@@ -95,14 +104,18 @@ async function introduce(
     ...Object.entries(urls).map(([kind, url]) => `${kind.padEnd(9)}${url}`),
     `ticket   ${ticket}`,
     `         (no secret; to admit new peers: instar ticket --data ${dataDirectory} --keys <dir>)`,
-    '',
-    `Press Ctrl-C to stop. To see its status, run in another terminal: instar status --data ${dataDirectory}`,
-    ''
+    usesJournal(output)
+      ? []
+      : [
+          '',
+          `Press Ctrl-C to stop. To see its status, run in another terminal: instar status --data ${dataDirectory}`,
+          ''
+        ]
   ])
 }
 
 /** Prints the peer's events. Skips `problem` events, because `status` events report the same problems. */
-async function follow(dataDirectory: string, output: Output): Promise<void> {
+async function follow(dataDirectory: string, output: Io): Promise<void> {
   const client = createControlClient(await readControlAccess(dataDirectory))
   const lineOf = createEventLines(output)
   const printProblems = createProblemPrinter(output)
@@ -123,7 +136,7 @@ async function follow(dataDirectory: string, output: Output): Promise<void> {
 const problemDelayMs = 3000
 
 /** Prints each problem once, if it lasts. */
-function createProblemPrinter(output: Output): (problems: readonly string[], at: string) => void {
+function createProblemPrinter(output: Io): (problems: readonly string[], at: string) => void {
   const known = new Map<string, NodeJS.Timeout>()
   return (problems, at) => {
     for (const [problem, timer] of known) {
@@ -133,7 +146,9 @@ function createProblemPrinter(output: Output): (problems: readonly string[], at:
     }
     for (const problem of problems.filter(each => !known.has(each))) {
       const print = (): void =>
-        output.result({ type: 'problem', at, problem }, () => output.style('red', `! ${problem}`))
+        usesJournal(output)
+          ? output.err(problem)
+          : output.result({ type: 'problem', at, problem }, () => output.style('red', `! ${problem}`))
       known.set(problem, setTimeout(print, output.isJson ? 0 : problemDelayMs).unref())
     }
   }

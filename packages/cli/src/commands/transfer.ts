@@ -9,6 +9,7 @@ import { CheckFailed } from '../exit-code.js'
 import { isFolder } from '../files.js'
 import type { Io } from '../io.js'
 import { addDryRunOption, type PeerOptions, type WriteOptions, dataDirectoryOf } from '../options/global.js'
+import { asPeerUser } from '../options/installed-peer.js'
 import { parseVersion } from '../options/values.js'
 import type { Lines } from '../output/lines.js'
 
@@ -97,7 +98,7 @@ function addImport(network: Command): void {
     .argument('<source>', 'a file, or the folder or HTTP address of a mirror')
     .summary('read upgrades from a file or a mirror')
     .description(
-      'Imports what instar network export wrote. The peer may be running or stopped. Imported data is verified as strictly as data from the network, and the peer keeps its newer documents. If a file shows that enough other peers have committed a version, the peer upgrades directly to that version. You can interrupt the command and run it again.'
+      'Imports what instar network export wrote. The peer may be running or stopped. Imported data is verified as strictly as data from the network, and the peer keeps its newer documents. If a file shows that enough other peers have committed a version, the peer upgrades directly to that version. You can interrupt the command and run it again. It trusts the certificates of the system, and obeys HTTPS_PROXY, HTTP_PROXY and NO_PROXY.'
     )
     .option('--no-bundles', 'for a mirror: leave out the code')
     .without('--timeout')
@@ -136,7 +137,7 @@ async function readMirror(source: string, options: ImportOptions, io: Io): Promi
   const changes = await withAnyPeer(options, io, peer =>
     importMirror({
       peer,
-      mirror: openMirror(source, { cwd: io.cwd }),
+      mirror: openMirror(source, { cwd: io.cwd, env: io.env }),
       nowMs: io.now(),
       withBundles: options.bundles,
       dryRun,
@@ -191,5 +192,6 @@ async function withAnyPeer<T>(options: PeerOptions, io: Io, operation: (peer: Ca
     if (asked.done || !(thrown instanceof InstarError) || thrown.code !== 'PeerNotRunning') throw thrown
   }
   const { openStoppedPeer } = await import('@instar/node/mirror')
-  return closing(await openStoppedPeer(dataDirectoryOf(options, io)), operation)
+  const directory = dataDirectoryOf(options, io)
+  return asPeerUser(directory, async () => closing(await openStoppedPeer(directory), operation))
 }

@@ -3,6 +3,7 @@ import { durationWords, errorCodeOf, InstarError } from '@instar/core'
 import { readControlAccess, toPathError } from '@instar/node/control'
 import type { Io } from '../io.js'
 import { type PeerOptions, dataDirectoryOf } from '../options/global.js'
+import { isInstalled } from '../options/installed-peer.js'
 import { createControlClient, type ControlClient } from './control-client.js'
 
 /**
@@ -33,12 +34,21 @@ export async function withPeer<T>(
         }
       )
     if (isNotListening(thrown)) throw notRunning(directory, thrown)
-    throw isAccessDenied(directory, thrown) ? (toPathError(directory, thrown) ?? thrown) : thrown
+    if (!isAccessDenied(directory, thrown)) throw thrown
+    throw isInstalled(directory) ? needsSudo() : (toPathError(directory, thrown) ?? thrown)
   }
 }
 
+/** Returns the error for a user who may not control the installed peer. */
+export function needsSudo(): InstarError {
+  return new InstarError('AccessDenied', 'Only root may install a peer or manage it: run the command with sudo.')
+}
+
 function notRunning(directory: string, cause: unknown): InstarError {
-  const message = `No peer is running in ${directory}: start it with instar peer start --data ${directory}, or choose another one with --data.`
+  const remedy = isInstalled(directory)
+    ? 'start it with sudo instar peer start. If it has failed, journalctl -u instar says why'
+    : `start it with instar peer start --data ${directory}, or choose another one with --data`
+  const message = `No peer is running in ${directory}: ${remedy}.`
   return new InstarError('PeerNotRunning', message, { detail: { directory }, cause })
 }
 

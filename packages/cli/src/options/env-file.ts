@@ -1,6 +1,9 @@
+import { createReadStream } from 'node:fs'
+import { resolve } from 'node:path'
 import { parseEnv } from 'node:util'
-import { InstarError } from '@instar/core'
-import { configNamePattern } from '@instar/node/control'
+import { InstarError, messageOf } from '@instar/core'
+import { configCharactersMax, configNamePattern } from '@instar/node/control'
+import type { Io } from '../io.js'
 
 /** Matches an empty line, a comment or NAME=value. A quoted value can span several lines. */
 const entryPattern =
@@ -28,4 +31,30 @@ export function parseEnvFile(content: string): Record<string, string> {
     'BadInput',
     `Nothing was changed, because line ${line} is malformed: write NAME=value, and close any quotes. A name begins with a letter, and has at most 64 letters, digits and underscores.`
   )
+}
+
+/** Returns the values of a .env file, or of standard input for `-`. @throws InstarError BadInput */
+export async function valuesInFile(io: Io, file: string): Promise<Record<string, string>> {
+  const values = parseEnvFile(await readText(io, file))
+  if (Object.keys(values).length > 0) return values
+  throw new InstarError('BadInput', 'The input contains no values: write one NAME=value on each line.')
+}
+
+/** Reads a file, or standard input for `-`. @throws InstarError BadInput */
+export async function readText(io: Io, file: string): Promise<string> {
+  const decoder = new TextDecoder('utf-8', { fatal: true })
+  let text = ''
+  try {
+    for await (const part of file === '-' ? io.input() : createReadStream(resolve(io.cwd, file))) {
+      text += decoder.decode(part as Uint8Array, { stream: true })
+      if (text.length > configCharactersMax) throw new Error(`it has more than ${configCharactersMax} characters`)
+    }
+    return text + decoder.decode()
+  } catch (cause) {
+    throw new InstarError(
+      'BadInput',
+      `${file === '-' ? 'Standard input' : file} cannot be read as text: ${messageOf(cause)}.`,
+      { cause }
+    )
+  }
 }

@@ -1,8 +1,10 @@
+import { existsSync } from 'node:fs'
 import { resolve } from 'node:path'
 import { flawOfPeerName } from '@instar/core'
 import { InvalidArgumentError } from 'commander'
 import type { Command } from '../command.js'
 import type { Io } from '../io.js'
+import { findInstalledPeer } from './installed-peer.js'
 
 export interface JsonOptions {
   readonly json?: true
@@ -21,9 +23,17 @@ export function addDryRunOption(command: Command): Command {
   return command.option('--dry-run', 'show what the command would do, and change nothing')
 }
 
-/** Returns the peer's data directory, from `--data` or INSTAR_DATA. The default is `.instar` in the current folder. */
+/** Returns the directory of an existing peer, from `--data` or INSTAR_DATA. The default is `.instar` if that exists, or else the installed peer. */
 export function dataDirectoryOf(options: { readonly data?: string }, io: Io): string {
-  return resolve(io.cwd, options.data ?? io.env['INSTAR_DATA'] ?? '.instar')
+  const given = options.data ?? io.env['INSTAR_DATA']
+  const local = resolve(io.cwd, given ?? '.instar')
+  return given !== undefined || existsSync(local) ? local : (findInstalledPeer()?.data ?? local)
+}
+
+/** Returns the directory for a command that creates or installs a peer. Only `--install` takes the installed peer as its default. */
+export function newDirectoryOf(options: { readonly data?: string; readonly install?: true }, io: Io): string {
+  const standard = options.install === true ? (findInstalledPeer()?.data ?? '/var/lib/instar') : '.instar'
+  return resolve(io.cwd, options.data ?? io.env['INSTAR_DATA'] ?? standard)
 }
 
 export function addNameOption(command: Command): Command {

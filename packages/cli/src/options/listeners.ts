@@ -1,13 +1,28 @@
 import { defined, InstarError } from '@instar/core'
 import type { PeerOptions } from '@instar/node'
 import type { Command } from '../command.js'
-import { orNone } from './values.js'
+import { collect, orNone } from './values.js'
 
 export interface ListenerOptions {
   readonly http?: string | false
   readonly httpPublic?: true
   readonly tcp?: string | false
   readonly tcpPublic?: true
+}
+
+/** Adds the options for the addresses at which other peers connect. */
+export function addAddressOptions(command: Command): Command {
+  return command
+    .option(
+      '--listen <multiaddr>',
+      'address to listen on; may be repeated (default: as before, or a free port on all interfaces)',
+      collect
+    )
+    .option(
+      '--announce <multiaddr>',
+      'address at which other peers reach this peer, for example behind a router, or "none"; may be repeated (default: as before, or the addresses that it listens on)',
+      collect
+    )
 }
 
 /** Adds the options of the HTTP and TCP listeners to a command that starts a peer. */

@@ -1,5 +1,6 @@
 import { resolve } from 'node:path'
 import { defined, InstarError, type Program } from '@instar/core'
+import { dataPaths } from '@instar/node/control'
 import { InvalidArgumentError } from 'commander'
 import type { Command } from '../command.js'
 import type { Io } from '../io.js'
@@ -140,6 +141,12 @@ function collectAdopted(text: string, earlier: Adopted = { volumes: {} }): Adopt
   if (name !== undefined) return { ...earlier, volumes: { ...earlier.volumes, [name]: folder } }
   if (earlier.data === undefined) return { ...earlier, data: text }
   throw new InvalidArgumentError('A peer has one data folder: give further folders as <volume>=<dir>.')
+}
+
+/** Lists the folders of `--adopt` that the peer will use where they are. */
+export function adoptedInPlace({ adopt, copy }: AdoptOptions, io: Io): string[] {
+  const folders = [copy === true ? [] : (adopt?.data ?? []), Object.values(adopt?.volumes ?? {})].flat()
+  return folders.map(each => dataPaths(resolve(io.cwd, each)).root)
 }
 
 /** Gives the folders that `--adopt` names to the peer. @throws InstarError BadInput */

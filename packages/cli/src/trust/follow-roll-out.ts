@@ -129,6 +129,6 @@ async function withWholeError(obstacle: Obstacle, status: PeerStatus, options: P
   const why = await withPeer(options, io, client => client.why(peer)).catch(() => undefined)
   const whole = why?.sharesOutput === true ? why.versions.find(each => each.version === version) : undefined
   if (whole !== undefined) return { ...obstacle, error: error.replace(/: .*/s, () => `: ${toClause(whole.summary)}`) }
-  const where = 'For the whole error, run instar why at that peer, or start it with --set shareOutput=true.'
+  const where = 'For the whole error, run instar why at that peer, or restart it with --set shareOutput=true.'
   return { ...obstacle, next: `${where} ${next}` }
 }

@@ -87,7 +87,7 @@ export function refusalOf(state: Readonly<PeerState>, version: number): string |
   const [programs, program] = [config.programs, lineage && classAt(log, lineage, version).upgrade.program]
   if (program === undefined) return undefined
   if (programs === undefined)
-    return 'it is a program, and this peer does not allow programs: start the peer with --allow-programs'
+    return 'it is a program, and this peer does not allow programs: restart the peer with --allow-programs'
   const platforms = platformsOf(program)
   if (platforms.includes('any') || platforms.includes(programs.platform)) return undefined
   return `its program has files for ${platforms.join(', ')}, but this machine is ${programs.platform}: ask the authors to supersede the version with one for this platform`

@@ -76,6 +76,6 @@ export function updateProgressIn(
   const of = { version, chainId: '' }
   if (canRun(`>=${release}`, updates?.committed ?? instar)) return { ...of, phase: 'committed' }
   if (updates !== undefined) return updates.versions.find(each => each.version === version) ?? { ...of, phase: 'known' }
-  const reason = `Instar ${release} is available, but the peer has not opted in: install it by hand, or start the peer with --set selfUpdate=true`
+  const reason = `Instar ${release} is available, but the peer has not opted in: install it by hand, or restart the peer with --set selfUpdate=true`
   return { ...of, phase: 'halted', reason }
 }

@@ -68,7 +68,7 @@ export async function openOnlineSigner(options: OnlineKeysOptions): Promise<Onli
         if (found !== undefined) return found
         throw new InstarError(
           'KeyNotAuthorized',
-          `the newest root names none of the ${role} keys in ${directory}: start the peer with the new ones, or without --online-keys.`
+          `the newest root names none of the ${role} keys in ${directory}: restart the peer with the new ones, or without --online-keys.`
         )
       }
       return { snapshot: find('snapshot'), timestamp: find('timestamp'), index, signers }

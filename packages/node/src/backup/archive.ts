@@ -15,7 +15,8 @@ import {
   readlink,
   symlink,
   utimes,
-  writeFile
+  writeFile,
+  type FileHandle
 } from 'node:fs/promises'
 import { basename, dirname } from 'node:path'
 import { text } from 'node:stream/consumers'
@@ -44,15 +45,24 @@ const entrySchema = z.strictObject({
 })
 type Entry = z.infer<typeof entrySchema>
 
+/** Runs a step with the rights of a folder's owner. */
+export type AsOwner = (work: () => Promise<void>) => Promise<void>
+
 /** Writes a folder to a private file. The file gets its name only when it is complete and on disk. */
-export function packFolder(folder: string, file: string, signal: AbortSignal): Promise<void> {
+export function packFolder(
+  folder: string,
+  file: string,
+  signal: AbortSignal,
+  asOwner: AsOwner = work => work()
+): Promise<void> {
   return replaceFile(
     file,
-    async handle => {
-      const archive = pack()
-      addAll(archive, folder).catch((thrown: unknown) => archive.destroy(thrown as Error))
-      await pipeline(archive, createGzip({ level: 1 }), chunks => writeFile(handle, chunks), { signal })
-    },
+    handle =>
+      asOwner(async () => {
+        const archive = pack()
+        addAll(archive, folder).catch((thrown: unknown) => archive.destroy(thrown as Error))
+        await pipeline(archive, createGzip({ level: 1 }), chunks => writeFile(handle, chunks), { signal })
+      }),
     0o600,
     // With a fixed name, two backups could write into one file, and another user could prepare that file to read the secrets.
     `${file}.${randomBytes(8).toString('hex')}.new`
@@ -98,11 +108,11 @@ async function entryOf(path: string, source: Buffer, stats: Stats, firstName: st
  *
  * @throws InstarError BadInput if the file is truncated, changed or no backup; DiskFull, AccessDenied
  */
-export async function unpackFolder(file: string, folder: string): Promise<void> {
+export async function unpackFolder(file: string, folder: string, opened?: FileHandle): Promise<void> {
   const archive = extract()
   const hash = createHash('sha256')
   const made = new Map<string, Entry>()
-  const reading = pipeline(createReadStream(file), createGunzip(), archive)
+  const reading = pipeline(opened?.createReadStream() ?? createReadStream(file), createGunzip(), archive)
   // The loop below gets the same error.
   reading.catch(() => undefined)
   try {

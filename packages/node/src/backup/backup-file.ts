@@ -3,7 +3,7 @@
 // killed can be repeated.
 
 import { existsSync } from 'node:fs'
-import { mkdir, readdir, readFile, rename, rm, symlink } from 'node:fs/promises'
+import { mkdir, readdir, readFile, rename, rm, symlink, type FileHandle } from 'node:fs/promises'
 import { basename, join } from 'node:path'
 import { carriedStops, closing, InstarError, maybeParseJson, plural, unlessMissing } from '@instar/core'
 import { assertNotRootIn, dataPaths, removeDirectory, syncPath, writeFileSynced, type DataPaths } from '@instar/disk'
@@ -30,24 +30,38 @@ import { peerIdFromPrivateKey } from '@libp2p/peer-id'
 import { toRecord } from '../engine/engine.js'
 import { readStoredStops } from '../engine/stored-stops.js'
 import { Journal } from '../storage/journal.js'
-import { packFolder, unpackFolder } from './archive.js'
+import { packFolder, unpackFolder, type AsOwner } from './archive.js'
 import { indexName, type BackupIndex } from './copy-peer.js'
 
-/** Checks a folder of `copyPeer`, writes it to a file, and deletes it. @throws InstarError StateDamaged, DataDirectoryDamaged */
-export async function writeBackup(folder: string, file: string, signal: AbortSignal): Promise<void> {
+/**
+ * Checks a folder of `copyPeer`, writes it to a file, and deletes it.
+ *
+ * @param asOwner runs each step that uses the folder
+ * @throws InstarError StateDamaged, DataDirectoryDamaged
+ */
+export async function writeBackup(
+  folder: string,
+  file: string,
+  signal: AbortSignal,
+  asOwner: AsOwner = work => work()
+): Promise<void> {
   try {
     // A damaged database must not replace the last good backup.
-    await readStateMeta(dataPaths(folder).state)
-    await closing(await Store.open(dataPaths(folder).store), store => store.readTrust())
-    await packFolder(dataPaths(folder).root, file, signal)
+    await asOwner(async () => {
+      await readStateMeta(dataPaths(folder).state)
+      await closing(await Store.open(dataPaths(folder).store), store => store.readTrust())
+    })
+    await packFolder(dataPaths(folder).root, file, signal, asOwner)
   } finally {
-    await removeDirectory(folder)
+    await asOwner(() => removeDirectory(folder))
   }
 }
 
 export interface RestoreBackupInit {
   readonly dataDirectory: string
   readonly file: string
+  /** The same file, if the caller has opened it. */
+  readonly opened?: FileHandle
   /** What happens to queued calls that the peer may have sent after the backup. Needed only if there are such calls. */
   readonly queuedCalls?: 'send' | 'drop' | undefined
   /** Runs after all checks. If it returns false, nothing is restored. */
@@ -77,7 +91,7 @@ export async function restoreBackup(init: RestoreBackupInit): Promise<RestoredBa
   try {
     await removeDirectory(unpacked.root)
     await mkdir(unpacked.root, 0o700)
-    await unpackFolder(init.file, unpacked.root)
+    await unpackFolder(init.file, unpacked.root, init.opened)
     await assertKnownFormat(unpacked.root, init.file)
     const index = await indexOf(unpacked, init.file)
     await assertSamePeer(paths, index, init.file)

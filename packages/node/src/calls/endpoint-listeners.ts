@@ -126,7 +126,7 @@ function flawOfBinding(endpoint: BoundEndpoint, all: readonly BoundEndpoint[]): 
   const { name, kind, binding } = endpoint
   if (binding === undefined || isDirect(endpoint)) return undefined
   if (name === mainEndpoint)
-    return `the main endpoint has an option of its own: use \`instar peer start --${kind === 'tcp' ? kind : 'http'}\``
+    return `the main endpoint has an option of its own: stop the peer, and run \`instar peer start --${kind === 'tcp' ? kind : 'http'}\``
   if (kind === 'tcp' && !binding.isPublic && !isLoopbackHost(binding.host))
     return `other machines would reach ${name} without a token: set a password in the service, then set endpoint.${name}=public:${toAddressText(binding)}`
   const owner = all.find(each => each.kind !== 'udp' && each.port === binding.port)

@@ -59,7 +59,7 @@ async function assemblePeer(options: PeerOptions): Promise<Peer> {
     const found =
       config.className === noClass ? {} : await findSandbox(directory.paths, config.sandbox, keys, installedPaths())
     const journal = await Journal.open(directory.paths.journal)
-    const log = options.log ?? openLog(directory.paths.log)
+    const log = options.log ?? openLog(directory.paths.log, undefined, options.onLog)
     try {
       await assertSameClass(config, directory, journal, log)
       await config.save()

@@ -1,8 +1,10 @@
 import { constants } from 'node:fs'
 import { open, realpath, type FileHandle } from 'node:fs/promises'
+import type { IncomingMessage } from 'node:http'
 import { resolve, join, sep } from 'node:path'
 import { buffer } from 'node:stream/consumers'
 import { InstarError, chunkBytes, closing, errorCodeOf, messageOf } from '@instar/core'
+import { createWebClient, type Environment } from './web-client.js'
 
 /**
  * The directories of a mirror. `metadata` and `targets` form a TUF repository. `bundles` contains the code that the repository refers to.
@@ -89,6 +91,8 @@ async function* readAtMost(
 }
 
 interface HttpOptions {
+  /** The variables that name a proxy. Default: none. */
+  readonly env?: Environment
   readonly signal?: AbortSignal | undefined
   readonly timeouts?: Timeouts
 }
@@ -112,6 +116,7 @@ const bytesPerMsMin = 16
  */
 function createHttpFetcher(source: string, init: HttpOptions): MirrorFetcher {
   const base = baseOf(source)
+  const get = createWebClient(base, init.env ?? {})
   const { silenceMs, wholeMs } = init.timeouts ?? defaultTimeouts
   return toMirrorFetcher(async (place, path, bytesMax, use) => {
     const url = new URL([place, ...path].map(encodeURIComponent).join('/'), base)
@@ -122,11 +127,12 @@ function createHttpFetcher(source: string, init: HttpOptions): MirrorFetcher {
     const toError = (thrown: unknown): unknown =>
       toFetchError(thrown, url, init.signal?.aborted === true, signal.aborted)
     try {
-      const response = await fetch(url, { redirect: 'manual', signal }).catch((thrown: unknown) => {
+      const response = await get(url, signal).catch((thrown: unknown) => {
         throw toError(thrown)
       })
-      if (missingStatus.includes(response.status)) return undefined
-      assertSuccess(response, url)
+      const { statusCode = 0 } = response
+      if (missingStatus.includes(statusCode)) return undefined
+      assertSuccess(statusCode, url)
       return await use(partsOf(response, { url, bytesMax, onData: () => timer.refresh(), toError }))
     } finally {
       clearTimeout(timer)
@@ -145,15 +151,12 @@ function baseOf(text: string): URL {
 /** The HTTP status codes that mean a missing file. Some file servers use 403 instead of 404. */
 const missingStatus = [403, 404, 410]
 
-function assertSuccess(response: Response, url: URL): void {
-  if (response.status >= 300 && response.status < 400) {
+function assertSuccess(status: number, url: URL): void {
+  if (status >= 300 && status < 400) {
     throw fileRefused(url.href, 'it answers with a redirect, which is not followed; give the address that it leads to')
   }
-  if (response.status !== 200) {
-    throw new InstarError(
-      'Unreachable',
-      `The mirror answers ${url.href} with status ${response.status}; try again later.`
-    )
+  if (status !== 200) {
+    throw new InstarError('Unreachable', `The mirror answers ${url.href} with status ${status}; try again later.`)
   }
 }
 
@@ -164,11 +167,14 @@ interface Download {
   readonly toError: (thrown: unknown) => unknown
 }
 
-async function* partsOf(response: Response, { url, bytesMax, onData, toError }: Download): AsyncGenerator<Uint8Array> {
+async function* partsOf(
+  response: IncomingMessage,
+  { url, bytesMax, onData, toError }: Download
+): AsyncGenerator<Uint8Array> {
   let total = 0
-  const body: AsyncIterable<Uint8Array> | null = response.body
+  const body: AsyncIterable<Uint8Array> = response
   try {
-    for await (const part of body ?? []) {
+    for await (const part of body) {
       onData()
       total += part.byteLength
       if (total > bytesMax) throw fileRefused(url.href, `it is longer than the ${bytesMax} bytes that are allowed`)
@@ -191,8 +197,7 @@ function toFetchError(thrown: unknown, url: URL, stopped: boolean, late: boolean
       }
     )
   }
-  const cause = thrown instanceof Error && thrown.cause instanceof Error ? thrown.cause : thrown
-  return new InstarError('Unreachable', `The mirror cannot be reached at ${url.href}: ${messageOf(cause)}.`, {
-    cause: thrown
-  })
+  // Node's message names the proxy with its password.
+  const why = (messageOf(thrown) || errorCodeOf(thrown)).replaceAll(/\/\/\S*@/g, '//')
+  return new InstarError('Unreachable', `The mirror cannot be reached at ${url.href}: ${why}.`, { cause: thrown })
 }

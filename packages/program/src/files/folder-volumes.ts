@@ -337,7 +337,7 @@ function flawOfFolder(folder: string, taken: readonly string[]): string | undefi
     return undefined
   } catch (error) {
     return errorCodeOf(error) === 'EROFS'
-      ? `${folder} is read-only for the peer: under systemd, stop the peer, set the value, and run \`instar peer unit\` again`
+      ? `${folder} is read-only for the peer: under systemd, stop the peer, set the value, and run \`sudo instar peer start\``
       : `the peer's user may not change ${folder}: give it to that user with chown`
   }
 }

@@ -114,7 +114,7 @@ function toResumeAll(state: State): string | undefined {
 function whyStopped(state: State, version: number, isApproved = false): string | undefined {
   const progress = progressAt(state, version)
   if (isUpdate(state, version) && state.config.updates === undefined)
-    return 'this peer has not opted in to updates of Instar; start it with --set selfUpdate=true'
+    return 'this peer has not opted in to updates of Instar; restart it with --set selfUpdate=true'
   const by = supersederHere(state, version)
   if (by !== undefined && progress?.phase !== 'trial') return `version ${by} supersedes it`
   const signed = isUpdate(state, version) ? updateStopOf(state, version) : haltOrForkOf(state, version)

@@ -23,7 +23,7 @@ export function authenticate(
   }
   const isOwnPath = path.startsWith(ownPaths)
   if (settings.public === true && !isOwnPath) return undefined
-  const otherWay = isOwnPath ? '' : ' If the service has its own logins, start the peer with --http-public.'
+  const otherWay = isOwnPath ? '' : ' If the service has its own logins, restart the peer with --http-public.'
   // Require a token for forwarded requests: a local reverse proxy connects from loopback, but its callers can be anywhere.
   const isForwarded = (headers.forwarded ?? headers['x-forwarded-for'] ?? headers['x-real-ip']) !== undefined
   if (settings.requireToken === true || !isLoopback(address) || isForwarded)

@@ -7,10 +7,15 @@ import { pino, type Logger } from 'pino'
 /** When the log is larger than this, it is renamed to `log.1`. An older `log.1` is deleted. */
 const bytesMaxDefault = 32 * 1024 * 1024
 
-/** Opens the log of a peer, which consists of JSON lines. A restart continues the same file. */
-export function openLog(path: string, bytesMax = bytesMaxDefault): Logger {
+/** Opens the log of a peer, which consists of JSON lines. A restart continues the same file. `onLine` gets each line too. */
+export function openLog(path: string, bytesMax = bytesMaxDefault, onLine?: (line: string) => void): Logger {
+  const file = new LogFile(path, bytesMax)
+  const write = (line: string): void => {
+    file.write(line)
+    onLine?.(line)
+  }
   const level = process.env['INSTAR_LOG'] ?? 'info'
-  return pino({ level, base: null, timestamp: pino.stdTimeFunctions.isoTime }, new LogFile(path, bytesMax))
+  return pino({ level, base: null, timestamp: pino.stdTimeFunctions.isoTime }, { write })
 }
 
 function beforeLog(path: string): string {

@@ -64,6 +64,8 @@ export interface PeerOptions {
   readonly tcp?: TcpSettings | false
   /** The logger. By default, JSON lines are written to the file `log` in the data directory. */
   readonly log?: Logger
+  /** Gets each JSON line that the default logger writes. */
+  readonly onLog?: (line: string) => void
   /** Overrides for the default timeouts and intervals; see `Timing`. */
   readonly timing?: Partial<Timing>
   /** Lifts the connection limits for peers that share one IP address. Default: true if the peer listens only on loopback. */

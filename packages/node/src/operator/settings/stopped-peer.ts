@@ -1,10 +1,12 @@
-import { InstarError } from '@instar/core'
+import { InstarError, maybeParseJson } from '@instar/core'
 import { dataPaths, isThere } from '@instar/disk'
 import { openDataDirectory } from '@instar/network/store'
 import { adoptDirectory, boundFolders, FolderVolumes } from '@instar/program'
+import { textOf } from '../../storage/launcher-files.js'
 import type { ConfigChange, ConfigReport } from '../schema/service-config.js'
 import { ConfigFile } from './config-file.js'
 import { keyFoldersOf } from './key-folders.js'
+import { withSettings, type StoredConfig } from './stored-config.js'
 
 /**
  * Applies an optional change to a stopped peer's configuration, and then lists the values. The peer validates them at its next start.
@@ -12,12 +14,17 @@ import { keyFoldersOf } from './key-folders.js'
  * @throws InstarError BadInput, BadConfig, DataDirectoryInUse, DiskFull, AccessDenied
  */
 export async function stoppedPeerConfig(dataDirectory: string, change?: ConfigChange): Promise<ConfigReport> {
-  const paths = dataPaths(dataDirectory)
-  if (!(await isThere(paths.identityKey)))
+  if (!(await isThere(dataPaths(dataDirectory).identityKey)))
     throw new InstarError(
       'BadInput',
       `${dataDirectory} holds no peer: create or join a network first, or choose another directory with --data.`
     )
+  return configBeforeStart(dataDirectory, change)
+}
+
+/** Like {@link stoppedPeerConfig}, but also for a directory in which no peer has run yet. */
+export async function configBeforeStart(dataDirectory: string, change?: ConfigChange): Promise<ConfigReport> {
+  const paths = dataPaths(dataDirectory)
   const locked = change === undefined || change.dryRun === true ? undefined : await openDataDirectory(dataDirectory)
   try {
     const file = await ConfigFile.open(paths.serviceConfig)
@@ -58,4 +65,19 @@ export async function writableFolders(dataDirectory: string): Promise<string[]> 
   const paths = dataPaths(dataDirectory)
   const { values } = await ConfigFile.open(paths.serviceConfig)
   return [paths.root, ...boundFolders(paths.state), ...new FolderVolumes(paths, () => values).boundFolders()]
+}
+
+/** Returns the operator's grants to the service after these settings. Reads nothing else of `config.json`, which a later release may have written. */
+export async function grantedPaths(
+  dataDirectory: string,
+  settings: readonly string[] = []
+): Promise<Record<'read' | 'write', readonly string[]>> {
+  const stored = maybeParseJson(await textOf(dataPaths(dataDirectory).config)) as StoredConfig | undefined
+  const { read, write } = stored?.sandbox || {}
+  const { sandbox } = withSettings(
+    { sandbox: { read, write } },
+    settings.filter(each => /^sandbox[.=]/.test(each))
+  )
+  const granted = sandbox || {}
+  return { read: granted.read ?? [], write: granted.write ?? [] }
 }

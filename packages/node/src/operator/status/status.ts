@@ -379,5 +379,5 @@ function whyNotJoined(state: Readonly<PeerState>, now: Now): string {
   if (stop?.scope === 'version' || stop?.scope === 'above')
     return `It has not joined yet: its class begins at version ${since}, and ${stop.reason}.`
   const flaw = asked === undefined ? 'The network has several classes' : `The network has no class ${asked}`
-  return `${flaw}; it knows ${known.join(', ')}: start the peer with --class and one of them.`
+  return `${flaw}; it knows ${known.join(', ')}: restart the peer with --class and one of them.`
 }

@@ -1,0 +1,222 @@
+// Gives a peer to systemd. Each step looks at what exists, so the command can be repeated after any failure.
+//
+// The peer itself stores its options and uses its ticket, as at every start. So the options wait in `startFile` until it has started, and
+// the service never runs outside its unit.
+
+import { existsSync, lstatSync, readdirSync, statSync } from 'node:fs'
+import { chown, copyFile, mkdir, rm, symlink, writeFile } from 'node:fs/promises'
+import { EOL } from 'node:os'
+import { dirname } from 'node:path'
+import { errorCodeOf, InstarError } from '@instar/core'
+import { dataPaths } from '@instar/node/control'
+import { withPeer } from '../control/connect.js'
+import { CheckFailed } from '../exit-code.js'
+import { writeAtomically } from '../files.js'
+import type { Io } from '../io.js'
+import { valuesInFile } from '../options/env-file.js'
+import type { InstallOptions } from '../options/install.js'
+import {
+  asOwnerOf,
+  findInstalledPeer,
+  startFile,
+  unitFile,
+  unitName,
+  type StartOptions
+} from '../options/installed-peer.js'
+import { adoptedInPlace, maybeAdopt, type AdoptOptions } from '../options/program.js'
+import { awaitService } from './await-service.js'
+import { assertMayInstall, findInstallation, findUser, prepareCopy, runTool, serverFolder } from './machine.js'
+import { unitLines } from './unit.js'
+
+export interface InstallInit {
+  readonly peer: StartOptions
+  /** The options for online keys. Default: those of the present unit. */
+  readonly keyWords?: readonly string[] | undefined
+  readonly options: InstallOptions & AdoptOptions
+  /** Set if the command has just created the network, or would. The directory has then adopted its folders already. */
+  readonly isFirstPeer?: boolean
+}
+
+interface Step {
+  /** What the step does, as an order. */
+  readonly text: string
+  readonly run: () => Promise<unknown>
+}
+
+const standardUser = 'instar'
+const link = '/usr/local/bin/instar'
+const stopMsMax = 10 * 60_000
+
+/** Checks that this machine can take a peer in this directory. @throws InstarError BadInput, AccessDenied */
+export function assertInstallable(directory: string, { dryRun }: InstallOptions): void {
+  if (dryRun !== true) assertMayInstall()
+  const { root, config, genesis, identityKey, state, restoring } = dataPaths(directory)
+  const installed = findInstalledPeer()
+  if (existsSync(unitFile) && installed === undefined)
+    throw new InstarError('BadInput', `Instar has not written ${unitFile}: stop that unit, and remove the file.`)
+  if (installed !== undefined && dataPaths(installed.data).root !== root)
+    throw new InstarError(
+      'BadInput',
+      `The peer in ${installed.data} is installed, and a machine has only one such peer: run instar peer uninstall first.`
+    )
+  // The directory gets another owner, which would damage a folder such as /srv.
+  const hasFiles = existsSync(root) && readdirSync(root).some(name => name !== 'lost+found')
+  if (hasFiles && ![config, genesis, identityKey, state, restoring].some(existsSync))
+    throw new InstarError('BadInput', `${root} has other files than those of a peer: name a new folder with --data.`)
+}
+
+/** Installs a peer, or restarts the installed one with new options. Resolves when its service answers. */
+export async function installPeer(init: InstallInit, io: Io): Promise<void> {
+  const { options } = init
+  const data = dataPaths(init.peer.dataDirectory).root
+  assertInstallable(data, options)
+  const { steps, unit, start } = await plan(init, data, io)
+  if (options.dryRun === true) {
+    const [texts, lines] = [steps.map(each => each.text), await unit()]
+    io.result({ dryRun: true, data, steps: texts, unit: lines }, () => [
+      ...['The command would:', ...texts.map(each => `  ${each}`)],
+      ...['', `${unitFile}:`, ...lines]
+    ])
+    return
+  }
+  for (const { text, run } of steps) {
+    io.line(`- ${text}`)
+    await run()
+  }
+  await awaitService({ data, timeout: options.timeout }, io, async () => {
+    await runTool('systemctl', 'stop', unitName)
+    await start({ dataDirectory: data, allowPrograms: true })
+  })
+}
+
+/** Creates the user and an empty directory for a peer, so that a backup can be restored with the rights of that user. */
+export async function prepareDirectory(directory: string, options: InstallOptions): Promise<void> {
+  assertInstallable(directory, options)
+  if (existsSync(directory) && statSync(directory).uid !== 0) return
+  if ((await findUser(standardUser)) === undefined) await createUser(standardUser, directory)
+  await createDirectory(directory)
+  await runTool('chown', '-R', `${standardUser}:`, directory)
+}
+
+/** Checks all input, and changes nothing. */
+async function plan({ peer, keyWords, options, isFirstPeer }: InstallInit, data: string, io: Io) {
+  const node = await import('@instar/node')
+  const asOwner = <T>(work: () => Promise<T>): Promise<T> => asOwnerOf(data, work)
+  const set = options.file === undefined ? undefined : await valuesInFile(io, options.file)
+  await asOwner(async () => {
+    // A delivered release may have written settings that only it knows.
+    if (isFirstPeer !== true && !(await node.needsLauncher(peer))) await node.assertPeerOptions(peer)
+    if (set !== undefined) await node.configBeforeStart(data, { set, dryRun: true })
+  })
+  const { command, copyFrom } = findInstallation()
+  const uid = statSync(data, { throwIfNoEntry: false })?.uid ?? 0
+  const owner = uid === 0 ? undefined : await findUser(uid)
+  const user = owner?.name ?? standardUser
+  // A peer that has run keeps its data when the command is repeated.
+  const isNew = !existsSync(dataPaths(data).journal)
+  const adopted = isNew ? adoptedInPlace(options, io) : []
+  const words = keyWords ?? findInstalledPeer()?.words ?? []
+  const unit = () =>
+    asOwner(async () => {
+      const writable = [...new Set([...(await node.writableFolders(data)), ...adopted])]
+      const granted = await node.grantedPaths(data, peer.settings)
+      return unitLines({ instar: command, user, data, words, writable, granted })
+    })
+  const start = (given: StartOptions) =>
+    startUnit(
+      { ...given, dataDirectory: data },
+      isFirstPeer === true ? '`sudo instar peer start`' : 'the command again'
+    )
+
+  const steps: Step[] = []
+  const add = (isNeeded: boolean, text: string, run: Step['run']): void => {
+    if (isNeeded) steps.push({ text, run })
+  }
+  let replaceInstar: (() => Promise<void>) | undefined
+  const hasUser = owner !== undefined || (await findUser(user)) !== undefined
+  add(!hasUser, `create the user ${user}`, () => createUser(user, data))
+  add(copyFrom !== undefined, `copy Instar to ${serverFolder}`, async () => {
+    replaceInstar = await prepareCopy(copyFrom ?? '')
+  })
+  add(existsSync(unitFile) || existsSync(dataPaths(data).config), 'stop the peer if it runs', () => stopPeer(data, io))
+  add(!existsSync(data), `create ${data}`, () => createDirectory(data))
+  const adopts = options.adopt !== undefined && isFirstPeer !== true
+  add(adopts && isNew, 'adopt the data', () => asOwner(() => maybeAdopt(options, data, io)))
+  add(adopts && !isNew, "keep the peer's data, and adopt nothing", () => Promise.resolve())
+  const given = [...(owner === undefined ? [data] : []), ...adopted]
+  add(given.length > 0, `give ${given.join(' and ')} to the user ${user}`, () =>
+    runTool('chown', '-R', `${user}:`, ...given)
+  )
+  add(set !== undefined, `store the values ${Object.keys(set ?? {}).join(', ')}`, () =>
+    asOwner(() => node.configBeforeStart(data, { set }))
+  )
+  const [script = ''] = command
+  const hasLink = lstatSync(link, { throwIfNoEntry: false }) !== undefined
+  add(command.length === 1 && !hasLink, `link ${link}`, async () => {
+    await mkdir(dirname(link), { recursive: true })
+    await symlink(script, link)
+  })
+  const kept = `${unitFile}.old`
+  add(findInstalledPeer()?.isOurs === false, `keep the old unit as ${kept}`, () => copyFile(unitFile, kept))
+  add(true, `write ${unitFile}`, async () => writeUnit(await unit()))
+  add(true, 'start the peer, now and at each boot', async () => {
+    await replaceInstar?.()
+    await start(peer)
+  })
+  return { steps, unit, start }
+}
+
+function createUser(name: string, home: string): Promise<string> {
+  const options = ['--system', '--user-group', '--no-create-home', '--shell', '/usr/sbin/nologin']
+  return runTool('useradd', ...options, '--home-dir', home, name)
+}
+
+async function createDirectory(data: string): Promise<void> {
+  // This tool ignores root's umask, with which the user could not enter new folders above the directory.
+  await runTool('install', '--directory', '--mode=700', data)
+}
+
+/** Also stops a peer that runs in a terminal, because the unit could not use its directory. */
+async function stopPeer(data: string, io: Io): Promise<void> {
+  if (existsSync(unitFile)) await runTool('systemctl', 'stop', unitName)
+  await withPeer({ data, timeout: stopMsMax }, io, client => client.stop()).catch((thrown: unknown) => {
+    if (errorCodeOf(thrown) !== 'PeerNotRunning') throw thrown
+  })
+}
+
+async function writeUnit(lines: readonly string[]): Promise<void> {
+  await writeAtomically(unitFile, `${lines.join(EOL)}${EOL}`)
+  // Each user's commands look the peer up in this file.
+  await runTool('chmod', '644', unitFile)
+  await runTool('systemctl', 'daemon-reload')
+  await runTool('systemctl', 'enable', unitName)
+}
+
+/** Starts the stopped unit with these options. @throws CheckFailed with the peer's own message */
+async function startUnit(peer: StartOptions, again: string): Promise<void> {
+  const { uid, gid } = statSync(peer.dataDirectory)
+  const since = `--since=@${(Date.now() / 1000).toFixed(3)}`
+  await rm(startFile, { force: true })
+  try {
+    await writeFile(startFile, JSON.stringify(peer), { mode: 0o600, flag: 'wx' })
+    await chown(startFile, uid, gid)
+    // systemd refuses a unit that has started often. The command fails if systemd has not loaded the unit yet.
+    await runTool('systemctl', 'reset-failed', unitName).catch(() => undefined)
+    await runTool('systemctl', 'start', unitName)
+  } catch (cause) {
+    await runTool('journalctl', '--sync')
+    const said = await runTool(
+      'journalctl',
+      `--unit=${unitName}`,
+      since,
+      '--priority=warning',
+      '--output=cat',
+      '--lines=5'
+    )
+    throw new CheckFailed(`The peer does not start. Mend the cause, and run ${again}. The journal says: ${said}`, {
+      cause
+    })
+  } finally {
+    await rm(startFile, { force: true })
+  }
+}

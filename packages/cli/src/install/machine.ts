@@ -1,0 +1,95 @@
+// The parts of a machine that `--install` changes: its users, the files of Instar, and systemd.
+
+import { execFile } from 'node:child_process'
+import { existsSync, realpathSync } from 'node:fs'
+import { rename, rm } from 'node:fs/promises'
+import { join, resolve } from 'node:path'
+import { fileURLToPath } from 'node:url'
+import { promisify } from 'node:util'
+import { InstarError, messageOf } from '@instar/core'
+import { needsSudo } from '../control/connect.js'
+import { CheckFailed } from '../exit-code.js'
+
+/** The place of an unpacked archive on a server. */
+export const serverFolder = '/opt/instar'
+
+/** @throws InstarError BadInput without systemd, AccessDenied for another user than root */
+export function assertMayInstall(): void {
+  if (!existsSync('/run/systemd/system'))
+    throw new InstarError(
+      'BadInput',
+      'systemd does not run on this machine: leave out --install, and let your service manager run instar peer start.'
+    )
+  if (process.geteuid?.() !== 0) throw needsSudo()
+}
+
+/** Runs a tool of the system, and returns its output. @throws CheckFailed with the tool's own message */
+export async function runTool(tool: string, ...words: readonly string[]): Promise<string> {
+  // `su` keeps the caller's PATH, which lacks the tools of root.
+  const env = { ...process.env, PATH: `/usr/sbin:/usr/bin:/sbin:/bin:${process.env['PATH'] ?? ''}` }
+  try {
+    return (await promisify(execFile)(tool, words, { env, cwd: '/' })).stdout.trim()
+  } catch (cause) {
+    const said = (cause as { stderr?: string }).stderr?.trim() || messageOf(cause)
+    throw new CheckFailed(`\`${[tool, ...words].join(' ')}\` has failed: ${said}`, { cause })
+  }
+}
+
+export interface User {
+  readonly name: string
+  readonly uid: number
+  readonly gid: number
+}
+
+/** Looks a user up by name or id. */
+export async function findUser(key: string | number): Promise<User | undefined> {
+  // The tool fails for an unknown user.
+  const [name = '', , uid, gid] = (await runTool('getent', 'passwd', String(key)).catch(() => '')).split(':')
+  return gid === undefined ? undefined : { name, uid: Number(uid), gid: Number(gid) }
+}
+
+/** Where the files of Instar are, and how the unit runs them. */
+export interface Installation {
+  /** The words that run `instar`. */
+  readonly command: readonly string[]
+  /** An unpacked archive that must be copied to {@link serverFolder}. */
+  readonly copyFrom?: string
+}
+
+/**
+ * Finds the files of this command. A clone or a package of npm runs where it is. An archive is often unpacked in a home, which the peer's
+ * user cannot enter.
+ *
+ * @throws InstarError BadInput if the copy would replace something else
+ */
+export function findInstallation(): Installation {
+  const entry = fileURLToPath(new URL('../../bin/instar.js', import.meta.url))
+  const root = resolve(entry, '../../../..')
+  if (!isArchive(root)) {
+    const script = join(root, 'bin/instar')
+    return { command: existsSync(script) && process.execPath.startsWith(root) ? [script] : [process.execPath, entry] }
+  }
+  const command = [join(serverFolder, 'bin/instar')]
+  if (existsSync(serverFolder) && realpathSync(serverFolder) === root) return { command }
+  if (!existsSync(serverFolder) || isArchive(serverFolder)) return { command, copyFrom: root }
+  throw new InstarError('BadInput', `${serverFolder} is not an unpacked archive of Instar: move it away first.`)
+}
+
+function isArchive(folder: string): boolean {
+  const has = (path: string): boolean => existsSync(join(folder, path))
+  return has('bin/instar') && has('packages/cli/bin/instar.js') && !has('package.json')
+}
+
+/** Copies an unpacked archive beside {@link serverFolder}. The returned function puts the copy in its place. */
+export async function prepareCopy(from: string): Promise<() => Promise<void>> {
+  const [next, old] = [`${serverFolder}.new`, `${serverFolder}.old-copy`]
+  for (const each of [next, old]) await rm(each, { recursive: true, force: true })
+  await runTool('cp', '-RP', from, next)
+  await runTool('chmod', '-R', 'go=rX', next)
+  await runTool('sync', '--file-system', next)
+  return async () => {
+    if (existsSync(serverFolder)) await rename(serverFolder, old)
+    await rename(next, serverFolder)
+    await rm(old, { recursive: true, force: true })
+  }
+}

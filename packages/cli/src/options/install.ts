@@ -1,0 +1,22 @@
+import type { Command } from '../command.js'
+import type { WriteOptions } from './global.js'
+
+export interface InstallOptions extends WriteOptions {
+  readonly install?: true
+  readonly file?: string
+  readonly timeout: number
+}
+
+/** The options that have an effect only when a command installs a peer. */
+export const installFlags = ['--file', '--timeout']
+
+/** Adds `--install` and `--file`. The timeout of the command then limits the wait for the service. */
+export function addInstallOptions(command: Command): Command {
+  return command
+    .timeout('5m')
+    .option(
+      '--install',
+      'as root: let systemd run the peer, with a user of its own and by default in /var/lib/instar; asks for what the service lacks, and waits until it answers'
+    )
+    .option('--file <path>', "with --install: take the service's values from this .env file")
+}
