@@ -30,7 +30,7 @@ export {
   type Words
 } from './reason.js'
 export { explainingLine } from './explaining-line.js'
-export { flawOfLabels, flawOfPeerName, toPeerName, type Labels } from './descriptor/labels.js'
+export { flawOfLabels, flawOfPeerName, peerNamePattern, toPeerName, type Labels } from './descriptor/labels.js'
 export {
   chooseRun,
   refusesCommands,
@@ -347,6 +347,7 @@ export {
   type CalledClass
 } from './version-log/same-contract.js'
 export {
+  declaresCalls,
   endpointsOpenTo,
   flawOfMemberCalls,
   isSameClass,

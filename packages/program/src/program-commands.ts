@@ -111,7 +111,7 @@ export async function enterVolumes(job: ProgramJob, space: string): Promise<void
   })
 }
 
-/** Keeps the last lines of a failed command for `instar why`. They stay at this peer, because they can contain private data. */
+/** Keeps the last lines of a failed command for `instar why`. They can contain private data, so they are never announced. */
 export function reportFailure(job: ProgramJob, source: ProgramOutput['source'], { lastLines = [] }: ProcessExit): void {
   const named = defined({ process: source === 'program' ? nameOf(job) : undefined })
   job.onFailed?.({ version: job.version, source, ...named, rehearsal: job.copyOf !== undefined, lines: [...lastLines] })

@@ -11,6 +11,7 @@ export { relayedPerConnectionMax, relayProtocols } from './connection/limits.js'
 export { closeIfSilent, roundTrip, watchTraffic } from './connection/ping.js'
 export {
   forgetGossip,
+  gateGossip,
   gateGossipOffers,
   gossipScoreOf,
   limitWindow,

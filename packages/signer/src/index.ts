@@ -64,7 +64,7 @@ export { haltsOf } from './trust/halts.js'
 export { documentsMissingFrom, headsOf, isBehind, parseHeads, type Heads } from './trust/heads.js'
 export { authorizedKeys, keyOf, thresholdOf } from './trust/holders.js'
 export { documentsOf, restoreTrust, type TrustedDocument } from './trust/documents.js'
-export { freshUntilMs, missingDescriptors, rolesToSign, trustedUpgrades } from './trust/reading.js'
+export { freshUntilMs, isPrivateNetwork, missingDescriptors, rolesToSign, trustedUpgrades } from './trust/reading.js'
 export {
   emptyTrust,
   type DocumentInfo,

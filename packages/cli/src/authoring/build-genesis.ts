@@ -34,6 +34,7 @@ export interface GenesisInit {
   readonly token?: Token | undefined
   /** Whether the first peer is a member without a service. */
   readonly isWithoutService?: boolean
+  readonly private?: boolean
 }
 
 export interface Genesis {
@@ -118,9 +119,10 @@ export function buildGenesis(init: GenesisInit): Genesis {
         await withReleaseFolder(files.source, folder => storeProgramFiles(dataDirectory, { ...files, folder }))
       const keystore = await createKeystore(keysDirectory, protection)
       const { nowMs } = init
-      const created = await createNetwork({ keystore, descriptor, nowMs, token: init.token })
-      const { network } = created
       const peer = await createFirstIdentity(dataDirectory)
+      const isPrivate = init.private === true
+      const created = await createNetwork({ keystore, descriptor, nowMs, token: init.token, marked: [peer], isPrivate })
+      const { network } = created
       const keys = {
         signers: keystore.keysFor('admission'),
         ledger: openAdmissionLedger(join(keysDirectory, admissionLedgerFile))

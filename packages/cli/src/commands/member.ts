@@ -17,6 +17,7 @@ export function addMemberCommands(member: Command): void {
 
 interface RevokeOptions extends SignAndPublishOptions {
   readonly undo?: true
+  readonly details?: true
   readonly failed?: number
   readonly blocking?: number
 }
@@ -40,6 +41,8 @@ function addRevoke(member: Command): void {
       parseVersion
     )
     .option('--undo', 'undo instar member revoke or instar member gone for these peers')
+    .option('--details', 'revoke only the mark of instar member admit --details; the peers stay members')
+    .notWith('--details', ['--undo', '--failed', '--blocking'])
     .examples(
       'instar member revoke berlin …LGsjwLE2 --keys ./keys',
       'instar member revoke 3f0c9a5be1d24c78a6b0d1e2f3a4b5c6 --keys ./keys --yes',
@@ -53,7 +56,7 @@ function addRevoke(member: Command): void {
           'BadInput',
           'Name the peers or serials to revoke, or give a version with --failed or --blocking.'
         )
-      const { admissionOf } = await import('@instar/signer')
+      const { admissionOf, latestAdmission } = await import('@instar/signer')
       const { status, names } = await withPeer(options, io, async client => {
         const status = await client.wholeStatus()
         const names = [...given]
@@ -63,6 +66,10 @@ function addRevoke(member: Command): void {
         return { status, names }
       })
       const named = await parseNames(names, status, io)
+      if (options.details === true) {
+        await changeAdmission(trusted => unmarked(named, latestAdmission(trusted)), options, io)
+        return
+      }
       if (options.undo === true) {
         await changeAdmission(trusted => undone(named, admissionOf(trusted)), options, io)
         return
@@ -176,6 +183,16 @@ function undone({ serials, peers }: Named, { revoked: held, excluded }: Admissio
   throw new InstarError(
     'BadInput',
     `Nothing was changed, because these are neither revoked nor declared gone: ${counts.join(', ')}.`
+  )
+}
+
+/** Builds the admission change for `instar member revoke --details`. @throws InstarError BadInput if a peer has no mark */
+function unmarked({ serials, peers }: Named, { marked }: AdmissionMetadata): AdmissionChange {
+  const others = [...serials, ...peers.filter(each => !marked.has(each))]
+  if (others.length === 0) return { unmark: peers }
+  throw new InstarError(
+    'BadInput',
+    `Nothing was changed, because these are not marked: ${others.join(', ')}. instar network show lists the marked members.`
   )
 }
 

@@ -35,6 +35,7 @@ import { createToken } from '../trust/new-token.js'
 interface Options extends AdoptOptions, JsonOptions, InstallOptions, NewPassphraseOptions, ProgramOptions {
   readonly class?: readonly string[]
   readonly token?: string
+  readonly private?: true
   readonly program?: string
   readonly data?: string
   readonly keys: string
@@ -56,7 +57,7 @@ export function addNetworkCreate(network: Command): void {
     )
     .summary('create a new network')
     .description(
-      'Creates the keys and the trust documents of a new network, builds the classes of version 1, and prepares the data directory of the first peer. Start that peer with instar peer start, or on a server with --install. The first peer is already admitted; admit other peers with a ticket or with instar member admit. Keep the keys safe, because anyone who has them can publish upgrades for all peers. The keys are encrypted with a passphrase.'
+      'Creates the keys and the trust documents of a new network, builds the classes of version 1, and prepares the data directory of the first peer. Start that peer with instar peer start, or on a server with --install. The first peer is already admitted, and marked to read the details of other members; admit other peers with a ticket or with instar member admit. Keep the keys safe, because anyone who has them can publish upgrades for all peers. The keys are encrypted with a passphrase.'
     )
     .option(
       '--class <[name=]module>',
@@ -72,6 +73,10 @@ export function addNetworkCreate(network: Command): void {
     .option(
       '--token <name>',
       'also create a token with which a client can call all methods for a year, and print its secret'
+    )
+    .option(
+      '--private',
+      'hide the members from strangers, and their names from each other; members call each other only if a release declares it; cannot be changed later'
     )
     .option('--title <text>', 'the title of version 1', 'Genesis')
     .option(

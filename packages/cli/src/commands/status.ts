@@ -1,5 +1,5 @@
-import { InstarError, defined, plural, shortPeer, hasService } from '@instar/core'
-import type { RollOutPeer, NeededVersion, ControlEvent } from '@instar/node/control'
+import { InstarError, defined, hasService, plural, reportsFailure, shortPeer, toClause } from '@instar/core'
+import type { PeerStatus, RollOutPeer, NeededVersion, ControlEvent } from '@instar/node/control'
 import { Option } from 'commander'
 import type { Command } from '../command.js'
 import { withPeer } from '../control/connect.js'
@@ -11,7 +11,7 @@ import { parseVersion } from '../options/values.js'
 import type { Lines } from '../output/lines.js'
 import { resolvePeer } from '../control/resolve-peer.js'
 import { inPages, peerTable, statusText, peerRowsMax, createEventLines, paintState } from '../output/status-text.js'
-import { whyText } from '../output/why-text.js'
+import { lastLines, whyText } from '../output/why-text.js'
 
 interface Options extends PeerOptions {
   readonly watch?: true
@@ -66,9 +66,11 @@ export function addStatus(program: Command): void {
         status.joined && !hasService(status)
           ? await withPeer(options, io, client => client.rollOut(undefined))
           : undefined
+      const failure = io.isJson ? [] : await failureLines(status, options, io)
       io.result({ ...status, releases }, () => [
         statusText(status, io, io.now(), releases),
-        rollOut === undefined ? [] : ['', `${rollOut.summary} See instar status ${rollOut.version}.`]
+        rollOut === undefined ? [] : ['', `${rollOut.summary} See instar status ${rollOut.version}.`],
+        failure
       ])
       const { problems } = status
       if (options.check === true && problems.length > 0)
@@ -76,6 +78,26 @@ export function addStatus(program: Command): void {
           `${problems.length === 1 ? '1 problem needs' : `${problems.length} problems need`} an operator.`
         )
     })
+}
+
+/** At a marked member, returns the cause and the last lines of one other member's failure, or says why that member sends none. */
+async function failureLines({ admission, peers }: PeerStatus, options: Options, io: Io): Promise<readonly string[]> {
+  const troubled = peers.flatMap(({ peer, admitted, reachable, versions }) => {
+    const found = versions.findLast(each => reportsFailure(each) || each.doubt !== undefined)
+    return admitted && found !== undefined ? { peer, reachable, version: found.version } : []
+  })
+  const first = troubled.find(each => each.reachable) ?? troubled[0]
+  if (admission.isMarked !== true || first === undefined) return []
+  // The status must be shown even if this question fails.
+  const why = await withPeer(options, io, client => client.why(first.peer)).catch(() => undefined)
+  const cause = why?.versions.find(each => each.version === first.version)?.summary
+  if (why === undefined || cause === undefined) return []
+  return [
+    '',
+    `v${first.version} at ${shortPeer(first.peer)}: ${toClause(cause)}. ${why.noOutput ?? ''}`.trimEnd(),
+    ...lastLines(why, first.version, io.now()),
+    ...(troubled.length > 1 ? ['', 'For the other peers: instar why <peer>'] : [])
+  ]
 }
 
 export function addWhy(program: Command): void {

@@ -23,7 +23,7 @@ export function addTicket(program: Command): void {
   const command = program
     .command('ticket')
     .description(
-      'Prints a ticket for instar join. The ticket contains the network id and the addresses of this peer and of up to three others. With --keys, the ticket also contains an invitation that admits new peers. Keep such a ticket secret: its holder can start any number of admitted peers. These peers stay members after the ticket has expired. Revoking the invitation with instar member revoke <serial> excludes them all, unless you run instar member admit --all beforehand. Without --keys, the ticket is not secret. A ticket without an invitation is enough for peers that you admit later with instar member admit. For a client, use instar service token create --ticket.'
+      'Prints a ticket for instar join. The ticket contains the network id and the addresses of this peer and, unless the network is private, of up to three others. With --keys, the ticket also contains an invitation that admits new peers. Keep such a ticket secret: its holder can start any number of admitted peers. These peers stay members after the ticket has expired. Revoking the invitation with instar member revoke <serial> excludes them all, unless you run instar member admit --all beforehand. Without --keys, the ticket is not secret. A ticket without an invitation is enough for peers that you admit later with instar member admit. For a client, use instar service token create --ticket.'
     )
     // INSTAR_KEYS must not turn a public ticket into a secret.
     .option('--keys <dir>', 'add an invitation, signed with the admission key in this keystore; has no default')

@@ -26,6 +26,15 @@ export function whyText(why: Why, output: Output, nowMs: number): Lines {
   return [...lines, ...exceptionLines(why, nowMs), ...outputLines(why, nowMs)]
 }
 
+/** Returns the last errors of a peer's class, and the last lines of its failed program, for one version. */
+export function lastLines(why: Why, version: number | undefined, nowMs: number): readonly string[] {
+  const exceptions = why.exceptions?.filter(each => each.version === version)
+  return [
+    ...exceptionLines({ ...why, exceptions }, nowMs),
+    ...(why.output?.version === version ? outputLines(why, nowMs) : [])
+  ]
+}
+
 function exceptionLines({ exceptions = [] }: Why, nowMs: number): readonly string[] {
   return exceptions.flatMap(({ version, message, stack, at }) => [
     '',

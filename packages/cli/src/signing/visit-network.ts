@@ -46,7 +46,7 @@ export async function maybeVisit<Options extends KeystoreOptions & TicketOptions
 ): Promise<void> {
   if (given.ticket === undefined) return operation(await withKeystore(given, io))
   const { invitation: _, ...ticket } = parseTicket(given.ticket)
-  const { createPeer } = await import('@instar/node')
+  const [{ createPeer }, { isPrivateNetwork }] = await Promise.all([import('@instar/node'), import('@instar/signer')])
   const options = { ...given, isVisitor: true as const, data: await mkdtemp(join(tmpdir(), 'instar-visit-')) }
   const remove = (): void => rmSync(options.data, { recursive: true, force: true, maxRetries: 3 })
   const release = io.onInterrupt(() => {
@@ -65,11 +65,13 @@ export async function maybeVisit<Options extends KeystoreOptions & TicketOptions
     })
     try {
       await peer.start()
-      const trusted = await awaitMember(options, io)
+      // A private network shows its members only to a visitor with a pass.
+      const trusted = await awaitMember(options, io, isPrivateNetwork)
       const opened = await withKeystore(options, io)
       pass = await passFor(peer.peerId, trusted, opened.keystore)
       // Members send the descriptors of a program only now that the visitor has a pass.
       await withPeer(options, io, client => client.catchUp())
+      if (isPrivateNetwork(trusted)) await awaitMember(options, io)
       await operation(opened)
     } finally {
       await Promise.all([peer.stop(), peer.stopped])
@@ -80,10 +82,18 @@ export async function maybeVisit<Options extends KeystoreOptions & TicketOptions
   }
 }
 
-async function awaitMember(options: PeerOptions, io: Io): Promise<TrustState> {
+/** Waits until a member is connected, or until the documents that have arrived are enough. */
+async function awaitMember(
+  options: PeerOptions,
+  io: Io,
+  isEnough?: (trusted: TrustState) => boolean
+): Promise<TrustState> {
   for (const endMs = performance.now() + options.timeout; performance.now() < endMs;) {
     const trusted = await withPeer(options, io, async client => {
-      if (!(await client.wholeStatus()).peers.some(each => each.admitted && each.connected)) return undefined
+      if (!(await client.wholeStatus()).peers.some(each => each.admitted && each.connected)) {
+        const known = await readTrustState(client)
+        return isEnough?.(known) === true ? known : undefined
+      }
       await client.catchUp()
       return readTrustState(client)
     })

@@ -1,11 +1,12 @@
 import { setTimeout } from 'node:timers/promises'
 import { entryOf, InstarError, plural, toClause, updateAt, namePeers, type VersionLog, getsVersion } from '@instar/core'
-import type { PeerStatus, RollOut } from '@instar/node/control'
+import type { PeerStatus, RollOut, Why } from '@instar/node/control'
 import { withPeer, acrossRestarts } from '../control/connect.js'
 import { CheckFailed } from '../exit-code.js'
 import type { Io } from '../io.js'
 import type { PeerOptions } from '../options/global.js'
 import { RollOutProgress } from '../output/roll-out-progress.js'
+import { lastLines } from '../output/why-text.js'
 import { obstacleOf, pendingPeersOf, type Obstacle } from './obstacle.js'
 import { admittedPeersOf, allMembersOf, awaitsConsent, peersGetting } from './roll-out.js'
 
@@ -44,10 +45,14 @@ async function awaitEnd(log: VersionLog, progress: RollOutProgress, options: Pee
     const obstacle = obstacleOf(log, status) ?? tally.stop
     if (obstacle === undefined) unhinderedAtMs = io.now()
     else if (io.now() - unhinderedAtMs >= obstacle.patience * options.timeout) {
-      const { peer, error, next } = await withWholeError(obstacle, status, options, io)
+      const why = await askFailedPeer(obstacle, options, io)
+      const { peer, error, next } = withWholeError(obstacle, why)
       const words = `${counts.committed} of ${counts.peers} peers have committed version ${version}.`
       progress.close()
-      io.result({ ...counts, done: false, peer, error, next }, () => words)
+      io.result({ ...counts, done: false, peer, error, next }, () => [
+        words,
+        ...(why === undefined ? [] : lastLines(why, obstacle.version, io.now()))
+      ])
       throw new CheckFailed(`${error}. ${next}`)
     }
     // Only a visitor can see no live peer at all.
@@ -121,14 +126,19 @@ function untestedNote(untested: number, peers: number): string {
   return ` ${where} call has tested it yet, or too few for a verdict, so ${who} go on judging it.`
 }
 
-/** Another peer announces only the kind of its failure. Puts in the whole error if that peer shares it, or says where to read it. */
-async function withWholeError(obstacle: Obstacle, status: PeerStatus, options: PeerOptions, io: Io): Promise<Obstacle> {
-  const { peer, version, error, next } = obstacle
-  if (version === undefined || peer === status.peer) return obstacle
+/** Returns the explanation of the peer at which the version has failed or is in doubt, with the output that it shares. */
+async function askFailedPeer({ peer, version }: Obstacle, options: PeerOptions, io: Io): Promise<Why | undefined> {
+  if (version === undefined) return undefined
   // The failure must be reported even if this question fails.
-  const why = await withPeer(options, io, client => client.why(peer)).catch(() => undefined)
+  return withPeer(options, io, client => client.why(peer)).catch(() => undefined)
+}
+
+/** Another peer announces only the kind of its failure. Puts in the whole error if that peer shares it, or says where to read it. */
+function withWholeError(obstacle: Obstacle, why: Why | undefined): Obstacle {
+  const { version, error, next } = obstacle
+  if (version === undefined || why?.self === true) return obstacle
   const whole = why?.sharesOutput === true ? why.versions.find(each => each.version === version) : undefined
   if (whole !== undefined) return { ...obstacle, error: error.replace(/: .*/s, () => `: ${toClause(whole.summary)}`) }
-  const where = 'For the whole error, run instar why at that peer, or restart it with --set shareOutput=true.'
+  const where = why?.noOutput?.replaceAll('`', '') ?? 'For the whole error, run instar why at that peer.'
   return { ...obstacle, next: `${where} ${next}` }
 }

@@ -1,10 +1,11 @@
 // Says which endpoints of other members a program may call. The build, the calling peer and the receiving peer all ask here.
+// A private network also limits the calls of classes.
 
-import type { ClassUpgrade } from '../descriptor/descriptor.js'
+import { callsOfUpgrade, type ClassUpgrade } from '../descriptor/descriptor.js'
 import { membersPlaceholdersOf } from '../descriptor/member-placeholders.js'
 import { endpointsOf, isDirect, mainEndpoint, type Endpoint } from '../descriptor/program.js'
 import { contractIdOf, versionsWithContract, type CalledClass } from './same-contract.js'
-import { classAt, findLineage, type VersionLog } from './version-log.js'
+import { classAt, entryOf, findLineage, type VersionLog } from './version-log.js'
 
 /** A class that a program calls. */
 export interface CalledProgram {
@@ -20,6 +21,23 @@ export interface CalledProgram {
 export function isSameClass(log: VersionLog, name: string, other: string): boolean {
   const [first, second] = [findLineage(log, name), findLineage(log, other)]
   return first !== undefined && first.since === second?.since && first.className === second.className
+}
+
+/**
+ * Whether the code of one class declares calls to another class, or to its own, in any version from `lowest` on. The `calls` of a program
+ * do not count, because they lead only to the endpoints that are open to it.
+ */
+export function declaresCalls(log: VersionLog, callerClass: string, calledClass: string, lowest: number): boolean {
+  const lineage = findLineage(log, callerClass)
+  if (lineage === undefined) return false
+  return log.slice(Math.max(lineage.since, lowest) - 1).some(({ version }) => {
+    const { className, codeVersion } = classAt(log, lineage, version)
+    // A repair has one class upgrade for each start, and the caller may have taken any of them.
+    return entryOf(log, codeVersion)
+      .descriptor.classes.filter(each => each.newClass === className)
+      .flatMap(each => callsOfUpgrade(each.program === undefined ? each : { ...each, calls: [] }))
+      .some(called => isSameClass(log, called.className, calledClass))
+  })
 }
 
 /**

@@ -70,9 +70,9 @@ export class RollCallStreams {
     await this.#overlay.handle(protocol, read, { maxInboundStreams: 2 })
   }
 
-  /** Sends a message after all earlier ones, if the peer is still a neighbour. It never dials. */
+  /** Sends a message after all earlier ones, if the peer is still a neighbour and may learn about members. It never dials. */
   send(peer: string, message: RollCallMessage): void {
-    if (!this.#overlay.neighbours().has(peer)) return
+    if (!this.#overlay.neighbours().has(peer) || !this.#overlay.privacy.mayKnow(peer)) return
     const signal = AbortSignal.timeout(rollCallLimits.sendMs)
     const write = async (open: Outgoing | undefined): Promise<Outgoing | undefined> => {
       try {

@@ -168,9 +168,10 @@ export class Announcements {
     await Promise.all([this.#init.overlay.flush(), this.#inTurn(() => undefined)])
   }
 
-  /** Announces this peer's state: at once if other peers act on the change, and otherwise together with later changes. */
+  /** Announces this peer's state: at once if other peers act on the change, and otherwise together with later changes. A private network gets no name. */
   announce(content: AnnouncementContent): void {
-    this.#publisher.announce(content)
+    const { name: _, ...nameless } = content
+    this.#publisher.announce(this.#init.overlay.privacy.isPrivate() ? nameless : content)
   }
 
   certificateChanged(): void {
@@ -352,6 +353,8 @@ export class Announcements {
 
   #mayGossip(envelope: Uint8Array, from: string): boolean {
     const { engine, overlay } = this.#init
+    // In a private network, a peer shows its certificate to all peers in its roster. So no stranger may get into the roster.
+    if (overlay.privacy.isPrivate() && !overlay.privacy.mayKnow(from)) return false
     // Gossip is no random sample, even from a peer of the ticket: it brings the peers that announce most often.
     const needsSample = !hasJoined(engine.state) && !isAlone(engine.state) && waitsForTicketPeer(engine.state)
     if (!needsSample && this.isAdmitted(from)) return true

@@ -2,7 +2,14 @@ import { createHash } from 'node:crypto'
 import { messageOf } from '@instar/core'
 import { gossipsub, StrictNoSign, type GossipSub, type GossipSubComponents } from '@chainsafe/libp2p-gossipsub'
 import { createTopicScoreParams } from '@chainsafe/libp2p-gossipsub/score'
-import { connectionParts, dialTimeoutMs, forgetGossip, gateGossipOffers, listeningService } from '@instar/rpc'
+import {
+  connectionParts,
+  dialTimeoutMs,
+  forgetGossip,
+  gateGossip,
+  gateGossipOffers,
+  listeningService
+} from '@instar/rpc'
 import { identify, type Identify } from '@libp2p/identify'
 import type { ConnectionGater, Libp2p, PeerId, PrivateKey } from '@libp2p/interface'
 import { ping } from '@libp2p/ping'
@@ -19,6 +26,8 @@ export interface NodeInit {
   /** Returns the addresses that this node reports as its own. Default: those that libp2p has confirmed. */
   readonly addresses?: () => readonly string[]
   readonly isOwnRelay?: (relay: string) => boolean
+  /** Selects the neighbours that get gossip. Default: all. */
+  readonly getsGossip?: (peer: string) => boolean
   readonly topics: readonly string[]
   readonly sameMachine: boolean
   readonly connectionGater: ConnectionGater
@@ -168,6 +177,8 @@ function pacedGossipsub(init: NodeInit, now: () => number): (components: GossipS
     mcacheGossip: heartbeatsPerOfferMax,
     mcacheLength: 2 * heartbeatsPerOfferMax,
     floodPublish: false,
+    // A batch would bypass `gateGossip`.
+    batchPublish: false,
     fallbackToFloodsub: false,
     allowPublishToZeroTopicPeers: true,
     ignoreDuplicatePublishError: true,
@@ -178,7 +189,11 @@ function pacedGossipsub(init: NodeInit, now: () => number): (components: GossipS
       IPColocationFactorWeight: 0
     }
   })
-  return components => withFewerOffers(create(withPacedStreams(components, now)))
+  return components => {
+    const pubsub = withFewerOffers(create(withPacedStreams(components, now)))
+    if (init.getsGossip !== undefined) gateGossip(pubsub, init.getsGossip)
+    return pubsub
+  }
 }
 
 /** An offer lists the messages of this many heartbeats, which are one second apart. So no message is left out. */

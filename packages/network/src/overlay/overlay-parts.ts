@@ -57,7 +57,7 @@ export interface OverlayParts {
 /** Creates the libp2p node with its connection limits. The node is not started yet. */
 export async function createOverlayParts(
   init: OverlayInit,
-  own: Pick<NodeInit, 'addresses' | 'isOwnRelay'>
+  own: Pick<NodeInit, 'addresses' | 'isOwnRelay' | 'getsGossip'>
 ): Promise<OverlayParts> {
   const now = init.now ?? Date.now
   const neighbourIds = new Set<string>()

@@ -26,6 +26,7 @@ import { toListenError, unreachable } from './network-errors.js'
 import { createOverlayParts, type OverlayInit, type OverlayParts } from './overlay-parts.js'
 import { Detours } from './detours.js'
 import type { LanDiscovery } from './lan-discovery.js'
+import { noPrivacy, type Privacy } from './privacy.js'
 import { Reachability, type Reach } from './reachability.js'
 import type { BannedPeer } from './ban-list.js'
 
@@ -57,6 +58,8 @@ const savedAtOnceMax = 4
 
 /** The connections of this peer to others, with streams and gossip. Peer ids are strings. */
 export class Overlay {
+  /** Set it before the start. It depends on parts that need the overlay. */
+  privacy: Privacy = noPrivacy
   readonly #init: OverlayInit
   readonly #node: Node
   readonly #limiter: ConnectionLimiter
@@ -130,7 +133,9 @@ export class Overlay {
   static async open(init: OverlayInit): Promise<Overlay> {
     // The node calls these functions only after its start.
     const parts = await createOverlayParts(init, {
-      addresses: () => overlay.addresses(),
+      // Any stranger gets these addresses, and a relayed one names another member. Members get all addresses in a sync.
+      addresses: () => overlay.addresses().filter(each => !overlay.privacy.isPrivate() || !relayAddressOf(each)),
+      getsGossip: peer => overlay.privacy.mayKnow(peer),
       isOwnRelay: relay => overlay.#reachability.reservations.has(relay)
     })
     const overlay: Overlay = new Overlay(init, parts)
@@ -142,8 +147,9 @@ export class Overlay {
     return this.#reachability.addresses()
   }
 
-  /** Returns the addresses for a ticket: those of this peer, and those of a few admitted neighbours, public ones first. */
+  /** Returns the addresses for a ticket: those of this peer, and in an open network those of a few admitted neighbours, public ones first. */
   ticketAddresses(): readonly string[] {
+    if (this.privacy.isPrivate()) return this.addresses().slice(0, inTicket.addresses)
     const members = this.admittedNeighbours()
     // A peer prints a ticket at its start, before it has neighbours.
     const peers = members.length > 0 ? members : this.#init.bootstrap.flatMap(address => peerOf(address) ?? [])
@@ -307,7 +313,12 @@ export class Overlay {
 
   /** Returns random peers whose addresses are confirmed, so that this peer can tell others about them. */
   knownPeers(countMax: number): readonly KnownPeer[] {
-    return this.#book.sample(countMax)
+    if (!this.privacy.isPrivate()) return this.#book.sample(countMax)
+    // Otherwise all members would dial a stranger that has connected to one of them.
+    return this.#book
+      .sample(Infinity)
+      .filter(({ peer }) => this.#isAdmitted(peer))
+      .slice(0, countMax)
   }
 
   /**
@@ -371,7 +382,9 @@ export class Overlay {
     const { LanDiscovery } = await import('./lan-discovery.js')
     const onAddress = (address: string): void =>
       this.learn([{ peer: peerOf(address) ?? '', addresses: [address], lastSeenMs: this.#now() }])
-    this.#lan = new LanDiscovery({ ...this.#init, addresses: () => this.addresses(), onAddress })
+    // Without an address, it neither sends nor listens.
+    const addresses = () => (this.privacy.isPrivate() ? [] : this.addresses())
+    this.#lan = new LanDiscovery({ ...this.#init, addresses, onAddress })
   }
 
   #meet(peer: string, addresses: readonly string[]): void {

@@ -6,9 +6,9 @@ import { syncLimits } from '../overlay/limits.js'
 import type { Refusals } from '../overlay/refusals.js'
 import { AddressNews } from './address-news.js'
 import { FalseClaimBackoff } from './false-claim-backoff.js'
-import { askOutput, pull, serve, type ExchangeInit, type Pulled } from './exchange.js'
+import { askDetails, pull, serve, type ExchangeInit, type Pulled } from './exchange.js'
 import { Frames, PeerIsNewer, PeerLied, PeerStalled } from './frames.js'
-import { syncProtocol, type SharedOutput } from './messages.js'
+import { syncProtocol, type Details } from './messages.js'
 import { Serving } from './serving.js'
 
 export interface ExchangeRunnerInit extends Omit<ExchangeInit, 'pulledBytesMax' | 'onAhead' | 'addresses'> {
@@ -78,7 +78,10 @@ export class ExchangeRunner {
     await overlay.handle(syncProtocol, (stream, peer, connection) => this.#answer(stream, peer, connection), {
       maxInboundStreams: this.#limits.servedPerPeerMax
     })
-    overlay.on('disconnected', peer => this.#exchange.addresses.forget(peer))
+    overlay.on('disconnected', peer => {
+      this.#exchange.addresses.forget(peer)
+      this.#init.credentials?.forget(peer)
+    })
     // A peer that has sent a new document is no longer suspected of false claims.
     trust.onChange((_, from) => this.#doubts.clear(from))
   }
@@ -137,17 +140,17 @@ export class ExchangeRunner {
       .catch((thrown: unknown) => this.#init.log.debug({ peer, cause: messageOf(thrown) }, 'an exchange failed'))
   }
 
-  /** Returns the output that a peer shares with members, if any. Rejects if the peer does not answer soon. */
-  async askForOutput(peer: string): Promise<SharedOutput | undefined> {
+  /** Returns the details that a peer gives to this one. Connects to it first if needed. Rejects if the peer does not answer soon. */
+  async askForDetails(peer: string): Promise<Details> {
     const signal = AbortSignal.any([this.#stopped.signal, AbortSignal.timeout(outputTimeoutMs)])
     const stream = await this.#init.overlay.openStream(peer, syncProtocol, { signal })
     const frames = new Frames(stream, this.#messageTimeoutMs, signal)
-    const shared = await askOutput(this.#exchange, frames).catch((thrown: unknown) => {
+    const details = await askDetails(this.#exchange, frames, peer).catch((thrown: unknown) => {
       stream.abort(thrown as Error)
       throw thrown
     })
     frames.close()
-    return shared
+    return details
   }
 
   /** Returns a random neighbour that meets the condition, and has not made false claims recently. */
@@ -206,7 +209,7 @@ export class ExchangeRunner {
     }
     // Fetch the rest in a new exchange, so that exchanges with other peers can run in between.
     if (pulled.outcome === 'more') this.pullSoon(peer)
-    else this.#init.onComplete(peer, pulled.isNewcomer)
+    else if (pulled.outcome !== 'withheld') this.#init.onComplete(peer, pulled.isNewcomer)
   }
 
   async #answer(stream: Stream, peer: string, connection: Connection): Promise<void> {

@@ -1,24 +1,18 @@
-import { InstarError, type Verdict } from '@instar/core'
+import { defined, InstarError, type Verdict } from '@instar/core'
 import type { Heads } from '@instar/signer'
+import type { Credentials } from '../admission/credentials.js'
 import type { Liveness } from '../liveness/liveness.js'
 import { readStoredAnnouncement } from '../overlay/announcement-envelope.js'
 import type { Announcements } from '../overlay/announcements.js'
 import { syncLimits } from '../overlay/limits.js'
 import type { Overlay } from '../overlay/overlay.js'
-import { isForMembersOnly } from '../trust/members-only.js'
+import { headsForStrangers, isForMembersOnly, isPublicInPrivate } from '../trust/members-only.js'
 import type { TrustService } from '../trust/trust-service.js'
 import type { AddressNews } from './address-news.js'
 import { differencesFor, requestFor, stampOf, stampsOf } from './compare-rosters.js'
 import { bucketCountFor, digestOf } from './digest.js'
 import { PeerLied, type Frames } from './frames.js'
-import {
-  addressesMax,
-  firstPage,
-  type Credential,
-  type Hello,
-  type SharedOutput,
-  type SyncMessage
-} from './messages.js'
+import { addressesMax, firstPage, type Details, type Hello, type Pull, type SyncMessage } from './messages.js'
 
 export interface ExchangeInit {
   readonly overlay: Overlay
@@ -36,13 +30,10 @@ export interface ExchangeInit {
     offer(bytes: Uint8Array): Promise<Verdict<unknown>>
     confirm(bytes: Uint8Array): Promise<Uint8Array | undefined>
   }
-  /** Decides who gets command lines and output. Without it, every other peer counts as a stranger. */
-  readonly members?: {
-    ownCredential(): Credential
-    accepts(peer: string, credential: Credential): boolean
-  }
-  /** Returns the output of this peer's failures, if the operator shares it with members. */
-  sharedOutput?(): SharedOutput | undefined
+  /** Decides who gets command lines and details. Without it, no peer gets them. */
+  readonly credentials?: Credentials
+  /** Returns what this peer gives to marked members. */
+  details?(): Details
   onClock?(peer: string, theirMs: number): void
   /** Runs if the other peer seems to have documents that are missing here. */
   onAhead(peer: string): void
@@ -51,17 +42,18 @@ export interface ExchangeInit {
 export interface Pulled {
   readonly heads: Heads
   /**
-   * How the exchange ended. `more`: another exchange must fetch the remaining documents. `nothing`: the other peer claimed to have new
-   * documents, but sent none.
+   * How the exchange ended. `more`: another exchange must do the rest. `nothing`: the other peer claimed to have new documents, but sent
+   * none. `withheld`: the network is private, and the other peer takes this one for a stranger.
    */
-  readonly outcome: 'all' | 'more' | 'nothing'
+  readonly outcome: 'all' | 'more' | 'nothing' | 'withheld'
   /** True if the other peer is named in this peer's ticket, and may not have joined yet. It then knows few other peers, or none. */
   readonly isNewcomer: boolean
 }
 
 /** Runs the initiating side of a sync exchange: sends the hello, then requests documents until none are missing. */
 export async function pull(init: ExchangeInit, frames: Frames, peer: string): Promise<Pulled> {
-  const { announcements } = init
+  const { announcements, overlay } = init
+  const wasUnknown = !overlay.privacy.mayKnow(peer)
   const heard = announcements.heardOf(peer)
   // If two copies of the other peer are running, each discovers the other by the newest announcement with their id (§13).
   const ofCopy = heard?.statement.run?.other === undefined ? undefined : heard.envelope
@@ -74,15 +66,21 @@ export async function pull(init: ExchangeInit, frames: Frames, peer: string): Pr
   )
   const hello = expectType(await frames.receive(), 'hello')
   greet(init, hello, peer)
+  init.credentials?.noteAnswer(peer, hello.isWithheld === true)
   const pulled = await pullDocuments(init, frames, hello, peer)
   // Process announcements last. The new trust documents are needed to check whether the senders are admitted.
   await hear(init, hello, peer)
+  // The other peer has only now proven that it is a member, so it has not heard this peer's own announcement yet.
+  if (wasUnknown && overlay.privacy.isPrivate() && overlay.privacy.mayKnow(peer))
+    return { ...pulled, outcome: 'more', isNewcomer: false }
+  if (hello.isWithheld === true && pulled.outcome === 'all')
+    return { ...pulled, outcome: 'withheld', isNewcomer: false }
   // A peer that has joined puts its own announcement first in its hello. The stored announcement alone proves nothing, because gossip may
   // have brought it after the hello.
   const [first, own] = [hello.announcements[0], announcements.heardOf(peer)?.envelope]
   const hasJoined =
     heard !== undefined || (first !== undefined && own !== undefined && Buffer.compare(first, own) === 0)
-  if (announcements.believes(peer)) await pullAnnouncements(init, frames, hello, peer)
+  if (announcements.believes(peer) && overlay.privacy.mayKnow(peer)) await pullAnnouncements(init, frames, hello, peer)
   return { ...pulled, isNewcomer: announcements.namedPeers.has(peer) && !hasJoined }
 }
 
@@ -108,7 +106,7 @@ async function pullDocuments(
     if (pages >= syncLimits.pagesMax || (pages > 0 && frames.receivedBytes >= pulledBytesMax))
       return { heads: hello.heads, outcome: 'more' }
     const heads = trust.heads()
-    await frames.send({ type: 'pull', heads, credential: init.members?.ownCredential() ?? {} })
+    await frames.send({ type: 'pull', heads, credential: init.credentials?.ownFor(peer) ?? {} })
     const { documents } = expectType(await frames.receive(), 'documents')
     let news = false
     for (const document of documents) {
@@ -125,10 +123,10 @@ async function pullDocuments(
   return { heads: hello.heads, outcome: taken || !trust.isBehind(hello.heads) ? 'all' : 'nothing' }
 }
 
-/** Asks the other peer for the output of its failures. Returns undefined if that peer does not share it with this one. */
-export async function askOutput(init: ExchangeInit, frames: Frames): Promise<SharedOutput | undefined> {
-  await frames.send({ type: 'askOutput', credential: init.members?.ownCredential() ?? {} })
-  return expectType(await frames.receive(), 'output').shared
+/** Asks the other peer for its name, and for the output of its failures. */
+export async function askDetails(init: ExchangeInit, frames: Frames, peer: string): Promise<Details> {
+  await frames.send({ type: 'askOutput', credential: init.credentials?.ownFor(peer) ?? {} })
+  return expectType(await frames.receive(), 'output')
 }
 
 /** Runs the responding side of a sync exchange, until the initiator ends the exchange. */
@@ -139,15 +137,16 @@ export async function serve(init: ExchangeInit, frames: Frames, peer: string): P
     if (message.type === 'documents' || message.type === 'output' || message.type === 'differences')
       throw new PeerLied(`it sent ${message.type} without a request`)
     // A comparison costs much work, so it ends the exchange.
-    if (message.type === 'compare') return frames.send(differencesFor(init.announcements, message, peer))
-    if (message.type !== 'hello') {
-      const isMember = init.members?.accepts(peer, message.credential ?? {}) === true
-      if (message.type === 'askOutput')
-        return frames.send({ type: 'output', shared: isMember ? init.sharedOutput?.() : undefined })
-      const documents = init.trust
-        .documentsMissingFrom(message.heads)
-        .filter(each => isMember || !isForMembersOnly(each))
-      await frames.send({ type: 'documents', documents: firstPage(documents) })
+    if (message.type === 'compare') {
+      const asked = init.overlay.privacy.mayKnow(peer) ? message : { ...message, buckets: [] }
+      return frames.send(differencesFor(init.announcements, asked, peer))
+    }
+    if (message.type === 'askOutput') {
+      const mayRead = init.credentials?.acceptsForDetails(peer, message.credential) === true
+      return frames.send({ type: 'output', ...(mayRead && init.details?.()) })
+    }
+    if (message.type === 'pull') {
+      await frames.send({ type: 'documents', documents: firstPage(documentsFor(init, message, peer)) })
       continue
     }
     // A hello costs much work, and only whole exchanges are rate-limited.
@@ -161,8 +160,17 @@ export async function serve(init: ExchangeInit, frames: Frames, peer: string): P
     await frames.send(
       confirmed === undefined ? answer : { ...answer, certificates: [...answer.certificates, confirmed] }
     )
-    if (init.trust.isBehind(message.heads)) init.onAhead(peer)
+    const hasAccepted = message.isWithheld !== true && init.credentials?.isRefusedBy(peer) === true
+    if (hasAccepted || init.trust.isBehind(message.heads)) init.onAhead(peer)
   }
+}
+
+function documentsFor({ trust, overlay, credentials }: ExchangeInit, { heads, credential = {} }: Pull, peer: string) {
+  const missing = trust.documentsMissingFrom(heads)
+  // Only the credential in a hello counts here. Instar 0.2.0 sends none, and would pass everything on to strangers.
+  if (!overlay.privacy.mayKnow(peer)) return missing.filter(each => isPublicInPrivate(trust.state(), each))
+  if (overlay.privacy.isPrivate() || credentials?.accepts(peer, credential) === true) return missing
+  return missing.filter(each => !isForMembersOnly(each))
 }
 
 function answerTo(init: ExchangeInit, hello: Hello, peer: string): Hello {
@@ -182,31 +190,48 @@ function answerTo(init: ExchangeInit, hello: Hello, peer: string): Hello {
 }
 
 function helloOf(init: ExchangeInit, peer: string, roster: Pick<Hello, 'digest' | 'known' | 'announcements'>): Hello {
-  const { trust, overlay, network } = init
-  const { version, chainId } = trust.newest()
-  const nowMs = (init.now ?? Date.now)()
-  return {
-    type: 'hello',
+  const { trust, overlay, network, credentials } = init
+  const forAll = {
+    type: 'hello' as const,
     network,
+    clockMs: Math.max(0, Math.round((init.now ?? Date.now)())),
+    certificates: init.certificates?.waitingFor(peer) ?? [],
+    ...defined({ credential: credentials?.isOpen() === false ? credentials.ownFor(peer) : undefined })
+  }
+  if (!overlay.privacy.mayKnow(peer))
+    return {
+      ...forAll,
+      ...{ version: 0, chainId: network, heads: headsForStrangers(trust.heads()) },
+      ...{ peers: [], digest: [], known: [], announcements: [] },
+      ...(overlay.privacy.isPrivate() && { isWithheld: true })
+    }
+  const { version, chainId } = trust.newest()
+  return {
+    ...forAll,
     version,
     chainId,
-    clockMs: Math.max(0, Math.round(nowMs)),
     heads: trust.heads() satisfies Heads,
     peers: [overlay.self(), ...init.addresses.take(peer, overlay.knownPeers(Infinity), addressesMax - 1)],
-    ...roster,
-    certificates: init.certificates?.waitingFor(peer) ?? []
+    ...roster
   }
 }
 
 function greet(init: ExchangeInit, hello: Hello, peer: string): void {
   if (hello.network !== init.network) throw new PeerLied('it is of another network')
   init.onClock?.(peer, hello.clockMs)
+  init.credentials?.note(peer, hello.credential)
+  if (!isHeard(init, peer)) return
   init.overlay.learn(hello.peers, peer)
   init.addresses.note(peer, hello.peers)
 }
 
+/** A private network takes no addresses and no announcements from strangers, because its members would then introduce themselves there. */
+function isHeard({ overlay, announcements }: ExchangeInit, peer: string): boolean {
+  return overlay.privacy.mayKnow(peer) || announcements.namedPeers.has(peer)
+}
+
 async function hear(init: ExchangeInit, hello: Hello, peer: string): Promise<void> {
-  await hearAnnouncements(init, peer, hello.announcements, [])
+  if (isHeard(init, peer)) await hearAnnouncements(init, peer, hello.announcements, [])
   // Ignore the result. This peer may not know the certificate's signing keys yet, so a failed check does not prove that the sender
   // misbehaved.
   for (const certificate of hello.certificates) await init.certificates?.offer(certificate)

@@ -1,9 +1,10 @@
 // The messages of the protocol `/instar/sync/2`, in which two peers compare trust documents. Each exchange has its own stream. One peer
 // sends requests, and the other answers. Each peer first sends a hello, so that both learn whether they lack documents.
 
-import { accept, certificateBytesMax, reject, type Json, type Verdict, ignore } from '@instar/core'
+import { accept, certificateBytesMax, peerNamePattern, reject, type Json, type Verdict, ignore } from '@instar/core'
 import { parseHeads, type Heads } from '@instar/signer'
 import * as z from 'zod'
+import type { Credential } from '../admission/credentials.js'
 import { decodeContainer, encodeContainer } from '../overlay/container.js'
 import type { KnownPeer } from '../store/store.js'
 import { bucketsMax, type Stamp } from './digest.js'
@@ -38,6 +39,10 @@ export interface Hello {
   /** The sender's own signed announcement, and then the receiver's if another process may have made it. */
   readonly announcements: readonly Uint8Array[]
   readonly certificates: readonly Uint8Array[]
+  /** Absent if the sender knows that the network is not private. */
+  readonly credential?: Credential | undefined
+  /** Set if the network is private, and the sender takes the receiver for a stranger. The hello then says nothing about members. */
+  readonly isWithheld?: boolean | undefined
 }
 
 /** A request for what the sender lacks in some buckets of the roster. */
@@ -59,22 +64,28 @@ export interface Differences {
 }
 
 /** A request for newer documents. `heads` identifies the newest documents that the sender already has. */
-interface Pull {
+export interface Pull {
   readonly type: 'pull'
   readonly heads: Heads
   readonly credential?: Credential
 }
 
-/** A request for the output of the receiver's failures. */
+/** A request for the receiver's name, and for the output of its failures. */
 interface AskOutput {
   readonly type: 'askOutput'
   readonly credential: Credential
 }
 
-interface Output {
-  readonly type: 'output'
-  /** Absent if the sender does not share its output with the asking peer. */
+/** What a peer gives only to marked members and to authors. All others get neither field. */
+export interface Details {
+  /** Instar 0.2.0 sends no name. */
+  readonly name?: string | undefined
+  /** Absent if the peer's operator does not share its output. */
   readonly shared?: SharedOutput | undefined
+}
+
+interface Output extends Details {
+  readonly type: 'output'
 }
 
 interface Documents {
@@ -87,9 +98,6 @@ export type SyncMessage = Hello | Compare | Differences | Pull | Documents | Ask
 const certificateSchema = z.base64().max(Math.ceil(certificateBytesMax / 3) * 4)
 const credentialSchema = z.object({ certificate: certificateSchema.optional(), pass: z.string().max(512).optional() })
 
-/** A member's certificate, or the pass of an author's temporary peer. Both are valid only for the peer that they name. */
-export type Credential = z.infer<typeof credentialSchema>
-
 const sharedOutputSchema = z.object({
   reasons: z.array(z.object({ version: z.int().min(1), text: z.string().max(300) })).max(16),
   output: z
@@ -101,10 +109,14 @@ const sharedOutputSchema = z.object({
       at: z.iso.datetime(),
       lines: z.array(z.string()).max(100)
     })
+    .optional(),
+  exceptions: z
+    .array(z.object({ version: z.int().min(1), message: z.string(), stack: z.array(z.string()), at: z.iso.datetime() }))
+    .max(16)
     .optional()
 })
 
-/** The part of a peer's failures that its announcements leave out: the whole reasons, and the last lines of its program. */
+/** The part of a peer's failures that its announcements leave out: the whole reasons, its program's last lines, and its class's errors. */
 export type SharedOutput = z.infer<typeof sharedOutputSchema>
 
 const peerSchema = z.object({
@@ -126,7 +138,9 @@ const helloSchema = z.object({
   peers: z.array(peerSchema).max(addressesMax),
   digest: z.array(z.string().max(64)).max(bucketsMax),
   known: stampsSchema,
-  certificates: z.array(certificateSchema).max(certificatesMax).default([])
+  certificates: z.array(certificateSchema).max(certificatesMax).default([]),
+  credential: credentialSchema.optional(),
+  isWithheld: z.boolean().optional()
 })
 
 /** Unknown fields are ignored, because later releases can add some. */
@@ -145,7 +159,11 @@ const headerSchema = z.discriminatedUnion('type', [
   }),
   z.object({ type: z.literal('pull'), heads: z.unknown(), credential: credentialSchema.exactOptional() }),
   z.object({ type: z.literal('askOutput'), credential: credentialSchema }),
-  z.object({ type: z.literal('output'), shared: sharedOutputSchema.optional() }),
+  z.object({
+    type: z.literal('output'),
+    name: z.string().regex(peerNamePattern).optional(),
+    shared: sharedOutputSchema.optional()
+  }),
   z.object({ type: z.literal('documents') })
 ])
 
@@ -155,10 +173,8 @@ export function encodeMessage(message: SyncMessage): Uint8Array {
       const { announcements, certificates, ...header } = message
       return encodeContainer(
         {
-          ...header,
+          ...(toJson(header) as Record<string, Json>),
           formats,
-          heads: toJson(header.heads),
-          peers: toJson(header.peers),
           certificates: certificates.map(each => Buffer.from(each).toString('base64'))
         },
         announcements

@@ -1,9 +1,9 @@
 import { setNewest, type Admission, type Announcement } from '@instar/core'
 import type { Heads } from '@instar/signer'
 import { ExchangeRunner, type ExchangeRunnerInit } from './exchange-runner.js'
-import type { SharedOutput } from './messages.js'
+import type { Details } from './messages.js'
 
-export interface SyncInit extends Omit<ExchangeRunnerInit, 'onComplete' | 'sharedOutput'> {
+export interface SyncInit extends Omit<ExchangeRunnerInit, 'onComplete' | 'details'> {
   /** The average time between exchanges with a random neighbour. Default 60 s. */
   readonly everyMs?: number
 }
@@ -27,7 +27,7 @@ export class Sync {
   /** The peers of the ticket that had not joined yet at the last sync with them. */
   readonly #notJoined = new Set<string>()
   readonly #listeners = new Set<(peer: string, isNewcomer: boolean) => void>()
-  #sharedOutput: (() => SharedOutput) | undefined
+  #details: (() => Details) | undefined
   #hasSynced = false
   #isStopped = false
   #hurriesUntilMs = 0
@@ -37,7 +37,7 @@ export class Sync {
     this.#init = init
     this.#runner = new ExchangeRunner({
       ...init,
-      sharedOutput: () => this.#sharedOutput?.(),
+      details: () => this.#details?.() ?? {},
       onComplete: (peer, isNewcomer) => this.#onComplete(peer, isNewcomer)
     })
   }
@@ -73,14 +73,14 @@ export class Sync {
     return this.#runner.pullOnClaim(peer)
   }
 
-  /** See {@link ExchangeRunner.askForOutput}. */
-  askForOutput(peer: string): Promise<SharedOutput | undefined> {
-    return this.#runner.askForOutput(peer)
+  /** See {@link ExchangeRunner.askForDetails}. */
+  askForDetails(peer: string): Promise<Details> {
+    return this.#runner.askForDetails(peer)
   }
 
-  /** From now on, members that ask get the output of this peer's failures. */
-  shareOutput(output: () => SharedOutput): void {
-    this.#sharedOutput = output
+  /** Sets what marked members and authors get when they ask. */
+  offerDetails(details: () => Details): void {
+    this.#details = details
   }
 
   /** Syncs every two seconds for the next two minutes, so that two running copies of this peer discover each other quickly (§13). */

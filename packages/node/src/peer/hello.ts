@@ -42,6 +42,17 @@ export function helloOf(
   }
 }
 
+/** Removes all that a hello says about members. A public peer of a private network sends the rest to callers without a credential. */
+export function withoutMembers({
+  addresses: _,
+  strangers: __,
+  revoked: ___,
+  certificate: ____,
+  ...rest
+}: Hello): Hello {
+  return rest
+}
+
 /** Returns the revoked peers that a hello names. If there are too many, it prefers those that were heard recently. */
 export function revokedPeers({ state }: Engine, trusted: TrustState): string[] {
   const heard = state.roster

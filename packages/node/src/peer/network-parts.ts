@@ -4,6 +4,7 @@ import {
   AdmissionService,
   Announcements,
   catchUp,
+  Credentials,
   HeadTopic,
   Liveness,
   RunRecord,
@@ -12,12 +13,11 @@ import {
   Renewal,
   TrustService,
   HistoryWatch,
-  UnreadableData,
-  type Credential
+  UnreadableData
 } from '@instar/network'
-import { isAuthorPass } from '@instar/signer'
 import { monoMs, readNow, wallMs } from '../clock.js'
 import { HistoryRecorder } from '../operator/roll-out/history.js'
+import { MemberDetails } from '../operator/status/member-details.js'
 import type { Foundation } from './foundation.js'
 
 export type NetworkParts = Awaited<ReturnType<typeof createNetworkParts>>
@@ -102,6 +102,13 @@ export async function createNetworkParts(foundation: Foundation) {
     }
   })
 
+  const credentials = new Credentials({
+    ...{ self: overlay.peerId, admission, announcements, wallMs },
+    trusted: () => trust.state(),
+    pass: foundation.options.visitor?.pass
+  })
+  overlay.privacy = credentials
+
   const liveness = new Liveness({ overlay, announcements, lostAfterMs: config.timing.lostAfterMs, log })
   const sync = new Sync({
     liveness,
@@ -111,14 +118,21 @@ export async function createNetworkParts(foundation: Foundation) {
     trust,
     announcements,
     certificates: admission,
-    members: membersOf(foundation, trust, admission),
+    credentials,
     onClock: (peer, theirMs) => clocks.heard(peer, theirMs),
     refusals,
     log
   })
+  const details = new MemberDetails({
+    ...{ engine, sync, credentials, store, log },
+    onName: () => events.emit('statusChanged')
+  })
+  for (const event of ['announcement', 'stateChanged'] as const) events.on(event, () => details.changed())
+  trust.onChange(() => details.changed())
   function fetchDescriptors(): void {
+    if (trust.missingDescriptors().length === 0 && !credentials.isRefused()) return
     // This fails only if the peer stops.
-    if (trust.missingDescriptors().length > 0) catchUp({ overlay, sync }, foundation.signal).catch(() => undefined)
+    catchUp({ overlay, sync }, foundation.signal).catch(() => undefined)
   }
   // The commit of an update of Instar lets the peer take the descriptors that need it.
   let wasOnTrial = false
@@ -136,7 +150,7 @@ export async function createNetworkParts(foundation: Foundation) {
     onOwnChange: () => {
       announcements.certificateChanged()
       events.emit('certificateChanged')
-      // The neighbours have withheld the descriptors of programs so far.
+      // The neighbours have withheld the descriptors of programs so far, or in a private network nearly everything.
       fetchDescriptors()
     },
     reach: async peer => {
@@ -177,6 +191,8 @@ export async function createNetworkParts(foundation: Foundation) {
     renewal,
     run,
     admission,
+    credentials,
+    details,
     announcements,
     liveness,
     sync,
@@ -184,18 +200,5 @@ export async function createNetworkParts(foundation: Foundation) {
     histories,
     headTopic,
     unreadable
-  }
-}
-
-/** A newcomer needs descriptors before it can announce its certificate, so each request of a sync carries a credential. */
-function membersOf({ options }: Foundation, trust: TrustService, admission: AdmissionService) {
-  return {
-    ownCredential: (): Credential => ({ certificate: admission.own()?.text, pass: options.visitor?.pass() }),
-    accepts(peer: string, { certificate, pass }: Credential): boolean {
-      if (pass !== undefined) return isAuthorPass(trust.state(), peer, pass)
-      // As for calls, neither a clock that is behind nor `member gone` locks a member out.
-      const judged = admission.judge({ peer, epoch: Infinity, certificate })
-      return judged.by === 'certificate' && wallMs() < judged.untilMs
-    }
   }
 }

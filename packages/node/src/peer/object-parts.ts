@@ -22,18 +22,19 @@ import { installationProblem } from '../installation.js'
 import { Exceptions } from '../operator/status/exceptions.js'
 import { GarbageCollection } from '../operator/control/collect-garbage.js'
 import { PeerMetrics } from '../operator/metrics/peer-metrics.js'
-import { Rpc } from '../calls/rpc/rpc.js'
+import { Rpc, type HelloFilter } from '../calls/rpc/rpc.js'
 import { MemberWatch } from '../calls/member-watch.js'
 import { TimerRunner } from '../calls/timer-runner.js'
 import { monoMs, readNow, wallMs } from '../clock.js'
 import { createDrivers } from './drivers.js'
 import type { Foundation } from './foundation.js'
-import { helloOf, revokedPeers } from './hello.js'
+import { helloOf, revokedPeers, withoutMembers } from './hello.js'
 import { measureMachine } from './machine.js'
 import { createMemberCalls } from './member-parts.js'
 import type { NetworkParts } from './network-parts.js'
 import { Performer } from '../engine/perform.js'
 import { StateRehearsals, isStopped } from '../engine/state-rehearsals.js'
+import { refuseUndeclared } from '../calls/access/declared-calls.js'
 import { Access } from '../calls/access/access.js'
 
 export type ObjectParts = ReturnType<typeof createObjectParts>
@@ -214,7 +215,7 @@ function createCallParts(
   { host, hostStats, driver, outgoing }: HostParts
 ) {
   const { config, log, signal, events, refusals, overlay, engine, input } = foundation
-  const { trust, admission, histories, pullInBackground, run } = parts
+  const { trust, admission, credentials, histories, pullInBackground, run } = parts
   const { network } = config
 
   const timers = new TimerRunner({ engine, host, refuseCommands: () => run.refusal(), wallMs, log, signal })
@@ -223,8 +224,13 @@ function createCallParts(
     trusted: () => trust.state(),
     judge: announcer => admission.judge(announcer),
     isPublic: config.public,
+    memberRule: () => (credentials.isPrivate() ? (...caller) => refuseUndeclared(engine.state, ...caller) : undefined),
     wallMs
   })
+  const filter: HelloFilter = (own, peer, theirs) => {
+    if (credentials.mayKnow(peer) || (theirs !== undefined && access.hasCredential(peer, theirs))) return own
+    return config.public ? withoutMembers(own) : undefined
+  }
   const rpc = new Rpc({
     access,
     facadeOf: revision => driver.lastServed()?.facades.find(each => each.revision === revision),
@@ -234,6 +240,7 @@ function createCallParts(
       revoked: revokedPeers(engine, trust.state()),
       ...defined({ certificate: admission.own()?.text })
     }),
+    helloFilter: () => (credentials.isOpen() ? undefined : filter),
     routes: () => engine.routes(),
     versionLog: () => engine.state.log,
     servedBy: peer => engine.state.roster.get(peer)?.announcement.served,
@@ -255,6 +262,10 @@ function createCallParts(
   })
   outgoing.connect(rpc)
   events.on('certificateChanged', () => rpc.sendHello())
+  // A client may have connected before its token was known here.
+  trust.onChange(({ role }) => {
+    if (role === 'admission' && credentials.isPrivate()) rpc.addressesChanged()
+  })
   events.on('stateChanged', () => rpc.helloChanged())
   const load = new LoadWatch({
     calls: () => Object.values(rpc.received.perVersion()).reduce((sum, { calls }) => sum + calls, 0),

@@ -1,4 +1,4 @@
-import { endpointsOf, instarVersion, mainEndpoint } from '@instar/core'
+import { CallError, endpointsOf, instarVersion, mainEndpoint } from '@instar/core'
 import { copyPeer } from '../backup/copy-peer.js'
 import { ControlServer } from '../operator/control/control-server.js'
 import { PeerController } from '../operator/control/peer-control.js'
@@ -48,7 +48,12 @@ export function createOperatorParts(foundation: Foundation, network: NetworkPart
   events.on('pause', (version, pauseMs) => reporter.pause(version, pauseMs))
   events.on('rehearsing', (version, progress) => reporter.rehearsing(version, progress))
 
-  if (config.shareOutput) parts.sync.shareOutput(() => sharedOutputOf(parts.engine.state, parts.failed.output))
+  parts.sync.offerDetails(() => ({
+    name: config.name,
+    shared: config.shareOutput
+      ? sharedOutputOf(parts.engine.state, parts.failed.output, parts.exceptions.list())
+      : undefined
+  }))
   const control = new PeerController({
     ...parts,
     reporter,
@@ -57,7 +62,13 @@ export function createOperatorParts(foundation: Foundation, network: NetworkPart
   })
   const server = new ControlServer({ dataDirectory: paths.root, control, instar: instarVersion, log, now: wallMs })
   const metricsServer =
-    config.metrics && new MetricsServer({ address: config.metrics, metrics: () => control.metrics(), log })
+    config.metrics &&
+    new MetricsServer({
+      ...{ address: config.metrics, log },
+      metrics: () => control.metrics(),
+      admitsRemote: secret =>
+        !parts.credentials.isPrivate() || !(parts.access.tokenWithSecret(secret) instanceof CallError)
+    })
   return { reporter, notifier, server, metricsServer, ...listeners }
 }
 

@@ -216,6 +216,7 @@ export class Peer {
     await parts.memberCalls.start()
     this.#followNeighbours()
     await parts.history.start()
+    await parts.details.start()
     await parts.dataWatch.start()
     await this.#startCore()
     sync.onSynced((peer, isNewcomer) => {
@@ -329,7 +330,7 @@ export class Peer {
     parts.liveness.stop()
     parts.headTopic.stop()
     await parts.renewal?.stop()
-    await parts.sync.stop()
+    await Promise.all([parts.details.stop(), parts.sync.stop()])
     await parts.exchange.stop()
     await parts.announcements.stop()
     await parts.admission.stop()

@@ -3,6 +3,7 @@
 // fails in that case.
 
 import { Socket } from 'node:net'
+import { invariant } from '@instar/core'
 import { circuitRelayTransport, type CircuitRelayTransportComponents } from '@libp2p/circuit-relay-v2'
 import {
   serviceDependencies,
@@ -157,6 +158,15 @@ interface Gossipsub {
   readonly fastMsgIdCache?: { readonly entries?: Map<string, { readonly value?: string }> }
   getScore?(peer: string): number
   emitGossip?: (peers: unknown) => void
+  /** The offers that wait for the next frame to each neighbour. */
+  readonly gossip?: Map<string, unknown>
+  sendRpc?: (peer: string, frame: GossipFrame) => boolean
+}
+
+interface GossipFrame {
+  readonly subscriptions: readonly unknown[]
+  readonly messages: readonly unknown[]
+  readonly control?: Partial<Record<'graft' | 'prune' | 'iwant', readonly unknown[]>>
 }
 
 /** Makes gossipsub forget a received message, so that it checks the next copy. `fastId` is the result of its `fastMsgIdFn`. */
@@ -177,5 +187,24 @@ export function gateGossipOffers(pubsub: object, isDue: () => boolean): void {
   const offer = gossipsub.emitGossip?.bind(pubsub)
   gossipsub.emitGossip = peers => {
     if (isDue()) offer?.(peers)
+  }
+}
+
+/**
+ * Sends gossipsub's messages and offers only to the neighbours that `mayGet` accepts. The others still get subscriptions, requests and changes of
+ * the mesh, so gossip flows as soon as they are accepted. Unlike the other functions, it throws if a private field is missing.
+ */
+export function gateGossip(pubsub: object, mayGet: (peer: string) => boolean): void {
+  const gossipsub: Gossipsub = pubsub
+  const send = gossipsub.sendRpc?.bind(pubsub)
+  const offers = gossipsub.gossip
+  invariant(send !== undefined && offers !== undefined, 'gossipsub sends all frames through `sendRpc`')
+  gossipsub.sendRpc = (peer, frame) => {
+    if (mayGet(peer)) return send(peer, frame)
+    offers.delete(peer)
+    const { subscriptions, control: { graft = [], prune = [], iwant = [] } = {} } = frame
+    const control = { graft, prune, iwant, ihave: [], idontwant: [] }
+    const isEmpty = subscriptions.length + graft.length + prune.length + iwant.length === 0
+    return !isEmpty && send(peer, { subscriptions, messages: [], control })
   }
 }

@@ -80,6 +80,8 @@ export interface GreetInit extends Omit<ChannelInit, 'onHello' | 'onCall'> {
   /** Answers a call. The last argument is the caller's latest hello. */
   readonly onCall?: (...call: [...Parameters<CallHandler>, hello: Hello]) => ReturnType<CallHandler>
   readonly hello: Hello
+  /** If given, this end waits for the other end's hello, and then sends the result instead of `hello`. Only one end may wait. */
+  readonly answer?: (theirs: Hello) => Hello
   /** Called whenever the other end sends an updated hello. */
   readonly onUpdate?: (hello: Hello) => void
   readonly signal?: AbortSignal
@@ -95,13 +97,13 @@ export interface Greeted {
 }
 
 /**
- * Opens a channel and exchanges hellos. Each end sends its hello immediately and validates the hello that it receives. If the networks
+ * Opens a channel and exchanges hellos. Each end sends its hello and validates the hello that it receives. If the networks
  * differ or no common format exists, the channel ends with a goodbye that gives the reason. Calls that arrive before the hello are refused.
  *
  * @throws InstarError WrongNetwork, Unreachable, Timeout
  */
 export async function greet(init: GreetInit): Promise<Greeted> {
-  const { hello: local, onCall, onUpdate, signal, timeoutMs = 10_000, ...channelInit } = init
+  const { hello: local, answer, onCall, onUpdate, signal, timeoutMs = 10_000, ...channelInit } = init
   const name = init.name ?? 'the other end'
   const greeting = Promise.withResolvers<Greeted>()
   // Prevent an unhandled rejection if the channel ends before the `await` below, which still throws the error.
@@ -121,6 +123,7 @@ export async function greet(init: GreetInit): Promise<Greeted> {
       try {
         const hello = check(local, payload, name)
         if (greeted === undefined) {
+          if (answer !== undefined) channel.sendHello(encodeHello(answer(hello.hello)))
           greeted = { channel, ...hello }
           greeting.resolve(greeted)
         } else {
@@ -133,7 +136,7 @@ export async function greet(init: GreetInit): Promise<Greeted> {
       }
     }
   })
-  channel.sendHello(encodeHello(local))
+  if (answer === undefined) channel.sendHello(encodeHello(local))
   void channel.closed.then(end => greeting.reject(toError(end, name)))
   const timer = setTimeout(() => {
     greeting.reject(new InstarError('Timeout', `${name} sent no hello within ${timeoutMs} ms`))

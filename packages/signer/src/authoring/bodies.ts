@@ -77,6 +77,12 @@ export function delegatedBody(
   return { ...common('targets', version, expires), instar: { role }, targets: Object.fromEntries(targets) }
 }
 
+/** Adds the marked members to the body of an admission document. Without any, the body is the same that 0.2.0 builds. */
+export function withMarked(body: JsonObject, peers: Iterable<string>): JsonObject {
+  const marked = [...new Set(peers)].sort()
+  return marked.length === 0 ? body : { ...body, instar: { role: 'admission', marked } }
+}
+
 export function upgradeTargets(upgrades: Iterable<readonly [number, TargetEntry]>): JsonObject {
   return Object.fromEntries(
     [...upgrades].map(([version, { hash, byteLength }]) => [

@@ -3,6 +3,7 @@ import type { Keystore } from '../keys/keystore.js'
 import { canonicalHash, type JsonObject } from '../metadata/canonical.js'
 import { metadataRoles, type MetadataRole } from '../metadata/document.js'
 import { defaultExpiry, type Expiry } from '../metadata/expiry.js'
+import { privateRoot } from '../metadata/root.js'
 import { soundQuorum } from '../metadata/tolerance.js'
 import { emptyTrust } from '../trust/state.js'
 import {
@@ -14,6 +15,7 @@ import {
   targetsBody,
   timestampBody,
   toExpires,
+  withMarked,
   type RoleInit
 } from './bodies.js'
 import { adopt } from './online.js'
@@ -33,6 +35,10 @@ export interface NetworkInit {
   readonly thresholds?: Partial<Record<MetadataRole, number>>
   /** The token of a first client. */
   readonly token?: Token | undefined
+  /** The ids of the first members that may read details. */
+  readonly marked?: readonly string[]
+  /** Whether strangers learn nothing about members, and only marked members learn names. It can never be changed. */
+  readonly isPrivate?: boolean
 }
 
 /** A new network: its id, and all documents of version 1. */
@@ -62,7 +68,8 @@ export async function createNetwork(init: NetworkInit): Promise<CreatedNetwork> 
   const { keystore, nowMs } = init
   const expiry = { ...defaultExpiry, ...init.expiry }
   const roles = rolesOf(init)
-  const rootSigned = rootBody(1, roles, toExpires(nowMs + expiry.rootMs))
+  const root = rootBody(1, roles, toExpires(nowMs + expiry.rootMs))
+  const rootSigned = init.isPrivate === true ? { ...root, instar: privateRoot } : root
   const network = canonicalHash(rootSigned)
   const descriptor = encodeGenesis(init.descriptor(network), network)
   const genesis = [1, { hash: sha256Hex(descriptor), byteLength: descriptor.byteLength }] as const
@@ -70,11 +77,12 @@ export async function createNetwork(init: NetworkInit): Promise<CreatedNetwork> 
   const expires = (ms: number) => toExpires(nowMs + ms)
   const numbers = { targets: 1, halt: 1, admission: 1 }
   const tokens = init.token === undefined ? [] : [[tokensPath, { format: 1, tokens: [init.token] }] as const]
+  const admission = delegatedBody('admission', 1, tokens, expires(expiry.admissionMs))
   const documents = {
     root: await sign('root', rootSigned),
     targets: await sign('targets', targetsBody(1, [genesis], expires(expiry.targetsMs), delegationsJson(roles))),
     halt: await sign('halt', delegatedBody('halt', 1, [], expires(expiry.haltMs))),
-    admission: await sign('admission', delegatedBody('admission', 1, tokens, expires(expiry.admissionMs))),
+    admission: await sign('admission', withMarked(admission, init.marked ?? [])),
     snapshot: await sign('snapshot', snapshotBody(1, numbers, expires(expiry.snapshotMs))),
     timestamp: await sign('timestamp', timestampBody(1, 1, expires(expiry.timestampMs)))
   }

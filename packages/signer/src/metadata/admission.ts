@@ -1,6 +1,6 @@
 import { epochMax, peerIdText, tokenSchema, type Token } from '@instar/core'
 import * as z from 'zod'
-import type { JsonObject } from './canonical.js'
+import { field, type JsonObject } from './canonical.js'
 import { digest, parseValue, readDelegatedValues } from './delegated-targets.js'
 
 const groupName = /^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/
@@ -38,6 +38,8 @@ export const groupConfigurationSchema = z
   })
   .refine(({ limit, members }) => limit <= members.length, 'its limit is above the number of its members')
 
+const markedSchema = z.array(peerIdText).refine(isAscending).default([])
+
 /** The forms of all values in an admission document. They never grow, because older releases would then miss revocations (§16). */
 export const admissionSchemas = {
   revoked: revokedValue,
@@ -55,7 +57,7 @@ export type GroupConfiguration = Readonly<z.infer<typeof groupConfigurationSchem
  */
 export type Exclusion = Readonly<z.infer<typeof exclusionSchema>>
 
-/** The content of an admission document: the revocations, the tokens of clients, and the members of each group. */
+/** The content of an admission document: the revocations, the tokens of clients, the members of each group, and the marked members. */
 export interface AdmissionMetadata {
   /** Serial numbers of revoked certificates and invitations. */
   readonly revoked: ReadonlySet<string>
@@ -63,6 +65,8 @@ export interface AdmissionMetadata {
   /** The tokens of clients, by name. */
   readonly tokens: ReadonlyMap<string, Token>
   readonly groups: ReadonlyMap<string, GroupConfiguration>
+  /** The members that may read details: the shared output of other members, and their names in a private network. */
+  readonly marked: ReadonlySet<string>
 }
 
 export const revokedPath = 'admission/revoked'
@@ -90,8 +94,16 @@ export function readAdmission(signed: JsonObject): AdmissionMetadata {
     tokens: new Map(
       tokens && parseValue(tokensValue, tokensPath, tokens).tokens.map(each => [each.name, each] as const)
     ),
-    groups: readGroups(values)
+    groups: readGroups(values),
+    marked: readMarked(signed)
   }
+}
+
+/** The list lies in `signed.instar`, because 0.2.0 would refuse a further value (§16). */
+function readMarked(signed: JsonObject): ReadonlySet<string> {
+  const parsed = markedSchema.safeParse(field(field(signed, 'instar'), 'marked'))
+  if (!parsed.success) throw new TypeError('its list of marked members is malformed')
+  return new Set(parsed.data)
 }
 
 function readGroups(values: ReadonlyMap<string, JsonObject>): ReadonlyMap<string, GroupConfiguration> {

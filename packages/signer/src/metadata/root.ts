@@ -17,6 +17,12 @@ export type Decision = string
 /** The {@link Decision} that rejects all of a version's known conflicting descriptors. */
 export const keepNone = 'none'
 
+/**
+ * The value of `signed.instar` in the first root of a private network. Instar 0.2.0 would pass on what it learns about members. It expects
+ * an object here, so it trusts nothing of such a network, and asks for an update.
+ */
+export const privateRoot = 'private'
+
 /** Reads the content of a root document. @throws TypeError if the body is not root metadata */
 export function readRoot(signed: JsonObject): RootMetadata {
   const root = readRootKeys(signed)
@@ -43,7 +49,7 @@ export function readRootKeys(signed: JsonObject): RootMetadata {
 
 function readDecisions(own: Json | undefined): ReadonlyMap<number, Decision> {
   const decisions = new Map<number, Decision>()
-  if (own === undefined) return decisions
+  if (own === undefined || own === privateRoot) return decisions
   const list = isObject(own) ? (field(own, 'decisions') ?? []) : undefined
   if (!isArray(list)) throw new TypeError('its decisions are malformed')
   let last = 0

@@ -6,15 +6,17 @@ const emptyAdmission: AdmissionMetadata = Object.freeze({
   revoked: new Set<string>(),
   excluded: new Map<string, never>(),
   tokens: new Map<string, never>(),
-  groups: new Map<string, never>()
+  groups: new Map<string, never>(),
+  marked: new Set<string>()
 })
 
 /**
  * Returns the current admission rules (§5). Revocations stay in force even if a key rotation has invalidated the document that lists them.
- * The tokens of such a document are not valid, because a thief of the old keys may have added them.
+ * The tokens and marks of such a document are not valid, because a thief of the old keys may have added them.
  */
 export function admissionOf(state: TrustState): AdmissionMetadata {
-  return state.admission?.model ?? { ...latestAdmission(state), tokens: emptyAdmission.tokens }
+  const { tokens, marked } = emptyAdmission
+  return state.admission?.model ?? { ...latestAdmission(state), tokens, marked }
 }
 
 /**

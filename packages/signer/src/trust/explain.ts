@@ -7,13 +7,13 @@ import { admissionOf } from './admission.js'
 import { decisionsOf, forksOf } from './forks.js'
 import { haltsOf } from './halts.js'
 import { authorizedKeys, thresholdOf } from './holders.js'
-import { freshUntilMs, missingDescriptors, trustedUpgrades } from './reading.js'
+import { freshUntilMs, isPrivateNetwork, missingDescriptors, trustedUpgrades } from './reading.js'
 import type { TrustState } from './state.js'
 
 /** Describes the trust state as lines of text, for `instar network show`. */
 export function explainTrust(state: TrustState, nowMs: number): readonly string[] {
   const root = state.roots.at(-1)
-  const lines = [`network ${state.network}`]
+  const lines = [`network ${state.network}${isPrivateNetwork(state) ? ' (private)' : ''}`]
   if (root === undefined) return [...lines, 'nothing is trusted yet: root 1 has not arrived']
   lines.push(`root ${root.version}, ${expiry(root.expiresMs, nowMs)}`)
   lines.push(...topLevelRoles.map(role => keysLine(state, role)))
@@ -54,7 +54,7 @@ function delegatedLines(state: TrustState, nowMs: number): readonly string[] {
 }
 
 function admissionLines(state: TrustState): readonly string[] {
-  const { revoked, excluded, groups } = admissionOf(state)
+  const { revoked, excluded, groups, marked } = admissionOf(state)
   return [
     ...(revoked.size === 0 ? [] : [`${plural(revoked.size, 'certificate')} revoked`]),
     ...[...excluded.values()].map(({ peer, upToEpoch }) =>
@@ -62,6 +62,7 @@ function admissionLines(state: TrustState): readonly string[] {
         ? `peer ${peer} is revoked`
         : `peer ${peer} was declared gone: it is ignored until it restarts (last start: ${upToEpoch})`
     ),
+    ...[...marked].map(peer => `peer ${peer} is marked: it may read details`),
     ...[...groups.values()].map(
       ({ group, configuration, members, limit }) =>
         `group ${group}, configuration ${configuration}: ${plural(members.length, 'member')}, at most ${limit} down at once`

@@ -1,4 +1,5 @@
 import { metadataRoles, type MetadataRole } from '../metadata/document.js'
+import { privateRoot } from '../metadata/root.js'
 import { matchesSnapshot } from './online-registers.js'
 import type { HeldDescriptor, NamedUpgrade, TrustState } from './state.js'
 
@@ -11,6 +12,11 @@ export interface TrustedUpgrade {
    * Whether two descriptors were signed for this version. If so, peers that already run it may continue, but no other peer starts it (R20).
    */
   readonly forked: boolean
+}
+
+/** Whether the network was created with `--private`. The first root says so, so it never changes. False while that root is unknown. */
+export function isPrivateNetwork({ roots }: TrustState): boolean {
+  return roots[0]?.signed['instar'] === privateRoot
 }
 
 /** Returns the trusted versions for which this peer has a descriptor, from version 1 up to the first gap. */

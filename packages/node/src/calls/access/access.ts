@@ -22,6 +22,8 @@ export interface AccessInit {
   readonly judge: (announcer: Announcer) => Admission
   /** Whether the operator lets callers in without a credential. */
   readonly isPublic: boolean
+  /** Returns the rule of a private network, which says why a member of a class may not call this peer. */
+  readonly memberRule?: () => ((className: string, hello: Hello) => CallError | undefined) | undefined
   readonly wallMs: () => number
 }
 
@@ -39,6 +41,8 @@ interface Decision {
   readonly untilMs: number
 }
 
+/** The rule for members depends on the versions that this peer serves, so its result is reused only briefly. */
+const memberRuleMs = 200
 const ownTokenLifeMs = 86_400_000
 
 /** Checks the credentials of callers. */
@@ -67,6 +71,14 @@ export class Access {
         last = { ...this.#decide(peer, hello, nowMs), hello, trusted, fromMs: nowMs }
       return last.outcome
     }
+  }
+
+  /** Whether a hello has a valid token or certificate, whatever its sender may call. */
+  hasCredential(peer: string, { token, certificate, network }: Hello): boolean {
+    if (token !== undefined)
+      return !(this.tokenWithKey(token.key) instanceof CallError) && isTokenProven(token, network, peer)
+    const admission = this.#init.judge({ peer, epoch: Infinity, certificate })
+    return admission.by === 'certificate' && this.#init.wallMs() < admission.untilMs
   }
 
   /** Returns the valid token with this secret, or the reason for a refusal. */
@@ -105,7 +117,8 @@ export class Access {
     return latestAdmission(this.#init.trusted()).tokens
   }
 
-  #decide(peer: string, { token: proof, certificate, role, network }: Hello, nowMs: number): Decision {
+  #decide(peer: string, hello: Hello, nowMs: number): Decision {
+    const { token: proof, certificate, role, network } = hello
     const lasting = (outcome: Decision['outcome']): Decision => ({ outcome, untilMs: Infinity })
     if (proof !== undefined) {
       const token = this.tokenWithKey(proof.key)
@@ -122,8 +135,13 @@ export class Access {
     // A peer that was declared gone is not revoked, so it may call in any epoch.
     const admission = this.#init.judge({ peer, epoch: Infinity, certificate })
     // Certificates are valid from their signing. Checking that time would only lock members out of a peer whose clock is behind.
-    if (admission.by === 'certificate' && nowMs < admission.untilMs)
-      return { outcome: identified({ kind: 'member', peer }), untilMs: admission.untilMs }
+    if (admission.by === 'certificate' && nowMs < admission.untilMs) {
+      const rule = this.#init.isPublic ? undefined : this.#init.memberRule?.()
+      return {
+        outcome: rule?.(admission.class, hello) ?? identified({ kind: 'member', peer }),
+        untilMs: Math.min(admission.untilMs, rule === undefined ? Infinity : nowMs + memberRuleMs)
+      }
+    }
     if (this.#init.isPublic) return lasting(identified({ kind: 'client', peer }))
     if (role === 'client')
       return lasting(

@@ -35,7 +35,7 @@ export interface MemberCallsInit extends Omit<IncomingInit, 'state' | 'self'> {
   readonly state: () => Readonly<PeerState>
   readonly network: string
   readonly paths: Pick<DataPaths, 'members' | 'memberAddresses'>
-  readonly overlay: Pick<Overlay, 'peerId' | 'openStream' | 'handle'>
+  readonly overlay: Pick<Overlay, 'peerId' | 'openStream' | 'handle' | 'privacy'>
   /** Returns the admitted members. Call `membersChanged` when the result changes. */
   readonly members: () => readonly FoundMember[]
   readonly health: Pick<HealthWatch, 'callsEnded'>
@@ -171,8 +171,10 @@ export class MemberCalls implements MemberSource {
     const { log, lineage, config } = this.#init.state()
     // A newcomer's program can start before its certificate arrives, and must still find itself.
     const self = { id: config.peer, labels: config.labels, groups: [], isReachable: true }
+    // A program passes its name on to other members, and all must use the same one.
+    const name = this.#init.overlay.privacy.isPrivate() ? undefined : config.name
     const others = this.#init.members().filter(each => each.member.id !== self.id)
-    return [{ className: lineage?.className ?? '', name: config.name, member: self }, ...others]
+    return [{ className: lineage?.className ?? '', name, member: self }, ...others]
       .flatMap(found => {
         const called = programs.find(each => isSameClass(log, each.className, found.className))
         return called === undefined ? [] : { ...found, called }

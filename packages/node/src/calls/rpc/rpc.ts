@@ -22,11 +22,18 @@ import { CallRecord, type CallRecordInit } from './call-record.js'
 import { Outgoing, type CallOut } from './outgoing.js'
 import { createRouter, type Router, type RouterInit } from './router.js'
 
+/** Returns the part of this peer's hello that another peer or a client may get, if any. `theirs` is its hello, if that has arrived. */
+export type HelloFilter = (own: Hello, peer: string, theirs: Hello | undefined) => Hello | undefined
+
 export interface RpcInit
   extends Pick<RouterInit, 'facadeOf' | 'onHigherVersion' | 'notYetRetryAfterMs'>, Pick<CallRecordInit, 'onUse'> {
   readonly overlay: Pick<Overlay, 'peerId' | 'openStream' | 'handle'>
   /** Returns this peer's current hello, the first message on each connection. The remote hello must have the same network id. */
   readonly hello: () => Hello
+  /**
+   * Returns the filter for the hellos of a private network. Undefined means that all may get the whole hello.
+   */
+  readonly helloFilter?: () => HelloFilter | undefined
   readonly access: Pick<Access, 'guard'>
   readonly routes: () => Routes
   readonly versionLog: () => VersionLog
@@ -59,6 +66,7 @@ export class Rpc {
   readonly #quotas: CallerQuotas
   readonly #pool: ChannelPool
   readonly #outgoing: Outgoing
+  readonly #peerOf = new WeakMap<Greeted, string>()
   #helloTimer: NodeJS.Timeout | undefined
   #sentHello = ''
 
@@ -72,7 +80,8 @@ export class Rpc {
     this.received = new CallRecord({ newest: () => init.routes().newest, onUse: init.onUse, monoMs: init.now, wallMs })
     this.router = createRouter({ ...init, record: this.received })
     this.#pool = new ChannelPool({
-      open: async (peer, signal) => this.#greet(await overlay.openStream(peer, rpcProtocol, { signal }), peer, signal)
+      open: async (peer, signal) =>
+        this.#greet(await overlay.openStream(peer, rpcProtocol, { signal }), peer, { signal })
     })
     this.#outgoing = new Outgoing({
       self: overlay.peerId,
@@ -126,14 +135,21 @@ export class Rpc {
     return this.#pool.peers()
   }
 
-  #greet(stream: Stream, peer: string, signal?: AbortSignal): Promise<Greeted> {
-    const hello = this.#init.hello()
+  #greet(
+    stream: Stream,
+    peer: string,
+    { signal, isAsked }: { signal?: AbortSignal; isAsked?: true }
+  ): Promise<Greeted> {
+    let hello = this.#helloFor(peer, undefined)
+    // The other end's credential decides what it gets, so wait for that.
+    const waits = isAsked && this.#init.helloFilter?.() !== undefined
     const identify = this.#init.access.guard(peer)
     return greet({
       transport: new Libp2pTransport(stream),
       name: peer,
       quotas: this.#quotas,
       hello,
+      ...(waits && { answer: theirs => (hello = this.#helloFor(peer, theirs)) }),
       now: this.#init.now,
       // `peer` is the connection's authenticated identity. The caller named in the header can be forged.
       onCall: (header, body, { cancellation, remainingMs }, theirs) => {
@@ -153,11 +169,22 @@ export class Rpc {
     }).then(greeted => {
       this.#noteFaults(peer, greeted)
       // Resend the hello if it changed while the connection was being opened.
-      const newest = this.#init.hello()
+      this.#peerOf.set(greeted, peer)
+      const newest = this.#helloFor(peer, greeted.hello)
       if (withoutAddresses(newest) !== withoutAddresses(hello)) greeted.channel.sendHello(encodeHello(newest))
       this.#init.onHello?.(peer, greeted.hello)
       return greeted
     })
+  }
+
+  #helloFor(peer: string, theirs: Hello | undefined): Hello {
+    const own = this.#init.hello()
+    const filter = this.#init.helloFilter?.()
+    if (filter === undefined) return own
+    // The other end needs a hello before it can call, and so learn why it is refused.
+    return (
+      filter(own, peer, theirs) ?? { format: own.format, network: own.network, role: 'peer', versions: [], instar: '' }
+    )
   }
 
   #noteFaults(peer: string, { channel }: Greeted): void {
@@ -174,7 +201,7 @@ export class Rpc {
       return
     }
     try {
-      this.#pool.add(peer, await this.#greet(stream, peer))
+      this.#pool.add(peer, await this.#greet(stream, peer, { isAsked: true }))
     } catch (thrown) {
       // The remote end has already received the error. Tell the local operator only if the remote peer belongs to another network.
       const level = thrown instanceof InstarError && thrown.code === 'WrongNetwork' ? 'info' : 'debug'
@@ -192,7 +219,12 @@ export class Rpc {
     if (content === this.#sentHello) return
     this.#sentHello = content
     const payload = encodeHello(hello)
-    for (const { channel } of this.#pool.all()) channel.sendHello(payload)
+    const filter = this.#init.helloFilter?.()
+    for (const greeted of this.#pool.all()) {
+      const filtered = filter?.(hello, this.#peerOf.get(greeted) ?? '', greeted.hello)
+      if (filter === undefined) greeted.channel.sendHello(payload)
+      else if (filtered !== undefined) greeted.channel.sendHello(encodeHello(filtered))
+    }
   }
 }
 

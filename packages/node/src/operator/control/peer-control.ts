@@ -24,7 +24,7 @@ import { toOverrides } from '../schema/policy-schema.js'
 import { shownPolicy, type ShownRule } from '../settings/shown-policy.js'
 import type { Rpc } from '../../calls/rpc/rpc.js'
 import { ConfigControl, type ConfigControlInit } from '../settings/config-control.js'
-import { pageOfPeers, shownNames } from '../status/known-peers.js'
+import { pageOfPeers, shownNames, withNames } from '../status/known-peers.js'
 import type { StatusReporter } from '../status/status-reporter.js'
 import { whyOf } from '../status/why.js'
 import type { Exceptions } from '../status/exceptions.js'
@@ -60,6 +60,7 @@ import type { ShownTimer, TimerTarget } from '../schema/timers.js'
 import type { HistoryRecorder } from '../roll-out/history.js'
 import { overviewOf, pausedVersions, rollOutOf, type Knowledge } from '../roll-out/roll-out.js'
 import type { Overview, RollOut, RollOutHistory } from '../schema/roll-out.js'
+import type { MemberDetails } from '../status/member-details.js'
 import { withSharedOutput } from '../status/shared-output.js'
 import type { Why } from '../schema/why.js'
 import { submitAll, trustDocumentsOf } from './trust-documents.js'
@@ -77,6 +78,7 @@ export interface PeerControllerInit extends ConfigControlInit {
   readonly overlay: Overlay
   readonly announcements: Announcements
   readonly sync: Sync
+  readonly details: MemberDetails
   readonly rpc: Rpc
   readonly bundles: BundleStore
   readonly exchange: BundleExchange
@@ -115,8 +117,8 @@ export class PeerController {
   }
 
   peers(query: PeerQuery): PeerPage {
-    const { engine, overlay } = this.#init
-    return pageOfPeers(engine.state, overlay.contacts(), readNow(), query)
+    const { engine, overlay, details } = this.#init
+    return withNames(pageOfPeers(engine.state, overlay.contacts(), readNow(), query), details)
   }
 
   /** Sums up the state of the network, and lists its releases. */
@@ -145,7 +147,7 @@ export class PeerController {
     const { engine, faultRecord, admission } = this.#init
     const now = readNow()
     const why = whyOf(engine.state, now, faultRecord.list(), admission.ownAdmission(), { peer, limit })
-    if (!why.self) return withSharedOutput(why, engine.state, this.#init.sync)
+    if (!why.self) return withSharedOutput(why, engine.state, this.#init.details)
     for (const each of this.#init.exchange.progress().values())
       why.summary += ` It is ${downloadWords(each)}${each.reason === undefined ? '' : `, but ${each.reason}`}.`
     why.exceptions = this.#init.exceptions.list()
@@ -381,7 +383,7 @@ export class PeerController {
 
   /** Returns the text to show for each known peer, by its id. */
   names(): Record<string, string> {
-    return shownNames(this.#init.engine.state, readNow())
+    return shownNames(this.#init.engine.state, readNow(), this.#init.details)
   }
 
   /** Creates a ticket, with which another peer can join. It contains the network id, the hash of the trust root, and addresses. */

@@ -15,11 +15,13 @@ const connectionsMax = 64
 export interface MetricsServerInit {
   readonly address: ListenAddress
   readonly metrics: () => Promise<string>
+  /** Whether a caller from another machine may read with this bearer token, which may be empty. Default: true. */
+  readonly admitsRemote?: (secret: string) => boolean
   readonly log: Logger
 }
 
 /**
- * Serves only `GET /metrics`, over HTTP and without authentication.
+ * Serves only `GET /metrics`, over HTTP. Only a private network asks for a token, because the metrics count its members.
  *
  * On loopback, the server refuses cross-site browser requests, as the control API does. On other addresses this check is impossible,
  * because the peer does not know its machine's host names.
@@ -33,7 +35,7 @@ export class MetricsServer {
   constructor(init: MetricsServerInit) {
     this.#init = init
     this.#server = createServer((request, response) => {
-      const refusal = refusalOf(request, isLoopback(this.#addressNow()?.address))
+      const refusal = refusalOf(request, isLoopback(this.#addressNow()?.address)) ?? tokenRefusalOf(request, init)
       if (refusal !== undefined) return end(response, ...refusal)
       this.#reading ??= init.metrics().finally(() => (this.#reading = undefined))
       this.#reading.then(
@@ -80,6 +82,15 @@ function refusalOf({ method = '', url = '', headers }: IncomingMessage, onLoopba
   const only = 'This address serves GET /metrics and nothing else.\n'
   if (url.split('?')[0] !== '/metrics') return [404, only]
   return method === 'GET' ? undefined : [405, only]
+}
+
+function tokenRefusalOf({ socket, headers }: IncomingMessage, init: MetricsServerInit): Refusal | undefined {
+  const secret = /^Bearer (.+)$/i.exec(headers.authorization ?? '')?.[1] ?? ''
+  if (isLoopback(socket.remoteAddress) || init.admitsRemote?.(secret) !== false) return undefined
+  return [
+    403,
+    'The network is private: send "Authorization: Bearer <token>", with a token from `instar service token create`.\n'
+  ]
 }
 
 function end(response: ServerResponse, status: number, text: string, type = 'text/plain; charset=utf-8'): void {

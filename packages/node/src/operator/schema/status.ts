@@ -308,6 +308,7 @@ const admissionStatusSchema = z.object({
   admitted: z.boolean().describe('Whether this peer is admitted, according to its own clock and trust documents.'),
   reason: z.string().optional().describe('Why this peer is not admitted.'),
   certificate: certificateStatusSchema.optional().describe('The certificate of this peer.'),
+  isMarked: z.boolean().optional().describe('True if this peer may read the details of other members.'),
   revoked: count.describe('Certificates and invitations that the admission role has revoked.'),
   excluded: z
     .array(z.object({ peer: z.string(), upToEpoch: z.int().min(1).optional() }))

@@ -117,6 +117,7 @@ const programOutputSchema = z.object({
 export const whySchema = z.object({
   peer: z.string(),
   sharesOutput: z.boolean().optional().describe('True if another peer has sent the whole text of its failures.'),
+  noOutput: z.string().optional().describe('Why a failed peer has sent no such text, and where to read it.'),
   self: z.boolean(),
   lastHeardMs: z.number().optional().describe('How long the peer has been silent, or 0. Absent for this peer itself.'),
   summary: z.string(),
@@ -132,7 +133,7 @@ export const whySchema = z.object({
   exceptions: z
     .array(exceptionSchema)
     .optional()
-    .describe("The last unexpected errors of the authors' code, the newest first. Absent for other peers."),
+    .describe("The last unexpected errors of the authors' code, the newest first. Another peer may withhold them."),
   output: programOutputSchema
     .optional()
     .describe('The last lines of the program or migration that failed last. Another peer may withhold them.')

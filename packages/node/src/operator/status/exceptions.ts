@@ -14,7 +14,7 @@ const reportSchema = z.object({
 
 const placesMax = 5
 
-/** Logs the unexpected errors of the authors' code, and keeps the last ones for `instar why`. They never leave this peer. */
+/** Logs the unexpected errors of the authors' code, and keeps the last ones for `instar why`. They leave this peer only with `shareOutput`. */
 export class Exceptions {
   readonly #log: Pick<Logger, 'error'>
   readonly #wallMs: () => number

@@ -26,13 +26,13 @@ export function limitsOf(state: Readonly<PeerState>, now: Now): PeerStatus['limi
 }
 
 /** Reports the groups that lost members have stopped, and a program here that does not catch up (R18). */
-export function groupProblems(state: Readonly<PeerState>, now: Now): string[] {
+export function groupProblems(state: Readonly<PeerState>, now: Now, { isOwnOnly = false } = {}): string[] {
   const view = slotViewOf(state, now)
   if (view === undefined) return []
   const problems = view.groups.flatMap(group => {
     if (group.limit === 0) return `This peer cannot upgrade, because ${leftOutWords(group)}.`
     const lost = lostMembers(state, group, now)
-    if (lost.length < group.limit) return []
+    if (isOwnOnly || lost.length < group.limit) return []
     const stopped = `Upgrades of ${groupWords(group)} are stopped, because at most ${group.limit} of its members may be down, and this peer gets no answer from ${namePeers(lost)}.`
     // If most members seem lost, this peer is probably the one that is cut off.
     if (lost.length > group.members.length / 2) return stopped

@@ -33,23 +33,35 @@ import { channelOption } from './status-words.js'
 /** The status may start warning about a pending upgrade this long before the upgrade's deadline. */
 const warningMs = 86_400_000
 
-/** Describes the obstacles to this peer's upgrade that need action from the operator or the authors, one sentence each. */
-export function heldBackProblems(state: Readonly<PeerState>, now: Now): string[] {
+/** Describes the obstacles to this peer's upgrade that need action from the operator or the authors, one sentence each. With `isOwnOnly`, it leaves out those at other peers. */
+export function heldBackProblems(state: Readonly<PeerState>, now: Now, { isOwnOnly = false } = {}): string[] {
   const versions = [...state.versions.values(), ...state.update.versions.values()]
+  const ofOthers = () => [
+    ...versions.flatMap(progress => stoppedByPeers(state, progress, now)),
+    ...state.log
+      .slice(Math.max(0, state.running - 1))
+      .flatMap(({ version }) => [...failedElsewhere(state, version, now), ...inDoubtElsewhere(state, version, now)])
+  ]
   return [
     ...versions.flatMap(progress => inDoubt(state, progress)),
     ...badVerdict(state),
     ...versions.flatMap(progress => waitsForPerson(state, progress)),
-    ...versions.flatMap(progress => stoppedByPeers(state, progress, now)),
-    ...state.log
-      .slice(Math.max(0, state.running - 1))
-      .flatMap(({ version }) => [...failedElsewhere(state, version, now), ...inDoubtElsewhere(state, version, now)]),
+    ...(isOwnOnly ? [] : ofOthers()),
     ...versions.flatMap(progress => deadlineNear(state, progress, now)),
-    ...overdueVersions(state, now).map(
-      ({ version, sinceMs, reason }) =>
-        `Version ${version} has been overdue here since ${toIsoTime(sinceMs)}, and this peer is held back: ${toClause(reason)}.`
-    )
+    ...overdueVersions(state, now)
+      .filter(({ version }) => !isOwnOnly || isHeldBackHere(state, version, now))
+      .map(
+        ({ version, sinceMs, reason }) =>
+          `Version ${version} has been overdue here since ${toIsoTime(sinceMs)}, and this peer is held back: ${toClause(reason)}.`
+      )
   ]
+}
+
+/** Whether the cause of a wait lies at this peer, for example in its operator's policy. */
+function isHeldBackHere(state: Readonly<PeerState>, version: number, now: Now): boolean {
+  const progress = state.versions.get(version)
+  const gate = progress && firstClosed(state, progress, now)
+  return gate?.gate === 'schedule' && gate.cause.kind !== 'failures' && gate.cause.kind !== 'peers'
 }
 
 /** Reports each bundle that no other peer sends, with the command that adds it. */

@@ -22,6 +22,7 @@ import {
 } from '@instar/core'
 import type { Contacts } from '@instar/network'
 import { certificateStatus } from './admission-status.js'
+import type { MemberDetails } from './member-details.js'
 import type { PeerQuery } from '../schema/control-types.js'
 import type { NeighbourStatus, PeerCounts, PeerPage, VersionStatus } from '../schema/status.js'
 import { announcedVersions, runsShown, shownVersions, takesPart } from './updates-shown.js'
@@ -172,13 +173,20 @@ export function pageOfPeers(
   return { peers, ...defined({ next: last === undefined || found.length <= limit ? undefined : last.peer }) }
 }
 
+type Names = Pick<MemberDetails, 'nameOf'>
+
+/** Adds the names to a list of peers. The members of a private network announce none, and give them only to marked members. */
+export function withNames<List extends { peers: NeighbourStatus[] }>(list: List, names: Names): List {
+  return { ...list, peers: list.peers.map(each => ({ ...each, ...defined({ name: names.nameOf(each.peer) }) })) }
+}
+
 /**
  * Returns the text to show for each known peer, by its id. Any peer can announce any name. So the end of the id follows the name, unless
  * the peer is admitted and the only one with this name.
  */
-export function shownNames(state: Readonly<PeerState>, now: Now): Record<string, string> {
+export function shownNames(state: Readonly<PeerState>, now: Now, names: Names): Record<string, string> {
   const peers = [...state.roster.values()].map(entry => {
-    const { peer, name } = entry.announcement
+    const { peer, name = names.nameOf(peer) } = entry.announcement
     return { peer, name, isMember: exclusionReason(state, entry, now) === undefined }
   })
   peers.push({ peer: state.config.peer, name: state.config.name, isMember: true })

@@ -1,49 +1,59 @@
-import { defined, reportsFailure, type Announcement, type PeerState } from '@instar/core'
-import type { SharedOutput, Sync } from '@instar/network'
+import { canRun, defined, isLive, reportsFailure, type Announcement, type PeerState } from '@instar/core'
+import type { Details, SharedOutput } from '@instar/network'
 import type { Why } from '../schema/why.js'
+import type { MemberDetails } from './member-details.js'
 
 /** An answer has room for this many reasons. */
 const reasonsMax = 16
 
-/** Returns the whole reasons of this peer and the last lines of its failed program, for a member that asks. */
+/** Returns the whole reasons of this peer, the last lines of its failed program and the errors of its class, for a marked member. */
 export function sharedOutputOf(
   { announcedWithOutput, running }: Readonly<PeerState>,
-  output: Why['output']
+  output: Why['output'],
+  exceptions: Why['exceptions']
 ): SharedOutput {
   const { versions = [], updates } = announcedWithOutput ?? {}
   const reasons = [...(updates?.versions ?? []), ...versions].flatMap(({ version, reason, doubt }) => {
     const text = doubt ?? reason
     return text === undefined ? [] : { version, text }
   })
-  return { reasons: reasons.slice(0, reasonsMax), ...(output !== undefined && output.version >= running && { output }) }
+  return {
+    reasons: reasons.slice(0, reasonsMax),
+    exceptions,
+    ...(output !== undefined && output.version >= running && { output })
+  }
 }
 
-/** The dashboard repeats its question, but the other peer is asked once for each of its announcements. */
-const answers = new WeakMap<Announcement, SharedOutput | undefined>()
-
-/** If a version has failed or is in doubt at another peer, adds the output that this peer shares, or says where to read it. */
+/** If a version has failed or is in doubt at another peer, adds the output that it shares with this one, or says why there is none. */
 export async function withSharedOutput(
   why: Why,
   { roster }: Readonly<PeerState>,
-  sync: Pick<Sync, 'askForOutput'>
+  members: Pick<MemberDetails, 'mayRead' | 'ask'>
 ): Promise<Why> {
-  const announcement = roster.get(why.peer)?.announcement
-  const listed = [...(announcement?.versions ?? []), ...(announcement?.updates?.versions ?? [])]
-  if (announcement === undefined || !listed.some(each => reportsFailure(each) || each.doubt !== undefined)) return why
-  try {
-    if (!answers.has(announcement)) answers.set(announcement, await sync.askForOutput(why.peer))
-  } catch {
-    // The announcement still explains a peer that does not answer.
+  const entry = roster.get(why.peer)
+  if (entry === undefined) return why
+  const { announcement } = entry
+  const listed = [...announcement.versions, ...(announcement.updates?.versions ?? [])]
+  if (!listed.some(each => reportsFailure(each) || each.doubt !== undefined)) return why
+  const details = members.mayRead() ? await members.ask(announcement, { isUp: isLive(entry) }) : undefined
+  const shared = details?.shared
+  if (shared === undefined) {
+    const noOutput = noOutputWords(members.mayRead(), details, announcement)
+    return { ...why, summary: `${why.summary} ${noOutput}`, noOutput }
   }
-  const shared = answers.get(announcement)
-  if (shared === undefined)
-    return {
-      ...why,
-      summary: `${why.summary} For the whole error, run \`instar why\` there, or start that peer with --set shareOutput=true.`
-    }
   const versions = why.versions.map(each => ({
     ...each,
     summary: shared.reasons.find(({ version }) => version === each.version)?.text ?? each.summary
   }))
-  return { ...why, versions, sharesOutput: true, ...defined({ output: shared.output }) }
+  return { ...why, versions, sharesOutput: true, ...defined({ output: shared.output, exceptions: shared.exceptions }) }
+}
+
+function noOutputWords(mayRead: boolean, details: Details | undefined, { instar }: Announcement): string {
+  const where = 'For the whole error, run `instar why` at that peer'
+  if (!mayRead) return `Only marked members may read the output of other peers. ${where}.`
+  if (details === undefined) return `That peer does not answer now. ${where}, or ask here again when it is back.`
+  // A peer gives its name to every marked member, from 0.3.0 on.
+  if (details.name === undefined && canRun('>=0.3.0', instar))
+    return `That peer does not know yet that this one is marked. ${where}, or ask here again later.`
+  return `That peer does not share its output. ${where}, or restart it with --set shareOutput=true.`
 }

@@ -30,7 +30,8 @@ export function silenceProblems(
   state: Readonly<PeerState>,
   now: Now,
   contacts: Contacts,
-  { waits, needs }: { readonly waits: readonly PeerWait[]; readonly needs: readonly Need[] }
+  { waits, needs }: { readonly waits: readonly PeerWait[]; readonly needs: readonly Need[] },
+  { isOwnOnly = false } = {}
 ): string[] {
   const { failures } = contacts
   if (!hasJoined(state))
@@ -43,6 +44,7 @@ export function silenceProblems(
     if (isLost(state, entry, now)) silent.set(entry.announcement.peer, now.wallMs - silentForMs(entry, now.monoMs))
   // If few peers are reachable, the fault is probably local. Do not suggest declaring the others gone.
   if (contacts.aloneSinceMs !== undefined) return aloneProblem(state, admitted, now, contacts)
+  if (isOwnOnly) return []
   const unreached = [...silent.keys()]
   if (unreached.length > (admitted.length + 1) / 2)
     return [`This peer cannot reach most members: ${silentWords(unreached, silent)} ${checkAdvice}`]

@@ -7,6 +7,7 @@ import type { Launcher } from '@instar/sandbox'
 import { type Watchdog, storeOf, type FolderVolumes, type ProgramDriver } from '@instar/program'
 import {
   type AdmissionService,
+  type Credentials,
   type Overlay,
   type RunRecord,
   clockProblem,
@@ -33,6 +34,8 @@ import { timerProblems } from './timer-status.js'
 import { EventFeed } from './event-feed.js'
 import { expiriesOf, expiryProblems, unsignedProblems } from './expiries.js'
 import { HostStatsCache } from './host-stats-cache.js'
+import { withNames } from './known-peers.js'
+import type { MemberDetails } from './member-details.js'
 import { outboxProblems } from './outbox-status.js'
 import { statusOf, type StatusSources } from './status.js'
 import type { EndpointListeners } from '../../calls/endpoint-listeners.js'
@@ -45,6 +48,8 @@ export interface StatusReporterInit {
   readonly engine: Engine
   readonly trust: TrustService
   readonly admission: AdmissionService
+  readonly credentials: Credentials
+  readonly details: MemberDetails
   /** The status of trust document renewal. Undefined if this peer has no renewal keys. */
   readonly renewal: RenewalSource | undefined
   readonly audit: Pick<AuditLog, 'head' | 'problem'>
@@ -105,7 +110,10 @@ export class StatusReporter {
     const expiries = expiriesOf(trust.state(), engine.state, init.admission.ownAdmission(), wallMs())
     const stateBytes = init.stateSize.bytes()
     const clock = init.clocks.difference()
+    const isOwnOnly = init.credentials.mindsOnlyItself()
+    const ownExpiries = expiries.filter(({ kind, name }) => kind === 'member' && name === overlay.peerId)
     const warnings = [
+      ...(config.mdns && init.credentials.isPrivate() ? ['The setting mdns has no effect in a private network.'] : []),
       ...sandboxWarnings(init.whyNoSandbox),
       ...upgradeWarnings(engine.state, init.driver.lastServed()?.meta.traces),
       ...init.programs.warnings,
@@ -113,6 +121,8 @@ export class StatusReporter {
     ]
     const sources: StatusSources = {
       network: config.network,
+      isOwnOnly,
+      isRefused: init.credentials.isRefused(),
       addresses: overlay.addresses(),
       reach: overlay.reach(),
       contacts: overlay.contacts(),
@@ -154,8 +164,8 @@ export class StatusReporter {
         init.memberCalls.problem,
         init.notifier?.problem,
         ...outboxProblems(hostStats?.outbox),
-        ...expiryProblems(expiries, wallMs()),
-        ...unsignedProblems(trust.state(), engine.state),
+        ...expiryProblems(isOwnOnly ? ownExpiries : expiries, wallMs()),
+        ...(isOwnOnly ? [] : unsignedProblems(trust.state(), engine.state)),
         ...timerProblems(engine),
         ...configProblems(engine.state),
         ...admissionProblems(admission, engine.state, readNow())
@@ -169,7 +179,7 @@ export class StatusReporter {
       snapshotBytes: this.#stageDetail.snapshotBytes,
       rehearsal: init.stateRehearsals.underWay
     }
-    return statusOf(engine.state, sources, readNow())
+    return withNames(statusOf(engine.state, sources, readNow()), init.details)
   }
 
   /** A program writes without the peer, so no write of the peer may fail. Yet a full disk excuses its errors, and prolongs its trial. */

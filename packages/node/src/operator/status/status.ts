@@ -76,6 +76,10 @@ import { awaitedApprovalOf } from './approval-shown.js'
 /** The status data that comes from outside the core. */
 export interface StatusSources {
   readonly network: string
+  /** Whether to leave out the problems that other members cause, and that only the authors can end. */
+  readonly isOwnOnly: boolean
+  /** Whether the members of a private network take this peer for a stranger. */
+  readonly isRefused: boolean
   readonly addresses: readonly string[]
   readonly reach?: PeerStatus['reach']
   readonly contacts: Contacts
@@ -158,12 +162,12 @@ export function statusOf(state: Readonly<PeerState>, from: StatusSources, now: N
     problems: [
       ...problemsOf(state, from, now),
       ...fallbackProblems(state),
-      ...updateProblems(state),
-      ...heldBackProblems(state, now),
-      ...groupProblems(state, now),
-      ...stuckPeerProblems(state, now, held.waits),
-      ...silenceProblems(state, now, from.contacts, held),
-      ...stopProblems(state, from.trust)
+      ...updateProblems(state, from),
+      ...heldBackProblems(state, now, from),
+      ...groupProblems(state, now, from),
+      ...(from.isOwnOnly ? [] : stuckPeerProblems(state, now, held.waits)),
+      ...silenceProblems(state, now, from.contacts, held, from),
+      ...stopProblems(state, from.trust, from)
     ],
     ...defined({ banned: from.banned.length === 0 ? undefined : from.banned.slice(0, bannedShownMax).map(toBanned) }),
     callsPerVersion: { ...from.callsPerVersion }
@@ -293,7 +297,11 @@ function crashLoopStatus(state: Readonly<PeerState>, now: Now): Pick<HostStatus,
 function problemsOf(state: Readonly<PeerState>, from: StatusSources, now: Now): string[] {
   const problems = [...from.problems]
   if (state.damage !== undefined) problems.push(state.damage)
-  if (!hasJoined(state)) problems.push(whyNotJoined(state, now))
+  if (from.isRefused)
+    problems.push(
+      `The network is private, and its members send this peer nothing: it is not admitted, or was revoked. Ask the authors for \`instar member admit ${state.config.peer} --keys <dir>\`.`
+    )
+  else if (!hasJoined(state)) problems.push(whyNotJoined(state, now))
   const { host } = state
   const refused = refusedVersion(state)
   if (refused !== undefined) problems.push(refused.words)

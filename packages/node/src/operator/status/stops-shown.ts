@@ -40,13 +40,17 @@ export function stopsOf(trust: TrustState): Stops {
 }
 
 /** Describes each halted or forked version in one sentence, and says what to do about it. */
-export function stopProblems(state: Readonly<PeerState>, stops: Stops): string[] {
+export function stopProblems(state: Readonly<PeerState>, stops: Stops, { isOwnOnly = false } = {}): string[] {
   const diverged = divergedAt(state)
-  return [
+  const own = [
     ...(diverged === undefined ? [] : [`This peer is diverged: ${divergedWords(state, diverged)}.`]),
-    ...flawedRepairs(state),
     ...missingUpgrades(state),
-    ...missedReleases(state),
+    ...missedReleases(state)
+  ]
+  if (isOwnOnly) return own
+  return [
+    ...own,
+    ...flawedRepairs(state),
     ...stops.forks.map(version => forkProblem(version, stops)),
     ...stops.halts
       .filter(

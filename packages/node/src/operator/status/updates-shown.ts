@@ -90,7 +90,7 @@ export function isOutdatedUpdate(log: VersionLog, version: number): boolean {
 }
 
 /** Reports the updates that have failed at this peer, are paused, or cannot be installed on this machine. */
-export function updateProblems({ update, config }: Readonly<PeerState>): string[] {
+export function updateProblems({ update, config }: Readonly<PeerState>, { isOwnOnly = false } = {}): string[] {
   if (config.updates === undefined) return []
   const all = [...update.versions.values()]
   const newestBegun = Math.max(
@@ -101,7 +101,7 @@ export function updateProblems({ update, config }: Readonly<PeerState>): string[
     if (version < newestBegun) return []
     if (isFailurePhase(phase))
       return `${name} has failed here: ${toClause(wholeWords(cause) ?? 'no cause is known')}. \`instar resume --local ${version}\` tries it again.`
-    if (wait?.kind === 'failures')
+    if (wait?.kind === 'failures' && !isOwnOnly)
       return `${name} waits: ${wholeWords(reason)}. Release another update, or go on with \`instar resume ${version}\`.`
     return phase === 'waiting' && cause !== undefined ? `${name} is blocked at this peer: ${wholeWords(cause)}.` : []
   })

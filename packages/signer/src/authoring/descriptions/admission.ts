@@ -30,7 +30,11 @@ export function describeAdmission(trusted: TrustState, _change: AdmissionChange,
     ...[...before.excluded.keys()].filter(each => !after.excluded.has(each)).map(peer => `no longer excludes: ${peer}`),
     ...[...after.tokens.values()].flatMap(each => describeToken(before.tokens.get(each.name), each, isLapsed)),
     ...[...before.tokens.keys()].filter(name => !after.tokens.has(name)).map(name => `revokes: token ${name}`),
-    ...[...after.groups.values()].flatMap(each => describeGroup(before.groups.get(each.group), each, isLapsed))
+    ...[...after.groups.values()].flatMap(each => describeGroup(before.groups.get(each.group), each, isLapsed)),
+    ...[...after.marked]
+      .filter(peer => isLapsed || !before.marked.has(peer))
+      .map(peer => `marks: ${peer}; it may read the names of members, and the output that they share`),
+    ...[...before.marked].filter(peer => !after.marked.has(peer)).map(peer => `no longer marks: ${peer}`)
   ]
   return [
     ...missingBaseWarning(trusted, 'admission', 'revocations and groups'),

@@ -1,4 +1,4 @@
-import { groupsPerPeerMax, InstarError, defined, tokenSchema, type Token } from '@instar/core'
+import { groupsPerPeerMax, InstarError, defined, peerIdText, tokenSchema, type Token } from '@instar/core'
 import * as z from 'zod'
 import {
   excludedPath,
@@ -13,7 +13,7 @@ import {
 import { canonicalBytes, canonicalHash, type JsonObject } from '../../metadata/canonical.js'
 import { admissionOf, latestAdmission } from '../../trust/admission.js'
 import type { TrustState } from '../../trust/state.js'
-import { delegatedBody } from '../bodies.js'
+import { delegatedBody, withMarked } from '../bodies.js'
 import { cannotPropose, type BodyRules, type Frame } from '../register.js'
 
 /**
@@ -35,6 +35,10 @@ export interface AdmissionChange {
   readonly revokeTokens?: readonly string[]
   /** The complete new configurations of groups. Build them with {@link nextGroup}. */
   readonly groups?: readonly GroupConfiguration[]
+  /** Ids of members that may read details from now on. */
+  readonly mark?: readonly string[]
+  /** Ids of members that lose this right. */
+  readonly unmark?: readonly string[]
 }
 
 const serials = z.array(z.string().regex(/^[0-9a-f]{32}$/)).max(2000)
@@ -45,7 +49,9 @@ const changeSchema = z.strictObject({
   readmit: z.array(z.string()).max(2000).exactOptional(),
   tokens: z.array(tokenSchema).max(256).exactOptional(),
   revokeTokens: z.array(z.string()).max(2000).exactOptional(),
-  groups: z.array(groupConfigurationSchema).max(256).exactOptional()
+  groups: z.array(groupConfigurationSchema).max(256).exactOptional(),
+  mark: z.array(peerIdText).max(256).exactOptional(),
+  unmark: z.array(z.string()).max(256).exactOptional()
 })
 
 export const admissionKind: BodyRules<AdmissionChange> = {
@@ -73,7 +79,7 @@ export function nextGroup(
 }
 
 function nextAdmission(trusted: TrustState, change: AdmissionChange, { version, expires }: Frame): JsonObject {
-  const { revoked, excluded, groups } = latestAdmission(trusted)
+  const { revoked, excluded, groups, marked } = latestAdmission(trusted)
   const forgotten = new Set(change.forget)
   const serials = [...new Set([...revoked, ...(change.revoke ?? [])])].filter(each => !forgotten.has(each)).sort()
   const readmitted = new Set(change.readmit)
@@ -93,7 +99,11 @@ function nextAdmission(trusted: TrustState, change: AdmissionChange, { version, 
     ...(tokens.length === 0 ? [] : [[tokensPath, { format: 1, tokens }] as const]),
     ...[...configurations.values()].map(each => [groupPath(each.group), { ...each }] as const)
   ]
-  return delegatedBody('admission', version, values, expires)
+  // A revoked peer loses its mark, so that `member revoke --undo` does not bring the mark back unnoticed.
+  const revokedNow = (change.exclude ?? []).flatMap(({ peer, upToEpoch }) => (upToEpoch === undefined ? peer : []))
+  const unmarked = new Set([...(change.unmark ?? []), ...revokedNow])
+  const readers = [...marked, ...(change.mark ?? [])].filter(peer => !unmarked.has(peer))
+  return withMarked(delegatedBody('admission', version, values, expires), readers)
 }
 
 /** Tokens may fill half of the admission document, so that there is still room to revoke peers. */

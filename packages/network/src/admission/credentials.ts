@@ -1,0 +1,136 @@
+// In a private network, a peer must know that the other end is a member before it says anything about members. So each hello of a sync
+// carries a credential there. A certificate itself names members, so a peer shows it only to the peers of its ticket, to those in its
+// roster, and to those that have shown theirs. Every member is thus known to a newcomer before the newcomer introduces itself.
+
+import { setNewest } from '@instar/core'
+import { admissionOf, isAuthorPass, isPrivateNetwork, type TrustState } from '@instar/signer'
+import type { Announcements } from '../overlay/announcements.js'
+import type { Privacy } from '../overlay/privacy.js'
+import type { AdmissionService } from './admission-service.js'
+
+/** A member's certificate in base64, or the pass of an author's temporary peer. Both are valid only for the peer that they name. */
+export interface Credential {
+  readonly certificate?: string | undefined
+  readonly pass?: string | undefined
+}
+
+export interface CredentialsInit {
+  readonly self: string
+  readonly trusted: () => TrustState
+  readonly admission: Pick<AdmissionService, 'judge' | 'own'>
+  readonly announcements: Pick<Announcements, 'isAdmitted' | 'heardOf' | 'namedPeers'>
+  /** Returns the pass of this peer, if it is an author's temporary peer. */
+  readonly pass?: (() => string | undefined) | undefined
+  readonly wallMs: () => number
+}
+
+interface Shown {
+  readonly credential: Credential
+  /** The end of its validity according to these documents, or 0 if it is invalid. */
+  judged?: { readonly by: TrustState; readonly untilMs: number }
+}
+
+/** A peer has fewer connections than this. */
+const peersMax = 4096
+
+/** Shows this peer's credential to others, and decides what their credentials allow. */
+export class Credentials implements Privacy {
+  readonly #init: CredentialsInit
+  /** The credentials in the last hellos of the connected peers. */
+  readonly #shown = new Map<string, Shown>()
+  /** For each connected peer that has seen this peer's credential: whether its last answer treated this peer as a stranger. */
+  readonly #refuses = new Map<string, boolean>()
+
+  constructor(init: CredentialsInit) {
+    this.#init = init
+  }
+
+  isPrivate(): boolean {
+    return isPrivateNetwork(this.#init.trusted())
+  }
+
+  mayKnow(peer: string): boolean {
+    return this.isOpen() || this.#hasShownValid(peer) || (this.isPrivate() && this.#init.announcements.isAdmitted(peer))
+  }
+
+  /** Whether this peer knows that its network is not private. */
+  isOpen(): boolean {
+    return this.#init.trusted().roots.length > 0 && !this.isPrivate()
+  }
+
+  /** Returns this peer's credential, or an empty one if the other peer must not see it. */
+  ownFor(peer: string): Credential {
+    const { announcements, admission, pass } = this.#init
+    const mayShow =
+      this.mayKnow(peer) || announcements.namedPeers.has(peer) || announcements.heardOf(peer) !== undefined
+    return mayShow ? { certificate: admission.own()?.text, pass: pass?.() } : {}
+  }
+
+  /** Whether a credential proves that a peer is a member or an author. */
+  accepts(peer: string, credential: Credential): boolean {
+    return this.#init.wallMs() < this.#validUntilMs(peer, credential)
+  }
+
+  /** Whether a credential proves that a peer is a marked member or an author. */
+  acceptsForDetails(peer: string, credential: Credential): boolean {
+    const isMarked = admissionOf(this.#init.trusted()).marked.has(peer)
+    return (isMarked || credential.pass !== undefined) && this.accepts(peer, credential)
+  }
+
+  /** Whether this peer may read the details of other members. */
+  mayReadDetails(): boolean {
+    const { self, trusted, pass } = this.#init
+    return admissionOf(trusted()).marked.has(self) || pass?.() !== undefined
+  }
+
+  /** Whether this peer is an unmarked member of a private network. Its status then leaves out the problems of others. */
+  mindsOnlyItself(): boolean {
+    return this.isPrivate() && !this.mayReadDetails()
+  }
+
+  /** Keeps the credential in a peer's hello. It is judged when it is needed, because the documents for that may arrive later. */
+  note(peer: string, credential: Credential | undefined): void {
+    if (credential !== undefined && !this.isOpen()) setNewest(this.#shown, peer, { credential }, peersMax)
+  }
+
+  /** Records whether a peer has answered this peer as it answers a stranger. */
+  noteAnswer(peer: string, isWithheld: boolean): void {
+    if (!this.isOpen()) setNewest(this.#refuses, peer, isWithheld, peersMax)
+  }
+
+  /** Whether a peer's last answer has treated this peer as a stranger. */
+  isRefusedBy(peer: string): boolean {
+    return this.isPrivate() && this.#refuses.get(peer) === true
+  }
+
+  /** Whether all known peers that have answered treat this peer as a stranger. It then gets no document that would say why. */
+  isRefused(): boolean {
+    const { announcements } = this.#init
+    const known = [...this.#refuses].filter(
+      ([peer]) => announcements.namedPeers.has(peer) || announcements.heardOf(peer)
+    )
+    return this.isPrivate() && known.length > 0 && known.every(([, refuses]) => refuses)
+  }
+
+  /** Call it when a peer has disconnected. */
+  forget(peer: string): void {
+    this.#shown.delete(peer)
+    this.#refuses.delete(peer)
+  }
+
+  #hasShownValid(peer: string): boolean {
+    const shown = this.#shown.get(peer)
+    if (shown === undefined) return false
+    const by = this.#init.trusted()
+    if (shown.judged?.by !== by) shown.judged = { by, untilMs: this.#validUntilMs(peer, shown.credential) }
+    return this.#init.wallMs() < shown.judged.untilMs
+  }
+
+  #validUntilMs(peer: string, { certificate, pass }: Credential): number {
+    const { trusted, admission } = this.#init
+    if (pass !== undefined) return isAuthorPass(trusted(), peer, pass) ? Infinity : 0
+    // As for calls, neither a clock that is behind nor `member gone` locks a member out.
+    const judged = admission.judge({ peer, epoch: Infinity, certificate })
+    return judged.by === 'certificate' ? judged.untilMs : 0
+  }
+}

@@ -1,0 +1,154 @@
+import {
+  backoffMs,
+  isAdmitted,
+  isLive,
+  maybeParseJson,
+  messageOf,
+  type Announcement,
+  type PeerState
+} from '@instar/core'
+import type { Credentials, Details, Sync } from '@instar/network'
+import type { Logger } from 'pino'
+import * as z from 'zod'
+import { monoMs, readNow } from '../../clock.js'
+
+export interface MemberDetailsInit {
+  readonly engine: { readonly state: Readonly<PeerState> }
+  readonly sync: Pick<Sync, 'askForDetails'>
+  readonly credentials: Pick<Credentials, 'isPrivate' | 'mayReadDetails'>
+  readonly store: {
+    readValue(key: string): Promise<Uint8Array | undefined>
+    writeValue(key: string, value: Uint8Array): Promise<void>
+  }
+  readonly onName: () => void
+  readonly log: Logger
+}
+
+const storeKey = 'names-of-members'
+/** A name can change only at a start of its peer, so it is valid for one epoch. */
+const storedSchema = z.array(z.tuple([z.string(), z.object({ name: z.string(), epoch: z.int() })]))
+const retry = { retryMinMs: 500, retryMaxMs: 300_000 }
+const askedAtOnce = 8
+/** The dashboard repeats its question. An answer without output is reused only briefly, because the output may be on its way. */
+const reuseMs = 2000
+
+/**
+ * Asks other members for what only marked members and authors get: their output, and in a private network their names. Names are stored,
+ * so that an absent member keeps its name.
+ */
+export class MemberDetails {
+  readonly #init: MemberDetailsInit
+  #names = new Map<string, { readonly name: string; readonly epoch: number }>()
+  readonly #answers = new WeakMap<Announcement, { readonly details: Details; readonly atMs: number }>()
+  /** The failed attempts to get a name. Each new announcement of the member starts them afresh. */
+  readonly #attempts = new WeakMap<Announcement, { readonly count: number; readonly nextMs: number }>()
+  #isSaved = true
+  #isRunning = false
+  #timer: NodeJS.Timeout | undefined
+  #round: Promise<void> = Promise.resolve()
+
+  constructor(init: MemberDetailsInit) {
+    this.#init = init
+  }
+
+  async start(): Promise<void> {
+    const stored = Buffer.from((await this.#init.store.readValue(storeKey)) ?? []).toString()
+    this.#names = new Map(storedSchema.safeParse(maybeParseJson(stored)).data)
+    this.#isRunning = true
+    this.changed()
+  }
+
+  /** Call it together with the stop of the sync, which ends the open questions. */
+  async stop(): Promise<void> {
+    this.#isRunning = false
+    clearTimeout(this.#timer)
+    await this.#round
+  }
+
+  /** Whether this peer is marked, or belongs to an author. */
+  mayRead(): boolean {
+    return this.#init.credentials.mayReadDetails()
+  }
+
+  /** Returns the name that a member of a private network has given to this peer. */
+  nameOf(peer: string): string | undefined {
+    return this.mayRead() ? this.#names.get(peer)?.name : undefined
+  }
+
+  /** Returns the details of the peer that has made an announcement, or undefined if that peer does not answer. */
+  async ask(announcement: Announcement, { isUp = true } = {}): Promise<Details | undefined> {
+    const known = this.#answers.get(announcement)
+    const isComplete = known?.details.shared?.output !== undefined
+    if (!isUp || isComplete || monoMs() - (known?.atMs ?? -Infinity) < reuseMs) return known?.details
+    const details = await this.#fetch(announcement)
+    if (details === undefined) return known?.details
+    this.#answers.set(announcement, { details, atMs: monoMs() })
+    return details
+  }
+
+  /** Notes that the roster or the marks may have changed. The pause before the next look grows with the roster. */
+  changed(pauseMs = 50): void {
+    const { credentials, engine } = this.#init
+    if (this.#timer !== undefined || !this.#isRunning || !credentials.isPrivate()) return
+    if (this.mayRead() || this.#names.size > 0)
+      this.#timer = setTimeout(
+        () => void (this.#round = this.#learnNames()),
+        pauseMs + engine.state.roster.size
+      ).unref()
+  }
+
+  async #learnNames(): Promise<void> {
+    const { roster } = this.#init.engine.state
+    for (const peer of this.#names.keys())
+      if (!this.mayRead() || roster.get(peer) === undefined) this.#isSaved = !this.#names.delete(peer)
+    const due = this.#nameless().filter(each => (this.#attempts.get(each)?.nextMs ?? 0) <= monoMs())
+    for (let i = 0; i < due.length && this.#isRunning; i += askedAtOnce)
+      await Promise.all(due.slice(i, i + askedAtOnce).map(each => this.#askForName(each)))
+    await this.#save()
+    this.#timer = undefined
+    if (this.#nameless().length > 0) this.changed(retry.retryMinMs)
+  }
+
+  /** Returns the announcements of the live members whose current names are unknown. */
+  #nameless(): Announcement[] {
+    const { state } = this.#init.engine
+    const now = readNow()
+    return [...(this.mayRead() ? state.roster.values() : [])]
+      .filter(({ announcement: { peer, epoch } }) => this.#names.get(peer)?.epoch !== epoch)
+      .filter(entry => isLive(entry) && isAdmitted(state, entry, now))
+      .map(entry => entry.announcement)
+  }
+
+  async #askForName(announcement: Announcement): Promise<void> {
+    await this.#fetch(announcement)
+    const count = (this.#attempts.get(announcement)?.count ?? 0) + 1
+    this.#attempts.set(announcement, { count, nextMs: monoMs() + backoffMs(retry, count) })
+  }
+
+  async #fetch({ peer, epoch }: Announcement): Promise<Details | undefined> {
+    const { sync, credentials, onName, log } = this.#init
+    try {
+      const details = await sync.askForDetails(peer)
+      if (details.name !== undefined && credentials.isPrivate() && this.#names.get(peer)?.epoch !== epoch) {
+        this.#names.set(peer, { name: details.name, epoch })
+        this.#isSaved = false
+        onName()
+      }
+      return details
+    } catch (thrown) {
+      log.debug({ peer, cause: messageOf(thrown) }, 'could not ask a member for its details')
+      return undefined
+    }
+  }
+
+  async #save(): Promise<void> {
+    if (this.#isSaved) return
+    this.#isSaved = true
+    await this.#init.store
+      .writeValue(storeKey, Buffer.from(JSON.stringify([...this.#names])))
+      .catch((thrown: unknown) => {
+        // After a restart, the peer asks the members again.
+        this.#init.log.warn({ cause: messageOf(thrown) }, 'could not store the names of members')
+      })
+  }
+}
