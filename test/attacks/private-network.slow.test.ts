@@ -59,9 +59,9 @@ test(
   async () => {
     const author = await Author.with(files)
     const { network } = author
-    await author.succeed('network create --no-passphrase --private --program one -- {node} main.mjs {port} {data}')
+    await author.succeed('network create --no-passphrase --private --class none --program one -- {node} main.mjs {port} {data}')
     const vendor = network.addPeer('vendor')
-    await vendor.start(tapped(vendor))
+    await vendor.start({ ...tapped(vendor), words: [] })
     const invitation = (await author.succeed('ticket --keys keys')).trim()
     const join = async (folder: string, ticket: string, ...words: string[]) => {
       const peer = new LocalPeer(folder, author.path(folder), async () => ticket)
@@ -76,7 +76,10 @@ test(
       join('stranger', await network.ticket())
     ])
     for (const peer of [vendor, shop, other])
-      await peer.until('serves, and knows the others', ({ served, peerCounts }) => !!served && peerCounts.admitted === 2)
+      await peer.until(
+        'knows the others',
+        ({ joined, peerCounts }) => joined && peerCounts.admitted === 2
+      )
     await vendor.until('knows the names', ({ peers }) => peers.every(each => each.name !== undefined))
     const publicTicket = await network.ticket()
     const curious = await interrogate(publicTicket)
@@ -88,7 +91,8 @@ test(
     expect(release.err).toMatch(new RegExp(`failed at peer customer-${marker}: .*${cause}`))
     expect(release.out).toContain(lastLines)
     await vendor.until('hears of the failure', ({ peerCounts }) => peerCounts.failing === 1)
-    for (const command of ['status', `why customer-${marker}`]) expect(await author.succeed(command)).toContain(lastLines)
+    for (const command of ['status', `why customer-${marker}`])
+      expect(await author.succeed(command)).toContain(lastLines)
 
     await other.until('hears of the failure', ({ peerCounts }) => peerCounts.failing === 1)
     expect(await author.succeed(`why ${shop.id} --data other`)).toContain('Only marked members may read')
@@ -125,7 +129,9 @@ test(
 
     await author.succeed(`member revoke ${stranger.id} --yes --wait 0s`)
     await stranger.control.catchUp()
-    await stranger.until('says that it is shut out', ({ problems }) => problems.some(each => each.includes('is private')))
+    await stranger.until('says that it is shut out', ({ problems }) =>
+      problems.some(each => each.includes('is private'))
+    )
   }
 )
 

@@ -39,7 +39,12 @@ export class Installation {
   }
 
   /** Creates a network, and starts its first peer. `main` is the source of the class, by default `Tally`. */
-  async create(peer: string, main?: string, options?: readonly string[]): Promise<void> {
+  async create(
+    peer: string,
+    main?: string,
+    options?: readonly string[],
+    ofNetwork: readonly string[] = []
+  ): Promise<void> {
     await this.run(
       peer,
       'network',
@@ -48,7 +53,8 @@ export class Installation {
       await this.#module(1, main),
       '--keys',
       'keys',
-      '--no-passphrase'
+      '--no-passphrase',
+      ...ofNetwork
     )
     await this.start(peer, undefined, options)
   }

@@ -66,6 +66,19 @@ test('a peer of the last release joins and upgrades through a member without a s
   await current.until('one', 'still asks', ({ floor, versions }) => floor === 1 && versions.some(each => each.approval))
 }, 1_200_000)
 
+test('a peer of 0.2.0 learns nothing in a private network, and asks for an update', async () => {
+  if (release !== '0.2.0') return
+  const home = await createHome()
+  const [last, current] = [await installLast(home), new Installation(clone, home)]
+  await current.create('one', undefined, [], ['--private'])
+  await last.launch('late', await current.run('one', 'ticket', '--keys', 'keys'))
+  const status = await last.until('late', 'asks for an update', ({ problems }) =>
+    /update Instar/i.test(problems.join())
+  )
+  expect(status).toMatchObject({ joined: false, peers: [] })
+  expect((await current.until('one', 'runs', () => true)).peers).toEqual([])
+}, 1_200_000)
+
 test('a returning peer of the last release obeys halts and revocations, and updates itself, although it cannot read a version', async () => {
   // At the commit of a release, this build has the same number, so it is no update.
   if (release === instarVersion) return

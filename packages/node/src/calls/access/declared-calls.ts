@@ -1,4 +1,4 @@
-import { CallError, declaresCalls, floorOf, servedRange, type PeerState } from '@instar/core'
+import { CallError, declaresCalls, floorOf, hasJoined, servedRange, type PeerState } from '@instar/core'
 import type { Hello } from '@instar/rpc'
 
 /**
@@ -13,9 +13,9 @@ export function refuseUndeclared(state: Readonly<PeerState>, callerClass: string
   )
     return undefined
   // A queued call is dropped after a refusal, so it must wait if the declaration may be on its way.
-  if (lineage === undefined || (hello.versions.at(-1)?.[0] ?? 0) > log.length)
+  if (!hasJoined(state) || (hello.versions.at(-1)?.[0] ?? 0) > log.length)
     return new CallError('NotYet', { message: 'This peer does not know yet who may call it.', retryAfterMs: 200 })
   return new CallError('NotAdmitted', {
-    message: `The network is private, and no release declares that ${callerClass} calls ${lineage.className}. Call with a token, or ask the authors to add the contract to \`calls\`.`
+    message: `The network is private, and no release declares that ${callerClass} calls ${lineage?.className ?? 'this peer'}. Call with a token, or ask the authors to add the contract to \`calls\`.`
   })
 }

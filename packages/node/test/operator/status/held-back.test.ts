@@ -3,7 +3,7 @@ import { expect, test } from 'vitest'
 import { certificate, claim, hear } from '../../../../core/test/claims.js'
 import { versions } from '../../../../core/test/descriptors.js'
 import { Simulation } from '../../../../core/test/simulation.js'
-import { stuckPeerProblems } from '../../../src/operator/status/held-back.js'
+import { heldBackProblems, stuckPeerProblems } from '../../../src/operator/status/held-back.js'
 
 test('the reason of another peer adds neither a command nor a sentence to a problem', () => {
   const simulation = new Simulation({ peers: 1, seed: 1 })
@@ -20,4 +20,18 @@ test('the reason of another peer adds neither a command nor a sentence to a prob
     { version: 2, peer: liar.peer, untilMs: 0 }
   ])
   expect(problem).toContain(": it is stuck; Run 'instar peer reset'. Run `instar why` there.")
+})
+
+test('an unmarked member of a private network has no problem because a version has failed at other members', () => {
+  const simulation = new Simulation({ peers: 1, seed: 1 })
+  const peer = simulation.peers[0]!
+  peer.boot()
+  for (const { version, descriptor } of versions(2)) {
+    simulation.publish(descriptor)
+    simulation.run(() => peer.state.running === version)
+  }
+  for (const name of ['anna', 'ben']) hear(peer, claim(peer, name, 2, 'failed'), certificate)
+  const state = peer.state as unknown as PeerState
+  expect(heldBackProblems(state, peer.now).join()).toContain('Version 2 has failed at')
+  expect(heldBackProblems(state, peer.now, { isOwnOnly: true })).toEqual([])
 })

@@ -42,6 +42,7 @@ const nothing = { waits: [], needs: [] }
 test('a silent peer is a problem after half a minute, but not during a short restart', () => {
   const state = stateOf(3)
   expect(silenceProblems(state, now, lost(state, 1, 10 * second), nothing)).toEqual([])
+  expect(silenceProblems(state, now, lost(state, 1, 45 * second), nothing, { isOwnOnly: true })).toEqual([])
   expect(silenceProblems(state, now, lost(state, 1, 45 * second), nothing)).toEqual([
     'This peer cannot reach …peer0001. It has been silent since 2026-03-01T11:59Z. If it does not come back, `instar member gone …peer0001 --keys <dir>` stops the other peers from waiting.'
   ])

@@ -1,0 +1,42 @@
+import { expect, test } from 'vitest'
+import { signDocument } from '../src/authoring/bodies.js'
+import {
+  admissionOf,
+  createKeyPair,
+  describeProposal,
+  propose,
+  type AdmissionChange,
+  type TrustState
+} from '../src/index.js'
+import { feed, nowMs, testNetwork } from './network-kit.js'
+
+const [anna, ben] = ['a', 'b'].map(letter => `12D3KooW${letter.repeat(44)}`) as [string, string]
+
+async function start() {
+  const { state, keystore } = await testNetwork()
+  const change = async (trusted: TrustState, given: AdmissionChange) => {
+    const { body } = await propose('admission', given, { trusted, nowMs })
+    return feed(trusted, [await signDocument(body, keystore.keysFor('admission'))])
+  }
+  return { keystore, change, marked: await change(state, { mark: [ben, anna] }) }
+}
+
+const marksOf = (state: TrustState) => [...admissionOf(state).marked]
+
+test('a mark lasts until it is taken away, or its peer is revoked', async () => {
+  const { change, marked } = await start()
+  expect(marksOf(await change(marked, { exclude: [{ peer: anna, upToEpoch: 3 }] }))).toEqual([anna, ben])
+  expect(marksOf(await change(marked, { unmark: [anna] }))).toEqual([ben])
+  const revoked = await change(marked, { exclude: [{ peer: anna }] })
+  expect(marksOf(await change(revoked, { readmit: [anna] }))).toEqual([ben])
+})
+
+test('no mark counts after the admission keys were replaced, and the new holders read all marks before they sign', async () => {
+  const { keystore, marked } = await start()
+  const admission = { add: [createKeyPair().key], remove: keystore.keysFor('admission').map(each => each.key.keyId) }
+  const { body } = await propose('targets', { roles: { admission } }, { trusted: marked, nowMs })
+  const rotated = feed(marked, [await signDocument(body, keystore.keysFor('targets'))])
+  expect(marksOf(rotated)).toEqual([])
+  const renewal = await propose('admission', {}, { trusted: rotated, nowMs })
+  expect(describeProposal(renewal, rotated).join()).toContain(`marks: ${anna}`)
+})
