@@ -59,7 +59,9 @@ test(
   async () => {
     const author = await Author.with(files)
     const { network } = author
-    await author.succeed('network create --no-passphrase --private --class none --program one -- {node} main.mjs {port} {data}')
+    await author.succeed(
+      'network create --no-passphrase --private --class none --program one -- {node} main.mjs {port} {data}'
+    )
     const vendor = network.addPeer('vendor')
     await vendor.start({ ...tapped(vendor), words: [] })
     const invitation = (await author.succeed('ticket --keys keys')).trim()
@@ -76,10 +78,7 @@ test(
       join('stranger', await network.ticket())
     ])
     for (const peer of [vendor, shop, other])
-      await peer.until(
-        'knows the others',
-        ({ joined, peerCounts }) => joined && peerCounts.admitted === 2
-      )
+      await peer.until('knows the others', ({ joined, peerCounts }) => joined && peerCounts.admitted === 2)
     await vendor.until('knows the names', ({ peers }) => peers.every(each => each.name !== undefined))
     const publicTicket = await network.ticket()
     const curious = await interrogate(publicTicket)

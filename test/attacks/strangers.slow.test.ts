@@ -1,6 +1,7 @@
 import { LocalPeer } from '@instar/local-network'
 import { expect, onTestFinished, test } from 'vitest'
 import { Author, http, quickly } from '../fixtures/releases.js'
+import { interrogate } from './curious-stranger.js'
 
 const files = {
   'one/main.mjs': `(await import('node:http')).createServer((_, response) => response.end('1')).listen(process.argv[2], '127.0.0.1')`,
@@ -42,6 +43,11 @@ test(
     expect(JSON.stringify([heard, await stranger.control.why(canary.id)])).not.toContain('db-password')
     expect((await stranger.control.trustDocuments()).descriptors).toEqual([])
     expect(heard.problems.join()).toContain(`instar member admit ${stranger.id}`)
+
+    // This network is not private, so the questions that fail in a private one get answers.
+    const learnt = await (await interrogate(await author.network.ticket())).learnt()
+    for (const each of [canary.id, '"name":"peer-2"']) expect(learnt).toContain(each)
+    expect(learnt).not.toContain('db-password')
 
     await author.succeed(`member admit ${stranger.id}`)
     await stranger.until('serves', ({ served }) => served !== undefined)

@@ -101,12 +101,13 @@ async function admit(names: readonly string[], options: Options, io: Io): Promis
     trust: await readTrust(client, io.now()),
     trusted: await readTrustAfter(client, after, io)
   }))
+  const classes = [...classesAt(trust.log, trust.log.length).keys()]
   const chosen = all
     ? membersWith(
         status,
         each => after.length > 0 || each.invitation !== undefined || isRenewed(each.expires, io.now())
       )
-    : namedAdmittees(await resolveForSigning(names, status, io), options, status)
+    : namedAdmittees(await resolveForSigning(names, status, io), options, status, classes)
   if (chosen.length === 0) {
     io.result({ admitted: 0 }, () => 'No certificate needs renewal: nothing was signed.')
     return

@@ -28,7 +28,12 @@ type Counted = Pick<NeighbourStatus, 'peer' | 'class' | 'admitted'> & {
  *
  * @throws InstarError BadInput if a peer is revoked
  */
-export function namedAdmittees(peers: readonly string[], terms: Terms, status: PeerStatus): readonly Admittee[] {
+export function namedAdmittees(
+  peers: readonly string[],
+  terms: Terms,
+  status: PeerStatus,
+  classes: readonly string[]
+): readonly Admittee[] {
   const revoked = peers.filter(peer =>
     status.admission.excluded.some(each => each.peer === peer && each.upToEpoch === undefined)
   )
@@ -42,7 +47,7 @@ export function namedAdmittees(peers: readonly string[], terms: Terms, status: P
     const certificate = known?.certificate
     return {
       peer,
-      class: terms.class ?? known?.class ?? localClass(status),
+      class: terms.class ?? known?.class ?? localClass(status, classes),
       groups: terms.group ?? certificate?.groups ?? [],
       ...defined({ until: certificate?.expires, lifeMs: certificate?.memberMs })
     }
