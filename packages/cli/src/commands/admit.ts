@@ -1,4 +1,4 @@
-import { defined, InstarError, noClass } from '@instar/core'
+import { classesAt, defined, InstarError, noClass } from '@instar/core'
 import { Option } from 'commander'
 import type { Command } from '../command.js'
 import { withPeer } from '../control/connect.js'

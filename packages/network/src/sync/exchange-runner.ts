@@ -84,6 +84,11 @@ export class ExchangeRunner {
     })
     // A peer that has sent a new document is no longer suspected of false claims.
     trust.onChange((_, from) => this.#doubts.clear(from))
+    // New admission keys turn members into strangers, which a private network's gossip leaves out. They need those keys to come back.
+    trust.onChange(({ role }) => {
+      if (overlay.privacy.isPrivate() && (role === 'root' || role === 'targets'))
+        for (const peer of overlay.neighbours()) if (!overlay.privacy.mayKnow(peer)) this.pullSoon(peer)
+    })
   }
 
   async stop(): Promise<void> {

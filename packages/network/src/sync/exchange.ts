@@ -68,6 +68,7 @@ export async function pull(init: ExchangeInit, frames: Frames, peer: string): Pr
   greet(init, hello, peer)
   init.credentials?.noteAnswer(peer, hello.isWithheld === true)
   const pulled = await pullDocuments(init, frames, hello, peer)
+  if (wasUnknown) learnAddresses(init, hello, peer)
   // Process announcements last. The new trust documents are needed to check whether the senders are admitted.
   await hear(init, hello, peer)
   // The other peer has only now proven that it is a member, so it has not heard this peer's own announcement yet.
@@ -220,6 +221,12 @@ function greet(init: ExchangeInit, hello: Hello, peer: string): void {
   if (hello.network !== init.network) throw new PeerLied('it is of another network')
   init.onClock?.(peer, hello.clockMs)
   init.credentials?.note(peer, hello.credential)
+  learnAddresses(init, hello, peer)
+}
+
+function learnAddresses(init: ExchangeInit, hello: Hello, peer: string): void {
+  // A hello names not even its sender if that takes this peer for a stranger. It has then ignored the addresses from here.
+  if (hello.peers.length === 0) init.addresses.forget(peer)
   if (!isHeard(init, peer)) return
   init.overlay.learn(hello.peers, peer)
   init.addresses.note(peer, hello.peers)

@@ -130,7 +130,7 @@ export async function createNetworkParts(foundation: Foundation) {
   for (const event of ['announcement', 'stateChanged'] as const) events.on(event, () => details.changed())
   trust.onChange(() => details.changed())
   function fetchDescriptors(): void {
-    if (trust.missingDescriptors().length === 0 && !credentials.isRefused()) return
+    if (trust.missingDescriptors().length === 0 && !credentials.isPrivate()) return
     // This fails only if the peer stops.
     catchUp({ overlay, sync }, foundation.signal).catch(() => undefined)
   }
@@ -150,7 +150,7 @@ export async function createNetworkParts(foundation: Foundation) {
     onOwnChange: () => {
       announcements.certificateChanged()
       events.emit('certificateChanged')
-      // The neighbours have withheld the descriptors of programs so far, or in a private network nearly everything.
+      // The neighbours have withheld the descriptors of programs so far, and a private network takes a new certificate only by a sync.
       fetchDescriptors()
     },
     reach: async peer => {
