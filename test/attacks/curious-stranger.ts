@@ -53,13 +53,15 @@ export async function interrogate(ticket: string) {
     await frames.send({ ...hello(), heads: { ...heads, root: { version: 9, hash: 'ab'.repeat(32) } } })
     record(await frames.receive())
     await frames.send({ type: 'documents', documents: [] })
+    frames.close()
   })
   await node.start()
   for (const topic of topics) node.services.pubsub.subscribe(topic)
-  const connection = await node.dial(multiaddr(addresses[0]))
+  // The peer drops the connection if this process is too busy to answer a ping.
+  const open = (protocol: string) => node.dialProtocol(multiaddr(addresses[0]), protocol)
 
   async function sync(...requests: SyncMessage[]): Promise<void> {
-    const frames = new Frames(await connection.newStream(syncProtocol), 10_000, signal)
+    const frames = new Frames(await open(syncProtocol), 10_000, signal)
     for (const request of requests) {
       await frames.send(request)
       record(await frames.receive())
@@ -68,13 +70,13 @@ export async function interrogate(ticket: string) {
   }
 
   async function ask(): Promise<void> {
-    await lpStream(await connection.newStream(rollCallProtocol)).write(encodeRollCall({ asks: true, present: [] }))
+    await lpStream(await open(rollCallProtocol)).write(encodeRollCall({ asks: true, present: [] }))
     await node.services.pubsub.publish(announcementTopicName(network), announcement)
     await sync(hello(), { type: 'pull', heads }, { type: 'compare', bucketCount: 1, buckets: [0], known: [] })
     await sync({ type: 'askOutput', credential: {} })
     const keep = (theirs: object) => received.push(Buffer.from(JSON.stringify(theirs)))
     const greeted = await greet({
-      transport: new Libp2pTransport(await connection.newStream(rpcProtocol)),
+      transport: new Libp2pTransport(await open(rpcProtocol)),
       hello: { format: { min: 1, max: 1 }, network, role: 'peer', versions: [], instar: '0.3.0' },
       onUpdate: keep
     })

@@ -11,12 +11,13 @@ interface NeighbourHeads {
 }
 
 export interface CatchUpInit {
-  readonly overlay: Pick<Overlay, 'neighbours'>
+  readonly overlay: Pick<Overlay, 'neighbours' | 'privacy'>
   readonly sync: Pick<Sync, 'pullFrom'>
 }
 
 /**
- * Fetches missing trust documents from all neighbours at the same time, and waits for all of them.
+ * Fetches missing trust documents from all neighbours at the same time, and waits for all of them. The result leaves out the strangers
+ * of a private network, because a command would wait in vain until they have a document.
  *
  * @param patienceMs how long to wait for a neighbour. A frozen one must not keep a halt from being published. Its exchange goes on
  */
@@ -34,7 +35,8 @@ export async function catchUp(
       return { peer, failure: messageOf(thrown) }
     }
   })
-  return unlessAborted(Promise.all(asked), signal)
+  const answers = await unlessAborted(Promise.all(asked), signal)
+  return answers.filter(({ peer }) => !overlay.privacy.isPrivate() || overlay.privacy.mayKnow(peer))
 }
 
 function headsByRole(heads: Heads): NonNullable<NeighbourHeads['heads']> {
