@@ -126,7 +126,7 @@ test(
     await expect.poll(() => namesAt(other), patiently).not.toContain(marker)
     expect((await other.status()).admission.admitted).toBe(true)
 
-    await author.succeed(`member revoke ${stranger.id} --yes --wait 0s`)
+    await author.succeed(`member revoke ${stranger.id} --yes`)
     await stranger.control.catchUp()
     await stranger.until('says that it is shut out', ({ problems }) =>
       problems.some(each => each.includes('is private'))

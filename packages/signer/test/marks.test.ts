@@ -15,7 +15,7 @@ const [anna, ben] = ['a', 'b'].map(letter => `12D3KooW${letter.repeat(44)}`) as 
 async function start() {
   const { state, keystore } = await testNetwork()
   const change = async (trusted: TrustState, given: AdmissionChange) => {
-    const { body } = await propose('admission', given, { trusted, nowMs })
+    const { body } = propose('admission', given, { trusted, nowMs })
     return feed(trusted, [await signDocument(body, keystore.keysFor('admission'))])
   }
   return { keystore, change, marked: await change(state, { mark: [ben, anna] }) }
@@ -34,9 +34,9 @@ test('a mark lasts until it is taken away, or its peer is revoked', async () => 
 test('no mark counts after the admission keys were replaced, and the new holders read all marks before they sign', async () => {
   const { keystore, marked } = await start()
   const admission = { add: [createKeyPair().key], remove: keystore.keysFor('admission').map(each => each.key.keyId) }
-  const { body } = await propose('targets', { roles: { admission } }, { trusted: marked, nowMs })
+  const { body } = propose('targets', { roles: { admission } }, { trusted: marked, nowMs })
   const rotated = feed(marked, [await signDocument(body, keystore.keysFor('targets'))])
   expect(marksOf(rotated)).toEqual([])
-  const renewal = await propose('admission', {}, { trusted: rotated, nowMs })
+  const renewal = propose('admission', {}, { trusted: rotated, nowMs })
   expect(describeProposal(renewal, rotated).join()).toContain(`marks: ${anna}`)
 })

@@ -10,6 +10,7 @@ import { contentAt, startPeer, stopPeers, until, type TestPeer } from '../peers.
 import { decodeContainer, encodeContainer, type Container } from '../../src/overlay/container.js'
 import { createNode, type Node } from '../../src/overlay/libp2p-node.js'
 import { headTopicName } from '../../src/overlay/topics.js'
+import { noPrivacy } from '../../src/overlay/privacy.js'
 import { catchUp } from '../../src/sync/catch-up.js'
 import { decodeMessage, encodeMessage, syncProtocol } from '../../src/sync/messages.js'
 
@@ -134,7 +135,7 @@ test('catchUp pulls from all neighbours, and returns the documents or the error 
 })
 
 test('catchUp does not wait for a frozen neighbour', async () => {
-  const overlay = { neighbours: () => new Set(['frozen']) }
+  const overlay = { neighbours: () => new Set(['frozen']), privacy: noPrivacy }
   const sync = { pullFrom: () => new Promise<never>(() => undefined) }
   const asked = await catchUp({ overlay, sync }, new AbortController().signal, 1)
   expect(asked).toEqual([{ peer: 'frozen', failure: expect.any(String) as string }])
