@@ -88,7 +88,7 @@ export async function draftRelease(
       modules.push({ ...(await read(start)), from: start, isImplied: true })
   }
   const decided = [...sources, ...migrations].flatMap(each => each.from ?? [])
-  const draft = await draftUpgrade({ ...choices, ...knowledge, modules, course, base, decided })
+  const draft = await draftUpgrade({ ...choices, ...knowledge, modules, course, base })
   if (course.channels !== undefined) assertNoMigrationTwice(draft.log, decided)
   const ways = checkWays(draft.log, status, choices)
   const named = sources.filter(each => 'readModule' in each)
@@ -117,10 +117,10 @@ async function readerOf(
   choices: ReleaseChoices,
   knowledge: Knowledge,
   base: number
-): Promise<(start: number) => Promise<BuiltClass>> {
+): Promise<(start: number) => Promise<StartModule>> {
   if ('readModule' in source) {
     const module = await source.readModule()
-    return () => Promise.resolve(module)
+    return () => Promise.resolve({ ...module, isDecided: source.from !== undefined })
   }
   const built = new Map<string, BuiltProgram>()
   return async start => {
@@ -141,7 +141,13 @@ async function readerOf(
         ? source.readImages(given, earlier?.program)
         : source.readFolder(programOf(source.entry, given, earlier?.program))))
     built.set(String(migrate), builtProgram)
-    return { ...inherited, builtProgram, source: source.entry, hints: builtProgram.hints }
+    return {
+      ...inherited,
+      builtProgram,
+      source: source.entry,
+      hints: builtProgram.hints,
+      isDecided: answered.length > 0
+    }
   }
 }
 

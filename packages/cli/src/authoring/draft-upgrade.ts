@@ -62,8 +62,7 @@ export interface UpgradeInit extends ReleaseTerms, Knowledge {
   readonly reverts?: Descriptor['reverts']
   readonly modules: readonly StartModule[]
   readonly course: Course
-  /** The starts for which the author has named the migration, so that they get no other. */
-  readonly decided?: readonly number[]
+
   /** The version from which a class inherits its durability. Default: each start. */
   readonly base?: number
 }
@@ -89,7 +88,7 @@ export async function draftUpgrade(init: UpgradeInit): Promise<Draft> {
     return { ...change, hints: [...module.hints, ...change.hints], ...defined({ health }) }
   })
   await assertOneContract(init.modules)
-  const built = withWholeStarts(assigned, init).map(each => includeMigrations(each, init))
+  const built = withWholeStarts(assigned, init).map(each => includeMigrations(each, log, course))
   const missing = startsWithoutUpgrade(built, log, lowest, supersedes)
   const draft: Descriptor = {
     format: 1,

@@ -41,24 +41,14 @@ export function migrationFrom(migrations: readonly Migration[], start: number): 
 }
 
 /** Adds the migrations of other channels that the state of a start lacks. @throws InstarError BadInput if the contract changes too */
-export function includeMigrations(
-  built: BuiltStart,
-  {
-    log,
-    course,
-    decided = []
-  }: { readonly log: VersionLog; readonly course: Course; readonly decided?: readonly number[] }
-): BuiltStart {
+export function includeMigrations(built: BuiltStart, log: VersionLog, course: Course): BuiltStart {
   const {
     start,
     module,
     change: { fields, reverse: _reverse, ...change }
   } = built
   const lineage = fields.oldClass === undefined ? undefined : findLineage(log, fields.oldClass, start)
-  const isDecided = decided.some(
-    each => layoutOf(log, fields.oldClass ?? '', each) === layoutOf(log, fields.oldClass ?? '', start)
-  )
-  if (course.channels === undefined || lineage === undefined || isDecided) return built
+  if (course.channels === undefined || lineage === undefined || module.isDecided === true) return built
   const missing = missingMigrations(log, lineage, start, parentsOfCourse(course))
   const earlier = missing.flatMap(each => migrationAt(log, lineage, each) ?? [])
   // A repair in one channel may have repeated, mended or dropped a migration that another channel still has.
@@ -132,7 +122,9 @@ export function assertMigrationsDecided(descriptor: Descriptor, facts: RepairFac
         channelsOf(descriptor).includes(channelOf(each)) &&
         [each.floor, each.running].some(at => at < version && startFrom(at, each) === start)
     )
-    const isNamed = [...migrations.map(each => each.from), ...namedStarts].some(
+    // With channels, the main module can have a start with the layout of a named one.
+    const named = descriptor.channels === undefined ? namedStarts : namedStarts.filter(each => each === start)
+    const isNamed = [...migrations.map(each => each.from), ...named].some(
       from => from !== undefined && layoutOf(log, name, from) === layoutOf(log, name, start)
     )
     const lacks = migrationsBetween(log, name, start, base).find(each => supersedes.includes(each))

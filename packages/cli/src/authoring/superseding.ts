@@ -17,8 +17,10 @@ import { type Course } from './course.js'
 /** A built module. `from` is the version that the author has named for it with `--from`. */
 export interface StartModule extends BuiltClass {
   readonly from?: number | undefined
-  /** Set if `from` is no choice of the author. The module is then written for the newest state, and the start gets the migrations that it lacks. */
+  /** Set if `from` is no choice of the author, but a further start in a network with channels. */
   readonly isImplied?: boolean
+  /** Set if the author has said what converts the state of its start. Otherwise the start also gets the migrations that it lacks. */
+  readonly isDecided?: boolean
   /** The starts that get no upgrade from this module, even if it fits their layout. */
   readonly notFrom?: readonly number[]
 }
