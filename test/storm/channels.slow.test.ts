@@ -12,7 +12,8 @@ import { draftRelease } from '../../packages/cli/src/authoring/draft-release.js'
 import { planWays } from '../../packages/cli/src/authoring/plan-ways.js'
 import { obstacleOf, pendingPeersOf } from '../../packages/cli/src/trust/obstacle.js'
 import type { Change } from './author.js'
-import { Storm, type Step } from './storm.js'
+import { Storm } from './storm.js'
+import type { Step } from './steps.js'
 import { minuteMs, stateOf } from './world.js'
 
 const release = (change: Change, thenMs = 8 * minuteMs): Step => ({ does: 'release', change, thenMs })

@@ -25,8 +25,11 @@ export function PeersView() {
   // The status already has the most important peers, so a large network shows these first.
   const { value: others = status.peers } = useLive('/v1/peers?limit=500', loadAllPages)
   const states = new Map(newest?.peers.map(each => [each.peer, each.state]))
+  // The roll-out lists only the peers that get its version.
+  const outsideWords = ({ channel = 'stable' }: KnownPeer): string =>
+    newest?.channels === undefined && channel === 'stable' ? 'waiting' : `in ${channel}`
   const stateOf = (peer: KnownPeer): string =>
-    states.get(peer.peer) ?? (!peer.admitted ? 'not admitted' : hasService(peer) ? 'waiting' : 'no service')
+    states.get(peer.peer) ?? (!peer.admitted ? 'not admitted' : hasService(peer) ? outsideWords(peer) : 'no service')
   const { shown, controls, pager } = useFinder(
     [ownPeer(status), ...others.toSorted((a, b) => compareNames(nameOf(a.peer), nameOf(b.peer)))],
     peer => `${nameOf(peer.peer)} ${peer.peer} ${peer.class} ${peer.groups.join(' ')} ${labelsOf(peer)}`,
