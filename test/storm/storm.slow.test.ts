@@ -5,7 +5,8 @@ import { describe, expect, it } from 'vitest'
 import { obstacleOf } from '../../packages/cli/src/trust/obstacle.js'
 import { budget } from '../property-budget.js'
 import type { Mistake } from './promises.js'
-import { scenarios, Storm, type Scenario, type Step, scenariosWithChannels } from './storm.js'
+import { scenarios, Storm, type Scenario, scenariosWithChannels } from './storm.js'
+import type { Step } from './steps.js'
 import { minuteMs } from './world.js'
 
 it('keeps all promises through any releases, orders and faults', { timeout: budget(600_000, 7_200_000) }, async () => {

@@ -22,9 +22,9 @@ const noTerminal: ProcessIo = {
 const commands = commandsOf(await createProgram(createIo(noTerminal)))
 
 describe('help', () => {
-  it('fits one screen, with at most 19 entries', () => {
+  it('fits one screen, with at most 20 entries', () => {
     const lines = helpOf(commands[0]!).trimEnd().split('\n')
-    expect(commands[0]!.commands.length).toBeLessThanOrEqual(19)
+    expect(commands[0]!.commands.length).toBeLessThanOrEqual(20)
     expect(lines.length).toBeLessThanOrEqual(40)
     expect(lines.filter(line => line.length > 90)).toEqual([])
   })

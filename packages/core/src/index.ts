@@ -393,7 +393,8 @@ export { type Launch, type UpdateTask } from './state/update.js'
 export { newProgress } from './state/turn.js'
 export { isAhead, termsOf } from './state/terms.js'
 
-export { channelName, stableChannel } from './descriptor/fields.js'
+export { channelPattern, stableChannel } from './descriptor/channel-name.js'
+export { channelName } from './descriptor/fields.js'
 export { hasOwnMigration } from './descriptor/descriptor.js'
 export { baseOf, channelsOf, flawOfChannels, parentsOf } from './descriptor/starts.js'
 export {
@@ -404,7 +405,6 @@ export {
   isOfOwnChannel,
   isOfOtherChannel,
   ownChannel,
-  supersederHere,
   usesChannels
 } from './state/way.js'
 export {
@@ -412,9 +412,8 @@ export {
   belongsTo,
   channelOf,
   hasNoWay,
-  includedMigrations,
   migrationAt,
   missingMigrations,
   getsVersion
 } from './version-log/channels.js'
-export { channelsOfLog, hasChannels, isOfferedTo, newestOf, wayOf } from './version-log/version-log.js'
+export { channelsOfLog, hasChannels, newestOf, wayOf } from './version-log/version-log.js'

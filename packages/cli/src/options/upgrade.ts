@@ -78,7 +78,7 @@ export function addUpgradeOptions(command: Command): Command {
 
 /** The rarer options of a release, under their headings in the help. The common options come first, under "Options:". */
 const headings: Readonly<Record<string, readonly string[]>> = {
-  'Roll-out:': ['deadline', 'deadline-spread', 'before-last', 'needs'],
+  'Roll-out:': ['channel', 'deadline', 'deadline-spread', 'before-last', 'needs'],
   'Health and data:': ['on', 'health', 'probation', 'durability', 'irreversible'],
   'Older versions:': ['supersedes', 'from', 'retire-after', 'retire-by'],
   'Programs:': [

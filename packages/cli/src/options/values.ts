@@ -1,5 +1,5 @@
 import { InvalidArgumentError } from 'commander'
-import { channelName } from '@instar/core'
+import { channelPattern } from '@instar/core'
 
 /** Parses a version such as `2` or `v2`. @throws InvalidArgumentError */
 export function parseVersion(text: string): number {
@@ -45,7 +45,7 @@ export function parseMoment(text: string, nowMs: number): string {
 
 /** Parses the name of a channel. @throws InvalidArgumentError */
 export function parseChannel(text: string): string {
-  if (channelName.safeParse(text).success) return text
+  if (channelPattern.test(text)) return text
   throw new InvalidArgumentError(
     'The name of a channel has up to 30 lower-case letters, digits, dots and hyphens, begins with a letter, and is not "all".'
   )

@@ -1,5 +1,6 @@
 import * as z from 'zod'
 import { processNamePattern } from '../reason.js'
+import { channelPattern } from './channel-name.js'
 
 /** Fields that several signed documents share. */
 export const hexDigest = z.string().regex(/^[0-9a-f]{64}$/)
@@ -59,8 +60,5 @@ export interface CodeRef {
 /** The name of a program's process, which is also its host name. */
 export const processName = z.string().regex(processNamePattern, 'must be a host name such as worker')
 
-/** The name of a channel. `all` stands for every channel on the command line. */
-export const channelName = z.string().regex(/^(?!all$)[a-z][a-z0-9.-]{0,29}$/, 'must be a name such as beta or v1')
-
-/** The channel that a peer follows by default, and that gets a release by default. */
-export const stableChannel = 'stable'
+/** The name of a channel. */
+export const channelName = z.string().regex(channelPattern, 'must be a name such as beta or v1')

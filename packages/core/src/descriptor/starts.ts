@@ -1,4 +1,4 @@
-import { stableChannel } from './fields.js'
+import { stableChannel } from './channel-name.js'
 
 /** The part of a descriptor that defines from which versions its class upgrades start. */
 interface Starting {

@@ -1,5 +1,5 @@
 // Says which versions are on this peer's way (§4). The peer skips all others: those that are superseded, and those of other channels.
-import { stableChannel } from '../descriptor/fields.js'
+import { stableChannel } from '../descriptor/channel-name.js'
 import { belongsTo, hasNoWay, channelOf } from '../version-log/channels.js'
 import { hasChannels, newestOf, supersederOf, wayOf } from '../version-log/version-log.js'
 import type { PeerState } from './state.js'

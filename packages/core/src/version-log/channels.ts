@@ -1,7 +1,7 @@
 // A channel is a way through the one signed list of versions (§4, decision 34). `wayOf` computes that way. These functions say who takes
 // part in a version, and which migrations it contains.
 import { hasOwnMigration, type ClassUpgrade } from '../descriptor/descriptor.js'
-import { stableChannel } from '../descriptor/fields.js'
+import { stableChannel } from '../descriptor/channel-name.js'
 import { parentsOf, startOf } from '../descriptor/starts.js'
 import {
   classNameAt,

@@ -1,6 +1,6 @@
 import { canRun } from '../descriptor/runtime.js'
 import { type VersionEntry, type VersionLog, wayOf, entryOf } from './version-log.js'
-import { stableChannel } from '../descriptor/fields.js'
+import { stableChannel } from '../descriptor/channel-name.js'
 
 /** Whether a release of Instar is too old for a version (§16). No release can run a version of which it has only the outline. */
 export function needsNewerInstar({ descriptor }: VersionEntry, release: string): boolean {

@@ -8,7 +8,7 @@ import {
 } from '../descriptor/descriptor.js'
 import { startOf, baseOf, channelsOf, parentsOf, startsOf } from '../descriptor/starts.js'
 import { invariant } from '../errors.js'
-import { stableChannel } from '../descriptor/fields.js'
+import { stableChannel } from '../descriptor/channel-name.js'
 
 /** One trusted version of the network. Its chain id distinguishes it from other versions with the same number (§6). */
 export interface VersionEntry {

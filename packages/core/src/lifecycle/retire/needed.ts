@@ -19,7 +19,7 @@ import { retainedStates } from './old-states.js'
 import type { PeerState } from '../../state/state.js'
 import { belongsTo, channelOf, missingMigrations } from '../../version-log/channels.js'
 import { isOfOtherChannel, ownChannel } from '../../state/way.js'
-import { stableChannel } from '../../descriptor/fields.js'
+import { stableChannel } from '../../descriptor/channel-name.js'
 import { hasService } from '../../roster/admission.js'
 
 /** The bundles that the peer must keep. `because` gives the operator the reason, as a part of a sentence. */
