@@ -76,7 +76,7 @@ test(
   { timeout },
   async () => {
     const double = `import { move, total } from './total.ts'
-export default move({ to: total('c', 'doubled'), verify: undefined, transform: async ({ oldState, newState }) => newState.put('c', 2 * ((await oldState.get('b')) ?? 0)) })`
+export default move({ to: total('c', 'doubled'), verify: undefined, transform: { entries: ({ value }, { newState }) => newState.put('c', 2 * value) } })`
     const author = await Author.with({
       ...files,
       'double.ts': double,

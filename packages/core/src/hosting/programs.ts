@@ -84,13 +84,15 @@ export function refusalOf(state: Readonly<PeerState>, version: number): string |
   const removed = removedFeatureAt(state, version)
   if (removed !== undefined)
     return `it needs ${removed.what}, which only Instar 0.2.0 supports: ${version > running ? 'ask the authors to supersede the version' : 'run this peer with that release'}`
-  const [programs, program] = [config.programs, lineage && classAt(log, lineage, version).upgrade.program]
-  if (program === undefined) return undefined
+  const [programs, upgrade] = [config.programs, lineage && classAt(log, lineage, version).upgrade]
+  if (lineage === undefined || upgrade?.program === undefined) return undefined
   if (programs === undefined)
     return 'it is a program, and this peer does not allow programs: restart the peer with --allow-programs'
-  const platforms = platformsOf(program)
-  if (platforms.includes('any') || platforms.includes(programs.platform)) return undefined
-  return `its program has files for ${platforms.join(', ')}, but this machine is ${programs.platform}: ask the authors to supersede the version with one for this platform`
+  const included = version > running ? includedMigrations(log, lineage, upgrade).map(each => each.upgrade) : []
+  const all = [upgrade, ...included].map(({ program }) => (program === undefined ? ['any'] : platformsOf(program)))
+  const platforms = all.find(each => !each.includes('any') && !each.includes(programs.platform))
+  if (platforms === undefined) return undefined
+  return `${platforms === all[0] ? 'its program' : 'a migration that it includes'} has files for ${platforms.join(', ')}, but this machine is ${programs.platform}: ask the authors to supersede the version with one for this platform`
 }
 
 /** Whether a host plan needs a version that this peer refuses to run. */
