@@ -76,8 +76,10 @@ export function canTakeOver(log: VersionLog, parents: readonly number[], start: 
 export function furtherStartsOf(log: VersionLog, course: Course, status: PeerStatus): readonly number[] {
   const parents = parentsOfCourse(course)
   const channels = Object.keys(course.channels ?? {})
+  const hasWay = (channel: string, start: number): boolean =>
+    leadsTo(log, channel, start, course.channels?.[channel] ?? 1)
   const places = admittedPeersOf(status).flatMap(each =>
-    channels.includes(channelOf(each)) ? [each.floor, each.running] : []
+    channels.includes(channelOf(each)) ? [each.floor, each.running].filter(at => !hasWay(channelOf(each), at)) : []
   )
   // A peer that stays on an old version may have passed the numbers of updates.
   const passed = log
@@ -88,12 +90,14 @@ export function furtherStartsOf(log: VersionLog, course: Course, status: PeerSta
         wayOf(log, stableChannel).includes(each) &&
         parents.includes(serviceVersionAt(log, each))
     )
-  return [...new Set([...places, ...passed, ...channelsOfLog(log).flatMap(each => newestOf(log, each) ?? [])])].filter(
+  const others = [...passed, ...channelsOfLog(log).flatMap(each => newestOf(log, each) ?? [])].filter(
+    start => !channels.some(each => hasWay(each, start))
+  )
+  return [...new Set([...places, ...others])].filter(
     start =>
       channels.length > 0 &&
       start <= log.length &&
       ![...parents, ...course.supersedes].includes(start) &&
-      Object.entries(course.channels ?? {}).every(([channel, base]) => !leadsTo(log, channel, start, base)) &&
       hasSameContracts(log, start, course.lowest) &&
       canTakeOver(log, parents, start)
   )

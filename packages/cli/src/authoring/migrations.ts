@@ -22,7 +22,8 @@ import {
   channelsOf,
   entryOf,
   defined,
-  parentsOf
+  parentsOf,
+  hasChannels
 } from '@instar/core'
 import type { PeerProgress } from '../trust/roll-out.js'
 import { codeOf } from './channel-checks.js'
@@ -115,7 +116,12 @@ export function assertMigrationsDecided(descriptor: Descriptor, facts: RepairFac
   const starts = classes.flatMap(upgrade => {
     const start = startOf(upgrade, version)
     const name = upgrade.oldClass
-    if (name === undefined || classesAt(log, base).get(upgrade.newClass)?.contract !== upgrade.contract) return []
+    // An upgrade to a new contract says itself how it converts the state.
+    const isNewContract =
+      descriptor.channels === undefined
+        ? classesAt(log, base).get(upgrade.newClass)?.contract !== upgrade.contract
+        : !upgrade.compatible
+    if (name === undefined || isNewContract) return []
     // A member on trial can still roll back to its floor.
     const member = members.find(
       each =>
@@ -163,7 +169,12 @@ function migrationsBetween(log: VersionLog, className: string, start: number, en
   const found = findLineage(log, className, start)
   if (found === undefined) return []
   const lineage = { ...found, ran: [start] }
-  return upgradePathTo(log, lineage, end).filter(version => {
+  const path = upgradePathTo(log, lineage, end)
+  // Where channels have met, `end` also has migrations that lie beside this path.
+  const beside = hasChannels(log)
+    ? missingMigrations(log, found, start, [end]).filter(each => !path.includes(each))
+    : []
+  const onPath = path.filter(version => {
     // A version without an upgrade from this start converts the data as it does for other peers.
     const upgrade = upgradeAt(log, lineage, version) ?? upgradeAt(log, found, version)
     const isNew =
@@ -171,6 +182,7 @@ function migrationsBetween(log: VersionLog, className: string, start: number, en
       (entryOf(log, version).descriptor.channels !== undefined && !ancestryOf(log, [start]).includes(version))
     return isNew && upgrade !== undefined && hasOwnMigration(upgrade, version)
   })
+  return [...onPath, ...beside]
 }
 
 function upgradeCommand(log: VersionLog, className: string, version: number): string | undefined {
