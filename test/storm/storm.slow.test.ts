@@ -93,6 +93,10 @@ const stories = {
     release({ schedule: 'eager' }),
     { does: 'halt', back: 1 }
   ),
+  'a repair for all channels supersedes the migration of a beta that the stable channel lacks': {
+    ...ofProgram(release({ channel: 'beta', migrates: true, flaw: 'start' }), release({ migrates: true })),
+    channels: ['stable', 'beta', 'v1']
+  },
   'a version forks during its roll-out': ofProgram(release({}, { thenMs: 3000 }), { does: 'fork' }),
   'a migration takes longer than callers can wait': ofProgram(
     { does: 'trouble', trouble: 'slowMigration' },

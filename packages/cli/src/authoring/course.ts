@@ -122,7 +122,7 @@ export function chooseCourse(
     if (typeof supersedes === 'number' && belongsTo(log, supersedes, channel))
       return Math.min(before(supersedes), own ?? Infinity)
     const bad =
-      supersedes === undefined && own === undefined
+      supersedes !== 'none' && own === undefined
         ? badVersionsOf(log, status, channel).find(each => !each.isResumed)
         : undefined
     if (bad === undefined) return own ?? newest
