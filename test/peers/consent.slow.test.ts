@@ -55,6 +55,7 @@ test(
 
     const released = await author.succeed(`release two ${eagerly} --title Two --notes Faster.\n\u001b[1mBold`)
     expect(released).toMatch(/its operator's approval[^]*committed at 1 of 2 live peers[^]*waits for consent at peer-2/)
+    expect(released).toMatch(/at once +peer-1\n/)
     await expect.poll(releaseEvents, { timeout: 30_000 }).toEqual(['waits 2'])
     await customer.stop()
     await customer.start()

@@ -1,8 +1,9 @@
 import { writeFile } from 'node:fs/promises'
+import { LocalPeer } from '@instar/local-network'
 import { authorizedKeys, restoreTrust } from '@instar/signer'
 import { expect, test } from 'vitest'
 import { fixtureModule } from '../fixtures/modules.js'
-import { Author } from '../fixtures/releases.js'
+import { Author, quickly } from '../fixtures/releases.js'
 
 test('the members of a private network find each other again after the admission key is replaced, even an absent one', async () => {
   const author = await Author.with({})
@@ -30,4 +31,32 @@ test('the members of a private network find each other again after the admission
     )
     expect(status.admission.isMarked).toBe(peer === first || undefined)
   }
+}, 240_000)
+
+test('a lapsed member of a private network gets halts but no releases, and comes back with a new certificate', async () => {
+  const author = await Author.with({})
+  const [first] = await author.start(`--private --class ${fixtureModule('relay')}`, 1)
+  const joinWith = async (name: string, ticket: string) => {
+    const peer = new LocalPeer(name, author.path(name), async () => ticket.trim())
+    author.network.peers.push(peer)
+    await peer.start()
+    return peer
+  }
+  await author.succeed(`release ${fixtureModule('relay-with-calls')} ${quickly} --schedule manual --no-wait`)
+  const stranger = await joinWith('stranger', await author.network.ticket())
+  const lapsed = await joinWith('lapsed', await author.succeed('ticket --keys keys --member-for 30s'))
+  await lapsed.until('knows the release', ({ newest, joined }) => joined && newest === 2)
+  await first.until('sees the membership end', ({ peers }) => peers.some(each => !each.admitted))
+
+  await author.succeed('halt 2 --reason broken --yes')
+  await lapsed.until('has the halt', ({ trust }) => trust.halts.length === 1, 10_000)
+  await author.succeed(`release ${fixtureModule('relay')} ${quickly} --schedule manual --no-wait`)
+  for (const peer of [lapsed, stranger]) await peer.control.catchUp()
+  expect([(await lapsed.status()).newest, (await stranger.status()).trust.halts]).toEqual([2, []])
+
+  await author.succeed(`member admit ${lapsed.id} --expires never`)
+  await lapsed.until(
+    'has caught up',
+    ({ newest, trust, problems }) => newest === 3 && trust.fresh && problems.length === 0
+  )
 }, 240_000)

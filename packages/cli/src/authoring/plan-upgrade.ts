@@ -223,12 +223,17 @@ async function planRollOut(members: readonly Known[], log: VersionLog, init: Pla
   const missing = functionsIn(descriptor).find(code => init.codeOf(code) === undefined)
   if (missing !== undefined)
     return { waves: [], approvals: [], warnings: [`The waves cannot be shown without the code of ${missing.entry}.`] }
-  const peers = members.map(({ peer, class: name, channel, groups, labels, running, reachable }) => {
+  const peers = members.map(({ peer, class: name, channel, groups, labels, running, reachable, asks }) => {
     const found = findLineage(log, name, running)
     const lineage = found && { ...found, ran: [running], channel }
     const facts = { peer, groups, labels, running, reachable, place: placeOf(peer, chainId), load: 0, overstays: false }
+    // No wave waits for the answer of an operator who asks.
     return {
-      facts: { ...facts, class: (lineage && classNameAt(log, lineage, version)) ?? name },
+      facts: {
+        ...facts,
+        ...defined({ isBlocked: asks }),
+        class: (lineage && classNameAt(log, lineage, version)) ?? name
+      },
       upgrade: lineage && running < version ? upgradeAt(log, lineage, version) : undefined
     }
   })

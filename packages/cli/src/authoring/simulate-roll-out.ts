@@ -1,8 +1,8 @@
 // The plan of a release runs the real schedule for each peer, on a simulated clock. In each round, all waiting peers see the same state of
 // the others. The peers that may upgrade form a wave. Then the clock jumps to the next moment at which a decision can change.
 //
-// The simulation assumes that peers are idle, trials succeed, operators approve at once, and silent peers stay silent. It does not apply
-// the deadline, so that it can say what the deadline would cut short.
+// The simulation assumes that peers are idle, trials succeed, operators approve at once, and silent and blocked peers stay so. It does
+// not apply the deadline, so that it can say what the deadline would cut short.
 
 import {
   caughtUpMsOf,
@@ -121,13 +121,13 @@ class Simulation {
     this.#init = init
     this.#nowMs = init.nowMs
     const peers = init.peers.toSorted((a, b) => (a.facts.peer < b.facts.peer ? -1 : 1))
-    const lastToFirst = peers.filter(each => each.facts.reachable).sort((a, b) => b.facts.place - a.facts.place)
+    const lastToFirst = peers.filter(each => takesPart(each.facts)).sort((a, b) => b.facts.place - a.facts.place)
     const firsts = new Map(lastToFirst.map(({ facts }) => [facts.class, facts]))
     this.#peers = peers.map(({ facts }) => (firsts.get(facts.class) === facts ? { ...facts, place: 0 } : facts))
-    const present = this.#peers.filter(each => each.reachable).map(each => ({ ...each, status: 'waiting' as const }))
+    const present = this.#peers.filter(takesPart).map(each => ({ ...each, status: 'waiting' as const }))
     const loadingMs = new Map<string, number>()
     for (const { facts, upgrade } of peers) {
-      if (upgrade === undefined || !facts.reachable) continue
+      if (upgrade === undefined || !takesPart(facts)) continue
       const loadedMs =
         loadingMs.get(facts.class) ??
         introductionMs(
@@ -185,7 +185,7 @@ class Simulation {
   }
 
   #announced(facts: PeerFacts): PeerFacts {
-    if (!facts.reachable) return facts
+    if (!takesPart(facts)) return facts
     const { readyMs = 0, startMs = 0, endMs = 0 } = this.#planned.get(facts.peer) ?? {}
     if (this.#nowMs < startMs) return { ...facts, phase: this.#nowMs < readyMs ? 'introducing' : 'waiting' }
     return { ...facts, running: this.#init.version, phase: this.#nowMs < endMs ? 'trial' : 'committed' }
@@ -291,6 +291,10 @@ class Simulation {
       return `The schedule never lets ${namesOf(peers)} upgrade${reason}. Only the deadline ends that wait, after ${durationWords(this.#allowedMs(first))}.`
     })
   }
+}
+
+function takesPart({ reachable, isBlocked }: PeerFacts): boolean {
+  return reachable && isBlocked !== true
 }
 
 function namesOf(peers: readonly PlannedPeer[]): string {

@@ -409,7 +409,7 @@ function eventText(event: ControlEvent, output: Output): string | undefined {
       const pending = versions.map(({ version, phase }) => `, v${version} ${stateOf(phase)}`).join('')
       return output.style(
         'dim',
-        `peer ${shortPeer(peer)} runs v${running}${pending}${reachable ? '' : ', unreachable'}`
+        `peer ${shortPeer(peer)} runs ${hasService(event.peer) ? `v${running}` : 'no service'}${pending}${reachable ? '' : ', unreachable'}`
       )
     }
     case 'problem':

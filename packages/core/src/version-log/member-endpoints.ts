@@ -5,7 +5,7 @@ import { callsOfUpgrade, type ClassUpgrade } from '../descriptor/descriptor.js'
 import { membersPlaceholdersOf } from '../descriptor/member-placeholders.js'
 import { endpointsOf, isDirect, mainEndpoint, type Endpoint } from '../descriptor/program.js'
 import { contractIdOf, versionsWithContract, type CalledClass } from './same-contract.js'
-import { classAt, entryOf, findLineage, type VersionLog } from './version-log.js'
+import { classAt, classNameAt, entryOf, findLineage, type VersionLog } from './version-log.js'
 
 /** A class that a program calls. */
 export interface CalledProgram {
@@ -24,20 +24,18 @@ export function isSameClass(log: VersionLog, name: string, other: string): boole
 }
 
 /**
- * Whether the code of one class declares calls to another class, or to its own, in any version from `lowest` on. The `calls` of a program
+ * Whether the code of one class declares calls to another class, or to its own, at this version. The `calls` of a program
  * do not count, because they lead only to the endpoints that are open to it.
  */
-export function declaresCalls(log: VersionLog, callerClass: string, calledClass: string, lowest: number): boolean {
+export function declaresCalls(log: VersionLog, callerClass: string, calledClass: string, version: number): boolean {
   const lineage = findLineage(log, callerClass)
-  if (lineage === undefined) return false
-  return log.slice(Math.max(lineage.since, lowest) - 1).some(({ version }) => {
-    const { className, codeVersion } = classAt(log, lineage, version)
-    // A repair has one class upgrade for each start, and the caller may have taken any of them.
-    return entryOf(log, codeVersion)
-      .descriptor.classes.filter(each => each.newClass === className)
-      .flatMap(each => callsOfUpgrade(each.program === undefined ? each : { ...each, calls: [] }))
-      .some(called => isSameClass(log, called.className, calledClass))
-  })
+  if (lineage === undefined || classNameAt(log, lineage, version) === undefined) return false
+  const { className, codeVersion } = classAt(log, lineage, version)
+  // A repair has one class upgrade for each start, and the caller may have taken any of them.
+  return entryOf(log, codeVersion)
+    .descriptor.classes.filter(each => each.newClass === className)
+    .flatMap(each => callsOfUpgrade(each.program === undefined ? each : { ...each, calls: [] }))
+    .some(called => isSameClass(log, called.className, calledClass))
 }
 
 /**

@@ -6,6 +6,7 @@ import { setNewest } from '@instar/core'
 import { admissionOf, isAuthorPass, isPrivateNetwork, type TrustState } from '@instar/signer'
 import type { Announcements } from '../overlay/announcements.js'
 import type { Privacy } from '../overlay/privacy.js'
+import { unlessBackdated } from './admission-checker.js'
 import type { AdmissionService } from './admission-service.js'
 
 /** A member's certificate in base64, or the pass of an author's temporary peer. Both are valid only for the peer that they name. */
@@ -51,6 +52,15 @@ export class Credentials implements Privacy {
 
   mayKnow(peer: string): boolean {
     return this.isOpen() || this.#hasShownValid(peer) || (this.isPrivate() && this.#init.announcements.isAdmitted(peer))
+  }
+
+  /** Whether a peer has shown a certificate that has expired, but is neither revoked nor backdated. It still runs the service, so it gets halts. */
+  isLapsed(peer: string): boolean {
+    const { admission, announcements, wallMs } = this.#init
+    const certificate = this.#shown.get(peer)?.credential.certificate
+    const judged = admission.judge({ peer, epoch: Infinity, certificate })
+    const known = unlessBackdated(judged, announcements.heardOf(peer)?.admission, wallMs())
+    return known.by === 'certificate' && wallMs() >= known.untilMs
   }
 
   /** Whether this peer knows that its network is not private. */

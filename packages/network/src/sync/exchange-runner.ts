@@ -85,9 +85,12 @@ export class ExchangeRunner {
     // A peer that has sent a new document is no longer suspected of false claims.
     trust.onChange((_, from) => this.#doubts.clear(from))
     // New admission keys turn members into strangers, which a private network's gossip leaves out. They need those keys to come back.
+    // It also leaves out lapsed members, which need the halts.
     trust.onChange(({ role }) => {
-      if (overlay.privacy.isPrivate() && (role === 'root' || role === 'targets'))
-        for (const peer of overlay.neighbours()) if (!overlay.privacy.mayKnow(peer)) this.pullSoon(peer)
+      const isFor = (peer: string): boolean =>
+        role === 'root' || role === 'targets' || (role === 'halt' && this.#init.credentials?.isLapsed(peer) === true)
+      if (overlay.privacy.isPrivate())
+        for (const peer of overlay.neighbours()) if (!overlay.privacy.mayKnow(peer) && isFor(peer)) this.pullSoon(peer)
     })
   }
 

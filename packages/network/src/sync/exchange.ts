@@ -169,7 +169,10 @@ export async function serve(init: ExchangeInit, frames: Frames, peer: string): P
 function documentsFor({ trust, overlay, credentials }: ExchangeInit, { heads, credential = {} }: Pull, peer: string) {
   const missing = trust.documentsMissingFrom(heads)
   // Only the credential in a hello counts here. Instar 0.2.0 sends none, and would pass everything on to strangers.
-  if (!overlay.privacy.mayKnow(peer)) return missing.filter(each => isPublicInPrivate(trust.state(), each))
+  if (!overlay.privacy.mayKnow(peer)) {
+    const isLapsed = credentials?.isLapsed(peer) === true
+    return missing.filter(each => isPublicInPrivate(trust.state(), each, isLapsed))
+  }
   if (overlay.privacy.isPrivate() || credentials?.accepts(peer, credential) === true) return missing
   return missing.filter(each => !isForMembersOnly(each))
 }
@@ -202,7 +205,11 @@ function helloOf(init: ExchangeInit, peer: string, roster: Pick<Hello, 'digest' 
   if (!overlay.privacy.mayKnow(peer))
     return {
       ...forAll,
-      ...{ version: 0, chainId: network, heads: headsForStrangers(trust.heads()) },
+      ...{
+        version: 0,
+        chainId: network,
+        heads: headsForStrangers(trust.heads(), credentials?.isLapsed(peer) === true)
+      },
       ...{ peers: [], digest: [], known: [], announcements: [] },
       ...(overlay.privacy.isPrivate() && { isWithheld: true })
     }

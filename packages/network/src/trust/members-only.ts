@@ -19,13 +19,23 @@ const known = new WeakMap<Uint8Array, boolean>()
 
 /**
  * Whether a private network gives a document to strangers. The roots and the targets document name no member, and a peer needs their keys
- * to check any certificate.
+ * to check any certificate. A lapsed member also gets the halts (P1), whose reasons could name a member.
  */
-export function isPublicInPrivate({ roots, targets }: TrustState, document: Uint8Array): boolean {
-  return [...roots, targets].some(held => held?.bytes === document)
+export function isPublicInPrivate(
+  { roots, targets, halt }: TrustState,
+  document: Uint8Array,
+  isLapsed: boolean
+): boolean {
+  return [...roots, targets, isLapsed ? halt : undefined].some(held => held?.bytes === document)
 }
 
 /** Reduces heads to the documents of {@link isPublicInPrivate}. */
-export function headsForStrangers({ format, network, root, targets }: Heads): Heads {
-  return { format, network, ...defined({ root, targets }), freshUntilMs: 0, descriptors: 0 }
+export function headsForStrangers({ format, network, root, targets, halt }: Heads, isLapsed: boolean): Heads {
+  return {
+    format,
+    network,
+    ...defined({ root, targets, halt: isLapsed ? halt : undefined }),
+    freshUntilMs: 0,
+    descriptors: 0
+  }
 }

@@ -1,20 +1,35 @@
-import { CallError, declaresCalls, floorOf, hasJoined, servedRange, type PeerState } from '@instar/core'
+import {
+  CallError,
+  declaresCalls,
+  floorOf,
+  hasJoined,
+  isOffWay,
+  keptOutReason,
+  servedRange,
+  type PeerState
+} from '@instar/core'
 import type { Hello } from '@instar/rpc'
 
 /**
- * Returns why a member of a private network may not call this peer, or undefined if it may. A release must declare the call. The
- * declaration counts until this peer has retired that release, because the caller may still run it.
+ * Returns why a member of a private network may not call this peer, or undefined if it may. A release on this peer's way must declare the
+ * call, and the operator must not keep it out, as with `ask`. The declaration counts until this peer has retired that release, because the caller
+ * may still run it.
  */
 export function refuseUndeclared(state: Readonly<PeerState>, callerClass: string, hello: Hello): CallError | undefined {
-  const { log, lineage } = state
-  if (
-    lineage !== undefined &&
-    declaresCalls(log, callerClass, lineage.className, servedRange(state)?.[0] ?? floorOf(state))
-  )
-    return undefined
+  const { log, lineage, running } = state
+  const way = log
+    .slice(Math.max(1, servedRange(state)?.[0] ?? floorOf(state)) - 1)
+    .map(each => each.version)
+    .filter(version => version === running || !isOffWay(state, version))
+  const first = lineage && way.find(version => declaresCalls(log, callerClass, lineage.className, version))
   // A queued call is dropped after a refusal, so it must wait if the declaration may be on its way.
+  const notYet = (message: string) => new CallError('NotYet', { message, retryAfterMs: 200 })
+  if (first !== undefined)
+    return way.some(version => version <= first && keptOutReason(state, version) !== undefined)
+      ? notYet('The operator of this peer has not allowed the release that declares this call yet.')
+      : undefined
   if (!hasJoined(state) || (hello.versions.at(-1)?.[0] ?? 0) > log.length)
-    return new CallError('NotYet', { message: 'This peer does not know yet who may call it.', retryAfterMs: 200 })
+    return notYet('This peer does not know yet who may call it.')
   return new CallError('NotAdmitted', {
     message: `The network is private, and no release declares that ${callerClass} calls ${lineage?.className ?? 'this peer'}. Call with a token, or ask the authors to add the contract to \`calls\`.`
   })

@@ -47,7 +47,7 @@ export function heldBackProblems(state: Readonly<PeerState>, now: Now, { isOwnOn
     ...badVerdict(state),
     ...versions.flatMap(progress => waitsForPerson(state, progress)),
     ...(isOwnOnly ? [] : ofOthers()),
-    ...versions.flatMap(progress => deadlineNear(state, progress, now)),
+    ...versions.flatMap(progress => deadlineNear(state, progress, now, isOwnOnly)),
     ...overdueVersions(state, now)
       .filter(({ version }) => !isOwnOnly || isHeldBackHere(state, version, now))
       .map(
@@ -163,7 +163,7 @@ function announcedClause(reason = 'no cause is known'): string {
 }
 
 /** Warns that a pending upgrade is near its deadline, and explains what will happen at the deadline (R16). */
-function deadlineNear(state: Readonly<PeerState>, progress: VersionProgress, now: Now): string[] {
+function deadlineNear(state: Readonly<PeerState>, progress: VersionProgress, now: Now, isOwnOnly: boolean): string[] {
   const deadline = deadlineOf(state, progress, now)
   if (deadline === undefined) return []
   const { version, atMs, then, needsApproval } = deadline
@@ -180,6 +180,7 @@ function deadlineNear(state: Readonly<PeerState>, progress: VersionProgress, now
   const gate = firstClosed(state, progress, now)
   // The deadline overrides only the schedule, so warn only if the schedule would block the upgrade past the deadline.
   if (gate?.gate !== 'schedule' || (gate.cause.untilMs ?? Infinity) <= atMs) return []
+  if (isOwnOnly && !isHeldBackHere(state, version, now)) return []
   return [
     `Version ${version} still waits here, and its deadline is near. At ${toIsoTime(atMs)}, ${then}. \`instar why\` shows what it waits for, and \`instar halt --local ${version}\` keeps it waiting.`
   ]

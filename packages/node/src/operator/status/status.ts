@@ -299,7 +299,7 @@ function problemsOf(state: Readonly<PeerState>, from: StatusSources, now: Now): 
   if (state.damage !== undefined) problems.push(state.damage)
   if (from.isRefused)
     problems.push(
-      `The network is private, and its members send this peer nothing: it is not admitted, or was revoked. Ask the authors for \`instar member admit ${state.config.peer} --keys <dir>\`.`
+      `The network is private, and its members send this peer no releases: it is not admitted, has expired, or was revoked. Ask the authors for \`instar member admit ${state.config.peer} --keys <dir>\`.`
     )
   else if (!hasJoined(state)) problems.push(whyNotJoined(state, now))
   const { host } = state

@@ -1,0 +1,63 @@
+// Cases in which a private network meets channels, consent and deadlines. They run the storm's simulated peers.
+import type { PeerState } from '@instar/core'
+import type { Hello } from '@instar/rpc'
+import { expect, it } from 'vitest'
+import { refuseUndeclared } from '../../packages/node/src/calls/access/declared-calls.js'
+import { heldBackProblems } from '../../packages/node/src/operator/status/held-back.js'
+import { className } from './author.js'
+import { Storm, type Step } from './storm.js'
+import { minuteMs, stateOf } from './world.js'
+
+const thenMs = 8 * minuteMs
+
+/** Starts one peer for each of these channels, and takes the steps. */
+async function after(channels: readonly string[], steps: readonly Step[]) {
+  const storm = new Storm({ seed: 3, peersCount: channels.length, isProgram: false, channels, steps: [] })
+  for (const step of [{ does: 'return', thenMs: 10_000 } as const, ...steps]) await storm.take(step)
+  return storm
+}
+
+/** Returns each peer's answer to a call of another member, if only version 2 declared such calls. */
+function answersOf({ world }: Storm): string[] {
+  const calls = [{ className, version: 1 }]
+  return world.peers.map(peer => {
+    const log = stateOf(peer).log.map(({ descriptor, ...entry }) => {
+      const classes = descriptor.classes.map(each => (entry.version === 2 ? { ...each, calls } : each))
+      return { ...entry, descriptor: { ...descriptor, classes } }
+    })
+    const state: PeerState = { ...stateOf(peer), log }
+    return refuseUndeclared(state, className, { versions: [] } as unknown as Hello)?.code ?? 'open'
+  })
+}
+
+it('lets a beta that declares calls open no peer of another channel', async () => {
+  const storm = await after(['stable', 'beta'], [{ does: 'release', change: { channel: 'beta' }, thenMs }])
+  expect(answersOf(storm)).toEqual(['NotAdmitted', 'open'])
+})
+
+it('lets a release that declares calls open a peer that asks only after the approval', async () => {
+  const storm = await after(
+    ['stable', 'stable'],
+    [
+      { does: 'ask', at: 1, thenMs: 0 },
+      { does: 'release', change: {}, thenMs }
+    ]
+  )
+  expect(answersOf(storm)).toEqual(['open', 'NotYet'])
+  await storm.take({ does: 'peer approve', at: 1, thenMs })
+  expect(answersOf(storm)).toEqual(['open', 'open'])
+})
+
+it("gives an unmarked member no problem near the deadline, while another member's failure pauses the roll-out", async () => {
+  const { world } = await after(['stable', 'stable'], [{ does: 'release', change: { flaw: 'errors' }, thenMs }])
+  const paused = world.peers.find(each => each.state.versions.get(2)?.phase === 'waiting')!
+  const problemsAfter = (hours: number, isOwnOnly: boolean) =>
+    heldBackProblems(
+      stateOf(paused),
+      { ...paused.now, wallMs: paused.now.wallMs + hours * 60 * minuteMs },
+      { isOwnOnly }
+    )
+  const hours = Array.from({ length: 9 * 24 }, (_, i) => i)
+  expect(hours.flatMap(each => problemsAfter(each, false)).join()).toContain('its deadline is near')
+  expect(hours.flatMap(each => problemsAfter(each, true))).toEqual([])
+})
