@@ -161,10 +161,10 @@ async function releaseBeta(servers: Servers): Promise<void> {
   await sign(servers, `${release} ${quickly}`)
   await expect.poll(() => second.sh('sudo instar status'), patience).toContain('approve')
   expect(await shopAt(second)).toBe(shop('1.0'))
-  await second.sh(`${approve} --yes`)
+  await second.sh(approve)
   await untilPhase(second, 2, 'committed')
   expect([await shopAt(first), await shopAt(second)]).toEqual([shop('1.0'), shop('1.1')])
-  await sign(servers, promote)
+  await sign(servers, `${promote} ${quickly}`)
   await expect.poll(() => shopAt(first), patience).toBe(shop('1.1'))
 }
 
@@ -225,7 +225,7 @@ async function updateInstar(servers: Servers): Promise<void> {
   vendor.upload(await archiveOf(release, false, `/opt/instar/${ownNode}`), 'update.tgz')
   await sign(servers, 'sudo instar release --instar update.tgz --stable 1s --no-wait')
   const { newest } = await statusOf(vendor)
-  await expect.poll(() => second.sh(`sudo instar peer approve ${newest} --yes`), patience).toBeDefined()
+  await expect.poll(() => second.sh(`sudo instar peer approve ${newest}`), patience).toBeDefined()
   await expect.poll(() => second.sh('sudo cat /var/lib/instar/launcher/current'), patience).toContain(release)
   expect(await second.sh('systemctl show -P NRestarts instar')).toBe('0')
 
