@@ -1,7 +1,7 @@
 export { checkProgram } from './ask-checks.js'
 export { DatabaseWatch } from './database-watch.js'
 export { choicesFor, endpointBoundBy } from './endpoint-binding.js'
-export { extendedAttributesOf, setExtendedAttributes } from './files/attributes.js'
+export { extendedAttributesOf, loadNativeCode, setExtendedAttributes } from './files/attributes.js'
 export { bindingFileOf, boundFolders, dataFolderOf, findBinding, storeOf } from './files/binding.js'
 export { DirectoryCopy } from './files/copy-directory.js'
 export { claimName, syncTree } from './files/directories.js'

@@ -73,11 +73,14 @@ export function asPeerUser<T>(directory: string, work: () => Promise<T>): Promis
 
 /**
  * Gives up the rights of root until `work` ends. The owner could not open files that root creates, and could lead root astray with links.
- * The whole process changes its user, so nothing else may run meanwhile. `work` must start no process, which could become root again.
+ * The whole process changes its user, so nothing else may run meanwhile. `work` must start no shell, which would become root again.
  */
 export async function asOwnerOf<T>(directory: string, work: () => Promise<T>): Promise<T> {
   const owner = process.geteuid?.() === 0 ? statSync(directory, { throwIfNoEntry: false }) : undefined
   if (owner === undefined || owner.uid === 0) return work()
+  // The owner may be unable to read this installation, such as an archive in root's home.
+  const { loadNativeCode } = await import('@instar/node/backup')
+  loadNativeCode()
   const [gid = 0, groups = []] = [process.getegid?.(), process.getgroups?.()]
   process.setgroups?.([owner.gid])
   process.setegid?.(owner.gid)

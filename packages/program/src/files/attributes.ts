@@ -96,6 +96,11 @@ async function copyExtendedAttributes(source: Buffer, target: Buffer): Promise<b
   return true
 }
 
+/** Loads the native code now, for a process that will lose the right to read the files of Instar. */
+export function loadNativeCode(): void {
+  if (process.platform === 'linux') xattr()
+}
+
 /** Loads the native code at its first use, because most services have no files. */
 function xattr(): typeof Xattr {
   return (addon ??= createRequire(import.meta.url)('@napi-rs/xattr') as typeof Xattr)
