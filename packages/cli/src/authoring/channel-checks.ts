@@ -50,7 +50,7 @@ export function hasSameContracts(log: VersionLog, a: number, b: number): boolean
 }
 
 /** Returns the versions whose migrations the code of `versions` needs, and which the state of `start` lacks, for all classes. */
-export function migrationsAfter(log: VersionLog, start: number, versions: readonly number[]): number[] {
+function migrationsAfter(log: VersionLog, start: number, versions: readonly number[]): number[] {
   const lineages = [...classesAt(log, start).keys()].flatMap(name => findLineage(log, name, start) ?? [])
   return [...new Set(lineages.flatMap(lineage => missingMigrations(log, lineage, start, versions)))]
 }

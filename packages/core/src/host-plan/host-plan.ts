@@ -127,7 +127,7 @@ export interface UpgradeStep extends CodeRef {
 }
 
 /** The migration of an earlier version, with the code of that version. */
-export interface IncludedMigration extends CodeRef {
+interface IncludedMigration extends CodeRef {
   readonly version: number
   readonly program?: ProgramPlan
 }
