@@ -28,7 +28,7 @@ import { awaitService } from './await-service.js'
 import { assertMayInstall, findInstallation, findUser, prepareCopy, runTool, serverFolder } from './machine.js'
 import { unitLines } from './unit.js'
 
-export interface InstallInit {
+interface InstallInit {
   readonly peer: StartOptions
   /** The options for online keys. Default: those of the present unit. */
   readonly keyWords?: readonly string[] | undefined

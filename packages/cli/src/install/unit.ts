@@ -2,7 +2,7 @@
 
 import { unitHead } from '../options/installed-peer.js'
 
-export interface UnitInit {
+interface UnitInit {
   /** The words that run `instar`. */
   readonly instar: readonly string[]
   readonly user: string

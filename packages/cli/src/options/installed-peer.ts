@@ -17,7 +17,7 @@ export const startFile = '/run/instar-start.json'
 export type StartOptions = Omit<PeerOptions, 'onlineKeys'>
 
 /** What a unit says about its peer. */
-export interface InstalledPeer {
+interface InstalledPeer {
   readonly data: string
   /** The options of `instar peer start` that the peer does not remember. */
   readonly words: readonly string[]
