@@ -35,6 +35,8 @@ export const driven: Readonly<Record<string, string>> = {
   'node:readConfig': "the operator's own config.json",
   'node:parseListenAddress': 'what the operator typed; options.test.ts has the mistakes',
   'program:openDirectory': opens,
+  'program:openNetwork': 'creates namespaces; reads no bytes',
+  'program:openNetworkOfCommand': 'openNetwork, for one command',
   'simulator-runtime:openDatabase': opens,
   'simulator-runtime:readMeta': "the host's own record, in its own database",
   'simulator-runtime:readRecord': "the host's own record, in its own database",

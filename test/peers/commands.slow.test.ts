@@ -180,6 +180,7 @@ const rows: readonly Row[] = [
   },
   { line: 'network export all.instar', before: reach('trial'), effect: writes('all.instar'), refuses: [timeout] },
   { line: 'revert', kind: 'order', effect: isHalted },
+  { line: 'promote 1 beta --no-wait', kind: 'order', effect: inStatus(/"newest":3/) },
 
   { line: 'member admit LOST', before: addLostPeer, effect: prints(/Admitted/) },
   { line: 'member group north --add LOST', kind: 'order', effect: inStatus(/north/) },

@@ -5,7 +5,8 @@ import { expect, it } from 'vitest'
 import { refuseUndeclared } from '../../packages/node/src/calls/access/declared-calls.js'
 import { heldBackProblems } from '../../packages/node/src/operator/status/held-back.js'
 import { className } from './author.js'
-import { Storm, type Step } from './storm.js'
+import type { Step } from './steps.js'
+import { Storm } from './storm.js'
 import { minuteMs, stateOf } from './world.js'
 
 const thenMs = 8 * minuteMs

@@ -1,6 +1,6 @@
 export { toAdmission, AdmissionChecker, countsAt, type Announcer } from './admission/admission-checker.js'
 export { AdmissionService } from './admission/admission-service.js'
-export { Credentials } from './admission/credentials.js'
+export { Credentials } from './sync/credentials.js'
 export type { FetchProgress } from './bundles/download.js'
 export { BundleExchange } from './bundles/bundle-exchange.js'
 export { bundleSources, isStillSpreading } from './bundles/bundle-sources.js'

@@ -101,8 +101,9 @@ export function rpcDecoders({ network }: FuzzedNetwork): readonly Decoder[] {
     {
       name: 'frames at a tunnel',
       covers: [],
-      seeds: [Buffer.concat(([3, 8, 6, 5, 4] as const).map(kind => encodeFrame(kind, 1, Buffer.from('ok a'))))],
-      decode: feedTunnels
+      seeds: [Buffer.concat(([3, 8, 5, 4] as const).map(kind => encodeFrame(kind, 1, Buffer.from('ok a'))))],
+      decode: feedTunnels,
+      isRead: open => (open as boolean[]).includes(true)
     },
     {
       name: 'packets of Noise',

@@ -68,7 +68,7 @@ export function runtimeDecoders(): readonly Decoder[] {
     {
       name: 'gRPC timeout',
       covers: ['simulator-runtime:parseGrpcTimeout'],
-      seeds: [bytesOf('1500m')],
+      seeds: [Buffer.from('1500m')],
       decode: bytes => parseGrpcTimeout(Buffer.from(bytes).toString()),
       isRead: ms => ms !== Infinity
     },

@@ -1,6 +1,6 @@
 import { defined, InstarError, type Verdict } from '@instar/core'
 import type { Heads } from '@instar/signer'
-import type { Credentials } from '../admission/credentials.js'
+import type { Credentials } from './credentials.js'
 import type { Liveness } from '../liveness/liveness.js'
 import { readStoredAnnouncement } from '../overlay/announcement-envelope.js'
 import type { Announcements } from '../overlay/announcements.js'

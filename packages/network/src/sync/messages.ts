@@ -4,7 +4,7 @@
 import { accept, certificateBytesMax, peerNamePattern, reject, type Json, type Verdict, ignore } from '@instar/core'
 import { parseHeads, type Heads } from '@instar/signer'
 import * as z from 'zod'
-import type { Credential } from '../admission/credentials.js'
+import type { Credential } from './credentials.js'
 import { decodeContainer, encodeContainer } from '../overlay/container.js'
 import type { KnownPeer } from '../store/store.js'
 import { bucketsMax, type Stamp } from './digest.js'

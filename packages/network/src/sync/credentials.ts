@@ -6,8 +6,8 @@ import { setNewest } from '@instar/core'
 import { admissionOf, isAuthorPass, isPrivateNetwork, type TrustState } from '@instar/signer'
 import type { Announcements } from '../overlay/announcements.js'
 import type { Privacy } from '../overlay/privacy.js'
-import { unlessBackdated } from './admission-checker.js'
-import type { AdmissionService } from './admission-service.js'
+import { unlessBackdated } from '../admission/admission-checker.js'
+import type { AdmissionService } from '../admission/admission-service.js'
 
 /** A member's certificate in base64, or the pass of an author's temporary peer. Both are valid only for the peer that they name. */
 export interface Credential {
