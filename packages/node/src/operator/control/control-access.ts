@@ -1,7 +1,7 @@
 import { randomBytes } from 'node:crypto'
-import { readFile, rm } from 'node:fs/promises'
+import { constants, readFile, rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import { InstarError, canRun, seriesOf, skipsSeries } from '@instar/core'
+import { InstarError, canRun, errorCodeOf, seriesOf, skipsSeries } from '@instar/core'
 import { onDisk, replaceFile } from '@instar/disk'
 import { findControlSocket } from './control-socket.js'
 
@@ -25,7 +25,16 @@ const headerName = 'Authorization: '
  * @throws Error `ENOENT` if the directory has no secret because no peer runs there, `EACCES` if the peer belongs to another user
  */
 export async function readControlAccess(dataDirectory: string): Promise<ControlAccess> {
-  const header = await readFile(join(dataDirectory, secretName), 'utf8')
+  const path = join(dataDirectory, secretName)
+  // With a link, the peer's user could make root's command send it the content of any file.
+  const flag = constants.O_RDONLY | constants.O_NOFOLLOW
+  const header = await readFile(path, { encoding: 'utf8', flag }).catch((thrown: unknown) => {
+    if (errorCodeOf(thrown) !== 'ELOOP') throw thrown
+    throw new InstarError(
+      'AccessDenied',
+      `${path} is a link, which no peer creates: find out who has changed that directory.`
+    )
+  })
   return { socketPath: await findControlSocket(dataDirectory), authorization: header.slice(headerName.length).trim() }
 }
 

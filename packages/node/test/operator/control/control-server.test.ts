@@ -1,5 +1,5 @@
 import { once } from 'node:events'
-import { mkdir, mkdtemp, readFile, rm, stat, writeFile } from 'node:fs/promises'
+import { mkdir, mkdtemp, readFile, rm, stat, symlink, writeFile } from 'node:fs/promises'
 import { connect } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -353,4 +353,12 @@ describe('the socket', () => {
     await writeFile(join(blocked, 'control.sock', 'file'), '')
     await expect(serverIn(blocked).start()).rejects.toMatchObject({ code: 'SocketInUse' })
   })
+})
+
+it('does not read the secret through a link, with which a command of root would send another file', async () => {
+  const [other, path] = [join(directory, 'other'), join(directory, 'control.auth')]
+  await writeFile(other, 'a passphrase that only root may read')
+  await rm(path)
+  await symlink(other, path)
+  await expect(readControlAccess(directory)).rejects.toThrow('is a link')
 })
