@@ -1,4 +1,5 @@
-import { rm, symlink } from 'node:fs/promises'
+import { readFile, rm, symlink } from 'node:fs/promises'
+import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import { pauseBetweenCalls } from '../fixtures/pace.js'
 import { add, backUp, backupFile, read, restore, start, startDiary } from './backup.js'
@@ -33,4 +34,21 @@ test.each(['managed', 'program'])('a backup fails no call, and replaces a lost d
   expect(restored).toMatch(/^first 0 /)
   expect(written.slice(0, restored.length)).toBe(restored)
   expect(await peer.status()).toMatchObject({ peer: id, problems: [] })
+})
+
+test('a restore brings back no consent that the operator has withdrawn since the backup', async () => {
+  const peer = await startDiary('managed')
+  const restart = async (...settings: string[]) => {
+    await peer.stop()
+    await peer.start({ words: settings.flatMap(each => ['--set', each]) })
+  }
+  await restart('shareOutput=true', 'public=true', 'archive=true')
+  await backUp(peer)
+  await restart('shareOutput=', 'public=false', 'archive=')
+  await peer.stop()
+  await restore(peer)
+  expect(JSON.parse(await readFile(join(peer.dataDirectory, 'config.json'), 'utf8'))).toMatchObject({
+    ...{ shareOutput: false, public: false },
+    ...{ allowPrograms: true, archive: true }
+  })
 })

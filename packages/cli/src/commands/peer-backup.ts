@@ -117,7 +117,7 @@ export async function restoreFile(io: Io, name: string, options: RestoreOptions)
     ...(aside === undefined ? [] : [`The replaced files are in ${aside}.`]),
     ...(restored
       ? [
-          'Its options and policy are those of the backup. It also keeps the later holds that its old files contained.',
+          'Its options and policy are those of the backup. It also keeps the later holds and withdrawn consents that its old files contained.',
           ...(result.databases ?? []).map(
             each =>
               `The first start fills the database ${each}, which must be empty. To name another one, first run instar service config --set database.${each}.`

@@ -5,8 +5,17 @@
 import { existsSync } from 'node:fs'
 import { mkdir, readdir, readFile, rename, rm, symlink, type FileHandle } from 'node:fs/promises'
 import { basename, join } from 'node:path'
+import { isDeepStrictEqual } from 'node:util'
 import { carriedStops, closing, InstarError, maybeParseJson, plural, unlessMissing } from '@instar/core'
-import { assertNotRootIn, dataPaths, removeDirectory, syncPath, writeFileSynced, type DataPaths } from '@instar/disk'
+import {
+  assertNotRootIn,
+  dataPaths,
+  removeDirectory,
+  replaceFile,
+  syncPath,
+  writeFileSynced,
+  type DataPaths
+} from '@instar/disk'
 import {
   openDataDirectory,
   ownCertificatesKey,
@@ -104,6 +113,7 @@ export async function restoreBackup(init: RestoreBackupInit): Promise<RestoredBa
       await restored.audit.append({ event: 'backupRestored', made: index.made, version: index.version })
     })
     await keepStops(paths, unpacked)
+    await keepWithdrawals(paths, unpacked)
     await syncTree(unpacked.root, never)
     await writeFileSynced(paths.restoring, '', 'w')
     // The marker now replaces the lock. An open database would write into the folder that takes its name.
@@ -182,6 +192,24 @@ async function keepStops(present: DataPaths, unpacked: DataPaths): Promise<void>
   const entries = carriedStops(await readStoredStops(present), await readStoredStops(unpacked))
   if (entries.length > 0)
     await closing(await Journal.open(unpacked.journal), journal => journal.append(entries.map(toRecord)))
+}
+
+/** The settings with which an operator allows something. Each is off unless it is true. */
+const consents = ['shareOutput', 'selfUpdate', 'allowPrograms', 'public'] as const
+type Consents = Partial<Record<(typeof consents)[number], boolean>> & { network?: string; http?: { public?: boolean } }
+
+/** A restore must not bring back a consent that the operator has withdrawn since the backup (promise D). */
+async function keepWithdrawals(present: DataPaths, unpacked: DataPaths): Promise<void> {
+  // A later release may have written these files, so all other fields stay as they are.
+  const [mine, theirs] = (await Promise.all([present, unpacked].map(each => jsonIn(each.config)))) as Array<
+    Consents | undefined
+  >
+  if (mine?.network === undefined || theirs === undefined) return
+  const kept = structuredClone(theirs)
+  for (const name of consents) if (kept[name] === true && mine[name] !== true) kept[name] = false
+  if (kept.http?.public === true && mine.http?.public !== true) kept.http.public = false
+  if (!isDeepStrictEqual(kept, theirs))
+    await replaceFile(unpacked.config, Buffer.from(`${JSON.stringify(kept, undefined, 2)}\n`), 0o600)
 }
 
 const replaced = [
