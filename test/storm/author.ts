@@ -6,7 +6,8 @@ import {
   type ClassUpgrade,
   type Descriptor,
   type Program,
-  type Strategy
+  type Strategy,
+  revertMark
 } from '@instar/core'
 import type { BuiltClass } from '../../packages/cli/src/authoring/build-class.js'
 import { draftRelease, type Source } from '../../packages/cli/src/authoring/draft-release.js'
@@ -14,7 +15,7 @@ import { draftRevert, revertTargetOf, type Way } from '../../packages/cli/src/au
 import type { Knowledge, ReleaseTerms } from '../../packages/cli/src/authoring/draft-upgrade.js'
 import { contractHash } from '../../packages/cli/src/authoring/link-contracts.js'
 import type { Migration } from '../../packages/cli/src/authoring/migrations.js'
-import { haltOf, revertMark } from '../../packages/cli/src/trust/roll-out.js'
+import { haltOf } from '../../packages/cli/src/trust/roll-out.js'
 import { classUpgrade, descriptor } from '../../packages/core/test/descriptors.js'
 import type { SimulatedPeer } from '../../packages/core/test/simulation.js'
 import { minuteMs, type Code, type World } from './world.js'

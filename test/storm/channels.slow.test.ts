@@ -10,6 +10,7 @@ import {
 import { expect, it } from 'vitest'
 import { draftRelease } from '../../packages/cli/src/authoring/draft-release.js'
 import { planWays } from '../../packages/cli/src/authoring/plan-ways.js'
+import { approvalText } from '../../packages/cli/src/output/approval-text.js'
 import { obstacleOf, pendingPeersOf } from '../../packages/cli/src/trust/obstacle.js'
 import type { Change } from './author.js'
 import { Storm } from './storm.js'
@@ -121,4 +122,34 @@ it('refuses a new contract outside the stable channel, and needs Instar 0.3.0 fo
   expect(parseDescriptor(encodeDescriptor({ ...descriptor, channels: { beta: 1 } }))).toMatchObject({
     detail: expect.stringContaining('only a release for the channel stable') as string
   })
+})
+
+it('advises neither a revert nor a retry after a revert, and builds the first beta on the version before it', async () => {
+  const { storm, world, first } = await after(
+    ['stable', 'stable', 'stable'],
+    [release({}), release({ flaw: 'start' }), { does: 'revert', thenMs: minuteMs }]
+  )
+  const problems = world.peers.flatMap(each => world.status(each).problems).join('\n')
+  expect(problems).toMatch(/Version 3 does not work here.*wait for their next release/)
+  expect(problems).toMatch(/Version 3 has failed at.*The version is reverted/)
+  expect(problems).not.toMatch(/instar revert|resume --local/)
+  const { descriptor } = await draftRelease(
+    [{ entry: 'beta', readFolder: program => Promise.resolve({ program, bundles: [], hints: [] }) }],
+    { ...storm.author.terms({}), channel: ['beta'] },
+    storm.author.knowledge(first)
+  )
+  expect(descriptor.channels).toEqual({ beta: 2 })
+})
+
+it('shows an operator who is asked which migrations a promotion includes', async () => {
+  const { world } = await after(
+    ['stable', 'stable', 'beta'],
+    [
+      { does: 'ask', at: 1, thenMs: 0 },
+      release({ channel: 'beta', migrates: true }),
+      { does: 'promote', from: 'beta', to: 'stable', thenMs: minuteMs }
+    ]
+  )
+  const lines = world.status(world.peers[1]!).versions.flatMap(each => approvalText(each))
+  expect(lines).toContain('  includes  the migration of version 2')
 })

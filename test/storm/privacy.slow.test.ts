@@ -4,6 +4,7 @@ import type { Hello } from '@instar/rpc'
 import { expect, it } from 'vitest'
 import { refuseUndeclared } from '../../packages/node/src/calls/access/declared-calls.js'
 import { heldBackProblems } from '../../packages/node/src/operator/status/held-back.js'
+import { stopProblems } from '../../packages/node/src/operator/status/stops-shown.js'
 import { className } from './author.js'
 import type { Step } from './steps.js'
 import { Storm } from './storm.js'
@@ -61,4 +62,19 @@ it("gives an unmarked member no problem near the deadline, while another member'
   const hours = Array.from({ length: 9 * 24 }, (_, i) => i)
   expect(hours.flatMap(each => problemsAfter(each, false)).join()).toContain('its deadline is near')
   expect(hours.flatMap(each => problemsAfter(each, true))).toEqual([])
+})
+
+it('gives an unmarked member a problem for a halt only if it runs that version', async () => {
+  const { world } = await after(
+    ['stable', 'stable'],
+    [
+      { does: 'ask', at: 1, thenMs: 0 },
+      { does: 'release', change: {}, thenMs },
+      { does: 'halt', thenMs: minuteMs }
+    ]
+  )
+  expect(world.peers.map(each => stopProblems(stateOf(each), world.status(each).trust, { isOwnOnly: true }))).toEqual([
+    [expect.stringContaining('Version 2 is halted')],
+    []
+  ])
 })

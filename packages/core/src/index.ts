@@ -277,7 +277,15 @@ export { carriedStops, lacksConsent, localStopOf, type LocalStop, type StoredSto
 export { compactEntries } from './lifecycle/start/compact.js'
 export { divergedAt, floorOf } from './state/history.js'
 export { snapshotRevertOf } from './state/snapshot-revert.js'
-export { haltOrForkOf, divergedWords, isLeftBehind, updateStopOf, serviceHaltOf, keptOutReason } from './state/stop.js'
+export {
+  haltOrForkOf,
+  divergedWords,
+  isLeftBehind,
+  updateStopOf,
+  serviceHaltOf,
+  keptOutReason,
+  revertMark
+} from './state/stop.js'
 export {
   backoffMs,
   defaultTiming,

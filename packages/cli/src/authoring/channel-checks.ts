@@ -32,6 +32,7 @@ import {
   admittedPeersOf,
   badVersionsOf,
   isWithoutUpgrade,
+  newestStableOf,
   type PeerProgress,
   serviceVersionAt
 } from '../trust/roll-out.js'
@@ -119,7 +120,7 @@ function leadsTo(log: VersionLog, channel: string, start: number, base: number):
 
 /** Asks whether a release for other channels is built on the newest stable version, if that is open. @throws InstarError BadInput */
 export function assertBaseIsKnown(log: VersionLog, course: Course, status: PeerStatus, options: RepairOptions): void {
-  const stable = newestOf(log, stableChannel) ?? 1
+  const stable = newestStableOf(log, status)
   const { channels = {}, supersedes } = course
   if (Object.hasOwn(channels, stableChannel) || builtOn(options).length > 0) return
   for (const [channel, base] of Object.entries(channels)) {
@@ -137,7 +138,7 @@ export function assertBaseIsKnown(log: VersionLog, course: Course, status: PeerS
           serviceVersionAt(log, Math.min(each.floor, log.length)) < serviceVersionAt(log, stable) &&
           wayOf(log, stableChannel).includes(each.floor)
       )
-      const [bad] = badVersionsOf(log, status)
+      const bad = badVersionsOf(log, status).find(each => each.version <= stable)
       if (behind !== undefined)
         ask(
           `This is the first release of the channel ${channel}, and peer ${shortPeer(behind.peer)} still has version ${behind.floor}.`,

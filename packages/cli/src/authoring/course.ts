@@ -8,7 +8,6 @@ import {
   entryOf,
   hasChannels,
   InstarError,
-  newestOf,
   stableChannel,
   updateAt,
   wayOf,
@@ -18,7 +17,7 @@ import {
 } from '@instar/core'
 import type { PeerStatus } from '@instar/node/control'
 import type { RepairOptions } from '../options/upgrade.js'
-import { admittedPeersOf, badVersionsOf } from '../trust/roll-out.js'
+import { admittedPeersOf, badVersionsOf, newestStableOf } from '../trust/roll-out.js'
 
 /** The place of the next version among the earlier ones. */
 export interface Course {
@@ -115,9 +114,7 @@ export function chooseCourse(
     const [newest, own] = [way.at(-1), way.findLast(each => named.includes(each))]
     if (newest === undefined)
       return (
-        named[0] ??
-        promoted ??
-        (channels.includes(stableChannel) ? baseIn(stableChannel) : (newestOf(log, stableChannel) ?? 1))
+        named[0] ?? promoted ?? (channels.includes(stableChannel) ? baseIn(stableChannel) : newestStableOf(log, status))
       )
     if (typeof supersedes === 'number' && belongsTo(log, supersedes, channel))
       return Math.min(before(supersedes), own ?? Infinity)

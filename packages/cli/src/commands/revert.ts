@@ -1,6 +1,6 @@
 import { mkdir } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
-import { entryOf, InstarError, occupiesLimit, type VersionLog, updateAt } from '@instar/core'
+import { entryOf, InstarError, occupiesLimit, revertMark, type VersionLog, updateAt } from '@instar/core'
 import type { PeerStatus } from '@instar/node/control'
 import { Option } from 'commander'
 import { buildSchedule } from '../authoring/build-schedule.js'
@@ -16,7 +16,7 @@ import { releaseUpgrade, type OpenedOptions } from '../signing/release-upgrade.j
 import { signAndPublish, type MakeProposal } from '../signing/sign-and-publish.js'
 import { withKeystore } from '../trust/keystore.js'
 import { pauseAfter } from '../trust/follow-roll-out.js'
-import { haltOf, isReverted, livePeersOf, revertMark } from '../trust/roll-out.js'
+import { haltOf, isReverted, livePeersOf } from '../trust/roll-out.js'
 import { parseChannels } from '../options/values.js'
 import { channelsNamed } from '../authoring/course.js'
 

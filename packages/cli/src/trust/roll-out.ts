@@ -5,6 +5,7 @@ import {
   InstarError,
   lacksUpgrade,
   reportsFailure,
+  revertMark,
   supersederOf,
   comparePhases,
   shortPeer,
@@ -106,9 +107,6 @@ export function serviceVersionAt(log: VersionLog, version: number): number {
   return updateAt(log, version) === undefined ? version : serviceVersionAt(log, version - 1)
 }
 
-/** The reason in the halt of `instar revert` begins with these words. Peers of 0.2.0 would refuse a further field in a halt. */
-export const revertMark = 'reverted by its authors'
-
 /** Whether `instar revert` has halted a version. */
 export function isReverted({ trust }: PeerStatus, version: number): boolean {
   return trust.halts.some(each => each.version === version && each.reason.startsWith(revertMark))
@@ -156,6 +154,12 @@ export function badVersionsOf(log: VersionLog, status: PeerStatus, channel = sta
     const cause = open ?? troubleAmong(peers)
     return cause === undefined ? [] : [{ version, channel, cause, isResumed: open === undefined }]
   })
+}
+
+/** Returns the newest version of the stable channel that `instar revert` has not taken back. */
+export function newestStableOf(log: VersionLog, status: PeerStatus): number {
+  const reverted = badVersionsOf(log, status).find(each => isReverted(status, each.version))?.version ?? Infinity
+  return wayOf(log, stableChannel).findLast(each => each < reverted) ?? 1
 }
 
 /** Whether a version has no upgrade for this peer. */

@@ -31,6 +31,7 @@ export function NextSteps({ rollOut }: { rollOut: RollOut }) {
           of={{
             Title: title,
             Notes: approval.notes !== '' && <span class="notes">{approval.notes}</span>,
+            Includes: approval.includes,
             Loss: approval.loss,
             Pause: approval.pause,
             'Way back': approval.back

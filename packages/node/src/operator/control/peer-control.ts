@@ -9,7 +9,8 @@ import {
   type Overlay,
   type Sync,
   type TrustService,
-  catchUp
+  catchUp,
+  type Credentials
 } from '@instar/network'
 import type { BundleStore } from '@instar/network/store'
 import { certificateStatus } from '../status/admission-status.js'
@@ -75,6 +76,7 @@ export interface PeerControllerInit extends ConfigControlInit {
   readonly history: HistoryRecorder
   readonly trust: TrustService
   readonly admission: AdmissionService
+  readonly credentials: Credentials
   readonly overlay: Overlay
   readonly announcements: Announcements
   readonly sync: Sync
@@ -403,7 +405,9 @@ export class PeerController {
 
   metrics(): Promise<string> {
     const knowledge = this.#knowledge()
-    return this.#init.metrics.text({ ...knowledge.status, pausedVersions: pausedVersions(knowledge) })
+    // The failures of other members must raise no alert at an unmarked member. Its own failure is among its problems.
+    const paused = this.#init.credentials.mindsOnlyItself() ? [] : pausedVersions(knowledge)
+    return this.#init.metrics.text({ ...knowledge.status, pausedVersions: paused })
   }
 
   /** Returns the last lines of the peer's log, oldest first. */

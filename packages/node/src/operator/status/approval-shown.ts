@@ -36,7 +36,16 @@ export function awaitedApprovalOf(state: Readonly<PeerState>, progress: VersionP
   const upgrade = (lineage && upgradeAt(log, lineage, version)) ?? classes[0]
   const back = upgrade && upgradeWords(upgrade, { old: 'the old version', new: `version ${version}` }).back
   const pause = pauseWords(state, progress, upgrade?.needs?.pauseMs)
-  return { chainId, notes, pause, back: back ?? '', ...defined({ loss: snapshotRevertOf(state, version)?.effect }) }
+  const earlier = upgrade?.migrations?.filter(each => each < version) ?? []
+  const includes =
+    earlier.length === 0 ? undefined : earlier.map(each => `the migration of version ${each}`).join(', then ')
+  return {
+    chainId,
+    notes,
+    pause,
+    back: back ?? '',
+    ...defined({ includes, loss: snapshotRevertOf(state, version)?.effect })
+  }
 }
 
 /** Checks that an approval is for what the operator has seen. @throws InstarError BadInput */

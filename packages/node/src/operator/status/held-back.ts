@@ -9,6 +9,7 @@ import {
   firstOf,
   namePeers,
   remedyWords,
+  revertMark,
   firstClosed,
   haltOrForkOf,
   healthGate,
@@ -140,8 +141,12 @@ function failedElsewhere(state: Readonly<PeerState>, version: number, now: Now):
   const announced = state.roster.get(first)?.announcement.versions.find(each => each.version === version)
   // After a plain release, the waiting peers would still pass through a version that has only a bad verdict.
   const repair = announced?.failsCalls === true ? `a repair with \`--supersedes ${version}\`` : 'a repair'
+  const next =
+    state.halted.get(version)?.reason.startsWith(revertMark) === true
+      ? 'The version is reverted, and the next release supersedes it.'
+      : `Release ${repair}, run \`instar revert${channelOption(state)}\`, or go on with \`instar resume ${version}\`. If the reports are false, ${revokeCommand(version, [...peers])} excludes all of them.`
   return [
-    `Version ${version} has failed at ${namePeers(peers)}: ${announcedClause(announced?.reason)}. \`instar why\` there shows the whole error. Release ${repair}, run \`instar revert${channelOption(state)}\`, or go on with \`instar resume ${version}\`. If the reports are false, ${revokeCommand(version, [...peers])} excludes all of them.`
+    `Version ${version} has failed at ${namePeers(peers)}: ${announcedClause(announced?.reason)}. \`instar why\` there shows the whole error. ${next}`
   ]
 }
 

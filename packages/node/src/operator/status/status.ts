@@ -323,8 +323,11 @@ function problemsOf(state: Readonly<PeerState>, from: StatusSources, now: Now): 
         `Version ${version} is not served here until the upgrade, because its simulation object keeps failing.`
       )
     if (phase === 'introduceFailed' || phase === 'failed' || phase === 'rolledBack') {
+      const next = state.halted.has(version)
+        ? 'Its authors have stopped it, so wait for their next release.'
+        : `\`instar resume --local ${version}\` tries it again.`
       problems.push(
-        `Version ${version} does not work here (${phaseWords(phase)}): ${toClause(wholeWords(cause) ?? 'no cause is known')}. \`instar resume --local ${version}\` tries it again.`
+        `Version ${version} does not work here (${phaseWords(phase)}): ${toClause(wholeWords(cause) ?? 'no cause is known')}. ${next}`
       )
     } else if (
       phase === 'rollingBack' &&

@@ -1,4 +1,5 @@
 import {
+  classAt,
   divergedAt,
   divergedWords,
   flawInHistory,
@@ -39,7 +40,7 @@ export function stopsOf(trust: TrustState): Stops {
   }
 }
 
-/** Describes each halted or forked version in one sentence, and says what to do about it. */
+/** Describes each halted or forked version in one sentence, and says what to do about it. With `isOwnOnly`, only a halt of the running code counts. */
 export function stopProblems(state: Readonly<PeerState>, stops: Stops, { isOwnOnly = false } = {}): string[] {
   const diverged = divergedAt(state)
   const own = [
@@ -47,7 +48,11 @@ export function stopProblems(state: Readonly<PeerState>, stops: Stops, { isOwnOn
     ...missingUpgrades(state),
     ...missedReleases(state)
   ]
-  if (isOwnOnly) return own
+  if (isOwnOnly) {
+    const code = state.lineage && classAt(state.log, state.lineage, state.running).codeVersion
+    const halts = stops.halts.filter(({ version }) => version === state.running || version === code)
+    return [...own, ...halts.map(halt => haltProblem(state, halt))]
+  }
   return [
     ...own,
     ...flawedRepairs(state),
