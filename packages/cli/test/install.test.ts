@@ -57,6 +57,7 @@ test.each([
   ['join --install --dry-run --data .', 'has other files than those of a peer'],
   ['join --install --dry-run --data peer --file other', 'line 1 is malformed'],
   ['join --install --dry-run --data peer --listen nonsense', 'nonsense'],
+  ['join --install --dry-run --data peer --adopt /etc', 'would give all of /etc'],
   ['join --data peer --file other', '--file has no effect without --install'],
   ['peer start --install --dry-run --data peer', 'There is no peer'],
   ['network create --class a.ts --install --dry-run --data peer --keys peer/keys', 'would own the keys']

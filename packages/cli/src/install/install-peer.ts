@@ -45,6 +45,8 @@ interface Step {
 
 const standardUser = 'instar'
 const link = '/usr/local/bin/instar'
+/** These folders must keep their owners. */
+const systemFolders = /^\/(|boot|dev|etc|home|opt|proc|root|run|sys|tmp|usr(\/[^/]+)?|var(\/(cache|lib|log|spool))?)$/
 const stopMsMax = 10 * 60_000
 
 /** Checks that this machine can take a peer in this directory. @throws InstarError BadInput, AccessDenied */
@@ -115,6 +117,12 @@ async function plan({ peer, keyWords, options, isFirstPeer }: InstallInit, data:
   // A peer that has run keeps its data when the command is repeated.
   const isNew = !existsSync(dataPaths(data).journal)
   const adopted = isNew ? adoptedInPlace(options, io) : []
+  const shared = adopted.find(each => systemFolders.test(each))
+  if (shared !== undefined)
+    throw new InstarError(
+      'BadInput',
+      `--install would give all of ${shared} to the user ${user}: name only the service's own folder with --adopt.`
+    )
   const words = keyWords ?? findInstalledPeer()?.words ?? []
   const unit = () =>
     asOwner(async () => {

@@ -204,11 +204,11 @@ function leftBehind(log: VersionLog, { peer, running, versions }: PeerProgress, 
 
 function repairWords(descriptor: Descriptor): string {
   const option = descriptor.channels === undefined ? '' : ` --channel ${channelsOf(descriptor).join()}`
-  return `Release a fix with instar release${option}${otherWayBack(descriptor)}.`
+  return `Release a fix with instar release${option}${otherWayBack(descriptor, option)}.`
 }
 
-function otherWayBack({ reverts, classes }: Descriptor): string {
-  if (reverts === undefined) return ', or take the version back with instar revert'
+function otherWayBack({ reverts, classes }: Descriptor, option: string): string {
+  if (reverts === undefined) return `, or take the version back with instar revert${option}`
   if (!classes.some(isRevertibleToSnapshot)) return ''
-  return `, or try instar revert --on ${reverts === 'snapshot' ? 'current' : 'snapshot'}`
+  return `, or try instar revert${option} --on ${reverts === 'snapshot' ? 'current' : 'snapshot'}`
 }
