@@ -56,7 +56,8 @@ export async function openDataDirectory(
 ): Promise<DataDirectory> {
   const paths = dataPaths(root)
   await onDisk(root, () => makeDirectory(root))
-  assertNotRootIn(root, paths.identityKey)
+  // The peer's user can delete the key, and the settings can name a command.
+  for (const owned of [paths.identityKey, paths.config]) assertNotRootIn(root, owned)
   await assertKnownFormat(root)
   await assertNotRestoring(root)
   const store = await lockedStore(paths)

@@ -57,12 +57,17 @@ test('names a file that exists where the data directory should be', async () => 
     })
 })
 
-test('refuses to run as root in the data directory of another user', needs('root'), async () => {
-  const made = await openDataDirectory(root)
-  await made.close()
-  await chown(made.paths.identityKey, 65534, 65534)
-  await expect(openDataDirectory(root)).rejects.toMatchObject({
-    code: 'AccessDenied',
-    message: expect.stringContaining('belongs to nobody') as string
-  })
-})
+test.for(['identityKey', 'config'] as const)(
+  'refuses to run as root if another user owns the file %s',
+  needs('root'),
+  async file => {
+    const made = await openDataDirectory(root)
+    await made.close()
+    await writeFile(made.paths.config, '{}')
+    await chown(made.paths[file], 65534, 65534)
+    await expect(openDataDirectory(root)).rejects.toMatchObject({
+      code: 'AccessDenied',
+      message: expect.stringContaining('belongs to nobody') as string
+    })
+  }
+)
