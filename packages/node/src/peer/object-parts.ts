@@ -229,6 +229,8 @@ function createCallParts(
   })
   const filter: HelloFilter = (own, peer, theirs) => {
     if (credentials.mayKnow(peer) || (theirs !== undefined && access.hasCredential(peer, theirs))) return own
+    // A newcomer can call before it has the root, which says whether the network is private. It knows only the peers of its ticket then.
+    if (!credentials.isPrivate() && credentials.ownFor(peer).certificate !== undefined) return own
     return config.public ? withoutMembers(own) : undefined
   }
   const rpc = new Rpc({
