@@ -119,15 +119,16 @@ test(
     await cp(program, author.path('broken'), { recursive: true })
     const server = await readFile(join(program, 'server.py'), 'utf8')
     await writeFile(author.path('broken/server.py'), server.replace('!= "tea"', '').replace('NOT_FOUND', 'INTERNAL'))
-    expect(await author.fail(1, 'release broken --yes --probation 0s --stable 1h')).toMatch(
-      /last in Quotes_Get called by/
-    )
+    expect(await author.fail(1, 'release broken --yes --probation 0s --stable 1h')).toMatch(/calls failed/)
     for (const peer of peers) await untilRuns(peer, 2)
     load.isOver = true
     await Promise.all(loads)
     const statuses = await Promise.all(peers.map(peer => peer.status()))
     const phases = statuses.map(({ versions }) => versions.find(each => each.version === 3)?.phase)
     expect(phases.filter(each => each === 'rolledBack' || each === 'trial')).toEqual(['rolledBack'])
+    // Any peer can be the first, and only that peer has the whole error.
+    const { dataDirectory } = peers[phases.indexOf('rolledBack')]!
+    expect(await author.succeed(`why --data ${dataDirectory}`)).toMatch(/last\s+in\s+Quotes_Get\s+called\s+by/)
 
     await peers[2]!.kill()
     const absent = {
