@@ -166,7 +166,9 @@ test('a program reaches only the endpoints that are open to its class, over HTTP
   const shown = async (peer: LocalPeer) =>
     (await membersAt(peer)).map(each => [each.id, each.class, ...Object.keys(each.endpoints)])
   await expect.poll(() => shown(door), patiently).toEqual(stores.map(id => [id, 'Store', 'port']))
-  await expect.poll(() => shown(one), patiently).toEqual(stores.map(id => [id, 'Store', 'raw']))
+  // All peers of this machine must have chosen their addresses before the first one stops. Otherwise another would take its addresses.
+  for (const peer of [one, two])
+    await expect.poll(() => shown(peer), patiently).toEqual(stores.map(id => [id, 'Store', 'raw']))
 
   // A member that joins changes the file, and restarts no program. The next start has the whole list.
   const wordsOf = async (peer: LocalPeer) => ((await http(peer, '/')) as { words: string[] }).words
