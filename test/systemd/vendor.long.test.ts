@@ -203,9 +203,10 @@ async function operate({ first, vendor }: Servers): Promise<void> {
   await first.sh('sudo instar peer start --http 80 --http-public')
   expect(await shopAt(first, 80)).toBe(shop('1.2'))
 
-  await first.sh('sudo instar peer backup /root/peer.tar.gz; sudo instar peer stop')
+  // The peer's user cannot read the home of root.
+  await first.sh('sudo instar peer backup ~root/peer.tar.gz; sudo instar peer stop')
   await first.sh('echo changed | sudo instar service config --set ADMIN_PASSWORD')
-  await first.sh('sudo instar peer restore /root/peer.tar.gz --yes')
+  await first.sh('sudo instar peer restore ~root/peer.tar.gz --yes')
   expect(await first.sh('sudo find /var/lib/instar ! -user instar')).toBe('')
   await first.sh('sudo instar peer start')
   expect(await shopAt(first, 80)).toBe(shop('1.2'))
@@ -253,7 +254,7 @@ async function uninstall({ first }: Servers): Promise<void> {
 
   // A new machine has only the archive and the backup.
   await first.sh('sudo instar peer uninstall; sudo userdel instar; sudo rm -r /var/lib/instar /opt/instar')
-  await first.sh('sudo useradd --system other; sudo instar/bin/instar peer restore /root/peer.tar.gz --install --yes')
+  await first.sh('sudo useradd --system other; sudo instar/bin/instar peer restore ~root/peer.tar.gz --install --yes')
   expect(await statusOf(first)).toMatchObject({ peer })
   expect(await shopAt(first, 80)).toBe(shop('1.2'))
 }
