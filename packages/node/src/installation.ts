@@ -1,6 +1,10 @@
 import { readFileSync, statSync } from 'node:fs'
+import { fileURLToPath } from 'node:url'
 import { crc32 } from 'node:zlib'
 import { childModule } from '@instar/host'
+
+/** The folder of the unpacked archive or the clone from which this process runs. A package of npm has another layout. */
+export const installationFolder = fileURLToPath(new URL('../../..', import.meta.url))
 
 /** These files tell two builds of Instar apart: by the number of the release, and by the code that the next host would run. */
 const files = [new URL('../package.json', import.meta.url), childModule]

@@ -4,7 +4,7 @@ import { InstarError, messageOf, parseManifest, unlessMissing, type CodeRef, typ
 import { onDisk, syncPath } from '@instar/disk'
 import { pathInside, readRange, sha256 } from './bundle-folder.js'
 import { makeDeltas, type HeldBundle } from './deltas.js'
-import type { LocalCopies, LocalCopy } from './lay-out-files.js'
+import { findSimilarFiles, type LocalCopies, type LocalCopy } from './lay-out-files.js'
 import { PartialBundle } from './partial-bundle.js'
 import { readIfThere, StoredBundle } from './stored-bundle.js'
 
@@ -16,6 +16,8 @@ export interface BundleStoreInit {
   readonly directory: string
   /** Runs when a stored bundle was found damaged and has to be fetched again. */
   readonly onDamaged?: (bundle: string, detail: string) => void
+  /** Returns a folder outside the store that probably has many of a bundle's files under the same paths. The store only reads it. */
+  readonly similarFolderOf?: (bundle: string) => string | undefined
 }
 
 const bundlePattern = /^[0-9a-f]{64}$/
@@ -130,7 +132,7 @@ export class BundleStore {
 
   /**
    * Starts or continues a download. Verifies the chunks that are already on disk, and keeps the correct ones. If `copies` has a local copy
-   * of a program's file, that file is copied instead of downloaded. By default, `copies` lists the files of the stored bundles.
+   * of a program's file, that file is copied instead of downloaded. By default, `copies` lists the files that this peer has.
    *
    * @throws InstarError BundleInvalid, DiskFull
    */
@@ -240,7 +242,7 @@ export class BundleStore {
     })
   }
 
-  /** Finds the files of a program that stored bundles already contain, under any name. */
+  /** Finds the files of a program that stored bundles already contain, under any name, and then those of the similar folder. */
   async #findCopies({ format, files }: Manifest, bundle: string): Promise<LocalCopies> {
     const copies = new Map<string, LocalCopy>()
     if (format === 1) return copies
@@ -250,7 +252,9 @@ export class BundleStore {
       for (const file of (await other.readManifest())?.files ?? [])
         if (wanted.has(file.sha256)) copies.set(file.sha256, { path: pathInside(other.folder, file.path), mayShare })
     }
-    return copies
+    const similar = this.#init.similarFolderOf?.(bundle)
+    // A later entry wins, and the file of a stored bundle is more likely to be right.
+    return similar === undefined ? copies : new Map([...(await findSimilarFiles(similar, files)), ...copies])
   }
 }
 

@@ -28,6 +28,20 @@ export interface LocalCopy {
 /** Local files, by their hash. */
 export type LocalCopies = ReadonlyMap<string, LocalCopy>
 
+/**
+ * Finds the files in a folder that have the path and the size of a wanted file. Their content is only a guess, which {@link layOutFiles}
+ * verifies in its own copy. They are never shared, because the folder's owner may overwrite them.
+ */
+export async function findSimilarFiles(folder: string, wanted: readonly ManifestFile[]): Promise<LocalCopies> {
+  const copies = new Map<string, LocalCopy>()
+  for (const file of wanted) {
+    const path = join(folder, file.path)
+    const found = await statOf(path)
+    if (found?.isFile() === true && found.size === file.bytes) copies.set(file.sha256, { path })
+  }
+  return copies
+}
+
 /** The chunks that a download still needs, by path and chunk number. A complete file has no entry. */
 type MissingChunks = Map<string, Map<number, ChunkRef>>
 
@@ -68,6 +82,8 @@ export async function layOutFiles(folder: string, manifest: Manifest, copies: Lo
     const [path, copy] = [pathInside(folder, file.path), copies.get(file.sha256)]
     const mayHaveContent = isContinued || copy !== undefined || file.bytes === 0
     const found = mayHaveContent && (await prepareFile(path, file, copy)) ? await statOf(path) : undefined
+    // A new copy can be too long as well, if its source was replaced at that moment.
+    if (found !== undefined && found.size > file.bytes) await truncate(path, file.bytes)
     for (const ref of chunksOf(file)) {
       const bytes = found && (await readChunkAt(folder, ref))
       if (found === undefined || bytes === undefined || sha256(bytes) !== ref.sha256)
@@ -107,12 +123,11 @@ export async function unshareFiles(folder: string, { files }: Manifest): Promise
   await syncTree(folder)
 }
 
-/** Returns whether the file exists now, with its mode and at most its size. Otherwise its first chunk will create it. */
+/** Returns whether the file exists now, with its mode. Otherwise its first chunk will create it. */
 async function prepareFile(path: string, file: ManifestFile, copy: LocalCopy | undefined): Promise<boolean> {
   const found = await statOf(path)
   if (found?.isFile() === true) {
     chmodSync(path, modeOf(file))
-    if (found.size > file.bytes) await truncate(path, file.bytes)
     return true
   }
   if (found !== undefined) await rm(path, { recursive: true })

@@ -1,8 +1,9 @@
-import { chmod, mkdir, mkdtemp, readFile, rm, stat, writeFile } from 'node:fs/promises'
+import { execFileSync } from 'node:child_process'
+import { chmod, mkdir, mkdtemp, readFile, rm, stat, symlink, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { encodeManifest, sha256Hex, type Manifest } from '@instar/core'
-import { beforeEach, describe, expect, it } from 'vitest'
+import { beforeEach, describe, expect, it, onTestFinished } from 'vitest'
 import { BundleStore } from '../../src/bundles/bundle-store.js'
 
 function programOf(texts: Readonly<Record<string, string>>): [Uint8Array, Map<string, Uint8Array>] {
@@ -91,5 +92,44 @@ describe('the files of a program', () => {
     ])
     await store.put(...first)
     expect(await readFile(join(await store.programFolder(id), '.bin/serve'), 'utf8')).toBe('one')
+  })
+})
+
+describe('a similar folder', () => {
+  const update = programOf({
+    changed: 'new',
+    'gone/file': 'lost',
+    link: 'pipe',
+    longer: 'one',
+    same: 'kept',
+    serve: 'run'
+  })
+
+  async function openBeside() {
+    const home = await mkdtemp(join(tmpdir(), 'instar-similar-'))
+    onTestFinished(() => rm(home, { recursive: true }))
+    for (const [name, text] of Object.entries({ changed: 'old', gone: 'a file', longer: 'one more', same: 'kept' }))
+      await writeFile(join(home, name), text, { mode: 0o600 })
+    await writeFile(join(home, 'serve'), 'run', { mode: 0o444 })
+    // A copy through this link would never end.
+    execFileSync('mkfifo', [join(home, 'fifo')])
+    await symlink('fifo', join(home, 'link'))
+    const beside = new BundleStore({ directory: join(home, 'bundles'), similarFolderOf: () => home })
+    await beside.start()
+    return { home, beside, partial: await beside.openPartial(update[0]) }
+  }
+
+  it('saves the download of exactly those files that match the manifest', async () => {
+    const { partial } = await openBeside()
+    expect([...partial.missingByFile.keys()]).toEqual(['changed', 'gone/file', 'link', 'longer'])
+  })
+
+  it('stays unchanged, and shares no file with the bundle', async () => {
+    const { home, beside } = await openBeside()
+    const bundle = await beside.put(...update)
+    expect(await readFile(join(home, 'changed'), 'utf8')).toBe('old')
+    expect((await stat(join(home, 'serve'))).mode & 0o777).toBe(0o444)
+    await writeFile(join(home, 'same'), 'LOST')
+    expect(await readFile(join(await beside.programFolder(bundle), 'same'), 'utf8')).toBe('kept')
   })
 })

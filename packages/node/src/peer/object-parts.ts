@@ -18,7 +18,7 @@ import { BundleStore } from '@instar/network/store'
 import { isAuthorPass } from '@instar/signer'
 import { Cleaner } from '../storage/cleaner.js'
 import { DataWatch } from '../storage/data-watch.js'
-import { installationProblem } from '../installation.js'
+import { installationFolder, installationProblem } from '../installation.js'
 import { Exceptions } from '../operator/status/exceptions.js'
 import { GarbageCollection } from '../operator/control/collect-garbage.js'
 import { PeerMetrics } from '../operator/metrics/peer-metrics.js'
@@ -56,8 +56,12 @@ function createHostParts(foundation: Foundation, { run, trust, admission }: Netw
   const { network } = config
 
   // Code and state on disk
+  const isUpdate = (bundle: string): boolean =>
+    engine.state.trusted.some(({ descriptor }) => Object.values(descriptor.instar?.files ?? {}).includes(bundle))
   const bundles = new BundleStore({
     directory: paths.bundles,
+    // A manifest can probe the content of this folder. Only authors who may run code outside the sandbox anyway get that chance.
+    similarFolderOf: bundle => (config.selfUpdate && isUpdate(bundle) ? installationFolder : undefined),
     onDamaged: (bundle, detail) => {
       log.error({ bundle, detail }, 'a bundle is damaged on disk and is fetched again')
       input({ fact: 'bundleLost', bundle })
