@@ -91,7 +91,7 @@ const rows: readonly Row[] = [
   {
     line: 'upgrade check app/counter.ts app/counter-with-history.ts --histories 1 -o checked',
     effect: writes('checked'),
-    refuses: [timeout, data, '--path 1']
+    refuses: [timeout, data]
   },
   {
     line: 'network create --class app/counter.ts --no-passphrase',

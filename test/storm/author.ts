@@ -11,7 +11,7 @@ import {
 } from '@instar/core'
 import type { BuiltClass } from '../../packages/cli/src/authoring/build-class.js'
 import { draftRelease, type Source } from '../../packages/cli/src/authoring/draft-release.js'
-import { draftRevert, revertTargetOf, type Way } from '../../packages/cli/src/authoring/draft-revert.js'
+import { draftRevert, revertTargetOf, type RevertData } from '../../packages/cli/src/authoring/draft-revert.js'
 import type { Knowledge, ReleaseTerms } from '../../packages/cli/src/authoring/draft-upgrade.js'
 import { contractHash } from '../../packages/cli/src/authoring/link-contracts.js'
 import type { Migration } from '../../packages/cli/src/authoring/migrations.js'
@@ -120,13 +120,13 @@ export class Author {
   }
 
   /** Runs `instar revert`. Returns its error, if it has one. */
-  async revert(peer: SimulatedPeer, on: Way | undefined, channel?: string): Promise<string | undefined> {
+  async revert(peer: SimulatedPeer, on: RevertData | undefined, channel?: string): Promise<string | undefined> {
     const world = this.world
     try {
       const target = revertTargetOf(this.knowledge(peer), on, channel)
       const {
         version,
-        course: { lowest }
+        place: { mainBase }
       } = target
       const halt = (): void => {
         const unload = world.log[version - 1]!.descriptor.classes.some(each => each.future !== undefined)
@@ -140,7 +140,7 @@ export class Author {
       if (result.outcome === 'done' && !this.reverted.has(version)) halt()
       if (result.outcome !== 'publish')
         return result.outcome === 'stays' ? `${result.error}. ${result.next}` : undefined
-      this.sources.set(result.draft.descriptor.version, this.sourcesAt(lowest))
+      this.sources.set(result.draft.descriptor.version, this.sourcesAt(mainBase))
       world.sign(peer, result.draft.descriptor)
       return undefined
     } catch (thrown) {

@@ -1,9 +1,9 @@
 // The author of a storm with channels. Each migration has an id, so the storm knows which ones a release needs and a peer has had.
 import { belongsTo, newestOf, sha256Hex, updateAt, type Program } from '@instar/core'
-import { channelsNamed, chooseCourse } from '../../packages/cli/src/authoring/course.js'
+import { channelsNamed, choosePlace } from '../../packages/cli/src/authoring/place-on-way.js'
 import { draftPromotion } from '../../packages/cli/src/authoring/draft-promotion.js'
 import { draftRelease, type Source } from '../../packages/cli/src/authoring/draft-release.js'
-import { channelsToRevert, type Way } from '../../packages/cli/src/authoring/draft-revert.js'
+import { channelsToRevert, type RevertData } from '../../packages/cli/src/authoring/draft-revert.js'
 import type { Draft } from '../../packages/cli/src/authoring/draft-upgrade.js'
 import type { SimulatedPeer } from '../../packages/core/test/simulation.js'
 import {
@@ -38,7 +38,7 @@ export class ChannelAuthor extends Author {
     })
   }
 
-  override async revert(peer: SimulatedPeer, on: Way | undefined): Promise<string | undefined> {
+  override async revert(peer: SimulatedPeer, on: RevertData | undefined): Promise<string | undefined> {
     for (const channel of channelsToRevert(this.world.log)) {
       const error = await super.revert(peer, on, channel)
       if (error !== undefined) return error
@@ -83,13 +83,13 @@ export class ChannelAuthor extends Author {
     const { log, status } = knowledge
     const channel = channelsNamed([change.channel ?? 'stable'], log, status)
     const named = [...builtOn.map(version => ({ version })), ...from.map(version => ({ version, entry: 'code' }))]
-    const course = chooseCourse(log, status, { channel, supersedes, from: named })
+    const place = choosePlace(log, status, { channel, supersedes, from: named })
     const isKept = (version: number, name: string) =>
       belongsTo(log, version, name) && !updateAt(log, version) && !this.reverted.has(version)
     const lines = channel.map(
-      name => log.findLast(({ version }) => isKept(version, name))?.version ?? course.channels?.[name] ?? 1
+      name => log.findLast(({ version }) => isKept(version, name))?.version ?? place.channels?.[name] ?? 1
     )
-    const base = merged([...course.includes, ...lines.toReversed()].map(each => this.sourcesAt(each)))
+    const base = merged([...place.includes, ...lines.toReversed()].map(each => this.sourcesAt(each)))
     // Only a release for the stable channel may change the contract.
     const format =
       !this.isProgram && change.migrates && change.hasExtra && channel.includes('stable') ? id : base.format
@@ -97,7 +97,7 @@ export class ChannelAuthor extends Author {
     // The own migration of a repair must also do what those of the superseded versions did.
     const isRepeated = (each: number) =>
       (change.migrates === true || (migrates !== undefined && this.isProgram)) &&
-      course.supersedes.includes(this.#origins.get(each) ?? 0)
+      place.supersedes.includes(this.#origins.get(each) ?? 0)
     const own = needs.filter(each => each === id || isRepeated(each))
     const lackedAt = (start: number) => needs.filter(each => !this.sourcesAt(start).needs?.includes(each))
     const commandOf = (ids: readonly number[]) => (ids.length === 0 ? undefined : ['./migrate', ids.join()])

@@ -51,7 +51,7 @@ export function describeReport(report: CheckReport): string {
 function describeResult({ passed, failure, histories, calls, events, seed, unspecified }: CheckReport): string {
   const amount = `${histories} histories, ${calls} calls and ${events} events (seed ${seed})`
   if (failure !== undefined) {
-    return `${failure.transcript}\n\nFound in ${amount}; reproduce it with seed ${failure.seed} and path ${failure.path}.`
+    return `${failure.transcript}\n\nFound in ${amount}; reproduce it with seed ${failure.seed} and path ${failure.path} (--seed ${failure.seed}:${failure.path}).`
   }
   if (!passed) return 'The upgrade was not checked, because no history ran. Allow more histories or more time.'
   const partly =

@@ -203,14 +203,16 @@ describe('publishing an upgrade', () => {
   it('shows the call sequence on which a faulty upgrade fails its check', { timeout: 60_000 }, async () => {
     const right = await readFile(join(folder, 'counter-with-history.ts'), 'utf8')
     await writeFile(join(folder, 'forgetful.ts'), right.replace("await this.add(amount, '')", 'await this.total()'))
-    const args = ['--specification', './counter-with-history.specification.ts', '--seed', '1', '-o', 'forgotten']
-    const { code, out, err } = await instar(folder, 'upgrade', 'check', './counter.ts', './forgetful.ts', ...args)
+    const args = ['--specification', './counter-with-history.specification.ts', '-o', 'forgotten']
+    const check = (seed: string) =>
+      instar(folder, 'upgrade', 'check', './counter.ts', './forgetful.ts', ...args, '--seed', seed)
+    const { code, out, err } = await check('1')
     expect(code).toBe(4)
     expect(err).toMatch(/^instar: The upgrade is wrong: /)
     expect(out).toMatch(/(introduce|upgrade to|begin as version) 2/)
     expect(out).toMatch(/→ .*v2\./)
-    const path = /reproduce it with seed 1 and path (s?\d+)/.exec(out)?.[1] ?? ''
-    const again = await instar(folder, 'upgrade', 'check', './counter.ts', './forgetful.ts', ...args, '--path', path)
+    const seed = /--seed (1:s?\d+)/.exec(out)?.[1] ?? ''
+    const again = await check(seed)
     expect(again.err).toBe(err)
   })
 

@@ -36,7 +36,7 @@ import {
   type PeerProgress,
   serviceVersionAt
 } from '../trust/roll-out.js'
-import { builtOn, parentsOfCourse, type Course } from './course.js'
+import { builtOn, parentsOfPlace, type PlaceOnWay } from './place-on-way.js'
 
 /** Returns what identifies the code of a class upgrade. */
 export function codeOf(upgrade: ClassUpgrade | undefined): unknown[] {
@@ -74,11 +74,11 @@ export function canTakeOver(log: VersionLog, parents: readonly number[], start: 
  * Returns further versions from which the next version upgrades without a word of the author, so that their peers can change to its channels.
  * A version that has a way already keeps that way.
  */
-export function furtherStartsOf(log: VersionLog, course: Course, status: PeerStatus): readonly number[] {
-  const parents = parentsOfCourse(course)
-  const channels = Object.keys(course.channels ?? {})
+export function furtherStartsOf(log: VersionLog, place: PlaceOnWay, status: PeerStatus): readonly number[] {
+  const parents = parentsOfPlace(place)
+  const channels = Object.keys(place.channels ?? {})
   const hasWay = (channel: string, start: number): boolean =>
-    leadsTo(log, channel, start, course.channels?.[channel] ?? 1)
+    leadsTo(log, channel, start, place.channels?.[channel] ?? 1)
   const places = admittedPeersOf(status).flatMap(each =>
     channels.includes(channelOf(each)) ? [each.floor, each.running].filter(at => !hasWay(channelOf(each), at)) : []
   )
@@ -98,8 +98,8 @@ export function furtherStartsOf(log: VersionLog, course: Course, status: PeerSta
     start =>
       channels.length > 0 &&
       start <= log.length &&
-      ![...parents, ...course.supersedes].includes(start) &&
-      hasSameContracts(log, start, course.lowest) &&
+      ![...parents, ...place.supersedes].includes(start) &&
+      hasSameContracts(log, start, place.mainBase) &&
       canTakeOver(log, parents, start)
   )
 }
@@ -119,9 +119,14 @@ function leadsTo(log: VersionLog, channel: string, start: number, base: number):
 }
 
 /** Asks whether a release for other channels is built on the newest stable version, if that is open. @throws InstarError BadInput */
-export function assertBaseIsKnown(log: VersionLog, course: Course, status: PeerStatus, options: RepairOptions): void {
+export function assertBaseIsKnown(
+  log: VersionLog,
+  place: PlaceOnWay,
+  status: PeerStatus,
+  options: RepairOptions
+): void {
   const stable = newestStableOf(log, status)
-  const { channels = {}, supersedes } = course
+  const { channels = {}, supersedes } = place
   if (Object.hasOwn(channels, stableChannel) || builtOn(options).length > 0) return
   for (const [channel, base] of Object.entries(channels)) {
     const ask = (cause: string, own: number): never => {

@@ -13,7 +13,7 @@ import {
 import type { RepairOptions } from '../options/upgrade.js'
 import { badVersionsOf, haltOf } from '../trust/roll-out.js'
 import { canTakeOver, checkWays, furtherStartsOf, migrationHints, hasSameContracts } from './channel-checks.js'
-import { builtOn, chooseCourse, parentsOfCourse, type Course } from './course.js'
+import { builtOn, choosePlace, parentsOfPlace, type PlaceOnWay } from './place-on-way.js'
 import { draftUpgrade, type Draft, type Knowledge, type ReleaseTerms } from './draft-upgrade.js'
 import type { StartModule } from './superseding.js'
 
@@ -28,14 +28,14 @@ export async function draftPromotion(
 ): Promise<Draft> {
   const { log, status, published } = knowledge
   assertSound(promoted, knowledge)
-  const { causes, ...course } = chooseCourse(log, status, choices, promoted)
-  assertNotOlder(promoted, course, choices, knowledge)
-  const parents = parentsOfCourse(course)
+  const { causes, ...place } = choosePlace(log, status, choices, promoted)
+  assertNotOlder(promoted, place, choices, knowledge)
+  const parents = parentsOfPlace(place)
   // The promoted code was not built on the bases, so only their own peers get it on the author's word.
-  const further = furtherStartsOf(log, course, status).filter(each =>
+  const further = furtherStartsOf(log, place, status).filter(each =>
     canTakeOver(log, [promoted, ...builtOn(choices)], each)
   )
-  const starts = [...parents, ...further, ...course.supersedes.filter(each => canTakeOver(log, [promoted], each))]
+  const starts = [...parents, ...further, ...place.supersedes.filter(each => canTakeOver(log, [promoted], each))]
   const named = (choices.from ?? []).filter(({ entry = 'none' }) => entry !== 'none')
   if (named.length > 0)
     throw new InstarError(
@@ -44,7 +44,7 @@ export async function draftPromotion(
     )
   const code = [...classesAt(log, promoted)]
   const changed = code.filter(([name, upgrade]) =>
-    [...parents, ...course.supersedes].some(each => classesAt(log, each).get(name) !== upgrade)
+    [...parents, ...place.supersedes].some(each => classesAt(log, each).get(name) !== upgrade)
   )
   const modules: StartModule[] = []
   for (const [name] of changed.length === 0 ? code : changed) {
@@ -59,7 +59,7 @@ export async function draftPromotion(
     needs: choices.needs ?? classes[0]?.needs,
     health: choices.health ?? (changed.length > 1 ? undefined : classes[0]?.health)
   }
-  const draft = await draftUpgrade({ ...terms, ...knowledge, modules, course, base: promoted })
+  const draft = await draftUpgrade({ ...terms, ...knowledge, modules, place, base: promoted })
   const superseded = causes.map(cause => `${cause}. This release supersedes it.`)
   return {
     ...draft,
@@ -87,11 +87,11 @@ function assertSound(version: number, { log, status }: Knowledge): void {
 /** No peer gets older code on newer data. */
 function assertNotOlder(
   promoted: number,
-  { channels, lowest }: Course,
+  { channels, mainBase }: PlaceOnWay,
   choices: RepairOptions,
   { log }: Knowledge
 ): void {
-  for (const [channel, base] of Object.entries(channels ?? { [stableChannel]: lowest })) {
+  for (const [channel, base] of Object.entries(channels ?? { [stableChannel]: mainBase })) {
     if (newestOf(log, channel) !== undefined && ancestryOf(log, [base]).includes(promoted))
       throw new InstarError(
         'BadInput',

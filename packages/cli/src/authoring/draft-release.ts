@@ -29,7 +29,7 @@ import { draftUpgrade, type Draft, type Knowledge, type ReleaseTerms } from './d
 import { assertMigrationsDecided, migrationFrom, type Migration } from './migrations.js'
 import { programOf } from './program-folder.js'
 import { type StartModule } from './superseding.js'
-import { chooseCourse, courseAfter, parentsOfCourse, type Course } from './course.js'
+import { choosePlace, placeAfter, parentsOfPlace, type PlaceOnWay } from './place-on-way.js'
 import {
   assertBaseIsKnown,
   assertNoMigrationTwice,
@@ -67,29 +67,29 @@ export async function draftRelease(
 ): Promise<Draft> {
   const { log, status } = knowledge
   const { migrate: migrations = [] } = choices
-  const { causes, ...chosen } = chooseCourse(log, status, choices)
+  const { causes, ...chosen } = choosePlace(log, status, choices)
   assertBaseIsKnown(log, chosen, status, choices)
-  const course = withIncludesOfRepaired(chosen, knowledge)
-  const { lowest } = course
-  const lines = newestCodeOf(course, knowledge)
+  const place = withIncludesOfRepaired(chosen, knowledge)
+  const { mainBase } = place
+  const lines = newestCodeOf(place, knowledge)
   const base = baseOfSettings(log, lines)
-  assertUsable(sources, choices, course, log.length)
-  const mainStart = mainStartOf(sources, log, course)
-  const implied = [...parentsOfCourse(course).slice(1), ...furtherStartsOf(log, course, status)].filter(
+  assertUsable(sources, choices, place, log.length)
+  const mainStart = mainStartOf(sources, log, place)
+  const implied = [...parentsOfPlace(place).slice(1), ...furtherStartsOf(log, place, status)].filter(
     start => !choices.from?.some(each => each.version === start && each.entry === 'none')
   )
-  assertMigrationsUsed(migrations, [mainStart ?? lowest, ...implied, ...sources.map(each => each.from)])
+  assertMigrationsUsed(migrations, [mainStart ?? mainBase, ...implied, ...sources.map(each => each.from)])
   const modules: StartModule[] = []
   for (const source of sources) {
     const read = await readerOf(source, choices, knowledge, base)
     const from = source.from ?? ('readModule' in source ? undefined : mainStart)
-    modules.push({ ...(await read(from ?? lowest)), from })
+    modules.push({ ...(await read(from ?? mainBase)), from })
     for (const start of source.from === undefined ? implied : [])
       modules.push({ ...(await read(start)), from: start, isImplied: true })
   }
   const decided = [...sources, ...migrations].flatMap(each => each.from ?? [])
-  const draft = await draftUpgrade({ ...choices, ...knowledge, modules, course, base })
-  if (course.channels !== undefined) assertNoMigrationTwice(draft.log, decided)
+  const draft = await draftUpgrade({ ...choices, ...knowledge, modules, place, base })
+  if (place.channels !== undefined) assertNoMigrationTwice(draft.log, decided)
   const ways = checkWays(draft.log, status, choices)
   const named = sources.filter(each => 'readModule' in each)
   for (const each of lines)
@@ -152,19 +152,19 @@ async function readerOf(
 }
 
 /** A repair of a promotion still contains the promoted changes. After a revert, it does not. */
-function withIncludesOfRepaired(course: Course, knowledge: Knowledge): Course {
+function withIncludesOfRepaired(place: PlaceOnWay, knowledge: Knowledge): PlaceOnWay {
   const { log } = knowledge
-  if (course.channels === undefined) return course
-  const repaired = ancestryOf(log, newestCodeOf(course, knowledge)).filter(each => course.supersedes.includes(each))
+  if (place.channels === undefined) return place
+  const repaired = ancestryOf(log, newestCodeOf(place, knowledge)).filter(each => place.supersedes.includes(each))
   const included = repaired
     .flatMap(each => parentsOf(entryOf(log, each).descriptor))
     .filter(each => supersederOf(log, each) === undefined)
-  return courseAfter(log, course.channels, [...course.includes, ...included])
+  return placeAfter(log, place.channels, [...place.includes, ...included])
 }
 
 /** Returns the versions that the new code follows: in each channel the newest that was not reverted, and the included ones. */
-function newestCodeOf({ channels, lowest, includes }: Course, { log, status }: Knowledge): readonly number[] {
-  const newest = Object.entries(channels ?? { [stableChannel]: lowest }).map(([channel, base]) => {
+function newestCodeOf({ channels, mainBase, includes }: PlaceOnWay, { log, status }: Knowledge): readonly number[] {
+  const newest = Object.entries(channels ?? { [stableChannel]: mainBase }).map(([channel, base]) => {
     if (newestOf(log, channel) === undefined) return base
     return (
       log.findLast(
@@ -189,15 +189,15 @@ function baseOfSettings(log: VersionLog, lines: readonly number[]): number {
 function assertUsable(
   sources: readonly Source[],
   choices: ReleaseChoices,
-  { lowest, channels }: Course,
+  { mainBase, channels }: PlaceOnWay,
   newest: number
 ): void {
   const { program = {}, migrate = [] } = choices
-  for (const { from = lowest } of [...sources, ...migrate])
-    if ((channels === undefined && from < lowest) || from > newest)
+  for (const { from = mainBase } of [...sources, ...migrate])
+    if ((channels === undefined && from < mainBase) || from > newest)
       throw new InstarError(
         'BadInput',
-        `No peer upgrades from version ${from}, because this release starts from ${lowest === newest ? `version ${lowest}` : `the versions ${lowest} to ${newest}`}: correct --from or --supersedes.`
+        `No peer upgrades from version ${from}, because this release starts from ${mainBase === newest ? `version ${mainBase}` : `the versions ${mainBase} to ${newest}`}: correct --from or --supersedes.`
       )
   const module = sources.find(each => 'readModule' in each && each.from === undefined)
   if (module !== undefined && (Object.keys(program).length > 0 || migrate.some(each => each.command)))
@@ -207,12 +207,16 @@ function assertUsable(
     )
 }
 
-/** If the folders of `--from` cover the lowest start, returns the newest start that they leave to the main folder. */
-function mainStartOf(sources: readonly Source[], log: VersionLog, { lowest, supersedes }: Course): number | undefined {
-  const [name = ''] = [...classesAt(log, lowest)].find(([, each]) => each.program !== undefined) ?? []
+/** If the folders of `--from` cover the main base, returns the newest start that they leave to the main folder. */
+function mainStartOf(
+  sources: readonly Source[],
+  log: VersionLog,
+  { mainBase, supersedes }: PlaceOnWay
+): number | undefined {
+  const [name = ''] = [...classesAt(log, mainBase)].find(([, each]) => each.program !== undefined) ?? []
   const isCovered = (start: number): boolean =>
     sources.some(({ from }) => from !== undefined && layoutOf(log, name, from) === layoutOf(log, name, start))
-  return isCovered(lowest) ? supersedes.find(start => !isCovered(start)) : undefined
+  return isCovered(mainBase) ? supersedes.find(start => !isCovered(start)) : undefined
 }
 
 function assertMigrationsUsed(migrations: readonly Migration[], starts: ReadonlyArray<number | undefined>): void {

@@ -26,30 +26,30 @@ import {
 } from '../trust/roll-out.js'
 import { draftUpgrade, type Draft, type Knowledge, type ReleaseTerms } from './draft-upgrade.js'
 import { type StartModule } from './superseding.js'
-import { courseAfter, type Course } from './course.js'
+import { placeAfter, type PlaceOnWay } from './place-on-way.js'
 
 // Decides what `instar revert` does. The command halts the version of `revertTargetOf`, waits for the rollbacks, and then calls `draftRevert`.
 
 /** The data on which the old release of a program can run, and what each choice means. */
-export const ways = {
+export const revertData = {
   current: 'runs the old release on the current data, which it may refuse or misread',
   snapshot:
     'returns to the data from before the upgrade and sets all newer writes aside, at each peer whose operator approves'
 }
-export type Way = keyof typeof ways
+export type RevertData = keyof typeof revertData
 
 const passedUpdate = 'no peer rolls its data back across an update of Instar'
 
 /** The author's choices for a revert. */
 export interface RevertChoices extends Omit<ReleaseTerms, 'title'> {
-  readonly on?: Way | undefined
+  readonly on?: RevertData | undefined
 }
 
-/** A revert halts `version`, and brings back the code of the course's `lowest` in one channel. */
+/** A revert halts `version`, and brings back the code of `place.mainBase` in one channel. */
 export interface RevertTarget {
   readonly version: number
   readonly channel: string
-  readonly course: Course
+  readonly place: PlaceOnWay
 }
 
 /** Returns the channels in which a revert takes a release back. A halt stops a version in all channels, so they all go back. */
@@ -63,21 +63,25 @@ export function channelsToRevert(log: VersionLog, named: readonly string[] = cha
 }
 
 /** Returns what a revert takes back. @throws InstarError BadInput if there is nothing to revert, or `on` does not work */
-export function revertTargetOf({ log, status }: Knowledge, on: Way | undefined, channel = stableChannel): RevertTarget {
+export function revertTargetOf(
+  { log, status }: Knowledge,
+  on: RevertData | undefined,
+  channel = stableChannel
+): RevertTarget {
   const version = serviceVersionAt(log, newestOf(log, channel) ?? 1)
   const first = badVersionsOf(log, status, channel).find(each => !each.isResumed)?.version ?? version
-  const lowest = wayOf(log, channel).findLast(each => each < first) ?? 1
-  const course = courseAfter(log, { [channel]: lowest })
+  const mainBase = wayOf(log, channel).findLast(each => each < first) ?? 1
+  const place = placeAfter(log, { [channel]: mainBase })
   const members = admittedPeersOf(status).filter(each => channelOf(each) === channel)
   // One way back can fail at a peer, and the authors then try the other.
-  const isSecondTry = on !== undefined && members.some(each => isBadCode(log, each.class, each.running, course))
+  const isSecondTry = on !== undefined && members.some(each => isBadCode(log, each.class, each.running, place))
   if (version === 1 || (entryOf(log, version).descriptor.reverts !== undefined && !isSecondTry))
     throw new InstarError(
       'BadInput',
       `There is nothing to revert, because version ${version} is ${version === 1 ? 'the first version' : 'already a revert'}: publish other code with instar release.`
     )
-  if (on !== undefined) assertPossible(on, log, course, members)
-  return { version, channel, course }
+  if (on !== undefined) assertPossible(on, log, place, members)
+  return { version, channel, place }
 }
 
 /** What a revert needs after its halt: nothing, a further version, or code from the author for a peer that cannot go back. */
@@ -88,18 +92,18 @@ export type RevertOutcome =
 
 /** Drafts the version that brings the old code back to the peers that the halt has not rolled back. @throws InstarError BadInput */
 export async function draftRevert(
-  { channel, course }: RevertTarget,
+  { channel, place }: RevertTarget,
   choices: RevertChoices,
   knowledge: Knowledge
 ): Promise<RevertOutcome> {
   const { log, status } = knowledge
   const kept = admittedPeersOf(status).filter(
-    each => channelOf(each) === channel && !isRollingBack(each) && isBadCode(log, each.class, each.running, course)
+    each => channelOf(each) === channel && !isRollingBack(each) && isBadCode(log, each.class, each.running, place)
   )
   const [first] = kept
   if (first === undefined) return { outcome: 'done' }
-  if (choices.on !== undefined || kept.some(each => canGoBack(log, each, course.lowest)))
-    return { outcome: 'publish', draft: await draftPrevious(course, choices, knowledge) }
+  if (choices.on !== undefined || kept.some(each => canGoBack(log, each, place.mainBase)))
+    return { outcome: 'publish', draft: await draftPrevious(place, choices, knowledge) }
   const { peer, running } = first
   const lacks =
     classesAt(log, running).get(first.class)?.program === undefined
@@ -107,17 +111,17 @@ export async function draftRevert(
       : 'reverse migration'
   const cause = updateAt(log, running) === undefined ? `it has no ${lacks}` : passedUpdate
   const error = `Version ${serviceVersionAt(log, running)} stays at ${plural(kept.length, 'peer')}, such as ${shortPeer(peer)}: its state may have another layout, and ${cause}`
-  const offers = waysFrom(log, first.class, running, course).map(way => `instar revert --on ${way} ${ways[way]}.`)
+  const offers = revertDataAt(log, first.class, running, place).map(on => `instar revert --on ${on} ${revertData[on]}.`)
   const next =
     offers.join(' ') ||
     `Write an upgrade (defineUpgrade) from version ${running} to the old class, with a transform that converts the state back. Then run instar release <old code> --from ${running}=<upgrade>. If the old code reads the new state as it is, name the old code in --from too.`
   return { outcome: 'stays', peer, error, next }
 }
 
-/** Whether a class has code at `version` that a revert to `lowest` must replace. An earlier revert has the old code already. */
-function isBadCode(log: VersionLog, name: string, version: number, { lowest, supersedes }: Course): boolean {
+/** Whether a class has code at `version` that a revert to `mainBase` must replace. An earlier revert has the old code already. */
+function isBadCode(log: VersionLog, name: string, version: number, { mainBase, supersedes }: PlaceOnWay): boolean {
   if (!supersedes.includes(version)) return false
-  const [good, now] = [lowest, version].map(each => classesAt(log, each).get(name))
+  const [good, now] = [mainBase, version].map(each => classesAt(log, each).get(name))
   const isOldCode = isSameJson(
     [now?.bundle, filesOfProgram(now?.program)],
     [good?.bundle, filesOfProgram(good?.program)]
@@ -126,9 +130,9 @@ function isBadCode(log: VersionLog, name: string, version: number, { lowest, sup
 }
 
 /** Returns the values of `--on` that work for the peers that run a class at `version`. */
-function waysFrom(log: VersionLog, name: string, version: number, course: Course): Way[] {
-  const [good, now] = [course.lowest, version].map(each => classesAt(log, each).get(name))
-  if (now?.program === undefined || !isBadCode(log, name, version, course)) return []
+function revertDataAt(log: VersionLog, name: string, version: number, place: PlaceOnWay): RevertData[] {
+  const [good, now] = [place.mainBase, version].map(each => classesAt(log, each).get(name))
+  if (now?.program === undefined || !isBadCode(log, name, version, place)) return []
   const works = {
     current: good?.program !== undefined && good.contract === now.contract,
     snapshot: isRevertibleToSnapshot(now) && updateAt(log, version) === undefined
@@ -136,19 +140,19 @@ function waysFrom(log: VersionLog, name: string, version: number, course: Course
   return (['current', 'snapshot'] as const).filter(way => works[way])
 }
 
-function assertPossible(on: Way, log: VersionLog, course: Course, members: readonly PeerProgress[]): void {
+function assertPossible(on: RevertData, log: VersionLog, place: PlaceOnWay, members: readonly PeerProgress[]): void {
   if (
     on === 'snapshot' &&
     members.some(
-      ({ running, reachable }) => reachable && running > course.lowest && updateAt(log, running) !== undefined
+      ({ running, reachable }) => reachable && running > place.mainBase && updateAt(log, running) !== undefined
     )
   )
     throw new InstarError(
       'BadInput',
       `--on snapshot does not work, because ${passedUpdate}: run instar revert without --on.`
     )
-  for (const version of course.supersedes)
-    for (const name of classesAt(log, version).keys()) if (waysFrom(log, name, version, course).includes(on)) return
+  for (const version of place.supersedes)
+    for (const name of classesAt(log, version).keys()) if (revertDataAt(log, name, version, place).includes(on)) return
   const which =
     on === 'current'
       ? 'whose contract has not changed'
@@ -156,34 +160,34 @@ function assertPossible(on: Way, log: VersionLog, course: Course, members: reado
   throw new InstarError('BadInput', `--on ${on} works only for a program ${which}: run instar revert without --on.`)
 }
 
-function canGoBack(log: VersionLog, { class: name, running, served }: PeerProgress, lowest: number): boolean {
-  if (layoutOf(log, name, running) === layoutOf(log, name, lowest)) return true
+function canGoBack(log: VersionLog, { class: name, running, served }: PeerProgress, mainBase: number): boolean {
+  if (layoutOf(log, name, running) === layoutOf(log, name, mainBase)) return true
   if (updateAt(log, running) !== undefined) return false
   const upgrade = classesAt(log, running).get(name)
   return upgrade !== undefined && isRevertible(upgrade) && (upgrade.past !== 'twin' || served?.[0] !== running)
 }
 
-/** Returns the code of version `lowest` for each class that has changed since, with the starts that `--on` adds or removes. */
+/** Returns the code of version `mainBase` for each class that has changed since, with the starts that `--on` adds or removes. */
 async function previousModules(
   { log, published }: Knowledge,
-  course: Course,
-  on: Way | undefined
+  place: PlaceOnWay,
+  on: RevertData | undefined
 ): Promise<StartModule[]> {
-  const { lowest } = course
+  const { mainBase } = place
   const modules: StartModule[] = []
-  for (const [name, good] of classesAt(log, lowest)) {
-    const changed = course.supersedes.filter(version => classesAt(log, version).get(name) !== good)
+  for (const [name, good] of classesAt(log, mainBase)) {
+    const changed = place.supersedes.filter(version => classesAt(log, version).get(name) !== good)
     if (changed.length === 0) continue
-    const chosen = changed.filter(version => on !== undefined && waysFrom(log, name, version, course).includes(on))
-    const module = { ...(await published.at(name, lowest)), notFrom: on === 'snapshot' ? chosen : [] }
-    const reverted = changed.filter(version => !isBadCode(log, name, version, course))
-    const starts = [lowest, ...reverted, ...(on === 'current' ? chosen : [])]
+    const chosen = changed.filter(version => on !== undefined && revertDataAt(log, name, version, place).includes(on))
+    const module = { ...(await published.at(name, mainBase)), notFrom: on === 'snapshot' ? chosen : [] }
+    const reverted = changed.filter(version => !isBadCode(log, name, version, place))
+    const starts = [mainBase, ...reverted, ...(on === 'current' ? chosen : [])]
     modules.push(...starts.map(from => ({ ...module, from })))
   }
   return modules
 }
 
-async function draftPrevious(course: Course, choices: RevertChoices, knowledge: Knowledge): Promise<Draft> {
+async function draftPrevious(place: PlaceOnWay, choices: RevertChoices, knowledge: Knowledge): Promise<Draft> {
   const { log } = knowledge
   const { on } = choices
   const built = await draftUpgrade({
@@ -192,9 +196,9 @@ async function draftPrevious(course: Course, choices: RevertChoices, knowledge: 
     ...choices,
     ...knowledge,
     reverts: on === 'snapshot' ? on : true,
-    title: `Revert to version ${course.lowest}`,
-    course,
-    modules: await previousModules(knowledge, course, on)
+    title: `Revert to version ${place.mainBase}`,
+    place,
+    modules: await previousModules(knowledge, place, on)
   })
   const hints = (built.descriptor.withoutUpgradeFrom ?? []).flatMap(version =>
     [...classesAt(log, version).values()]
@@ -207,7 +211,7 @@ async function draftPrevious(course: Course, choices: RevertChoices, knowledge: 
   )
   if (on !== undefined)
     hints.push(
-      `This revert ${ways[on]}${on === 'snapshot' ? ` with instar peer approve ${built.descriptor.version}` : ''}.`
+      `This revert ${revertData[on]}${on === 'snapshot' ? ` with instar peer approve ${built.descriptor.version}` : ''}.`
     )
   return { ...built, hints }
 }

@@ -38,7 +38,7 @@ import {
   isChosen
 } from './superseding.js'
 import { twinHints } from './twin-hints.js'
-import { parentsOfCourse, type Course } from './course.js'
+import { parentsOfPlace, type PlaceOnWay } from './place-on-way.js'
 import { includeMigrations } from './migrations.js'
 
 // Turns built modules into the descriptor of the next version. Nothing here does I/O, reads a clock or needs a key.
@@ -61,7 +61,7 @@ export interface UpgradeInit extends ReleaseTerms, Knowledge {
   /** Whether the new version only brings back earlier code. */
   readonly reverts?: Descriptor['reverts']
   readonly modules: readonly StartModule[]
-  readonly course: Course
+  readonly place: PlaceOnWay
 
   /** The version from which a class inherits its durability. Default: each start. */
   readonly base?: number
@@ -79,17 +79,17 @@ export interface Draft {
 
 /** Writes the descriptor of the version after the newest known one. @throws InstarError BadInput if peers could not install it */
 export async function draftUpgrade(init: UpgradeInit): Promise<Draft> {
-  const { log, course, status } = init
-  const { lowest, supersedes, channels, includes } = course
+  const { log, place, status } = init
+  const { mainBase, supersedes, channels, includes } = place
   const newest = entryOf(log, log.length)
-  const assigned = await assignStarts(init.modules, log, course, async (module, start) => {
+  const assigned = await assignStarts(init.modules, log, place, async (module, start) => {
     const change = await changeAt(module, start, init)
     const health = healthOf(module, change, init.health)
     return { ...change, hints: [...module.hints, ...change.hints], ...defined({ health }) }
   })
   await assertOneContract(init.modules)
-  const built = withWholeStarts(assigned, init).map(each => includeMigrations(each, log, course))
-  const missing = startsWithoutUpgrade(built, log, lowest, supersedes)
+  const built = withWholeStarts(assigned, init).map(each => includeMigrations(each, log, place))
+  const missing = startsWithoutUpgrade(built, log, mainBase, supersedes)
   const draft: Descriptor = {
     format: 1,
     network: newest.descriptor.network,
@@ -134,7 +134,7 @@ export async function draftUpgrade(init: UpgradeInit): Promise<Draft> {
     ...built.flatMap(({ change }) => change.hints),
     ...(channels === undefined ? missing : []).map(
       each =>
-        `No live peer runs version ${each}, so the new code gets the state of version ${lowest}, without the changes of version ${each}.`
+        `No live peer runs version ${each}, so the new code gets the state of version ${mainBase}, without the changes of version ${each}.`
     ),
     ...descriptor.supersedes
       .filter(each => updateAt(log, each) !== undefined)
@@ -154,21 +154,21 @@ export async function draftUpgrade(init: UpgradeInit): Promise<Draft> {
  *
  * @throws InstarError BadInput
  */
-function withWholeStarts(built: readonly BuiltStart[], { log, course }: UpgradeInit): readonly BuiltStart[] {
-  const { lowest, supersedes } = course
-  const others = [...parentsOfCourse(course), ...built.map(each => each.start)].filter(
-    each => each !== lowest && !supersedes.includes(each)
+function withWholeStarts(built: readonly BuiltStart[], { log, place }: UpgradeInit): readonly BuiltStart[] {
+  const { mainBase, supersedes } = place
+  const others = [...parentsOfPlace(place), ...built.map(each => each.start)].filter(
+    each => each !== mainBase && !supersedes.includes(each)
   )
-  const partial = startsWithoutUpgrade(built, log, lowest, others)
+  const partial = startsWithoutUpgrade(built, log, mainBase, others)
   const needed = partial.find(
     start =>
-      parentsOfCourse(course).includes(start) ||
+      parentsOfPlace(place).includes(start) ||
       built.some(each => each.start === start && each.module.from === start && isChosen(each.module))
   )
   if (needed === undefined) return built.filter(each => !partial.includes(each.start))
   throw new InstarError(
     'BadInput',
-    `The versions ${lowest} and ${needed} differ in a class for which this release has no module: name a module for each class that differs.`
+    `The versions ${mainBase} and ${needed} differ in a class for which this release has no module: name a module for each class that differs.`
   )
 }
 
@@ -207,7 +207,7 @@ async function changeAt(module: StartModule, start: number, init: UpgradeInit): 
     const change = await patchOf(
       code,
       before,
-      init.course.supersedes.length + parentsOfCourse(init.course).length > 1 && !isNamed
+      init.place.supersedes.length + parentsOfPlace(init.place).length > 1 && !isNamed
     )
     if (!isNamed) assertNotOlderCode(code, log, start)
     return change

@@ -27,7 +27,7 @@ import {
 } from '@instar/core'
 import type { PeerProgress } from '../trust/roll-out.js'
 import { codeOf } from './channel-checks.js'
-import { parentsOfCourse, type Course } from './course.js'
+import { parentsOfPlace, type PlaceOnWay } from './place-on-way.js'
 import { type BuiltStart } from './superseding.js'
 
 /** One value of `--migrate`. Without `from`, it is for all starts. Without `command`, no migration runs. */
@@ -42,18 +42,18 @@ export function migrationFrom(migrations: readonly Migration[], start: number): 
 }
 
 /** Adds the migrations of other channels that the state of a start lacks. @throws InstarError BadInput if the contract changes too */
-export function includeMigrations(built: BuiltStart, log: VersionLog, course: Course): BuiltStart {
+export function includeMigrations(built: BuiltStart, log: VersionLog, place: PlaceOnWay): BuiltStart {
   const {
     start,
     module,
     change: { fields, reverse: _reverse, ...change }
   } = built
   const lineage = fields.oldClass === undefined ? undefined : findLineage(log, fields.oldClass, start)
-  if (course.channels === undefined || lineage === undefined || module.isDecided === true) return built
-  const missing = missingMigrations(log, lineage, start, parentsOfCourse(course))
+  if (place.channels === undefined || lineage === undefined || module.isDecided === true) return built
+  const missing = missingMigrations(log, lineage, start, parentsOfPlace(place))
   const earlier = missing.flatMap(each => migrationAt(log, lineage, each) ?? [])
   // A repair in one channel may have repeated, mended or dropped a migration that another channel still has.
-  const contained = ancestryOf(log, parentsOfCourse(course))
+  const contained = ancestryOf(log, parentsOfPlace(place))
   for (const repair of contained) {
     const bad = entryOf(log, repair).descriptor.supersedes.find(
       each => contained.includes(each) && migrationAt(log, lineage, each) !== undefined

@@ -9,7 +9,7 @@ import {
 } from '@instar/core'
 import type { BuiltClass } from './build-class.js'
 import type { ClassChange } from './class-change.js'
-import { type Course } from './course.js'
+import { type PlaceOnWay } from './place-on-way.js'
 
 // Peers can upgrade to a repair from several versions, its starts (§4). A module is written for the state of one start. It is reused only
 // for starts with the same layout, because the same contract says nothing about the stored data.
@@ -33,7 +33,7 @@ export interface BuiltStart {
 }
 
 /**
- * Gives each module its starts. A module without `--from` is for the lowest start. If another module covers that start, it is for the
+ * Gives each module its starts. A module without `--from` is for the main base. If another module covers that start, it is for the
  * newest start that is left.
  *
  * @returns the upgrades, the newest start first
@@ -42,11 +42,11 @@ export interface BuiltStart {
 export async function assignStarts(
   modules: readonly StartModule[],
   log: VersionLog,
-  course: Course,
+  place: PlaceOnWay,
   changeAt: (module: StartModule, start: number) => Promise<ClassChange>
 ): Promise<readonly BuiltStart[]> {
   const starts = [
-    ...new Set([course.lowest, ...course.supersedes, ...modules.flatMap(each => (course.channels && each.from) ?? [])])
+    ...new Set([place.mainBase, ...place.supersedes, ...modules.flatMap(each => (place.channels && each.from) ?? [])])
   ]
   const own: BuiltStart[] = []
   const cover = (newClass: string, start: number): BuiltStart | undefined => {
@@ -56,7 +56,7 @@ export async function assignStarts(
   for (const module of modules.toSorted((a, b) => rankOf(b) - rankOf(a))) {
     const { newClass } = module.facts
     const free = starts.filter(at => !own.some(each => each.start === at && each.change.fields.newClass === newClass))
-    const open = free.filter(each => each === course.lowest || course.supersedes.includes(each))
+    const open = free.filter(each => each === place.mainBase || place.supersedes.includes(each))
     const start = module.from ?? open.find(each => cover(newClass, each) === undefined) ?? open[0]
     if (module.isImplied === true && isChosen(cover(newClass, start ?? 0)?.module)) continue
     if (start !== undefined && free.includes(start)) own.push({ start, module, change: await changeAt(module, start) })
@@ -92,10 +92,10 @@ function fits(log: VersionLog, { start, module, change: { fields } }: BuiltStart
 export function startsWithoutUpgrade(
   built: readonly BuiltStart[],
   log: VersionLog,
-  lowest: number,
+  mainBase: number,
   starts: readonly number[]
 ): number[] {
-  const good = classesAt(log, lowest)
+  const good = classesAt(log, mainBase)
   const classesCount = new Set(built.map(each => each.change.fields.newClass)).size
   return starts.filter(start => {
     const upgraded = built.filter(each => each.start === start).map(each => each.change.fields.oldClass)

@@ -72,7 +72,7 @@ export function addNetworkCreate(network: Command): void {
   addAddressOptions(addInstallOptions(addAdoptOptions(command)))
     .option(
       '--token <name>',
-      'also create a token with which a client can call all methods for a year, and print its secret'
+      'also create a token with which a client can call all methods for two years, and print its secret'
     )
     .option(
       '--private',

@@ -200,6 +200,7 @@ Settings, with examples (an empty value, as in --set metrics=, restores the defa
   sandbox=false                   give the service all rights of this user
   programLimits.memoryMiB=2048    limit each program; also programLimits.cpus; needs a cgroup
   http.version=2                  answer requests without an Instar-Version header at this version
+  http.versions.2=8081            open a further listener whose default is version 2
   http.origins=https://a.example  let web pages of these origins call the service
   http.requireToken=true          require a token even from callers on this machine
   public=false                    undo --public; also allowPrograms, http.public and tcp.public

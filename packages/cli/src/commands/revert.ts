@@ -5,7 +5,13 @@ import type { PeerStatus } from '@instar/node/control'
 import { Option } from 'commander'
 import { buildSchedule } from '../authoring/build-schedule.js'
 import { proposeDraft, type NetworkView } from '../authoring/build-upgrade.js'
-import { draftRevert, revertTargetOf, ways, type Way, channelsToRevert } from '../authoring/draft-revert.js'
+import {
+  draftRevert,
+  revertTargetOf,
+  revertData,
+  type RevertData,
+  channelsToRevert
+} from '../authoring/draft-revert.js'
 import { readNetwork } from '../authoring/write-upgrade.js'
 import type { Command } from '../command.js'
 import { withPeer } from '../control/connect.js'
@@ -18,9 +24,13 @@ import { withKeystore } from '../trust/keystore.js'
 import { pauseAfter } from '../trust/follow-roll-out.js'
 import { haltOf, isReverted, livePeersOf } from '../trust/roll-out.js'
 import { parseChannels } from '../options/values.js'
-import { channelsNamed } from '../authoring/course.js'
+import { channelsNamed } from '../authoring/place-on-way.js'
 
-type Options = OpenedOptions & { readonly reason?: string; readonly on?: Way; readonly channel?: readonly string[] }
+type Options = OpenedOptions & {
+  readonly reason?: string
+  readonly on?: RevertData
+  readonly channel?: readonly string[]
+}
 
 export function addRevert(program: Command): void {
   const command = program
@@ -33,8 +43,8 @@ export function addRevert(program: Command): void {
     .addOption(
       new Option(
         '--on <data>',
-        `for a program that peers have committed: "current" ${ways.current}; "snapshot" ${ways.snapshot}`
-      ).choices(Object.keys(ways))
+        `for a program that peers have committed: "current" ${revertData.current}; "snapshot" ${revertData.snapshot}`
+      ).choices(Object.keys(revertData))
     )
   addReleaseOptions(command)
     .examples(

@@ -5,6 +5,7 @@ import { relative, resolve, extname, join } from 'node:path'
 import type { CheckCounts, CheckGap, CheckReport, CheckUpgradeInit } from '@instar/check'
 import { defined, InstarError } from '@instar/core'
 import { instarVersion } from '@instar/node/control'
+import { InvalidArgumentError } from 'commander'
 import { writeCheckRecord } from '../authoring/check-record.js'
 import type { Command } from '../command.js'
 import { Refused } from '../exit-code.js'
@@ -12,10 +13,12 @@ import type { Io } from '../io.js'
 import type { JsonOptions } from '../options/global.js'
 import { collect, parseCount } from '../options/values.js'
 
+/** The seed of a run. With a path, only one history of that run is repeated. */
+type Seed = Pick<CheckUpgradeInit, 'seed' | 'path'>
+
 interface Options extends JsonOptions {
   readonly specification?: readonly string[]
-  readonly seed?: number
-  readonly path?: string
+  readonly seed?: Seed
   readonly budget: number
   readonly histories: number
   readonly out: string
@@ -35,17 +38,19 @@ export function addUpgradeCheck(upgrade: Command): void {
       'the specification of an upgrade; may be repeated (default: <module>.specification.ts next to each module)',
       collect
     )
-    .option('--seed <number>', 'the random seed, to repeat an earlier run (default: a new seed)', parseCount)
-    .option('--path <path>', 'with --seed: repeat only one history; copy the path from the failure report')
+    .option(
+      '--seed <number>[:<path>]',
+      'repeat an earlier run, or only the history whose path a failure report names (default: a new seed)',
+      parseSeed
+    )
     .duration('--budget <duration>', 'start no new history after this time', '60s')
     .option('--histories <number>', 'maximum number of histories to run', parseCount, 400)
     .option('-o, --out <dir>', 'the folder of the proposal; if the check passes, the result is saved there', 'upgrade')
-    .onlyWith('--seed', ['--path'])
     .without('--data', '--timeout')
     .examples(
       'instar upgrade check ./counter.ts ./counter-with-history.ts',
       'instar upgrade check ./v1.ts ./v2.ts ./v3.ts --budget 10m --histories 20000',
-      'instar upgrade check ./v1.ts ./v2.ts --seed 7 --path 12'
+      'instar upgrade check ./v1.ts ./v2.ts --seed 7:12'
     )
     .run(async (io, genesis: string, upgrades: readonly string[], options: Options) => {
       const stopped = new AbortController()
@@ -58,19 +63,25 @@ export function addUpgradeCheck(upgrade: Command): void {
           entries: [genesis, ...upgrades].map(each => resolve(io.cwd, each)),
           specifications: options.specification?.map(each => resolve(io.cwd, each)),
           budget: { histories: options.histories, timeMs: options.budget },
-          ...defined({ seed: options.seed, path: options.path }),
+          ...options.seed,
           onProgress: progress.show,
           signal: stopped.signal
         })
         progress.done()
-        // `--path` replays a single test case. That does not test the whole upgrade, so do not record it as a check for signers.
-        if (options.path === undefined) await writeRecords(checked, resolve(io.cwd, options.out), io)
+        // A path repeats a single history. That does not test the whole upgrade, so do not record it as a check for signers.
+        if (options.seed?.path === undefined) await writeRecords(checked, resolve(io.cwd, options.out), io)
         await printReport(checked, io)
       } finally {
         progress.done()
         release()
       }
     })
+}
+
+function parseSeed(text: string): Seed {
+  const [, seed, path] = /^(\d{1,10})(?::(\w+))?$/.exec(text) ?? []
+  if (seed === undefined) throw new InvalidArgumentError('Copy the value from the report, such as 7 or 7:12.')
+  return { seed: Number(seed), ...defined({ path }) }
 }
 
 interface Progress {

@@ -13,7 +13,7 @@ import { submitDocuments } from '../signing/publish-proposals.js'
 import { addSignatures, availableSigners } from '../signing/sign-proposal.js'
 import { onlineKeysOf } from '../trust/keystore.js'
 import { readTrust } from '../trust/read-trust.js'
-import { courseAfter } from '../authoring/course.js'
+import { placeAfter } from '../authoring/place-on-way.js'
 
 interface Release {
   readonly title: string
@@ -62,7 +62,7 @@ export class Publisher {
     const draft = await draftUpgrade({
       ...{ ...terms, title, modules, log, status },
       published: { at: async name => this.#classNamed(name) },
-      course: courseAfter(log, { [stableChannel]: wayOf(log, stableChannel).findLast(each => each <= after) ?? 1 }),
+      place: placeAfter(log, { [stableChannel]: wayOf(log, stableChannel).findLast(each => each <= after) ?? 1 }),
       // For a way back, the new host would also load the old code, and repeat its output.
       ...(staysOnTrial ? { stable: dayMs } : { stable: 0, back: 'none' }),
       nowMs: io.now()

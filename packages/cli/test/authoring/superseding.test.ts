@@ -2,7 +2,7 @@ import { defined, appendVersion, type ClassUpgrade, type VersionLog } from '@ins
 import { describe, expect, it } from 'vitest'
 import type { ClassChange } from '../../src/authoring/class-change.js'
 import { assignStarts, startsWithoutUpgrade, type StartModule } from '../../src/authoring/superseding.js'
-import { chooseCourse, courseAfter } from '../../src/authoring/course.js'
+import { choosePlace, placeAfter } from '../../src/authoring/place-on-way.js'
 import { type PeerStatus } from '@instar/node/control'
 
 const network = '0'.repeat(64)
@@ -41,18 +41,18 @@ const log = [
 )
 
 /** Assigns modules such as `Set` or `Set@2`, and returns each start with its module. */
-async function assign(lowest: number, sources: readonly string[], versions = log) {
+async function assign(mainBase: number, sources: readonly string[], versions = log) {
   const modules = sources.map(source => {
     const [newClass, from] = source.split('@')
     return { source, facts: { newClass }, from: from && Number(from) } as StartModule
   })
   const change = async ({ facts: { newClass } }: StartModule) =>
     ({ fields: { oldClass: newClass, newClass } }) as ClassChange
-  const course = courseAfter(versions, { stable: lowest })
-  const built = await assignStarts(modules, versions, course, change)
+  const place = placeAfter(versions, { stable: mainBase })
+  const built = await assignStarts(modules, versions, place, change)
   return {
     starts: built.map(each => `${each.start} ${each.module.source}`),
-    missing: startsWithoutUpgrade(built, versions, lowest, course.supersedes)
+    missing: startsWithoutUpgrade(built, versions, mainBase, place.supersedes)
   }
 }
 
@@ -62,19 +62,19 @@ function withFourth(upgrade: Partial<ClassUpgrade>, supersedes: number[] = []): 
   return appendVersion(log, { ...descriptor, version: 4, previous: chainId, supersedes, classes })
 }
 
-function lowestStartOf(versions: VersionLog, supersedes: number): number {
+function mainBaseOf(versions: VersionLog, supersedes: number): number {
   const status = { running: {}, host: {}, versions: [], peers: [] } as unknown as PeerStatus
-  return chooseCourse(versions, status, { supersedes }).lowest
+  return choosePlace(versions, status, { supersedes }).mainBase
 }
 
 describe('a repair', () => {
   it('also supersedes the versions that a superseded repair has superseded', () => {
-    expect(lowestStartOf(withFourth({}), 4)).toBe(3)
-    expect(lowestStartOf(withFourth({}, [3, 2]), 4)).toBe(1)
+    expect(mainBaseOf(withFourth({}), 4)).toBe(3)
+    expect(mainBaseOf(withFourth({}, [3, 2]), 4)).toBe(1)
   })
 
   it.each([1, 4])('cannot supersede version %i of three', version => {
-    expect(() => lowestStartOf(log, version)).toThrow(`Version ${version} cannot be superseded`)
+    expect(() => mainBaseOf(log, version)).toThrow(`Version ${version} cannot be superseded`)
   })
 
   it('uses a module for the last good version, unless another module is named for it', async () => {

@@ -19,12 +19,12 @@ import type { PeerStatus } from '@instar/node/control'
 import type { RepairOptions } from '../options/upgrade.js'
 import { admittedPeersOf, badVersionsOf, newestStableOf } from '../trust/roll-out.js'
 
-/** The place of the next version among the earlier ones. */
-export interface Course {
-  /** The version that it follows in each channel. Absent in a network without channels. */
+/** The place of the next version on the way of each of its channels. A *base* is a version that it follows. */
+export interface PlaceOnWay {
+  /** Its base in each channel. Absent in a network without channels. */
   readonly channels?: Readonly<Record<string, number>>
   /** The base in the first channel. A module without `--from` is written for it. */
-  readonly lowest: number
+  readonly mainBase: number
   /** The newest comes first. */
   readonly supersedes: readonly number[]
   /** The versions of other channels whose changes it contains. */
@@ -42,19 +42,19 @@ export function channelsNamed(
   return [...named].sort((a, b) => Number(b === stableChannel) - Number(a === stableChannel) || (a < b ? -1 : 1))
 }
 
-/** Returns the course of a version that follows these bases. */
-export function courseAfter(
+/** Returns the place of a version that follows these bases. */
+export function placeAfter(
   log: VersionLog,
   bases: Readonly<Record<string, number>>,
   included: readonly number[] = []
-): Course {
+): PlaceOnWay {
   const entries = Object.entries(bases)
-  const lowest = entries[0]?.[1] ?? log.length
+  const mainBase = entries[0]?.[1] ?? log.length
   if (!hasChannels(log) && entries.every(([channel]) => channel === stableChannel))
     return {
-      lowest,
+      mainBase,
       supersedes: log
-        .slice(lowest)
+        .slice(mainBase)
         .map(each => each.version)
         .reverse(),
       includes: []
@@ -67,18 +67,18 @@ export function courseAfter(
   for (const [channel, base] of entries) {
     const first = upgradePathTo(log, { since: 1, className: '', channel }, base).find(each => all.has(each))
     if (first !== undefined)
-      return courseAfter(log, { ...bases, [channel]: versionBefore(log, { channel }, first) }, included)
+      return placeAfter(log, { ...bases, [channel]: versionBefore(log, { channel }, first) }, included)
   }
   const contained = ancestryOf(log, Object.values(bases))
   const includes = [...new Set(included)]
     .filter(each => !contained.includes(each) && !all.has(each))
     .sort((a, b) => b - a)
-  return { channels: bases, lowest, supersedes, includes }
+  return { channels: bases, mainBase, supersedes, includes }
 }
 
 /** Returns the versions whose changes the next version contains: its bases, and the included ones. */
-export function parentsOfCourse({ channels = {}, lowest, includes }: Course): readonly number[] {
-  return [...new Set([lowest, ...Object.values(channels), ...includes])]
+export function parentsOfPlace({ channels = {}, mainBase, includes }: PlaceOnWay): readonly number[] {
+  return [...new Set([mainBase, ...Object.values(channels), ...includes])]
 }
 
 /** Returns the versions that `--from` names without a module. */
@@ -87,7 +87,7 @@ export function builtOn({ from = [] }: RepairOptions): readonly number[] {
 }
 
 /** What the author's options and the bad versions make of a release. `causes` says why it supersedes versions by default. */
-export interface ChosenCourse extends Course {
+export interface ChosenPlace extends PlaceOnWay {
   readonly causes: readonly string[]
 }
 
@@ -97,12 +97,12 @@ export interface ChosenCourse extends Course {
  * @param promoted the version whose code the release has. A new channel starts from it
  * @throws InstarError BadInput
  */
-export function chooseCourse(
+export function choosePlace(
   log: VersionLog,
   status: PeerStatus,
   options: RepairOptions,
   promoted?: number
-): ChosenCourse {
+): ChosenPlace {
   const { supersedes } = options
   const named = builtOn(options)
   const channels = channelsNamed(options.channel, log, status)
@@ -127,7 +127,7 @@ export function chooseCourse(
     return before(bad.version)
   }
   const bases = Object.fromEntries(channels.map(channel => [channel, baseIn(channel)]))
-  return { ...courseAfter(log, bases, [...named, ...(promoted === undefined ? [] : [promoted])]), causes: [...causes] }
+  return { ...placeAfter(log, bases, [...named, ...(promoted === undefined ? [] : [promoted])]), causes: [...causes] }
 }
 
 function assertVersionsExist(
