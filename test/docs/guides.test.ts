@@ -16,6 +16,12 @@ test('the index links to every page', () => {
   expect(guides.filter(page => !index.includes(`](${page.slice('docs/'.length)})`))).toEqual([])
 })
 
+test('the README and the index lead each of three readers to the same tutorial', () => {
+  const tutorialsOf = (page: string) => read(page).match(/(?<=^\| [^|]+ \| \[[^\]]+\]\((?:docs\/)?)start\/[\w-]+/gm)
+  expect(tutorialsOf('README.md')).toEqual(['start/gitea', 'start/chat', 'start/first-network'])
+  expect(tutorialsOf('docs/README.md')).toEqual(tutorialsOf('README.md'))
+})
+
 test('the code in the guides compiles: each excerpt is in the file that it names', () => {
   const text = ['README.md', ...guides].map(read).join('\n')
   const excerpts = [...text.matchAll(/^```ts\n\/\/ ((?:packages|test)\/\S+)\n([\s\S]*?)^```/gm)]

@@ -137,7 +137,7 @@ const programFields = processFields.extend({
    * the rehearsal. Default: true.
    */
   rehearse: z.union([z.boolean(), command]).optional(),
-  /** Whether the program is a member of a cluster. Such a program never runs on a copy of its directory (decision 24). */
+  /** Whether the program is a member of a cluster. Such a program never runs on a copy of its directory, which would forget its votes. */
   replicated: z.boolean().optional(),
   /** A second check of a replicated program, which passes only when the member has the current data of its cluster. */
   caughtUp: check.optional(),
