@@ -6,7 +6,7 @@ import { fixture } from '../fixture.js'
 import { measureCases } from '../measurement/cases.js'
 import { loadUnits } from '../measurement/load.js'
 import { compare } from '../measurement/measurement.js'
-import { importFrom, ofOtherBuild } from '../other-build.js'
+import { compareWithOtherBuild, importFrom, ofOtherBuild } from '../other-build.js'
 import { findInTree, totalCpuTimeMs } from '../processes/usage.js'
 import type { Suite, SuiteContext } from '../suite.js'
 import { assertTools, download, runWrk, startNginx, type Destination, type RequestLoad } from './tools.js'
@@ -19,7 +19,8 @@ interface Subject extends Destination {
 
 /** V8 optimizes code after a number of calls, however long they take. */
 const warmUpRequests = 20_000
-const baselines = ['nginx', ofOtherBuild('Instar')]
+const baselines = ['nginx']
+const withToken = 'Instar, scoped token'
 const betweenMembers = 'Instar, between members'
 const loads: readonly RequestLoad[] = [
   { verb: 'GET', path: '/notes/7' },
@@ -48,16 +49,16 @@ export const httpSuite: Suite = {
         { name: 'nginx', url: nginx.url, cpuMs: () => cpuOf(nginx.pid) },
         { name: 'Instar', ...instar }
       ]
+      const scoped = [{ name: withToken, ...instar, headers: await scopedHeaders(instar.network) }]
       if (context.against !== undefined) {
         const other = await start(await importFrom(context.against, 'local-network/dist/index.js'))
         subjects.push({ name: ofOtherBuild('Instar'), ...other })
+        scoped.push({ name: ofOtherBuild(withToken), ...other, headers: await scopedHeaders(other.network) })
       }
-      const secret = await instar.network.createToken('bench', '--method', 'read', '--method', 'add')
-      const scoped = { name: 'Instar, scoped token', ...instar, headers: [`Authorization: Bearer ${secret}`] }
       const pair = await createLocalNetwork({ classes: [fixture('bench-member')] })
       started.push(pair)
       const members = await startMembers(pair)
-      for (const load of loads) await measureRequests(context, [...subjects, scoped, members], load, folder)
+      for (const load of loads) await measureRequests(context, [...subjects, ...scoped, members], load, folder)
       for (const isChunked of [false, true]) await measureDownloads(context, subjects, isChunked)
     } finally {
       await Promise.all(started.map(each => each.stop()))
@@ -73,6 +74,10 @@ async function startPeer(network: LocalNetwork) {
   const { port } = (await (await fetch(`${peer.httpUrl}/about`)).json()) as { port: number }
   const programPid = findInTree(peer.pid ?? 0, `main.js\0${port}`)
   return { peer, url: peer.httpUrl, programPort: port, cpuMs: () => cpuOf(peer.pid) - cpuOf(programPid) }
+}
+
+async function scopedHeaders(network: LocalNetwork): Promise<string[]> {
+  return [`Authorization: Bearer ${await network.createToken('bench', '--method', 'read', '--method', 'add')}`]
 }
 
 /** The requests go to the address at which one peer's program reaches that of another peer. Both peers count. */
@@ -105,8 +110,9 @@ async function measureRequests(context: SuiteContext, subjects: Subject[], load:
       return { ...sample, cpu: ((subject.cpuMs() - beforeMs) * 1000) / sample.calls }
     }
   })
-  compare({ suite: 'http', samples, units: loadUnits, baselines, caseOf }).forEach(report)
-  compare({ suite: 'http', samples, units: loadUnits, baselines: ['Instar'], caseOf })
+  const compared = { suite: 'http', samples, units: loadUnits, baselines, caseOf }
+  for (const each of [...compare(compared), ...compareWithOtherBuild(compared)]) report(each)
+  compare({ ...compared, baselines: ['Instar'] })
     .filter(each => each.case === caseOf(betweenMembers) && each.baseline !== null)
     .forEach(report)
 }
@@ -123,5 +129,6 @@ async function measureDownloads(context: SuiteContext, subjects: Subject[], isCh
       return { speed, 'total cpu': cpuMs() - beforeMs }
     }
   })
-  compare({ suite: 'http', samples, units: { speed: 'MB/s', 'total cpu': 'ms' }, baselines, caseOf }).forEach(report)
+  const compared = { suite: 'http', samples, units: { speed: 'MB/s', 'total cpu': 'ms' }, baselines, caseOf }
+  for (const each of [...compare(compared), ...compareWithOtherBuild(compared)]) report(each)
 }

@@ -1,6 +1,6 @@
 import { measureCases } from '../measurement/cases.js'
 import { compare } from '../measurement/measurement.js'
-import { importFrom, ofOtherBuild } from '../other-build.js'
+import { compareWithOtherBuild, importFrom, ofOtherBuild } from '../other-build.js'
 import type { Suite } from '../suite.js'
 import { loads, loadUnits, type Load } from '../measurement/load.js'
 import {
@@ -13,7 +13,6 @@ import {
   type Subjects
 } from './start-subjects.js'
 
-const otherBuild = 'other build'
 const runsDefault = 5
 const durationMs = { full: 1_000, quick: 200 }
 /** Number of unmeasured runs of each load, in which the connections reach full speed. */
@@ -34,20 +33,12 @@ export const rpcSuite: Suite = {
     const lastingMs = quick ? durationMs.quick : durationMs.full
     const wanted = (load: Load, name: string): boolean => only?.test(caseName(load, name)) ?? true
     const plans = subjectPlans.filter(({ name }) => loads.some(load => wanted(load, name)))
-    const subjects = await startSubjects(plans, signal, progress)
-    let others: Subjects | undefined
+    const starting = [
+      startSubjects(plans, signal, progress),
+      against === undefined ? undefined : startOtherBuild(against, plans, signal, progress)
+    ] as const
     try {
-      if (against !== undefined) {
-        const other = await importFrom<{ startSubjects: typeof startSubjects; subjectPlans: typeof subjectPlans }>(
-          against,
-          'bench/dist/rpc/start-subjects.js'
-        )
-        others = await other.startSubjects(
-          other.subjectPlans.filter(({ name }) => /instar/i.test(name) && plans.some(each => each.name === name)),
-          signal,
-          progress
-        )
-      }
+      const [subjects, others] = await Promise.all(starting)
       for (const subject of [...subjects.all, ...(others?.all ?? [])]) {
         progress(`warming up ${subject.name}`)
         await warmUp(subject, quick ? callsUntilOptimized.quick : callsUntilOptimized.full)
@@ -70,26 +61,32 @@ export const rpcSuite: Suite = {
           }
         )
         const units = unitsOf(samples.values())
-        const baselines = others === undefined ? [grpcName, bareName, directName] : [otherBuild]
-        for (const group of others === undefined ? [samples] : pairsOf(samples))
-          compare({ suite: 'rpc', samples: group, units, baselines, caseOf })
-            .filter(each => each.case !== caseOf(otherBuild))
-            .forEach(report)
+        const baselines = others === undefined ? [grpcName, bareName, directName] : [grpcName]
+        const compared = { suite: 'rpc', samples, units, baselines, caseOf }
+        for (const each of [...compare(compared), ...compareWithOtherBuild(compared)]) report(each)
       }
     } finally {
       progress('stopping')
-      await Promise.all([subjects.stop(), others?.stop()])
+      // Subjects that failed to start have stopped themselves.
+      await Promise.allSettled(starting.map(async each => (await each)?.stop()))
     }
   }
 }
 
-/** Pairs each subject with the same subject of the other build, if there is one. */
-function pairsOf<Samples>(samples: ReadonlyMap<string, Samples>): Array<Map<string, Samples>> {
-  return [...samples].map(([name, own]) => {
-    const pair = new Map([[name, own]])
-    const other = samples.get(ofOtherBuild(name))
-    return other === undefined ? pair : pair.set(otherBuild, other)
-  })
+/** Starts those of the planned subjects that use Instar, with the code of another clone. */
+async function startOtherBuild(
+  clone: string,
+  ...[plans, ...rest]: Parameters<typeof startSubjects>
+): Promise<Subjects> {
+  const other = await importFrom<{ startSubjects: typeof startSubjects; subjectPlans: typeof subjectPlans }>(
+    clone,
+    'bench/dist/rpc/start-subjects.js'
+  )
+  const isWanted = (name: string): boolean => /instar/i.test(name) && plans.some(each => each.name === name)
+  return other.startSubjects(
+    other.subjectPlans.filter(({ name }) => isWanted(name)),
+    ...rest
+  )
 }
 
 async function warmUp(subject: Subject, calls: number): Promise<void> {
