@@ -51,7 +51,11 @@ export class Provider {
       .then(
         stream => {
           const limits = { frameBytesMax: bundleFrameBytesMax, stallMs }
-          const channel = new Channel({ transport: new Libp2pTransport(stream), name: `bundles of ${peer}`, limits })
+          const channel = new Channel({
+            transport: new Libp2pTransport(stream, 'memory'),
+            name: `bundles of ${peer}`,
+            limits
+          })
           stream.addEventListener('message', ({ data }) => {
             this.heardMs = performance.now()
             init.onBytes?.(data.byteLength)

@@ -3,7 +3,10 @@ import { replacePacketDecoder, socketOf, wrapSend } from './private-fields.js'
 
 type Pieces = Uint8Array | Iterable<Uint8Array>
 
-/** Splits received bytes into Noise packets: `u16be length | bytes`. A packet that arrives within one piece is returned as a view, not copied. */
+/**
+ * Splits received bytes into Noise packets: `u16be length | bytes`. A packet that arrives within one piece is returned as a view, not copied.
+ * A packet of 16 KiB or more is valid only until the generator resumes. Noise has decrypted it into a new buffer by then.
+ */
 export function createPacketDecoder(): (pieces: Pieces) => Generator<Uint8Array> {
   /** The first byte of a length field whose second byte has not arrived yet. */
   let high: number | undefined
@@ -26,7 +29,7 @@ export function createPacketDecoder(): (pieces: Pieces) => Generator<Uint8Array>
           at += length
           continue
         }
-        held = Buffer.allocUnsafe(length)
+        held = length < lentBytesMin ? Buffer.allocUnsafe(length) : borrow().subarray(0, length)
         filled = 0
       }
       const part = piece.subarray(at, at + held.byteLength - filled)
@@ -37,6 +40,7 @@ export function createPacketDecoder(): (pieces: Pieces) => Generator<Uint8Array>
         const whole = held
         held = undefined
         yield whole
+        if (whole.byteLength >= lentBytesMin) spare = whole.buffer
       }
     }
   }
@@ -45,6 +49,17 @@ export function createPacketDecoder(): (pieces: Pieces) => Generator<Uint8Array>
     if (pieces instanceof Uint8Array) yield* cut(pieces)
     else for (const piece of pieces) yield* cut(piece)
   }
+}
+
+/** Large packets are joined in a buffer that all connections reuse. Small ones cannot be, because Noise decrypts them in place. */
+const lentBytesMin = 16 * 1024
+const packetBytesMax = 0xffff
+let spare: ArrayBufferLike | undefined
+
+function borrow(): Buffer {
+  const buffer = spare === undefined ? Buffer.allocUnsafeSlow(packetBytesMax) : Buffer.from(spare)
+  spare = undefined
+  return buffer
 }
 
 /**

@@ -86,8 +86,8 @@ export class FrameDecoder {
   readonly #payloadBytesMax: number
   readonly #onFrame: (frame: Frame) => void
   /**
-   * The bytes `held[0 … filled)` are the beginning of an incomplete frame. The buffer doubles when it is full, so that many tiny chunks
-   * cost only linear time.
+   * The bytes `held[0 … filled)` are the beginning of an incomplete frame. The buffer doubles when it is full, up to the frame's length, so
+   * that many tiny chunks cost only linear time.
    */
   #held: Uint8Array = nothing
   #filled = 0
@@ -156,7 +156,7 @@ export class FrameDecoder {
     const needed = this.#filled + end - at
     if (needed > this.#held.byteLength) {
       // Allocate space for the whole frame up front, up to `reservedBytesMax`. Fewer allocations mean fewer garbage collections.
-      const bytes = Math.max(needed, Math.min(total, reservedBytesMax), this.#held.byteLength * 2, 512)
+      const bytes = Math.max(needed, Math.min(total, Math.max(reservedBytesMax, needed * 2)), 512)
       const grown = new Uint8Array(Buffer.allocUnsafeSlow(bytes).buffer)
       grown.set(this.#held.subarray(0, this.#filled))
       this.#held = grown

@@ -2,6 +2,7 @@ import type { Stream } from '@libp2p/interface'
 import { messageOf } from '@instar/core'
 import { Uint8ArrayList } from 'uint8arraylist'
 import { connectionLimits } from '../connection/limits.js'
+import { maybeCollectBuffers, type Priority } from './buffer-garbage.js'
 import type { FrameTransport, TransportEvents } from './frame-transport.js'
 
 /**
@@ -10,18 +11,23 @@ import type { FrameTransport, TransportEvents } from './frame-transport.js'
  */
 export class Libp2pTransport implements FrameTransport {
   readonly #stream: Stream
+  readonly #priority: Priority
   #events: TransportEvents | undefined
   #ended = false
 
-  constructor(stream: Stream) {
+  constructor(stream: Stream, priority: Priority = 'speed') {
     this.#stream = stream
+    this.#priority = priority
   }
 
   listen(listener: TransportEvents): void {
     this.#events = listener
     // Enlarge the read buffer. A paused stream can still receive a full muxer window, and an overflow would reset the stream.
     this.#stream.maxReadBufferLength = Math.max(this.#stream.maxReadBufferLength, windowBytesMax)
-    this.#stream.addEventListener('message', event => this.#events?.data(event.data))
+    this.#stream.addEventListener('message', ({ data }) => {
+      this.#events?.data(data)
+      maybeCollectBuffers(data.byteLength, this.#priority)
+    })
     this.#stream.addEventListener('drain', () => this.#onDrain())
     // The other end has closed its sending side. End the transport, because a channel needs both directions.
     this.#stream.addEventListener('end', () => this.#end())
@@ -30,8 +36,10 @@ export class Libp2pTransport implements FrameTransport {
   }
 
   send(pieces: readonly Uint8Array[]): boolean {
+    const list = new Uint8ArrayList(...pieces)
+    maybeCollectBuffers(list.byteLength, this.#priority)
     try {
-      return this.#stream.send(new Uint8ArrayList(...pieces))
+      return this.#stream.send(list)
     } catch (thrown) {
       // The stream is already closed. Report the end here, because the close event may have fired before `listen` was called.
       queueMicrotask(() => this.#end(thrown instanceof Error ? thrown : new Error(messageOf(thrown))))

@@ -1,4 +1,5 @@
 import type { Socket } from 'node:net'
+import { maybeCollectBuffers } from './buffer-garbage.js'
 import type { FrameTransport, TransportEvents } from './frame-transport.js'
 
 /** Uses a connected TCP or unix socket as a transport. */
@@ -20,7 +21,10 @@ export class SocketTransport implements FrameTransport {
     this.#socket.on('drain', () => this.#events?.drain())
     this.#socket.on('end', () => this.#end())
     this.#socket.on('close', () => this.#end())
-    this.#socket.on('data', chunk => this.#events?.data(chunk as Uint8Array))
+    this.#socket.on('data', (chunk: Uint8Array) => {
+      this.#events?.data(chunk)
+      maybeCollectBuffers(chunk.byteLength)
+    })
     if (this.#socket.destroyed) queueMicrotask(() => this.#end())
   }
 
@@ -28,7 +32,10 @@ export class SocketTransport implements FrameTransport {
     if (this.#socket.destroyed) return false
     if (pieces.length > 1) this.#socket.cork()
     let room = true
-    for (const piece of pieces) room = this.#socket.write(piece)
+    for (const piece of pieces) {
+      maybeCollectBuffers(piece.byteLength)
+      room = this.#socket.write(piece)
+    }
     // `cork` and `uncork` combine all pieces into one system call.
     if (pieces.length > 1) this.#socket.uncork()
     return room

@@ -36,6 +36,19 @@ test('joins the pieces of a large packet, and does not copy a packet that arrive
   expect([whole?.byteLength, cut?.byteLength]).toEqual([65_535, 65_535])
 })
 
+test('keeps the large packets of two connections apart, although their buffers are reused', () => {
+  const connections = [1, 2].map(first => {
+    const sent = [65_535, 20_000, 100, 40_000].map((bytes, i) => new Uint8Array(bytes).fill(first + 2 * i))
+    return { sent, bytes: encode(sent), decode: createPacketDecoder(), got: [] as string[] }
+  })
+  for (let at = 0; at < 130_000; at += 7000) {
+    for (const { bytes, decode, got } of connections) {
+      for (const packet of decode(bytes.subarray(at, at + 7000))) got.push(...hex([packet]))
+    }
+  }
+  for (const { sent, got } of connections) expect(got).toEqual(hex(sent))
+})
+
 test('completes a packet whose beginning is still in the buffer of Noise', () => {
   const bytes = encode([Buffer.from('abc'), Buffer.from('de')])
   const decoder = { buffer: bytes.subarray(0, 4), decode: (_: Uint8Array): Iterable<Uint8Array> => [] }

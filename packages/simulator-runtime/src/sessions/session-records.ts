@@ -1,4 +1,3 @@
-import { hash } from 'node:crypto'
 import { CallError, defined, isCallErrorCode, type CallErrorDetail, InFlightMap, invariant } from '@instar/core'
 import type { Database } from '@instar/disk/level'
 import { decodeValue, encodeValue } from '../codec/codec.js'
@@ -18,7 +17,8 @@ export interface RecordHead {
 export type Content =
   | readonly [kind: 'opened' | 'begun' | 'undone']
   | readonly [kind: 'answer', answer: Uint8Array]
-  | readonly [kind: 'digest', sha256: string, bytes: number]
+  /** The answer was too large to keep. Records of 0.2.0 have its hash in the second field, which no release reads. */
+  | readonly [kind: 'digest', unused: string, bytes: number]
   | readonly [kind: 'error', code: string, detail: Record<string, unknown>]
 
 /** The stored record of one request. Format: `u48 doneBelow | u48 use | MessagePack [version, method, ...content]`. */
@@ -44,12 +44,10 @@ export function encodeRecord({ doneBelow, use, version, method, content }: Sessi
   return record
 }
 
-/** @param answerBytesMax if the answer is longer, only its hash is stored */
+/** @param answerBytesMax if the answer is longer, only its length is stored */
 export function contentOf(outcome: Outcome, answerBytesMax: number): Content {
   if (outcome instanceof CallError) return ['error', outcome.code, plainDetail(outcome.detail)]
-  return outcome.byteLength <= answerBytesMax
-    ? ['answer', outcome]
-    : ['digest', hash('sha256', outcome), outcome.byteLength]
+  return outcome.byteLength <= answerBytesMax ? ['answer', outcome] : ['digest', '', outcome.byteLength]
 }
 
 /**
