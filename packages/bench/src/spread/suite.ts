@@ -1,6 +1,7 @@
 import { measureCases } from '../measurement/cases.js'
 import { compare } from '../measurement/measurement.js'
 import type { Suite } from '../suite.js'
+import { measureFirstUpdate } from './first-update.js'
 import { measurePrograms } from './program-releases.js'
 import { spreadNetworkName, SpreadNetwork } from './spread-network.js'
 import { spreadUnits } from './spread-times.js'
@@ -21,6 +22,7 @@ export const spreadSuite: Suite = {
   async run(context) {
     const { runs, quick, only, peers, signal, report, progress } = context
     await measurePrograms(context)
+    await measureFirstUpdate(context)
     const chosen = bundles.filter(({ name }) => only?.test(name) ?? true)
     if (chosen.length === 0) return
     const rounds = runs ?? (quick ? 1 : runsDefault)
