@@ -2,8 +2,9 @@ import { existsSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import * as z from 'zod'
 import { checkKeys, usedKeys } from './compose-keys.js'
-import { findCompose, type ComposeService, type ComposeTool } from './compose-tool.js'
+import { findCompose, type ComposeService } from './compose-tool.js'
 import { mapTexts, Variables } from './compose-variables.js'
+import { envFileSchema, namesInEnvFile } from './env-file.js'
 import type { Workplace } from './workplace.js'
 
 const mountSchema = z.object({
@@ -63,10 +64,11 @@ export async function readComposeFile(file: string, workplace: Workplace): Promi
   for (const [name, fields] of prepared) {
     const finish = <T>(value: T): T => mapTexts(value, text => variables.toPlaceholders(text)) as T
     const { environment, ...service } = finish(expanded[name] as ComposeService)
-    const files = z.array(z.looseObject({ path: z.string() })).parse(finish(fields['env_file'] ?? []))
+    const files = z.array(envFileSchema).parse(finish(fields['env_file'] ?? []))
     envFiles.push(...files.map(each => each.path))
     const env: Record<string, string> = {}
-    for (const key of await namesIn(files, tool)) if (!(key in environment)) env[key] = variables.passed(key, true)
+    for (const key of files.flatMap(namesInEnvFile).sort())
+      if (!(key in environment)) env[key] = variables.passed(key, true)
     Object.assign(env, environment)
     const volumes = z.array(mountSchema).parse(finish(fields['volumes'] ?? []))
     services.push({ ...service, name, env, volumes, aliases: aliasesOf(name, fields['networks'], expanded) })
@@ -155,15 +157,6 @@ function cutCommandHints(name: string, fields: Fields): string[] {
       ? `Docker Compose CUTS the ${key} of ${name} at its first ${sign}, and so does this release. Put that word in quotes, or write the ${key} as a list.`
       : []
   })
-}
-
-/** Returns the names of the variables in the files of `env_file`, and drops their values. */
-async function namesIn(files: readonly object[], tool: ComposeTool): Promise<string[]> {
-  if (files.length === 0) return []
-  const { only } = await tool.expand({
-    only: { image: 'none', env_file: mapTexts(files, text => text.replaceAll('$', '$$$$')) }
-  })
-  return Object.keys(only?.environment ?? {})
 }
 
 function aliasesOf(name: string, networks: unknown, services: Readonly<Record<string, ComposeService>>): string[] {

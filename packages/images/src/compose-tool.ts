@@ -56,7 +56,7 @@ export type ComposeService = z.infer<typeof serviceSchema>
 /** The two ways in which Instar runs `docker compose config`. */
 export interface ComposeTool {
   readonly merge: (file: string) => Promise<MergedFile>
-  /** The services must contain no variable. This reads the files of their `env_file`. */
+  /** The services must contain no variable. */
   readonly expand: (services: Readonly<Record<string, object>>) => Promise<Record<string, ComposeService>>
 }
 

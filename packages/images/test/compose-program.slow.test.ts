@@ -133,6 +133,35 @@ describe('a compose file', needs('docker-compose'), () => {
     expect(built.program.config).toEqual(expect.arrayContaining(['PLAIN', 'NEEDED', 'WORD', 'NESTED', 'FROM_FILE']))
   })
 
+  it('takes the names of an env_file in all forms that Compose reads', async () => {
+    const lines = [
+      '\uFEFF# note',
+      'export A=1 # one',
+      'B: 2',
+      'C = "x\\"',
+      'INNER=1"',
+      "D='",
+      "abc='",
+      'E=0123456789abcdef',
+      'URL='
+    ]
+    const build = await createProject({ 'web.env': lines.join('\r\n'), raw: 'F="open' })
+    const files = '[web.env, { path: raw, format: raw }, { path: absent, required: false }]'
+    expect((await build(web(`env_file: ${files}`))).program.config).toEqual(['A', 'B', 'C', 'D', 'E', 'F', 'URL'])
+  })
+
+  it.each([
+    'KEY=-----BEGIN KEY-----\nmarker\nmarkerA=\n-----END KEY-----',
+    'KEY=MIIEvQIBADANBgkqhkiG\nmarkerA=',
+    'KEY=\nmarker==',
+    'USERS=ann:1\nmarker:2',
+    'A=1\nKEY="a"marker=1',
+    'A=1\nKEY="marker\nB=1'
+  ])('is refused without a word of the value if an env_file has %j', async text => {
+    const build = await createProject({ 'web.env': text })
+    await expect(build(web('env_file: web.env'))).rejects.toThrow(/^(?!.*marker).*line 2 of .*web\.env may be part/s)
+  })
+
   it('is refused with `include`, through which Compose passes values of a .env', async () => {
     const build = await createProject({ '.env': 'A=marker', 'more.yaml': web('environment: [A]') })
     for (const text of ['include: [more.yaml]', '? include\n: [more.yaml]', '{ name: a, "include": [more.yaml] }'])
