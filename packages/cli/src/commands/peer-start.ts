@@ -91,7 +91,7 @@ export function addJoin(program: Command): void {
       const dataDirectory = (isForExisting ? dataDirectoryOf : newDirectoryOf)(options, io)
       const installs = usesSystemd(command, dataDirectory, options)
       if (installs) (await import('../install/install-peer.js')).assertInstallable(dataDirectory, options)
-      const ticket = await ticketOf(argument, io)
+      const ticket = await ticketOf(argument, options, io)
       if (options.adopt !== undefined && options.class === noClass)
         throw new InstarError('BadInput', `A peer with --class ${noClass} has no data, so leave out --adopt.`)
       await (installs ? install : start)({ dataDirectory, ticket, ...settingsOf(options, io) }, options, io)
@@ -140,9 +140,14 @@ function keyWordsOf({ onlineKeys = '', passphraseFile, signer }: Options, io: Io
   ]
 }
 
-/** Reads the ticket. @throws InstarError BadTicket, or BadInput for an invitation on the command line */
-async function ticketOf(argument: string, io: Io): Promise<string> {
+/** Reads the ticket. @throws InstarError BadTicket, or BadInput for an invitation on the command line, or if `--file` needs the same input */
+async function ticketOf(argument: string, { file }: Options, io: Io): Promise<string> {
   if (argument === '-') {
+    if (!io.canAsk && (file === '-' || file === '/dev/stdin'))
+      throw new InstarError(
+        'BadInput',
+        `The ticket and --file ${file} cannot both come from standard input: name a file with the values, as in --file values.env < ticket.txt`
+      )
     const ticket = await (io.canAsk ? io.askSecret('Ticket: ') : io.readLine())
     parseTicket(ticket)
     return ticket
