@@ -66,6 +66,13 @@ describe('the release of an image', () => {
     )
   })
 
+  it('refuses a folder volume that it neither mounts nor names', async () => {
+    const [config, kept] = [{ ...second, Volumes: { '/a': {}, '/cache': {} } }, { kind: 'folder', kept: true } as const]
+    await expect(release(config, { volumes: { cahce: kept } })).rejects.toThrow(/names cahce, .*: choose from .*cache/)
+    const volumes = { cache: kept, more: kept, db: { kind: 'postgresql' } } as const
+    expect((await release(config, { volumes, run: ['run', '{more}'] })).program.volumes).toMatchObject(volumes)
+  })
+
   it('inherits what the author has chosen, but no migration', async () => {
     const chosen: ProgramSettings = {
       ready: '/up',

@@ -6,13 +6,13 @@ import { expect, onTestFinished, test } from 'vitest'
 import { instarHere } from './in-process.js'
 
 /** Runs a script beside the folders `data`, `disk` and `other`, and then creates a network that adopts `data`. */
-async function adopt(script: string, options: string) {
+async function adopt(script: string, options: string, volume = '{media}') {
   const cwd = await realpath(await mkdtemp(join(tmpdir(), 'instar-adopt-')))
   onTestFinished(() => rm(cwd, { recursive: true }))
   const files = 'umask 022; mkdir app data disk disk/photos other; touch app/serve; chmod +x app/serve'
   execFileSync('sh', ['-ec', `${files}; ${script}`], { cwd })
   const create = 'network create --data peer --no-passphrase --program app --volume media:kept --adopt data'
-  return { cwd, ...(await instarHere(cwd, `${create} ${options} -- ./serve {data} {port}`.split(/ +/))) }
+  return { cwd, ...(await instarHere(cwd, `${create} ${options} -- ./serve {data} {port} ${volume}`.split(/ +/))) }
 }
 
 test.each([
@@ -24,6 +24,10 @@ test.each([
   expect(out).not.toContain('Note:')
   const values: unknown = JSON.parse(await readFile(join(cwd, 'peer/service-config.json'), 'utf8'))
   expect(values).toEqual({ 'folder.media': join(cwd, 'disk') })
+})
+
+test('notes a volume that no command uses', async () => {
+  expect((await adopt('true', '', '{medai}')).out).toContain('No command uses the volume media.')
 })
 
 test.each([

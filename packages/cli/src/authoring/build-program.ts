@@ -3,6 +3,7 @@ import type { ProgramFacts, ProgramFiles } from '@instar/bundler'
 import {
   databasesOf,
   endpointsOf,
+  foldersOf,
   InstarError,
   listensAt,
   plural,
@@ -42,7 +43,11 @@ export async function buildProgram(facts: ProgramFacts, module: string): Promise
     further[name] = own === undefined ? process : { ...process, files: await build(own) }
   const program = { ...commands, files: await build(folders), ...(processes && { processes: further }) }
   for (const read of bundles.values()) assertCommands(program, read, module)
-  const hints = [...dataHints(program, module), ...[...bundles.values()].flatMap(buildFolderHints)]
+  const hints = [
+    ...dataHints(program, module),
+    ...volumeHints(program),
+    ...[...bundles.values()].flatMap(buildFolderHints)
+  ]
   return { program, bundles: [...bundles.values()], hints }
 }
 
@@ -55,7 +60,7 @@ export async function buildProgramFolder(earlier: Program, folder: string): Prom
   return {
     program,
     bundles: [read],
-    hints: [...dataHints(program, folder), ...checkHints(program), ...buildFolderHints(read)]
+    hints: [...dataHints(program, folder), ...volumeHints(program), ...checkHints(program), ...buildFolderHints(read)]
   }
 }
 
@@ -111,6 +116,20 @@ export function assertNoSecrets(
         `All files in ${source} would be published, including ${someOf(paths)}. A .env file, or a file that only its owner can read, may hold secrets: remove it, or add --public ${first}.`
       )
   }
+}
+
+/** Lists the folder volumes that no process mounts, and whose placeholder occurs in no command and no variable. */
+export function unusedFoldersOf(program: Program): string[] {
+  const mounts = processesOf(program).flatMap(each => Object.values(each.image?.mounts ?? {}))
+  const text = JSON.stringify(program)
+  return foldersOf(program).filter(name => !text.includes(`{${name}}`) && mounts.every(each => each.volume !== name))
+}
+
+/** An unused volume is no error, because a link in the data folder can lead into it. */
+function volumeHints(program: Program): string[] {
+  return unusedFoldersOf(program).map(
+    name => `No command uses the volume ${name}. Check its name, or pass {${name}} to the program.`
+  )
 }
 
 function buildFolderHints({ buildFolders }: ProgramFiles): string[] {

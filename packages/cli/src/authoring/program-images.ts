@@ -2,13 +2,13 @@ import { mkdtempSync, realpathSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { basename, join, resolve } from 'node:path'
 import type { ProgramFiles } from '@instar/bundler'
-import { defined, InstarError, type Program } from '@instar/core'
+import { defined, foldersOf, InstarError, type Program } from '@instar/core'
 import type { Chosen, Workplace } from '@instar/images'
 import { interruptedExitCode } from '../exit-code.js'
 import { isFolderOrArchive } from '../files.js'
 import { passphraseVariable, type Io } from '../io.js'
 import type { ProgramSettings } from '../options/program.js'
-import { assertNoSecrets, type BuiltProgram } from './build-program.js'
+import { assertNoSecrets, unusedFoldersOf, type BuiltProgram } from './build-program.js'
 import { withSettings } from './program-folder.js'
 
 /** What a word of the command line names. `path` is absolute, or the address of an image. */
@@ -85,7 +85,12 @@ export async function buildImages(source: NamedSource, init: ImagesInit): Promis
     ...(Object.keys(volumes).length > 0 && { volumes }),
     ...(Object.keys(chosen).length > 0 && { chosen })
   })
-  return { ...built, program }
+  const known = foldersOf({ volumes })
+  const mistyped = unusedFoldersOf(program).find(name => !known.includes(name))
+  if (mistyped === undefined) return { ...built, program }
+  const advice =
+    known.length === 0 ? `mount it, or pass {${mistyped}} to the program` : `choose from ${known.join(', ')}`
+  throw new InstarError('BadInput', `--volume names ${mistyped}, but ${basename(path)} has no such volume: ${advice}.`)
 }
 
 /** Builds only the bundles of a folder or of images, to compare them with a version. */
