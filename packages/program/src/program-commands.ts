@@ -3,6 +3,7 @@ import {
   defined,
   foldersOf,
   InstarError,
+  processesOf,
   raiseWords,
   requiredConfigOf,
   stopMsDefault,
@@ -17,7 +18,7 @@ import { syncTree } from './files/directories.js'
 import type { FolderVolumes } from './files/folder-volumes.js'
 import { type ProcessExit, createRedaction, type Command, type Launcher, type RunningCommand } from '@instar/sandbox'
 import { databaseValuesOf, toCommandLine } from './command-line.js'
-import { type BoundEndpoint } from './ports.js'
+import { hasPrivateNetwork, type BoundEndpoint } from './ports.js'
 import { openNetworkOfCommand, type ProgramNetwork } from './program-network.js'
 import type { DatabaseWatch } from './database-watch.js'
 import type { PartPaths } from './files/state-parts.js'
@@ -38,7 +39,10 @@ export interface ProgramOutput {
 
 /** Where and how the commands of programs run. */
 export interface ProgramPlace {
-  readonly launcher: Pick<Launcher, 'start' | 'sandbox' | 'openNamespaces'>
+  readonly launcher: Pick<
+    Launcher,
+    'start' | 'prepare' | 'discardPrepared' | 'openFiles' | 'sandbox' | 'openNamespaces'
+  >
   /** Returns the verified folder of a bundle with a program's files. */
   readonly folderOf: (bundle: string) => Promise<string>
   readonly stateDirectory: string
@@ -142,18 +146,34 @@ export async function launch(
   options: LaunchOptions
 ): Promise<RunningCommand> {
   const own = options.network === undefined ? await openNetworkOfCommand(job) : undefined
-  if (own === undefined) return launchIn(job, words, options)
-  return launchIn(job, words, { ...options, network: own, afterwards: own.close }).catch(async (thrown: unknown) => {
+  if (own === undefined) return job.launcher.start(await toCommand(job, words, options))
+  try {
+    return await job.launcher.start(await toCommand(job, words, { ...options, network: own, afterwards: own.close }))
+  } catch (thrown) {
     await own.close()
     throw thrown
-  })
+  }
 }
 
-async function launchIn(
+/**
+ * Sets up the sandboxes of a program's processes while the old program still serves. Call the launcher's `discardPrepared` in the end. A
+ * private network cannot be prepared, because the old program still has its ports and roots. Never rejects.
+ */
+export async function prepareSandboxes(job: ProgramJob): Promise<void> {
+  if (job.copyOf !== undefined || hasPrivateNetwork(job.program)) return
+  for (const process of processesOf(job.program))
+    await toCommand({ ...job, process }, process.run, { source: 'program' }).then(
+      command => job.launcher.prepare(command),
+      // The start reports the same error.
+      () => undefined
+    )
+}
+
+async function toCommand(
   job: ProgramJob,
   words: readonly string[],
   { source, group, network, file, afterwards }: LaunchOptions
-): Promise<RunningCommand> {
+): Promise<Command> {
   const { version, config, copyOf } = job
   const isRehearsal = copyOf !== undefined
   const missing = requiredConfigOf(job.program).find(name => job.values[name] === undefined)
@@ -179,7 +199,7 @@ async function launchIn(
     file,
     fillMembers: members.fill
   })
-  return job.launcher.start({
+  return {
     argv,
     reach: { ...reach, namespaces: network?.namespaces },
     afterwards,
@@ -191,7 +211,7 @@ async function launchIn(
     source: isRehearsal && source !== 'check' ? 'rehearsal' : source,
     stopMs: source === 'program' && !isRehearsal ? (job.process.stopMs ?? stopMsDefault) : undefined,
     redact: createRedaction({ ...config, ...Object.fromEntries(bindings) })
-  })
+  }
 }
 
 /**

@@ -109,8 +109,9 @@ export async function untilReady(check: ReadyCheck, signal: AbortSignal): Promis
     if (unready === undefined) return undefined
     // An answer explains more than the silence of a check that was cut short.
     if (last === undefined || !signal.aborted) last = unready
-    // Poll often, because callers are waiting. This interval adds only about 5 % to the program's start time.
-    await delay(Math.min(250, 5 + (performance.now() - begun) / 20))
+    // Callers are waiting. A closed port costs little to ask, so its polls add only 1 % to the program's start time. Others add 5 %.
+    const waitedMs = performance.now() - begun
+    await delay(Math.min(250, unready.isSilent ? 2 + waitedMs / 100 : 5 + waitedMs / 20))
   } while (!signal.aborted)
   return last
 }

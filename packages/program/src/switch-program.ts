@@ -26,7 +26,7 @@ import {
 import { addedPaths, discardSnapshot, prepareSnapshot, takeSnapshot } from './files/data-folder.js'
 import { deleteOtherDirectories, findDirectory, openDirectory } from './files/directories.js'
 import { assertRollbackParts, recordParts } from './files/state-parts.js'
-import { enterVolumes, withinLimit, type ProgramJob } from './program-commands.js'
+import { enterVolumes, prepareSandboxes, withinLimit, type ProgramJob } from './program-commands.js'
 import { runMigration } from './program-processes.js'
 import { databasesOf, type ProgramRunner } from './program-runner.js'
 import { StateRecord, type RecordPlace } from './state-record.js'
@@ -66,6 +66,7 @@ export async function switchProgram(init: ProgramSwitch): Promise<StateMeta> {
     if (job.parts !== undefined && init.meta !== undefined) assertRollbackParts(job.parts, plan, init.meta)
     await assertDatabasesAnswer(init, job)
     clock.reached('loaded')
+    if (runner.running !== undefined) await prepareSandboxes(job)
     await copyAhead(init)
     await awaitWork(init)
 
@@ -73,11 +74,14 @@ export async function switchProgram(init: ProgramSwitch): Promise<StateMeta> {
     clock.hold()
     clock.reached('holding')
     await init.closeHost?.()
+    // The old program still answers while the record opens. After a failure, the second try reports the error.
+    if (runner.running !== undefined && init.whileClosed === undefined)
+      record = await StateRecord.open(init).catch(() => undefined)
     await runner.stop()
     clock.reached('drained')
     await init.whileClosed?.()
     clock.reached('closed')
-    record = await StateRecord.open(init)
+    record ??= await StateRecord.open(init)
     clock.reached('opened')
 
     // Snapshot, migrate, start and record, once for each version. Many programs convert their files when they start.
@@ -109,6 +113,8 @@ export async function switchProgram(init: ProgramSwitch): Promise<StateMeta> {
     await discardSnapshots(runner).catch(() => undefined)
     signal.throwIfAborted()
     throw stateError(error, job.stateDirectory)
+  } finally {
+    await job.launcher.discardPrepared()
   }
 }
 
@@ -131,16 +137,18 @@ async function assertDatabasesAnswer({ meta }: ProgramSwitch, job: ProgramJob): 
 
 /** Takes most of the snapshot, so that only the last changes are copied while calls wait. @throws InstarError DiskFull, StateDamaged */
 async function copyAhead({ plan, runner, meta, clock, signal }: ProgramSwitch): Promise<void> {
-  const { stateDirectory, volumes, copyOf } = runner.place
+  const { stateDirectory, volumes, copyOf, launcher } = runner.place
   const isDue = createThrottle({ spanMs: 1000, now: () => performance.now() })
+  const onProgress = (snapshotBytes: number): void => {
+    if (isDue('copy')) clock.reached('loaded', { snapshotBytes })
+  }
+  const openFiles = () => launcher.openFiles()
   const step = (plan.reverse ?? plan.steps).find(each => each.from === meta?.current)
   try {
     await discardSnapshots(runner)
     if (meta === undefined || step === undefined || step.program?.replicated === true) return
-    await volumes?.prepareSnapshots(plan.object.program, meta.spaces.object, signal)
-    await prepareSnapshot(stateDirectory, copyOf === undefined, signal, snapshotBytes => {
-      if (isDue('copy')) clock.reached('loaded', { snapshotBytes })
-    })
+    await volumes?.prepareSnapshots(plan.object.program, meta.spaces.object, signal, openFiles)
+    await prepareSnapshot(stateDirectory, copyOf === undefined, signal, { onProgress, openFiles })
   } catch (thrown) {
     throw unbuildable(thrown, stateDirectory)
   }

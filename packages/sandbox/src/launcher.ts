@@ -1,17 +1,21 @@
+import { execFile } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
-import { mkdirSync, realpathSync } from 'node:fs'
+import { closeSync, mkdirSync, openSync, realpathSync, rmSync } from 'node:fs'
+import { join } from 'node:path'
+import { promisify } from 'node:util'
 import { defined, InstarError, messageOf } from '@instar/core'
 import type { Logger } from 'pino'
 import { HostOutput } from './host-output.js'
 import { Cgroups } from './cgroups.js'
 import { CommandRecord } from './command-record.js'
+import { systemPath } from './executables.js'
 import type { ProgramLimits } from './limits.js'
 import { Namespaces, type NamespacesInit } from './namespaces.js'
 import { findPrivileges, type Privileges } from './privileges.js'
-import { findProcess } from './process-table.js'
+import { findProcess, hasProcessTable, openInodesOf } from './process-table.js'
 import { idVariable, ProcessTree } from './process-tree.js'
 import { RunningCommand } from './running-command.js'
-import { startService, type Sandbox, type ServiceCommand } from './sandbox.js'
+import { describeSandbox, prepareService, startService, type Sandbox, type ServiceCommand } from './sandbox.js'
 import type { ServiceProcess } from './service-process.js'
 
 /** Whether the kernel enforces a restriction, and if it does not, why. */
@@ -50,6 +54,13 @@ export interface Command extends Omit<ServiceCommand, 'stdio'> {
   readonly afterwards?: (() => Promise<void>) | undefined
 }
 
+/** A sandbox whose command has not begun. */
+interface Prepared extends ReturnType<typeof prepareService> {
+  readonly id: string
+  readonly description: string
+  readonly pipe: number
+}
+
 /** The shortest grace period between SIGTERM and SIGKILL for processes left over from a peer crash. */
 const leftOverGraceMs = 5000
 /** Allow a large burst of output, because servers often print hundreds of lines when they start or crash. */
@@ -63,7 +74,11 @@ export class Launcher {
   readonly #log: Logger
   readonly #limits: ProgramLimits
   readonly #record: CommandRecord
-  readonly #running = new Map<string, { readonly command: RunningCommand; readonly group: string }>()
+  readonly #running = new Map<
+    string,
+    { readonly command: RunningCommand; readonly group: string; readonly tree: ProcessTree }
+  >()
+  readonly #prepared = new Set<Prepared>()
   #found: (Privileges & { readonly cgroups: Cgroups }) | undefined
 
   constructor({ directory, log, limits = {}, sandbox, whyNoSandbox = 'it is switched off' }: LauncherInit) {
@@ -81,6 +96,8 @@ export class Launcher {
    * @throws InstarError ProcessNotStarted
    */
   async start(command: Command): Promise<RunningCommand> {
+    const prepared = this.#tolerate('use the prepared sandbox', () => this.#beginPrepared(command))
+    if (prepared !== undefined) return prepared
     const id = randomBytes(16).toString('hex')
     try {
       const argv = [...this.#machine.prefix, ...command.argv]
@@ -95,6 +112,48 @@ export class Launcher {
     }
   }
 
+  /**
+   * Sets up the sandbox of a command without namespaces, so that a later `start` of the same command takes less time. No code of the authors
+   * runs until then. Call `discardPrepared` in the end. Never rejects, because `start` works without it.
+   */
+  async prepare(command: Command): Promise<void> {
+    const { sandbox } = this
+    if (sandbox === undefined) return
+    const id = randomBytes(16).toString('hex')
+    let pipe: number | undefined
+    try {
+      this.#record.add(id)
+      pipe = await openNamedPipe(join(this.#directory, `${id}.pipe`))
+      const description = describeSandbox(command, sandbox)
+      const env = { ...command.env, [idVariable]: id }
+      const waiting = prepareService({ ...command, env, stdio: ['ignore', 'pipe', 'pipe'] }, sandbox, pipe)
+      this.#prepared.add({ ...waiting, id, description, pipe })
+    } catch (err) {
+      if (pipe !== undefined) closeSync(pipe)
+      this.#cleanUp(id)
+      this.#log.debug({ err }, 'could not prepare a sandbox')
+    }
+  }
+
+  /** Ends the prepared sandboxes that `start` has not used. Never rejects. */
+  async discardPrepared(): Promise<void> {
+    for (const each of this.#prepared) {
+      this.#prepared.delete(each)
+      closeSync(each.pipe)
+      await each.process.kill()
+      this.#cleanUp(each.id)
+    }
+  }
+
+  /** Returns the inode numbers of all files that the running commands have open or mapped. Undefined if they are unknown. */
+  async openFiles(): Promise<ReadonlySet<number> | undefined> {
+    if (!hasProcessTable) return undefined
+    const pids = this.#tolerate('list the processes', () =>
+      [...this.#running.values()].flatMap(each => each.tree.members())
+    )
+    return pids && openInodesOf(pids)
+  }
+
   /** Creates namespaces for several commands. The caller must close them. @throws with advice for the operator */
   async openNamespaces(init: Omit<NamespacesInit, 'bubblewrap' | 'folder'>): Promise<Namespaces> {
     if (this.sandbox === undefined) throw new Error(`this peer has no sandbox, because ${this.#whyNoSandbox}`)
@@ -107,9 +166,8 @@ export class Launcher {
     const ending = this.#record.list().map(async root => {
       const killAt = performance.now() + Math.max(graceMs, root.stopMs ?? 0)
       const tree = new ProcessTree(root, 'recorded')
-      const processes = tree.signal('SIGTERM')
       // The peer may have crashed while it had suspended the program.
-      tree.signal('SIGCONT')
+      const processes = tree.signal(['SIGTERM', 'SIGCONT'])
       if (processes > 0) this.#log.warn({ processes }, 'stopping a program that is left over from an earlier start')
       await tree.gone(() => performance.now() >= killAt)
     })
@@ -120,6 +178,7 @@ export class Launcher {
   /** Kills all commands that still run, and waits until they are gone. */
   async killAll(): Promise<void> {
     await Promise.all([...this.#running.values()].map(each => each.command.kill()))
+    await this.discardPrepared()
   }
 
   /** Says which restrictions the kernel enforces. */
@@ -142,6 +201,29 @@ export class Launcher {
     return (this.#found ??= { ...findPrivileges(this.sandbox !== undefined), cgroups: new Cgroups(this.#limits) })
   }
 
+  #beginPrepared(command: Command): RunningCommand | undefined {
+    if (this.#prepared.size === 0 || this.sandbox === undefined || command.reach?.namespaces !== undefined)
+      return undefined
+    const description = describeSandbox(command, this.sandbox)
+    const prepared = [...this.#prepared].find(
+      ({ description: own, process }) =>
+        own === description && (process.child.exitCode ?? process.child.signalCode) === null
+    )
+    if (prepared === undefined) return undefined
+    this.#prepared.delete(prepared)
+    // The command begins within its limits, and with its record.
+    const running = this.#follow(prepared.id, prepared.process, command)
+    try {
+      prepared.begin()
+      return running
+    } catch (thrown) {
+      void running.kill()
+      throw thrown
+    } finally {
+      this.#tolerate('close the pipe', () => closeSync(prepared.pipe))
+    }
+  }
+
   #follow(id: string, started: ServiceProcess, command: Command): RunningCommand {
     const { version, source, process, group = id, redact, stopMs, afterwards } = command
     const { cgroups } = this.#machine
@@ -161,7 +243,7 @@ export class Launcher {
       return isOutOfMemory ? `it ran out of memory (the limit is ${this.#limits.memoryMiB ?? 0} MiB)` : undefined
     }
     const running = new RunningCommand({ started, pid, tree, output, onGone, afterwards, log })
-    this.#running.set(id, { command: running, group })
+    this.#running.set(id, { command: running, group, tree })
     return running
   }
 
@@ -180,5 +262,15 @@ export class Launcher {
       this.#log.warn(`could not ${action} of a program: ${messageOf(thrown)}`)
       return undefined
     }
+  }
+}
+
+/** Creates a named pipe, for which Node has no function. Opens it for reading and writing, and deletes its name. */
+async function openNamedPipe(path: string): Promise<number> {
+  await promisify(execFile)('mkfifo', ['--', path], { env: { PATH: systemPath() } })
+  try {
+    return openSync(path, 'r+')
+  } finally {
+    rmSync(path)
   }
 }

@@ -1,6 +1,7 @@
 // Reads Linux's list of processes. On a system without /proc, the list is empty.
 
 import { readdirSync, readFileSync } from 'node:fs'
+import { setImmediate as nextTurn } from 'node:timers/promises'
 
 export interface ProcessEntry {
   readonly pid: number
@@ -11,6 +12,7 @@ export interface ProcessEntry {
 }
 
 export const hasProcessTable = process.platform === 'linux'
+const descriptorsPerTurn = 200
 
 export function listProcesses(): ProcessEntry[] {
   if (!hasProcessTable) return []
@@ -19,7 +21,8 @@ export function listProcesses(): ProcessEntry[] {
 
 /** Returns `undefined` if the process does not exist or has ended. */
 export function findProcess(pid: number): ProcessEntry | undefined {
-  const stat = readProc(`${pid}/stat`)
+  // Node reads UTF-8 twice as fast, and a program's stop waits for the list of all processes.
+  const stat = readProc(`${pid}/stat`, 'utf8')
   if (stat === '') return undefined
   const fields = statFields(stat)
   // The zombie state applies only to the main thread. Check the thread count too, because other threads may still hold file locks.
@@ -38,15 +41,50 @@ export function descendantsOf(pid: number): number[] {
   return childrenOf(pid).flatMap(child => [child, ...descendantsOf(child)])
 }
 
+/** Returns the inode numbers of all files that these processes have open or mapped. Undefined if the system hides some of them. */
+export async function openInodesOf(pids: readonly number[]): Promise<Set<number> | undefined> {
+  const inodes = new Set<number>()
+  try {
+    for (const pid of pids) {
+      for (const [i, descriptor] of (unlessEnded(() => readdirSync(`/proc/${pid}/fdinfo`)) ?? []).entries()) {
+        if (i % descriptorsPerTurn === 0) await nextTurn()
+        const info = unlessEnded(() => readFileSync(`/proc/${pid}/fdinfo/${descriptor}`, 'utf8'))
+        if (info === undefined) continue
+        // Linux shows the number from 5.14 on. A ring of io_uring can hold files that have no descriptor.
+        const [, inode] = /^ino:\s+(\d+)$/m.exec(info) ?? []
+        if (inode === undefined || /^UserFiles:\s+[1-9]/m.test(info)) return undefined
+        inodes.add(Number(inode))
+      }
+      const maps = readProc(`${pid}/maps`, 'utf8')
+      // The lists are also empty if only the main thread has ended.
+      if (maps === '' && findProcess(pid) !== undefined) return undefined
+      for (const [, inode] of maps.matchAll(/^(?:\S+ ){4}(\d+)/gm)) inodes.add(Number(inode))
+    }
+    return inodes
+  } catch {
+    // A process belongs to another user, or too many files are open.
+    return undefined
+  }
+}
+
+function unlessEnded<T>(read: () => T): T | undefined {
+  try {
+    return read()
+  } catch (thrown) {
+    if (['ENOENT', 'ESRCH'].includes((thrown as NodeJS.ErrnoException).code ?? '')) return undefined
+    throw thrown
+  }
+}
+
 /** Returns an id that changes each time the machine starts. */
 export function bootId(): string {
   return readProc('sys/kernel/random/boot_id').trim()
 }
 
 /** Returns the text of a file below /proc. The text is empty if the process has ended or belongs to another user. */
-export function readProc(path: string): string {
+export function readProc(path: string, encoding: 'latin1' | 'utf8' = 'latin1'): string {
   try {
-    return readFileSync(`/proc/${path}`, 'latin1')
+    return readFileSync(`/proc/${path}`, encoding)
   } catch (thrown) {
     if (['ENOENT', 'ESRCH', 'EACCES', 'EPERM'].includes((thrown as NodeJS.ErrnoException).code ?? '')) return ''
     throw thrown

@@ -58,9 +58,9 @@ export class ProcessTree {
     return [...members]
   }
 
-  /** Sends a signal to every process but `except`, and returns how many there were. */
-  signal(signal: NodeJS.Signals | 0, except?: number): number {
-    return this.members().filter(pid => pid !== except && send(pid, signal)).length
+  /** Sends signals to every process but `except`, and returns how many there were. */
+  signal(signals: ReadonlyArray<NodeJS.Signals | 0>, except?: number): number {
+    return this.members().filter(pid => pid !== except && signals.every(signal => send(pid, signal))).length
   }
 
   /** Waits until no process is left. Kills the processes as soon as `mustKill` returns true. */
@@ -71,7 +71,7 @@ export class ProcessTree {
   #hasMembers(signal: NodeJS.Signals | 0): boolean {
     try {
       // Scan twice before concluding that no process is left. One scan can miss a child whose parent forks and exits during the scan.
-      return this.signal(signal) > 0 || this.signal(signal) > 0
+      return this.signal([signal]) > 0 || this.signal([signal]) > 0
     } catch {
       // Reading /proc fails while too many files are open. Assume that processes remain, so that the caller polls again.
       return true

@@ -52,8 +52,6 @@ export class RunningCommand {
     if (this.#phase === 'running') {
       this.#phase = 'stopping'
       this.#askToEnd()
-      // A stopped process handles SIGTERM only after it continues. It can then still save its data.
-      this.#signal('SIGCONT')
     }
     const timer = setTimeout(() => {
       this.#log.warn(
@@ -95,21 +93,23 @@ export class RunningCommand {
 
   #askToEnd(): void {
     const { stopSignal } = this.#started
+    // A stopped process handles SIGTERM only after it continues. It can then still save its data.
+    if (stopSignal === undefined) return this.#signal('SIGTERM', 'SIGCONT')
     try {
-      if (stopSignal === undefined) this.#signal('SIGTERM')
-      else process.kill(this.#started.pid(), stopSignal)
+      process.kill(this.#started.pid(), stopSignal)
     } catch {
       // The command has just ended.
     }
+    this.#signal('SIGCONT')
   }
 
-  #signal(signal: NodeJS.Signals): void {
+  #signal(...signals: NodeJS.Signals[]): void {
     try {
       // Bubblewrap must stay, to report how the command has ended.
-      this.#tree.signal(signal, signal === 'SIGKILL' ? undefined : this.#started.wrapper)
+      this.#tree.signal(signals, signals.includes('SIGKILL') ? undefined : this.#started.wrapper)
     } catch {
       // Listing the process tree fails while too many files are open. Signal only the root process; `#follow` kills the rest later.
-      this.#started.child.kill(signal)
+      for (const signal of signals) this.#started.child.kill(signal)
     }
   }
 
@@ -123,7 +123,7 @@ export class RunningCommand {
     const uptimeMs = performance.now() - begun
     // A shell at the top of an image ends without passing the signal on.
     if (this.#phase === 'stopping' && started.stopSignal !== undefined) this.#signal('SIGTERM')
-    await tree.gone(() => this.#phase !== 'stopping')
+    if (started.isEnding?.() !== true) await tree.gone(() => this.#phase !== 'stopping')
     await started.kill()
     this.#phase = 'gone'
     await Promise.race([closed, delay(lastOutputMs, undefined, { ref: false })])

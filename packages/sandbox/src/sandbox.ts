@@ -1,8 +1,8 @@
 // All code of the authors starts through `startService`: hosts, programs, migrations, checks and rehearsals. With bubblewrap, each of them
 // gets its own files (sandbox-view.ts) and its own process table (service-process.ts).
 
-import { spawn } from 'node:child_process'
-import { closeSync, existsSync, realpathSync, statSync } from 'node:fs'
+import { spawn, type ChildProcess } from 'node:child_process'
+import { closeSync, existsSync, realpathSync, statSync, writeSync } from 'node:fs'
 import { mkdir, writeFile } from 'node:fs/promises'
 import type { Socket } from 'node:net'
 import { userInfo } from 'node:os'
@@ -27,7 +27,14 @@ import {
   toMountOptions,
   type View
 } from './sandbox-view.js'
-import { assertSpawned, followPlain, followSandbox, startKeeper, type ServiceProcess } from './service-process.js'
+import {
+  assertSpawned,
+  followPlain,
+  followSandbox,
+  setStopMs,
+  startKeeper,
+  type ServiceProcess
+} from './service-process.js'
 
 const paths = z.array(z.string().regex(/^\/[^/]/, 'expected absolute paths below /, with commas between them'))
 
@@ -124,20 +131,58 @@ export async function findSandbox(
 /** Starts code of the authors in a session of its own, and in the sandbox if there is one. Throws if no process can be created. */
 export function startService(command: ServiceCommand, sandbox: Sandbox | undefined): ServiceProcess {
   if (sandbox === undefined) return followPlain(spawnDetached(command, command.stdio))
-  const { argv, env, reach = {}, stopMs = 0 } = command
-  const { namespaces, image } = reach
+  return startSandbox(command, sandbox, startKeeper(command.stopMs ?? 0, command.reach?.image?.stopSignal))
+}
+
+/**
+ * Sets up the sandbox of a command without an image. The command starts only at `begin`. Throws if no process can be created.
+ *
+ * @param pipe a named pipe that is open for reading and writing. Bubblewrap would also begin if its pipe closed, as it would in a crash of
+ *   the peer. This pipe cannot close, because bubblewrap itself can write to it.
+ */
+export function prepareService(
+  command: ServiceCommand,
+  sandbox: Sandbox,
+  pipe: number
+): { readonly process: ServiceProcess; readonly begin: () => void } {
+  // A command that has not begun has nothing to save.
+  const keeper = startKeeper(0)
+  const begin = (): void => {
+    setStopMs(keeper, command.stopMs ?? 0)
+    writeSync(pipe, '\n')
+  }
+  return { process: startSandbox(command, sandbox, keeper, pipe), begin }
+}
+
+/** Describes all that the sandbox of a command without an image gets. The text also changes if a mounted or hidden path is replaced. */
+export function describeSandbox(
+  { argv, cwd, env, reach = {}, stopMs }: Omit<ServiceCommand, 'stdio'>,
+  sandbox: Sandbox
+): string {
   const view = viewOf(sandbox, reach)
+  const inodes = [...view.read, ...view.write, ...view.hide].map(each => {
+    const path = typeof each === 'string' ? each : each.from
+    const found = existsSync(path) ? statSync(path) : undefined
+    return [found?.dev, found?.ino]
+  })
+  return JSON.stringify([argv, cwd, env, stopMs, reach, view, inodes])
+}
+
+function startSandbox(command: ServiceCommand, sandbox: Sandbox, keeper: ChildProcess, pipe?: number): ServiceProcess {
+  const { argv, env, reach = {} } = command
+  const { namespaces, image } = reach
   const [argsAt, infoAt, statusAt] = [command.stdio.length, command.stdio.length + 1, command.stdio.length + 2]
-  const inner = enterImage(command, sandbox, view, statusAt + 1)
   const opened: number[] = []
   let output: ReturnType<Namespaces['openPipes']> | undefined
-  const keeper = startKeeper(stopMs, image?.stopSignal)
   const info = keeper.stdio[3] as Socket
   try {
+    const view = viewOf(sandbox, reach)
+    const inner = enterImage(command, sandbox, view, statusAt + 1)
     const options = toArgs([
       ...toMountOptions(view, descriptor => statusAt + inner.inputs.length + opened.push(descriptor)),
       ...processOptions(command, sandbox),
-      ...['--info-fd', `${infoAt}`, '--json-status-fd', `${statusAt}`]
+      ...['--info-fd', `${infoAt}`, '--json-status-fd', `${statusAt}`],
+      ...(pipe === undefined ? [] : ['--block-fd', `${statusAt + inner.inputs.length + opened.length + 1}`])
     ])
     // The environment goes through a pipe. A command line would show its secrets, and `LD_PRELOAD` would act on bubblewrap itself.
     const bubblewrap = [...(namespaces?.prefix ?? []), ...sandbox.bubblewrap]
@@ -147,7 +192,15 @@ export function startService(command: ServiceCommand, sandbox: Sandbox | undefin
     // Images often write their logs to /dev/stdout. That path cannot be opened if it leads to a socket, which Node would use.
     output = image && namespaces?.openPipes()
     const stdio = command.stdio.map((each, i) => output?.writers[i - 1] ?? each)
-    const child = spawnDetached(outer, [...stdio, 'pipe', info, 'pipe', ...pipes, ...opened])
+    const child = spawnDetached(outer, [
+      ...stdio,
+      'pipe',
+      info,
+      'pipe',
+      ...pipes,
+      ...opened,
+      ...(pipe === undefined ? [] : [pipe])
+    ])
     if (output !== undefined) Object.assign(child, { stdout: output.readers[0], stderr: output.readers[1] })
     fill(child.stdio[argsAt] as Socket, options)
     for (const [i, bytes] of inner.inputs.entries()) fill(child.stdio[statusAt + 1 + i] as Socket, bytes)

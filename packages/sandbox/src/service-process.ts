@@ -31,6 +31,8 @@ export interface ServiceProcess {
   readonly ended: Promise<Ending>
   /** Resolves when `kill` has left no process. */
   readonly emptied?: Promise<void>
+  /** Whether the sandbox ends by itself, so that no process is left to wait for. `kill` then waits for the kernel. */
+  isEnding?(): boolean
   /** Returns the command's process id as the peer sees it. It is reliable once the command has sent a message. */
   pid(): number
   /** Kills the command and the rest of its sandbox, and waits until the sandbox is empty. Never rejects. */
@@ -93,6 +95,8 @@ export function followSandbox(
     wrapper: child.pid,
     stopSignal,
     emptied: new Promise(resolve => (onEmptied = resolve)),
+    // Process 1 ends after all others. A process that ends has no command line.
+    isEnding: () => first.pid > 0 && tolerate(() => readProc(`${first.pid}/cmdline`)) === '',
     pid: () => command() ?? child.pid ?? 0,
     ended: endingOf(child)
       .then(withSignal)
@@ -125,9 +129,9 @@ while read -r name first <&3 || exit; [ "$name" != '"child-pid":' ]; do :; done
 first=\${first%,}
 command exec 5< "/proc/$first"
 command exec 4< "/proc/$first/ns/pid"
-read -r _
-inside() { [ "/proc/$1/ns/pid" -ef /proc/self/fd/4 ]; }
 tenths=$1
+while read -r line; do tenths=$line; done
+inside() { [ "/proc/$1/ns/pid" -ef /proc/self/fd/4 ]; }
 inside "$first" && [ "$tenths" -gt 0 ] && cd /proc &&
   for pid in [0-9]*; do inside "$pid" && kill -s "$2" "$pid" && kill -CONT "$pid"; done
 while [ "$tenths" -gt 0 ] && inside "$first" && [ -e "/proc/$first/exe" ]; do sleep 0.1; tenths=$((tenths - 1)); done
@@ -146,6 +150,12 @@ export function startKeeper(stopMs: number, signal: NodeJS.Signals = 'SIGTERM'):
       stdio: ['pipe', 'ignore', 'ignore', 'pipe', ...hideDescriptors(4)]
     })
   )
+}
+
+/** Gives a keeper another `stopMs`. */
+export function setStopMs({ stdin }: ChildProcess, stopMs: number): void {
+  // The write fails only if the keeper was killed.
+  stdin?.on('error', () => undefined).write(`${Math.ceil(stopMs / 100)}\n`)
 }
 
 /** Throws if `spawn` has created no process. Node itself reports that only later, with an event. */

@@ -1,17 +1,19 @@
-import { execFile } from 'node:child_process'
+import { execFile, spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { mkdir, mkdtemp, readFile, rm, symlink, writeFile } from 'node:fs/promises'
+import { existsSync, statSync } from 'node:fs'
+import { mkdir, mkdtemp, readdir, readFile, rename, rm, symlink, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { dataPaths, type DataPaths } from '@instar/disk'
 import { pino } from 'pino'
-import { beforeEach, describe, expect, it } from 'vitest'
+import { beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest'
 import { needs } from '../../../test/fixtures/needs.js'
 import { asOrdinaryUser, giveToOrdinaryUser } from '../../../test/fixtures/ordinary-user.js'
-import { Launcher } from '../src/launcher.js'
+import { Launcher, type Command } from '../src/launcher.js'
 import { findSandbox, startService, type Reach } from '../src/sandbox.js'
 import { describeProcessExit } from '../src/process-exit.js'
+import { childrenOf, descendantsOf, findProcess, readProc } from '../src/process-table.js'
 
 let folder: string
 let paths: DataPaths
@@ -111,4 +113,105 @@ describe('the sandbox', needs('bubblewrap'), () => {
       )
     }
   )
+})
+
+describe('a launcher with a sandbox', needs('bubblewrap'), () => {
+  let launcher: Launcher
+  let media: string
+  beforeEach(async () => {
+    const { sandbox } = await findSandbox(paths)
+    launcher = new Launcher({ directory: paths.commands, log: pino({ level: 'silent' }), sandbox })
+    media = join(folder, 'media')
+    return () => launcher.killAll()
+  })
+  const commandOf = (script: string): Command => ({
+    ...{ argv: ['sh', '-c', script], cwd: media, env: {}, reach: { write: [media] } },
+    ...{ version: 1, source: 'program', stopMs: 600_000 }
+  })
+  const wrapperOf = (peer: number): number =>
+    childrenOf(peer).find(pid => readProc(`${pid}/cmdline`).includes('bwrap\0')) ?? 0
+  /** Returns the process id of a prepared sandbox, once it has dropped its rights and waits. */
+  const untilWaiting = (peer: number): Promise<number> =>
+    vi.waitUntil(
+      () =>
+        childrenOf(wrapperOf(peer)).some(pid => /^CapEff:\s+0{12}/m.test(readProc(`${pid}/status`))) && wrapperOf(peer),
+      30_000
+    )
+
+  it('runs a prepared command only at its start', async () => {
+    await launcher.prepare(commandOf('cat marker'))
+    const pid = await untilWaiting(process.pid)
+    await writeFile(join(media, 'marker'), 'later\n')
+    const started = await launcher.start(commandOf('cat marker'))
+    expect([started.pid, (await started.exited).lastLines]).toEqual([pid, ['later']])
+  })
+
+  it.for<[string, (pid: number) => Promise<unknown>, string]>([
+    ['the command differs', () => Promise.resolve(), 'echo other > ran'],
+    ['its folder was replaced', () => rename(media, `${media}.old`).then(() => mkdir(media)), 'echo > ran'],
+    [
+      'it was killed',
+      pid => vi.waitUntil(() => !existsSync(`/proc/${pid}`) || !process.kill(pid, 'SIGKILL')),
+      'echo > ran'
+    ]
+  ])('does not use a prepared sandbox if %s', async ([, change, script]) => {
+    await launcher.prepare(commandOf('echo > ran'))
+    const pid = await untilWaiting(process.pid)
+    const waiting = [pid, ...descendantsOf(pid)]
+    await change(pid)
+    const started = await launcher.start(commandOf(script))
+    expect([started.pid === pid, (await started.exited).code]).toEqual([false, 0])
+    await rm(join(media, 'ran'))
+    await launcher.discardPrepared()
+    await vi.waitUntil(() => waiting.every(each => findProcess(each) === undefined), 30_000)
+    expect([existsSync(join(media, 'ran')), await readdir(paths.commands)]).toEqual([false, []])
+  })
+
+  async function startPeer(script: string, then: string) {
+    const code = `
+      import { dataPaths } from '${import.meta.dirname}/../../disk/dist/index.js'
+      import { findSandbox, Launcher } from '${import.meta.dirname}/../dist/index.js'
+      import { pino } from 'pino'
+      const [paths, command] = [dataPaths('${paths.root}'), ${JSON.stringify(commandOf(script))}]
+      const launcher = new Launcher({ directory: paths.commands, log: pino({ level: 'silent' }), ...(await findSandbox(paths)) })
+      await launcher.prepare(command)
+      ${then}
+      console.log()`
+    const peer = spawn(process.execPath, ['-e', code], { cwd: import.meta.dirname })
+    onTestFinished(() => void peer.kill('SIGKILL'))
+    await once(peer.stdout, 'data')
+    return {
+      pid: peer.pid!,
+      async crash() {
+        const others = descendantsOf(peer.pid!)
+        peer.kill('SIGKILL')
+        await vi.waitUntil(() => others.every(each => findProcess(each) === undefined), 30_000)
+      }
+    }
+  }
+
+  it('ends a prepared sandbox at once if the peer crashes, and never runs its command', async () => {
+    const peer = await startPeer('echo > ran', '')
+    await untilWaiting(peer.pid)
+    await peer.crash()
+    expect(await readdir(media)).toEqual(['marker'])
+  })
+
+  it('lets a prepared command that has begun save its data if the peer crashes', async () => {
+    const script = 'trap "sleep 0.2; echo > saved; exit" TERM; echo > ran; sleep 600 & wait'
+    const peer = await startPeer(script, 'await launcher.start(command)')
+    await vi.waitUntil(() => existsSync(join(media, 'ran')), 30_000)
+    await peer.crash()
+    expect(await readdir(media)).toContain('saved')
+  })
+
+  it('knows the files that its commands have open or mapped', needs('python3'), async () => {
+    const map = `import ctypes, os, time; c = ctypes.CDLL(None); f = os.open('mapped', os.O_RDWR)
+c.mmap(None, 1, 3, 1, f, 0); os.close(f); os.mkdir('ready'); time.sleep(600)`
+    await launcher.start(commandOf(`echo > closed; echo > mapped; exec 7> open; python3 -c "${map}"`))
+    await vi.waitUntil(() => existsSync(join(media, 'ready')), 30_000)
+    const open = await launcher.openFiles()
+    const isOpen = (name: string) => open?.has(statSync(join(media, name)).ino)
+    expect(['closed', 'mapped', 'open'].map(isOpen)).toEqual([false, true, true])
+  })
 })

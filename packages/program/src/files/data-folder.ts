@@ -6,12 +6,12 @@
 // into the data folder. Except during `prepareSnapshot`, no service may run while these functions work.
 
 import { randomBytes } from 'node:crypto'
-import { existsSync, lstatSync } from 'node:fs'
-import { chmod, lstat, readdir, readFile } from 'node:fs/promises'
+import { existsSync } from 'node:fs'
+import { chmod, lstat, readdir } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { errorCodeOf, InstarError, invariant, unlessMissing } from '@instar/core'
 import { isInside, noLinks, sizeOfFolder } from '@instar/disk'
-import { DirectoryCopy } from './copy-directory.js'
+import { DirectoryCopy, type DirectoryCopyInit } from './copy-directory.js'
 import {
   directoryOf,
   entriesOf,
@@ -33,10 +33,8 @@ export interface Occupation {
   readonly keep?: readonly string[] | undefined
 }
 
-interface Prepared {
-  readonly marks: Array<[path: string, mark: string]>
-  readonly isLive: boolean
-}
+/** The unfinished snapshot of each state directory. It ends with this process, because a power loss can change a file and keep its times. */
+const prepared = new Map<string, DirectoryCopy>()
 
 /** Whether all files of a state are in the data folder. */
 export function isOccupant(stateDirectory: string, space: string): boolean {
@@ -73,16 +71,15 @@ export async function occupy(stateDirectory: string, { space, keep }: Occupation
  * Copies the data folder in advance, so that `takeSnapshot` has to copy only the later changes.
  *
  * @param isLive false in a rehearsal, whose files do not change and need not survive a power loss
- * @param onProgress receives the number of bytes copied so far
  */
 export async function prepareSnapshot(
   stateDirectory: string,
   isLive: boolean,
   signal: AbortSignal,
-  onProgress?: (bytes: number) => void
+  options?: Pick<DirectoryCopyInit, 'onProgress' | 'openFiles'>
 ): Promise<void> {
   if (findOccupant(stateDirectory) === undefined) return
-  const { files, record } = snapshotPaths(stateDirectory)
+  const files = unfinishedFilesOf(stateDirectory)
   await discardSnapshot(stateDirectory)
   await noLinks.makeFolder(files)
   const copy = new DirectoryCopy({
@@ -91,10 +88,10 @@ export async function prepareSnapshot(
     signal,
     isLive,
     isDurable: isLive,
-    onProgress
+    ...options
   })
   await copy.catchUp()
-  await noLinks.create(record, JSON.stringify({ marks: [...copy.marks], isLive } satisfies Prepared))
+  prepared.set(stateDirectory, copy)
 }
 
 /** Returns the size in bytes that a snapshot would have. */
@@ -104,11 +101,10 @@ export async function sizeOfData(stateDirectory: string): Promise<number> {
   return (await sizeOfFolder(data)) - (isInside(data, store) ? await sizeOfFolder(dirname(store)) : 0)
 }
 
-/** Deletes an unfinished snapshot. Call it after a crash, because a power loss can change a file without changing its times. */
+/** Deletes an unfinished snapshot. */
 export async function discardSnapshot(stateDirectory: string): Promise<void> {
-  const { record } = snapshotPaths(stateDirectory)
-  if (lstatSync(dirname(record), { throwIfNoEntry: false })?.isDirectory() === true) await noLinks.remove(record)
-  await noLinks.remove(dirname(record))
+  prepared.delete(stateDirectory)
+  await noLinks.remove(dirname(unfinishedFilesOf(stateDirectory)))
 }
 
 /** Keeps the occupant `from` as a snapshot. The files in the data folder then belong to the new state `to`. */
@@ -118,24 +114,17 @@ export async function takeSnapshot(
   signal: AbortSignal
 ): Promise<void> {
   invariant(isOccupant(stateDirectory, from), 'only the state in the data folder gets a snapshot')
-  const { files, record } = snapshotPaths(stateDirectory)
+  const files = unfinishedFilesOf(stateDirectory)
   const kept = directoryOf(stateDirectory, from)
   try {
-    const text = existsSync(record) ? await noLinks.on(record, file => readFile(file, 'utf8')) : undefined
-    await (text === undefined ? discardSnapshot(stateDirectory) : noLinks.remove(record))
+    const begun = existsSync(files) ? prepared.get(stateDirectory) : undefined
+    if (begun === undefined) await discardSnapshot(stateDirectory)
     for (const path of [files, dirname(kept)]) await noLinks.makeFolder(path)
-    // A host can forge the record. It can then spoil only the snapshot of its own service.
-    const { marks, isLive } = text === undefined ? { marks: [], isLive: true } : (JSON.parse(text) as Prepared)
-    await new DirectoryCopy({
-      marks: new Map(marks),
-      isLive,
-      from: dataFolderOf(stateDirectory),
-      to: files,
-      signal,
-      isDurable: true
-    }).finish()
+    const data = dataFolderOf(stateDirectory)
+    const copy = begun ?? new DirectoryCopy({ from: data, to: files, signal, isLive: true, isDurable: true })
+    await copy.finish({ signal, onProgress: undefined })
     await noLinks.rename(files, kept)
-    for (const path of [dirname(kept), storeOf(stateDirectory)]) await noLinks.sync(path)
+    await Promise.all([dirname(kept), storeOf(stateDirectory)].map(noLinks.sync))
     await setOccupant(stateDirectory, { phase: 'at', space: to })
   } finally {
     await discardSnapshot(stateDirectory)
@@ -156,9 +145,8 @@ export async function addedPaths(folder: string, snapshot: string, depth = 3): P
   return added
 }
 
-function snapshotPaths(stateDirectory: string): { readonly files: string; readonly record: string } {
-  const folder = join(storeOf(stateDirectory), 'snapshot')
-  return { files: join(folder, 'files'), record: join(folder, 'marks') }
+function unfinishedFilesOf(stateDirectory: string): string {
+  return join(storeOf(stateDirectory), 'snapshot', 'files')
 }
 
 /** Moves all entries of a state into or out of the data folder. It continues an interrupted move. */

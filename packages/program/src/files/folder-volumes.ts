@@ -28,6 +28,7 @@ import {
 } from './data-folder.js'
 import { directoryOf, findOccupant, isOfService, partsFileOf, setOccupant } from './directories.js'
 import { isRoot, isSameProcess, rootNamesOf, writtenFilesIn, type WithImages } from './roots.js'
+import type { OpenFiles } from './scan-directory.js'
 
 type Declared = (Pick<Program, 'volumes'> & WithImages) | undefined
 
@@ -157,12 +158,14 @@ export class FolderVolumes {
   }
 
   /** Copies in advance what an upgrade to `program` keeps of the running state `space`. @throws InstarError DiskFull */
-  async prepareSnapshots(program: Declared, space: string, signal: AbortSignal): Promise<void> {
+  async prepareSnapshots(program: Declared, space: string, signal: AbortSignal, openFiles?: OpenFiles): Promise<void> {
     await this.#settleUnused([program])
-    for (const directory of volumesOf(program, 'rolled back').map(name => this.directoryOf(name))) {
+    for (const name of volumesOf(program, 'rolled back')) {
+      const directory = this.directoryOf(name)
       await assertRoomForCopy(directory)
       if (ownerOf(directory) === undefined) await setOccupant(directory, { phase: 'at', space })
-      await prepareSnapshot(directory, !this.#isCopy, signal)
+      // A process sees the files of its root with other inode numbers.
+      await prepareSnapshot(directory, !this.#isCopy, signal, isRoot(name) ? {} : { openFiles })
     }
   }
 

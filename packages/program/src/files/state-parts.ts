@@ -41,8 +41,10 @@ export async function recordParts(paths: PartPaths, left?: string): Promise<void
       const file = partsFileOf(state, space)
       if (space === inUse || (space !== left && existsSync(file))) continue
       await noLinks.makeFolder(dirname(file))
-      await noLinks.at(file, path => replaceFile(path.toString(), JSON.stringify(partsOf(paths, space)), 0o600))
-      await noLinks.sync(state)
+      const list = JSON.stringify(partsOf(paths, space))
+      const writes = [noLinks.at(file, path => replaceFile(path.toString(), list, 0o600)), noLinks.sync(state)]
+      await Promise.allSettled(writes)
+      await Promise.all(writes)
     }
   } catch (thrown) {
     // The next start lists the parts.

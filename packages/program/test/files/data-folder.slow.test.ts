@@ -86,6 +86,37 @@ describe.each([tmpdir(), '/dev/shm'].filter(each => existsSync(each)))(
       expect(listing(data)).toBe(before)
     })
 
+    it('gets back the last writes of a service that was busy while its snapshot was prepared', async () => {
+      const { state, data, snapshot } = await create('mkdir z; seq 900000 > large; echo 0 > z/small')
+      let count = 0
+      const write = (): void => {
+        count++
+        shell(
+          data,
+          `echo ${count % 10} > z/small; echo > z/${count}; rm -f z/${count - 2}
+          for at in 1 3 5; do echo ${count} | dd of=large bs=1 seek=$((at * 1000000 + ${count})) conv=notrunc status=none; done
+          touch -d 2020-01-01 large z/small z`
+        )
+      }
+      await prepareSnapshot(state, true, signal, { onProgress: write, openFiles: () => Promise.resolve(new Set()) })
+      write()
+      const before = listing(data)
+      await snapshot()
+      write()
+      await occupy(state, { space: 'old' }, signal)
+      expect(listing(data)).toBe(before)
+    })
+
+    it('gets back all files if its prepared snapshot was deleted', async () => {
+      const { state, data, snapshot } = await create('echo old > file')
+      skipAhead()
+      await prepareSnapshot(state, true, signal)
+      await removeDirectory(join(state, 'snapshot'))
+      await snapshot()
+      await occupy(state, { space: 'old' }, signal)
+      expect(readFileSync(join(data, 'file'), 'utf8')).toBe('old\n')
+    })
+
     it('gets back a second write to the same page of an mmap', needs('python3'), async () => {
       const { state, data, snapshot } = await create('printf 0 > mapped')
       const script = `import mmap; f = open('mapped', 'r+b'); m = mmap.mmap(f.fileno(), 0)\nm[:] = b'1'; input('written'); m[:] = b'2'`

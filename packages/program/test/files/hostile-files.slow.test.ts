@@ -36,7 +36,7 @@ function create() {
   onTestFinished(() => removeDirectory(root))
   const [state, outside] = [join(root, 'peer/state'), join(root, 'outside')]
   for (const name of ['data/sub/key', 'files/old/sub/key', 'occupant/at.new', 'stamp/1']) put(join(state, name))
-  for (const name of ['key', 'sub/key', 'old/key', 'files/key', 'marks', 'last', '7']) put(join(outside, name), secret)
+  for (const name of ['key', 'sub/key', 'old/key', 'files/key', 'last', '7']) put(join(outside, name), secret)
   const before = describeAll(outside)
   return {
     state,
@@ -86,7 +86,7 @@ describe('files that a service controls', needs('Linux'), () => {
 
   it.each([
     ...['data', 'data/sub', 'data/.instar-moved', 'data/.instar-peer', 'files', 'files/old', 'files/new'],
-    ...['occupant', 'snapshot', 'snapshot/files', 'snapshot/marks', 'stamp', 'stamp/last', 'stamp/last.new'],
+    ...['occupant', 'snapshot', 'snapshot/files', 'stamp', 'stamp/last', 'stamp/last.new'],
     ...['CURRENT', 'LOCK', '000003.log', '000001.dbtmp']
   ])(
     'lead no operation outside through %s',
@@ -114,13 +114,6 @@ describe('files that a service controls', needs('Linux'), () => {
     made.assertHarmless(name)
   })
 
-  it.each(['/../../../../outside/key', '/../../../..'])('cannot name %s in the record of a snapshot', async path => {
-    const made = create()
-    put(join(made.state, 'snapshot/marks'), JSON.stringify({ marks: [[path, 'f']], isLive: true }))
-    await expect(snapshot(made.state)).rejects.toThrow('does not follow')
-    made.assertHarmless(path)
-  })
-
   it.each(['data', 'data/sub', 'data/sub/key', 'snapshot', 'snapshot/files/sub', 'snapshot/files/sub/key'])(
     'lead no live copy outside if %s becomes a link at any moment',
     async name => {
@@ -132,7 +125,7 @@ describe('files that a service controls', needs('Linux'), () => {
         const swap = () => {
           if (++reached === moment) made.replace(name, path => fs.symlinkSync(target, path))
         }
-        await Promise.allSettled([prepareSnapshot(made.state, true, signal, swap)])
+        await Promise.allSettled([prepareSnapshot(made.state, true, signal, { onProgress: swap })])
         made.assertHarmless(`moment ${moment}`)
         await Promise.allSettled([snapshot(made.state)])
         made.assertHarmless(`the last round after moment ${moment}`)

@@ -1,0 +1,194 @@
+// Lists a directory again and again while its service runs, and gives each entry a *mark* that changes whenever the entry does.
+//
+// An entry counts as unchanged if its inode, size and change time (ctime) are the same. No process can set the change time. Four things can
+// still hide a write, and each has a defence:
+// - Linux updates the time only at the first write to a page of an `mmap`. So the copy flushes each file before reading it. The flush makes
+//   the next write a first write again.
+// - That works only on some file systems. On all others, every file is `unsure`.
+// - The time is coarse. So an entry that has only just changed is `unsure`.
+// - A long write sets the time only at its start. So a recently changed file is `unsure`, unless the service has closed it.
+//
+// The service can replace any entry by a link at any time. So all that a scan learns comes through `noLinks`.
+//
+// Paths are strings with one character per byte here, because file names need not be valid UTF-8.
+
+import { lstatSync, readdirSync, readlinkSync, statSync, type Stats } from 'node:fs'
+import { statfs } from 'node:fs/promises'
+import { InstarError } from '@instar/core'
+import { noLinks } from '@instar/disk'
+import { extendedAttributesOf, whyNotRestorable } from './attributes.js'
+import { isOfService } from './directories.js'
+import { isWhiteout } from './roots.js'
+
+/** Returns the inode numbers of all files that the service has open or mapped, or undefined if they are unknown. */
+export type OpenFiles = () => Promise<ReadonlySet<number> | undefined>
+
+/** One entry, as it was before anything has read its contents. */
+export interface Entry {
+  /** It begins with a slash, which stands for the scanned directory. */
+  readonly path: string
+  readonly stats: Stats
+  /** The first letter is the kind: directory, file, link, whiteout or hard link. */
+  readonly mark: string
+}
+
+interface Scanned extends Entry {
+  /** The whole path. It is set only if the entry stays valid for as long as `stats` do. */
+  readonly source: string | Buffer | undefined
+  /** The paths of a directory's entries. */
+  children?: readonly string[]
+}
+
+interface ScanInit {
+  readonly from: string
+  readonly isLive: boolean
+  readonly openFiles: OpenFiles | undefined
+  /** Runs after each part of the work. */
+  readonly rest: () => Promise<void>
+  /** Gets the error of one entry. If it returns, the scan goes on without that entry. */
+  readonly onError: (error: unknown) => void
+}
+
+/** What one scan knows. */
+interface Round {
+  readonly isLast: boolean
+  readonly begunMs: number
+  readonly hasGoodTimes: boolean
+  readonly open: ReadonlySet<number> | undefined
+  readonly root: Stats
+  readonly found: Map<string, Scanned>
+  /** The first path of each file with several. */
+  readonly firstNames: Map<string, string>
+}
+
+/** The mark of a file that may change without getting another mark. */
+export const unsure = 'f'
+/** The clock of file times ticks every 10 ms at the slowest, but a busy virtual machine can miss some ticks. */
+const coarseMs = 100
+const recentMs = 10_000
+/** The magic numbers of ext4, XFS and Btrfs. */
+const tracksMappedWrites = new Set([0xef53, 0x58465342, 0x9123683e])
+const entriesPerRest = 500
+
+/** Callers wait for the last scan. So it makes only one system call for an unchanged entry, and synchronous calls, which are much faster. */
+export class DirectoryScan {
+  readonly #init: ScanInit
+  #last = new Map<string, Scanned>()
+  #steps = 0
+  /** Whether the last scan was on a local file system whose times show all changes. */
+  hasGoodTimes = false
+
+  constructor(init: ScanInit) {
+    this.#init = init
+  }
+
+  /** Lists all entries, parents first. @param isLast whether no process can change the files any more */
+  async next(isLast: boolean): Promise<ReadonlyMap<string, Entry>> {
+    const { from, openFiles, onError } = this.#init
+    const hasGoodTimes = tracksMappedWrites.has((await statfs(toBytes(from))).type)
+    this.hasGoodTimes = hasGoodTimes
+    // A write that has begun before this time either has ended, or its file is among the open ones.
+    const begunMs = Date.now()
+    const open = isLast || !hasGoodTimes ? undefined : await openFiles?.()
+    const root = statSync(toBytes(from))
+    const round: Round = { isLast, begunMs, hasGoodTimes, open, root, found: new Map(), firstNames: new Map() }
+    await this.#scanFolder(round, { path: '', stats: root, mark: '', source: undefined })
+    // The loop also visits the entries that it adds.
+    for (const entry of round.found.values())
+      if (entry.mark[0] === 'd') await this.#scanFolder(round, entry).catch(onError)
+    return (this.#last = round.found)
+  }
+
+  async #scanFolder(round: Round, folder: Scanned): Promise<void> {
+    const { from, rest, onError } = this.#init
+    const paths = folder.children ?? this.#list(folder)
+    const entries: Array<Scanned | undefined> = []
+    for (const path of paths) {
+      if (++this.#steps % entriesPerRest === 0) await rest()
+      entries.push(ifUnchanged(this.#last.get(path)))
+    }
+    if (entries.includes(undefined))
+      await noLinks.on(toBytes(from + folder.path), async pinned => {
+        const prefix = pinned.toString('latin1')
+        for (const [i, path] of paths.entries()) {
+          if (entries[i] !== undefined) continue
+          if (++this.#steps % entriesPerRest === 0) await rest()
+          try {
+            entries[i] = this.#describe(round, path, toBytes(prefix + path.slice(folder.path.length)))
+          } catch (error) {
+            onError(error)
+          }
+        }
+      })
+    for (const entry of entries) if (entry !== undefined) round.found.set(entry.path, entry)
+  }
+
+  #list(folder: Scanned): readonly string[] {
+    return noLinks.on(toBytes(this.#init.from + folder.path), pinned => {
+      const names = readdirSync(pinned, 'latin1').filter(each => folder.path !== '' || isOfService(each))
+      const paths = names.map(name => `${folder.path}/${name}`)
+      if (isSame(statSync(pinned), folder.stats)) folder.children = paths
+      return paths
+    })
+  }
+
+  /** Returns undefined for a socket or a pipe. */
+  #describe(round: Round, path: string, pinned: Buffer): Scanned | undefined {
+    const { from, isLive } = this.#init
+    const stats = lstatSync(pinned)
+    const { dev, ino, size, ctimeMs, mode, uid, gid, nlink } = stats
+    const isSure = round.hasGoodTimes && (round.isLast || isSettled(stats, round))
+    const entry = (mark: string, isLasting = isSure): Scanned => ({
+      path,
+      stats,
+      mark,
+      source: isLasting ? toArgument(from + path) : undefined
+    })
+    if (stats.isSymbolicLink()) return entry(`l${readlinkSync(pinned, 'latin1')}`)
+    if (stats.isDirectory()) {
+      const flaw = isLive ? whyNotRestorable(toBytes(from + path), stats, round.root) : undefined
+      if (flaw !== undefined) throw new InstarError('AccessDenied', `A rollback could not restore the data: ${flaw}.`)
+      return entry(`d${mode} ${uid} ${gid} ${[...extendedAttributesOf(toBytes(from + path))].join()}`)
+    }
+    if (!stats.isFile() && !isWhiteout(stats)) return undefined
+    const inode = `${dev} ${ino} ${size} ${ctimeMs}`
+    const first = round.firstNames.get(inode)
+    if (first !== undefined) return entry(`h${first}`, false)
+    // Larger inode numbers are rounded, so different files could seem to be one.
+    if (nlink > 1 && Number.isSafeInteger(ino)) round.firstNames.set(inode, path)
+    return entry(isWhiteout(stats) ? 'w' : isSure || !isLive ? `f${inode}` : unsure, isSure && nlink === 1)
+  }
+}
+
+/** Converts a path with one character per byte. */
+export function toBytes(path: string): Buffer {
+  return Buffer.from(path, 'latin1')
+}
+
+/** A string takes less memory than a buffer, but Node encodes it as UTF-8. */
+function toArgument(path: string): string | Buffer {
+  return /[\x80-\xff]/.test(path) ? toBytes(path) : path
+}
+
+/** Whether each further change of an entry will give it another change time. */
+function isSettled(stats: Stats, { begunMs, open }: Round): boolean {
+  const ageMs = begunMs - stats.ctimeMs
+  if (ageMs >= recentMs || stats.ctimeMs - Date.now() >= recentMs) return true
+  // With small inodes, ext4 stores only whole seconds.
+  if (ageMs < coarseMs || stats.ctimeMs % 1000 === 0) return false
+  return !stats.isFile() || open?.has(stats.ino) === false
+}
+
+/** This look may follow a link in a parent. That does no harm, because it can only confirm what an earlier scan has found. */
+function ifUnchanged(entry: Scanned | undefined): Scanned | undefined {
+  try {
+    return entry?.source !== undefined && isSame(lstatSync(entry.source), entry.stats) ? entry : undefined
+  } catch {
+    // The next look reports the error.
+    return undefined
+  }
+}
+
+function isSame(a: Stats, b: Stats): boolean {
+  return a.ctimeMs === b.ctimeMs && a.ino === b.ino && a.dev === b.dev && a.size === b.size
+}
