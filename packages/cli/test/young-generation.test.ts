@@ -18,6 +18,10 @@ function sizeAt(nowMs: number): number {
       await new Promise(setImmediate)
     }
     process.stdout.write(String(Math.min(...sizes.slice(-500)) / 2 ** 20))`
+  return numberFrom(script)
+}
+
+function numberFrom(script: string): number {
   return Number(
     execFileSync(process.execPath, ['--input-type=module', '--single-threaded-gc', '--eval', script], {
       encoding: 'utf8'
@@ -28,4 +32,34 @@ function sizeAt(nowMs: number): number {
 test('the young generation grows only while garbage collections are frequent', () => {
   expect(sizeAt(Infinity)).toBeLessThanOrEqual(8)
   expect(sizeAt(0)).toBeGreaterThan(8)
+}, 60_000)
+
+/** Returns by how many MiB short-lived objects grow the old generation, after earlier objects from the same line have all survived. */
+function oldGrowthAfterBurst(prepare: string): number {
+  return numberFrom(`
+    import { getHeapSpaceStatistics } from 'node:v8'
+    import { limitYoungGeneration } from '${module}'
+    performance.now = () => 0
+    ${prepare}
+    const oldBytes = () => getHeapSpaceStatistics().find(each => each.space_name === 'old_space').space_used_size
+    const kept = []
+    async function allocate(rounds, keep) {
+      for (let round = 0; round < rounds; round++) {
+        for (let i = 0; i < 5000; i++) keep({ round, i, a: 0, b: 0, c: 0, d: 0, e: 0, f: 0 })
+        await new Promise(setImmediate)
+      }
+    }
+    await allocate(300, each => kept.push(each))
+    let growth = 0
+    for (let turn = 0; turn < 100; turn++) {
+      const before = oldBytes()
+      await allocate(1, each => (globalThis.last = each))
+      growth += Math.min(Math.max(0, oldBytes() - before), 2 ** 19)
+    }
+    process.stdout.write(String(growth / 2 ** 20))`)
+}
+
+test('short-lived objects stay out of the old generation after a burst in which they all survived', () => {
+  expect(oldGrowthAfterBurst('')).toBeGreaterThan(20)
+  expect(oldGrowthAfterBurst('limitYoungGeneration()')).toBeLessThan(10)
 }, 60_000)

@@ -1,6 +1,9 @@
 // V8 doubles its young generation whenever enough objects have survived, however long that took. Light but steady work thus takes it to
 // 128 MB, which is more than the rest of a peer. A fixed limit (`--max-semi-space-size`) would slow down a busy peer, and works only on
 // Node's command line. V8 reads the growth factor each time it wants to grow, so a running process can change it.
+//
+// In a small young generation, most objects of a burst of requests survive a collection. V8 may conclude that such objects live long, and
+// allocate them in the old generation from then on (pretenuring). Each would keep its finished request in memory until a major collection.
 
 import { PerformanceObserver } from 'node:perf_hooks'
 import { setFlagsFromString } from 'node:v8'
@@ -9,7 +12,7 @@ import { setFlagsFromString } from 'node:v8'
 const busy = { collections: 50, withinMs: 5000 }
 
 /**
- * Lets V8's young generation grow only while this process is busy. V8 itself shrinks it when the process is idle.
+ * Lets V8's young generation grow only while this process is busy. V8 itself shrinks it when the process is idle. Turns pretenuring off.
  *
  * Call it after the start: V8 refuses cached code that was compiled with other flags.
  */
@@ -18,6 +21,7 @@ export function limitYoungGeneration(): void {
   let mayGrow = false
   const apply = (): void => setFlagsFromString(`--semi-space-growth-factor=${mayGrow ? 2 : 1}`)
   apply()
+  setFlagsFromString('--no-allocation-site-pretenuring')
   new PerformanceObserver(list => {
     timesMs = [...timesMs, ...list.getEntries().map(each => each.startTime)].slice(-busy.collections)
     const isBusy = performance.now() - (timesMs.at(-busy.collections) ?? -Infinity) < busy.withinMs
