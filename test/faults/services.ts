@@ -1,5 +1,5 @@
-// The matrices of faults run on two services: the ledger as a class, and the ledger as a program with a migration and a folder volume.
-// This file holds all that differs between the two.
+// The matrices of faults run on three services: the ledger as a class, as a program with a migration and a folder volume, and as a program
+// whose releases overlap. This file holds all that differs between them.
 
 import { readdir, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -29,6 +29,7 @@ export const rollBackFrom = (peer: LocalPeer) =>
 /** Returns the service whose version 2 is this module of test/fixtures. */
 export function serviceOf(module: string): Service {
   if (module.startsWith('ledger/program-')) return program
+  if (module.startsWith('ledger/overlap-')) return overlapping
   return {
     first: fixtureModule('ledger/v1'),
     words: [],
@@ -44,6 +45,12 @@ const program: Service = {
   hasFiles: true,
   createCallers: () => callersOf(overHttp),
   rollBack: peer => peer.control.rollBack(2)
+}
+
+const overlapping: Service = {
+  ...program,
+  first: fixtureModule('ledger/overlap-1'),
+  createCallers: () => callersOf(withSharedLines)
 }
 
 const patienceMs = 60_000
@@ -67,6 +74,22 @@ const overHttp: Ledger = {
   }
 }
 
+/** No rollback covers the lines, so none may lose one. */
+const withSharedLines: Ledger = {
+  ...overHttp,
+  add: async (...call) => ({ line: (await overHttp.add(...call)).line }),
+  async lines(peer, where) {
+    const lines = await readLines(peer)
+    const isOnlyRecorded = async (): Promise<boolean> => {
+      const [commands, { running }] = [await commandsOf(peer), await peer.status()]
+      return commands.length === 1 && commands[0]?.split('\0')[2] === String(running.version)
+    }
+    await expect.poll(isOnlyRecorded, { timeout: patienceMs, message: `${where}: processes` }).toBe(true)
+    expect((await peer.status()).warnings?.join() ?? '', where).not.toContain('did not overlap')
+    return lines
+  }
+}
+
 /** Asks until the program answers, because it may be starting. */
 async function readLines(peer: LocalPeer): Promise<number[]> {
   let last = ''
@@ -82,6 +105,7 @@ async function readLines(peer: LocalPeer): Promise<number[]> {
 /** Lists the running commands of a peer's program, without relying on the peer's records. */
 async function commandsOf({ dataDirectory }: LocalPeer): Promise<string[]> {
   const pids = (await readdir('/proc')).filter(name => /^\d+$/.test(name))
-  const lines = await Promise.all(pids.map(pid => readFile(`/proc/${pid}/cmdline`, 'utf8').catch(() => '')))
+  const read = (pid: string, name: string) => readFile(`/proc/${pid}/${name}`, 'utf8').catch(() => '')
+  const lines = await Promise.all(pids.map(async pid => (await read(pid, 'cmdline')) + (await read(pid, 'environ'))))
   return lines.filter(line => line.split('\0')[1] === 'ledger.mjs' && line.includes(`${dataDirectory}/`))
 }

@@ -139,6 +139,28 @@ export const programWindows: Readonly<Record<string, Window>> = {
   }
 }
 
+const overlap = 'ledger/overlap-2'
+/** At these stages, both releases run. */
+const whileBothRun = ['stage-holding', 'stage-opened', 'stage-activated']
+
+/** The upgrade and the rollback of a program whose releases overlap. */
+export const overlapWindows: Readonly<Record<string, Window>> = {
+  'an upgrade that overlaps': {
+    ...programWindows['the upgrade of a program']!,
+    module: overlap,
+    moments: ['switchHost@2', ...whileBothRun, 'transforming@2', 'stage-transformed', 'running@2', 'committed@2'],
+    alone: []
+  },
+  'a rollback that overlaps': {
+    module: overlap,
+    stable: '1h',
+    from: 'trial',
+    open: peer => peer.control.rollBack(2),
+    closed: rolledBack,
+    moments: ['rollingBack@2', 'switchHost@2', ...whileBothRun, 'running@1', 'rolledBack@2']
+  }
+}
+
 /** Whether the peer is still in its initial state, meaning that the request sent by `Window.open` had no effect. */
 function isAsBefore({ from }: Window, status: PeerStatus): boolean {
   return situations[from](status) && (from !== 'version 1' || phaseOf(status) === undefined)

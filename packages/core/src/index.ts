@@ -174,6 +174,7 @@ export {
   isLaterRelease
 } from './descriptor/runtime.js'
 export { startOf, startsOf } from './descriptor/starts.js'
+export { getsDataFolder, obstacleToOverlap } from './descriptor/overlap.js'
 export { coverageWords, foldersOf } from './descriptor/volumes.js'
 export { removedFeatureOf } from './descriptor/removed.js'
 export { traitsOf } from './traits.js'

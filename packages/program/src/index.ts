@@ -18,7 +18,7 @@ export {
 export { isWhiteout, makeWhiteout } from './files/roots.js'
 export { assertParts } from './files/state-parts.js'
 export { membersFileName, type MemberSource, type ProgramMember } from './member-view.js'
-export { type BoundEndpoint, Ports, whyNotFree } from './ports.js'
+export { type BoundEndpoint, hasSecondPorts, Ports, whyNotFree } from './ports.js'
 export type { ProgramOutput } from './program-commands.js'
 export { ProgramDriver, type ProgramDriverInit } from './program-driver.js'
 export { ProgramGate, type ProgramLease } from './program-gate.js'

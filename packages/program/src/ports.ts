@@ -5,6 +5,8 @@
 // - Another peer must not choose it, so a running peer claims it with an abstract Unix socket. Like a port, such a socket is unique in its
 //   network namespace, and ends with its process. Only Linux has abstract sockets.
 // - A stopped peer has no claims. So the search for a port starts at a number that advances with the clock, away from recent choices.
+//
+// Two releases that overlap need two ports for each endpoint. The next release gets the one that the running release does not have.
 
 import { createSocket } from 'node:dgram'
 import { once } from 'node:events'
@@ -41,6 +43,8 @@ export interface BoundEndpoint extends Endpoint {
   readonly host: string
   readonly port: number
   readonly binding?: EndpointBinding | undefined
+  /** Set if `port` is the endpoint's second port. */
+  readonly isSecond?: true
 }
 
 /** The address at which a program listens, unless its operator binds a direct endpoint. */
@@ -60,6 +64,11 @@ export function hasPrivateNetwork(program: WithNetwork): boolean {
 /** Returns the port on which the program itself listens. */
 export function portInside({ inside, port }: BoundEndpoint): number {
   return inside?.port ?? port
+}
+
+/** Whether a program has got the second ports of its endpoints. */
+export function hasSecondPorts(endpoints: readonly BoundEndpoint[]): boolean {
+  return endpoints.some(each => each.isSecond)
 }
 
 /** Gives each endpoint of a peer's programs its port. */
@@ -102,13 +111,14 @@ export class Ports {
    * Returns a program's endpoints with their addresses. The operator's port comes first, then the author's, then the peer's own. In a private
    * network, the author's port counts only inside, so that several peers of one machine can run the same image.
    *
+   * @param isSecond gives the second ports instead of the author's and the usual ones
    * @throws InstarError ProcessNotStarted, DiskFull
    */
-  bind(program: WithNetwork, values: ConfigValues): Promise<readonly BoundEndpoint[]> {
+  bind(program: WithNetwork, values: ConfigValues, isSecond = false): Promise<readonly BoundEndpoint[]> {
     return this.#inTurn(async () => {
       const isPrivate = hasPrivateNetwork(program)
       const wanted = endpointsOf(program).map(endpoint => {
-        const { binding, port = isPrivate ? undefined : endpoint.port } = choicesFor(endpoint.name, values)
+        const { binding, port = isPrivate || isSecond ? undefined : endpoint.port } = choicesFor(endpoint.name, values)
         const own = isDirect(endpoint) ? binding : undefined
         return {
           ...endpoint,
@@ -118,28 +128,29 @@ export class Ports {
           port: own === undefined || own.port === 0 ? port : own.port
         }
       })
-      const given = wanted.flatMap(({ port, binding }) => [port, binding?.port])
+      const given = wanted.flatMap(({ port, binding, authorsPort }) => [port, binding?.port, authorsPort])
       const bound: BoundEndpoint[] = []
       for (const { authorsPort, ...each } of wanted) {
-        const port = each.port ?? this.#chosen.get(each.name) ?? (await this.#choose(each.name, given))
+        const key = isSecond ? `${each.name}.second` : each.name
+        const port = each.port ?? this.#chosen.get(key) ?? (await this.#choose(each.name, key, given))
         // Pasta brings the callers of a direct endpoint to the program's outer address.
         const inside = { host: isDirect(each) ? '0.0.0.0' : loopback, port: authorsPort ?? port }
-        bound.push({ ...each, port, ...(isPrivate && { inside }) })
+        bound.push({ ...each, port, ...(isPrivate && { inside }), ...(isSecond && { isSecond }) })
       }
       return bound
     })
   }
 
-  async #choose(name: string, given: ReadonlyArray<number | undefined>): Promise<number> {
+  async #choose(name: string, key: string, given: ReadonlyArray<number | undefined>): Promise<number> {
     const used = new Set([...given, ...this.#chosen.values()])
     for (const port of candidatesAt(this.#now())) {
       // Claim first, because even a short test of another peer's port could make its program fail.
       if (used.has(port) || !(await this.#claim(port))) continue
       const obstacle = (await tryTcp(loopback, port)) ?? (await tryUdp(loopback, port))
       try {
-        if (obstacle === undefined) await this.#store(new Map(this.#chosen).set(name, port))
+        if (obstacle === undefined) await this.#store(new Map(this.#chosen).set(key, port))
       } finally {
-        if (!this.#chosen.has(name)) this.#claims.pop()?.close()
+        if (!this.#chosen.has(key)) this.#claims.pop()?.close()
       }
       if (obstacle === undefined) return port
     }

@@ -89,12 +89,15 @@ export class ProgramDriver implements Driver {
   #switches = 0
   #calls = 0
   #warnings: readonly string[] = []
+  /** Says why the last change of the release did not overlap, although its authors allow that. */
+  #noOverlap: string | undefined
   #hostStart: Promise<void> | undefined
   #tidying = { stop: new AbortController(), done: Promise.resolve() }
 
   constructor(init: ProgramDriverInit) {
     this.#init = init
     init.runner.onEnded = (exit, isMissing) => void this.#inTurn(() => this.#crashed(exit, isMissing))
+    init.runner.onLeft = () => void this.#inTurn(() => this.serving && this.#last && this.#tidy(this.#last))
   }
 
   get serving(): boolean {
@@ -110,7 +113,7 @@ export class ProgramDriver implements Driver {
 
   /** Sentences for the status about the running program, and about the files that earlier images have left behind. */
   get warnings(): readonly string[] {
-    return this.#warnings
+    return this.#noOverlap === undefined ? this.#warnings : [this.#noOverlap, ...this.#warnings]
   }
 
   lastServed(): Served | undefined {
@@ -289,10 +292,15 @@ export class ProgramDriver implements Driver {
     if (!this.serving) clock.hold()
     clock.reached('spawned')
     if (plan.object.version !== last?.meta.current || whileClosed !== undefined) await this.#stopTidying()
+    if (plan.object.version !== last?.meta.current) this.#noOverlap = undefined
     const meta = await switchProgram({
       ...init,
       meta: this.serving ? last?.meta : undefined,
       closeHost: () => host.close(),
+      onNoOverlap: why => {
+        this.#noOverlap = `The switch to version ${plan.object.version} did not overlap the releases, because ${why}.`
+        this.#init.log.warn(this.#noOverlap)
+      },
       release: recorded => this.#release(plan, recorded)
     })
     clock.reached('activated')

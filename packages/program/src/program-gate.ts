@@ -36,7 +36,12 @@ interface Entry {
 interface Request extends Entry {
   readonly onCut: () => void
   isStream: boolean
+  /** Whether the request runs at a release that has handed its new callers over to the next one. */
+  isLeaving: boolean
 }
+
+/** Selects all running requests, or only those at the release that is leaving. */
+export type Requests = 'all' | 'leaving'
 
 /** How long a GET or HEAD may go on while other callers wait. It may be a long poll. */
 const readDrainMs = 500
@@ -76,16 +81,19 @@ export class ProgramGate {
     const endpoint = entry?.endpoint ?? mainEndpoint
     const port = state.ports.get(endpoint)
     if (port === undefined) return undefined
-    const request = { onCut, isRead: entry?.isRead, onDrain: entry?.onDrain, stillMs: entry?.stillMs, isStream: false }
+    const { isRead, onDrain, stillMs } = entry ?? {}
+    const request: Request = { onCut, isRead, onDrain, stillMs, isStream: false, isLeaving: false }
     this.#running.set(request, true)
     return {
       port,
       streaming: () => {
         request.isStream = true
-        if (this.#state === 'holding') this.#cut(request)
+        if (this.#state === 'holding' && !request.isLeaving) this.#cut(request)
         else for (const look of this.#onChange) look()
       },
-      answered: () => void this.#answers.set(endpoint, this.answersAt(endpoint) + 1),
+      answered: () => {
+        if (!request.isLeaving) this.#answers.set(endpoint, this.answersAt(endpoint) + 1)
+      },
       release: () => void this.#release(request)
     }
   }
@@ -118,6 +126,33 @@ export class ProgramGate {
     this.#changes++
   }
 
+  /** Queues new requests until the next release is opened. The running ones go on at their release, which is leaving from now on. */
+  handOver(): void {
+    this.hold()
+    for (const [request] of this.#running) request.isLeaving = true
+  }
+
+  /** Waits until no request, stream or connection is left at the leaving release, for at most `timeoutMs`. */
+  awaitLeaving(timeoutMs: number, signal: AbortSignal): Promise<void> {
+    const left = new Set(this.#requests('leaving'))
+    const isDone = (): boolean => {
+      for (const request of left) {
+        if (this.#running.get(request) !== undefined) return false
+        left.delete(request)
+      }
+      return true
+    }
+    return this.#until(isDone, timeoutMs, signal)
+  }
+
+  /** Ends the requests at the leaving release as {@link drain} does. New requests still pass. */
+  async drainLeaving(drainMs: number): Promise<void> {
+    const requests = this.#requests('leaving')
+    this.#askToEnd(requests)
+    const [reads, others] = [requests.filter(each => each.isRead), requests.filter(each => each.isRead !== true)]
+    await Promise.all([this.#end(others, drainMs), this.#end(reads, Math.min(drainMs, readDrainMs))])
+  }
+
   /** Queues new requests while `findObstacle` runs, which must not reject. If it finds none, they stay queued. */
   async holdDuring(findObstacle: () => Promise<string | undefined>): Promise<string | undefined> {
     const target = this.#state
@@ -144,12 +179,13 @@ export class ProgramGate {
   async awaitTransfers(
     { transfersMs, drainMs }: { readonly transfersMs: number; readonly drainMs: number },
     signal: AbortSignal,
-    onWait: () => void
+    onWait: () => void,
+    which: Requests = 'all'
   ): Promise<void> {
     const untilMs = performance.now() + transfersMs
     let earlier: readonly Request[] = []
     while (!signal.aborted && performance.now() < untilMs) {
-      const moving = this.#requests().filter(each => !each.isStream && (each.stillMs?.() ?? Infinity) < drainMs)
+      const moving = this.#requests(which).filter(each => !each.isStream && (each.stillMs?.() ?? Infinity) < drainMs)
       await this.#ended(moving, Math.min(briefMs, untilMs - performance.now()), signal)
       const left = moving.filter(each => this.#running.get(each) !== undefined)
       // A busy program always has some brief transfers. Only the end of a long one is a reason to look again.
@@ -160,9 +196,9 @@ export class ProgramGate {
   }
 
   /** Aborts the uploads and downloads that do not end in a moment. New requests still pass. */
-  async cutTransfers(signal: AbortSignal): Promise<void> {
+  async cutTransfers(signal: AbortSignal, which: Requests = 'all'): Promise<void> {
     const isMoving = (each: Request): boolean => !each.isStream && (each.stillMs?.() ?? Infinity) < briefMs / 2
-    const transfers = this.#requests().filter(isMoving)
+    const transfers = this.#requests(which).filter(isMoving)
     await this.#ended(transfers, briefMs, signal)
     if (!signal.aborted) for (const request of transfers.filter(isMoving)) this.#cut(request)
   }
@@ -170,28 +206,38 @@ export class ProgramGate {
   /** Queues new requests and aborts streams. Gives reads a moment and other requests `drainMs` to finish, and then aborts them too. */
   async drain(drainMs: number): Promise<void> {
     this.hold()
-    for (const [request] of this.#running) {
-      if (request.isStream) this.#cut(request)
-      else request.onDrain?.()
-    }
-    const end = async (requests: readonly Request[], timeoutMs: number): Promise<void> => {
-      await this.#ended(requests, timeoutMs)
-      for (const request of requests) this.#cut(request)
-    }
+    this.#askToEnd(this.#requests())
     const begun = performance.now()
     this.#isDraining = true
     // The program's own requests may be waiting already. All others begin to wait again.
     for (const wake of [...this.#waiting]) wake()
-    await end(
+    await this.#end(
       this.#requests().filter(each => each.isRead !== true),
       drainMs
     )
     this.#isDraining = false
-    await end(this.#requests(), Math.max(0, Math.min(drainMs, readDrainMs) - (performance.now() - begun)))
+    await this.#end(this.#requests(), Math.max(0, Math.min(drainMs, readDrainMs) - (performance.now() - begun)))
+  }
+
+  #askToEnd(requests: readonly Request[]): void {
+    for (const request of requests) {
+      if (request.isStream) this.#cut(request)
+      else request.onDrain?.()
+    }
+  }
+
+  async #end(requests: readonly Request[], timeoutMs: number): Promise<void> {
+    await this.#ended(requests, timeoutMs)
+    for (const request of requests) this.#cut(request)
   }
 
   /** Resolves when each of these requests has ended or has become a stream, or after the timeout. */
   #ended(requests: readonly Request[], timeoutMs: number, signal?: AbortSignal): Promise<void> {
+    const isDone = (): boolean => requests.every(each => each.isStream || this.#running.get(each) === undefined)
+    return this.#until(isDone, timeoutMs, signal)
+  }
+
+  #until(isDone: () => boolean, timeoutMs: number, signal?: AbortSignal): Promise<void> {
     return new Promise(resolve => {
       const finish = (): void => {
         clearTimeout(timer)
@@ -200,8 +246,7 @@ export class ProgramGate {
         resolve()
       }
       const look = (): void => {
-        if (signal?.aborted === true || requests.every(each => each.isStream || this.#running.get(each) === undefined))
-          finish()
+        if (signal?.aborted === true || isDone()) finish()
       }
       const timer = setTimeout(finish, timeoutMs)
       this.#onChange.add(look)
@@ -210,8 +255,8 @@ export class ProgramGate {
     })
   }
 
-  #requests(): Request[] {
-    return Array.from(this.#running, ([request]) => request)
+  #requests(which: Requests = 'all'): Request[] {
+    return Array.from(this.#running, ([request]) => request).filter(each => which === 'all' || each.isLeaving)
   }
 
   #cut(request: Request): void {

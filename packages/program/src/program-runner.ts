@@ -1,7 +1,10 @@
+import { setTimeout as delay } from 'node:timers/promises'
 import {
   bundlesOfProgram,
   CallError,
   defined,
+  InstarError,
+  invariant,
   isDirect,
   mainEndpoint,
   mainProcessOf,
@@ -18,7 +21,7 @@ import { configOf } from './command-line.js'
 import { Databases, runAfterRestore } from './databases.js'
 import { isOccupant, occupy, type Occupation } from './files/data-folder.js'
 import { assertParts, recordParts } from './files/state-parts.js'
-import { assertFree, loopback, Ports, type BoundEndpoint } from './ports.js'
+import { assertFree, hasSecondPorts, loopback, Ports, type BoundEndpoint } from './ports.js'
 import { enterVolumes, nameOf, withinLimit, type ProgramJob, type ProgramPlace } from './program-commands.js'
 import { ProgramGate } from './program-gate.js'
 import { assertNetworkPossible } from './program-network.js'
@@ -39,9 +42,40 @@ export interface RunningProgram {
 interface Current extends RunningProgram {
   readonly key: string
   readonly end: () => void
+  /** Aborts when the next release has taken over. The watchdog then leaves this one alone. */
+  readonly replaced: AbortController
 }
 
-/** Starts and stops the program of one state directory, which is the real one or a rehearsal's copy. Call one method at a time. */
+type Starting = Pick<Current, 'key' | 'processes' | 'replaced'>
+
+/** The next release, while the current one still serves. */
+interface Beside {
+  /** The state of the current release. */
+  readonly currentSpace: string
+  ready?: Current
+}
+
+/** A release that takes no new callers, and ends when its running work has ended. */
+interface Leaving {
+  readonly processes: ProgramProcesses
+  readonly hurry: AbortController
+  readonly gone: Promise<void>
+}
+
+/** How long a leaving release may go on, and whether it also waits for its `settled` check. */
+interface Leave {
+  readonly limitMs: number
+  readonly mustSettle: boolean
+}
+
+const settledEveryMs = 1000
+
+/**
+ * Starts and stops the program of one state directory, which is the real one or a rehearsal's copy. Call one method at a time.
+ *
+ * During an overlap, a second release runs: first the next one *beside* the current one, and after `handOver` the *leaving* one. Only the
+ * current release takes new callers, is checked, and can crash.
+ */
 export class ProgramRunner {
   readonly gate = new ProgramGate()
   readonly place: ProgramPlace
@@ -49,11 +83,15 @@ export class ProgramRunner {
   onEndpoints: ((program: ProgramPlan, endpoints: readonly BoundEndpoint[]) => Promise<void>) | undefined
   /** Runs when a process has ended. `isMissing` says whether the program still lacks it, and was not stopped by the peer. */
   onEnded: ((exit: Pick<ServiceExit, 'cause' | 'process'>, isMissing: () => boolean) => void) | undefined
+  /** Runs when the leaving release has ended. */
+  onLeft: (() => void) | undefined
   readonly #ports: Ports
   readonly #watchdog: Watchdog | undefined
   /** The verified folders of bundles. They are not verified again while calls wait. */
   readonly #folders = new Map<string, string>()
   #current: Current | undefined
+  #beside: Beside | undefined
+  #leaving: Leaving | undefined
   /** The plan whose callers were let through last. */
   #released: HostPlan | undefined
   /** In a rehearsal: whether the copy is ready for commands. */
@@ -102,11 +140,7 @@ export class ProgramRunner {
   ): ProgramJob {
     const { place } = this
     const folderOf = async (bundle: string): Promise<string> => this.#folders.get(bundle) ?? place.folderOf(bundle)
-    const endpoints = async (): Promise<readonly BoundEndpoint[]> => {
-      const bound = await this.#ports.bind(program, values)
-      // The network of a rehearsal has no other address.
-      return place.copyOf === undefined ? bound : bound.map(each => ({ ...each, host: loopback }))
-    }
+    const endpoints = this.#endpointsOf({ program, values }, false)
     const config = configOf(program, values)
     return {
       ...place,
@@ -122,14 +156,27 @@ export class ProgramRunner {
     }
   }
 
+  #endpointsOf(
+    { program, values }: Pick<ProgramJob, 'program' | 'values'>,
+    isSecond: boolean
+  ): ProgramJob['endpoints'] {
+    return async () => {
+      const bound = await this.#ports.bind(program, values, isSecond)
+      // The network of a rehearsal has no other address.
+      return this.place.copyOf === undefined ? bound : bound.map(each => ({ ...each, host: loopback }))
+    }
+  }
+
   /** Verifies the files of a plan, and checks the new ports of `job`, while the running program still serves. */
   async prepare(plan: HostPlan, job: ProgramJob): Promise<void> {
     for (const bundle of programsOfPlan(plan).flatMap(bundlesOfProgram))
       this.#folders.set(bundle, await this.place.folderOf(bundle))
     // The running program is not stopped for one that this machine cannot start.
     if (job.copyOf === undefined && this.running?.job.version !== job.version) await assertNetworkPossible(job)
-    const own = this.running?.processes.endpoints.flatMap(({ port, binding }) => [port, binding?.port])
-    if (own === undefined || job.copyOf !== undefined) return
+    if (this.running === undefined || job.copyOf !== undefined) return
+    const own = [this.running, this.#leaving]
+      .flatMap(each => each?.processes.endpoints ?? [])
+      .flatMap(({ port, binding }) => [port, binding?.port])
     await assertFree((await job.endpoints()).filter(each => !own.includes(each.port)))
   }
 
@@ -139,13 +186,15 @@ export class ProgramRunner {
    *
    * @throws InstarError if such a process does not get ready. The others keep running
    */
-  async keeps(job: ProgramJob): Promise<boolean> {
+  async keeps(wanted: ProgramJob): Promise<boolean> {
     const current = this.#current
-    if (!this.hasSurvivors || current?.key !== (await keyOf(job))) return false
+    if (!this.hasSurvivors || current?.job.version !== wanted.version) return false
+    const job = { ...wanted, endpoints: this.#endpointsOf(wanted, hasSecondPorts(current.processes.endpoints)) }
+    if (current.key !== (await keyOf(job))) return false
     await this.onEndpoints?.(job.program, await job.endpoints())
     if (!current.over.aborted) return true
     try {
-      await this.#startProcesses(job, current)
+      this.#current = await this.#startProcesses(job, current, true)
     } catch (thrown) {
       if (this.#released !== undefined) this.release(this.#released)
       throw thrown
@@ -153,13 +202,13 @@ export class ProgramRunner {
     return true
   }
 
-  /** Brings the files of a state into the data folder and the volumes. It first stops a program that runs on other files. */
+  /** Brings the files of a state into the data folder and the volumes. It first stops a program that runs on other files. Releases that overlap use none of those files. */
   async occupy(occupation: Occupation, signal: AbortSignal): Promise<void> {
     const { stateDirectory, volumes, parts } = this.place
     if (isOccupant(stateDirectory, occupation.space) && volumes?.mustRestore(occupation.space) !== true) return
     try {
       if (parts !== undefined) assertParts(parts, occupation.space)
-      await this.stop()
+      if (this.#beside === undefined) await this.stop()
       await occupy(stateDirectory, occupation, signal)
       await volumes?.restore(occupation, signal)
     } catch (thrown) {
@@ -183,39 +232,132 @@ export class ProgramRunner {
     this.gate.hold()
     await this.stop()
     await this.onEndpoints?.(job.program, await job.endpoints())
+    await this.#enterWithDatabases(job, space)
+    return (this.#current = await this.#launch(job, true))
+  }
+
+  /**
+   * Starts the next release on the other ports, and waits until it is ready. The current release keeps serving. Call `handOver` or
+   * `stopBeside` in the end, also after a failure.
+   *
+   * @param spaces the state of the current release, and the one that the roots of the next release get
+   * @throws InstarError
+   */
+  async startBeside(next: ProgramJob, spaces: { readonly current: string; readonly next: string }): Promise<void> {
+    await this.endLeaving()
+    const current = this.#current
+    invariant(current !== undefined, 'only a program that was started can overlap')
+    const { volumes } = this.place
+    const job = { ...next, endpoints: this.#endpointsOf(next, !hasSecondPorts(current.processes.endpoints)) }
+    const beside: Beside = (this.#beside = { currentSpace: spaces.current })
+    volumes?.spare(current.job.program)
+    await enterVolumes({ ...current.job, signal: job.signal }, spaces.current)
+    await enterVolumes(job, spaces.next)
+    beside.ready = await this.#launch(job, false)
+    volumes?.spare(current.job.program, job.program)
+    await assertAllRun(beside.ready)
+  }
+
+  /** Brings the files and the databases to the state on which the release from `startBeside` will serve. */
+  async enterBeside(space: string): Promise<void> {
+    invariant(this.#beside?.ready !== undefined, 'a release was started beside the current one')
+    const job = withoutSignal(this.#beside.ready.job)
+    await job.volumes?.passRoots(job.program, space)
+    await this.#enterWithDatabases(job, space)
+  }
+
+  /** Makes the release from `startBeside` the current one. New callers wait until `release`. The old release ends in the background. */
+  async handOver(leave: Leave): Promise<void> {
+    const [old, next] = [this.#current, this.#beside?.ready]
+    invariant(old !== undefined && next !== undefined, 'two releases run')
+    await this.onEndpoints?.(next.job.program, next.processes.endpoints)
+    this.gate.handOver()
+    this.#current = next
+    this.#beside = undefined
+    old.replaced.abort()
+    old.end()
+    old.processes.resume()
+    this.place.volumes?.spare(old.job.program)
+    for (const process of next.processes.runs) this.#watch(process, next)
+    const hurry = new AbortController()
+    this.#leaving = { processes: old.processes, hurry, gone: this.#leave(old, leave, hurry.signal) }
+  }
+
+  async #leave({ job, processes }: Current, { limitMs, mustSettle }: Leave, hurry: AbortSignal): Promise<void> {
+    const untilMs = performance.now() + limitMs
+    await this.gate.awaitLeaving(limitMs, hurry)
+    // The last requests may have begun a job. A check that cannot run is no reason to wait.
+    while (mustSettle && !hurry.aborted && performance.now() < untilMs) {
+      const busy = await processes.check('settled', readyCheckMs, hurry).catch(() => undefined)
+      if (busy === undefined || processes.runs.some(each => each.over.aborted)) break
+      await delay(settledEveryMs, undefined, { signal: hurry }).catch(() => undefined)
+    }
+    await this.gate.drainLeaving(job.limits.drainMs)
+    await processes.stop()
+    this.#leaving = undefined
+    this.place.volumes?.spare()
+    this.onLeft?.()
+  }
+
+  /** Ends the last requests of the leaving release, if there is one, and waits until its processes have exited. */
+  async endLeaving(): Promise<void> {
+    this.#leaving?.hurry.abort()
+    await this.#leaving?.gone
+  }
+
+  /** Stops the release from `startBeside`, if there is one. It has had no callers. */
+  async stopBeside(): Promise<void> {
+    const beside = this.#beside
+    if (beside === undefined) return
+    this.#beside = undefined
+    await beside.ready?.processes.stop()
+    const job = this.#current?.job
+    this.place.volumes?.spare(job?.program)
+    // This undoes what the start has written into its roots. After a failure, the next start of any release does that.
+    if (job !== undefined) await enterVolumes(withoutSignal(job), beside.currentSpace).catch(() => undefined)
+    this.place.volumes?.spare()
+  }
+
+  async #enterWithDatabases(job: ProgramJob, space: string): Promise<void> {
     await this.enter(job, space)
     await withinLimit(job, async limited => databasesOf(limited)?.enter(space))
     if (job.parts !== undefined) await recordParts(job.parts)
+  }
+
+  async #launch(job: ProgramJob, isWatched: boolean): Promise<Current> {
     const key = await keyOf(job)
     void job.databaseWatch?.beforeStart(job.program)
     const processes = await ProgramProcesses.open(job)
-    return this.#startProcesses(job, { key, processes }).catch(async (thrown: unknown) => {
+    const starting = { key, processes, replaced: new AbortController() }
+    return this.#startProcesses(job, starting, isWatched).catch(async (thrown: unknown) => {
       await processes.stop()
       throw thrown
     })
   }
 
-  async #startProcesses(job: ProgramJob, { key, processes }: Pick<Current, 'key' | 'processes'>): Promise<Current> {
-    await processes.start(job, process => this.#watch(process, processes))
+  async #startProcesses(job: ProgramJob, starting: Starting, isWatched: boolean): Promise<Current> {
+    const { processes } = starting
+    await processes.start(job, isWatched ? process => this.#watch(process, starting) : undefined)
     const over = new AbortController()
     const end = (): void => over.abort()
     for (const process of processes.runs)
       if (process.over.aborted) end()
       else process.over.addEventListener('abort', end, { signal: over.signal })
     const port = processes.network?.mainPort ?? processes.endpoints.find(each => each.name === mainEndpoint)?.port
-    return (this.#current = { job, processes, port, key, over: over.signal, end })
+    return { ...starting, job, port, over: over.signal, end }
   }
 
-  #watch(process: ReadyProcess, processes: ProgramProcesses): void {
+  #watch(process: ReadyProcess, { processes, replaced }: Starting): void {
     const { job, endpoints, over, fail } = process
     const { version, program } = job
-    if (isCalled(process)) over.addEventListener('abort', () => this.gate.hold())
+    if (isCalled(process)) over.addEventListener('abort', () => replaced.signal.aborted || this.gate.hold())
     const named = defined({ process: nameOf(job) })
     const isMissing = (): boolean => this.#current?.processes.runs.includes(process) === true
     void process.ended.then(cause => this.onEnded?.({ cause, ...named }, isMissing))
     const watched = { version, ...named, isReplicated: program.replicated === true, restart: fail }
     const answers = (): number => endpoints.reduce((sum, { name }) => sum + this.gate.answersAt(name), 0)
-    void this.#watchdog?.watch({ ...watched, answers, check: () => processes.checkAlone(process) }, over)
+    const check = (): Promise<Unready | undefined> => processes.checkAlone(process)
+    void this.#watchdog?.watch({ ...watched, answers, check }, AbortSignal.any([over, replaced.signal]))
   }
 
   /** Lets the waiting requests through to the running program. */
@@ -230,6 +372,10 @@ export class ProgramRunner {
 
   /** Holds new requests, lets the running ones end, and waits until all processes of the program have exited. */
   async stop(): Promise<void> {
+    await Promise.all([this.#stopCurrent(), this.stopBeside(), this.endLeaving()])
+  }
+
+  async #stopCurrent(): Promise<void> {
     const current = this.#current
     if (current === undefined) return
     this.#current = undefined
@@ -263,6 +409,20 @@ export function withPort(plan: HostPlan, program: RunningProgram | undefined): H
 /** Returns the own databases of a job. A rehearsal has none. */
 export function databasesOf(job: ProgramJob): Databases | undefined {
   return job.databases === undefined ? undefined : new Databases(job.databases, job)
+}
+
+/** A process can end while a later one starts. @throws InstarError HostFailed */
+async function assertAllRun({ processes }: RunningProgram): Promise<void> {
+  const lost = processes.runs.find(each => each.over.aborted)
+  if (lost === undefined) return
+  throw new InstarError('HostFailed', `The program could not start, because ${await lost.ended}.`, {
+    detail: { reason: 'programEnded', programFailed: true, ...defined({ process: nameOf(lost.job) }) }
+  })
+}
+
+/** The signal of a running program's job belongs to the switch that has started it. */
+function withoutSignal(job: ProgramJob): ProgramJob {
+  return { ...job, signal: new AbortController().signal }
 }
 
 function canAnswer({ processes, over }: RunningProgram): boolean {

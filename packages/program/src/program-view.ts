@@ -2,8 +2,9 @@ import { realpath } from 'node:fs/promises'
 import { lstatSync } from 'node:fs'
 import { constants } from 'node:os'
 import { join } from 'node:path'
-import { invariant, releasePath, type ProcessPlan, type ProgramPlan } from '@instar/core'
+import { getsDataFolder, invariant, releasePath, type ProcessPlan, type ProgramPlan } from '@instar/core'
 import { dataFolderOf, snapshotsName } from './files/binding.js'
+import { isDataFolderUnused } from './files/directories.js'
 import type { FolderVolumes, VolumeMount } from './files/folder-volumes.js'
 import type { ImageRoot, Launcher, Reach } from '@instar/sandbox'
 import { rootNameOf } from './files/roots.js'
@@ -56,7 +57,12 @@ export async function viewOfProgram(
   const read = root === undefined ? [{ from: await realpath(release), to: releasePath }] : []
   read.push(...shown)
   if (previous !== undefined) read.push({ from: await realpath(previous), to: previousPath })
-  const write = [{ from: dataFolderOf(stateDirectory), to: data }]
+  const write: typeof read = []
+  // During an overlap, the peer copies and moves the data folder while programs run. A write to it could get lost.
+  const isReadOnly =
+    program.overlap === true && !getsDataFolder(program) && isDataFolderUnused(copyOf ?? stateDirectory)
+  const ofData = isReadOnly ? read : write
+  ofData.push({ from: dataFolderOf(stateDirectory), to: data })
   if (work !== undefined) write.push({ from: work, to: work })
   for (const { path, copy } of folders) {
     // A kept folder has no copy, so a rehearsal may only read it.

@@ -38,6 +38,7 @@ import { countDifferences } from './files/compare-folders.js'
 import { DirectoryCopy } from './files/copy-directory.js'
 import { sizeOfData } from './files/data-folder.js'
 import { directoryOf, makeDirectory } from './files/directories.js'
+import { decideOverlap } from './overlap.js'
 import { assertNetworkPossible } from './program-network.js'
 import { databasesOf, withPort, type ProgramRunner } from './program-runner.js'
 import { makeRoundTrip, nothingCompared, type WithProgram } from './round-trip.js'
@@ -99,10 +100,12 @@ async function rehearseIn(init: OnCopy): Promise<Omit<StateRehearsalReport, 'ela
   const roundTrip =
     init.roundTrip &&
     (skipped === undefined ? await roundTripOn(init, init.roundTrip) : { calls: 0, unchecked: [], failures: [skipped] })
+  const overlap = decideOverlap(init.plan, init.runner.running?.job, jobOf(init, init.plan.object))
   return {
     ...{ stateVersion: init.serving.meta.current, files, bytesBefore: bytes, copyMs, entries: 0, entriesAfter: 0 },
     ...{ unread: [], bytesAfter: 0, diskBytes: bytes, transformMs: 0, ...outcome, ...defined({ roundTrip }) },
-    pauseMs: lastRoundMs + savingMs + pauseMs
+    ...overlap,
+    pauseMs: overlap.overlaps === true ? 0 : lastRoundMs + savingMs + pauseMs
   }
 }
 

@@ -2,7 +2,11 @@
 //
 // The record alone decides which state is current, and it is written only after the new program is ready. So after a failure or a kill at
 // any line, the next switch moves the recorded files back into the data folder, and goes on from there (R13).
+//
+// If the releases overlap (overlap.ts), the start comes first, and the stop comes last: start, snapshot, record, release, stop. Neither
+// release uses the files that the snapshot covers, so the old one serves until the record is written.
 
+import { randomBytes } from 'node:crypto'
 import {
   createThrottle,
   InstarError,
@@ -21,12 +25,15 @@ import {
   spacesOf,
   stateError,
   unbuildable,
+  withCopyFor,
   type StateChange
 } from '@instar/simulator-runtime/host'
 import { addedPaths, discardSnapshot, prepareSnapshot, takeSnapshot } from './files/data-folder.js'
 import { deleteOtherDirectories, findDirectory, openDirectory } from './files/directories.js'
 import { assertRollbackParts, recordParts } from './files/state-parts.js'
+import { decideOverlap } from './overlap.js'
 import { enterVolumes, prepareSandboxes, withinLimit, type ProgramJob } from './program-commands.js'
+import type { Requests } from './program-gate.js'
 import { runMigration } from './program-processes.js'
 import { databasesOf, type ProgramRunner } from './program-runner.js'
 import { StateRecord, type RecordPlace } from './state-record.js'
@@ -46,13 +53,15 @@ export interface ProgramSwitch extends RecordPlace {
   readonly release?: (recorded: StateMeta) => Promise<StateMeta>
   /** Runs while no process has the state open. */
   readonly whileClosed?: (() => Promise<void>) | undefined
+  /** Runs if the switch has to stop the old program first, although the authors allow an overlap. */
+  readonly onNoOverlap?: (why: string) => void
   /** Runs whenever the switch has read or written the record. */
   readonly onRecord?: (meta: StateMeta) => void
 }
 
 /**
  * Replaces the running program, if any, by the program of a plan, and brings the state to that version. After a failure, no program runs,
- * unless the failure came before calls were held.
+ * unless the failure came before calls were held. In an overlap, the old program runs on unless the record was already open.
  *
  * @throws InstarError
  */
@@ -66,55 +75,68 @@ export async function switchProgram(init: ProgramSwitch): Promise<StateMeta> {
     if (job.parts !== undefined && init.meta !== undefined) assertRollbackParts(job.parts, plan, init.meta)
     await assertDatabasesAnswer(init, job)
     clock.reached('loaded')
-    if (runner.running !== undefined) await prepareSandboxes(job)
+    const { overlaps = false, whyNoOverlap } = decideOverlap(plan, init.meta && runner.running?.job, job)
+    if (whyNoOverlap !== undefined) init.onNoOverlap?.(whyNoOverlap)
+    if (runner.running !== undefined && !overlaps) await prepareSandboxes(job)
     await copyAhead(init)
-    await awaitWork(init)
+    await awaitWork(init, overlaps ? 'leaving' : 'all')
 
-    // Hold the callers, and stop the old program.
-    clock.hold()
+    // Start the new program beside the old one. Or else hold the callers, and stop the old program.
+    if (overlaps) await startBeside(init, job)
+    else clock.hold()
     clock.reached('holding')
     await init.closeHost?.()
+    // The rest of an overlap is short. If a halt interrupted it, the old program would have to restart.
+    const rest = overlaps ? { ...init, signal: new AbortController().signal } : init
     // The old program still answers while the record opens. After a failure, the second try reports the error.
     if (runner.running !== undefined && init.whileClosed === undefined)
-      record = await StateRecord.open(init).catch(() => undefined)
-    await runner.stop()
+      record = await StateRecord.open(rest).catch(() => undefined)
+    if (!overlaps) await runner.stop()
     clock.reached('drained')
     await init.whileClosed?.()
     clock.reached('closed')
-    record ??= await StateRecord.open(init)
+    record ??= await StateRecord.open(rest)
     clock.reached('opened')
 
-    // Snapshot, migrate, start and record, once for each version. Many programs convert their files when they start.
-    await useRecordedFiles(init, record.meta)
-    for (const change of changesOf(record.init, record.stored)) {
-      const { from, to, step } = change
-      const next = to.current === job.version ? job : jobOf(init, { version: to.current, program: step?.program })
-      const traces = plan.rollBack === 'exact' ? await tracesOf(job, from, to) : undefined
-      try {
-        await runner.stop()
-        if (change.made !== undefined) await convert(init, change, record.meta)
-        await runner.start(next, to.spaces.object)
-      } catch (error) {
-        // Delete the new files at once, because the old program may need the disk space.
-        await useRecordedFiles(init, record.meta)
-        throw plan.rollBack === undefined ? failedAt(to.current, error) : error
-      }
-      await record.write(change, traces)
-      if (step !== undefined) clock.reached('transformed', { transform: { to: to.current } })
-    }
+    // Snapshot, migrate, start and record.
+    await applyChanges(rest, record, overlaps)
     const meta = await record.settle()
     if (runner.started === undefined) await runner.start(job, meta.spaces.object)
     await record.close()
 
     // Release the callers.
+    if (overlaps) await handOver(init)
     return (await init.release?.(meta)) ?? meta
   } catch (error) {
-    if (record !== undefined) await Promise.all([runner.stop(), record.close()])
+    await (record === undefined ? runner.stopBeside() : Promise.all([runner.stop(), record.close()]))
     await discardSnapshots(runner).catch(() => undefined)
     signal.throwIfAborted()
     throw stateError(error, job.stateDirectory)
   } finally {
     await job.launcher.discardPrepared()
+  }
+}
+
+/** Brings the state to the version of the plan. Each version on the way starts once, because many programs then convert their files. */
+async function applyChanges(init: ProgramSwitch, record: StateRecord, overlaps: boolean): Promise<void> {
+  const { plan, runner, clock } = init
+  const job = jobOf(init, plan.object)
+  await useRecordedFiles(init, record.meta)
+  for (const change of changesOf(record.init, record.stored)) {
+    const { from, to, step } = change
+    const next = to.current === job.version ? job : jobOf(init, { version: to.current, program: step?.program })
+    const traces = plan.rollBack === 'exact' ? await tracesOf(job, from, to) : undefined
+    try {
+      if (!overlaps) await runner.stop()
+      if (change.made !== undefined) await convert(init, change, record.meta)
+      await (overlaps ? runner.enterBeside(to.spaces.object) : runner.start(next, to.spaces.object))
+    } catch (error) {
+      // Delete the new files at once, because the old program may need the disk space.
+      await useRecordedFiles(init, record.meta)
+      throw plan.rollBack === undefined ? failedAt(to.current, error) : error
+    }
+    await record.write(change, traces)
+    if (step !== undefined) clock.reached('transformed', { transform: { to: to.current } })
   }
 }
 
@@ -157,24 +179,51 @@ async function copyAhead({ plan, runner, meta, clock, signal }: ProgramSwitch): 
 /**
  * Lets the running program finish its work, while it still serves. A rollback does not wait, because it may set new writes aside.
  *
+ * @param which before an overlap, only the release that is still leaving from the last overlap has to finish
  * @throws InstarError Stopped with the reason `unsettled`, if the program has begun work that the switch must not interrupt
  */
-async function awaitWork({ plan, runner, clock, signal }: ProgramSwitch): Promise<void> {
+async function awaitWork({ plan, runner, clock, signal }: ProgramSwitch, which: Requests): Promise<void> {
   const { gate, running } = runner
   const { drainMs } = plan.limits
   // A backup restarts the program with the plan of its last upgrade, whose patience does not apply.
   const isRestart = running === undefined || running.job.version === plan.object.version
   const patience = isRestart ? undefined : plan.patience
   // A rollback, a revert or a repair does not wait for an upload.
-  if (!isRestart && patience === undefined) await gate.cutTransfers(signal)
-  if (plan.rollBack === undefined) await gate.awaitRunning(drainMs, signal)
+  if (!isRestart && patience === undefined) await gate.cutTransfers(signal, which)
+  if (plan.rollBack === undefined && which === 'all') await gate.awaitRunning(drainMs, signal)
   const onWait = (): void => clock.reached('loaded', { awaitsTransfers: true })
-  if (patience !== undefined) await gate.awaitTransfers({ ...patience, drainMs }, signal, onWait)
+  if (patience !== undefined) await gate.awaitTransfers({ ...patience, drainMs }, signal, onWait, which)
   signal.throwIfAborted()
-  if (patience?.mustSettle !== true) return
   // No request may begin a job between this check and the stop.
-  const words = await gate.holdDuring(() => runner.check(readyCheckMs, 'settled').then(each => each?.words, messageOf))
+  if (patience?.mustSettle === true && which === 'all') assertSettled(await gate.holdDuring(() => whyUnsettled(runner)))
+}
+
+function whyUnsettled(runner: ProgramRunner): Promise<string | undefined> {
+  return runner.check(readyCheckMs, 'settled').then(each => each?.words, messageOf)
+}
+
+function assertSettled(words: string | undefined): void {
   if (words !== undefined) throw new InstarError('Stopped', words, { detail: { reason: 'unsettled' } })
+}
+
+/** Starts the new program while the old one serves. A failure changes neither the record nor the data folder. */
+async function startBeside({ plan, runner, meta, signal }: ProgramSwitch, job: ProgramJob): Promise<void> {
+  invariant(meta !== undefined, 'a program that serves has a record')
+  const current = meta.spaces.object
+  const before = plan.rollBack === 'copy' ? withCopyFor(meta, plan.object).before?.spaces.object : current
+  // The state of an upgrade gets its name only when the record is open.
+  const next = (plan.rollBack && before) ?? `beside.${randomBytes(4).toString('hex')}`
+  await runner.startBeside(job, { current, next }).catch((error: unknown) => {
+    throw plan.rollBack === undefined ? failedAt(job.version, error) : error
+  })
+  if (plan.patience?.mustSettle === true) assertSettled(await whyUnsettled(runner))
+  signal.throwIfAborted()
+}
+
+/** Gives the new callers to the new program. After a rollback or a repair, the old program gets only `drainMs` for its running requests. */
+async function handOver({ plan: { patience, limits }, runner, clock }: ProgramSwitch): Promise<void> {
+  await runner.handOver({ limitMs: patience?.transfersMs ?? limits.drainMs, mustSettle: patience?.mustSettle === true })
+  clock.hold()
 }
 
 async function discardSnapshots({ place }: ProgramRunner): Promise<void> {

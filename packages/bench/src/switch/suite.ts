@@ -1,6 +1,7 @@
 import { compare, type Measurement } from '../measurement/measurement.js'
 import { median } from '../measurement/statistics.js'
 import type { Suite } from '../suite.js'
+import { measureOverlap } from './program-overlap.js'
 import { measureProgramPauses } from './program-pause.js'
 import { StorePeer, switchUnits, type Shape, type SwitchSample } from './store-peer.js'
 
@@ -22,6 +23,7 @@ export const switchSuite: Suite = {
     const { runs, quick, only, signal, report, progress } = context
     const rounds = runs ?? (quick ? 1 : runsDefault)
     await measureProgramPauses(context, rounds)
+    await measureOverlap(context, rounds)
     for (const bytes of quick ? sizes.quick : sizes.full) {
       for (const pace of quick ? paces.quick : paces.full) {
         const place = `${bytes / megabyte} MB, ${pace === Infinity ? 'flat out' : `${pace} calls/s`}`

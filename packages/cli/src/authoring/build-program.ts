@@ -160,7 +160,7 @@ function checkHints({ ready, settled }: Program): string[] {
  */
 function dataHints(program: Program, module: string): string[] {
   const words = processesOf(program).flatMap(({ run, env = {} }) => [...run, ...Object.values(env)])
-  if (words.some(word => word.includes('{data}'))) return []
+  if (program.overlap === true || words.some(word => word.includes('{data}'))) return []
   return [
     `The command \`run\` in ${module} does not contain {data}. So the program sees no adopted data, and an upgrade can LOSE files that it writes to its working directory. If it stores data, pass {data} to it.`
   ]

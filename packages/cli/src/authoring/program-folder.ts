@@ -49,18 +49,27 @@ export function programOf(folder: string, given: ProgramSettings, earlier?: Prog
 }
 
 /** The processes, commands and ports of images would not fit a folder. */
-function withoutImages({ chosen, volumes }: Program, folder: string, { run }: ProgramSettings): Partial<Program> {
+function withoutImages(
+  { chosen, volumes, overlap }: Program,
+  folder: string,
+  { run }: ProgramSettings
+): Partial<Program> {
   if (run === undefined)
     throw unbuildable(folder, 'the last release was an image, so add -- and the command of this folder')
-  return defined({ volumes, config: chosen?.config, readyMs: chosen?.readyMs, stopMs: chosen?.stopMs })
+  return defined({ volumes, overlap, config: chosen?.config, readyMs: chosen?.readyMs, stopMs: chosen?.stopMs })
 }
 
 /** Applies the settings of the command line to a program, and checks the result. @throws InstarError BadInput */
 export function withSettings(source: string, given: ProgramSettings, base: Program): Program {
   // A new volume must not silently take an earlier one out of rollbacks and backups.
   const volumes = given.volumes && { volumes: { ...base.volumes, ...given.volumes } }
-  const { settled, ...others } = { ...base, ...given, ...volumes }
-  const program: Program = settled === undefined || settled === 'none' ? others : { ...others, settled }
+  const { settled, overlap, ...others } = { ...base, ...given, ...volumes }
+  // Instar 0.2.0 can read a release again once these two are taken back.
+  const program: Program = {
+    ...others,
+    ...(settled !== undefined && settled !== 'none' && { settled }),
+    ...(overlap === true && { overlap })
+  }
   const flaw = flawOfProgram(program) ?? flawOfPlaceholders(program)
   if (flaw !== undefined) throw unbuildable(source, flaw)
   return program

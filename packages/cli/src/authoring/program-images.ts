@@ -77,11 +77,11 @@ export async function buildImages(source: NamedSource, init: ImagesInit): Promis
   const build = source.kind === 'compose' ? buildCompose : buildImage
   const { privatePaths = [], ...built } = await build(path, { chosen, earlier, workplace, privateFolders })
   assertNoSecrets({ bundles: [{ source: `the mounts of ${basename(path)}`, privatePaths }] }, init.public)
-  const { settled, afterRestore, rehearse, replicated, caughtUp, caughtUpMs } = earlier ?? {}
+  const { settled, overlap, afterRestore, rehearse, replicated, caughtUp, caughtUpMs } = earlier ?? {}
   const volumes = { ...built.program.volumes, ...earlier?.volumes }
   const program = withSettings(path, others, {
     ...built.program,
-    ...defined({ settled, afterRestore, rehearse, replicated, caughtUp, caughtUpMs }),
+    ...defined({ settled, overlap, afterRestore, rehearse, replicated, caughtUp, caughtUpMs }),
     ...(Object.keys(volumes).length > 0 && { volumes }),
     ...(Object.keys(chosen).length > 0 && { chosen })
   })

@@ -115,19 +115,27 @@ function roundTripLines({ calls, unchecked, failures }: NonNullable<RehearsalRep
   ]
 }
 
+function pauseLines({ pauseMs, skipped, overlaps, whyNoOverlap }: RehearsalReport): string[] {
+  if (overlaps === true) return ['  calls will not wait, because the releases overlap']
+  const rest = skipped === undefined ? '' : ', plus the migration and the start of the program'
+  return [
+    `  calls will wait     about ${durationWords(Math.max(1, pauseMs))}${rest}`,
+    ...(whyNoOverlap === undefined ? [] : [`  no overlap          ${whyNoOverlap}`])
+  ]
+}
+
 function reportText(report: RehearsalReport): Lines {
-  const { version, entries, files, bytesBefore, bytesAfter, diskBytes, transformMs, pauseMs, elapsedMs, unread } =
-    report
+  const { version, entries, files, bytesBefore, bytesAfter, diskBytes, transformMs, elapsedMs, unread } = report
   if (report.skipped !== undefined)
     return [
       `The upgrade to v${version} was NOT tested, because ${report.skipped}.`,
-      `  calls will wait     about ${durationWords(Math.max(1, pauseMs))}, plus the migration and the start of the program`,
+      ...pauseLines(report),
       `  needed on disk      ${sizeWords(diskBytes)} in addition`
     ]
   const filesWords = files === 0 ? '' : ` and ${files} files`
   return [
     `The upgrade to v${version} works on a copy of the state of v${report.stateVersion}.`,
-    `  calls will wait     about ${durationWords(Math.max(1, pauseMs))}`,
+    ...pauseLines(report),
     `  transform           ${durationWords(Math.max(1, transformMs))}`,
     `  state               ${entries} entries${filesWords}, ${sizeWords(bytesBefore)}; afterwards ${report.entriesAfter} entries, ${sizeWords(bytesAfter)}`,
     `  needed on disk      ${sizeWords(diskBytes)} in addition`,

@@ -31,7 +31,7 @@ type Words = readonly [string, ...string[]]
 /** The options that only a release of the service has. */
 const serviceFlags = [
   ...['before-last', 'needs', 'health', 'probation', 'durability', 'back', 'irreversible', 'public'],
-  ...['channel', 'supersedes', 'from', 'retire-after', 'retire-by'],
+  ...['channel', 'supersedes', 'from', 'retire-after', 'retire-by', 'overlap'],
   ...['migrate', 'ready', 'settled', 'config', 'volume', 'endpoint', 'after-restore', 'start-timeout', 'stop-timeout']
 ].map(name => `--${name}`)
 

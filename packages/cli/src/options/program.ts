@@ -8,7 +8,10 @@ import { parseDuration, collect } from './values.js'
 
 type Endpoints = NonNullable<Program['endpoints']>
 
-export interface ProgramOptions extends Pick<ProgramSettings, 'ready' | 'settled' | 'config' | 'afterRestore'> {
+export interface ProgramOptions extends Pick<
+  ProgramSettings,
+  'ready' | 'settled' | 'overlap' | 'config' | 'afterRestore'
+> {
   readonly endpoint?: Endpoints
   readonly public?: readonly string[]
   readonly startTimeout?: number
@@ -28,6 +31,11 @@ export function addProgramOptions(command: Command, readyDefault: string): Comma
       '--settled <check>',
       `for a folder or an image: a path or a command in quotes that fails while the program has work in progress; later releases wait for it (default: as before, or "none")`,
       text => (text === 'none' ? text : parseReady(text))
+    )
+    .option(
+      '--overlap [none]',
+      'for a folder or an image: two releases may run at once, so peers start the new one beside the old one, and callers do not wait; needs a program without folders; "none" takes it back (default: as before)',
+      parseOverlap
     )
     .option(
       '--endpoint <name:kind>',
@@ -68,12 +76,13 @@ export function addProgramOptions(command: Command, readyDefault: string): Comma
 
 /** Returns the settings that the command line gives. @param run the words after `--` */
 export function programSettingsOf(
-  { ready, settled, endpoint, config, afterRestore, startTimeout, stopTimeout, volume }: ProgramOptions,
+  { ready, settled, overlap, endpoint, config, afterRestore, startTimeout, stopTimeout, volume }: ProgramOptions,
   run: readonly string[]
 ): ProgramSettings {
   return defined({
     ready,
     settled,
+    overlap,
     endpoints: endpoint,
     config,
     volumes: volume,
@@ -101,6 +110,11 @@ function collectEndpoint(text: string, earlier: Endpoints | undefined): Endpoint
   if (Object.hasOwn(earlier ?? {}, name)) throw new InvalidArgumentError(`Give the endpoint ${name} only once.`)
   const rest = defined({ port: port === undefined ? undefined : Number(port), ready: check && parseReady(check) })
   return { ...earlier, [name]: { kind: kind as Endpoints[string]['kind'], ...rest } }
+}
+
+function parseOverlap(text: string): false {
+  if (text === 'none') return false
+  throw new InvalidArgumentError('Only the word none may follow it. Put the folder or the image before --overlap.')
 }
 
 function parseReady(text: string): Program['ready'] {
@@ -173,6 +187,16 @@ export async function maybeAdopt(
 export type ProgramSettings = Partial<
   Pick<
     Program,
-    'run' | 'migrate' | 'ready' | 'settled' | 'config' | 'readyMs' | 'stopMs' | 'afterRestore' | 'volumes' | 'endpoints'
+    | 'run'
+    | 'migrate'
+    | 'ready'
+    | 'settled'
+    | 'overlap'
+    | 'config'
+    | 'readyMs'
+    | 'stopMs'
+    | 'afterRestore'
+    | 'volumes'
+    | 'endpoints'
   >
 >

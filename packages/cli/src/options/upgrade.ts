@@ -85,6 +85,7 @@ const headings: Readonly<Record<string, readonly string[]>> = {
     'migrate',
     'ready',
     'settled',
+    'overlap',
     'config',
     'volume',
     'endpoint',

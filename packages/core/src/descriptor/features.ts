@@ -18,6 +18,7 @@ export const features: readonly Feature[] = [
   { field: 'includes', since: '0.3.0' },
   { field: 'classes.migrations', since: '0.3.0' },
   { field: 'classes.program.settled', since: '0.3.0' },
+  { field: 'classes.program.overlap', since: '0.3.0' },
   { field: 'classes.program.endpoints.*.openTo', since: '0.3.0' },
   { field: 'classes.program', value: membersPattern, since: '0.3.0' },
   { field: 'classes.program.endpoints.*.kind', value: /^grpc$/, since: '0.3.0' },

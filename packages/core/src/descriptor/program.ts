@@ -145,6 +145,8 @@ const programFields = processFields.extend({
   caughtUpMs: timeLimitMs.optional(),
   /** A check that fails while the program has work in progress. It delays the upgrade away from this version. */
   settled: check.optional(),
+  /** Whether this release may run at the same time as the one before it, so that callers need not wait for its start. */
+  overlap: z.boolean().optional(),
   /** The folders and databases in which the program keeps data, besides `{data}`. */
   volumes: named(volume).optional(),
   /** The command that runs after the data was restored, before the program starts. */

@@ -1,8 +1,10 @@
 import { traitsOf } from '../traits.js'
 import { durationWords } from '../words.js'
+import { databasesOf } from './databases.js'
 import type { SimulationModel } from './fields.js'
 import type { ClassUpgrade, InstarUpdate } from './descriptor.js'
 import { healthWords } from '../health/policy.js'
+import { obstacleToOverlap } from './overlap.js'
 import { coverageWords } from './volumes.js'
 
 /** Describes a class upgrade to callers and operators. Each field is one sentence without a full stop. */
@@ -52,10 +54,20 @@ export function upgradeWords(
   return {
     before: compatible ? same : simulated(future, names.new, 'its callers wait until the peer has upgraded'),
     after: compatible ? same : simulated(past, names.old, 'a peer that has upgraded refuses its callers'),
-    state: `${newStateWords(upgrade)}; ${stateWords(upgrade)}`,
+    state: overlapWords(upgrade, names.new) ?? `${newStateWords(upgrade)}; ${stateWords(upgrade)}`,
     back: (loses === undefined ? rollback + condition : `${rollback} ${loses.replace(/\.\s*$/, '')}`) + coverage,
     health: healthWords(upgrade)
   }
+}
+
+function overlapWords(upgrade: Parameters<typeof upgradeWords>[0], name: string): string | undefined {
+  const { program } = upgrade
+  if (program?.overlap !== true) return undefined
+  const obstacle = obstacleToOverlap(program)
+  if (obstacle !== undefined)
+    return `${newStateWords(upgrade)}; the releases do NOT overlap, because ${name} ${obstacle}`
+  const condition = databasesOf(program).length === 0 ? '' : ' at peers that bind all databases as shared'
+  return `no folder is used, and both releases RUN AT ONCE${condition}, so callers do not wait; a peer that cannot overlap them says why`
 }
 
 function newStateWords(upgrade: Parameters<typeof upgradeWords>[0]): string {

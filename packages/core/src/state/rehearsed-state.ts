@@ -25,6 +25,10 @@ export interface RehearsedState {
   /** Set if the new program did not come up; `skipped` has the evidence. The core decides whether the upgrade may go on. */
   readonly doubt?: RehearsalDoubt
   readonly roundTrip?: RoundTrip
+  /** Set if the new release will start beside the running one. `pauseMs` is then 0. */
+  readonly overlaps?: true
+  /** Why it will not, although the authors allow that. */
+  readonly whyNoOverlap?: string
 }
 
 /**

@@ -1,6 +1,6 @@
 import { isDeepStrictEqual } from 'node:util'
 import { defined, InstarError, isDirect, mainEndpoint, messageOf, processesOf, type ProgramPlan } from '@instar/core'
-import { whyNotFree, type BoundEndpoint, type Ports } from '@instar/program'
+import { hasSecondPorts, whyNotFree, type BoundEndpoint, type Ports } from '@instar/program'
 import type { ConfigValues } from '@instar/simulator-runtime'
 import pLimit from 'p-limit'
 import { isLoopbackHost, toAddressText } from './http/listen-address.js'
@@ -72,7 +72,7 @@ export class EndpointListeners {
   /** Refuses values with which the running program would lose an endpoint. @throws InstarError BadInput */
   async assertBindable(values: ConfigValues): Promise<void> {
     if (this.#program === undefined) return
-    const endpoints = await this.#init.ports.bind(this.#program, values)
+    const endpoints = await this.#init.ports.bind(this.#program, values, hasSecondPorts(this.#endpoints))
     for (const endpoint of endpoints) {
       const before = this.#endpoints.find(each => each.name === endpoint.name)
       if (isDeepStrictEqual(endpoint, before)) continue

@@ -156,13 +156,13 @@ export function toOutcome(result: StateRehearsalResult, wallMs: number): Rehears
       transient: result.transient
     }
   const { stateVersion, pauseMs, transformMs, entries, files, bytesBefore, bytesAfter, diskBytes } = result.report
-  const { roundTrip, skipped, doubt } = result.report
+  const { roundTrip, skipped, doubt, overlaps, whyNoOverlap } = result.report
   const rounded = { pauseMs: Math.ceil(pauseMs), transformMs: Math.ceil(transformMs) }
   const rehearsed = { stateVersion, atMs: wallMs, ...rounded, entries, files, bytesBefore, bytesAfter, diskBytes }
   return {
     of: 'rehearseState',
     ok: true,
-    rehearsed: { ...rehearsed, ...defined({ roundTrip, skipped, doubt }) }
+    rehearsed: { ...rehearsed, ...defined({ roundTrip, skipped, doubt, overlaps, whyNoOverlap }) }
   }
 }
 

@@ -7,7 +7,7 @@ import { basename, dirname, join } from 'node:path'
 import { InstarError, invariant, unlessMissing } from '@instar/core'
 import { noLinks } from '@instar/disk'
 import { makeAsidePath } from '@instar/simulator-runtime/host'
-import { dataFolderOf, snapshotsName, storeOf } from './binding.js'
+import { dataFolderOf, findBinding, snapshotsName, storeOf } from './binding.js'
 
 const folder = 'files'
 const ownerOnly = 0o700
@@ -30,6 +30,11 @@ export interface Occupant {
 /** Whether an entry at the top of the data folder belongs to the service. Other entries are never copied, moved or deleted. */
 export function isOfService(name: string): boolean {
   return name !== 'lost+found' && name !== claimName && name !== snapshotsName
+}
+
+/** Whether the data folder is empty, and lies inside the peer. A program may know the path of an adopted folder without being told. */
+export function isDataFolderUnused(stateDirectory: string): boolean {
+  return findBinding(stateDirectory) === undefined && !noLinks.list(dataFolderOf(stateDirectory)).some(isOfService)
 }
 
 /** Returns the occupant of the data folder, or `undefined` if there is none. */

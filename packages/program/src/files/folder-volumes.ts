@@ -55,6 +55,8 @@ export class FolderVolumes {
   readonly #isCopy: boolean
   /** The volumes of the last command. They keep their folders until the program has stopped. */
   #inUse: readonly string[] = []
+  /** The roots that are mounted by releases which overlap. */
+  #spared: readonly string[] = []
 
   constructor(paths: Paths, config: () => ConfigValues, isCopy = false) {
     this.#paths = paths
@@ -118,6 +120,20 @@ export class FolderVolumes {
       const flaw = values[prefix + name] === present[prefix + name] ? undefined : this.#flawOf(name, values)
       if (flaw !== undefined) throw new InstarError('BadInput', `${prefix}${name} was not changed, because ${flaw}.`)
     }
+  }
+
+  /**
+   * Leaves the roots of these programs alone until the next call, because the programs keep running while the state changes. The roots catch
+   * up later, as they do after a crash.
+   */
+  spare(...programs: readonly Declared[]): void {
+    this.#spared = programs.flatMap(each => rootNamesOf(each))
+  }
+
+  /** Gives the roots of a running program to another state. It moves no files. */
+  async passRoots(program: Declared, space: string): Promise<void> {
+    for (const directory of rootNamesOf(program).map(name => this.directoryOf(name)))
+      if (ownerOf(directory) !== space) await setOccupant(directory, { phase: 'at', space })
   }
 
   /** Whether `restore` would move files. */
@@ -300,7 +316,8 @@ export class FolderVolumes {
   }
 
   #names(): string[] {
-    return existsSync(this.#paths.volumes) ? noLinks.list(this.#paths.volumes).filter(name => /^\w+$/.test(name)) : []
+    const all = existsSync(this.#paths.volumes) ? noLinks.list(this.#paths.volumes) : []
+    return all.filter(name => /^\w+$/.test(name) && !this.#spared.includes(name))
   }
 
   #realOf(name: string): string {

@@ -50,6 +50,11 @@ export interface ProgramOptions {
    * command. The next release waits for it, but a rollback or a repair does not.
    */
   readonly settled?: string | readonly string[]
+  /**
+   * Whether this release may run at the same time as the one before it. A peer then starts it beside that one, so callers do not wait.
+   * docs/operating/program-data.md lists the conditions. Default: false.
+   */
+  readonly overlap?: boolean
   /** How long the program may take to end after SIGTERM, before the peer kills it. Default: 10 seconds. */
   readonly stopMs?: number
   /** How long the program may take to become ready. Default: 60 seconds. */

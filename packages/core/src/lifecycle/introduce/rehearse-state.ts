@@ -247,12 +247,15 @@ export function withPause(state: Readonly<PeerState>, progress: VersionProgress,
 export function pauseReason(state: Readonly<PeerState>, progress: VersionProgress): { readonly reason?: string } {
   const passed = rehearsalOf(state, progress)
   if (passed === undefined) return {}
+  if (passed.overlaps === true) return { reason: 'calls will not wait, because the releases overlap' }
   const pause = durationWords(Math.max(1, passed.pauseMs))
+  const reason =
+    passed.skipped === undefined
+      ? `calls will wait about ${pause}, based on a rehearsal with ${contentWords(passed)}`
+      : `calls will wait ${pause} for the snapshot, and an unknown time for the rest, because the rehearsal was skipped`
+  const { whyNoOverlap } = passed
   return {
-    reason:
-      passed.skipped === undefined
-        ? `calls will wait about ${pause}, based on a rehearsal with ${contentWords(passed)}`
-        : `calls will wait ${pause} for the snapshot, and an unknown time for the rest, because the rehearsal was skipped`
+    reason: whyNoOverlap === undefined ? reason : `${reason}; the releases cannot overlap, because ${whyNoOverlap}`
   }
 }
 

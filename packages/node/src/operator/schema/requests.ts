@@ -56,6 +56,8 @@ export const rehearsalSchema = z.object({
     .optional()
     .describe('Why the program and its migration were not tested. `pauseMs` then omits their time.'),
   roundTrip: roundTripSchema.optional(),
+  overlaps: z.literal(true).optional().describe('Set if the new release will start beside the running one.'),
+  whyNoOverlap: z.string().optional().describe('Why the releases will not overlap, although the authors allow it.'),
   unread: z
     .array(z.string())
     .describe(

@@ -110,6 +110,8 @@ const versionStatusSchema = z.object({
         .optional()
         .describe('Why the program and its migration were not tested. `pauseMs` then omits their time.'),
       roundTrip: roundTripSchema.optional(),
+      overlaps: z.literal(true).optional().describe('Set if the new release will start beside the running one.'),
+      whyNoOverlap: z.string().optional().describe('Why the releases will not overlap, although the authors allow it.'),
       diskBytes: count.describe('The disk space that the upgrade needs in addition to the current state.')
     })
     .optional()

@@ -113,7 +113,7 @@ function describeProgram({ endpoints, processes = {}, ...main }: Program): reado
   return [
     "  PROGRAM: its commands run in each peer's sandbox, or without one with all rights of the peer's user",
     ...describeCommands(main),
-    ...(endpoints === undefined ? [] : describeEndpoints(endpointsOf({ endpoints }))),
+    ...(endpoints === undefined ? [] : describeEndpoints(endpointsOf({ endpoints }), main.overlap === true)),
     ...describeFiles(main),
     ...Object.entries(processes).flatMap(([name, process]) => [
       `    process ${name}:`,
@@ -132,12 +132,13 @@ function describeFiles({ files = {} }: Process): readonly string[] {
   return Object.entries(files).map(([platform, bundle]) => `    files (${platform}): bundle ${bundle}`)
 }
 
-function describeEndpoints(endpoints: readonly Endpoint[]): readonly string[] {
+function describeEndpoints(endpoints: readonly Endpoint[], mayOverlap: boolean): readonly string[] {
   if (endpoints.length === 0) return ['    endpoints: none']
   return endpoints.map(({ name, kind, port, process, openTo = [], ready = 'port' }) => {
     const byDefault = kind === 'udp' ? 'NOT checked' : 'must be open'
     const check = ready === 'port' ? byDefault : `check ${JSON.stringify(ready)}`
-    const callers = isDirect({ kind }) ? 'callers FAIL during a switch' : 'callers wait during a switch'
+    const waiting = `callers wait during a switch${mayOverlap ? ' without an overlap' : ''}`
+    const callers = isDirect({ kind }) ? 'callers FAIL during a switch' : waiting
     const members = openTo.length === 0 ? '' : `; open to the members of ${openTo.join(', ')}`
     return `    endpoint ${name}: ${kind}${port === undefined ? '' : ` on port ${port}`}${process === undefined ? '' : ` of ${process}`}, ${check}; ${callers}${members}`
   })

@@ -1,0 +1,74 @@
+import { setTimeout as wait } from 'node:timers/promises'
+import { unlessAborted } from '@instar/core'
+import { createLocalNetwork } from '@instar/local-network'
+import { fixture } from '../fixture.js'
+import { measureCases } from '../measurement/cases.js'
+import { compare } from '../measurement/measurement.js'
+import { importFrom, ofOtherBuild } from '../other-build.js'
+import type { SuiteContext } from '../suite.js'
+
+interface Subject {
+  readonly name: string
+  readonly build: { readonly createLocalNetwork: typeof createLocalNetwork }
+  /** The module of version 2. */
+  readonly next: string
+}
+
+const caseOf = (name: string): string => `program without data, 3 s to start: ${name}`
+
+/** Compares the upgrade of a program with and without an overlap. The other build gets no overlap, because 0.2.0 has none. */
+export async function measureOverlap(context: SuiteContext, rounds: number): Promise<void> {
+  const { against, signal, report } = context
+  const other =
+    against === undefined ? undefined : await importFrom<Subject['build']>(against, 'local-network/dist/index.js')
+  const subjects: Subject[] = [
+    { name: 'overlap', build: { createLocalNetwork }, next: 'slow-program-overlap' },
+    { name: 'upgrade', build: { createLocalNetwork }, next: 'slow-program-next' },
+    ...(other === undefined ? [] : [{ name: ofOtherBuild('upgrade'), build: other, next: 'slow-program-next' }])
+  ]
+  const samples = await measureCases(context, { subjects, rounds, caseOf, measure: each => upgrade(each, signal) })
+  const baselines = ['upgrade', ofOtherBuild('upgrade')]
+  compare({ suite: 'switch', samples, units: { pause: 'ms', failed: 'calls' }, baselines, caseOf }).forEach(report)
+}
+
+async function upgrade({ build, next }: Subject, signal: AbortSignal) {
+  const network = await build.createLocalNetwork({ classes: [fixture('slow-program')] })
+  try {
+    const peer = network.addPeer('program')
+    const until = (...goal: Parameters<typeof peer.until>) =>
+      unlessAborted(peer.until(...goal), signal, () => new Error('the benchmark was stopped'))
+    await peer.start({ words: ['--allow-programs', '--http', '0'] })
+    await network.upgrade(peer, { modules: [fixture(next)], schedule: 'manual', stable: '1h' })
+    await until('has rehearsed', ({ versions }) => versions.at(-1)?.rehearsed !== undefined)
+    return await callThrough(peer.httpUrl, () => peer.control.approve(2), signal)
+  } finally {
+    await network.stop()
+  }
+}
+
+/**
+ * Sends one POST after the other, which the peer may not repeat. The measurement begins with the approval, and ends a second after the first
+ * answer of release 2, so it includes the stop of release 1. `pause` is the longest time between two answers.
+ */
+async function callThrough(url: string, approve: () => Promise<unknown>, signal: AbortSignal) {
+  const call = (): Promise<string | undefined> =>
+    fetch(url, { method: 'POST', body: 'x' })
+      .then(answer => (answer.ok ? answer.text() : undefined))
+      .catch(() => undefined)
+  for (let warmUps = 0; warmUps < 200; warmUps++) await call()
+  let [pause, failed, lastMs, endMs] = [0, 0, performance.now(), Infinity]
+  const latestMs = lastMs + 60_000
+  const calling = async (): Promise<void> => {
+    while (lastMs < endMs) {
+      signal.throwIfAborted()
+      if (performance.now() > latestMs) throw new Error('release 2 does not answer')
+      await wait(1)
+      const release = await call()
+      if (release === undefined) failed++
+      else [pause, lastMs] = [Math.max(pause, performance.now() - lastMs), performance.now()]
+      if (release === '2') endMs = Math.min(endMs, lastMs + 1000)
+    }
+  }
+  await Promise.all([calling(), approve()])
+  return { pause, failed }
+}

@@ -1,0 +1,42 @@
+// With `overlap`, the authors allow a release to run at the same time as the one before it. This file has the conditions that a descriptor
+// shows. The driver of programs adds those that only a peer knows.
+
+import { membersPlaceholdersOf } from './member-placeholders.js'
+import { endpointsOf, isDirect, type Program } from './program.js'
+import { foldersOf } from './volumes.js'
+
+type Declared = Omit<Program, 'files' | 'processes'> & {
+  readonly processes?: Readonly<Record<string, Pick<Program, 'image'>>> | undefined
+}
+
+/** Says why a program cannot run beside another release. The words continue a sentence: "version 2 …". */
+export function obstacleToOverlap(program: Declared): string | undefined {
+  const endpoints = endpointsOf(program)
+  const [folder] = foldersOf(program)
+  const direct = endpoints.find(isDirect)
+  const isPrivate = program.privateNetwork === true || imagesOf(program).length > 0
+  // A command that names the endpoint can be given another port.
+  const fixed = endpoints.find(({ name, port }) => port !== undefined && !isPrivate && !names(program, name))
+  if (program.replicated === true) return 'is replicated'
+  if (program.migrate !== undefined) return 'has a migration'
+  if (getsDataFolder(program)) return 'uses the data folder'
+  if (folder !== undefined) return `has the folder ${folder}`
+  if (direct !== undefined) return `has the ${direct.kind} endpoint ${direct.name}`
+  if (fixed !== undefined) return `has the fixed port ${fixed.port ?? ''}, and its command lacks {${fixed.name}}`
+  // The peer could not tell which release has made a call, and so which contract the call has.
+  return membersPlaceholdersOf(program).length > 0 ? 'calls other members' : undefined
+}
+
+/** Whether the program learns where the data folder is: by the placeholder `{data}`, or by a mount of an image. */
+export function getsDataFolder(program: Declared): boolean {
+  const mounts = imagesOf(program).flatMap(each => Object.values(each.mounts ?? {}))
+  return names(program, 'data') || mounts.some(each => each.volume === 'data')
+}
+
+function imagesOf(program: Declared): Array<NonNullable<Program['image']>> {
+  return [program, ...Object.values(program.processes ?? {})].flatMap(each => each.image ?? [])
+}
+
+function names(program: Declared, placeholder: string): boolean {
+  return JSON.stringify(program).includes(`{${placeholder}}`)
+}

@@ -1,0 +1,198 @@
+import { appendFileSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
+import { connect } from 'node:net'
+import { join } from 'node:path'
+import type { LocalPeer } from '@instar/local-network'
+import { expect, onTestFinished, test } from 'vitest'
+import { phaseOf } from '../faults/recover.js'
+import { freePort } from '../fixtures/free-port.js'
+import { needs } from '../fixtures/needs.js'
+import { startPostgresql } from '../fixtures/postgresql-server.js'
+import { Author, http, quickly } from '../fixtures/releases.js'
+import { ask, hasEnded, isRunning, keepCalling, openWebSocket, patience, post, server } from './overlap.js'
+import { options, runs, serve, sh, writeShellImage } from './shell-image.js'
+
+const timeout = 240_000
+const onTrial = '--yes --stable 1h --no-wait'
+const warnings = async (peer: LocalPeer) => (await peer.status()).warnings?.join() ?? ''
+
+async function start(releases: Record<string, string>, ...words: string[]) {
+  const folders = Object.entries({ one: '', ...releases }).map(([name, first]) => [
+    `${name}/main.mjs`,
+    server(name, first)
+  ])
+  const author = await Author.with(Object.fromEntries(folders) as Record<string, string>)
+  const [peer] = await author.start(`--program one --overlap -- {node} main.mjs`, 1, ...words)
+  expect(await http(peer, '/')).toBe('one')
+  return { author, peer }
+}
+
+test('a release that exits, is late or is halted while it starts costs no caller anything', { timeout }, async () => {
+  const hang = 'await new Promise(() => setInterval(() => {}, 1000))'
+  const releases = { exits: 'process.exit(1)', late: hang, stuck: hang }
+  const { author, peer } = await start(releases, '--set', 'timing.upgradeAttemptsMax=1')
+  const [run, socket] = [await http(peer, '/run'), await openWebSocket(peer)]
+  const callers = keepCalling(post(peer))
+
+  await author.succeed(`release exits ${onTrial}`)
+  await peer.until('has given up', status => phaseOf(status, 2) === 'failed')
+  await author.succeed(`release late ${onTrial} --start-timeout 5s`)
+  await peer.until('has given up', status => phaseOf(status, 3) === 'failed')
+  await author.succeed(`release stuck ${onTrial} --start-timeout 1h`)
+  await expect.poll(() => isRunning(peer, 'stuck'), patience).toBe(true)
+  expect(await http(peer, '/')).toBe('one')
+  await author.succeed('halt 4 --yes')
+  await hasEnded(peer, 'stuck')
+
+  expect([await http(peer, '/run'), await ask(socket), await isRunning(peer, 'late')]).toEqual([run, 'one', false])
+  expect(await callers.stop()).toEqual(['one'])
+})
+
+test('a crash of the old release is not blamed on the new one', { timeout }, async () => {
+  const { author, peer } = await start({ two: '' })
+  const [callers, socket] = [keepCalling(post(peer)), await openWebSocket(peer)]
+  await author.succeed(`release two ${onTrial}`)
+  await runs(peer, 2)
+  const run = await http(peer, '/run')
+  expect(await ask(socket)).toBe('one')
+  socket.write('exit')
+  await hasEnded(peer, 'one')
+  expect(await http(peer, '/run')).toBe(run)
+  expect(await peer.status()).toMatchObject({ host: { restarts: 0 }, problems: [] })
+  expect(await callers.stop()).toEqual(['one', 'two'])
+})
+
+test('the old release ends at the limit, although a WebSocket is open', { timeout }, async () => {
+  const { author, peer } = await start({ two: '' }, '--set', 'timing.drainMs=100')
+  const socket = (await openWebSocket(peer)).resume()
+  await author.succeed(`release two ${quickly}`)
+  await hasEnded(peer, 'one')
+  await expect.poll(() => socket.destroyed, patience).toBe(true)
+})
+
+test('a killed peer leaves neither release behind, and a crashed new release restarts', { timeout }, async () => {
+  const { author, peer } = await start({ two: '' })
+  await openWebSocket(peer)
+  await author.succeed(`release two ${onTrial}`)
+  await runs(peer, 2)
+  await http(peer, '/exit', 'x')
+  await expect.poll(() => http(peer, '/'), patience).toBe('two')
+
+  await openWebSocket(peer)
+  await peer.control.rollBack(2)
+  await runs(peer, 1)
+  const ports = Object.values(JSON.parse(readFileSync(join(peer.dataDirectory, 'ports.json'), 'utf8')) as object)
+  const isOpen = (port: number) => fetch(`http://127.0.0.1:${port}`).then(Boolean, () => false)
+  const open = () => Promise.all(ports.map(isOpen))
+  expect(await open()).toEqual([true, true])
+  await peer.kill()
+  await peer.start()
+  expect([await http(peer, '/'), await open()]).toEqual(['one', [true, false]])
+})
+
+test('the plan and the status say why releases do not overlap', { timeout }, async () => {
+  const { author, peer } = await start({ two: '', three: '', four: '' })
+  expect(await author.fail(2, 'release --overlap two')).toContain('before --overlap')
+  await peer.control.changeConfig({ set: { 'port.port': String(await freePort()) } })
+  await author.succeed(`release two ${quickly} --no-wait --schedule manual`)
+  await peer.until('predicts its pause', ({ versions }) =>
+    versions.some(each => each.reason?.includes('cannot overlap, because port.port is set'))
+  )
+  await peer.control.approve(2)
+  await peer.until('has committed', ({ floor }) => floor === 2)
+  expect(await warnings(peer)).toContain('did not overlap the releases, because port.port is set')
+
+  const plan = await author.succeed(`release three ${quickly} -- {node} main.mjs {data}`)
+  expect(plan.replace(/\s+/g, ' ')).toContain('do NOT overlap, because version 3 uses the data folder')
+  await author.succeed(`release four --overlap none ${quickly}`)
+  expect([await http(peer, '/'), await warnings(peer)]).toEqual(['four', expect.not.stringContaining('overlap')])
+})
+
+const moduleOf = (release: string, body: string) => `
+import { defineContract, defineProgram, defineUpgrade, get, json, translate } from '@instar/simulator-runtime'
+const v1 = defineContract('Site', { name: get('/', json()) })
+const v2 = defineContract('Site', { title: get('/title', json()) })
+const options = {
+  files: '${release}', run: ['{node}', 'main.mjs'], overlap: true,
+  endpoints: { port: { kind: 'http' }, mail: { kind: 'tcp', process: 'mail' } },
+  processes: { mail: { run: ['{node}', '-e', "require('net').createServer(s => s.on('error', () => {}).on('data', () => s.write('${release}'))).listen({mail}, '127.0.0.1')"] } }
+}
+export default ${body}`
+
+test('releases with two processes, a TCP endpoint and translators overlap', { timeout }, async () => {
+  const author = await Author.with({
+    ...{ 'one/main.mjs': server('one'), 'two/main.mjs': server('two') },
+    'one.ts': moduleOf('one', 'defineProgram(v1, options)'),
+    'two.ts': moduleOf(
+      'two',
+      `defineUpgrade({ from: v1, to: defineProgram(v2, options),
+        future: translate(v2, v1, { title: (_, old) => old.name({}) }), past: translate(v1, v2, { name: (_, next) => next.title({}) }) })`
+    )
+  })
+  const [peer] = await author.start('--class one.ts', 1, '--allow-programs')
+  const port = await freePort()
+  await peer.control.changeConfig({ set: { 'endpoint.mail': String(port) } })
+  await peer.until('listens', ({ endpoints }) => endpoints?.[1]?.listeners.length === 1)
+  const open = () => {
+    const socket = connect(port, '127.0.0.1').on('error', () => undefined)
+    onTestFinished(() => void socket.destroy())
+    return socket
+  }
+  const old = open()
+  expect(await ask(old)).toBe('one')
+  const callers = keepCalling(() => http(peer, '/', undefined, 1))
+
+  await author.succeed(`release two.ts ${onTrial} --probation 0s`)
+  await runs(peer, 2)
+  expect([await ask(open()), await ask(old), await http(peer, '/title', undefined, 2)]).toEqual(['two', 'one', 'two'])
+  await peer.control.rollBack(2)
+  await runs(peer, 1)
+  expect(await callers.stop()).toEqual(['one', 'two', 'one'])
+})
+
+test(
+  'an image with a shared PostgreSQL overlaps, and each release keeps the writes to its own root',
+  { ...options, ...needs('bubblewrap', 'busybox', 'pasta', 'PostgreSQL') },
+  async () => {
+    const [author, postgresql] = [await Author.with({}), await startPostgresql()]
+    const config = { Volumes: {} }
+    for (const name of ['one', 'two']) await writeShellImage(author, name, {}, config)
+    await writeShellImage(author, 'bad', {}, { ...config, Cmd: ['false'] })
+    await author.succeed('network create --no-passphrase --program one.tar --overlap --volume db:postgresql')
+    const url = postgresql.create('app')
+    writeFileSync(author.path('url'), `shared:${url}`)
+    await author.succeed('service config --set database.db --file url')
+    const peer = author.network.addPeer('first')
+    await serve(peer, '--set', 'timing.upgradeAttemptsMax=1')
+    // PostgreSQL answers this request for TLS with one letter.
+    const query = String.raw`printf '\0\0\0\10\4\322\26\57' | nc -w 1 127.0.0.1 ${new URL(url).port} | head -c 1`
+    await sh(peer, 'echo -n first > /srv/note')
+    const callers = keepCalling(() => sh(peer, 'cat /name'))
+    const hold = () => sh(peer, 'until grep -q go /srv/note; do sleep 0.1; done; echo -n late >> /srv/note; cat /name')
+    const rootOf = (note: string) =>
+      readdirSync(join(peer.dataDirectory, 'volumes'), { recursive: true, encoding: 'utf8' })
+        .map(path => join(peer.dataDirectory, 'volumes', path))
+        .find(path => path.endsWith('/srv/note') && readFileSync(path, 'utf8') === note)
+    const release = (note: string) => appendFileSync(rootOf(note)!, ' go ')
+
+    const atOne = hold()
+    await author.succeed(`release bad.tar ${onTrial}`)
+    await peer.until('has given up', status => phaseOf(status, 2) === 'failed')
+    await author.succeed(`release two.tar ${onTrial}`)
+    await runs(peer, 3)
+    expect(await sh(peer, `echo -n trial > /srv/note; ${query}`)).toBe('N')
+    release('first')
+    expect(await atOne).toBe('one')
+
+    const atTwo = hold()
+    await peer.control.rollBack(3)
+    await runs(peer, 1)
+    release('trial')
+    expect([await atTwo, await sh(peer, 'cat /srv/note')]).toEqual(['two', 'first go late'])
+    await expect.poll(() => rootOf('trial go late'), patience).toContain('/aside/')
+    await peer.control.resume(3)
+    await runs(peer, 3)
+    expect(await sh(peer, 'ls /srv')).toBe('sample')
+    expect(await callers.stop()).toEqual(['one', 'two', 'one', 'two'])
+    expect(await warnings(peer)).not.toContain('did not overlap')
+  }
+)

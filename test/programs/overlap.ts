@@ -1,0 +1,86 @@
+// A web application without local data, and its callers.
+
+import { once } from 'node:events'
+import { request, type IncomingMessage } from 'node:http'
+import type { Socket } from 'node:net'
+import { text } from 'node:stream/consumers'
+import { setTimeout as delay } from 'node:timers/promises'
+import type { LocalPeer } from '@instar/local-network'
+import { expect, onTestFinished } from 'vitest'
+import { http } from '../fixtures/releases.js'
+import { processesOf } from './programs.js'
+
+/**
+ * Answers each request, and each message of a WebSocket, with its release. `/run` answers with an id of the process, and `/exit` ends it.
+ *
+ * @param first code that runs before it listens, except in a rehearsal
+ */
+export const server = (release: string, first = ''): string => `
+import { createServer } from 'node:http'
+const run = Math.random()
+if (!process.env.INSTAR_REHEARSAL) { process.title = 'is ${release}'; ${first} }
+createServer((request, response) => {
+  if (request.url === '/exit') process.exit(1)
+  request.resume().on('end', () => response.end(JSON.stringify(request.url === '/run' ? run : '${release}')))
+}).on('upgrade', (_, socket) => {
+  socket.write('HTTP/1.1 101 OK\\r\\nconnection: upgrade\\r\\nupgrade: websocket\\r\\n\\r\\n')
+  socket.on('error', () => {}).on('data', message => '' + message === 'exit' ? process.exit(1) : socket.write('${release}'))
+}).listen(Number(process.env.PORT), '127.0.0.1')`
+
+export const patience = { timeout: 60_000 }
+
+/** Whether a process of this release runs. */
+export const isRunning = async (peer: LocalPeer, release: string) =>
+  (await processesOf(peer, `is ${release}`)).length > 0
+
+/** Keeps sending POST requests, which the peer may not repeat, on kept-alive connections. `stop` returns each change of the answer. */
+export function keepCalling(call: () => Promise<unknown>) {
+  const seen: unknown[] = []
+  const over = new AbortController()
+  const calling = (async () => {
+    for (let isLast = false; !isLast; await delay(5)) {
+      isLast = over.signal.aborted
+      const answer = await call().catch(String)
+      if (answer !== seen.at(-1)) seen.push(answer)
+    }
+    return seen
+  })()
+  const stop = () => {
+    over.abort()
+    return calling
+  }
+  onTestFinished(() => over.abort())
+  return { stop }
+}
+
+export const post = (peer: LocalPeer) => () => http(peer, '/', 'x')
+
+/** Begins an upload. The result ends it, and returns the answer. */
+export function beginUpload(peer: LocalPeer): () => Promise<unknown> {
+  const upload = request(new URL('/', peer.httpUrl), { method: 'POST' })
+  const answered = once(upload, 'response') as Promise<[IncomingMessage]>
+  answered.catch(() => undefined)
+  const sending = setInterval(() => upload.writableEnded || upload.write('x'), 50)
+  onTestFinished(() => clearInterval(sending))
+  return async () => {
+    upload.end()
+    return JSON.parse(await text((await answered)[0])) as unknown
+  }
+}
+
+export async function openWebSocket(peer: LocalPeer): Promise<Socket> {
+  const opening = request(new URL('/', peer.httpUrl), { headers: { connection: 'upgrade', upgrade: 'websocket' } })
+  const [, socket] = (await once(opening.end(), 'upgrade')) as [IncomingMessage, Socket]
+  onTestFinished(() => void socket.destroy())
+  return socket.on('error', () => undefined)
+}
+
+/** Sends a message, and returns the answer. */
+export async function ask(socket: Socket): Promise<string> {
+  socket.write('?')
+  return String(await once(socket, 'data', { signal: AbortSignal.timeout(patience.timeout) }))
+}
+
+/** Waits until no process of this release is left. */
+export const hasEnded = (peer: LocalPeer, release: string) =>
+  expect.poll(() => isRunning(peer, release), patience).toBe(false)
