@@ -13,7 +13,7 @@ import { noLinks, syncPath } from '@instar/disk'
 import { copyAttributes } from './attributes.js'
 import { isWhiteout, makeWhiteout } from './roots.js'
 import { DirectoryScan, toBytes, unsure, type Entry, type OpenFiles } from './scan-directory.js'
-import { writeDifferences } from './write-differences.js'
+import { writeDifferences, type CompareThreads } from './write-differences.js'
 
 export interface DirectoryCopyInit {
   readonly from: string
@@ -26,6 +26,7 @@ export interface DirectoryCopyInit {
   readonly isDurable?: boolean
   /** Without it, the rounds compare the contents of all files that have changed in the last seconds. */
   readonly openFiles?: OpenFiles | undefined
+  readonly threads?: CompareThreads | undefined
   /** Receives the size of the copy after each part of the work. */
   readonly onProgress?: ((bytes: number) => void) | undefined
 }
@@ -186,7 +187,8 @@ export class DirectoryCopy {
     if (stats.size > chunkBytes && (await noLinks.at(target, name => isCloned(source, name)))) return true
     if (isNew) await noLinks.create(target)
     const isUrgent = this.#isLast && this.#scan.hasGoodTimes
-    const how = { size: stats.size, isUrgent, isDurable: this.#init.isDurable === true, rest: () => this.#rest() }
+    const { isDurable = false, threads } = this.#init
+    const how = { size: stats.size, isUrgent, isDurable, threads, rest: () => this.#rest() }
     return (await noLinks.on(target, file => writeDifferences({ ...how, source, target: file }))) || isNew
   }
 

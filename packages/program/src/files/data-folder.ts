@@ -25,6 +25,7 @@ import {
   type Occupant
 } from './directories.js'
 import { dataFolderOf, storeOf } from './binding.js'
+import { CompareThreads } from './write-differences.js'
 
 /** Names the state that the data folder must hold. */
 export interface Occupation {
@@ -34,7 +35,7 @@ export interface Occupation {
 }
 
 /** The unfinished snapshot of each state directory. It ends with this process, because a power loss can change a file and keep its times. */
-const prepared = new Map<string, DirectoryCopy>()
+const prepared = new Map<string, { readonly copy: DirectoryCopy; readonly threads: CompareThreads | undefined }>()
 
 /** Whether all files of a state are in the data folder. */
 export function isOccupant(stateDirectory: string, space: string): boolean {
@@ -82,16 +83,21 @@ export async function prepareSnapshot(
   const files = unfinishedFilesOf(stateDirectory)
   await discardSnapshot(stateDirectory)
   await noLinks.makeFolder(files)
+  const threads = isLive ? new CompareThreads() : undefined
   const copy = new DirectoryCopy({
     from: dataFolderOf(stateDirectory),
     to: files,
     signal,
     isLive,
     isDurable: isLive,
+    threads,
     ...options
   })
-  await copy.catchUp()
-  prepared.set(stateDirectory, copy)
+  await copy.catchUp().catch((thrown: unknown) => {
+    threads?.close()
+    throw thrown
+  })
+  prepared.set(stateDirectory, { copy, threads })
 }
 
 /** Returns the size in bytes that a snapshot would have. */
@@ -103,6 +109,7 @@ export async function sizeOfData(stateDirectory: string): Promise<number> {
 
 /** Deletes an unfinished snapshot. */
 export async function discardSnapshot(stateDirectory: string): Promise<void> {
+  prepared.get(stateDirectory)?.threads?.close()
   prepared.delete(stateDirectory)
   await noLinks.remove(dirname(unfinishedFilesOf(stateDirectory)))
 }
@@ -117,7 +124,7 @@ export async function takeSnapshot(
   const files = unfinishedFilesOf(stateDirectory)
   const kept = directoryOf(stateDirectory, from)
   try {
-    const begun = existsSync(files) ? prepared.get(stateDirectory) : undefined
+    const begun = existsSync(files) ? prepared.get(stateDirectory)?.copy : undefined
     if (begun === undefined) await discardSnapshot(stateDirectory)
     for (const path of [files, dirname(kept)]) await noLinks.makeFolder(path)
     const data = dataFolderOf(stateDirectory)

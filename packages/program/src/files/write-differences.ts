@@ -1,107 +1,127 @@
 // Makes a file equal to another one, and writes only the blocks that differ. That leaves little to sync for a large database, and keeps
 // the holes of a sparse file.
+//
+// Linux does not say which blocks have changed, so callers wait while a changed database is read whole. Threads share that work.
 
-import { closeSync, fstatSync, openSync, read, readSync, write, writeSync } from 'node:fs'
+import { once } from 'node:events'
+import { closeSync, fstatSync, openSync } from 'node:fs'
 import { truncate } from 'node:fs/promises'
-import { promisify } from 'node:util'
+import { availableParallelism } from 'node:os'
+import { Worker } from 'node:worker_threads'
 import { syncPath } from '@instar/disk'
+import { compareParts, skipRest, type Comparison } from './compare-parts.js'
 
 interface Differences {
   readonly source: Buffer
   readonly target: Buffer
   /** The size that the target gets. */
   readonly size: number
-  /** Set it if callers wait, and the disk is local. Synchronous calls with small chunks are then about three times as fast. */
+  /** Set it if callers wait, and the disk is local. Synchronous calls are then about three times as fast. */
   readonly isUrgent: boolean
   /** Whether the caller will sync the target. Urgent work then begins to flush it early. */
   readonly isDurable: boolean
+  /** They help with urgent work on a large file. Work that is not urgent starts them. */
+  readonly threads?: CompareThreads | undefined
   /** Runs after each MiB. */
   readonly rest: () => Promise<void>
 }
 
-type Transfer = (file: number, buffer: Buffer, start: number, length: number, at: number) => number | Promise<number>
-
-interface Access {
-  readonly chunkBytes: number
-  readonly read: Transfer
-  readonly write: Transfer
-}
-
-const restBytes = 1024 * 1024
-const [readLater, writeLater] = [promisify(read), promisify(write)]
-/** Two chunks of this size stay in the processor's cache until they are compared. */
-const urgent: Access = { chunkBytes: 256 * 1024, read: readSync, write: writeSync }
-const patient: Access = {
-  chunkBytes: restBytes,
-  read: async (...words) => (await readLater(...words)).bytesRead,
-  write: async (...words) => (await writeLater(...words)).bytesWritten
-}
+/** A smaller file takes only a few milliseconds. */
+const sharedBytesMin = 16 * 1024 * 1024
+/** More threads would only wait for the memory. */
+const threadsMax = 3
 
 /** Returns whether it has changed the target. */
 export async function writeDifferences(init: Differences): Promise<boolean> {
-  const from = openSync(init.source, 'r')
+  const files: number[] = []
   try {
-    const to = openSync(init.target, 'r+')
-    return await compare(init, from, to).finally(() => closeSync(to))
+    files.push(openSync(init.source, 'r'))
+    files.push(openSync(init.target, 'r+'))
+    const [{ size, isUrgent }, [source = 0, target = 0]] = [init, files]
+    const sizeBefore = fstatSync(target).size
+    if (sizeBefore !== size) await truncate(init.target, size)
+    // Small holes would fragment a new file.
+    const blockBytes = sizeBefore === 0 ? 64 * 1024 : 4096
+    return (await compare(init, { source, target, size, blockBytes, isUrgent })) || sizeBefore !== size
   } finally {
-    closeSync(from)
+    for (const file of files) closeSync(file)
   }
 }
 
-async function compare(init: Differences, from: number, to: number): Promise<boolean> {
-  const { target, size, isUrgent, isDurable, rest } = init
-  const { chunkBytes, read, write } = isUrgent ? urgent : patient
-  const length = Math.min(size, chunkBytes)
-  const [wanted, present] = [Buffer.allocUnsafe(length), Buffer.allocUnsafe(length)]
-  const sizeBefore = fstatSync(to).size
-  // Small holes would fragment a new file.
-  const blockBytes = sizeBefore === 0 ? 64 * 1024 : 4096
-  let isWritten = sizeBefore !== size
-  if (isWritten) await truncate(target, size)
-  let [flushed, isFlushing, isDirty] = [Promise.resolve(), false, false]
-  try {
-    for (let at = 0; at < size;) {
-      if (at > 0 && at % restBytes < length) await rest()
-      const counts = [read(from, wanted, 0, length, at), read(to, present, 0, length, at)]
-      const count = Math.min(...(await allEnded(counts)))
-      if (count === 0) break
-      for (const { start, end } of differingRanges(wanted.subarray(0, count), present.subarray(0, count), blockBytes)) {
-        isWritten = isDirty = true
-        for (let done = start; done < end;) done += await write(to, wanted, done, end - done, at + done)
-      }
-      at += count
-      if (!isUrgent || !isDurable || !isDirty || isFlushing || at >= size) continue
-      // The disk works while the comparison goes on. Linux reports a failed write only once, so a failure stays in `flushed`.
-      ;[isFlushing, isDirty] = [true, false]
-      flushed = syncPath(target)
-      flushed.then(
-        () => (isFlushing = false),
-        () => undefined
-      )
-    }
-  } finally {
+async function compare(init: Differences, files: Omit<Comparison, 'begun'>): Promise<boolean> {
+  const { isUrgent, isDurable, rest } = init
+  const threads = init.size < sharedBytesMin ? undefined : init.threads
+  if (!isUrgent) threads?.start()
+  const comparison = { ...files, begun: new Int32Array(new (threads ? SharedArrayBuffer : ArrayBuffer)(4)) }
+  const helping = Promise.all(isUrgent ? (threads?.help(comparison) ?? []) : [])
+  let [flushed, isFlushing] = [Promise.resolve(), false]
+  const between = (isWritten: boolean): Promise<void> => {
+    if (!isUrgent || !isDurable || !isWritten || isFlushing) return rest()
+    // The disk works while the comparison goes on. Linux reports a failed write only once, so a failure stays in `flushed`.
+    isFlushing = true
+    flushed = syncPath(init.target)
+    flushed.then(
+      () => (isFlushing = false),
+      () => undefined
+    )
+    return rest()
+  }
+  const isWritten = await compareParts(comparison, between).finally(async () => {
+    skipRest(comparison)
+    await helping
     await flushed
-  }
-  return isWritten
+  })
+  const results = await helping
+  // A thread that has failed may have left its part unfinished.
+  if (results.includes('failed')) await compare({ ...init, threads: undefined }, files)
+  return isWritten || results.some(each => each !== false)
 }
 
-/** A file must stay open until its read has ended, even if the other read has failed. */
-async function allEnded(counts: ReadonlyArray<number | Promise<number>>): Promise<number[]> {
-  const reads = counts.map(async each => each)
-  await Promise.allSettled(reads)
-  return Promise.all(reads)
-}
+/** Threads for `writeDifferences`, which work on one file at a time. Call `close` in the end. */
+export class CompareThreads {
+  readonly #count: number
+  #all: Worker[] | undefined
+  readonly #ready = new Set<Worker>()
 
-/** Lists the runs of blocks in which two buffers of one length differ. */
-function differingRanges(a: Buffer, b: Buffer, blockBytes: number): Array<{ start: number; end: number }> {
-  const ranges: Array<{ start: number; end: number }> = []
-  if (a.equals(b)) return ranges
-  for (let start = 0; start < a.length; start += blockBytes) {
-    const end = Math.min(a.length, start + blockBytes)
-    if (a.compare(b, start, end, start, end) === 0) continue
-    const last = ranges.at(-1)
-    if (last?.end === start) last.end = end
-    else ranges.push({ start, end })
+  constructor(count = Math.min(threadsMax, availableParallelism() - 1)) {
+    this.#count = count
   }
-  return ranges
+
+  /** How many threads can help now. */
+  get readyCount(): number {
+    return this.#ready.size
+  }
+
+  /** Starts the threads, unless it has done so before. The work goes on without a thread that does not start. */
+  start(): void {
+    if (this.#all !== undefined) return
+    this.#all = []
+    try {
+      while (this.#all.length < this.#count) {
+        const thread = new Worker(new URL('../../dist/files/compare-thread.js', import.meta.url), { execArgv: [] })
+        this.#all.push(thread)
+        thread.once('message', () => this.#ready.add(thread)).on('error', () => this.#ready.delete(thread))
+        thread.unref()
+      }
+    } catch {
+      // The machine allows no further thread.
+    }
+  }
+
+  /** Returns one result for each thread: whether it has written, or that it has failed. None rejects. */
+  help(comparison: Comparison): Array<Promise<boolean | 'failed'>> {
+    return Array.from(this.#ready, thread => {
+      thread.postMessage(comparison)
+      return once(thread, 'message').then(
+        ([result]) => result as boolean | 'failed',
+        () => 'failed' as const
+      )
+    })
+  }
+
+  /** Ends the threads in the background. No `writeDifferences` may be in progress. */
+  close(): void {
+    for (const thread of this.#all ?? []) void thread.terminate()
+    this.#ready.clear()
+  }
 }
