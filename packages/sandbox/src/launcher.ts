@@ -206,8 +206,7 @@ export class Launcher {
       return undefined
     const description = describeSandbox(command, this.sandbox)
     const prepared = [...this.#prepared].find(
-      ({ description: own, process }) =>
-        own === description && (process.child.exitCode ?? process.child.signalCode) === null
+      ({ description: own, process }) => own === description && isWaiting(process)
     )
     if (prepared === undefined) return undefined
     this.#prepared.delete(prepared)
@@ -263,6 +262,10 @@ export class Launcher {
       return undefined
     }
   }
+}
+
+function isWaiting(process: ServiceProcess): boolean {
+  return (process.child.exitCode ?? process.child.signalCode) === null && process.isEnding?.() !== true
 }
 
 /** Creates a named pipe, for which Node has no function. Opens it for reading and writing, and deletes its name. */
