@@ -12,7 +12,7 @@ import { systemPath } from './executables.js'
 import type { ProgramLimits } from './limits.js'
 import { Namespaces, type NamespacesInit } from './namespaces.js'
 import { findPrivileges, type Privileges } from './privileges.js'
-import { findProcess, hasProcessTable, openInodesOf } from './process-table.js'
+import { findProcess, hasProcessTable, findOpenInodes } from './process-table.js'
 import { idVariable, ProcessTree } from './process-tree.js'
 import { RunningCommand } from './running-command.js'
 import { describeSandbox, prepareService, startService, type Sandbox, type ServiceCommand } from './sandbox.js'
@@ -151,7 +151,7 @@ export class Launcher {
     const pids = this.#tolerate('list the processes', () =>
       [...this.#running.values()].flatMap(each => each.tree.members())
     )
-    return pids && openInodesOf(pids)
+    return pids && findOpenInodes(pids)
   }
 
   /** Creates namespaces for several commands. The caller must close them. @throws with advice for the operator */

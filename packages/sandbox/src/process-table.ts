@@ -42,7 +42,7 @@ export function descendantsOf(pid: number): number[] {
 }
 
 /** Returns the inode numbers of all files that these processes have open or mapped. Undefined if the system hides some of them. */
-export async function openInodesOf(pids: readonly number[]): Promise<Set<number> | undefined> {
+export async function findOpenInodes(pids: readonly number[]): Promise<Set<number> | undefined> {
   const inodes = new Set<number>()
   try {
     for (const pid of pids) {

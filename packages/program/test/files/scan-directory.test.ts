@@ -1,12 +1,12 @@
-import { mkdirSync, mkdtempSync, statfsSync, statSync, utimesSync, writeFileSync } from 'node:fs'
+import { mkdirSync, mkdtempSync, statSync, utimesSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { removeDirectory } from '@instar/disk'
 import { beforeEach, describe, expect, it, vi } from 'vitest'
+import { needs } from '../../../../test/fixtures/needs.js'
 import { DirectoryScan, unsure, type OpenFiles } from '../../src/files/scan-directory.js'
 
-// Only some file systems have times on which a scan relies.
-describe.runIf([0xef53, 0x58465342, 0x9123683e].includes(statfsSync(tmpdir()).type))('a scan of a directory', () => {
+describe('a scan of a directory', needs('ext4, XFS or Btrfs'), () => {
   let from: string
   let file: string
   beforeEach(() => {

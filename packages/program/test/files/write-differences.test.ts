@@ -27,7 +27,7 @@ async function create(threads: CompareThreads) {
 it('shares a large file among threads, and writes nothing into an equal file', async () => {
   const { init, isEqual } = await create(new CompareThreads(2))
   // While this thread rests, the others do all remaining parts.
-  const rest = async () => void (await vi.waitUntil(isEqual, 30_000))
+  const rest = () => vi.waitUntil(isEqual, 30_000).then(() => undefined)
   expect([await writeDifferences({ ...init, rest }), await writeDifferences(init)]).toEqual([true, false])
   expect(isEqual()).toBe(true)
 })
