@@ -8,29 +8,54 @@ import { clone, oldNode, openTerminal } from './first-steps.js'
 
 const timeout = 900_000
 
-test('the chat tutorial works as written, with the packed library and the packed client', { timeout }, async () => {
-  const { terminal, folder, requests } = await openTerminal()
-  await terminal.run('cd "$CLONE"')
-  await follow(terminal, await readFile(join(clone, 'docs/start/install.md'), 'utf8'))
-  await terminal.run(`cd "${folder}"`)
-  await follow(terminal, await readFile(join(clone, 'docs/start/chat.md'), 'utf8'))
+/** Tries the faulty patch again, under the calls of the example client. */
+const withClient = `\`\`\`console
+$ instar service token create users --ticket --keys .instar-keys > ../users.ticket
+$ instar resume --local 3
+$ mkdir ../users && cd ../users
+$ echo '{ "type": "module" }' > package.json
+$ npm --prefix "$CLONE" run pack client
+$ npm install ./instar-client-*.tgz zod@4
+$ cp "$CLONE"/packages/examples/src/chat/talk.ts .
+$ until instar status --data ../chat/.instar | grep -q '^runs *v3'; do sleep 1; done
+$ PATH="$CLONE/node_modules/.bin:$PATH" node talk.ts ../users.ticket
+ada: … failed, … acknowledged, 0 lost
+ben: … failed, … acknowledged, 0 lost
+cleo: … failed, … acknowledged, 0 lost
+$ cd ../chat
+$ instar call readThread lobby links
+…(v2 at …)
+\`\`\``
 
-  const node = await oldNode(terminal)
-  const tooOld = 'Node.js 22.22.2 or newer; this is 20.'
-  const call = (module: string, name: string) =>
-    terminal.run(`${node} -e "import('${module}').then(m => m.${name}({}))"`)
-  await expect(terminal.run(`${node} check-node.js`)).rejects.toThrow(tooOld)
-  await expect(call('@instar/check', 'checkUpgrade')).rejects.toThrow(tooOld)
-  await expect(call('@instar/simulator-runtime/testing', 'createTestObject')).rejects.toThrow(tooOld)
-  await terminal.run('cd ../users')
-  await expect(call('@instar/client', 'connect')).rejects.toThrow(tooOld)
+test(
+  'the chat tutorial works as written, and the packed client loses no message in a rollback',
+  { timeout },
+  async () => {
+    const { terminal, folder, requests } = await openTerminal()
+    await terminal.run('cd "$CLONE"')
+    await follow(terminal, await readFile(join(clone, 'docs/start/install.md'), 'utf8'))
+    await terminal.run(`cd "${folder}"`)
+    const chat = await readFile(join(clone, 'docs/start/chat.md'), 'utf8')
+    await follow(terminal, chat.replace('$ instar peer stop\n', ''))
+    await follow(terminal, withClient)
 
-  // Check that the packed client includes type declarations.
-  await terminal.run(
-    '../chat/node_modules/.bin/tsc talk.ts --noEmit --strict --skipLibCheck --module nodenext --lib es2023 --types node --typeRoots ../chat/node_modules/@types'
-  )
-  expect(requests).toEqual([])
-})
+    const node = await oldNode(terminal)
+    const tooOld = 'Node.js 22.22.2 or newer; this is 20.'
+    const call = (module: string, name: string) =>
+      terminal.run(`${node} -e "import('${module}').then(m => m.${name}({}))"`)
+    await expect(terminal.run(`${node} check-node.js`)).rejects.toThrow(tooOld)
+    await expect(call('@instar/check', 'checkUpgrade')).rejects.toThrow(tooOld)
+    await expect(call('@instar/simulator-runtime/testing', 'createTestObject')).rejects.toThrow(tooOld)
+    await terminal.run('cd ../users')
+    await expect(call('@instar/client', 'connect')).rejects.toThrow(tooOld)
+
+    // Check that the packed client includes type declarations.
+    await terminal.run(
+      '../chat/node_modules/.bin/tsc talk.ts --noEmit --strict --skipLibCheck --module nodenext --lib es2023 --types node --typeRoots ../chat/node_modules/@types'
+    )
+    expect(requests).toEqual([])
+  }
+)
 
 test('plain `npm pack` is refused, because its file would fetch Instar packages from the registry', async () => {
   const { terminal } = await openTerminal()

@@ -11,9 +11,9 @@ import { commandsOf, Terminal } from '../fixtures/terminal.js'
 const clone = join(import.meta.dirname, '../..')
 const read = (page: string) => readFile(join(clone, 'docs', page), 'utf8')
 
-test('three peers upgrade, answer both versions, and revert', { timeout: 300_000 }, async () => {
+test('an operator joins, approves an upgrade, and makes a backup', { timeout: 300_000 }, async () => {
   const status = await follow(await read('start/first-network.md'), await createFolder(), clone)
-  expect(status).toMatchObject({ floor: 3, peerCounts: { admitted: 2 } })
+  expect(status).toMatchObject({ floor: 2, peerCounts: { admitted: 1 } })
 })
 
 test('the replicated store changes its protocol, and its gateway follows', async () => {

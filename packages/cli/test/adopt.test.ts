@@ -38,7 +38,7 @@ test.each([
   ['ln -s disk alias; ln -s $PWD/alias data/link', '--adopt media=alias', /make it point to \/.*\/disk\./],
   ['ln -s ../disk data/link', '--adopt media=disk --copy', /out of the copy, so make it point to \/.*\/disk\./],
   ['mkdir data/inner', '--adopt media=data/inner', /overlaps with/],
-  ['true', '--adopt media=missing', /there is no folder/],
+  ['true', '--adopt media=missing', /folder missing does not exist: create it/],
   ['true', '--adopt films=disk', /has no volume films/],
   ['true', '--adopt media=disk --copy --keys disk/keys', /could read the keys/]
 ])('refuses to adopt after `%s` with "%s", and leaves no peer behind', async (script, options, message) => {

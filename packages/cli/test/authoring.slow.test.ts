@@ -286,7 +286,7 @@ describe('publishing an upgrade', () => {
     const { code, out } = await instar(folder, ...plan)
     expect(code).toBe(0)
     expect(out).toContain('2 of 3 known peers would upgrade')
-    expect(out).toContain('The state of this peer now has 12 KiB.')
+    expect(out).toContain('The state of this peer had 12 KiB when it was last measured.')
     expect(out).toMatch(/rollback: exact: version 1 keeps .* only version 2 can store is SET ASIDE/)
     expect(out).toMatch(/another +v1 +renumber +v1–v2 +v1–v2/)
     for (const key of ['class', 'versions', 'peers'] as const) Reflect.deleteProperty(peer.changes, key)

@@ -359,7 +359,9 @@ export function peerPlanText(
       `The channel ${each.channel} has waves of its own:`,
       rollOutText(each, output)
     ]),
-    ...(stateBytes === undefined ? [] : ['', `The state of this peer now has ${sizeWords(stateBytes)}.`]),
+    ...(stateBytes === undefined
+      ? []
+      : ['', `The state of this peer had ${sizeWords(stateBytes)} when it was last measured.`]),
     ...requirements.map(each => `New requirement: ${each}. A peer that lacks it does not upgrade.`),
     ...warnings.map(each => `Warning: ${each}`),
     ...(blockers.length === 0 ? [] : ['', ...blockers.map(each => output.style('red', `! ${each}`))])

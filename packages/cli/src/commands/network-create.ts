@@ -130,6 +130,13 @@ function assertVolumesDeclared({ adopt }: Options, modules: GenesisInit['modules
     throw new InstarError('BadInput', `The program has no volume ${name}: declare it, as in --volume ${name}:kept.`)
 }
 
+/** The adoption checks its folders too, but only after the passphrase and the build. */
+async function assertAdoptedExist({ adopt }: Options, io: Io): Promise<void> {
+  for (const folder of foldersIn(adopt))
+    if (!(await isThere(resolve(io.cwd, folder))))
+      throw new InstarError('BadInput', `The folder ${folder} does not exist: create it, or correct --adopt.`)
+}
+
 function assertKeysOutsideData({ adopt, copy, keys }: Options, io: Io): void {
   const inPlace = foldersIn(adopt).filter(each => copy !== true || each !== adopt?.data)
   if (!inPlace.some(each => contains(resolve(io.cwd, each), resolve(io.cwd, keys)))) return
@@ -155,6 +162,7 @@ async function create(run: readonly string[], options: BuildOptions, io: Io): Pr
     throw new InstarError('BadInput', `${directory} is not empty: name a new folder for the first peer.${other}`)
   }
   assertKeysOutsideData(options, io)
+  await assertAdoptedExist(options, io)
   const first = options.token === undefined ? undefined : createToken({ name: options.token, scope: 'write' }, io.now())
   // Ask for the passphrase before the slow build, so that the user learns at once if it is missing.
   const protection = options.dryRun === true ? 'unencrypted' : await newProtectionOf(options, io)
@@ -245,7 +253,7 @@ async function buildModules(run: readonly string[], options: BuildOptions, io: I
 
 function nextCommands(
   at: string,
-  { keys, isWithoutService }: BuildOptions,
+  { keys, program, isWithoutService }: BuildOptions,
   { classes, hasPrograms }: Genesis
 ): readonly string[] {
   const allow = hasPrograms ? ' --allow-programs' : ''
@@ -253,7 +261,7 @@ function nextCommands(
   const joinCommand = (of: string) => `instar ticket --data ${at} --keys ${keys}${of} | instar join -`
   return [
     'Start its first peer:',
-    `  instar peer start --data ${at}${isWithoutService ? '' : `${named[0] ?? ''}${allow}`}`,
+    `  instar peer start --data ${at}${isWithoutService ? '' : `${named[0] ?? ''}${program === undefined ? allow : ''}`}`,
     'Then, in another terminal, the next one:',
     ...named.map(of => `  ${joinCommand(of)} --data <another folder>${allow}`)
   ]

@@ -30,6 +30,7 @@ export function addUpgradeNew(upgrade: Command): void {
       const dryRun = options.dryRun === true
       if (!dryRun) {
         await mkdir(folder, { recursive: true })
+        io.line("Packing Instar's libraries…")
         // Pack the libraries before writing other files. If npm is missing, the folder is still empty and the user can retry.
         for (const { manifest } of [library, checker]) await packPackage(manifest.name, folder)
         for (const [file, text] of Object.entries(settings)) await writeFile(join(folder, file), text)
