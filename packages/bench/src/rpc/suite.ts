@@ -35,7 +35,7 @@ export const rpcSuite: Suite = {
     const plans = subjectPlans.filter(({ name }) => loads.some(load => wanted(load, name)))
     const starting = [
       startSubjects(plans, signal, progress),
-      against === undefined ? undefined : startOtherBuild(against, plans, signal, progress)
+      against === undefined ? Promise.resolve(undefined) : startOtherBuild(against, plans, signal, progress)
     ] as const
     try {
       const [subjects, others] = await Promise.all(starting)
