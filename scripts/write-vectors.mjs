@@ -1,4 +1,5 @@
-// Writes the test vectors of this release to test/releases/vectors/<release>/: two data directories, keys, a ticket and wire messages.
+// Writes the test vectors of this release to test/releases/vectors/<release>/: the data directories and keys of two networks, and wire
+// messages. One network has a class. The other is private, and has a program with channels.
 // Run it as the last step of a release. The commit that adds its files is that release. The keys protect nothing.
 //
 //   npm run vectors [-- <another folder>]
@@ -22,19 +23,34 @@ import {
 } from '../packages/network/dist/overlay/announcement-envelope.js'
 import { compress } from '../packages/network/dist/overlay/compression.js'
 import { composeHeadMessage } from '../packages/network/dist/overlay/head-message.js'
+import { encodeContainer } from '../packages/network/dist/overlay/container.js'
 import { encodeMessage } from '../packages/network/dist/sync/messages.js'
 import { digestOf } from '../packages/network/dist/sync/digest.js'
 import { encodeRollCall } from '../packages/network/dist/liveness/roll-call-streams.js'
+import { encodeLabel } from '../packages/node/dist/calls/members/label.js'
 import { encodeCallHeader } from '../packages/rpc/dist/call/call-header.js'
 import { encodeFailure } from '../packages/rpc/dist/call/failure.js'
+import { writeImage } from '../test/fixtures/images.ts'
 import { clone, Installation, stopPeers } from '../test/releases/installation.ts'
 import { contentOf } from '../test/releases/messages.ts'
+import { atOnce, createNotes, notesFolder, writeGrpcRelease } from '../test/releases/notes.ts'
 
 const home = mkdtempSync(join(tmpdir(), 'instar-vectors-'))
-const instar = new Installation(clone, home)
 try {
+  const first = await runClass(new Installation(clone, home))
+  mkdirSync(join(home, 'private'))
+  const second = await runPrivateProgram(new Installation(clone, join(home, 'private')))
+  await stopPeers()
+  const messages = [...first.messages, ...second.messages]
+  write({ writtenAt: new Date().toISOString(), ...first, privateNetwork: second.network, messages })
+} finally {
+  await stopPeers()
+  rmSync(home, { recursive: true, force: true })
+}
+
+async function runClass(instar) {
   await instar.create('one')
-  const ticket = await instar.run('one', 'ticket', '--keys', 'keys')
+  const ticket = await instar.ticket('one')
   await instar.start('two', ticket)
   await instar.call('one', 'add', '40')
   await instar.release('one', 2)
@@ -43,16 +59,75 @@ try {
   await instar.call('one', 'add', '2')
   await instar.call('two', 'add', '7')
   const { network } = status
-  const messages = []
-  for (const [kind, bytes] of [['ticket', ticket], ...(await messagesOf(status))]) {
-    const message = { kind, base64: Buffer.from(bytes).toString('base64') }
-    messages.push({ ...message, content: await contentOf(message, network) })
+  return { network, ticket, messages: await described(network, [['ticket', ticket], ...(await messagesOf(status))]) }
+}
+
+/** No peer follows the channels of the last two versions, so that the image needs no executable. */
+async function runPrivateProgram(instar) {
+  await createNotes(instar, 'vendor', '--private')
+  await instar.start('vendor')
+  const ticket = await instar.ticket('vendor', '--channel', 'beta')
+  await instar.start('customer', ticket, ['--allow-programs', '--http', '0'])
+  const { network, endpoints } = await instar.until('customer', 'has joined', ({ joined }) => joined)
+  await fetch(new URL('/notes', endpoints[0].listeners[0]), { method: 'POST', body: JSON.stringify({ text: 'milk' }) })
+  const config = { Cmd: ['/start'], ExposedPorts: { '80/tcp': {} }, Volumes: { '/data': {} } }
+  await writeImage(join(instar.home, 'image.tar'), { layers: [{ start: '#!/bin/sh' }], config })
+  const releases = {
+    beta: [await notesFolder(instar, 2)],
+    grpc: await writeGrpcRelease(instar),
+    image: ['image.tar', '--', '/start']
   }
-  await stopPeers()
-  write({ writtenAt: new Date().toISOString(), network, ticket, messages })
-} finally {
-  await stopPeers()
-  rmSync(home, { recursive: true, force: true })
+  for (const [channel, words] of Object.entries(releases))
+    await instar.sign('vendor', 'release', '--channel', channel, '--from', '1', ...atOnce, '--no-wait', ...words)
+  await instar.committed('customer', 2)
+  await instar.until('customer', 'knows all versions', ({ newest }) => newest === 4)
+
+  const control = createControlClient(await readControlAccess(join(instar.home, 'vendor')))
+  const { documents, descriptors } = await control.trustDocuments()
+  const announcements = await control.announcements()
+  const { certificate } = readStoredAnnouncement(announcements[0].envelope)
+  const heads = headsOf(restoreTrust(network, documents))
+  const empty = { version: 0, chainId: network, peers: [], digest: [], known: [], announcements: [], certificates: [] }
+  const output = {
+    version: 2,
+    source: 'program',
+    process: 'web',
+    rehearsal: false,
+    at: new Date(0).toISOString(),
+    lines: ['no']
+  }
+  const messages = await described(network, [
+    ['ticket', ticket],
+    ['trust', encodeContainer({}, documents)],
+    ...descriptors.map(each => ['descriptor', each]),
+    ...announcements.map(each => ['announcement', each.envelope]),
+    [
+      'sync',
+      encodeMessage({
+        type: 'hello',
+        network,
+        clockMs: 7,
+        heads,
+        ...empty,
+        credential: { certificate },
+        isWithheld: true
+      })
+    ],
+    ['sync', encodeMessage({ type: 'askOutput', credential: { certificate } })],
+    ['sync', encodeMessage({ type: 'output', name: 'customer', shared: { reasons: [], output } })],
+    ['tunnelLabel', encodeLabel({ endpoint: 'port', className: 'Notes', contractId: 'ab'.repeat(8) })]
+  ])
+  return { network, messages: messages.map(each => ({ ...each, network })) }
+}
+
+/** Returns each message with what this release reads in it. */
+function described(network, messages) {
+  return Promise.all(
+    messages.map(async ([kind, bytes]) => {
+      const message = { kind, base64: Buffer.from(bytes).toString('base64') }
+      return { ...message, content: await contentOf(message, network) }
+    })
+  )
 }
 
 async function messagesOf({ network, peer, addresses, running: { version, chainId } }) {
@@ -105,10 +180,22 @@ function withOptionalFields(envelope) {
     load: 7,
     untested: 2,
     tested: 1,
+    asks: true,
     hasStopped: true,
     pastFailures: [{ version: 3, ...failure }],
     updates: { committed: instarVersion, versions: [{ version: 4, chainId, ...failure, reason: 'it hangs' }] },
-    versions: [{ version: 5, chainId, phase: 'introduced', wait, doubt: 'it is slow', isBlocked: true }],
+    versions: [
+      {
+        version: 5,
+        chainId,
+        phase: 'introduced',
+        wait,
+        doubt: 'it is slow',
+        isBlocked: true,
+        code: 'approval',
+        needs: 'config'
+      }
+    ],
     newest: 5
   }
   const identity = privateKeyFromProtobuf(readFileSync(join(home, statement.name, 'identity.key')))
@@ -118,7 +205,8 @@ function withOptionalFields(envelope) {
 /** The directories go into an archive, because git would lose their modes and ignore the files `*.log` of LevelDB. */
 function write(facts) {
   const options = ['--owner=0', '--group=0', '--numeric-owner', '--exclude=log', '--exclude=LOG*']
-  const tar = execFileSync('tar', ['--create', ...options, 'keys', 'one', 'two'], { cwd: home, maxBuffer: 2 ** 24 })
+  const folders = ['keys', 'one', 'two', 'private/keys', 'private/vendor', 'private/customer']
+  const tar = execFileSync('tar', ['--create', ...options, ...folders], { cwd: home, maxBuffer: 2 ** 24 })
   const json = `${JSON.stringify(facts, undefined, 2)}\n`
   for (const path of [basename(home), `${clone}/`])
     if (tar.includes(path) || json.includes(path))

@@ -10,6 +10,7 @@ import { manifestSchema } from '../../packages/core/src/bundle/manifest.js'
 import { descriptorSchema } from '../../packages/core/src/descriptor/descriptor.js'
 import { features, type Feature } from '../../packages/core/src/descriptor/features.js'
 import { classUpgrade, descriptor } from '../../packages/core/test/descriptors.js'
+import { addedSettings, configSchema } from '../../packages/node/src/operator/settings/stored-config.js'
 import { certificateSchema, confirmationSchema } from '../../packages/signer/src/admission/certificate.js'
 import { invitationSchema } from '../../packages/signer/src/admission/invitation.js'
 import { admissionSchemas } from '../../packages/signer/src/metadata/admission.js'
@@ -23,10 +24,15 @@ function fieldsOf(schema: z.ZodType): string[] {
 }
 
 function linesOf(schema: Schema, path: readonly string[]): string[] {
+  // A record with fixed names is an object with these fields.
+  const { propertyNames, additionalProperties: value = {}, ...object } = schema
+  const names = typeof propertyNames === 'object' ? propertyNames.enum : undefined
+  if (names)
+    return linesOf({ ...object, properties: Object.fromEntries(names.map(name => [String(name), value])) }, path)
   const { properties = {}, additionalProperties, items, anyOf = [], oneOf = [], enum: words, ...rest } = schema
   const { const: word, $schema: _, description: __, ...limits } = rest
-  const inner = (each: unknown, ...names: string[]) =>
-    typeof each === 'object' ? linesOf(each as Schema, [...path, ...names]) : []
+  const inner = (each: unknown, ...below: string[]) =>
+    typeof each === 'object' ? linesOf(each as Schema, [...path, ...below]) : []
   const allowed = words ?? (word === undefined ? undefined : [word])
   const own = allowed?.map(each => `=${String(each)}`) ?? [JSON.stringify(limits).replaceAll('"', '')]
   return [
@@ -43,10 +49,8 @@ const ofOldest = JSON.parse(readFileSync(join(import.meta.dirname, 'fields-of-0.
 >
 
 /** Returns the fields and values that 0.2.0 does not know, and that no feature covers. */
-function undecided(schema: z.ZodType, known: readonly Feature[]): string[] {
-  return fieldsOf(schema).filter(
-    line => !ofOldest['descriptor']!.includes(line) && !known.some(each => covers(each, line))
-  )
+function undecided(schema: z.ZodType, known: readonly Feature[], form = 'descriptor'): string[] {
+  return fieldsOf(schema).filter(line => !ofOldest[form]!.includes(line) && !known.some(each => covers(each, line)))
 }
 
 function covers({ field, value }: Feature, line: string): boolean {
@@ -64,6 +68,10 @@ test('each field and value that descriptors have gained names the first release 
     ).toBe(true)
     expect(isLaterRelease(feature.since, instarVersion), feature.field).toBe(false)
   }
+})
+
+test('each setting that config.json has gained names the first release that reads it', () => {
+  expect(undecided(configSchema, addedSettings, 'config'), 'Add a line to `addedSettings`.').toEqual([])
 })
 
 test('a new field and a new value are noticed until a feature covers them', () => {

@@ -13,7 +13,7 @@ import type { PeerStatus } from '@instar/node/control'
 export const clone = join(import.meta.dirname, '../..')
 
 const stops = new Map<string, () => Promise<unknown>>()
-const patienceMs = 120_000
+const patienceMs = 240_000
 
 /** Stops all peers that any installation has started. */
 export async function stopPeers(): Promise<void> {
@@ -22,10 +22,12 @@ export async function stopPeers(): Promise<void> {
 
 /** A clone or an unpacked archive. Its commands run in `home`, which holds the folder `keys` and one data directory for each peer. */
 export class Installation {
+  readonly home: string
   readonly #folder: string
   readonly #options: { readonly cwd: string; readonly env: NodeJS.ProcessEnv }
 
   constructor(folder: string, home: string, env: NodeJS.ProcessEnv = {}) {
+    this.home = home
     this.#folder = folder
     this.#options = { cwd: home, env: { ...process.env, ...env } }
   }
@@ -33,9 +35,17 @@ export class Installation {
   /** Runs a command for a peer, and returns its output. Rejects with its error message if it fails. */
   async run(peer: string, ...words: readonly string[]): Promise<string> {
     const command = join(this.#folder, 'bin/instar')
-    // The words after `--` belong to a program.
-    const all = words.toSpliced(words.includes('--') ? words.indexOf('--') : words.length, 0, '--data', peer)
-    return (await promisify(execFile)(command, all, this.#options)).stdout.trim()
+    return (await promisify(execFile)(command, withOptions(words, '--data', peer), this.#options)).stdout.trim()
+  }
+
+  /** Like `run`, for a command that signs. */
+  sign(peer: string, ...words: readonly string[]): Promise<string> {
+    return this.run(peer, '--timeout', '3m', ...withOptions(words, '--keys', 'keys', '--yes'))
+  }
+
+  /** Returns a ticket with which one peer can join through this one. */
+  ticket(peer: string, ...words: readonly string[]): Promise<string> {
+    return this.run(peer, 'ticket', '--keys', 'keys', ...words)
   }
 
   /** Creates a network, and starts its first peer. `main` is the source of the class, by default `Tally`. */
@@ -81,9 +91,15 @@ export class Installation {
   }
 
   /** Builds a module, by default a patch, with the libraries of this installation, and publishes it as this version. */
-  async release(peer: string, version: number, main?: string, schedule = 'eager'): Promise<void> {
+  async release(
+    peer: string,
+    version: number,
+    main?: string,
+    schedule = 'eager',
+    ...more: readonly string[]
+  ): Promise<void> {
     const quickly = ['--schedule', schedule, '--probation', '0s', '--stable', '0s', '--no-wait']
-    await this.run(peer, 'release', await this.#module(version, main), ...quickly, '--keys', 'keys', '--yes')
+    await this.sign(peer, 'release', await this.#module(version, main), ...quickly, ...more)
   }
 
   /** Calls a method through a peer, and returns the result. */
@@ -91,27 +107,36 @@ export class Installation {
     return (JSON.parse(await this.run(peer, 'call', ...words, '--json')) as { result: unknown }).result
   }
 
-  /** Waits until the status of a peer meets a condition. */
+  /** Waits until the status of a peer meets a condition. The peer may restart meanwhile. */
   async until(peer: string, what: string, holds: (status: PeerStatus) => boolean): Promise<PeerStatus> {
     const endMs = performance.now() + patienceMs
-    for (;;) {
-      const text = await this.run(peer, 'status', '--json')
-      const status = JSON.parse(text) as PeerStatus
-      if (holds(status)) return status
+    // Each look starts a process, which a long wait should not do three times a second.
+    for (let pauseMs = 300; ; pauseMs = Math.min(1.2 * pauseMs, 2000)) {
+      const text = await this.run(peer, 'status', '--json').catch(String)
+      const status = text.startsWith('{') ? (JSON.parse(text) as PeerStatus) : undefined
+      if (status !== undefined && holds(status)) return status
       if (performance.now() > endMs) throw new Error(`${peer} never ${what}: ${text}`)
-      await delay(300)
+      await delay(pauseMs)
     }
   }
 
   /** Waits until a peer has committed a version. */
   committed(peer: string, wanted: number): Promise<PeerStatus> {
-    return this.until(peer, `commits version ${wanted}`, ({ versions }) =>
-      versions.some(({ version, phase }) => version === wanted && phase === 'committed')
+    return this.reaches(peer, wanted, 'committed')
+  }
+
+  /** Waits until a version has this phase at a peer. With `release`, the peer must also run that release of Instar. */
+  reaches(peer: string, version: number, phase: string, release?: string): Promise<PeerStatus> {
+    return this.until(
+      peer,
+      `has version ${version} ${phase} under ${release ?? 'any Instar'}`,
+      ({ instar, versions }) =>
+        instar === (release ?? instar) && versions.some(each => each.version === version && each.phase === phase)
     )
   }
 
   async #module(version: number, main = "export { default } from './tally.js'"): Promise<string> {
-    const project = join(this.#options.cwd, `source-${version}`)
+    const project = join(this.home, `source-${version}`)
     await mkdir(project)
     await symlink(join(this.#folder, 'node_modules'), join(project, 'node_modules'))
     await copyFile(join(import.meta.dirname, 'tally.ts'), join(project, 'tally.ts'))
@@ -119,4 +144,9 @@ export class Installation {
     await writeFile(join(project, 'main.ts'), `${main}\nexport const version = ${version}\n`)
     return join(project, 'main.ts')
   }
+}
+
+/** Adds options to a command line. The words after `--` belong to a program, so they stay last. */
+function withOptions(words: readonly string[], ...options: readonly string[]): string[] {
+  return words.toSpliced(words.includes('--') ? words.indexOf('--') : words.length, 0, ...options)
 }

@@ -1,7 +1,8 @@
 // Reads the wire messages of the test vectors. `scripts/write-vectors.mjs` stores the results, and later builds must get the same ones.
 
-import { invariant, parseTicket, type Verdict } from '@instar/core'
+import { invariant, parseDescriptor, parseTicket, type Verdict } from '@instar/core'
 import { openAnnouncement } from '@instar/network'
+import { admissionOf, isPrivateNetwork, restoreTrust } from '@instar/signer'
 import { decodeValue } from '@instar/simulator-runtime/codec'
 import { claimedSignerOf } from '../../packages/network/dist/overlay/announcement-envelope.js'
 import { decompress } from '../../packages/network/dist/overlay/compression.js'
@@ -9,6 +10,7 @@ import { decodeContainer } from '../../packages/network/dist/overlay/container.j
 import { readHeadMessage } from '../../packages/network/dist/overlay/head-message.js'
 import { decodeMessage } from '../../packages/network/dist/sync/messages.js'
 import { decodeRollCall } from '../../packages/network/dist/liveness/roll-call-streams.js'
+import { parseLabel } from '../../packages/node/dist/calls/members/label.js'
 import { decodeCallHeader } from '../../packages/rpc/dist/call/call-header.js'
 import { decodeFailure } from '../../packages/rpc/dist/call/failure.js'
 import { parseHello } from '../../packages/rpc/dist/hello/hello.js'
@@ -20,6 +22,12 @@ const readers = {
   compressed: bytes => ({ plain: Buffer.from(decompress(bytes, Infinity)).toString('base64') }),
   heads: bytes => accepted(readHeadMessage(accepted(decodeContainer(bytes)))),
   sync: bytes => accepted(decodeMessage(bytes)),
+  descriptor: bytes => accepted(parseDescriptor(bytes)),
+  trust(bytes, network) {
+    const trusted = restoreTrust(network, accepted(decodeContainer(bytes)).parts)
+    return { isPrivate: isPrivateNetwork(trusted), marked: [...admissionOf(trusted).marked] }
+  },
+  tunnelLabel: bytes => parseLabel(bytes),
   rollCall: bytes => accepted(decodeRollCall(bytes)),
   hello: bytes => accepted(parseHello(bytes)),
   call: bytes => decodeCallHeader(bytes, true),
@@ -30,11 +38,13 @@ const readers = {
 export interface Message {
   readonly kind: keyof typeof readers
   readonly base64: string
+  /** Absent for the messages of the first network. */
+  readonly network?: string
 }
 
 /** Returns the content of a message as JSON, with lengths in place of embedded bytes. Throws if this build cannot read it. */
-export async function contentOf({ kind, base64 }: Message, network: string): Promise<unknown> {
-  const content: unknown = await readers[kind](Buffer.from(base64, 'base64'), network)
+export async function contentOf({ kind, base64, network }: Message, first: string): Promise<unknown> {
+  const content: unknown = await readers[kind](Buffer.from(base64, 'base64'), network ?? first)
   return JSON.parse(
     JSON.stringify(content, function (this: Record<string, unknown>, key, value: unknown) {
       return this[key] instanceof Uint8Array ? `${this[key].length} bytes` : value

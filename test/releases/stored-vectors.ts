@@ -3,17 +3,20 @@
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { encodeTicket, parseTicket } from '@instar/core'
+import type { PeerStatus } from '@instar/node/control'
 import { expect, test } from 'vitest'
 import { createFakedClock } from '../faults/faked-clock.js'
 import { needs } from '../fixtures/needs.js'
 import { createHome, run } from './home.js'
 import { clone, Installation } from './installation.js'
-import type { Message } from './messages.js'
+import { contentOf, type Message } from './messages.js'
 
 interface Facts {
   readonly writtenAt: string
   readonly network: string
   readonly ticket: string
+  /** The network in the folder `private`. The vectors of 0.2.0 have none. */
+  readonly privateNetwork?: string
   readonly messages: ReadonlyArray<Message & { readonly content: object }>
 }
 
@@ -21,7 +24,7 @@ interface Facts {
 export const jsonOf = (...path: string[]): unknown => JSON.parse(readFileSync(join(...path), 'utf8'))
 
 /** Returns what the writer of the vectors has recorded. */
-export const factsOf = (folder: string) => jsonOf(folder, 'messages.json') as Facts
+const factsOf = (folder: string) => jsonOf(folder, 'messages.json') as Facts
 
 /** Unpacks the data directories and keys into a new folder, which is removed after the test. */
 export async function unpack(folder: string): Promise<string> {
@@ -30,14 +33,20 @@ export async function unpack(folder: string): Promise<string> {
   return home
 }
 
-/** Declares the tests that start peers from the data directories. */
-export function testDataDirectories(folder: string): void {
+/** Declares the tests that read the messages, and start peers from the data directories. */
+export function testVectors(folder: string): void {
+  test('each message keeps its meaning', async () => {
+    const { network, messages } = factsOf(folder)
+    for (const message of messages)
+      expect(await contentOf(message, network), message.kind).toMatchObject(message.content)
+  })
+
   /** Documents and tickets expire, so the clock counts from the day on which the vectors were written. */
-  async function daysLater(days: number): Promise<Installation> {
+  async function daysLater(days: number, subfolder = ''): Promise<Installation> {
     const home = await unpack(folder)
     const clock = await createFakedClock(join(home, 'clock'))
     await clock.setDays(Number((days + (Date.parse(factsOf(folder).writtenAt) - Date.now()) / 86_400_000).toFixed(4)))
-    return new Installation(clone, home, clock.env)
+    return new Installation(clone, join(home, subfolder), clock.env)
   }
 
   test('the ticket admits a peer, and the keys sign a release that keeps the state', needs('faketime'), async () => {
@@ -59,5 +68,24 @@ export function testDataDirectories(folder: string): void {
     const instar = await daysLater(20 * 365)
     await instar.start('one')
     expect(await instar.call('one', 'add', '1')).toBe(43)
+  })
+
+  test('a private network keeps its marks, its channels and the data of its program', needs('faketime'), async t => {
+    const { privateNetwork: network } = factsOf(folder)
+    if (network === undefined) return t.skip()
+    const instar = await daysLater(0.01, 'private')
+    await instar.start('vendor')
+    const { addresses } = await instar.until('vendor', 'runs', () => true)
+    await instar.start('customer', encodeTicket({ network, addresses }), ['--http', '0'])
+    const hasMet = ({ peers }: PeerStatus) => peers.some(each => each.admitted && each.reachable)
+    const [vendor, customer] = [
+      await instar.until('vendor', 'meets', hasMet),
+      await instar.until('customer', 'meets', hasMet)
+    ]
+    expect(vendor).toMatchObject({ admission: { isMarked: true }, running: { version: 1 }, newest: 4, problems: [] })
+    expect(customer).toMatchObject({ channel: 'beta', running: { version: 2 }, newest: 4, problems: [] })
+    expect(await (await fetch(new URL('/notes', customer.endpoints?.[0]?.listeners[0]))).json()).toMatchObject([
+      { text: 'milk' }
+    ])
   })
 }

@@ -5,8 +5,7 @@ import { instarVersion } from '@instar/core'
 import { describe, expect, test } from 'vitest'
 import { refusedReleases, releases, run, vectors } from './home.js'
 import { clone, Installation } from './installation.js'
-import { contentOf } from './messages.js'
-import { factsOf, jsonOf, testDataDirectories, unpack } from './stored-vectors.js'
+import { jsonOf, testVectors, unpack } from './stored-vectors.js'
 
 test('every package has the number of this release', () => {
   for (const file of globSync(['package.json', 'packages/*/package.json'], { cwd: clone }))
@@ -14,14 +13,6 @@ test('every package has the number of this release', () => {
 })
 
 const readable = releases.filter(each => !refusedReleases.includes(each))
-
-describe.each(readable)('the messages of Instar %s', release => {
-  const { network, messages } = factsOf(join(vectors, release))
-
-  test.each(messages)('a message of the kind $kind keeps its meaning', async message => {
-    expect(await contentOf(message, network)).toMatchObject(message.content)
-  })
-})
 
 test.each(refusedReleases)('a data directory of Instar %s is refused, and stays unchanged', async release => {
   const home = await unpack(join(vectors, release))
@@ -32,7 +23,7 @@ test.each(refusedReleases)('a data directory of Instar %s is refused, and stays 
   await expect(run('diff', ['-r', home, await unpack(join(vectors, release))])).resolves.toMatchObject({ stdout: '' })
 })
 
-describe.each(readable)('the data directories of %s', release => testDataDirectories(join(vectors, release)))
+describe.each(readable)('the vectors of %s', release => testVectors(join(vectors, release)))
 
 test('a directory of a newer release starts if it is readable, and otherwise asks for an update', async () => {
   const home = await unpack(join(vectors, readable.at(-1)!))

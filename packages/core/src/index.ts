@@ -161,7 +161,7 @@ export {
   type Strategy
 } from './descriptor/schedule.js'
 export { fillMembers, membersPlaceholdersOf } from './descriptor/member-placeholders.js'
-export { withRuntime } from './descriptor/features.js'
+export { usedFeatures, withRuntime, type Feature } from './descriptor/features.js'
 export { firstTooNew, needsNewerInstar } from './version-log/needed-instar.js'
 export type { Needs } from './descriptor/needs.js'
 export {

@@ -5,6 +5,7 @@ import { skipsSeries } from '../src/descriptor/runtime.js'
 import { committedRelease, neededReleases } from '../src/hosting/releases.js'
 import { toReason } from '../src/reason.js'
 import { appendVersion } from '../src/version-log/version-log.js'
+import { certificate, claim, hear } from './claims.js'
 import { classUpgrade, descriptor, versions } from './descriptors.js'
 import { crashHost } from './one-peer.js'
 import { Simulation, type SimulatedPeer, type SimulationOptions } from './simulation.js'
@@ -259,4 +260,23 @@ it('takes the repair of a committed update that the launcher has given up', () =
   publish(update('0.1.1'))
   settle()
   expect(committedRelease(peer.state)).toBe('0.1.1')
+})
+
+it.each([
+  [2, 1],
+  [3, 0]
+])('a candidate whose only neighbour has committed version %i must fetch %i bundles from it', (version, count) => {
+  const { simulation, peer, publish } = start()
+  const meet = (): void => {
+    const announcement = { ...claim(peer, 'ahead', version, 'committed'), class: 'Counter1' }
+    hear(peer, announcement, certificate)
+    peer.input({ fact: 'neighbours', peers: [announcement.peer] })
+    peer.state.asked.add(announcement.peer)
+  }
+  meet()
+  publish(update('0.1.0'))
+  simulation.run(() => progressAt(peer)?.phase === 'trial')
+  meet()
+  simulation.run(() => peer.state.update.work?.task.step === 'prove')
+  expect(peer.state.update.work?.task).toHaveProperty('sources.length', count)
 })

@@ -2,6 +2,7 @@ import { existsSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
 import {
+  appendVersion,
   partsOf,
   shortPeer,
   toClause,
@@ -25,6 +26,7 @@ import type { SpreadingOptions } from '../options/proposal.js'
 import type { IrreversibleOptions } from '../options/upgrade.js'
 import { assertNotForked } from '../trust/forks.js'
 import { maybeOnlineKeysOf, maybeOpenKeystore } from '../trust/keystore.js'
+import { assertPublishable, cannotStore } from '../trust/older-members.js'
 import { readAnyTrust, readTrustState, readTrustAfter } from '../trust/read-trust.js'
 import { isNeighbourUpToDate, reportReach } from './reach.js'
 import type { VisitOptions } from './visit-network.js'
@@ -173,6 +175,11 @@ async function uploadAll(ready: readonly ReadyProposal[], options: PublishOption
   await withPeer(options, io, async client => {
     await client.catchUp()
     await finishProposals(proposals, await readTrustState(client), undefined, io.now()).catch(rethrowUnsigned)
+    const status = await client.wholeStatus()
+    let { log } = await readAnyTrust(client, io.now())
+    for (const { kind, change } of proposals)
+      if (kind === 'upgrade' && change.descriptor.version === log.length + 1)
+        assertPublishable((log = appendVersion(log, change.descriptor)), status, options)
   })
   for (const { proposal, path } of ready)
     await withPeer(options, io, client => upload({ proposal, path }, client, options, io), 'endless')
@@ -201,7 +208,7 @@ async function upload(
 
 /**
  * Waits until other members have the bundles of a published version, so that it outlives the local peer. If that peer stays, and no other
- * member is connected, only prints a note.
+ * member is connected or can read the version, only prints a note.
  *
  * @throws InstarError BundleUnavailable if no member makes progress with a bundle for `patienceMs`, ProposalConflict for a fork
  */
@@ -215,6 +222,11 @@ export function handOver(
   const isStaying = options.isVisitor !== true
   const operation = async (client: ControlClient): Promise<void> => {
     const holders = new Set<string>()
+    const live = (await client.wholeStatus()).peers.filter(each => each.admitted && each.reachable)
+    if (isStaying && live.length > 0 && live.every(each => cannotStore(descriptor, each))) {
+      noteOnlyCopy(version, 'the live ones need a newer Instar', io)
+      return
+    }
     // Members that have the other side of a fork never fetch this code.
     const assertWanted = async (): Promise<void> => assertNotForked(await client.status())
     for (const bundle of new Set(bundlesOfVersion(descriptor))) {
@@ -223,8 +235,7 @@ export function handOver(
       const holder = copies.find(each => each.complete)?.peer
       if (holder !== undefined) holders.add(holder)
       else if (copies.length === 0 && isStaying && (await client.status()).admission.admitted) {
-        const note = `Note: no other member has the code of version ${version} yet, because none is connected. Keep this peer running.`
-        io.result({ version, holders: [] }, () => io.style('yellow', note))
+        noteOnlyCopy(version, 'none is connected', io)
         return
       } else {
         const causes = copies.flatMap(({ peer, reason }) =>
@@ -241,6 +252,11 @@ export function handOver(
   }
   const attempt = () => withPeer(options, io, operation, 'endless')
   return instar === undefined ? attempt() : acrossRestarts(attempt, io)
+}
+
+function noteOnlyCopy(version: number, why: string, io: Io): void {
+  const note = `Note: no other member has the code of version ${version} yet, because ${why}. Keep this peer running.`
+  io.result({ version, holders: [] }, () => io.style('yellow', note))
 }
 
 function publishedWords(

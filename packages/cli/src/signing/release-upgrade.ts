@@ -14,6 +14,7 @@ import type { Io } from '../io.js'
 import type { ReleaseOptions } from '../options/upgrade.js'
 import { assertNotForked, isFork } from '../trust/forks.js'
 import type { OpenKeys } from '../trust/keystore.js'
+import { assertPublishable } from '../trust/older-members.js'
 import { writeProposal, readTrust } from '../trust/read-trust.js'
 import { followRollOut } from '../trust/follow-roll-out.js'
 import { assertCodeIsHeld, assertNotBlocked, peersGetting } from '../trust/roll-out.js'
@@ -44,6 +45,7 @@ export async function releaseUpgrade(
     io.result({ dryRun: true, version }, () => 'Dry run: nothing was signed.')
     return
   }
+  assertPublishable(log, view.status, options)
 
   // The code must outlive this command before it is signed. A copy beside the proposal takes long, so the peer keeps it where possible.
   const { state } = view.trust.trusted

@@ -18,6 +18,7 @@ import {
 import type { PeerStatus } from '@instar/node/control'
 import { restartMsMax } from '../control/connect.js'
 import { forkWords } from './forks.js'
+import { neededUpdateAt, readsOutlines } from './older-members.js'
 import {
   allMembersOf,
   doubtAt,
@@ -121,7 +122,21 @@ function obstacleAt(log: VersionLog, status: PeerStatus, at: PeerProgress): Obst
     const wait = waitObstacle(log, at, version)
     if (wait !== undefined) return wait
   }
-  return undefined
+  return olderInstarObstacle(log, status, at)
+}
+
+/** Describes a member whose Instar cannot even announce that it is too old. It is no obstacle while it installs an update. */
+function olderInstarObstacle(log: VersionLog, status: PeerStatus, at: PeerProgress): Obstacle | undefined {
+  if (readsOutlines(at.instar) || isBusy(at)) return undefined
+  const needed = neededUpdateAt(
+    at,
+    log,
+    status.trust.halts.map(each => each.version)
+  )
+  if (needed === undefined) return undefined
+  const error = `Peer ${shortPeer(at.peer)} stays behind, because ${needed.cause}`
+  const next = `${needed.remedy} The roll-out then continues.`
+  return { peer: at.peer, error, next, patience: at.selfUpdate ? longPatience : 0, isLocal: true }
 }
 
 /** Describes a wait that the peer has announced as needing a person. */

@@ -31,7 +31,18 @@ import type { ControlClient } from '../control/control-client.js'
 /** The progress of one peer, in the form in which peers announce it. */
 export type PeerProgress = Pick<
   NeighbourStatus,
-  'peer' | 'class' | 'channel' | 'running' | 'floor' | 'served' | 'versions' | 'reachable' | 'untested' | 'asks'
+  | 'peer'
+  | 'class'
+  | 'channel'
+  | 'running'
+  | 'floor'
+  | 'served'
+  | 'versions'
+  | 'reachable'
+  | 'untested'
+  | 'asks'
+  | 'instar'
+  | 'selfUpdate'
 > & { readonly lastHeardMs?: number }
 
 /** Whether the local peer has joined with a service. An author's peer can be a visitor, or a member without one. */

@@ -2,7 +2,7 @@ import type { Descriptor } from './descriptor.js'
 import { membersPattern } from './member-placeholders.js'
 import { canRun } from './runtime.js'
 
-/** A field of descriptors, or some of its values, that older releases of Instar cannot read. */
+/** A field of descriptors or of `config.json`, or some of its values, that older releases of Instar cannot read. */
 export interface Feature {
   /** The path of the field, such as `classes.program.endpoints.*.kind`. A list adds nothing to a path, and `*` stands for any name. */
   readonly field: string
@@ -39,13 +39,17 @@ export const features: readonly Feature[] = [
 /** Raises the `runtime` of a descriptor to the first release that reads all its fields. Call it when the descriptor is complete. */
 export function withRuntime(descriptor: Descriptor, known: readonly Feature[] = features): Descriptor {
   let { runtime } = descriptor
-  for (const { field, value, since } of known) {
-    const isUsed = valuesAt(descriptor, field.split('.')).some(
+  for (const { since } of usedFeatures(descriptor, known)) if (canRun(runtime, since)) runtime = `>=${since}`
+  return { ...descriptor, runtime }
+}
+
+/** Returns the features that a document uses. */
+export function usedFeatures(document: object, known: readonly Feature[]): Feature[] {
+  return known.filter(({ field, value }) =>
+    valuesAt(document, field.split('.')).some(
       each => value?.test(typeof each === 'string' ? each : JSON.stringify(each)) ?? true
     )
-    if (isUsed && canRun(runtime, since)) runtime = `>=${since}`
-  }
-  return { ...descriptor, runtime }
+  )
 }
 
 function valuesAt(value: unknown, path: readonly string[]): unknown[] {

@@ -51,7 +51,7 @@ export interface UpdateRecord {
  * - `rehearse`: let the candidate open a copy of the peer's data.
  * - `restart`: name the candidate to the launcher, and stop.
  * - `checkListeners`: send the service's check through each bound listener.
- * - `prove`: fetch one of these bundles from its peer, even if it is already here, and check that a rehearsal could begin.
+ * - `prove`: fetch one of these bundles from its peer, if there are any, even if it is already here. Then check that a rehearsal could begin.
  * - `commit`: make the launcher start this release from now on.
  * - `leave`: make the launcher forget the candidate, and stop.
  */

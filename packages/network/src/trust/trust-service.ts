@@ -100,6 +100,14 @@ export class TrustService {
     return this.#inTurn(() => this.#judge(documents, from))
   }
 
+  /** Whether a document is a descriptor that needs more than the previous release. 0.2.0 would not start with it in the store (§16). */
+  awaitsCommit(document: Uint8Array): boolean {
+    const previous = this.#init.previousRelease?.()
+    if (previous === undefined) return false
+    const parsed = parseDescriptorOrOutline(document)
+    return parsed.verdict === 'accept' && !canRun(parsed.value.runtime, previous)
+  }
+
   /** Says why the last valid documents could not be stored, until a later write succeeds. */
   problem(): string | undefined {
     return this.#problem
@@ -222,7 +230,7 @@ export class TrustService {
     for (const document of documents) {
       // An import can bring a long history, and calls must not wait for all of it.
       if (verdicts.length > 0) await nextTurn()
-      if (this.#awaitsCommit(document)) {
+      if (this.awaitsCommit(document)) {
         verdicts.push(ignore('NeedsNewerInstar', 'this peer takes it when it has committed its update of Instar'))
         continue
       }
@@ -234,14 +242,6 @@ export class TrustService {
     await this.#store(accepted, from)
     for (const each of accepted) this.#adopt(each, from)
     return verdicts
-  }
-
-  /** Whether a document is a descriptor that needs more than the previous release. 0.2.0 would not start with it in the store (§16). */
-  #awaitsCommit(document: Uint8Array): boolean {
-    const previous = this.#init.previousRelease?.()
-    if (previous === undefined) return false
-    const parsed = parseDescriptorOrOutline(document)
-    return parsed.verdict === 'accept' && !canRun(parsed.value.runtime, previous)
   }
 
   #refuse(verdict: Exclude<Verdict<DocumentInfo>, { verdict: 'accept' }>, from: string): Verdict<DocumentInfo> {

@@ -231,7 +231,8 @@ export class Updater {
     const fetches = [...Map.groupBy(sources, each => each.bundle)].map(([bundle, holders]) =>
       exchange.fetch(bundle, { providers: () => holders.map(each => each.peer), signal })
     )
-    await Promise.any(fetches).finally(() => exchange.stop())
+    const fetched = fetches.length === 0 ? Promise.resolve() : Promise.any(fetches)
+    await fetched.finally(() => exchange.stop())
     try {
       await summariseData((await this.#copyData()).root)
       return undefined

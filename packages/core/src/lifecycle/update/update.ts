@@ -250,8 +250,10 @@ function missingProof(turn: Turn, progress: UpdateProgress): Words | undefined {
     return "it sends the service's check through each listener"
   }
   if (before?.hadContact !== true || state.update.hasProof) return undefined
-  const sources = sourcesOf(turn).filter(({ peer }) => state.asked.has(peer))
-  if (sources.length > 0) maybeStartTask(turn, progress, { step: 'prove', version, sources })
+  const asked = sourcesOf(turn).filter(({ peer }) => state.asked.has(peer))
+  // A candidate does not store the versions that need it, and a member that runs one may have deleted all older code.
+  const sources = asked.filter(({ peer }) => (state.roster.get(peer)?.announcement.floor ?? 0) <= state.log.length)
+  if (asked.length > 0) maybeStartTask(turn, progress, { step: 'prove', version, sources })
   return 'it must sync with another member and fetch from it, to prove that it could receive its own repair'
 }
 

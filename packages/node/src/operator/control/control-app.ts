@@ -10,6 +10,7 @@ import { answer, toErrorAnswer, type ErrorAnswer } from './error-answer.js'
 import { streamEvents, type EventStream } from './event-stream.js'
 import { toOpenApi } from './openapi.js'
 import type { PeerControl } from './peer-control.js'
+import { releaseOf } from './guard-requests.js'
 import type { ControlRoute } from './route.js'
 import { routes } from './routes/table.js'
 import { components } from '../schema/components.js'
@@ -95,6 +96,7 @@ function register(
         params: route.params && parse(route.params, request.params, 'path'),
         query: route.query && parse(route.query, request.query, 'query'),
         body: bodyOf(route, request),
+        release: releaseOf(request.raw),
         signal: signalOf(reply)
       })
       if (route.untilEnded !== true) return given

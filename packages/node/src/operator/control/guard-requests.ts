@@ -1,3 +1,4 @@
+import type { IncomingMessage } from 'node:http'
 import { timingSafeEqual } from 'node:crypto'
 import { instarVersion } from '@instar/core'
 import type { FastifyInstance } from 'fastify'
@@ -28,11 +29,7 @@ export function guardRequests(app: FastifyInstance, authorization: string): void
     if (foreign === undefined && isOperator(raw.headers.authorization)) {
       unauthorized.delete(raw.socket)
       reply.raw.setHeader(releaseHeader, instarVersion)
-      const mismatch = releaseMismatch(
-        raw.url ?? '',
-        String(raw.headers[releaseHeader] ?? instarVersion),
-        instarVersion
-      )
+      const mismatch = releaseMismatch(raw.url ?? '', releaseOf(raw), instarVersion)
       if (mismatch !== undefined) throw mismatch
       return undefined
     }
@@ -47,4 +44,9 @@ export function guardRequests(app: FastifyInstance, authorization: string): void
         : answer(403, 'AccessDenied', `The control API refuses this request: ${foreign}.`, {})
     return reply.status(status).header('connection', 'close').send(body)
   })
+}
+
+/** Returns the release of the `instar` command that has sent a request. Other clients count as this release. */
+export function releaseOf({ headers }: IncomingMessage): string {
+  return String(headers[releaseHeader] ?? instarVersion)
 }

@@ -1,4 +1,4 @@
-import { downloadWords, encodeTicket, InstarError } from '@instar/core'
+import { downloadWords, encodeTicket } from '@instar/core'
 import type { ClassDriver, FaultRecord } from '@instar/host'
 import type { ProgramOutput } from '@instar/program'
 import {
@@ -53,6 +53,7 @@ import type {
 import { callForOperator, describeForOperator } from './operator-call.js'
 import { assertKnown, operate } from '../../engine/operator-commands.js'
 import type { ControlEvent } from '../schema/events.js'
+import { assertKnownToPrevious } from '../settings/stored-config.js'
 import type { PolicyChange } from '../schema/policy.js'
 import type { ConfigChange, ConfigReport } from '../schema/service-config.js'
 import type { PeerPage, PeerStatus } from '../schema/status.js'
@@ -193,12 +194,7 @@ export class PeerController {
 
   /** Changes rules of the operator's policy. Resolves when the change is stored. */
   async changePolicy({ set = {}, unset = [] }: PolicyChange): Promise<readonly ShownRule[]> {
-    const { previous = '' } = this.#init.engine.state.update.launch.trial ?? {}
-    if ((set.ask === true || typeof set.channel === 'string') && previous.startsWith('0.2.'))
-      throw new InstarError(
-        'BadInput',
-        `Instar ${previous} ${set.ask === true ? 'does not ask' : 'knows no channels'}, and may still return: wait until the update is committed.`
-      )
+    assertKnownToPrevious(this.#init.engine.state.update.launch.trial?.previous, { policy: set })
     const { fixedChannel } = this.#init.engine.state.config
     if (fixedChannel !== undefined && (set.channel !== undefined || unset.includes('channel')))
       throw fixedChannelError(fixedChannel)

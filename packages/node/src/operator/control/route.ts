@@ -23,6 +23,8 @@ interface RouteInput<Params, Query, Body> {
   readonly params: Params
   readonly query: Query
   readonly body: Body
+  /** The release of the `instar` command that asks. Other clients count as this release. */
+  readonly release: string
   readonly signal: AbortSignal
 }
 

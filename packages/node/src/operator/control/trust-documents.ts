@@ -1,4 +1,4 @@
-import type { Verdict } from '@instar/core'
+import { InstarError, type Verdict } from '@instar/core'
 import type { TrustService } from '@instar/network'
 import { documentsOf, type DocumentInfo, type TrustState } from '@instar/signer'
 import type { DocumentVerdict, Submission, TrustDocuments } from '../schema/control-types.js'
@@ -15,11 +15,17 @@ export function trustDocumentsOf(state: TrustState): TrustDocuments {
   }
 }
 
-/** Submits documents. They are verified like documents from neighbours, and stored together. */
+/** Submits documents. They are verified like documents from neighbours, and stored together. @throws InstarError OtherRelease */
 export async function submitAll(
-  trust: Pick<TrustService, 'submitTogether'>,
+  trust: Pick<TrustService, 'submitTogether' | 'awaitsCommit'>,
   { documents, descriptor }: Submission
 ): Promise<readonly DocumentVerdict[]> {
+  // The other documents would publish a version whose descriptor no peer has.
+  if (descriptor !== undefined && trust.awaitsCommit(descriptor))
+    throw new InstarError(
+      'OtherRelease',
+      'This version needs the Instar that is still on trial at this peer: try again when the peer has committed that update.'
+    )
   const verdicts = await trust.submitTogether(descriptor ? [...documents, descriptor] : documents, 'operator')
   return verdicts.map((verdict, i) => {
     const isDescriptor = i === documents.length

@@ -24,7 +24,8 @@ import type { Logger } from 'pino'
 import { assertHttp, type HttpSettings } from '../../calls/http/settings.js'
 import { assertTcp, type TcpSettings } from '../../calls/tcp-listener.js'
 import { parseListenAddress, type ListenAddress } from '../../calls/http/listen-address.js'
-import { readConfig, withSettings, writeConfig, type StoredConfig } from './stored-config.js'
+import { deliveredIn } from '../../storage/launcher-files.js'
+import { assertKnownToPrevious, readConfig, withSettings, writeConfig, type StoredConfig } from './stored-config.js'
 
 /**
  * The options for starting a peer. Most are saved in `config.json`. An omitted option keeps its saved value, if any, or uses its default.
@@ -131,7 +132,7 @@ export interface SettledConfiguration extends PeerConfiguration {
  * for an invalid setting or if the network is unknown
  */
 export async function settleConfig(options: PeerOptions, seed: string | undefined): Promise<SettledConfiguration> {
-  const path = dataPaths(options.dataDirectory).config
+  const { config: path, candidate } = dataPaths(options.dataDirectory)
   const warnings = new Set<string>()
   const warn = (warning: string): void => void warnings.add(warning)
   const stored = await readConfig(path, warn)
@@ -179,6 +180,7 @@ export async function settleConfig(options: PeerOptions, seed: string | undefine
   if (next.http !== undefined) assertHttp(next.http)
   if (next.tcp !== undefined) assertTcp(next.tcp)
   if (className === noClass) assertNoService(next)
+  if (options.runsAs === 'candidate') assertKnownToPrevious((await deliveredIn(candidate))?.previous, next)
   return {
     async save() {
       // The file may be read-only. So write it only if something has changed.

@@ -1,5 +1,6 @@
 import { defined, effectivePolicy, type Json, type PeerState } from '@instar/core'
 import { policyFieldSchema } from '../schema/policy-schema.js'
+import { settingUnknownTo } from './stored-config.js'
 
 /** The current value of one policy rule, and where the value comes from. */
 export interface ShownRule {
@@ -19,7 +20,6 @@ export type PolicyRule = (typeof policyFieldSchema.options)[number]
 export function shownPolicy(state: Readonly<PeerState>, file: object): readonly ShownRule[] {
   const { fixedChannel } = state.config
   const holds = { ...effectivePolicy(state), ...defined({ channel: fixedChannel }) }
-  // The command of Instar 0.2.0 cannot show the rule `channel`.
   return policyFieldSchema.options
     .filter(rule => rule !== 'channel' || holds.channel !== undefined)
     .map(rule => {
@@ -28,4 +28,9 @@ export function shownPolicy(state: Readonly<PeerState>, file: object): readonly 
       const from = rule in state.policy ? 'operator' : rule in file ? 'file' : 'default'
       return { rule, ...defined({ value: value as Json | undefined }), from }
     })
+}
+
+/** Leaves out the rules that are newer than a command. The command of Instar 0.2.0 fails at a rule that it does not know. */
+export function rulesFor(release: string, rules: readonly ShownRule[]): readonly ShownRule[] {
+  return rules.filter(({ rule }) => settingUnknownTo(release, { policy: { [rule]: true } }) === undefined)
 }

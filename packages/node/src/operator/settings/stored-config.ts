@@ -4,8 +4,11 @@ import {
   defined,
   errorCodeOf,
   InstarError,
+  isLaterRelease,
   maybeParseJson,
   messageOf,
+  usedFeatures,
+  type Feature,
   type Timing,
   channelName
 } from '@instar/core'
@@ -18,6 +21,16 @@ import { policyFileSchema } from '../schema/policy-schema.js'
 
 /** The settings of earlier releases, each with the reason why it is gone. A peer ignores them, so that an update does not keep it from starting. */
 const removedSettings = new Map([['timing.hostIdleMs', 'a program needs no host process of its own']])
+
+/** Everything that `config.json` has gained since 0.2.0. `test/releases/formats.test.ts` fails if a line is missing. */
+export const addedSettings: readonly Feature[] = [
+  { field: 'channel', since: '0.3.0' },
+  { field: 'http.versions', since: '0.3.0' },
+  { field: 'notify', since: '0.3.0' },
+  { field: 'policy.ask', since: '0.3.0' },
+  { field: 'policy.channel', since: '0.3.0' },
+  { field: 'timing.limitFactor', since: '0.3.0' }
+]
 
 type Warn = (warning: string) => void
 
@@ -73,7 +86,8 @@ const settingsSchema = z.strictObject({
   metrics: z.string().optional()
 })
 
-const configSchema = z.strictObject({
+/** The form of `config.json`. A new field or value needs a line in `addedSettings`. */
+export const configSchema = z.strictObject({
   format: z.literal(1).optional(),
   network: z
     .string()
@@ -117,6 +131,26 @@ export async function readConfig(path: string, warn?: Warn): Promise<StoredConfi
     if (thrown instanceof InstarError) throw thrown
     throw new InstarError('BadConfig', `${path} is not JSON: ${messageOf(thrown)}.`, { cause: thrown })
   }
+}
+
+/** Returns the name of a setting in a configuration that an older release does not know, or undefined. */
+export function settingUnknownTo(release: string, config: object): string | undefined {
+  return usedFeatures(config, addedSettings).find(({ since }) => isLaterRelease(since, release))?.field
+}
+
+/**
+ * Refuses a setting that the previous release would reject or ignore if it returned (§16).
+ *
+ * @param previous the release to which the peer may return, while an update is on trial
+ * @throws InstarError BadInput
+ */
+export function assertKnownToPrevious(previous: string | undefined, config: object): void {
+  const name = previous === undefined ? undefined : settingUnknownTo(previous, config)
+  if (name !== undefined)
+    throw new InstarError(
+      'BadInput',
+      `Instar ${previous} does not know the setting ${name}, and may still return: set it when the update is committed.`
+    )
 }
 
 /** Replaces `config.json` in one step. */

@@ -140,3 +140,17 @@ test.each([
 ])('the setting %s is refused with its reason', async (setting, reason) => {
   await expect(set('mdns=true', setting)).rejects.toThrow(reason)
 })
+
+test.each(['notify=true', 'policy.ask=true', 'timing.limitFactor=2'])(
+  'a candidate refuses %s only while a release may return that does not know it',
+  async setting => {
+    await mkdir(join(directory, 'launcher'))
+    const startBefore = async (previous: string) => {
+      await writeFile(join(directory, 'launcher/candidate'), `bundle 120 0.3.1 linux-x64 2 ${previous}\n`)
+      return startWith({ runsAs: 'candidate', settings: [setting] })
+    }
+    await expect(startBefore('0.2.0')).rejects.toThrow('may still return')
+    expect(await readdir(directory)).toEqual(['launcher'])
+    await startBefore('0.3.0')
+  }
+)

@@ -2,6 +2,7 @@ import * as z from 'zod'
 import { fromBase64 } from '../../schema/base64.js'
 import { defineRoute, type ControlRoute } from '../route.js'
 import { defined } from '@instar/core'
+import { rulesFor } from '../../settings/shown-policy.js'
 
 const done = { done: true } as const
 
@@ -42,7 +43,7 @@ export const operateRoutes: readonly ControlRoute[] = [
     name: 'policy',
     summary: 'The rules of the local policy, and where each comes from.',
     answer: 'Policy',
-    handle: control => ({ rules: control.policy() })
+    handle: (control, { release }) => ({ rules: rulesFor(release, control.policy()) })
   }),
   defineRoute({
     method: 'POST',
@@ -51,7 +52,7 @@ export const operateRoutes: readonly ControlRoute[] = [
     summary: 'Set rules of the local policy, or unset them. The change survives a restart.',
     body: 'PolicyChange',
     answer: 'Policy',
-    handle: async (control, { body }) => ({ rules: await control.changePolicy(body) })
+    handle: async (control, { body, release }) => ({ rules: rulesFor(release, await control.changePolicy(body)) })
   }),
   defineRoute({
     method: 'GET',
