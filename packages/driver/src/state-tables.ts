@@ -1,6 +1,6 @@
 import { setTimeout as wait } from 'node:timers/promises'
 import { InstarError, defined, type FoundState } from '@instar/core'
-import { damagedState, rest, readStateMeta } from '@instar/simulator-runtime/host'
+import { damagedState, Pace, readStateMeta } from '@instar/simulator-runtime/host'
 import type { Logger } from 'pino'
 import { TableVerifier } from '@instar/disk/level'
 
@@ -27,13 +27,14 @@ export class StateTables {
   /**
    * Checks the tables created since the last check.
    *
-   * @param restFactor - the ratio of pause time to checking time. The pauses keep the running host responsive.
+   * @param restFactor - the highest ratio of pause time to checking time. The pauses keep the running host responsive.
    * @throws InstarError StateDamaged, Stopped
    */
   async look(signal: AbortSignal, restFactor: number): Promise<void> {
     const { now, directory, log } = this.#init
     const begun = now()
-    const pause = (tookMs: number): Promise<void> => rest(tookMs, restFactor)
+    const pace = new Pace({ signal })
+    const pause = (tookMs: number): Promise<void> => pace.rest(tookMs, restFactor)
     const read = await this.whole.look({ directory, damaged: damagedState, signal, pause }).catch((thrown: unknown) => {
       if (!signal.aborted) throw thrown
       throw new InstarError(

@@ -13,7 +13,7 @@ export const defaultLimits: HostRuntimeLimits = {
   lateCallBytesMax: 64 * 1024 * 1024,
   simulationMsMax: 1000,
   futureCommandMsMax: 5000,
-  buildSliceMs: 5,
+  buildSliceMs: 2,
   buildLastRoundMax: 64,
   remainingMsMax: 3_600_000,
   outboxCallsMax: 10_000,

@@ -36,7 +36,7 @@ export async function createOpenState(
   isPreparing: (space: string) => boolean
 ): Promise<OpenState> {
   const { stateDirectory: directory, plan, random, log, onBuilt } = init
-  const { lane, limits, deadlines } = building
+  const { lane, limits, deadlines, calls } = building
   const { meta } = first
   const onFailed = (failed: SimulationFailed): void => {
     log.warn(failed, failed.cause)
@@ -62,7 +62,7 @@ export async function createOpenState(
     }
   })
   const leftOvers = new LeftOvers({
-    ...{ store, directory, log },
+    ...{ store, directory, log, calls },
     meta: () => simulations.meta,
     // The peer sets the states of a program aside, because they have files too.
     setsAside: plan.object.program === undefined,

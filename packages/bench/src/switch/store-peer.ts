@@ -1,7 +1,7 @@
 import { setTimeout as wait } from 'node:timers/promises'
 import { join } from 'node:path'
 import { defined } from '@instar/core'
-import { createLocalNetwork, runInstar, type LocalNetwork, type LocalPeer } from '@instar/local-network'
+import type { createLocalNetwork, runInstar, LocalNetwork, LocalPeer } from '@instar/local-network'
 import { fixture } from '../fixture.js'
 import { store } from '../fixtures/store.js'
 import { fill } from './fill.js'
@@ -12,6 +12,21 @@ import { PacedCaller, type Mark } from './paced-caller.js'
  * and `whole` runs one transform while calls wait.
  */
 export type Shape = 'patch' | 'twin' | 'entries' | 'whole'
+
+/** The functions with which one build of Instar starts peers and runs commands. */
+export interface Build {
+  readonly createLocalNetwork: typeof createLocalNetwork
+  readonly runInstar: typeof runInstar
+}
+
+interface StorePeerInit {
+  readonly build: Build
+  /** The size of the state. */
+  readonly bytes: number
+  /** Calls per second, half of them commands. With `Infinity`, 64 calls are open all the time. */
+  readonly pace: number
+  readonly signal: AbortSignal
+}
 
 export const switchUnits = {
   'worst call': 'ms',
@@ -32,6 +47,7 @@ interface EventSample {
   readonly building?: SwitchSample
 }
 
+const warmUpMs = 5000
 /** Duration of the baseline measurement. Shorter measurements vary by up to a third. */
 const restMs = 10_000
 /** How long the measurement continues after an event such as an upgrade has finished. */
@@ -48,23 +64,21 @@ export class StorePeer {
   readonly #network: LocalNetwork
   readonly #peer: LocalPeer
   readonly #caller: PacedCaller
-  readonly #signal: AbortSignal
-  #restRate = NaN
+  readonly #init: StorePeerInit
+  #restRate: number
 
-  private constructor(network: LocalNetwork, peer: LocalPeer, caller: PacedCaller, signal: AbortSignal) {
+  private constructor(network: LocalNetwork, peer: LocalPeer, caller: PacedCaller, init: StorePeerInit) {
     this.#network = network
     this.#peer = peer
     this.#caller = caller
-    this.#signal = signal
+    this.#init = init
+    this.#restRate = init.pace
   }
 
-  /**
-   * Starts a peer, fills its state and begins to call it.
-   *
-   * @param pace calls per second, half of them commands. With `Infinity`, 64 calls are open all the time
-   */
-  static async start(bytes: number, pace: number, signal: AbortSignal): Promise<StorePeer> {
-    const network = await createLocalNetwork({ classes: [fixture('store')] })
+  /** Starts a peer, fills its state and begins to call it. */
+  static async start(init: StorePeerInit): Promise<StorePeer> {
+    const { build, bytes, pace, signal } = init
+    const network = await build.createLocalNetwork({ classes: [fixture('store')] })
     let caller: PacedCaller | undefined
     try {
       const [peer] = (await network.startPeers(['store'])) as [LocalPeer]
@@ -73,8 +87,8 @@ export class StorePeer {
       caller = new PacedCaller(pace, i =>
         i % 2 === 0 ? object.write((i * 7919) % entries, i) : object.read((i * 31) % entries)
       )
-      await wait(restMs, undefined, { signal })
-      return new StorePeer(network, peer, caller, signal)
+      await wait(warmUpMs, undefined, { signal })
+      return new StorePeer(network, peer, caller, init)
     } catch (thrown) {
       await caller?.stop()
       await network.stop()
@@ -84,7 +98,9 @@ export class StorePeer {
 
   /** Measures the baseline: calls to the peer while no upgrade is running. */
   async rest(): Promise<SwitchSample> {
-    return (await this.#measure(() => wait(restMs))).whole
+    const { whole } = await this.#measure(() => wait(restMs))
+    this.#restRate = whole['calls/s']
+    return { ...whole, kept: 1 }
   }
 
   /** Publishes version 2, and measures until the peer answers version 2 calls through a simulation object. */
@@ -103,7 +119,7 @@ export class StorePeer {
   /** Halts version 2, and measures until the peer has rolled back to version 1. */
   async rollBack(): Promise<SwitchSample> {
     const { whole } = await this.#measure(async () => {
-      await halt(this.#network, this.#peer)
+      await halt(this.#init.build, this.#network, this.#peer)
       await this.#peer.until('has rolled back to version 1', phaseIs('rolledBack'), hourMs)
     })
     return whole
@@ -125,7 +141,7 @@ export class StorePeer {
   }
 
   async #measure(event: () => Promise<unknown>): Promise<EventSample> {
-    this.#signal.throwIfAborted()
+    this.#init.signal.throwIfAborted()
     const from = this.#caller.mark()
     const over = new AbortController()
     const watching = watchBuilding(this.#peer, () => this.#caller.mark(), over.signal)
@@ -133,7 +149,7 @@ export class StorePeer {
     watching.catch(() => {})
     await event().finally(() => over.abort())
     const ended = this.#caller.mark()
-    await wait(afterMs, undefined, { signal: this.#signal })
+    await wait(afterMs, undefined, { signal: this.#init.signal })
     const whole = this.#sampleOf(pauseOf(await this.#peer.status()), from, this.#caller.mark(), ended)
     const built = await watching
     return { whole, ...defined({ building: built && this.#sampleOf(NaN, built.from, built.to) }) }
@@ -141,7 +157,6 @@ export class StorePeer {
 
   #sampleOf(pause: number, from: Mark, to: Mark, ended = to): SwitchSample {
     const { worst, p99, p50, errors, rate } = this.#caller.seen(from, to)
-    if (Number.isNaN(this.#restRate)) this.#restRate = rate
     const took = (ended.atMs - from.atMs) / 1000
     return { 'worst call': worst, p99, p50, pause, errors, 'calls/s': rate, kept: rate / this.#restRate, took }
   }
@@ -178,7 +193,7 @@ async function introduce(network: LocalNetwork, peer: LocalPeer, shape: Shape): 
   await peer.until('serves version 2', ({ served }) => served?.[1] === 2, hourMs)
 }
 
-async function halt(network: LocalNetwork, peer: LocalPeer): Promise<void> {
+async function halt({ runInstar }: Build, network: LocalNetwork, peer: LocalPeer): Promise<void> {
   const { code, err } = await runInstar([
     ...['halt', '2', '--reason', 'the benchmark measures rolling back', '--yes', '--keys', network.keysDirectory],
     ...['--data', peer.dataDirectory, '-o', join(network.directory, 'halt.json'), '--wait', '0s']

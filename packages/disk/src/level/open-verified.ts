@@ -215,12 +215,21 @@ function liveLogs(names: readonly string[], manifest: Manifest): readonly string
  * LevelDB syncs only its newest log, and starts a new log without syncing the old one. A power loss could then keep the synced write, and
  * erase the writes before it. Usually there is only one log, so this function only lists the directory.
  */
-export async function syncOlderLogs({ location }: { readonly location?: string }): Promise<void> {
+export function syncOlderLogs(db: { readonly location?: string }): Promise<void> {
+  return syncLogs(db, 2)
+}
+
+/**
+ * Makes all finished writes durable. Unlike a synced write, it does not make other writes wait.
+ *
+ * @param logsMin it does nothing if the database has fewer logs
+ */
+export async function syncLogs({ location }: { readonly location?: string }, logsMin = 1): Promise<void> {
   // A database in memory has no logs.
   if (location === undefined) return
   const names = (await readdir(location).catch(unlessMissing)) ?? []
   const logs = names.filter(name => /^\d+\.log$/.test(name))
-  if (logs.length < 2) return
+  if (logs.length < logsMin) return
   // A concurrent write may have started yet another log, so sync all of them. LevelDB deletes a log only after it has synced its table.
   for (const name of logs) await syncPath(join(location, name)).catch(unlessMissing)
 }

@@ -1,17 +1,20 @@
-import { InstarError, messageOf, raiseWords } from '@instar/core'
+import { setImmediate as nextTurn } from 'node:timers/promises'
+import { closing, InstarError, messageOf, raiseWords } from '@instar/core'
+import { holdFiles, syncLogs } from '@instar/disk/level'
 import type { Deadlines } from '../deadlines.js'
 import type { Lane } from '../state/lane.js'
 import type { HostRuntimeLimits, BuildState } from '../host-types.js'
 import type { ByteKey, Layer } from '../state/layer.js'
-import { CommandAccess } from '../state/request-access.js'
-import { writeLayerSynced, type Store } from '../state/store.js'
+import { isCompactionLagging } from '../state/database.js'
+import { storedEntries } from '../state/merged-entries.js'
+import { Pace, restFactor } from '../state/pace.js'
+import { writeLayer, type Store } from '../state/store.js'
 import { prefixRange } from '../state/view.js'
 import { BuildAccess } from './build-access.js'
 import { BuildGauge } from './build-gauge.js'
 import { Cursor } from './cursor.js'
 import type { StateMapping } from './state-mapping.js'
 import { MappingConflict, MappingRun, shown } from './mapping-run.js'
-import { rest, restFactor } from '../state/rest.js'
 
 export interface BackgroundBuildInit {
   readonly store: Store
@@ -28,12 +31,14 @@ export interface BackgroundBuildInit {
 
 /** The maximum number of rounds that reconvert changed entries. A final round then blocks commands and converts all remaining entries. */
 const roundsMax = 50
-const entriesAtOnce = 64
+const entriesAtOnce = 512
+
+type Entry = readonly [key: ByteKey, value: Buffer]
 
 /**
  * Builds the state of a new version while the old version serves calls (§8). The author's function converts one entry after the other:
  *
- * - First, the build converts every entry once. It works in short slices between commands.
+ * - First, the build converts every entry once. It reads them ahead in parts, and converts them in short slices between commands.
  * - Commands change some of these entries in the meantime. The build converts them again, round after round.
  * - When only a few changed entries are left, it converts them while commands wait.
  *
@@ -44,7 +49,16 @@ export class BackgroundBuild {
   readonly #run: MappingRun
   readonly #built: BuildAccess
   readonly #dirty = new Set<ByteKey>()
+  /** How far the first round has converted the entries. */
   readonly #cursor: Cursor
+  /** How far the first round has read the entries. A change up to this point makes an entry dirty. */
+  readonly #fetched: Cursor
+  /** While the first round reads a part: the changed keys whose new values that read may miss. */
+  #missed: ByteKey[] | undefined
+  readonly #pace: Pace
+  /** How many times as long as a slice the pause after it may be. */
+  #factorMax = restFactor
+  readonly #hurrying = new AbortController()
   readonly #gauge: BuildGauge
   #entries = 0
   #bytes = 0
@@ -54,14 +68,18 @@ export class BackgroundBuild {
   readonly #unsubscribe: () => void
 
   constructor(init: BackgroundBuildInit) {
-    const { store, stateMapping } = init
+    const { store, stateMapping, calls } = init
     this.#init = init
     this.#cursor = new Cursor(stateMapping.sources)
+    this.#fetched = new Cursor(stateMapping.sources)
+    const signal = AbortSignal.any([init.signal, this.#hurrying.signal])
+    this.#pace = new Pace({ calls, signal, isLagging: () => isCompactionLagging(store.db) })
     this.#gauge = new BuildGauge(store.db, stateMapping.sources)
     const assertOpen = (): void => {
       if (this.#over !== undefined) throw this.#over
     }
-    this.#built = new BuildAccess(store.db, assertOpen, layer => store.aside(() => writeLayerSynced(store.db, layer)))
+    // These writes need no sync, for which commands would have to wait. The write that completes the state syncs all earlier ones.
+    this.#built = new BuildAccess(store.db, assertOpen, layer => store.aside(() => writeLayer(store.db, layer)))
     this.#run = new MappingRun({ stateMapping, read: key => this.#read(key), built: this.#built })
     for (const [key, value] of stateMapping.initial.entries) this.#built.gather(key, value)
     this.#unsubscribe = store.onCommit(layer => this.#changed(layer))
@@ -73,15 +91,20 @@ export class BackgroundBuild {
    */
   catchUp(): Promise<void> {
     return this.#explained(async () => {
-      while (this.#cursor.source !== undefined) await this.#slice(() => this.#nextEntries())
-      for (let round = 0; this.#dirty.size > this.#init.limits.buildLastRoundMax && round < roundsMax; round++) {
-        const keys = this.#take()
-        for (let at = 0; at < keys.length;)
-          at = await this.#slice(until => Promise.resolve(this.#retract(keys, at, until)))
-        for (let at = 0; at < keys.length;) at = await this.#slice(until => this.#again(keys, at, until, false))
-      }
-      await this.#built.flush()
+      const { store } = this.#init
+      const isFirst = this.#cursor.source !== undefined
+      if (!isFirst && !this.#hasManyChanges) return
+      const done = new AbortController()
+      if (isFirst) void holdFiles(store.db, done.signal)
+      await this.#runRounds().finally(() => done.abort())
+      // Commands wait for the sync that completes the state, so leave little for it to do.
+      await store.aside(() => syncLogs(store.db))
     })
+  }
+
+  /** Makes the build run without pauses from now on, because calls wait for it. */
+  hurry(): void {
+    this.#hurrying.abort()
   }
 
   /**
@@ -104,6 +127,23 @@ export class BackgroundBuild {
     this.#over ??= new TypeError('the build has ended')
   }
 
+  async #runRounds(): Promise<void> {
+    this.#factorMax = restFactor
+    while (this.#cursor.source !== undefined) await this.#convertNextPart(this.#cursor.source)
+    for (let round = 0; this.#hasManyChanges && round < roundsMax; round++) {
+      const keys = this.#take()
+      for (let at = 0; at < keys.length;)
+        at = await this.#slice(until => Promise.resolve(this.#retract(keys, at, until)))
+      for (let at = 0; at < keys.length;) at = await this.#slice(until => this.#again(keys, at, until, false))
+      // Commands change entries almost as fast as the build converts them. It would not catch up, unless its pauses get shorter.
+      if (this.#dirty.size > keys.length / 2) this.#factorMax /= 2
+    }
+  }
+
+  get #hasManyChanges(): boolean {
+    return this.#dirty.size > this.#init.limits.buildLastRoundMax
+  }
+
   async #explained<T>(work: () => Promise<T>): Promise<T> {
     try {
       return await work()
@@ -120,7 +160,8 @@ export class BackgroundBuild {
   #changed(layer: Layer): void {
     for (const key of layer.entries.keys()) {
       const beside = this.#init.stateMapping.usuallyReadBy(key)
-      if (this.#cursor.isBehind(key)) this.#dirty.add(key)
+      this.#missed?.push(key)
+      if (this.#fetched.isBehind(key)) this.#dirty.add(key)
       if (beside !== undefined && this.#cursor.isBehind(beside)) this.#dirty.add(beside)
       for (const reader of this.#run.readersOf(key)) this.#dirty.add(reader)
     }
@@ -133,34 +174,46 @@ export class BackgroundBuild {
   }
 
   /**
-   * Continues the initial pass over the entries for one time slice. The slice begins after the first read. On a slow or busy machine, that
-   * read would otherwise leave time for a single entry, and the build would never catch up with commands that add entries.
+   * Reads the next part of a source state, and converts it. Commands run during the read and between the slices. An entry that they change
+   * is left to a later round, so the author's function never gets an outdated value.
    */
-  async #nextEntries(): Promise<void> {
-    const { last, source: prefix = '' } = this.#cursor
-    const range = { ...prefixRange(prefix), lower: last ?? prefix, lowerInside: last === undefined }
-    const entries = new CommandAccess(this.#init.store).entries(range, false, -1)
-    let until: number | undefined
-    try {
-      for (;;) {
-        const part = await entries.next(entriesAtOnce)
-        until ??= performance.now() + this.#init.limits.buildSliceMs
-        if (part.length === 0) {
-          // This source state is fully converted, so move on to the next. Entries added to it later are converted with the changed entries.
-          this.#cursor.next()
-          return
-        }
-        for (const [key, value] of part) {
-          await this.#map(key, value, false)
-          this.#cursor.mapped(key)
-          this.#entries++
-          this.#bytes += key.length + value.length
-          if (performance.now() >= until) return
-        }
-      }
-    } finally {
-      await entries.close()
+  async #convertNextPart(source: ByteKey): Promise<void> {
+    const part = await this.#readNextPart(source)
+    if (part.length === 0) this.#cursor.next()
+    let at = 0
+    do at = await this.#slice(until => this.#convert(part, at, until))
+    while (at < part.length)
+  }
+
+  /** Returns no entries at the end of the source state. Entries that are added to it later count as changed. */
+  async #readNextPart(source: ByteKey): Promise<readonly Entry[]> {
+    const { store } = this.#init
+    const { last } = this.#fetched
+    const range = { ...prefixRange(source), lower: last ?? source, lowerInside: last === undefined }
+    // The read misses the writes that are not in the database yet, and those that commands make before it returns.
+    const missed = (this.#missed = store.layers().flatMap(layer => [...layer.entries.keys()]))
+    const part = await this.#pace.onDisk(() =>
+      closing(storedEntries(store.db, range), entries => entries.next(entriesAtOnce))
+    )
+    this.#missed = undefined
+    const [end] = part.at(-1) ?? []
+    if (end === undefined) this.#fetched.next()
+    else this.#fetched.mapped(end)
+    for (const key of missed) if (this.#fetched.isBehind(key)) this.#dirty.add(key)
+    return part
+  }
+
+  async #convert(part: readonly Entry[], from: number, until: number): Promise<number> {
+    let at = from
+    for (const [key, value] of part.slice(from)) {
+      if (!this.#dirty.has(key)) await this.#map(key, value, false)
+      this.#cursor.mapped(key)
+      this.#entries++
+      this.#bytes += key.length + value.length
+      at++
+      if (performance.now() >= until) break
     }
+    return at
   }
 
   /**
@@ -213,20 +266,20 @@ export class BackgroundBuild {
 
   /** Does one time slice of work while no command runs. Then writes the results to the disk, and pauses. */
   async #slice<T>(work: (until: number) => Promise<T>): Promise<T> {
-    const { lane, limits, signal, calls, onProgress } = this.#init
-    const before = calls()
-    let tookMs = 0
+    const { lane, limits, signal, onProgress } = this.#init
+    let begunMs = 0
     const result = await lane.alone(async () => {
       signal.throwIfAborted()
-      const begun = performance.now()
-      const done = await this.#inTime(work(begun + limits.buildSliceMs))
-      tookMs = performance.now() - begun
-      return done
+      begunMs = performance.now()
+      return this.#inTime(work(begunMs + limits.buildSliceMs))
     })
-    if (this.#built.isFull) await this.#built.flush()
+    const tookMs = performance.now() - begunMs
+    // Let the calls that have arrived during the slice go first.
+    await nextTurn()
+    await this.#pace.onDisk(() => this.#built.flush())
     const gauged = await this.#gauge.look(this.#cursor)
     onProgress({ entries: this.#entries, bytes: this.#bytes, dirty: this.#dirty.size, ...gauged })
-    await rest(tookMs, calls() === before ? 0 : restFactor)
+    await this.#pace.rest(tookMs, this.#factorMax)
     signal.throwIfAborted()
     return result
   }

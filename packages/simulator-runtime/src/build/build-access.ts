@@ -42,7 +42,15 @@ export class OldAccess implements Access {
   }
 
   entries(range: KeyRange, reverse: boolean, limit: number): EntrySource {
-    const stored = storedEntries(this.#db, range, { reverse, limit })
+    return this.#watched(storedEntries(this.#db, range, { reverse, limit }))
+  }
+
+  /** Like {@link entries}, but faster for a reader that needs the whole range. */
+  all(range: KeyRange): EntrySource {
+    return this.#watched(storedEntries(this.#db, range))
+  }
+
+  #watched(stored: EntrySource): EntrySource {
     return {
       next: async count => {
         this.#assertOpen()

@@ -96,9 +96,11 @@ export class Preparation {
     this.#isFinishing = true
     try {
       if (!this.#isReady) throw new Error('it was not complete')
+      const build = await this.#build
+      build.hurry()
       await this.#kept
       if (simulations.meta.spaces !== this.#spaces) throw new Error('a simulation object was withdrawn meanwhile')
-      const last = await (await this.#build).lastRound()
+      const last = await build.lastRound()
       const prepared = { chainId: step.chainId, ...this.#made }
       putMeta(last, { className: simulations.className, meta: { ...simulations.meta, prepared } })
       await store.commitDurably(last)

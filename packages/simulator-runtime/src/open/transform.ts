@@ -29,7 +29,7 @@ export function entryByEntry(stateMapping: StateMapping): TransformWork {
     for (const [key, value] of stateMapping.initial.entries) built.gather(key, value)
     const cursor = new Cursor(stateMapping.sources)
     for (const prefix of stateMapping.sources) {
-      for await (const part of partsOf(old.entries(prefixRange(prefix), false, -1))) {
+      for await (const part of partsOf(old.all(prefixRange(prefix)))) {
         for (const [key, value] of part) {
           await run.map(key, value, cursor.isBehind)
           cursor.mapped(key)

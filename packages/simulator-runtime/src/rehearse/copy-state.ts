@@ -1,7 +1,7 @@
 import { closing, invariant, type StateMeta } from '@instar/core'
 import type { Database, Snapshot } from '@instar/disk/level'
 import type { BackgroundBuildInit } from '../build/background-build.js'
-import { rest, restFactor } from '../state/rest.js'
+import { Pace } from '../state/pace.js'
 import { withoutOtherStates } from '../open/record.js'
 import { openDatabase } from '../state/database.js'
 import { markDirectory, putMeta, readMeta } from '../state/meta.js'
@@ -28,12 +28,9 @@ export interface CopiedState extends CopyProgress {
   readonly meta: StateMeta
 }
 
-/** Reports the progress after a part of the work, and pauses if calls are arriving. */
-type Pace = (tookMs: number) => Promise<void>
-
 /** The copy pauses after this many entries or bytes. */
 const entriesAtOnce = 256
-const bytesAtOnce = 128 * 1024
+const bytesAtOnce = 256 * 1024
 
 /**
  * Copies the current state while calls continue. The database is read from a snapshot, in small chunks with pauses. Sessions and the
@@ -42,19 +39,20 @@ const bytesAtOnce = 128 * 1024
 export async function copyState(init: CopyInit): Promise<CopiedState> {
   const { store, signal } = init
   const progress = { entries: 0, bytes: 0 }
-  let calls = init.calls()
-  const pace: Pace = async tookMs => {
+  const pace = new Pace(init)
+  const step = async <T>(work: () => Promise<T>): Promise<T> => {
+    const result = await pace.onDisk(work)
     init.onProgress({ ...progress })
-    await rest(tookMs, init.calls() === calls ? 0 : restFactor)
-    calls = init.calls()
+    await pace.rest()
     signal.throwIfAborted()
+    return result
   }
   const copy = await openDatabase(init.to)
   const snapshot = store.db.snapshot()
   try {
     const taken = await readMeta(store.db, init.from, snapshot)
     invariant(taken !== undefined, 'an open state always has a record')
-    await copyEntries({ db: store.db, snapshot, copy, pace, progress }, taken.meta)
+    await copyEntries({ db: store.db, snapshot, copy, step, progress }, taken.meta)
     const meta = withoutOtherStates(taken.meta)
     const record = new Layer()
     putMeta(record, { className: taken.className, meta })
@@ -75,27 +73,26 @@ interface EntriesCopy {
   readonly db: Database
   readonly snapshot: Snapshot
   readonly copy: Database
-  readonly pace: Pace
+  /** Runs a part of the copy, reports the progress, and pauses if calls are arriving. */
+  readonly step: <T>(work: () => Promise<T>) => Promise<T>
   readonly progress: { entries: number; bytes: number }
 }
 
 /** Copies entries in the order of their keys, so that the new database does not have to sort them again. */
-async function copyEntries({ db, snapshot, copy, pace, progress }: EntriesCopy, { spaces }: StateMeta): Promise<void> {
+async function copyEntries({ db, snapshot, copy, step, progress }: EntriesCopy, { spaces }: StateMeta): Promise<void> {
   for (const space of namesOf(spaces)) {
     const prefix = prefixOf(space)
     const range = { gte: toBytes(prefix), lt: toBytes(afterPrefix(prefix)) }
     const iterator = db.iterator({ ...range, snapshot, highWaterMarkBytes: bytesAtOnce } as typeof range)
     await closing(iterator, async () => {
-      let count = entriesAtOnce
-      while (count > 0) {
-        const begunMs = performance.now()
+      const copyPart = async (): Promise<number> => {
         const part = await iterator.nextv(entriesAtOnce)
-        count = part.length
-        if (count > 0) await copy.batch(part.map(([key, value]) => ({ type: 'put', key, value })))
-        progress.entries += count
+        await copy.batch(part.map(([key, value]) => ({ type: 'put', key, value })))
+        progress.entries += part.length
         for (const [key, value] of part) progress.bytes += key.byteLength + value.byteLength
-        await pace(performance.now() - begunMs)
+        return part.length
       }
+      while ((await step(copyPart)) > 0);
     })
   }
 }

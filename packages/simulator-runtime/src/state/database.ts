@@ -39,6 +39,8 @@ export function damagedState(path: string, what: string): InstarError {
 interface OnDisk {
   compactRange(start: Buffer, end: Buffer): Promise<void>
   approximateSize(start: Buffer, end: Buffer): Promise<number>
+  /** A database in memory lacks this method. */
+  getProperty?(name: string): string
 }
 
 /** A key that is greater than every stored key. */
@@ -47,6 +49,14 @@ const afterAllKeys = Buffer.from([0xff])
 /** Moves all entries from LevelDB's log into its tables. LevelDB does this whenever it is asked to compact, even for an empty range. */
 export async function writeTables(db: Database): Promise<void> {
   await (db as Database & OnDisk).compactRange(afterAllKeys, afterAllKeys)
+}
+
+/** LevelDB begins to merge its newest tables when there are 4 of them. It delays each write at 8, and stops all writes at 12. */
+const newTablesMax = 6
+
+/** Returns whether LevelDB merges its tables more slowly than new ones arrive. Background work should then write less. */
+export function isCompactionLagging(db: Database): boolean {
+  return Number((db as Database & OnDisk).getProperty?.('leveldb.num-files-at-level0')) >= newTablesMax
 }
 
 /** Estimates how many bytes a range of entries uses in LevelDB's tables. Entries that are only in the log are not counted. */

@@ -1,7 +1,7 @@
-import { setImmediate as nextTurn } from 'node:timers/promises'
 import type { StateMeta } from '@instar/core'
 import type { HostLog } from '../host-types.js'
 import { Layer } from './layer.js'
+import { Pace } from './pace.js'
 import type { Store } from './store.js'
 import { deleteOtherSpaces, spacesOf } from './spaces.js'
 import { dueToSetAside, setAside } from './set-aside.js'
@@ -13,6 +13,8 @@ export interface LeftOversInit {
   readonly meta: () => StateMeta
   /** Returns whether a state is still being built. Such a state must not be deleted, although `meta` does not list it yet. */
   readonly isBuilding: (space: string) => boolean
+  /** Returns a counter of incoming calls. The deletion pauses only while calls arrive. */
+  readonly calls: () => number
   readonly setsAside: boolean
   /** Removes a state from the `meta` record after its data has been set aside. */
   readonly onSetAside: (space: string) => Promise<void>
@@ -79,16 +81,17 @@ export class LeftOvers {
   }
 
   async #clean(): Promise<void> {
-    const { store, meta, isBuilding } = this.#init
+    const { store, meta, isBuilding, calls } = this.#init
     const { signal } = this.#stopping
     const before = this.#named
     this.#named = new Set(spacesOf(meta()))
     // After a failed write, protect the previous states again, because the `meta` record on disk may still refer to them.
     if (!(await store.tryCommit(new Layer()))) for (const space of before) this.#named.add(space)
     const isNamed = (space: string): boolean => this.#named.has(space) || isBuilding(space)
+    const pace = new Pace({ calls, signal })
     await deleteOtherSpaces(store.db, isNamed, {
       signal,
-      pause: nextTurn,
+      pause: tookMs => pace.rest(tookMs),
       aside: write => store.aside(write)
     })
   }

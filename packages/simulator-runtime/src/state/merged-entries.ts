@@ -5,20 +5,24 @@ import { toBytes, type ByteKey, type KeyRange } from './layer.js'
 
 type Writes = ReadonlyArray<[key: ByteKey, value: Buffer | null]>
 
-export function storedEntries(
-  db: Database,
-  range: KeyRange,
-  options: { readonly reverse: boolean; readonly limit: number; readonly snapshot?: Snapshot | undefined } = {
-    reverse: false,
-    limit: -1
-  }
-): EntrySource {
+interface ReadOptions {
+  readonly reverse: boolean
+  readonly limit: number
+  readonly snapshot?: Snapshot | undefined
+  /** One read ends after this many bytes. Default: 16 KiB. */
+  readonly highWaterMarkBytes?: number
+}
+
+/** Reads a whole range. With small reads, most of the time would go into waiting for the thread that reads. */
+const inBulk: ReadOptions = { reverse: false, limit: -1, highWaterMarkBytes: 256 * 1024 }
+
+export function storedEntries(db: Database, range: KeyRange, options = inBulk): EntrySource {
   const iterator = db.iterator({
     [range.lowerInside ? 'gte' : 'gt']: toBytes(range.lower),
     [range.upperInside ? 'lte' : 'lt']: toBytes(range.upper),
     reverse: options.reverse,
     limit: options.limit,
-    ...defined({ snapshot: options.snapshot })
+    ...defined({ snapshot: options.snapshot, highWaterMarkBytes: options.highWaterMarkBytes })
   })
   return {
     next: async count => {

@@ -7,7 +7,7 @@ import { open, statfs, type FileHandle } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { closing, InstarError, invariant, type StateMeta } from '@instar/core'
 import { noLinks, syncPath, writeSynced } from '@instar/disk'
-import { rest, restFactor } from './rest.js'
+import { Pace } from './pace.js'
 import type { Place } from './database.js'
 import { toBytes } from './layer.js'
 import { partsOf, storedEntries } from './merged-entries.js'
@@ -81,6 +81,7 @@ export function listSetAside(directory: string): SetAside[] {
 }
 
 async function writeEntries({ db, directory }: Place, space: string, file: FileHandle, signal: AbortSignal) {
+  const pace = new Pace({ signal })
   try {
     await writeSynced(file, async () => {
       for await (const part of partsOf(storedEntries(db, prefixRange(prefixOf(space))))) {
@@ -90,7 +91,7 @@ async function writeEntries({ db, directory }: Place, space: string, file: FileH
           .map(([key, value]) => ({ ...field('key', toBytes(withinSpace(key))), ...field('value', value) }))
           .map(entry => `${JSON.stringify(entry)}\n`)
           .join('')
-        await rest(performance.now() - begunMs, restFactor)
+        await pace.rest(performance.now() - begunMs)
         const { bavail, bsize } = await statfs(directory)
         if (bavail * bsize < lines.length + spareBytes)
           throw new InstarError('DiskFull', `The disk that holds ${directory} has no room for the data to set aside.`)

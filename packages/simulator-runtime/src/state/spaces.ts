@@ -4,7 +4,7 @@ import { toBytes, type ByteKey } from './layer.js'
 import { afterPrefix } from './view.js'
 
 const dataPrefix: ByteKey = 'd!'
-const deletedAtOnce = 2000
+const deletedAtOnce = 500
 
 export function prefixOf(space: string): ByteKey {
   return `${dataPrefix}${space}!`
@@ -64,7 +64,7 @@ export async function deleteOtherSpaces(
   isNamed: (space: string) => boolean,
   options: {
     readonly signal: AbortSignal
-    readonly pause: () => Promise<void>
+    readonly pause: (tookMs: number) => Promise<void>
     /** Wraps each write. Needed if commands write to the database at the same time. */
     readonly aside?: (write: () => Promise<void>) => Promise<void>
   }
@@ -79,11 +79,15 @@ export async function deleteOtherSpaces(
     from = afterPrefix(prefix)
     if (isNamed(space)) continue
     deleted++
-    const range = { gte: toBytes(prefix), lt: toBytes(from) }
-    while ((await db.keys({ ...range, limit: 1 }).all()).length > 0) {
+    // Each part begins where the last one has ended. A search from the start would have to skip all entries that are already deleted.
+    for (let gte = toBytes(prefix); ;) {
+      const begunMs = performance.now()
+      const lte = (await db.keys({ gte, lt: toBytes(from), limit: deletedAtOnce }).all()).at(-1)
+      if (lte === undefined) break
       if (options.signal.aborted) return deleted
-      await aside(() => db.clear({ ...range, limit: deletedAtOnce }))
-      await options.pause()
+      await aside(() => db.clear({ gte, lte }))
+      await options.pause(performance.now() - begunMs)
+      gte = lte
     }
   }
   return deleted

@@ -237,6 +237,11 @@ function closeSnapshot(epoch: Epoch): void {
   epoch.snapshot = undefined
 }
 
+/** Writes a layer in one batch, without the queue of a {@link Store}. A power cut can undo the write until a later one is synced. */
+export async function writeLayer(db: Database, layer: Layer): Promise<void> {
+  await db.batch(toOperations(layer))
+}
+
 /** Writes a layer in one synced batch, without the queue of a {@link Store}. */
 export async function writeLayerSynced(db: Database, layer: Layer): Promise<void> {
   await db.batch(toOperations(layer), { sync: true })

@@ -170,6 +170,7 @@ export class View implements StateView {
 
 /** Decodes a stored key. The caller must first strip the state prefix and the sublevel names. */
 export function decodedKey(key: ByteKey, { keyEncoding }: EncodingOptions = {}): unknown {
+  if (keyEncoding === undefined && ascii.test(key)) return key
   return (keyEncoding === undefined ? utf8 : codecOf(keyEncoding)).decode(Buffer.from(key, 'latin1'))
 }
 

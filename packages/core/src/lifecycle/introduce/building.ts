@@ -13,7 +13,7 @@ export function isBeingBuilt({ host, log, lineage }: PeerState, version: number)
   return [...host.building].some(each => each <= revision)
 }
 
-/** The slowest build that other peers wait for: 100 kB/s. A host without idle time builds about ten times as fast. */
+/** The slowest build that other peers wait for: 100 kB/s. A host without idle time builds at least ten times as fast. */
 const builtBytesPerMsMin = 100
 
 /** Marks a twin's build as slow if it takes too long, so that other peers stop waiting for this peer (§1). The build itself continues. */

@@ -1,5 +1,5 @@
-import { readFileSync } from 'node:fs'
 import { isIP, isIPv6, type Server, type Socket } from 'node:net'
+import { fileDescriptorsMax } from '@instar/disk'
 import { isLoopback } from './listen-address.js'
 
 /** The connections that count towards a limit. */
@@ -16,7 +16,7 @@ export interface BoundConnections {
  */
 export function boundConnections(server: Server, max: number): BoundConnections {
   // A connection can need a second descriptor towards the program, and half of all descriptors remain for the rest of the peer.
-  const limit = Math.min(max, openFilesMax() / 4)
+  const limit = Math.min(max, fileDescriptorsMax() / 4)
   const accounts = new Map<Socket, string>()
   /** Each set begins with the connection that was idle longest. */
   const sockets = new Map<string, Set<Socket>>()
@@ -70,13 +70,4 @@ export function accountOf(remoteAddress = '', forwardedFor = ''): string {
   const [head = [], tail = []] = address.split('::').map(half => half.split(':').filter(group => group !== ''))
   const groups = [...head, ...Array.from({ length: 8 - head.length - tail.length }, () => '0'), ...tail]
   return `${groups.slice(0, 4).join(':')}::/64`
-}
-
-function openFilesMax(): number {
-  try {
-    return Number(/^Max open files +(\d+)/m.exec(readFileSync('/proc/self/limits', 'utf8'))?.[1] ?? Infinity)
-  } catch {
-    // Only Linux has this file. Elsewhere, the server's own limit applies.
-    return Infinity
-  }
 }

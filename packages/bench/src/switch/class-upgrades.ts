@@ -1,0 +1,107 @@
+import * as thisBuild from '@instar/local-network'
+import { compare } from '../measurement/measurement.js'
+import { measureInTurns } from '../measurement/rounds.js'
+import { median } from '../measurement/statistics.js'
+import { importFrom, ofOtherBuild } from '../other-build.js'
+import type { SuiteContext } from '../suite.js'
+import { StorePeer, switchUnits, type Build, type Shape, type SwitchSample } from './store-peer.js'
+
+const megabytes = { full: [1, 100, 256, 1024], quick: [1, 16] }
+const paces = { full: [500, 5000, Infinity], quick: [500] }
+const shapes: readonly Shape[] = ['whole', 'entries', 'twin', 'patch']
+const events = ['nothing', 'introduction', 'building', 'upgrade', 'rolling back'] as const
+type Event = (typeof events)[number]
+
+/** One kind of upgrade in one build of Instar. */
+interface Subject {
+  readonly name: string
+  readonly shape: Shape
+  readonly build: Build
+}
+
+/** The size of the state, and the calls per second. */
+interface Load {
+  readonly bytes: number
+  readonly pace: number
+}
+
+/** The events that `--only` selects for a subject, and whether it selects the restart. */
+interface Wanted {
+  readonly events: ReadonlySet<Event>
+  readonly restart: boolean
+}
+
+type Run = Partial<Record<Event, SwitchSample | undefined>> & { restartMs?: number }
+
+/** Measures the calls to a class during each event of an upgrade, for each size of the state and each kind of upgrade. */
+export async function measureClassUpgrades(context: SuiteContext, rounds: number): Promise<void> {
+  const { quick, against } = context
+  const other = against === undefined ? undefined : await importFrom<Build>(against, 'local-network/dist/index.js')
+  const subjects = shapes.flatMap(shape => [
+    { name: shape, shape, build: thisBuild },
+    ...(other === undefined ? [] : [{ name: ofOtherBuild(shape), shape, build: other }])
+  ])
+  for (const size of quick ? megabytes.quick : megabytes.full)
+    for (const pace of quick ? paces.quick : paces.full)
+      await measureLoad(context, rounds, subjects, { bytes: size * 2 ** 20, pace })
+}
+
+async function measureLoad(context: SuiteContext, rounds: number, all: readonly Subject[], load: Load): Promise<void> {
+  const { only, signal, report, progress } = context
+  const place = `${load.bytes / 2 ** 20} MB, ${load.pace === Infinity ? 'flat out' : `${load.pace} calls/s`}`
+  const caseOf = (event: Event, name: string): string => `${place}, ${event}: ${name}`
+  const restartCase = `${place}: stop, then start`
+  const subjects = all
+    .map(subject => {
+      const wanted = events.filter(event => only?.test(caseOf(event, subject.name)) ?? true)
+      const restart = subject.build === thisBuild && (only?.test(restartCase) ?? true)
+      return { ...subject, events: new Set(wanted), restart }
+    })
+    .filter(subject => subject.events.size > 0 || subject.restart)
+  const runs = await measureInTurns({
+    subjects,
+    rounds,
+    async measure(subject, round) {
+      progress(`${place}: ${subject.name}, run ${round + 1} of ${rounds}`)
+      const peer = await StorePeer.start({ ...load, build: subject.build, signal })
+      return runEvents(peer, subject, load).finally(() => peer.stop())
+    }
+  })
+  for (const event of events) {
+    const samples = new Map<string, readonly SwitchSample[]>()
+    for (const [subject, own] of runs) {
+      const found = subject.events.has(event) ? own.flatMap(run => run[event] ?? []) : []
+      if (found.length > 0) samples.set(subject.name, found)
+    }
+    // The baselines are the upgrade `whole`, which pauses calls until the entire state is converted, and the same case in the other build.
+    for (const name of samples.keys())
+      compare({ suite: 'switch', samples, units: switchUnits, baselines: ['whole', ofOtherBuild(name)] })
+        .filter(figure => figure.case === name)
+        .forEach(figure => report({ ...figure, case: caseOf(event, name) }))
+  }
+  const restarts = [...runs.values()].flat().flatMap(run => run.restartMs ?? [])
+  if (restarts.length === 0) return
+  const value = Math.round(median(restarts))
+  report({ suite: 'switch', case: restartCase, metric: 'pause', unit: 'ms', value, baseline: null, ratio: null })
+}
+
+/** Takes a peer through an upgrade, but only as far as the wanted events need. */
+async function runEvents(peer: StorePeer, { shape, events, restart }: Subject & Wanted, { pace }: Load): Promise<Run> {
+  const run: Run = {}
+  const wants = (...some: Event[]): boolean => restart || some.some(event => events.has(event))
+  // Without a fixed pace, `kept` needs the rate of calls at rest.
+  if (events.has('nothing') || pace === Infinity) run.nothing = await peer.rest()
+  if (!wants('introduction', 'building', 'upgrade', 'rolling back')) return run
+  const introduction = await peer.introduce(shape)
+  run.introduction = introduction.whole
+  run.building = introduction.building
+  // A twin is built at the introduction, and a transform by entries just before the upgrade.
+  if (wants('upgrade', 'rolling back') || (shape === 'entries' && wants('building'))) {
+    const upgrade = await peer.upgrade()
+    run.upgrade = upgrade.whole
+    run.building ??= upgrade.building
+  }
+  if (wants('rolling back')) run['rolling back'] = await peer.rollBack()
+  if (restart) run.restartMs = await peer.restart()
+  return run
+}

@@ -1,0 +1,44 @@
+import { open, readdir, type FileHandle } from 'node:fs/promises'
+import { join } from 'node:path'
+import { setTimeout as wait } from 'node:timers/promises'
+import { fileDescriptorsMax } from '../file-descriptors.js'
+
+// After a compaction, LevelDB deletes a dozen files while it holds the lock that every read and write needs. The file system takes some
+// milliseconds to free each file, so all calls stall. Deleting a file that is still open only removes its name. The slow part then happens
+// when this module closes the file, on another thread and without the lock.
+
+const lookEveryMs = 100
+const heldMax = 1024
+
+/**
+ * Keeps the newest tables and logs of a database open until `signal` aborts, so that a compaction does not stall reads. Use it during
+ * heavy writes. Resolves when all files are closed again, and never rejects.
+ */
+export async function holdFiles({ location }: { readonly location?: string }, signal: AbortSignal): Promise<void> {
+  // A database in memory has no files.
+  if (location === undefined) return
+  const countMax = Math.min(heldMax, fileDescriptorsMax() / 4)
+  const held = new Map<string, FileHandle | undefined>()
+  const keepOnly = async (names: ReadonlySet<string>): Promise<void> => {
+    for (const [name, file] of held) if (!names.has(name) && held.delete(name)) await file?.close().catch(ignore)
+  }
+  while (!signal.aborted) {
+    const names = await newestFiles(location, countMax)
+    for (const name of names) if (!held.has(name)) held.set(name, await open(join(location, name)).catch(ignore))
+    await keepOnly(names)
+    await wait(lookEveryMs, undefined, { signal }).catch(ignore)
+  }
+  await keepOnly(new Set())
+}
+
+async function newestFiles(directory: string, countMax: number): Promise<ReadonlySet<string>> {
+  const names = (await readdir(directory).catch(ignore)) ?? []
+  // Closing the file LOCK would release LevelDB's lock on the database, so take only tables and logs.
+  const files = names.filter(name => /^\d+\.(ldb|log)$/.test(name))
+  return new Set(files.sort((a, b) => parseInt(b) - parseInt(a)).slice(0, countMax))
+}
+
+/** A file that is not held is only deleted more slowly. */
+function ignore(): undefined {
+  return undefined
+}
