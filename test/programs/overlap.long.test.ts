@@ -1,4 +1,6 @@
+import { once } from 'node:events'
 import { appendFileSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
+import { connect as connectHttp2 } from 'node:http2'
 import { connect } from 'node:net'
 import { join } from 'node:path'
 import type { LocalPeer } from '@instar/local-network'
@@ -105,6 +107,35 @@ test('the plan and the status say why releases do not overlap', { timeout }, asy
   expect(plan.replace(/\s+/g, ' ')).toContain('do NOT overlap, because version 3 uses the data folder')
   await author.succeed(`release four --overlap none ${quickly}`)
   expect([await http(peer, '/'), await warnings(peer)]).toEqual(['four', expect.not.stringContaining('overlap')])
+})
+
+/** Answers each message of a call with a message that holds its release. */
+const grpcServer = (release: string) => `
+import { createServer } from 'node:http2'
+process.title = 'is ${release}'
+createServer().on('stream', stream => {
+  stream.respond({ 'content-type': 'application/grpc' }, { waitForTrailers: true })
+  stream.on('wantTrailers', () => stream.sendTrailers({ 'grpc-status': '0' })).on('error', () => {})
+  stream.on('data', () => stream.write('\\0\\0\\0\\0\\x03${release}')).on('end', () => stream.end())
+}).listen(Number(process.env.PORT), '127.0.0.1')`
+
+test('a gRPC stream ends at the old release, while its connection reaches the new one', { timeout }, async () => {
+  const author = await Author.with({ 'one/main.mjs': grpcServer('one'), 'two/main.mjs': grpcServer('two') })
+  const [peer] = await author.start('--program one --overlap --endpoint port:grpc -- {node} main.mjs', 1)
+  const session = connectHttp2(peer.httpUrl)
+  onTestFinished(() => session.destroy())
+  const open = () => session.request({ ':method': 'POST', ':path': '/a.B/C', 'content-type': 'application/grpc' })
+  const send = async (stream: ReturnType<typeof open>): Promise<string> => {
+    stream.write(Buffer.alloc(5))
+    return String(await once(stream, 'data', { signal: AbortSignal.timeout(patience.timeout) })).slice(5)
+  }
+  const old = open()
+  expect(await send(old)).toBe('one')
+  await author.succeed(`release two ${onTrial}`)
+  await runs(peer, 2)
+  expect([await send(open()), await send(old)]).toEqual(['two', 'one'])
+  expect(await once(old.end().resume(), 'trailers')).toMatchObject({ 0: { 'grpc-status': '0' } })
+  await hasEnded(peer, 'one')
 })
 
 const moduleOf = (release: string, body: string) => `

@@ -38,7 +38,8 @@ export function keepCalling(call: () => Promise<unknown>) {
   const seen: unknown[] = []
   const over = new AbortController()
   const calling = (async () => {
-    for (let isLast = false; !isLast; await delay(5)) {
+    for (let isLast = false; !isLast;) {
+      await delay(5)
       isLast = over.signal.aborted
       const answer = await call().catch(String)
       if (answer !== seen.at(-1)) seen.push(answer)
