@@ -1,4 +1,4 @@
-import { readdirSync, readFileSync } from 'node:fs'
+import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
 
 /**
  * Returns the processor time that a process and its children have used, in milliseconds with a resolution of 10 ms. Returns undefined on
@@ -39,6 +39,47 @@ export function memoryMB(pid: number): number {
 export function ownMemoryMB(pid: number): number {
   const kibibytes = Number(/^Pss:\s+(\d+)/m.exec(readFileSync(`/proc/${pid}/smaps_rollup`, 'utf8'))?.[1] ?? 0)
   return (kibibytes * 1024) / 1e6
+}
+
+/**
+ * Watches the resident memory of a process and its children, and returns a function that ends the watch and gives the peak in MB. The
+ * kernel remembers the peak of each process since the last look, so none is missed. The code of Node and the system's libraries counts once. Linux only.
+ *
+ * @param counts chooses the children by their command line, whose words end with a zero byte
+ */
+export function watchPeakMemory(pid: number, counts: (commandLine: string) => boolean): () => number {
+  const lineOf = (each: number): string => readFileSync(`/proc/${each}/cmdline`, 'utf8')
+  const peakOf = (each: number): { all: number; files: number } => {
+    const status = readFileSync(`/proc/${each}/status`, 'utf8')
+    const field = (name: string): number =>
+      (Number(new RegExp(`^${name}:\\s+(\\d+)`, 'm').exec(status)?.[1] ?? 0) * 1024) / 1e6
+    return { all: field('VmHWM'), files: field('RssFile') }
+  }
+  const ownLine = lineOf(pid)
+  const ofChild = (each: number): number => {
+    // Until a new child has loaded its own program, it shows the memory of its parent.
+    const line = lineOf(each)
+    if (line === ownLine || !counts(line)) return 0
+    const { all, files } = peakOf(each)
+    return all - files
+  }
+  const resetPeak = (): void => writeFileSync(`/proc/${pid}/clear_refs`, '5')
+  let highest = 0
+  const look = (): void => {
+    const { all } = peakOf(pid)
+    resetPeak()
+    highest = Math.max(highest, all + sumOverTree(pid, ofChild))
+  }
+  resetPeak()
+  const timer = setInterval(() => {
+    // A run that has failed ends the process, but not the watch.
+    if (existsSync(`/proc/${pid}/task`)) look()
+  }, 50).unref()
+  return () => {
+    clearInterval(timer)
+    look()
+    return highest
+  }
 }
 
 /** Adds up a figure of a process and its children. Starts again if a child ends meanwhile. */
