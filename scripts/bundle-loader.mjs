@@ -50,7 +50,8 @@ function saveCache(script, sourceChecksum) {
     const checksum = Buffer.alloc(checksumBytes)
     checksum.writeUInt32BE(crc32(code, sourceChecksum))
     try {
-      writeFileSync(temporary, Buffer.concat([code, checksum]), { mode: 0o644 })
+      writeFileSync(temporary, code, { mode: 0o644 })
+      writeFileSync(temporary, checksum, { flag: 'a' })
       renameSync(temporary, cacheFile)
     } finally {
       rmSync(temporary, { force: true })

@@ -3,6 +3,7 @@
 
 import { describeFullDisk } from './full-disk.js'
 import { describePowerCuts, randomMoments } from './power-cut.js'
+import { describeSharedFiles } from './shared-files.js'
 
 const module = 'ledger/program-2'
 const inUpgrade = ['rehearsing', 'waiting', 'preparing', 'draining', 'transforming', 'activating', 'trial', 'committed']
@@ -17,3 +18,4 @@ const upgradeSteps = ['before:stage-transformed', 'before:running@2', 'after:tri
 const rollbackSteps = ['after:rollingBack@2', 'before:running@1', 'after:rolledBack@2']
 describePowerCuts('disk', module, [...inUpgrade, ...during('transforming'), ...upgradeSteps, ...randomMoments])
 describePowerCuts('disk', module, [...inRollback, ...during('rollingBack'), ...rollbackSteps], true)
+describeSharedFiles()

@@ -127,6 +127,31 @@ describe('the root of an image at a peer', () => {
   })
 })
 
+it('shares only those files between two images that have the same mode and time in both', async () => {
+  const workplace = createWorkplace()
+  const store = new BundleStore({ directory: workplace.newPath() })
+  await store.start()
+  const install = async (files: Parameters<typeof writeImage>[1]['layers'][number]): Promise<string> => {
+    const layout = workplace.newPath()
+    await writeImage(layout, { layers: [files] })
+    const { manifest, manifestBytes, source } = await bundleTree(
+      (await readImage(layout, workplace)).variants[0].root,
+      workplace.newPath()
+    )
+    const contents = new Map(manifest.files.map(({ path }) => [path, readFileSync(join(source, path))]))
+    return store.programFolder(await store.put(manifestBytes, contents), 'readOnly')
+  }
+  const old = await install({ mode: 'a', same: 'b', time: 'c' })
+  const next = await install({
+    mode: { content: 'a', mode: 0o755 },
+    same: 'b',
+    time: { content: 'c', mtime: new Date(18e11) }
+  })
+  expect(listing(old)).toEqual(['mode 644 17 a', 'same 644 17 b', 'time 644 17 c'])
+  expect(listing(next)).toEqual(['mode 755 17 a', 'same 644 17 b', 'time 644 18 c'])
+  expect(lstatSync(join(next, 'same')).ino).toBe(lstatSync(join(old, 'same')).ino)
+})
+
 describe('the tree of an image', () => {
   const manifest: Manifest = { format: 2, files: [{ path: 'a', bytes: 1, sha256: '', chunks: [] }] }
   const link = { kind: 'symlink', path: 'link', target: 'a' }

@@ -1,3 +1,8 @@
+import { chunkBytes } from '@instar/core'
+
+/** A path can begin in one chunk and end in the next. The search finds it if it has at most this length. */
+const seamBytes = 1024
+
 /**
  * Finds the files of a release that name the folder in which they were built, as the scripts of a conda environment do. Such a release
  * may run only on its author's machine, and from files that are not signed.
@@ -16,12 +21,13 @@ export class BuildFolderSearch {
   inFile(path: string): (chunk: Buffer) => void {
     let tail: Buffer | undefined
     return chunk => {
-      const interpreter = tail === undefined ? /^#! ?(\/\S+)/.exec(chunk.toString('utf8', 0, 512))?.[1] : undefined
+      const isScript = tail === undefined && chunk[0] === 0x23
+      const interpreter = isScript ? /^#! ?(\/\S+)/.exec(chunk.toString('utf8', 0, 512))?.[1] : undefined
       if (interpreter !== undefined) this.#interpreters.set(path, interpreter)
-      const bytes = tail === undefined ? chunk : Buffer.concat([tail, chunk])
-      const named = this.#folders.find(folder => containsPath(bytes, folder))
+      const seam = tail && Buffer.concat([tail, chunk.subarray(0, seamBytes)])
+      const named = this.#folders.find(folder => containsPath(chunk, folder) || (seam && containsPath(seam, folder)))
       if (named !== undefined) this.#found.set(path, named)
-      tail = Buffer.from(chunk.subarray(-1024))
+      if (chunk.byteLength === chunkBytes) tail = Buffer.from(chunk.subarray(-seamBytes))
     }
   }
 

@@ -13,17 +13,19 @@ export function manifestOf(path: string, bytes: Uint8Array): Manifest {
 
 const pauseEveryMs = 20
 let pausedMs = 0
+/** All calls share this buffer. None of them waits between a read and the use of its bytes. */
+const buffer = Buffer.allocUnsafeSlow(chunkBytes)
 
-/** Returns the size and the hashes of a file. Keeps only one chunk in memory. */
+/** Returns the size and the hashes of a file. Keeps only one chunk in memory, which `onChunk` must not keep. */
 export async function hashFile(
   path: string,
-  onChunk?: (chunk: Buffer) => void
+  onChunk?: (chunk: Buffer) => void,
+  knownSize?: number
 ): Promise<Pick<ManifestFile, 'bytes' | 'sha256' | 'chunks'>> {
   // Synchronous calls are much faster for thousands of small files. The pauses let the process react to Ctrl-C.
   const file = openSync(path, 'r')
   try {
-    const { size } = fstatSync(file)
-    const buffer = Buffer.allocUnsafe(Math.min(size, chunkBytes))
+    const size = knownSize ?? fstatSync(file).size
     const whole = size > chunkBytes ? createHash('sha256') : undefined
     const chunks = []
     for (let from = 0; from < size; from += chunkBytes) {
@@ -37,7 +39,7 @@ export async function hashFile(
       await setImmediate()
       pausedMs = performance.now()
     }
-    return { bytes: size, sha256: whole?.digest('hex') ?? chunks[0] ?? sha256(buffer), chunks }
+    return { bytes: size, sha256: whole?.digest('hex') ?? chunks[0] ?? sha256(new Uint8Array()), chunks }
   } finally {
     closeSync(file)
   }

@@ -1,4 +1,4 @@
-import { constants, copyFileSync, mkdirSync, readdirSync, statSync } from 'node:fs'
+import { constants, copyFileSync, mkdirSync, readdirSync, statSync, type Stats } from 'node:fs'
 import { realpath, rm, stat, writeFile } from 'node:fs/promises'
 import { dirname, join, resolve, sep } from 'node:path'
 import {
@@ -112,14 +112,15 @@ function privateFolderCheck(root: string): (path: string) => boolean {
 async function scanFolder(
   folder: string,
   search: BuildFolderSearch,
-  flawOfFile?: (path: string) => string | undefined
+  flawOfFile?: (path: string, found: Stats) => string | undefined
 ): Promise<{ readonly manifest: Manifest; readonly ownerOnly: ReadonlySet<string> }> {
   const ownerOnly = new Set<string>()
   const folders: string[] = []
   const files: Manifest['files'] = []
   const links: NonNullable<Manifest['links']> = []
   const prefix = join(folder, sep)
-  const nameOf = (path: string): string => path.slice(prefix.length).replaceAll(sep, '/')
+  const nameOf = (path: string): string =>
+    sep === '/' ? path.slice(prefix.length) : path.slice(prefix.length).replaceAll(sep, '/')
   let bytes = 0
   for (const { at, isLink } of entriesBelow(folder)) {
     const path = nameOf(at)
@@ -139,12 +140,12 @@ async function scanFolder(
       folders.push(path)
       continue
     }
-    const flaw = found.isFile() ? flawOfFile?.(at) : `${path} is not a file, a folder or a link; remove it`
+    const flaw = found.isFile() ? flawOfFile?.(at, found) : `${path} is not a file, a folder or a link; remove it`
     if (flaw !== undefined) throw new Error(flaw)
     bytes += found.size
     if (bytes > bundleBytesMax) throw new Error(`they have more than ${bundleBytesMax / 1024 ** 3} GiB together`)
     if (!isReadByOthers(at, found)) ownerOnly.add(path)
-    const hashes = await hashFile(at, search.inFile(path))
+    const hashes = await hashFile(at, search.inFile(path), found.size)
     files.push({ path, ...hashes, ...((found.mode & 0o100) === 0 ? {} : { executable: true }) })
   }
   if (files.length === 0) throw new Error('the folder has no files; build the program first')
@@ -160,7 +161,7 @@ function* entriesBelow(folder: string): Generator<{ readonly at: string; readonl
   const entries = readdirSync(folder, { withFileTypes: true }).filter(each => !skippedNames.has(each.name))
   if (entries.length === 0) yield { at: folder, isLink: false }
   for (const entry of entries) {
-    const at = join(folder, entry.name)
+    const at = `${folder}${sep}${entry.name}`
     if (entry.isDirectory()) yield* entriesBelow(at)
     else yield { at, isLink: entry.isSymbolicLink() }
   }

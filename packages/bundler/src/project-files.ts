@@ -1,4 +1,4 @@
-import { existsSync, readFileSync, realpathSync, statSync } from 'node:fs'
+import { existsSync, readFileSync, realpathSync, statSync, type Stats } from 'node:fs'
 import { createRequire } from 'node:module'
 import { homedir } from 'node:os'
 import { dirname, join, sep } from 'node:path'
@@ -42,15 +42,15 @@ export function onlyProjectFiles(source: string): Plugin {
 export function projectFileCheck(
   source: string,
   isOpen = isReadByOthers(source)
-): (path: string) => string | undefined {
+): (path: string, found?: Stats) => string | undefined {
   // If the module is a symlink, use the folder of the link, not the folder of its target.
   const folder = realpathSync(dirname(source))
   const project = projectOf(folder)
   const isLinked = linkCheck([...foldersFrom(folder).map(each => join(each, 'node_modules')), ...ownPackages()])
 
-  return path => {
+  return (path, found) => {
     if (path.includes(`${sep}node_modules${sep}`)) return undefined
-    if (isOpen && !isReadByOthers(path))
+    if (isOpen && !isReadByOthers(path, found))
       return `${path} is readable only by its owner, like a private key: a bundle is public, so it must not contain such a file`
     if (isInside(project, path) || isLinked(path)) return undefined
     return `${path} lies outside of the project ${project}: a bundle may contain only files of the project and of installed packages`

@@ -4,12 +4,12 @@ import { expect, test } from 'vitest'
 const module = new URL('../dist/commands/young-generation.js', import.meta.url).href
 
 /** Returns the final size of the young generation, in MiB, in a process whose clock reads `nowMs` after each garbage collection. */
-function sizeAt(nowMs: number): number {
+function sizeAt(nowMs: number, isDownloading = false): number {
   const script = `
     import { getHeapSpaceStatistics } from 'node:v8'
     import { limitYoungGeneration } from '${module}'
     performance.now = () => ${nowMs}
-    limitYoungGeneration()
+    limitYoungGeneration(() => ${isDownloading})
     const sizes = []
     const kept = []
     for (let round = 0; round < 2000; round++) {
@@ -32,6 +32,10 @@ function numberFrom(script: string): number {
 test('the young generation grows only while garbage collections are frequent', () => {
   expect(sizeAt(Infinity)).toBeLessThanOrEqual(8)
   expect(sizeAt(0)).toBeGreaterThan(8)
+}, 60_000)
+
+test('it also grows during a download, if the collections are very frequent', () => {
+  expect(sizeAt(0, true)).toBeGreaterThan(8)
 }, 60_000)
 
 /** Returns by how many MiB short-lived objects grow the old generation, after earlier objects from the same line have all survived. */

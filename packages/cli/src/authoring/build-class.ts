@@ -2,7 +2,16 @@ import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
 import type { BuiltBundle, ModuleFacts } from '@instar/bundler'
-import { defined, InstarError, messageOf, classesAt, noClass, type ClassUpgrade, type VersionLog } from '@instar/core'
+import {
+  defined,
+  InstarError,
+  messageOf,
+  classesAt,
+  noClass,
+  type ClassUpgrade,
+  type CodeRef,
+  type VersionLog
+} from '@instar/core'
 import { bundleFolderOf } from '@instar/node/control'
 import { describeAttempts } from '@instar/simulator-runtime/confinement'
 import { buildProgram, type BuiltProgram } from './build-program.js'
@@ -84,6 +93,8 @@ export class PublishedClasses {
   readonly #log: VersionLog
   readonly #dataDirectory: string
   readonly #fetch: ((bundle: string) => Promise<void>) | undefined
+  /** The result for each module, because each inspection starts a process. */
+  readonly #inspected = new Map<string, Promise<Pick<BuiltClass, 'built' | 'facts'>>>()
 
   /** @param fetch lets the peer download a bundle that it lacks */
   constructor(log: VersionLog, dataDirectory: string, fetch?: (bundle: string) => Promise<void>) {
@@ -99,14 +110,40 @@ export class PublishedClasses {
    * @throws InstarError `BundleUnavailable`, `BundleInvalid`, or `BadInput` if the version has no such class
    */
   async at(className: string, version: number): Promise<BuiltClass> {
-    const { inspectModule, readBundle } = await import('@instar/bundler')
     const found = classesAt(this.#log, version).get(className)
     if (found === undefined)
       throw new InstarError('BadInput', `The network has no class ${className} at version ${version}.`)
-    const { bundle, entry, program, calls } = found
+    const { bundle, program, calls } = found
     const source = `${className} at version ${version}`
-    const folder = bundleFolderOf(this.#dataDirectory, bundle)
     await this.#fetch?.(bundle)
+    const builtProgram = program && { program, bundles: [], hints: [] }
+    return withoutUpgrade({
+      ...(await this.#inspect(found, source)),
+      builtProgram,
+      publishedCalls: calls,
+      source,
+      hints: []
+    })
+  }
+
+  /** Begins to read the newest programs that the peer has. A release needs the one that it replaces, and can build its files meanwhile. */
+  readProgramsAhead(): void {
+    for (const [name, each] of classesAt(this.#log, this.#log.length))
+      // `at` tries again, and reports the error.
+      if (each.program !== undefined)
+        this.#inspect(each, `${name} at version ${this.#log.length}`).catch(() => undefined)
+  }
+
+  #inspect(code: CodeRef, source: string): Promise<Pick<BuiltClass, 'built' | 'facts'>> {
+    const key = `${code.bundle}/${code.entry}`
+    const inspected = this.#inspected.get(key)?.catch(() => this.#read(code, source)) ?? this.#read(code, source)
+    this.#inspected.set(key, inspected)
+    return inspected
+  }
+
+  async #read({ bundle, entry }: CodeRef, source: string): Promise<Pick<BuiltClass, 'built' | 'facts'>> {
+    const { inspectModule, readBundle } = await import('@instar/bundler')
+    const folder = bundleFolderOf(this.#dataDirectory, bundle)
     const held = await readBundle(folder).catch((cause: unknown) => {
       throw new InstarError(
         'BundleUnavailable',
@@ -116,8 +153,6 @@ export class PublishedClasses {
     })
     if (held.bundle !== bundle)
       throw new InstarError('BundleInvalid', `${folder} contains the bundle ${held.bundle}, not ${bundle}.`)
-    const facts = await inspectModule(join(folder, 'files', entry))
-    const builtProgram = program && { program, bundles: [], hints: [] }
-    return withoutUpgrade({ built: { ...held, entry }, facts, builtProgram, publishedCalls: calls, source, hints: [] })
+    return { built: { ...held, entry }, facts: await inspectModule(join(folder, 'files', entry)) }
   }
 }

@@ -11,6 +11,7 @@ import {
   releasePath,
   type Program
 } from '@instar/core'
+import { claimName } from '@instar/program'
 
 /** The descriptor entry for an external program, and the bundles that contain the program's files. */
 export interface BuiltProgram {
@@ -87,7 +88,6 @@ function restoreCommandsOf(program: Pick<Program, 'volumes' | 'afterRestore'>): 
 /** Reads a program's files, and refuses the data of a peer among them, because all members get the bundle. */
 async function readPublicFiles(folder: string, module?: string): Promise<ProgramFiles> {
   const { readProgramFiles } = await import('@instar/bundler')
-  const { claimName } = await import('@instar/program')
   const read = await readProgramFiles(folder, module)
   const claim = read.manifest.files.find(({ path }) => posix.basename(path) === claimName)
   if (claim === undefined) return read

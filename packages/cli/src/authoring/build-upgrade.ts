@@ -1,5 +1,6 @@
 import { classesAt, InstarError } from '@instar/core'
 import type { Proposal } from '@instar/signer'
+import type { PublishedClasses } from './build-class.js'
 import type { ReadTrust } from '../trust/read-trust.js'
 import { flawOfSchedule } from './build-schedule.js'
 import type { Draft, Knowledge } from './draft-upgrade.js'
@@ -7,6 +8,7 @@ import type { Draft, Knowledge } from './draft-upgrade.js'
 /** What the local peer knows about the network. */
 export interface NetworkView extends Knowledge {
   readonly trust: ReadTrust
+  readonly published: PublishedClasses
 }
 
 export interface BuiltUpgrade extends Draft {

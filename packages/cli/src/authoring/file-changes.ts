@@ -1,6 +1,7 @@
 // Shows signers which files of a program a version adds, changes and removes. The list comes from manifests whose hashes are in the
 // descriptors, so the author of a proposal cannot hide a file.
 
+import { hash } from 'node:crypto'
 import { readFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import {
@@ -138,15 +139,23 @@ function programBundlesOf({ classes }: Descriptor): string[] {
 
 async function publishedManifest(id: string, options: PeerOptions, io: Io): Promise<Manifest | undefined> {
   const folder = bundleFolderOf(dataDirectoryOf(options, io), id)
-  const held = await manifestIn(folder, id)
-  if (held !== undefined) return held
-  await withPeer(options, io, client => maybeFetchBundle(client, id, options.timeout, io), 'endless')
-  return manifestIn(folder, id)
+  let bytes = await manifestBytesIn(folder, id)
+  if (bytes === undefined) {
+    await withPeer(options, io, client => maybeFetchBundle(client, id, options.timeout, io), 'endless')
+    bytes = await manifestBytesIn(folder, id)
+  }
+  // The peer has validated these bytes, and a signed version names their hash.
+  return bytes && (JSON.parse(bytes.toString()) as Manifest)
+}
+
+async function manifestBytesIn(folder: string, id: string): Promise<Buffer | undefined> {
+  const bytes = await readFile(join(folder, 'manifest.json')).catch(unlessMissing)
+  return bytes !== undefined && hash('sha256', bytes) === id ? bytes : undefined
 }
 
 async function manifestIn(folder: string, id: string): Promise<Manifest | undefined> {
-  const bytes = await readFile(join(folder, 'manifest.json')).catch(unlessMissing)
-  const parsed = bytes && parseManifest(bytes, id)
+  const bytes = await manifestBytesIn(folder, id)
+  const parsed = bytes && parseManifest(bytes)
   return parsed?.verdict === 'accept' ? parsed.value : undefined
 }
 

@@ -14,7 +14,7 @@ import {
   startOf,
   toClause,
   type Descriptor,
-  type Manifest,
+  type ManifestFile,
   type VersionLog
 } from '@instar/core'
 import type { ControlClient } from '../control/control-client.js'
@@ -76,27 +76,38 @@ async function uploadBundle(client: ControlClient, id: string, folder: string): 
   })
 }
 
-/** Returns how many files the peer lacked. The peer verifies every byte, so the command does not. */
+/** A file and a request take about as long as this many bytes. */
+const fileCostBytes = 8 * 1024
+const requestCostBytes = 256 * 1024
+
+function costOf(files: readonly ManifestFile[]): number {
+  return files.reduce((sum, file) => sum + fileCostBytes + file.bytes, 0)
+}
+
+/** Uploads the missing files one by one, or all files together if that is faster. Returns how many the peer lacked. The peer verifies every byte, so the command does not. */
 async function uploadFiles(
   client: ControlClient,
   { bundle: id, manifest, manifestBytes }: Omit<Bundle, 'files'>,
   folder: string
 ): Promise<number> {
   const missing = new Set((await client.putManifest(id, manifestBytes)).missing)
-  if (missing.size > 0) await client.putFiles(id, contentOf(manifest, folder))
+  const lacking = manifest.files.filter(({ path }) => missing.has(path))
+  if (costOf(lacking) + lacking.length * requestCostBytes < costOf(manifest.files))
+    for (const file of lacking) await client.putFile(id, file.path, contentOf([file], folder))
+  else if (lacking.length > 0) await client.putFiles(id, contentOf(manifest.files, folder))
   if (!(await client.bundle(id)).complete)
     throw new InstarError('BundleInvalid', `The peer did not accept all files of the bundle ${id}: see instar log.`)
   return missing.size
 }
 
-/** Yields the bytes of all files. It joins small files, because each write to the peer has its cost. */
-async function* contentOf({ files }: Manifest, folder: string): AsyncGenerator<Uint8Array> {
+/** Yields the bytes of files. It joins small files, because each write to the peer has its cost. */
+async function* contentOf(files: readonly ManifestFile[], folder: string): AsyncGenerator<Uint8Array> {
   const small: Uint8Array[] = []
   for (const { path, bytes } of files) {
     const isLarge = bytes > chunkBytes
     if (isLarge || small.length === 64) yield Buffer.concat(small.splice(0))
     if (isLarge) yield* createReadStream(join(folder, path), { highWaterMark: chunkBytes })
-    else small.push(readFileSync(join(folder, path)))
+    else small.push(readFileSync(`${folder}/${path}`))
   }
   yield Buffer.concat(small)
 }

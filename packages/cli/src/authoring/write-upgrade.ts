@@ -85,6 +85,7 @@ export async function buildNext(
   io: Io
 ): Promise<BuiltUpgrade> {
   const privateFolders = [dataDirectoryOf(options, io), resolve(io.cwd, keysDirectoryOf(options, io))]
+  view.published.readProgramsAhead()
   const named = [
     ...paths.map(entry => ({ entry, version: undefined })),
     ...(options.from ?? []).flatMap(({ version, entry = 'none' }) => (entry === 'none' ? [] : { version, entry }))

@@ -53,7 +53,7 @@ async function serve(peer: Peer, dataDirectory: string, output: Io): Promise<voi
   await peer.start()
   // Do not wait, because the peer's first events would be missed.
   void maybeReportReady(output)
-  setTimeout(limitYoungGeneration, codeCachedAfterMs).unref()
+  setTimeout(limitYoungGeneration, codeCachedAfterMs, () => peer.isDownloading()).unref()
   await introduce(
     dataDirectory,
     defined({ http: peer.httpUrl(), tcp: peer.tcpUrl(), metrics: peer.metricsUrl() }),

@@ -10,13 +10,15 @@ import { setFlagsFromString } from 'node:v8'
 
 /** A process is busy while it has this many garbage collections within this time. */
 const busy = { collections: 50, withinMs: 5000 }
+/** A download alone would reach that number, and gains nothing from more memory. So only the collections of this time count meanwhile. */
+const downloadWithinMs = 500
 
 /**
  * Lets V8's young generation grow only while this process is busy. V8 itself shrinks it when the process is idle. Turns pretenuring off.
  *
  * Call it after the start: V8 refuses cached code that was compiled with other flags.
  */
-export function limitYoungGeneration(): void {
+export function limitYoungGeneration(isDownloading: () => boolean): void {
   let timesMs: number[] = []
   let mayGrow = false
   const apply = (): void => setFlagsFromString(`--semi-space-growth-factor=${mayGrow ? 2 : 1}`)
@@ -24,6 +26,7 @@ export function limitYoungGeneration(): void {
   setFlagsFromString('--no-allocation-site-pretenuring')
   new PerformanceObserver(list => {
     timesMs = [...timesMs, ...list.getEntries().map(each => each.startTime)].slice(-busy.collections)
+    if (isDownloading()) timesMs = timesMs.filter(each => performance.now() - each < downloadWithinMs)
     const isBusy = performance.now() - (timesMs.at(-busy.collections) ?? -Infinity) < busy.withinMs
     if (isBusy === mayGrow) return
     mayGrow = isBusy

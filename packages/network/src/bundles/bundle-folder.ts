@@ -29,8 +29,25 @@ export interface ChunkRef {
 /** Consecutive bytes of a file. */
 export type FileRange = Pick<ChunkRef, 'path' | 'offset' | 'bytes'>
 
-/** Maps the path of each verified file to its change time (`ctime`) at the moment of verification. */
-export type VerifiedFiles = Map<string, number>
+type Stamp = Pick<Stats, 'ctimeMs' | 'mtimeMs' | 'ino' | 'nlink'>
+
+/** Remembers what the file system said about each file when it was verified, so that an unchanged file need not be read again. */
+export class VerifiedFiles {
+  readonly #stamps = new Map<string, Stamp>()
+
+  add(path: string, { ctimeMs, mtimeMs, ino, nlink }: Stamp): void {
+    this.#stamps.set(path, { ctimeMs, mtimeMs, ino, nlink })
+  }
+
+  /** Whether the file was verified, and has not changed since. */
+  has(path: string, found: Stamp): boolean {
+    const known = this.#stamps.get(path)
+    if (known === undefined) return false
+    if (known.ctimeMs === found.ctimeMs) return true
+    // Each new or removed hard link moves the change time. A program could forge the modification time, but it cannot write a shared file.
+    return known.nlink + found.nlink > 2 && known.ino === found.ino && known.mtimeMs === found.mtimeMs
+  }
+}
 
 export function chunksOf({ path, bytes, chunks }: ManifestFile): ChunkRef[] {
   return chunks.map((sha256, chunk) => {
@@ -59,10 +76,9 @@ const sliceMs = 4
 let yieldedMs = 0
 
 /** Lets the peer answer calls, if work on bundles has not done so for a few milliseconds. Call it before each synchronous file operation. */
-export async function maybeYield(): Promise<void> {
-  if (performance.now() - yieldedMs < sliceMs) return
-  await setImmediate()
-  yieldedMs = performance.now()
+export function maybeYield(): Promise<void> | undefined {
+  if (performance.now() - yieldedMs < sliceMs) return undefined
+  return setImmediate().then(() => void (yieldedMs = performance.now()))
 }
 
 const escapingPath = /(^|[/\\])\.{0,2}([/\\]|$)/
@@ -77,52 +93,64 @@ export function sha256(bytes: Uint8Array): string {
   return hash('sha256', bytes)
 }
 
+const readInThread = promisify(read)
+const writeInThread = promisify(write)
+
 /** Reads chunks from disk without verifying them. Undefined if the file is missing or too short. */
 export async function readChunkAt(
   folder: string,
   { path, offset, bytes }: FileRange,
   into: Uint8Array = Buffer.allocUnsafe(bytes)
 ): Promise<Uint8Array | undefined> {
-  const bytesRead = await withFile(pathInside(folder, path), constants.O_RDONLY, undefined, async file =>
-    bytes <= smallBytesMax
-      ? readSync(file, into, 0, bytes, offset)
-      : (await promisify(read)(file, into, 0, bytes, offset)).bytesRead
-  ).catch(unlessMissing)
-  return bytesRead === bytes ? into : undefined
+  await maybeYield()
+  let file: number | undefined
+  try {
+    file = openSync(pathInside(folder, path), constants.O_RDONLY)
+    const bytesRead =
+      bytes <= smallBytesMax
+        ? readSync(file, into, 0, bytes, offset)
+        : (await readInThread(file, into, 0, bytes, offset)).bytesRead
+    return bytesRead === bytes ? into : undefined
+  } catch (thrown) {
+    unlessMissing(thrown)
+    return undefined
+  } finally {
+    if (file !== undefined) closeSync(file)
+  }
 }
 
-/** Writes a chunk, and creates its file if necessary. Returns the file's new change time. */
-export function writeChunkAt(
+/** Writes a chunk, and creates its file if necessary. Returns the new facts of the file. */
+export async function writeChunkAt(
   folder: string,
   { path, offset }: ChunkRef,
   bytes: Uint8Array,
   mode: number
-): Promise<number> {
-  return withFile(pathInside(folder, path), constants.O_WRONLY | constants.O_CREAT, mode, async file => {
-    for (let at = 0; at < bytes.byteLength;) {
-      const rest = [file, bytes, at, bytes.byteLength - at, offset + at] as const
-      at += bytes.byteLength <= smallBytesMax ? writeSync(...rest) : (await promisify(write)(...rest)).bytesWritten
-    }
-    return fstatSync(file).ctimeMs
-  })
-}
-
-async function withFile<T>(
-  path: string,
-  flags: number,
-  mode: number | undefined,
-  use: (file: number) => Promise<T>
-): Promise<T> {
+): Promise<Stats> {
   await maybeYield()
-  const file = openSync(path, flags, mode)
-  return use(file).finally(() => closeSync(file))
+  const file = openSync(pathInside(folder, path), constants.O_WRONLY | constants.O_CREAT, mode)
+  try {
+    for (let at = 0; at < bytes.byteLength;) {
+      const rest = bytes.byteLength - at
+      at +=
+        rest <= smallBytesMax
+          ? writeSync(file, bytes, at, rest, offset + at)
+          : (await writeInThread(file, bytes, at, rest, offset + at)).bytesWritten
+    }
+    return fstatSync(file)
+  } finally {
+    closeSync(file)
+  }
 }
 
 /** Returns the facts of a file, or undefined if they cannot be read. Does not follow a link. */
-export function statOf(path: string): Promise<Stats | undefined> {
-  return maybeYield()
-    .then(() => lstatSync(path, { throwIfNoEntry: false }))
-    .catch(() => undefined)
+export async function statOf(path: string): Promise<Stats | undefined> {
+  await maybeYield()
+  try {
+    return lstatSync(path, { throwIfNoEntry: false })
+  } catch {
+    // Callers treat a file that they cannot reach like a missing one.
+    return undefined
+  }
 }
 
 /** Reads up to `bytesMax` bytes of a file. Undefined if the file is missing. */
@@ -152,10 +180,11 @@ export async function firstFlawOfProgram(
     const text = await readlink(pathInside(folder, link.path)).catch(() => undefined)
     if (text !== linkText(link)) return `the link ${link.path} is missing or has changed`
   }
-  return firstFlawOfFiles(folder, manifest, async (file, { ctimeMs, mode }) => {
-    if (file.executable === true && (mode & 0o100) === 0) return `${file.path} is not executable`
-    const flaw = verified.get(file.path) === ctimeMs ? undefined : await flawOfBytes(folder, file)
-    if (flaw === undefined) verified.set(file.path, ctimeMs)
+  return firstFlawOfFiles(folder, manifest, async (file, found) => {
+    if (file.executable === true && (found.mode & 0o100) === 0) return `${file.path} is not executable`
+    if (verified.has(file.path, found)) return undefined
+    const flaw = await flawOfBytes(folder, file)
+    if (flaw === undefined) verified.add(file.path, found)
     return flaw
   })
 }

@@ -27,6 +27,16 @@ const notFound = new Uint8Array()
 const servingBytesMax = 2 * messageBytesMax
 const lookEveryMs = 100
 const queuedBytesMax = 4 * 1024 * 1024
+/** A download of more bytes keeps quick compression for some time, because a single thorough piece takes as long as five quick ones. */
+const thoroughBytesMax = 32 * 1024 * 1024
+const staysQuickMs = 500
+
+/** The download that another peer runs through one stream. */
+interface Receiver {
+  readonly peer: string
+  isLarge: boolean
+  quickUntilMs: number
+}
 
 /** Serves complete and unfinished bundles to other peers. If a peer opens more streams than its limit allows, its oldest stream is closed. */
 export class BundleServer {
@@ -56,11 +66,12 @@ export class BundleServer {
     const ofPeer = this.#channels.get(peer) ?? new Set()
     const [oldest] = ofPeer
     if (ofPeer.size >= streamsPerPeerMax) oldest?.abort('replaced by a newer stream of the same peer')
+    const receiver = { peer, isLarge: false, quickUntilMs: 0 }
     const channel = new Channel({
       transport: new BulkTransport(stream, connection, this.#init.rate),
       name: peer,
       quotas: this.#quotas,
-      onCall: async (_header, body, { signal }) => (await this.#answer(peer, body, signal)) ?? notFound,
+      onCall: async (_header, body, { signal }) => (await this.#answer(receiver, body, signal)) ?? notFound,
       limits: {
         servingMax: servingPerPeerMax,
         frameBytesMax: bundleFrameBytesMax,
@@ -82,7 +93,8 @@ export class BundleServer {
     for (const ofPeer of this.#channels.values()) for (const channel of ofPeer) channel.abort('the peer stops')
   }
 
-  async #answer(peer: string, body: Uint8Array, signal: AbortSignal): Promise<Uint8Array | undefined> {
+  async #answer(receiver: Receiver, body: Uint8Array, signal: AbortSignal): Promise<Uint8Array | undefined> {
+    const { peer } = receiver
     const { store, mayDownload, copy } = this.#init
     const request = decodeBundleMessage(requestSchema, body)
     if (request === undefined || !mayDownload(peer, request.pass)) return undefined
@@ -90,12 +102,14 @@ export class BundleServer {
     switch (request.ask) {
       case 'manifest':
         return this.#inTurn(() =>
-          store.manifestBytes(bundle, request.part).then(part => (part?.byteLength ? compress(part) : undefined))
+          store
+            .manifestBytes(bundle, request.part)
+            .then(part => (part?.byteLength ? compress(part, undefined, true) : undefined))
         )
       case 'offer':
-        return this.#offer(bundle, request.chunks, request.takesDelta, signal)
+        return this.#offer(receiver, bundle, request.chunks, request.takesDelta, signal)
       case 'piece':
-        return this.#piece(peer, bundle, request.chunks, signal)
+        return this.#piece(receiver, bundle, request.chunks, signal)
       case 'delta':
         return (await store.held(bundle))?.deltas.read(request.first)
       case 'copy':
@@ -105,22 +119,33 @@ export class BundleServer {
 
   /** If a peer's pieces wait for each other, its line is faster than the compression. Quick compression then delivers them sooner. */
   #piece(
-    peer: string,
+    receiver: Receiver,
     bundle: string,
     chunks: readonly number[],
     signal: AbortSignal
   ): Promise<Uint8Array | undefined> {
-    const isQuick = this.#packingFor.includes(peer) && this.#init.rate === undefined
+    const { peer, isLarge } = receiver
+    const nowMs = performance.now()
+    if (this.#packingFor.includes(peer) && this.#init.rate === undefined)
+      receiver.quickUntilMs = nowMs + (isLarge ? staysQuickMs : 0)
+    const isQuick = nowMs <= receiver.quickUntilMs
     this.#packingFor.push(peer)
     return this.#inTurn(async () =>
       signal.aborted ? undefined : (await this.#offersOf(bundle))?.pack(chunks, isQuick)
     ).finally(() => this.#packingFor.shift())
   }
 
-  async #offer(bundle: string, wanted: readonly number[], takesDelta: boolean, signal: AbortSignal) {
+  async #offer(
+    receiver: Receiver,
+    bundle: string,
+    wanted: readonly number[],
+    takesDelta: boolean,
+    signal: AbortSignal
+  ) {
     for (let waitedMs = 0; waitedMs <= this.#init.offerWaitMs && !signal.aborted; waitedMs += lookEveryMs) {
       const offers = await this.#offersOf(bundle)
       if (offers === undefined) break
+      receiver.isLarge ||= offers.bytesOf(wanted) > thoroughBytesMax
       const offer = await offers.next(wanted, takesDelta)
       if (offer !== undefined) return encodeBundleMessage({ ...offer, chunks: toRuns(offer.chunks) })
       await wait(lookEveryMs)

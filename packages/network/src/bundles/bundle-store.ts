@@ -1,6 +1,14 @@
 import { mkdir, readdir, rename, rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import { InstarError, messageOf, parseManifest, unlessMissing, type CodeRef, type Manifest } from '@instar/core'
+import {
+  InstarError,
+  messageOf,
+  parseManifest,
+  unlessMissing,
+  type CodeRef,
+  type Manifest,
+  type ManifestFile
+} from '@instar/core'
 import { onDisk, syncPath } from '@instar/disk'
 import { pathInside, readRange, sha256 } from './bundle-folder.js'
 import { makeDeltas, type HeldBundle } from './deltas.js'
@@ -20,6 +28,8 @@ export interface BundleStoreInit {
   readonly similarFolderOf?: (bundle: string) => string | undefined
 }
 
+type Use = 'readOnly' | 'writable'
+
 const bundlePattern = /^[0-9a-f]{64}$/
 
 /**
@@ -32,8 +42,8 @@ export class BundleStore {
   readonly #stored = new Map<string, StoredBundle>()
   readonly #removing = new Map<string, Promise<void>>()
   readonly #opened = new Map<string, Promise<PartialBundle>>()
-  /** The bundles whose code this process has handed out to run. They share no file with another bundle. */
-  readonly #inUse = new Set<string>()
+  /** The bundles that this process has handed out to code that could change them. They share no file with another bundle. */
+  readonly #writable = new Set<string>()
 
   constructor(init: BundleStoreInit) {
     this.#init = init
@@ -79,7 +89,7 @@ export class BundleStore {
    * @throws InstarError BundleUnavailable if the bundle is missing, damaged or unreadable
    */
   async modulePath({ bundle, entry }: CodeRef): Promise<string> {
-    const found = await this.#verified(bundle)
+    const found = await this.#verified(bundle, 'writable')
     if ((await found.file(entry)) === undefined)
       throw new InstarError('BundleInvalid', `The bundle ${bundle} has no file ${entry}.`, {
         detail: { bundle, entry }
@@ -91,10 +101,11 @@ export class BundleStore {
    * Returns the folder with the files of a program, or the root of an image. Verifies the files like {@link modulePath}, but skips files
    * that are unchanged since this process last verified them.
    *
+   * @param use with `readOnly`, the caller ensures that nothing writes to the files. They then stay shared with other bundles
    * @throws InstarError BundleUnavailable if the bundle is missing, damaged or unreadable
    */
-  async programFolder(bundle: string): Promise<string> {
-    return (await this.#verified(bundle)).programFolder().catch(unreadable(bundle))
+  async programFolder(bundle: string, use: Use = 'writable'): Promise<string> {
+    return (await this.#verified(bundle, use)).programFolder().catch(unreadable(bundle))
   }
 
   /** Reads one part of a manifest for another peer. The default is the first part. */
@@ -132,7 +143,7 @@ export class BundleStore {
 
   /**
    * Starts or continues a download. Verifies the chunks that are already on disk, and keeps the correct ones. If `copies` has a local copy
-   * of a program's file, that file is copied instead of downloaded. By default, `copies` lists the files that this peer has.
+   * of a program's file, that file is not downloaded. By default, `copies` lists the files that this peer has.
    *
    * @throws InstarError BundleInvalid, DiskFull
    */
@@ -191,15 +202,15 @@ export class BundleStore {
     this.#init.onDamaged?.(bundle, detail)
   }
 
-  async #verified(bundle: string): Promise<StoredBundle> {
+  async #verified(bundle: string, use: Use): Promise<StoredBundle> {
     const found = this.#stored.get(bundle)
     if (found === undefined)
       throw new InstarError('BundleUnavailable', `The bundle ${bundle} is not on this peer.`, { detail: { bundle } })
-    this.#inUse.add(bundle)
-    const flaw = await found
-      .unshare()
-      .then(() => found.flaw())
-      .catch(unreadable(bundle))
+    if (use === 'writable') {
+      this.#writable.add(bundle)
+      await found.unshare().catch(unreadable(bundle))
+    }
+    const flaw = await found.flaw().catch(unreadable(bundle))
     if (flaw !== undefined) {
       // A concurrent check may have found the damage first.
       if (this.#stored.get(bundle) === found) await this.#setAside(bundle, flaw)
@@ -235,9 +246,9 @@ export class BundleStore {
       partials: this.#partials,
       directory,
       copies: copies ?? (await this.#findCopies(parsed.value, sha256(manifestBytes))),
-      onFinished: (bundle, files) => {
+      onFinished: (bundle, verified) => {
         this.#opened.delete(bundle)
-        if (files !== undefined) this.#stored.set(bundle, new StoredBundle(directory, bundle, files))
+        if (verified !== undefined) this.#stored.set(bundle, new StoredBundle(directory, bundle, verified))
       }
     })
   }
@@ -246,15 +257,15 @@ export class BundleStore {
   async #findCopies({ format, files }: Manifest, bundle: string): Promise<LocalCopies> {
     const copies = new Map<string, LocalCopy>()
     if (format === 1) return copies
-    const wanted = new Set(files.map(file => file.sha256))
-    for (const [id, other] of [...this.#stored]) {
-      const mayShare = (): boolean => !this.#inUse.has(id) && !this.#inUse.has(bundle)
-      for (const file of (await other.readManifest())?.files ?? [])
-        if (wanted.has(file.sha256)) copies.set(file.sha256, { path: pathInside(other.folder, file.path), mayShare })
+    const lacking = (): readonly ManifestFile[] => files.filter(file => !copies.has(file.path))
+    // The newest bundle probably has most of the files.
+    for (const [id, other] of [...this.#stored].reverse()) {
+      const wanted = lacking()
+      if (wanted.length > 0)
+        await other.findCopies(wanted, copies, () => !this.#writable.has(id) && !this.#writable.has(bundle))
     }
     const similar = this.#init.similarFolderOf?.(bundle)
-    // A later entry wins, and the file of a stored bundle is more likely to be right.
-    return similar === undefined ? copies : new Map([...(await findSimilarFiles(similar, files)), ...copies])
+    return similar === undefined ? copies : new Map([...copies, ...(await findSimilarFiles(similar, lacking()))])
   }
 }
 

@@ -62,16 +62,22 @@ export interface HeldBundle extends ChunkSource {
   holds(chunk: number): boolean
 }
 
-/** A chunk of a changed file, and the chunks of the base that probably resemble it. */
+/** A chunk of a changed file, and the place in the base that probably resembles it. */
 interface Change {
   readonly ref: NumberedChunk
-  readonly similar: readonly NumberedChunk[]
+  /** The chunks of the old file, and the index of the one at the same relative position. */
+  readonly old: readonly NumberedChunk[]
+  readonly middle: number
 }
 
 type NumberedChunk = ChunkRef & { readonly number: number }
 
-/** A delta finds content that has moved by up to this many chunks within its file. */
-const nearbyChunks = 16
+/** The bytes that a delta yields. A receiver needs memory for them, and twice the memory for the dictionary. */
+const deltaBytesMax = 2 * 1024 * 1024
+/** A delta finds content that has moved by up to this many chunks within its file. It looks far only if it finds little nearby. */
+const reach = { near: 4, far: 16 }
+/** A delta has found little if it has more than this share of the bytes of an ordinary piece. */
+const goodShare = 0.5
 /** A delta is dropped if it has more than this share of the bytes of an ordinary piece. */
 const worthwhileShare = 0.75
 /** A delta with less than this share of its plain bytes is kept without that comparison. */
@@ -90,27 +96,47 @@ export async function makeDeltas(target: HeldBundle, base: ChunkSource, signal: 
   await Promise.all(parts.map(part => packChanges(part, { target, base, isQuick, signal })))
 }
 
-async function packChanges(
-  changes: readonly Change[],
-  { target, base, isQuick, signal }: { target: HeldBundle; base: ChunkSource; isQuick: boolean; signal: AbortSignal }
-): Promise<void> {
-  const { unpackedBytesMax, pieceBytesMax } = bundleLimits
-  for (let done = 0, bytesMax: number = unpackedBytesMax; done < changes.length;) {
-    signal.throwIfAborted()
-    const { chunks, similar, bytes } = firstGroupOf(changes.slice(done, done + runsMax), bytesMax)
-    const delta = await packPiece(target, chunks, { base: { source: base, chunks: similar }, isQuick })
-    const ordinaryBytes = async () => (await packPiece(target, chunks, { isQuick }))?.byteLength ?? 0
-    if (
-      delta !== undefined &&
-      (delta.byteLength < smallShare * bytes || delta.byteLength < worthwhileShare * (await ordinaryBytes()))
-    ) {
+interface Job {
+  readonly target: HeldBundle
+  readonly base: ChunkSource
+  readonly isQuick: boolean
+  readonly signal: AbortSignal
+}
+
+async function packChanges(changes: readonly Change[], job: Job): Promise<void> {
+  const { pieceBytesMax } = bundleLimits
+  for (let done = 0, bytesMax = deltaBytesMax; done < changes.length;) {
+    job.signal.throwIfAborted()
+    const group = firstGroupOf(changes.slice(done, done + runsMax), bytesMax)
+    const delta = await maybePackDelta(group, job)
+    if (delta !== undefined) {
       // The next group probably shrinks like this one. If this delta is too large, its chunks are packed again in a smaller group.
-      bytesMax = Math.min(unpackedBytesMax, (0.75 * bytes * pieceBytesMax) / delta.byteLength)
+      bytesMax = Math.min(
+        deltaBytesMax,
+        (0.75 * bytesOf(group.map(({ ref }) => ref)) * pieceBytesMax) / delta.byteLength
+      )
       if (delta.byteLength > pieceBytesMax) continue
-      await target.deltas.add(delta)
+      await job.target.deltas.add(delta)
     }
-    done += chunks.length
+    done += group.length
   }
+}
+
+/** Returns undefined if a delta is not worthwhile. */
+async function maybePackDelta(
+  group: readonly Change[],
+  { target, base, isQuick }: Job
+): Promise<Uint8Array | undefined> {
+  const chunks = group.map(({ ref }) => ref.number)
+  const pack = (similar: readonly number[]) =>
+    packPiece(target, chunks, { base: { source: base, chunks: similar }, isQuick })
+  const [near, far] = [similarChunks(group, reach.near), similarChunks(group, reach.far)]
+  let delta = await pack(near)
+  if (delta === undefined || delta.byteLength < smallShare * bytesOf(group.map(({ ref }) => ref))) return delta
+  const ordinaryBytes = (await packPiece(target, chunks, { isQuick }))?.byteLength ?? 0
+  const wider = delta.byteLength > goodShare * ordinaryBytes && far.length > near.length ? await pack(far) : undefined
+  if (wider !== undefined && wider.byteLength < worthwhileShare * delta.byteLength) delta = wider
+  return delta.byteLength < worthwhileShare * ordinaryBytes ? delta : undefined
 }
 
 /** Pairs each changed file with an old file: the one at the same path, or else one that the new bundle no longer has. */
@@ -130,12 +156,11 @@ function changesOf(target: ChunkSource, base: ChunkSource): Change[] {
       .sort((a, b) => Math.abs(a.bytes - bytes) - Math.abs(b.bytes - bytes))[0]?.refs
   return [...files].flatMap(([path, refs]) => {
     if (unchanged.has(contentOf(refs))) return []
-    const old = oldFiles.get(path) ?? renamed.get(withoutNumbers(path)) ?? ofLikeSize(bytesOf(refs))
+    const old =
+      oldFiles.get(path) ??
+      (gone.length === 0 ? undefined : (renamed.get(withoutNumbers(path)) ?? ofLikeSize(bytesOf(refs))))
     if (old === undefined) return []
-    return refs.map(ref => {
-      const middle = Math.floor((ref.chunk * old.length) / refs.length)
-      return { ref, similar: old.slice(Math.max(0, middle - nearbyChunks), middle + nearbyChunks) }
-    })
+    return refs.map(ref => ({ ref, old, middle: Math.floor((ref.chunk * old.length) / refs.length) }))
   })
 }
 
@@ -146,24 +171,35 @@ function withoutNumbers(path: string): string {
 
 function filesOf({ chunks }: ChunkSource): ReadonlyMap<string, readonly NumberedChunk[]> {
   const files = new Map<string, NumberedChunk[]>()
-  for (const [number, ref] of chunks.entries()) {
-    if (ref.chunk === 0) files.set(ref.path, [])
-    files.get(ref.path)?.push({ ...ref, number })
+  for (const [number, { path, chunk, offset, bytes, sha256 }] of chunks.entries()) {
+    if (chunk === 0) files.set(path, [])
+    files.get(path)?.push({ path, chunk, offset, bytes, sha256, number })
   }
   return files
 }
 
-/** Returns the chunk numbers for one delta: as many of the first changes as the limits allow, and at least one. */
-function firstGroupOf(changes: readonly Change[], bytesMax: number) {
-  const chunks: number[] = []
-  const dictionary = new Set<number>()
-  let [bytes, dictionaryBytes] = [0, 0]
-  for (const { ref, similar } of changes) {
-    dictionaryBytes += bytesOf(similar.filter(each => !dictionary.has(each.number)))
-    if (bytes > 0 && (bytes + ref.bytes > bytesMax || dictionaryBytes > bundleLimits.dictionaryBytesMax)) break
-    chunks.push(ref.number)
-    bytes += ref.bytes
-    for (const each of similar) dictionary.add(each.number)
+/** Returns the changes for one delta: as many of the first ones as the limits allow, and at least one. */
+function firstGroupOf(changes: readonly Change[], bytesMax: number): readonly Change[] {
+  const dictionary = new Set<NumberedChunk>()
+  let [count, bytes, dictionaryBytes] = [0, 0, 0]
+  for (const change of changes) {
+    const added = around(change, reach.near).filter(each => !dictionary.has(each))
+    bytes += change.ref.bytes
+    dictionaryBytes += bytesOf(added)
+    if (count > 0 && (bytes > bytesMax || dictionaryBytes > 2 * deltaBytesMax)) break
+    for (const each of added) dictionary.add(each)
+    count++
   }
-  return { chunks, similar: [...dictionary].sort((a, b) => a - b), bytes }
+  return changes.slice(0, count)
+}
+
+/** Returns the numbers of the chunks of the base that form the dictionary of a delta. */
+function similarChunks(group: readonly Change[], reachChunks: number): number[] {
+  return [...new Set(group.flatMap(change => around(change, reachChunks)).map(each => each.number))].sort(
+    (a, b) => a - b
+  )
+}
+
+function around({ old, middle }: Change, reachChunks: number): readonly NumberedChunk[] {
+  return old.slice(Math.max(0, middle - reachChunks), middle + reachChunks)
 }

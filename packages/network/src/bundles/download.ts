@@ -9,7 +9,7 @@ import { bytesOf, sha256 } from './bundle-folder.js'
 import type { Copy, Offer } from './bundle-messages.js'
 import type { BundleStore } from './bundle-store.js'
 import type { PartialBundle } from './partial-bundle.js'
-import { decodePiece, hasDictionaries, unpackPiece } from './piece.js'
+import { decodePiece, free, hasDictionaries, unpackPiece } from './piece.js'
 import type { Provider } from './provider.js'
 import type { ProviderRecord } from './provider-record.js'
 
@@ -153,8 +153,8 @@ export class Download {
   #fillPlaces(known: readonly string[]): void {
     const { record, limits, connect, isAdmitted } = this.#init
     const busy = new Set([...this.#working.keys()].map(each => each.peer))
-    const free = known.filter(peer => !busy.has(peer))
-    for (const peer of record.choose(free, limits.providersMax - busy.size, isAdmitted)) {
+    const unused = known.filter(peer => !busy.has(peer))
+    for (const peer of record.choose(unused, limits.providersMax - busy.size, isAdmitted)) {
       const provider = connect(peer, bytes => (this.#receivedBytes += bytes))
       const work = this.#use(provider).catch((thrown: unknown) => this.stop(thrown))
       this.#working.set(provider, work)
@@ -270,8 +270,8 @@ export class Download {
       const claimed = new Set(claims.flatMap(each => each.chunks))
       return missing.filter(chunk => !claimed.has(chunk))
     }
-    const free = without([...this.#claims])
-    if (free.length > 0) return free
+    const unclaimed = without([...this.#claims])
+    if (unclaimed.length > 0) return unclaimed
     // Strangers could take turns to claim all chunks, so a member never waits for a stranger.
     const { isAdmitted, limits } = this.#init
     const isRespected = (claim: Claim): boolean =>
@@ -294,7 +294,9 @@ export class Download {
       provider.pieceMs = performance.now() - claim.askedMs
       claim.askedMs = Infinity
       rate?.reserve((bytes?.byteLength ?? 0) - offer.bytes)
-      if (bytes !== undefined && (await inTurn(() => this.#write(bytes, claim, partial)))) {
+      const isWritten = bytes !== undefined && (await inTurn(() => this.#write(bytes, claim, partial)))
+      free(bytes)
+      if (isWritten) {
         provider.hasDelivered = true
         record.gave(provider.peer)
         this.#advance()
@@ -318,6 +320,8 @@ export class Download {
     // The delta comes first, so that this peer never offers its chunks in the larger form.
     if (base !== undefined && bytes.byteLength < bytesOf([...chunks.keys()])) await partial.deltas.add(bytes)
     for (const [ref, plain] of chunks) await partial.writeVerified(ref, plain)
+    const [plain] = chunks.values()
+    free(plain && new Uint8Array(plain.buffer))
     return true
   }
 

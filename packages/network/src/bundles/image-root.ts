@@ -1,5 +1,5 @@
 // Builds the root of a container image beside the files of its bundle. The root's files are hard links to them, so the root takes almost no
-// space, and the verification of the bundle covers their contents.
+// space, and the verification of the bundle covers their contents. Two images share a file if it has the same mode and time in both.
 //
 // The same walk builds, verifies and repairs the root, so a kill or a power cut needs no further care. The walk visits each folder before
 // its entries, and replaces anything else that has the folder's name. So it never writes or deletes through a link.
@@ -10,12 +10,13 @@ import {
   lstatSync,
   mkdirSync,
   readdirSync,
+  readFileSync,
   readlinkSync,
   symlinkSync,
   utimesSync,
+  writeFileSync,
   type Stats
 } from 'node:fs'
-import { readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import {
   imageTreeBytesMax,
@@ -27,7 +28,8 @@ import {
   type Manifest
 } from '@instar/core'
 import { removeDirectory } from '@instar/disk'
-import { maybeYield, pathInside, readChunkAt, readRange, statOf, type VerifiedFiles } from './bundle-folder.js'
+import { maybeYield, pathInside, readChunkAt, readRange, type VerifiedFiles } from './bundle-folder.js'
+import { unshareFiles } from './lay-out-files.js'
 
 type FileEntry = Extract<ImageEntry, { kind: 'file' }>
 
@@ -39,7 +41,7 @@ export function imageRootOf(folder: string): string {
 /**
  * Makes the root equal to the tree of a bundle that has just been verified. Leaves correct entries alone.
  *
- * @param verified gets the new change times of the files
+ * @param verified gets the new times of the files
  * @throws InstarError BundleInvalid if the tree is not valid
  */
 export async function buildImageRoot(folder: string, manifest: Manifest, verified: VerifiedFiles): Promise<void> {
@@ -48,30 +50,67 @@ export async function buildImageRoot(folder: string, manifest: Manifest, verifie
   const tree = parseImageTree(bytes ?? new Uint8Array(), manifest)
   if (tree.verdict !== 'accept')
     throw new InstarError('BundleInvalid', `The image's list of files is invalid (${tree.detail}): release it again.`)
+  await fitFiles(folder, manifest, tree.value, verified)
   const root = imageRootOf(folder)
-  const listed = new Set(tree.value.map(each => join(root, each.path)))
+  const listed = new Set(tree.value.map(each => `${root}/${each.path}`))
   await putFolder(root, 0o755, listed)
   for (const entry of tree.value) {
-    const path = join(root, entry.path)
+    const path = `${root}/${entry.path}`
     if (entry.kind === 'folder') await putFolder(path, entry.mode, listed)
     else if (entry.kind === 'symlink') await putSymlink(path, entry.target)
     else if (entry.kind === 'hardlink') await putHardLink(path, join(root, entry.target))
-    else await putFile(path, entry, folder)
-  }
-  // Links, modes and times have changed the change times. Without this, the next start would read all files again.
-  for (const entry of tree.value) {
-    if (!verified.has(entry.path)) continue
-    const found = await statOf(pathInside(folder, entry.path))
-    if (found !== undefined) verified.set(entry.path, found.ctimeMs)
+    else if (entry.packed === undefined) await putHardLink(path, pathInside(folder, entry.path))
+    else await putPackedFile(path, entry, entry.packed, folder)
   }
 }
 
+/** Gives the files of the bundle the modes and times of their entries. */
+async function fitFiles(
+  folder: string,
+  { files }: Manifest,
+  tree: readonly ImageEntry[],
+  verified: VerifiedFiles
+): Promise<void> {
+  const unfit = new Map<FileEntry, Stats>()
+  const shared = new Set<string>()
+  for (const entry of tree) {
+    if (entry.kind !== 'file' || entry.packed !== undefined) continue
+    await maybeYield()
+    const found = lstatSync(pathInside(folder, entry.path))
+    if (!fits(found, entry)) unfit.set(entry, found)
+    if (unfit.has(entry) && found.nlink > 1) shared.add(entry.path)
+  }
+  // Another release may be running with the old mode or time.
+  await unshareFiles(
+    folder,
+    files.filter(each => shared.has(each.path))
+  )
+  for (const [entry, found] of unfit) {
+    await maybeYield()
+    const path = pathInside(folder, entry.path)
+    setModeAndTime(path, entry, found)
+    // Without this, the next start would read all files again.
+    if (verified.has(entry.path, found) && !shared.has(entry.path)) verified.add(entry.path, lstatSync(path))
+  }
+}
+
+function fits({ mode, mtimeMs }: Stats, entry: FileEntry): boolean {
+  return (mode & 0o7777) === entry.mode && (entry.mtime === undefined || mtimeMs === entry.mtime * 1000)
+}
+
+function setModeAndTime(path: string, entry: FileEntry, found: Stats): void {
+  // Both calls below would follow a link.
+  invariant(found.isFile(), `${path} is an ordinary file`)
+  chmodSync(path, entry.mode)
+  if (entry.mtime !== undefined) utimesSync(path, entry.mtime, entry.mtime)
+}
+
 /** Returns whether a correct entry is at the path. Removes any other entry. */
-async function keepIf(path: string, isCorrect: (found: Stats) => boolean | Promise<boolean>): Promise<boolean> {
+async function keepIf(path: string, isCorrect: (found: Stats) => boolean): Promise<boolean> {
   await maybeYield()
   const found = lstatSync(path, { throwIfNoEntry: false })
   if (found === undefined) return false
-  if (await isCorrect(found)) return true
+  if (isCorrect(found)) return true
   await removeDirectory(path)
   return false
 }
@@ -79,7 +118,7 @@ async function keepIf(path: string, isCorrect: (found: Stats) => boolean | Promi
 async function putFolder(path: string, mode: number, listed: ReadonlySet<string>): Promise<void> {
   if (!(await keepIf(path, found => found.isDirectory()))) mkdirSync(path)
   chmodSync(path, mode)
-  for (const name of readdirSync(path)) if (!listed.has(join(path, name))) await removeDirectory(join(path, name))
+  for (const name of readdirSync(path)) if (!listed.has(`${path}/${name}`)) await removeDirectory(join(path, name))
 }
 
 async function putSymlink(path: string, target: string): Promise<void> {
@@ -90,19 +129,16 @@ async function putHardLink(path: string, file: string): Promise<void> {
   if (!(await keepIf(path, found => found.isFile() && found.ino === lstatSync(file).ino))) linkSync(file, path)
 }
 
-async function putFile(path: string, entry: FileEntry, folder: string): Promise<void> {
-  if (entry.packed === undefined) await putHardLink(path, pathInside(folder, entry.path))
-  else {
-    const [pack, offset, bytes] = entry.packed
-    const content = await readChunkAt(folder, { path: pack, offset, bytes })
-    invariant(content !== undefined, `the verified file ${pack} has its whole length`)
-    const isSame = async (found: Stats) =>
-      found.isFile() && found.size === bytes && (await readFile(path)).equals(content)
-    if (!(await keepIf(path, isSame))) await writeFile(path, content, { flag: 'wx', mode: 0o600 })
-  }
+async function putPackedFile(
+  path: string,
+  entry: FileEntry,
+  [pack, offset, bytes]: NonNullable<FileEntry['packed']>,
+  folder: string
+): Promise<void> {
+  const content = await readChunkAt(folder, { path: pack, offset, bytes })
+  invariant(content !== undefined, `the verified file ${pack} has its whole length`)
+  const isSame = (found: Stats) => found.isFile() && found.size === bytes && readFileSync(path).equals(content)
+  if (!(await keepIf(path, isSame))) writeFileSync(path, content, { flag: 'wx', mode: 0o600 })
   const found = lstatSync(path)
-  // Both calls below would follow a link.
-  invariant(found.isFile(), `${path} is an ordinary file`)
-  if ((found.mode & 0o7777) !== entry.mode) chmodSync(path, entry.mode)
-  if (entry.mtime !== undefined && found.mtimeMs !== entry.mtime * 1000) utimesSync(path, entry.mtime, entry.mtime)
+  if (!fits(found, entry)) setModeAndTime(path, entry, found)
 }

@@ -1,7 +1,29 @@
-import { chmodSync, constants, copyFileSync, existsSync, linkSync, mkdirSync, renameSync, writeFileSync } from 'node:fs'
+// Prepares the folder of a download. A file that the peer already has is not downloaded: it becomes a hard link if no program can write to
+// it, and a copy otherwise. A link to a verified file is neither read, written nor synced again.
+
+import {
+  chmodSync,
+  constants,
+  copyFileSync,
+  existsSync,
+  linkSync,
+  mkdirSync,
+  renameSync,
+  writeFileSync,
+  type Stats
+} from 'node:fs'
 import { copyFile, rm, statfs, symlink, truncate } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { bundleBytes, errorCodeOf, InstarError, type Manifest, type ManifestFile, sizeWords } from '@instar/core'
+import {
+  bundleBytes,
+  chunkBytes,
+  errorCodeOf,
+  imageTreePath,
+  InstarError,
+  type Manifest,
+  type ManifestFile,
+  sizeWords
+} from '@instar/core'
 import { syncTree } from '@instar/disk'
 import {
   chunksOf,
@@ -14,18 +36,19 @@ import {
   pathInside,
   readChunkAt,
   sha256,
-  type ChunkRef,
-  type VerifiedFiles
+  VerifiedFiles
 } from './bundle-folder.js'
 
 /** A local file that a new bundle can use instead of downloading it. */
 export interface LocalCopy {
   readonly path: string
-  /** Whether both bundles may share the file through a hard link. A running program could change a shared file, and damage both. */
+  /** Whether both bundles may share the file through a hard link. A program that can write to a shared file would damage both. */
   readonly mayShare?: () => boolean
+  /** Whether the file is known to have the wanted content. */
+  readonly isVerified?: (found: Stats) => boolean
 }
 
-/** Local files, by their hash. */
+/** Local files, by the path that they get in the new bundle. */
 export type LocalCopies = ReadonlyMap<string, LocalCopy>
 
 /**
@@ -37,18 +60,18 @@ export async function findSimilarFiles(folder: string, wanted: readonly Manifest
   for (const file of wanted) {
     const path = join(folder, file.path)
     const found = await statOf(path)
-    if (found?.isFile() === true && found.size === file.bytes) copies.set(file.sha256, { path })
+    if (found?.isFile() === true && found.size === file.bytes) copies.set(file.path, { path })
   }
   return copies
 }
 
-/** The chunks that a download still needs, by path and chunk number. A complete file has no entry. */
-type MissingChunks = Map<string, Map<number, ChunkRef>>
-
 /** The files of a download. A file in `verified` is read again at the end only if it has changed. */
 export interface Layout {
-  readonly missing: MissingChunks
+  /** Has a 1 at the number of each chunk that is on disk. */
+  readonly held: Uint8Array
   readonly verified: VerifiedFiles
+  /** Some file systems take two such paths for one file, whose change time may be too coarse to show the second write. */
+  readonly ambiguous: ReadonlySet<string>
 }
 
 /** The disk space that must stay free for the running service while the peer downloads a program. */
@@ -67,41 +90,55 @@ export async function assertRoom(folder: string, manifest: Manifest): Promise<vo
   )
 }
 
-/** Creates the folders and links of a download, and the files that need no download. Keeps the correct chunks that are already there, and returns the missing ones. */
+/** Creates the folders and links of a download, and the files that need no download. Keeps the correct chunks that are already there. */
 export async function layOutFiles(folder: string, manifest: Manifest, copies: LocalCopies): Promise<Layout> {
   const { files, links = [], folders = [] } = manifest
   const isContinued = existsSync(join(folder, 'files'))
-  const parents = [...files, ...links].map(({ path }) => dirname(pathInside(folder, path)))
-  for (const parent of new Set([...parents, ...folders.map(path => pathInside(folder, path))])) {
+  const isImage = files.some(({ path }) => path === imageTreePath)
+  const parents = new Set([...files, ...links].map(({ path }) => path.slice(0, Math.max(0, path.lastIndexOf('/')))))
+  for (const parent of [...parents, ...folders]) {
     await maybeYield()
-    mkdirSync(parent, { recursive: true, mode: 0o700 })
+    mkdirSync(parent === '' ? join(folder, 'files') : pathInside(folder, parent), { recursive: true, mode: 0o700 })
   }
-  const missing: MissingChunks = new Map(files.map(({ path }) => [path, new Map<number, ChunkRef>()]))
-  const verified: VerifiedFiles = new Map()
+  const held = new Uint8Array(files.reduce((sum, file) => sum + file.chunks.length, 0))
+  const layout = { held, verified: new VerifiedFiles(), ambiguous: ambiguousPaths(files) }
+  const buffer = Buffer.allocUnsafe(chunkBytes)
+  let next = 0
   for (const file of files) {
-    const [path, copy] = [pathInside(folder, file.path), copies.get(file.sha256)]
-    const mayHaveContent = isContinued || copy !== undefined || file.bytes === 0
-    const found = mayHaveContent && (await prepareFile(path, file, copy)) ? await statOf(path) : undefined
-    // A new copy can be too long as well, if its source was replaced at that moment.
-    if (found !== undefined && found.size > file.bytes) await truncate(path, file.bytes)
-    for (const ref of chunksOf(file)) {
-      const bytes = found && (await readChunkAt(folder, ref))
-      if (found === undefined || bytes === undefined || sha256(bytes) !== ref.sha256)
-        missing.get(file.path)?.set(ref.chunk, ref)
-      else if (isWholeFile(ref, file)) verified.set(file.path, found.ctimeMs)
+    const ofFile = held.subarray(next, (next += file.chunks.length))
+    const copy = copies.get(file.path)
+    if (!isContinued && copy === undefined && file.bytes > 0) continue
+    const [path, isAmbiguous] = [pathInside(folder, file.path), layout.ambiguous.has(file.path)]
+    const isKept = isContinued && (await keepFile(path, file, isImage))
+    const shared = isKept || isAmbiguous || copy === undefined ? undefined : await maybeShare(copy, path, file, isImage)
+    if (shared !== undefined && copy?.isVerified?.(shared) === true) {
+      shared.nlink++
+      layout.verified.add(file.path, shared)
+      ofFile.fill(1)
+      continue
     }
-    if (missing.get(file.path)?.size === 0) missing.delete(file.path)
+    const found =
+      isKept || shared !== undefined || (await maybeCreate(copy, path, file)) ? await statOf(path) : undefined
+    if (found === undefined) continue
+    // A new copy can be too long as well, if its source was replaced at that moment.
+    if (found.size > file.bytes) await truncate(path, file.bytes)
+    for (const ref of chunksOf(file)) {
+      const bytes = await readChunkAt(folder, ref, buffer.subarray(0, ref.bytes))
+      if (bytes === undefined || sha256(bytes) !== ref.sha256) continue
+      ofFile[ref.chunk] = 1
+      if (isWholeFile(ref, file) && !isAmbiguous) layout.verified.add(file.path, found)
+    }
   }
   // Create symbolic links last and never in place of a folder, so that nothing is written through a link.
   for (const link of links) {
     await rm(pathInside(folder, link.path), { force: true })
     await symlink(linkText(link), pathInside(folder, link.path))
   }
-  return { missing, verified }
+  return layout
 }
 
-/** Gives a bundle its own copy of each file that it shares with another bundle. A program may run only in such a bundle. */
-export async function unshareFiles(folder: string, { files }: Manifest): Promise<void> {
+/** Gives a bundle its own copy of each of these files that it shares. Only such a file may be changed. */
+export async function unshareFiles(folder: string, files: readonly ManifestFile[]): Promise<void> {
   const temporary = join(folder, 'unshared')
   await rm(temporary, { recursive: true, force: true })
   const shared: string[] = []
@@ -123,30 +160,62 @@ export async function unshareFiles(folder: string, { files }: Manifest): Promise
   await syncTree(folder)
 }
 
-/** Returns whether the file exists now, with its mode. Otherwise its first chunk will create it. */
-async function prepareFile(path: string, file: ManifestFile, copy: LocalCopy | undefined): Promise<boolean> {
-  const found = await statOf(path)
-  if (found?.isFile() === true) {
-    chmodSync(path, modeOf(file))
-    return true
+function ambiguousPaths(files: readonly ManifestFile[]): ReadonlySet<string> {
+  const firstPaths = new Map<string, string>()
+  const ambiguous = new Set<string>()
+  for (const { path } of files) {
+    const name = path.normalize().toLowerCase()
+    const first = firstPaths.get(name)
+    if (first === undefined) firstPaths.set(name, path)
+    else ambiguous.add(first).add(path)
   }
-  if (found !== undefined) await rm(path, { recursive: true })
-  if (file.bytes > 0) return copy !== undefined && maybeCopy(copy, path, file)
-  writeFileSync(path, '', { mode: modeOf(file) })
-  return true
+  return ambiguous
 }
 
-async function maybeCopy({ path: from, mayShare }: LocalCopy, to: string, file: ManifestFile): Promise<boolean> {
-  const found = await statOf(from)
-  if (found?.size !== file.bytes) return false
+/** Returns whether an interrupted download has left the file. Removes anything else that has its path. */
+async function keepFile(path: string, file: ManifestFile, isImage: boolean): Promise<boolean> {
+  const found = await statOf(path)
+  if (found === undefined) return false
+  if (!found.isFile()) await rm(path, { recursive: true })
+  // A running image may need the mode of a shared file.
+  else if (!isImage || found.nlink === 1) chmodSync(path, modeOf(file))
+  return found.isFile()
+}
+
+/** Links a file if that is allowed, and returns its facts from before the link. An image sets its modes later, when it builds its root. */
+async function maybeShare(
+  copy: LocalCopy,
+  to: string,
+  file: ManifestFile,
+  isImage: boolean
+): Promise<Stats | undefined> {
+  const found = copy.mayShare === undefined || file.bytes === 0 ? undefined : await statOf(copy.path)
+  if (found?.isFile() !== true || found.size !== file.bytes || copy.mayShare?.() !== true) return undefined
+  if (!isImage && (found.mode & 0o777) !== modeOf(file)) return undefined
   try {
-    if ((found.mode & 0o777) === modeOf(file) && mayShare?.() === true) linkSync(from, to)
-    else await cloneFile(from, to, file)
+    linkSync(copy.path, to)
+    return found
+  } catch {
+    // Some file systems have no hard links. The file is then copied, which also reports a full disk.
+    return undefined
+  }
+}
+
+/** Creates an empty file or a copy, and returns whether the file exists now. Otherwise its first chunk will create it. */
+async function maybeCreate(copy: LocalCopy | undefined, to: string, file: ManifestFile): Promise<boolean> {
+  if (file.bytes === 0) {
+    await maybeYield()
+    writeFileSync(to, '', { mode: modeOf(file) })
+    return true
+  }
+  if (copy === undefined || (await statOf(copy.path))?.size !== file.bytes) return false
+  try {
+    await cloneFile(copy.path, to, file)
     return true
   } catch (thrown) {
     if (errorCodeOf(thrown) === 'ENOSPC') throw thrown
-    // Some file systems have no hard links. If a copy fails too, the file is downloaded.
-    return mayShare !== undefined && maybeCopy({ path: from }, to, file)
+    // If a copy fails, the file is downloaded.
+    return false
   }
 }
 

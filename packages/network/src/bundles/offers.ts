@@ -6,6 +6,8 @@ import { packPiece, runsMax } from './piece.js'
 
 /** The intended size of a piece. Larger pieces compress better, and smaller ones can be passed on sooner. */
 const pieceBytes = bundleLimits.pieceBytesMax / 2
+/** Even larger pieces would save few bytes, and the receiver needs memory for them. */
+const unpackedBytes = bundleLimits.unpackedBytesMax / 4
 
 /**
  * Chooses and packs the pieces that this peer sends of one bundle. It offers first the chunks that it has offered least often. So its
@@ -34,7 +36,7 @@ export class Offers {
       ? await packPiece(this.#held, chunks, { isQuick })
       : undefined
     if (piece === undefined) return undefined
-    this.#ratio = Math.max(1, this.#bytesOf(chunks) / piece.byteLength)
+    this.#ratio = Math.max(1, this.bytesOf(chunks) / piece.byteLength)
     return piece.byteLength > bundleLimits.pieceBytesMax
       ? this.pack(chunks.slice(0, chunks.length >> 1), isQuick)
       : piece
@@ -42,7 +44,7 @@ export class Offers {
 
   async #delta(wanted: ReadonlySet<number>): Promise<Offer | undefined> {
     const [delta] = (await this.#held.deltas.list())
-      .filter(({ chunks, bytes }) => this.#bytesOf(chunks.filter(chunk => wanted.has(chunk))) > bytes)
+      .filter(({ chunks, bytes }) => this.bytesOf(chunks.filter(chunk => wanted.has(chunk))) > bytes)
       .sort((a, b) => this.#countOf(a.chunks[0]) - this.#countOf(b.chunks[0]))
     return delta && { ...delta, chunks: [...delta.chunks] }
   }
@@ -50,18 +52,19 @@ export class Offers {
   #ordinary(wanted: readonly number[]): Offer | undefined {
     const ranked = wanted.filter(chunk => this.#held.holds(chunk)).sort((a, b) => this.#countOf(a) - this.#countOf(b))
     // Content that hardly shrinks gains nothing from a large piece.
-    const bytesMax = this.#ratio < 1.5 ? chunkBytes : Math.min(pieceBytes * this.#ratio, bundleLimits.unpackedBytesMax)
+    const bytesMax = this.#ratio < 1.5 ? chunkBytes : Math.min(pieceBytes * this.#ratio, unpackedBytes)
     let bytes = 0
-    const chunks = ranked.slice(0, runsMax).filter(chunk => (bytes += this.#bytesOf([chunk])) <= bytesMax)
+    const chunks = ranked.slice(0, runsMax).filter(chunk => (bytes += this.bytesOf([chunk])) <= bytesMax)
     if (chunks.length === 0) return undefined
-    return { chunks: chunks.sort((a, b) => a - b), bytes: Math.round(this.#bytesOf(chunks) / this.#ratio) }
+    return { chunks: chunks.sort((a, b) => a - b), bytes: Math.round(this.bytesOf(chunks) / this.#ratio) }
   }
 
   #countOf(chunk = 0): number {
     return this.#counts.get(chunk) ?? 0
   }
 
-  #bytesOf(chunks: readonly number[]): number {
+  /** Returns the unpacked size of these chunks. */
+  bytesOf(chunks: readonly number[]): number {
     return chunks.reduce((sum, chunk) => sum + (this.#held.chunks[chunk]?.bytes ?? 0), 0)
   }
 }

@@ -1,8 +1,9 @@
 import { mkdir, rename, rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import { bundleBytes, InstarError, type Manifest, type ManifestFile } from '@instar/core'
-import { onDisk, replaceFile, syncPath, syncTree } from '@instar/disk'
+import { bundleBytes, InstarError, invariant, type Manifest, type ManifestFile } from '@instar/core'
+import { onDisk, replaceFile, syncPath, syncTree, toDiskError } from '@instar/disk'
 import {
+  bytesOf,
   firstFlawOfProgram,
   chunksOf,
   isWholeFile,
@@ -28,6 +29,9 @@ export interface PartialBundleInit {
   readonly onFinished: (bundle: string, verified?: VerifiedFiles) => void
 }
 
+/** A larger download begins to sync its files before the last ones have arrived. */
+const lateSyncBytesMax = 16 * 1024 * 1024
+
 /** An unfinished download of a bundle. It can continue after the process was killed, because the next start verifies the files on disk. */
 export class PartialBundle implements HeldBundle {
   readonly bundle: string
@@ -36,23 +40,30 @@ export class PartialBundle implements HeldBundle {
   readonly chunks: readonly ChunkRef[]
   readonly deltas: Deltas
   readonly #init: PartialBundleInit
-  readonly #files: ReadonlyMap<string, ManifestFile>
-  readonly #missingByFile: Map<string, Map<number, ChunkRef>>
-  readonly #verified: VerifiedFiles
+  /** Each file by its path, with the number of its first chunk. */
+  readonly #files = new Map<string, { readonly file: ManifestFile; readonly first: number }>()
+  readonly #layout: Layout
   #missingBytes: number
+  /** The early sync begins when fewer bytes are missing. */
+  #syncBelowBytes: number
+  #earlySync: Promise<void> | undefined
   #finishing: Promise<void> | undefined
 
-  private constructor(init: PartialBundleInit, bundle: string, { missing, verified }: Layout) {
+  private constructor(init: PartialBundleInit, bundle: string, layout: Layout) {
     this.bundle = bundle
     this.bytesTotal = bundleBytes(init.manifest)
     this.#init = init
     this.folder = join(init.partials, bundle)
     this.chunks = init.manifest.files.flatMap(chunksOf)
     this.deltas = new Deltas(this.folder)
-    this.#files = new Map(init.manifest.files.map(file => [file.path, file]))
-    this.#missingByFile = missing
-    this.#verified = verified
-    this.#missingBytes = this.missing().reduce((sum, ref) => sum + ref.bytes, 0)
+    let first = 0
+    for (const file of init.manifest.files) {
+      this.#files.set(file.path, { file, first })
+      first += file.chunks.length
+    }
+    this.#layout = layout
+    this.#missingBytes = bytesOf(this.missing())
+    this.#syncBelowBytes = this.#missingBytes > lateSyncBytesMax ? this.#missingBytes / 3 : 0
   }
 
   static async open(init: PartialBundleInit): Promise<PartialBundle> {
@@ -69,29 +80,28 @@ export class PartialBundle implements HeldBundle {
   }
 
   file(path: string): ManifestFile | undefined {
-    return this.#files.get(path)
+    return this.#files.get(path)?.file
   }
 
   missing(): readonly ChunkRef[] {
-    return [...this.#missingByFile.values()].flatMap(chunks => [...chunks.values()])
+    return this.chunks.filter((_, number) => !this.holds(number))
   }
 
   holds(chunk: number): boolean {
-    const ref = this.chunks[chunk]
-    return ref !== undefined && !this.#lacks(ref)
-  }
-
-  #lacks({ path, chunk }: ChunkRef): boolean {
-    return this.#missingByFile.get(path)?.has(chunk) === true
+    return this.#layout.held[chunk] === 1
   }
 
   missingBytes(): number {
     return this.#missingBytes
   }
 
-  /** The missing chunks of each incomplete file, by path and chunk number. */
-  get missingByFile(): ReadonlyMap<string, ReadonlyMap<number, ChunkRef>> {
-    return this.#missingByFile
+  /** Returns the paths of the first incomplete files. */
+  missingFiles(countMax = Infinity): string[] {
+    const { held } = this.#layout
+    const paths = new Set<string>()
+    for (let at = held.indexOf(0); at >= 0 && paths.size < countMax; at = held.indexOf(0, at + 1))
+      paths.add(this.chunks[at]?.path ?? '')
+    return [...paths]
   }
 
   /**
@@ -107,13 +117,25 @@ export class PartialBundle implements HeldBundle {
 
   /** Writes a chunk that the caller has verified, if it is still missing. @throws InstarError DiskFull */
   async writeVerified(ref: ChunkRef, bytes: Uint8Array): Promise<void> {
-    if (!this.#lacks(ref)) return
-    const file = this.file(ref.path)
-    const ctimeMs = await onDisk(this.folder, () => writeChunkAt(this.folder, ref, bytes, modeOf(file)))
-    if (isWholeFile(ref, file)) this.#verified.set(ref.path, ctimeMs)
-    const chunks = this.#missingByFile.get(ref.path)
-    if (chunks?.delete(ref.chunk) === true) this.#missingBytes -= ref.bytes
-    if (chunks?.size === 0) this.#missingByFile.delete(ref.path)
+    const { held, verified, ambiguous } = this.#layout
+    const listed = this.#files.get(ref.path)
+    invariant(listed !== undefined, `the manifest lists ${ref.path}`)
+    const number = listed.first + ref.chunk
+    if (this.holds(number)) return
+    try {
+      const found = await writeChunkAt(this.folder, ref, bytes, modeOf(listed.file))
+      if (isWholeFile(ref, listed.file) && !ambiguous.has(ref.path)) verified.add(ref.path, found)
+    } catch (thrown) {
+      throw toDiskError(this.folder, thrown)
+    }
+    // An upload and a download may have written the same chunk.
+    if (!this.holds(number)) this.#missingBytes -= ref.bytes
+    held[number] = 1
+    if (this.#missingBytes >= this.#syncBelowBytes) return
+    this.#syncBelowBytes = 0
+    this.#earlySync = syncTree(this.folder)
+    // The end of the download reports the error, because a later sync might not see it again.
+    this.#earlySync.catch(() => undefined)
   }
 
   /**
@@ -134,12 +156,10 @@ export class PartialBundle implements HeldBundle {
     const { manifest, partials, directory, onFinished } = this.#init
     const { bundle } = this
     const folder = this.folder
-    const verified = this.#verified
-    // Some file systems take two such paths for one file, whose change time may be too coarse to show the second write.
-    if (new Set(manifest.files.map(({ path }) => path.normalize().toLowerCase())).size < manifest.files.length)
-      verified.clear()
+    const { verified } = this.#layout
     // The disk works while the processor verifies. A flaw counts before a failed sync, which a missing file would also cause.
-    const synced = syncTree(folder)
+    const synced = Promise.all([syncTree(folder), this.#earlySync])
+    this.#earlySync = undefined
     const [flaw] = await Promise.all([
       onDisk(folder, () => firstFlawOfProgram(folder, manifest, verified)),
       Promise.allSettled([synced])

@@ -92,10 +92,13 @@ export async function packPiece(
   const dictionary = base && (await dictionaryOf(base.source, base.chunks))
   if (plain === undefined || (base !== undefined && dictionary === undefined)) return undefined
   const header = { chunks: toRuns(chunks), base: base && { bundle: base.source.bundle, chunks: toRuns(base.chunks) } }
-  return Buffer.concat([Buffer.from(`${JSON.stringify(header)}\n`), await compress(plain, dictionary, isQuick)])
+  const frame = await compress(plain, dictionary, isQuick)
+  const piece = Buffer.concat([Buffer.from(`${JSON.stringify(header)}\n`), frame])
+  for (const each of [plain, dictionary, frame]) free(each)
+  return piece
 }
 
-/** Unpacks a piece, and verifies its chunks. Returns undefined unless all of them match the manifest. */
+/** Unpacks a piece, and verifies its chunks. Returns undefined unless all of them match the manifest. The chunks share one buffer. */
 export async function unpackPiece(
   piece: Piece,
   target: Pick<ChunkSource, 'chunks'>,
@@ -104,7 +107,10 @@ export async function unpackPiece(
   const refs = refsOf(target, piece.chunks, bundleLimits.unpackedBytesMax)
   if (refs === undefined) return undefined
   const dictionary = base && piece.base && (await dictionaryOf(base, piece.base.chunks))
-  const plain = await decompress(piece.frame, bytesOf(refs), dictionary)
+  const unpacking = decompress(piece.frame, bytesOf(refs), dictionary)
+  // zstd has made its own copy by now.
+  free(dictionary)
+  const plain = await unpacking
   if (plain === undefined) return undefined
   let at = 0
   const chunks = new Map(refs.map(ref => [ref, plain.subarray(at, (at += ref.bytes))]))
@@ -115,6 +121,14 @@ export async function unpackPiece(
   return chunks
 }
 
+/**
+ * Frees the whole buffer behind some bytes, and leaves all its views empty. V8 would let 64 MB of such buffers pile up before it collects
+ * them. Few bytes stay, because they can share their buffer with others, in Node's pool or in a message of the connection.
+ */
+export function free(bytes: Uint8Array | undefined): void {
+  if (bytes?.buffer instanceof ArrayBuffer && bytes.byteLength > chunkBytes / 2) bytes.buffer.transfer(0)
+}
+
 /** Compresses bytes in a background thread. */
 export function compress(plain: Uint8Array, dictionary?: Uint8Array, isQuick = false): Promise<Uint8Array> {
   const { ZSTD_c_compressionLevel, ZSTD_c_windowLog, ZSTD_c_hashLog } = zlib.constants
@@ -122,7 +136,7 @@ export function compress(plain: Uint8Array, dictionary?: Uint8Array, isQuick = f
     [ZSTD_c_compressionLevel]: isQuick ? 1 : 9,
     [ZSTD_c_windowLog]: windowLog,
     // zstd indexes only 8 bytes of a dictionary for each entry of its hash table, and the level's own table is small.
-    ...(dictionary && { [ZSTD_c_hashLog]: Math.log2(bundleLimits.dictionaryBytesMax / 8) })
+    ...(dictionary && { [ZSTD_c_hashLog]: isQuick && dictionary.byteLength <= 4 * 1024 * 1024 ? 19 : 21 })
   }
   const chunkSize = outputBytesFor(Math.min(plain.byteLength, bundleLimits.pieceBytesMax))
   const options = { params, dictionary, pledgedSrcSize: plain.byteLength, chunkSize }

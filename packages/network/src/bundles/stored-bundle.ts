@@ -1,12 +1,12 @@
-import { existsSync } from 'node:fs'
+import { existsSync, type Stats } from 'node:fs'
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { imageTreePath, unlessMissing, type Manifest, type ManifestFile } from '@instar/core'
 import pLimit from 'p-limit'
-import { chunksOf, firstFlaw, firstFlawOfProgram, sha256, type VerifiedFiles } from './bundle-folder.js'
+import { chunksOf, firstFlaw, firstFlawOfProgram, pathInside, sha256, VerifiedFiles } from './bundle-folder.js'
 import { Deltas, type HeldBundle } from './deltas.js'
 import { buildImageRoot, imageRootOf } from './image-root.js'
-import { unshareFiles } from './lay-out-files.js'
+import { unshareFiles, type LocalCopy } from './lay-out-files.js'
 
 interface Listing {
   readonly manifest: Manifest
@@ -24,7 +24,7 @@ export class StoredBundle {
   #hasRoot = false
   readonly #inTurn = pLimit(1)
 
-  constructor(directory: string, id: string, verified: VerifiedFiles = new Map()) {
+  constructor(directory: string, id: string, verified = new VerifiedFiles()) {
     this.folder = join(directory, id)
     this.#id = id
     this.#verified = verified
@@ -36,10 +36,41 @@ export class StoredBundle {
     return bytes !== undefined && sha256(bytes) === this.#id ? bytes : undefined
   }
 
-  /** Reads the manifest without keeping it in memory. The store validated these bytes when it received them. */
-  async readManifest(): Promise<Manifest | undefined> {
+  /**
+   * Finds files that this bundle has too, under any name, and adds them to `copies`. Each of its files is shared at most once, so that the
+   * other bundle gets no hard links among its own files.
+   */
+  async findCopies(
+    wanted: readonly ManifestFile[],
+    copies: Map<string, LocalCopy>,
+    isAllowed: () => boolean
+  ): Promise<void> {
+    // A manifest that is not loaded yet does not stay in memory.
+    const listing = await (this.#listing ?? this.#readListing())
+    if (listing === undefined) return
+    // The root of an image may be changing the modes of the files.
+    const mayShare = (): boolean => isAllowed() && this.#inTurn.activeCount === 0
+    const taken = new Set<ManifestFile>()
+    const take = (file: ManifestFile, own: ManifestFile | undefined): boolean => {
+      // A manifest with other chunks for the same hash would let its download write into the shared file.
+      if (own?.sha256 !== file.sha256 || own.bytes !== file.bytes || own.chunks.join() !== file.chunks.join())
+        return false
+      const path = pathInside(this.folder, own.path)
+      const isVerified = (found: Stats): boolean => this.#verified.has(own.path, found)
+      copies.set(file.path, taken.has(own) ? { path } : { path, mayShare, isVerified })
+      taken.add(own)
+      return true
+    }
+    const others = wanted.filter(file => !take(file, listing.files.get(file.path)))
+    const byHash = new Map(listing.manifest.files.map(each => [each.sha256, each]))
+    for (const file of others) take(file, byHash.get(file.sha256))
+  }
+
+  /** The store validated the bytes of the manifest when it received them. */
+  async #readListing(): Promise<Listing | undefined> {
     const bytes = await this.manifestBytes()
-    return bytes && (JSON.parse(bytes.toString()) as Manifest)
+    const manifest = bytes && (JSON.parse(bytes.toString()) as Manifest)
+    return manifest && { manifest, files: new Map(manifest.files.map(file => [file.path, file])) }
   }
 
   async file(path: string): Promise<ManifestFile | undefined> {
@@ -66,7 +97,7 @@ export class StoredBundle {
       const manifest = (await this.#list())?.manifest
       // The files of an image are shared with its own root, in which no program can write.
       this.#isUnshared ||= existsSync(imageRootOf(this.folder))
-      if (manifest !== undefined && !this.#isUnshared) await unshareFiles(this.folder, manifest)
+      if (manifest !== undefined && !this.#isUnshared) await unshareFiles(this.folder, manifest.files)
       this.#isUnshared = true
     })
   }
@@ -95,13 +126,10 @@ export class StoredBundle {
   }
 
   #list(): Promise<Listing | undefined> {
-    this.#listing ??= this.readManifest().then(
-      manifest => manifest && { manifest, files: new Map(manifest.files.map(file => [file.path, file])) },
-      (thrown: unknown) => {
-        this.#listing = undefined
-        throw thrown
-      }
-    )
+    this.#listing ??= this.#readListing().catch((thrown: unknown) => {
+      this.#listing = undefined
+      throw thrown
+    })
     return this.#listing
   }
 }

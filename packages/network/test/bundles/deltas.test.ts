@@ -40,6 +40,13 @@ it('covers a file whose changes are too large for one piece', async () => {
   expect(bytes).toBeLessThan(1.2 * 18 * half)
 })
 
+it('finds content that has moved by three megabytes', async () => {
+  const [moved, rest] = [randomChunks(12), randomChunks(12)]
+  const { bytes, chunks } = await deltasBetween([...moved, ...rest], [...rest, ...moved])
+  expect(chunks).toBe(24)
+  expect(bytes).toBeLessThan(chunkBytes)
+})
+
 it('makes no delta between unrelated files', async () => {
   expect(await deltasBetween(randomChunks(10), randomChunks(10))).toEqual({ bytes: 0, chunks: 0 })
 })

@@ -44,7 +44,7 @@ describe('the files of a program', () => {
   })
 
   it('are copied from another version, and changing the copy does not affect that version', async () => {
-    expect([...(await store.openPartial(second[0])).missingByFile.keys()]).toEqual(['serve'])
+    expect((await store.openPartial(second[0])).missingFiles()).toEqual(['serve'])
     await writeFile(join(await store.programFolder(await store.put(...second)), 'moved'), 'changed')
     expect(await store.programFolder(id)).toBe(folder)
   })
@@ -61,7 +61,7 @@ describe('the files of a program', () => {
 
   it('are fetched if the file of the other version is damaged', async () => {
     await writeFile(join(folder, '@lib/a b'), 'LIBRARY')
-    expect([...(await store.openPartial(second[0])).missingByFile.keys()]).toEqual(['moved', 'serve'])
+    expect((await store.openPartial(second[0])).missingFiles()).toEqual(['moved', 'serve'])
   })
 
   it.each(['moved', 'serve'])('are not stored if the verified file %s changes before the download ends', async name => {
@@ -95,6 +95,41 @@ describe('the files of a program', () => {
   })
 })
 
+describe('a release that runs read-only', () => {
+  const [old, next] = [
+    programOf({ lib: 'shared', serve: 'old' }),
+    programOf({ copy: 'shared', lib: 'shared', serve: 'new' })
+  ]
+  const run = async (...program: Parameters<BundleStore['put']>) =>
+    store.programFolder(await store.put(...program), 'readOnly')
+  const inodeOf = async (...path: string[]) => (await stat(join(...path))).ino
+
+  it('shares each unchanged file once with the next release, which outlasts it', async () => {
+    const [before, after] = [await run(...old), await run(...next)]
+    expect(await inodeOf(after, 'lib')).toBe(await inodeOf(before, 'lib'))
+    expect(await inodeOf(after, 'copy')).not.toBe(await inodeOf(before, 'lib'))
+    await store.remove(sha256Hex(old[0]))
+    expect(await readFile(join(await run(...next), 'lib'), 'utf8')).toBe('shared')
+  })
+
+  it('is refused like the next release if their shared file is damaged', async () => {
+    const path = join(await run(...old), 'lib')
+    await run(...next)
+    const { mtimeMs } = await stat(path)
+    while ((await stat(path)).mtimeMs === mtimeMs) await writeFile(path, 'SHARED')
+    for (const each of [old, next]) await expect(run(...each)).rejects.toThrow('lib does not match')
+    expect(await readFile(join(await run(...next), 'lib'), 'utf8')).toBe('shared')
+  })
+
+  it('is not changed by a manifest that gives its file other chunks', async () => {
+    const before = await run(...old)
+    const files = [{ path: 'lib', bytes: 6, sha256: sha256Hex('shared'), chunks: [sha256Hex('forged')] }]
+    const forged = run(encodeManifest({ format: 2, files }), new Map([['lib', Buffer.from('forged')]]))
+    await expect(forged).rejects.toThrow('lib does not match')
+    expect(await readFile(join(before, 'lib'), 'utf8')).toBe('shared')
+  })
+})
+
 describe('a similar folder', () => {
   const update = programOf({
     changed: 'new',
@@ -121,7 +156,7 @@ describe('a similar folder', () => {
 
   it('saves the download of exactly those files that match the manifest', async () => {
     const { partial } = await openBeside()
-    expect([...partial.missingByFile.keys()]).toEqual(['changed', 'gone/file', 'link', 'longer'])
+    expect(partial.missingFiles()).toEqual(['changed', 'gone/file', 'link', 'longer'])
   })
 
   it('stays unchanged, and shares no file with the bundle', async () => {

@@ -145,7 +145,9 @@ function createHostParts(foundation: Foundation, { run, trust, admission }: Netw
     onBuilt: (plan, revision) => input({ fact: 'simulationBuilt', plan: plan.plan, revision }),
     dieAfterCommand: faults?.hostDiesAfterCommand
   })
-  const folderOf = (bundle: string): Promise<string> => bundles.programFolder(bundle)
+  // The sandbox mounts a release read-only.
+  const folderOf = (bundle: string): Promise<string> =>
+    bundles.programFolder(bundle, foundation.sandbox === undefined ? 'writable' : 'readOnly')
   const drivers = createDrivers(foundation, {
     ...shared,
     host,

@@ -159,6 +159,11 @@ export class Peer {
     return this.#parts.tcpListener?.url
   }
 
+  /** Whether the peer is downloading a bundle. */
+  isDownloading(): boolean {
+    return this.#parts.exchange.progress().size > 0
+  }
+
   /** Returns a warning for each removed setting, missing sandbox and public listener, also if the setting comes from an earlier start. */
   warnings(): string[] {
     const { config, serviceConfig, whyNoSandbox, signer } = this.#parts

@@ -19,6 +19,6 @@ export async function storeProgramFiles(
 ): Promise<void> {
   const store = new BundleStore({ directory: bundlesFolderOf(dataDirectory) })
   await store.start()
-  const copies = new Map(manifest.files.map(file => [file.sha256, { path: join(folder, file.path) }]))
+  const copies = new Map(manifest.files.map(file => [file.path, { path: join(folder, file.path) }]))
   await (await store.openPartial(manifestBytes, copies)).finish()
 }

@@ -7,6 +7,9 @@ import { dirname, join, relative, resolve } from 'node:path'
 import { errorCodeOf, InstarError, maybeParseJson } from '@instar/core'
 import { isInside, noLinks, replaceFile, scratchSuffix } from '@instar/disk'
 
+/** The file that names the peer in a folder that was adopted in place. */
+export const claimName = '.instar-peer'
+
 /** A folder that the operator has named. Its paths contain no link. */
 interface Binding {
   readonly folder: string

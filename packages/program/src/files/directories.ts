@@ -7,7 +7,7 @@ import { basename, dirname, join } from 'node:path'
 import { InstarError, invariant, unlessMissing } from '@instar/core'
 import { noLinks } from '@instar/disk'
 import { makeAsidePath } from '@instar/simulator-runtime/host'
-import { dataFolderOf, findBinding, snapshotsName, storeOf } from './binding.js'
+import { claimName, dataFolderOf, findBinding, snapshotsName, storeOf } from './binding.js'
 
 const folder = 'files'
 const ownerOnly = 0o700
@@ -15,9 +15,6 @@ const occupantFolder = 'occupant'
 
 /** The folder in a state directory that holds the lists of parts. */
 export const partsFolder = 'parts'
-
-/** The file that names the peer in a folder that was adopted in place. */
-export const claimName = '.instar-peer'
 
 /** The state whose files are in the data folder (`at`), or are being moved `in` or `out`. After `gone`, the data folder is empty. */
 export interface Occupant {

@@ -13,8 +13,8 @@ import { open, realpath, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { closing, InstarError, maybeParseJson } from '@instar/core'
 import { noLinks, replaceFile, writeSynced } from '@instar/disk'
-import { claimName, isOfService } from './directories.js'
-import { dataFolderOf, findBinding, storeOf } from './binding.js'
+import { isOfService } from './directories.js'
+import { claimName, dataFolderOf, findBinding, storeOf } from './binding.js'
 
 /** What the peer sees of its data folder. */
 interface Sight {

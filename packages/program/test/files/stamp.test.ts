@@ -2,7 +2,7 @@ import { mkdir, mkdtemp, rename, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { beforeEach, expect, it } from 'vitest'
-import { claimName } from '../../src/files/directories.js'
+import { claimName } from '../../src/files/binding.js'
 import { assertNotMixed, dataFolderProblem, writeClaim, writeStamp } from '../../src/files/stamp.js'
 import { adoptDirectory } from '../../src/files/adopted.js'
 

@@ -1,5 +1,6 @@
 import { chunkBytes, InstarError } from '@instar/core'
 import { chunksOf, sha256, type BundleStore, type ChunkRef, type PartialBundle } from '@instar/network/store'
+import { maybeCollectBuffers } from '@instar/rpc'
 import type { BundleState } from '../schema/control-types.js'
 
 const uploadsMax = 16
@@ -57,9 +58,7 @@ export class BundleUpload {
   }
 
   #stateOf(id: string, namedMax = Infinity): BundleState {
-    const missing: string[] = []
-    for (const path of this.#uploads.get(id)?.missingByFile.keys() ?? []) if (missing.push(path) >= namedMax) break
-    return { id, complete: this.#store.has(id), missing }
+    return { id, complete: this.#store.has(id), missing: this.#uploads.get(id)?.missingFiles(namedMax) ?? [] }
   }
 
   async #finishWhenWhole(id: string, upload: PartialBundle): Promise<void> {
@@ -78,6 +77,7 @@ async function writeChunks(
   const chunk = Buffer.alloc(chunkBytes)
   let [index, filled] = [0, 0]
   for await (let part of bytes) {
+    maybeCollectBuffers(part.byteLength, 'memory')
     while (part.byteLength > 0) {
       const ref = refs[index]
       const taken = Math.min(part.byteLength, (ref?.bytes ?? 0) - filled)

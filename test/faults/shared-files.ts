@@ -1,0 +1,57 @@
+// Cuts the power of a store whose releases share files. The releases are large enough for a sync of the whole file system, and for the sync
+// that begins before a download ends.
+
+import { randomBytes } from 'node:crypto'
+import { mkdtemp, rm } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { encodeManifest } from '@instar/core'
+import { BundleStore, sha256 } from '@instar/network/store'
+import { describe, expect, it, onTestFinished } from 'vitest'
+import { needs } from '../fixtures/needs.js'
+import { mountLoopDisk } from './loop-disk.js'
+
+function releaseOf(contents: readonly Buffer[]): [Uint8Array, Map<string, Buffer>] {
+  const named = new Map(contents.map((bytes, i) => [`${1000 + (i >> 4)}/${1000 + i}`, bytes]))
+  const files = [...named].map(([path, bytes]) => ({
+    path,
+    bytes: bytes.length,
+    sha256: sha256(bytes),
+    chunks: [sha256(bytes)]
+  }))
+  return [encodeManifest({ format: 2, files }), named]
+}
+
+/** Declares the test. */
+export function describeSharedFiles(): void {
+  describe('releases that share files', needs('root', 'e2fsprogs', 'loop devices'), () => {
+    it('are whole after a power cut during a download, at its end, and after the removal of the older one', async () => {
+      const folder = await mkdtemp(join(tmpdir(), 'instar-shared-files-'))
+      const disk = await mountLoopDisk(join(folder, 'image'), join(folder, 'disk'), 96)
+      onTestFinished(() => disk.unmount().then(() => rm(folder, { recursive: true, force: true })))
+      const restart = async (): Promise<BundleStore> => {
+        await disk.prepareCut()()
+        await disk.mountAgain()
+        const store = new BundleStore({ directory: join(folder, 'disk') })
+        await store.start()
+        return store
+      }
+      const contents = Array.from({ length: 300 }, () => randomBytes(60_000))
+      const next = releaseOf(contents.map((bytes, i) => (i % 30 === 0 ? randomBytes(100) : bytes)))
+      const oldId = await (await restart()).put(...releaseOf(contents))
+
+      let store = await restart()
+      await store.programFolder(oldId, 'readOnly')
+      expect((await store.openPartial(next[0])).missingFiles()).toHaveLength(10)
+      store = await restart()
+      expect(store.list()).toEqual([oldId])
+      await store.programFolder(oldId, 'readOnly')
+
+      const nextId = await store.put(...next)
+      store = await restart()
+      for (const id of [oldId, nextId]) await store.programFolder(id, 'readOnly')
+      await store.remove(oldId)
+      await expect((await restart()).programFolder(nextId, 'readOnly')).resolves.toContain(nextId)
+    })
+  })
+}
