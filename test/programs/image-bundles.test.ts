@@ -17,7 +17,7 @@ import { describe, expect, it } from 'vitest'
 import { bundleTree } from '../../packages/images/src/image-bundle.js'
 import { readImage } from '../../packages/images/src/read-image.js'
 import { createWorkplace } from '../../packages/images/test/workplace.js'
-import { writeImage } from '../fixtures/images.js'
+import { writeImage, type Layer } from '../fixtures/images.js'
 
 const long = `${'d'.repeat(200)}/${'e'.repeat(200)}/${'f'.repeat(200)}`
 const layer = {
@@ -131,7 +131,7 @@ it('shares only those files between two images that have the same mode and time 
   const workplace = createWorkplace()
   const store = new BundleStore({ directory: workplace.newPath() })
   await store.start()
-  const install = async (files: Parameters<typeof writeImage>[1]['layers'][number]): Promise<string> => {
+  const install = async (files: Layer): Promise<string> => {
     const layout = workplace.newPath()
     await writeImage(layout, { layers: [files] })
     const { manifest, manifestBytes, source } = await bundleTree(

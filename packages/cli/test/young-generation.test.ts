@@ -65,5 +65,5 @@ function oldGrowthAfterBurst(prepare: string): number {
 
 test('short-lived objects stay out of the old generation after a burst in which they all survived', () => {
   expect(oldGrowthAfterBurst('')).toBeGreaterThan(20)
-  expect(oldGrowthAfterBurst('limitYoungGeneration()')).toBeLessThan(10)
+  expect(oldGrowthAfterBurst('limitYoungGeneration(() => false)')).toBeLessThan(10)
 }, 60_000)
