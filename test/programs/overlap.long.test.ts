@@ -1,5 +1,5 @@
 import { once } from 'node:events'
-import { appendFileSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
+import { appendFileSync, chmodSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { connect as connectHttp2 } from 'node:http2'
 import { connect } from 'node:net'
 import { join } from 'node:path'
@@ -42,6 +42,7 @@ test('a release that exits, is late or is halted while it starts costs no caller
   await author.succeed(`release stuck ${onTrial} --start-timeout 1h`)
   await expect.poll(() => isRunning(peer, 'stuck'), patience).toBe(true)
   expect(await http(peer, '/')).toBe('one')
+  expect((await peer.status()).versions.at(-1)?.progress).toEqual({ stage: 'starting' })
   await author.succeed('halt 4 --yes')
   await hasEnded(peer, 'stuck')
 
@@ -89,6 +90,45 @@ test('a killed peer leaves neither release behind, and a crashed new release res
   await peer.kill()
   await peer.start()
   expect([await http(peer, '/'), await open()]).toEqual(['one', [true, false]])
+})
+
+test('a rollback stops the bad release first, if the good one cannot start beside it', { timeout }, async () => {
+  const lock = "const net = await import('node:net'), lock = process.env.HOME + '/lock';"
+  const { author, peer } = await start({
+    one: `${lock} await new Promise(go => net.connect(lock, () => process.exit(1)).on('error', go))`,
+    two: `${lock} net.createServer(each => each.on('error', () => {})).listen(lock)`
+  })
+  const callers = keepCalling(post(peer))
+  await author.succeed(`release two ${onTrial}`)
+  await runs(peer, 2)
+  await peer.control.rollBack(2)
+  await runs(peer, 1)
+  expect(await warnings(peer)).toContain('version 1 could not start while version 2 was running')
+  expect(await callers.stop()).toEqual(['one', 'two', 'one'])
+})
+
+test('an unsettled job outlasts the hand-over, and the next release waits for it', { timeout }, async () => {
+  const names = ['one', 'two', 'three']
+  const author = await Author.with({
+    ...Object.fromEntries(names.map(name => [`${name}/main.mjs`, server(name)])),
+    ...Object.fromEntries(names.map(name => [`${name}/settled.sh`, `#!/bin/sh\ntest ! -e "$HOME/job-of-${name}"`]))
+  })
+  for (const name of names) chmodSync(author.path(`${name}/settled.sh`), 0o755)
+  const [peer] = await author.start('--program one --overlap --settled ./settled.sh -- {node} main.mjs', 1)
+  expect(await http(peer, '/')).toBe('one')
+  const [socket, job] = [await openWebSocket(peer), join(peer.dataDirectory, 'home/job-of-one')]
+  await author.succeed(`release two ${quickly}`)
+  writeFileSync(job, '')
+  socket.destroy()
+
+  await author.succeed(`release three ${quickly} --no-wait`)
+  await peer.until('waits for the job', ({ versions }) =>
+    versions.some(each => each.reason?.includes('the previous release still runs'))
+  )
+  expect([await http(peer, '/'), await isRunning(peer, 'one')]).toEqual(['two', true])
+  rmSync(job)
+  await runs(peer, 3)
+  expect([await http(peer, '/'), await isRunning(peer, 'one')]).toEqual(['three', false])
 })
 
 test('the plan and the status say why releases do not overlap', { timeout }, async () => {

@@ -11,7 +11,8 @@ test('releases overlap in both directions, and running work ends where it began'
   const [endUpload, socket] = [beginUpload(peer), await openWebSocket(peer)]
 
   const plan = await author.succeed('release two --overlap --yes --stable 1h --no-wait')
-  for (const words of ['RUN AT ONCE', 'Instar >=0.3.0']) expect(plan.replace(/\s+/g, ' ')).toContain(words)
+  for (const words of ['RUN AT ONCE', 'other services STAY', 'Instar >=0.3.0'])
+    expect(plan.replace(/\s+/g, ' ')).toContain(words)
   await runs(peer, 2)
   expect([await http(peer, '/'), await ask(socket), await endUpload()]).toEqual(['two', 'one', 'one'])
   socket.destroy()

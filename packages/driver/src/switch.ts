@@ -52,6 +52,8 @@ export interface StageDetail {
   readonly snapshotBytes?: number
   /** Set when the switch begins to wait for requests whose bodies still move. */
   readonly awaitsTransfers?: true
+  /** Set while a program starts beside the one that still serves. */
+  readonly startsBeside?: true
   readonly transform?: { readonly to: number; readonly done?: number; readonly total?: number }
 }
 

@@ -207,7 +207,7 @@ export async function exposureWarnings(endpoints: readonly BoundEndpoint[]): Pro
     const line = new RegExp(`: 0+:0*${port.toString(16)} 0+:0000 ${kind === 'udp' ? '07' : '0A'} `, 'i')
     if (tables.some(table => line.test(table)))
       warnings.push(
-        `The program listens on port ${port} at all addresses, so other machines can reach it past the peer. Block that port, or ask the authors to listen on {${name}.host} or to set \`privateNetwork\`.`
+        `The program listens on port ${port} at all addresses, so other machines can reach it past the peer. A later release can get another port, so let your firewall block all ports that callers do not need. Or ask the authors to listen on {${name}.host} or to set \`privateNetwork\`.`
       )
   }
   return warnings

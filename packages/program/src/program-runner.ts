@@ -56,7 +56,7 @@ interface Beside {
 }
 
 /** A release that takes no new callers, and ends when its running work has ended. */
-interface Leaving {
+interface Leaving extends Leave {
   readonly processes: ProgramProcesses
   readonly hurry: AbortController
   readonly gone: Promise<void>
@@ -280,16 +280,15 @@ export class ProgramRunner {
     this.place.volumes?.spare(old.job.program)
     for (const process of next.processes.runs) this.#watch(process, next)
     const hurry = new AbortController()
-    this.#leaving = { processes: old.processes, hurry, gone: this.#leave(old, leave, hurry.signal) }
+    this.#leaving = { ...leave, processes: old.processes, hurry, gone: this.#leave(old, leave, hurry.signal) }
   }
 
   async #leave({ job, processes }: Current, { limitMs, mustSettle }: Leave, hurry: AbortSignal): Promise<void> {
     const untilMs = performance.now() + limitMs
     await this.gate.awaitLeaving(limitMs, hurry)
-    // The last requests may have begun a job. A check that cannot run is no reason to wait.
+    // The last requests may have begun a job.
     while (mustSettle && !hurry.aborted && performance.now() < untilMs) {
-      const busy = await processes.check('settled', readyCheckMs, hurry).catch(() => undefined)
-      if (busy === undefined || processes.runs.some(each => each.over.aborted)) break
+      if ((await checkLeaving(processes, hurry)) === undefined) break
       await delay(settledEveryMs, undefined, { signal: hurry }).catch(() => undefined)
     }
     await this.gate.drainLeaving(job.limits.drainMs)
@@ -386,11 +385,15 @@ export class ProgramRunner {
   }
 
   /**
-   * Runs a check of the running program. Returns undefined if the program passes, or has no such check.
+   * Runs a check of the running program. Returns undefined if the program passes, or has no such check. The `settled` check also asks
+   * the leaving release, because the next switch would end its work.
    *
    * @throws if the check says nothing about the program, for example because the peer has suspended or stopped it
    */
   async check(timeoutMs = readyCheckMs, name: CheckName = 'ready'): Promise<Unready | undefined> {
+    const leaving = name === 'settled' ? this.#leaving : undefined
+    const busy = leaving?.mustSettle === true ? await checkLeaving(leaving.processes, leaving.hurry.signal) : undefined
+    if (busy !== undefined) return { ...busy, words: `the previous release still runs, and ${busy.words}` }
     const { running } = this
     if (running !== undefined && canAnswer(running)) {
       if (name !== 'ready' && running.job.program[name] === undefined) return undefined
@@ -418,6 +421,12 @@ async function assertAllRun({ processes }: RunningProgram): Promise<void> {
   throw new InstarError('HostFailed', `The program could not start, because ${await lost.ended}.`, {
     detail: { reason: 'programEnded', programFailed: true, ...defined({ process: nameOf(lost.job) }) }
   })
+}
+
+/** Runs the `settled` check of a leaving release. A check that cannot run is no reason to wait. */
+async function checkLeaving(processes: ProgramProcesses, hurry: AbortSignal): Promise<Unready | undefined> {
+  const busy = await processes.check('settled', readyCheckMs, hurry).catch(() => undefined)
+  return hurry.aborted || processes.runs.some(each => each.over.aborted) ? undefined : busy
 }
 
 /** The signal of a running program's job belongs to the switch that has started it. */

@@ -75,15 +75,17 @@ export async function switchProgram(init: ProgramSwitch): Promise<StateMeta> {
     if (job.parts !== undefined && init.meta !== undefined) assertRollbackParts(job.parts, plan, init.meta)
     await assertDatabasesAnswer(init, job)
     clock.reached('loaded')
-    const { overlaps = false, whyNoOverlap } = decideOverlap(plan, init.meta && runner.running?.job, job)
+    const { overlaps: mayOverlap = false, whyNoOverlap } = decideOverlap(plan, init.meta && runner.running?.job, job)
     if (whyNoOverlap !== undefined) init.onNoOverlap?.(whyNoOverlap)
-    if (runner.running !== undefined && !overlaps) await prepareSandboxes(job)
+    if (runner.running !== undefined && !mayOverlap) await prepareSandboxes(job)
     await copyAhead(init)
-    await awaitWork(init, overlaps ? 'leaving' : 'all')
 
     // Start the new program beside the old one. Or else hold the callers, and stop the old program.
-    if (overlaps) await startBeside(init, job)
-    else clock.hold()
+    const overlaps = mayOverlap && (await startBeside(init, job))
+    if (!overlaps) {
+      await awaitWork(init, 'all')
+      clock.hold()
+    }
     clock.reached('holding')
     await init.closeHost?.()
     // The rest of an overlap is short. If a halt interrupted it, the old program would have to restart.
@@ -194,8 +196,9 @@ async function awaitWork({ plan, runner, clock, signal }: ProgramSwitch, which: 
   const onWait = (): void => clock.reached('loaded', { awaitsTransfers: true })
   if (patience !== undefined) await gate.awaitTransfers({ ...patience, drainMs }, signal, onWait, which)
   signal.throwIfAborted()
-  // No request may begin a job between this check and the stop.
-  if (patience?.mustSettle === true && which === 'all') assertSettled(await gate.holdDuring(() => whyUnsettled(runner)))
+  if (patience?.mustSettle !== true) return
+  // No request may begin a job between this check and the stop. A leaving release gets no new requests.
+  assertSettled(await (which === 'all' ? gate.holdDuring(() => whyUnsettled(runner)) : whyUnsettled(runner)))
 }
 
 function whyUnsettled(runner: ProgramRunner): Promise<string | undefined> {
@@ -206,18 +209,33 @@ function assertSettled(words: string | undefined): void {
   if (words !== undefined) throw new InstarError('Stopped', words, { detail: { reason: 'unsettled' } })
 }
 
-/** Starts the new program while the old one serves. A failure changes neither the record nor the data folder. */
-async function startBeside({ plan, runner, meta, signal }: ProgramSwitch, job: ProgramJob): Promise<void> {
+/**
+ * Starts the new program while the old one serves. A failure changes neither the record nor the data folder.
+ *
+ * @returns false if a rollback has to stop the running program first
+ */
+async function startBeside(init: ProgramSwitch, job: ProgramJob): Promise<boolean> {
+  const { plan, runner, meta, clock, signal } = init
   invariant(meta !== undefined, 'a program that serves has a record')
+  await awaitWork(init, 'leaving')
+  clock.reached('loaded', { startsBeside: true })
   const current = meta.spaces.object
   const before = plan.rollBack === 'copy' ? withCopyFor(meta, plan.object).before?.spaces.object : current
   // The state of an upgrade gets its name only when the record is open.
   const next = (plan.rollBack && before) ?? `beside.${randomBytes(4).toString('hex')}`
-  await runner.startBeside(job, { current, next }).catch((error: unknown) => {
-    throw plan.rollBack === undefined ? failedAt(job.version, error) : error
-  })
+  try {
+    await runner.startBeside(job, { current, next })
+  } catch (error) {
+    if (plan.rollBack === undefined) throw failedAt(job.version, error)
+    signal.throwIfAborted()
+    // The bad release may hold what the good one needs, such as a lock, the memory or all connections to the database.
+    await runner.stopBeside()
+    init.onNoOverlap?.(`version ${job.version} could not start while version ${meta.current} was running`)
+    return false
+  }
   if (plan.patience?.mustSettle === true) assertSettled(await whyUnsettled(runner))
   signal.throwIfAborted()
+  return true
 }
 
 /** Gives the new callers to the new program. After a rollback or a repair, the old program gets only `drainMs` for its running requests. */

@@ -58,7 +58,7 @@ it.each<[string, Fields, Fields?, HostPlan['rollBack']?]>([
   ['version 2 has the udp endpoint dns', { endpoints: { dns: { kind: 'udp' } } }],
   [
     'version 2 has the fixed port 80, and its command lacks {port}',
-    { endpoints: { port: { kind: 'http', port: 80 } } }
+    { endpoints: { port: { kind: 'http', port: 80 } }, ready: ['./ping', '{port}'] }
   ],
   ['version 2 is replicated', { replicated: true }],
   ['version 1 calls other members', {}, { run: ['./app', '{members}'] }],

@@ -34,7 +34,7 @@ export function addProgramOptions(command: Command, readyDefault: string): Comma
     )
     .option(
       '--overlap [none]',
-      'for a folder or an image: two releases may run at once, so peers start the new one beside the old one, and callers do not wait; needs a program without folders; "none" takes it back (default: as before)',
+      'for a folder or an image: start the new release while the old one still serves, so that callers do not wait. The program must not use {data} or folder volumes, and must be safe to run twice at once; "none" switches this off (default: as before)',
       parseOverlap
     )
     .option(

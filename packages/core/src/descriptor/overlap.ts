@@ -6,7 +6,7 @@ import { endpointsOf, isDirect, type Program } from './program.js'
 import { foldersOf } from './volumes.js'
 
 type Declared = Omit<Program, 'files' | 'processes'> & {
-  readonly processes?: Readonly<Record<string, Pick<Program, 'image'>>> | undefined
+  readonly processes?: Readonly<Record<string, Pick<Program, 'image' | 'run' | 'env'>>> | undefined
 }
 
 /** Says why a program cannot run beside another release. The words continue a sentence: "version 2 …". */
@@ -15,8 +15,9 @@ export function obstacleToOverlap(program: Declared): string | undefined {
   const [folder] = foldersOf(program)
   const direct = endpoints.find(isDirect)
   const isPrivate = program.privateNetwork === true || imagesOf(program).length > 0
-  // A command that names the endpoint can be given another port.
-  const fixed = endpoints.find(({ name, port }) => port !== undefined && !isPrivate && !names(program, name))
+  // A process that is told its port can be given another one. A check that names the port does not move it.
+  const told = processesIn(program).map(({ run, env }) => [run, env])
+  const fixed = endpoints.find(({ name, port }) => port !== undefined && !isPrivate && !names(told, name))
   if (program.replicated === true) return 'is replicated'
   if (program.migrate !== undefined) return 'has a migration'
   if (getsDataFolder(program)) return 'uses the data folder'
@@ -34,9 +35,13 @@ export function getsDataFolder(program: Declared): boolean {
 }
 
 function imagesOf(program: Declared): Array<NonNullable<Program['image']>> {
-  return [program, ...Object.values(program.processes ?? {})].flatMap(each => each.image ?? [])
+  return processesIn(program).flatMap(each => each.image ?? [])
 }
 
-function names(program: Declared, placeholder: string): boolean {
-  return JSON.stringify(program).includes(`{${placeholder}}`)
+function processesIn(program: Declared) {
+  return [program, ...Object.values(program.processes ?? {})]
+}
+
+function names(fields: object, placeholder: string): boolean {
+  return JSON.stringify(fields).includes(`{${placeholder}}`)
 }

@@ -55,7 +55,9 @@ export function upgradeWords(
     before: compatible ? same : simulated(future, names.new, 'its callers wait until the peer has upgraded'),
     after: compatible ? same : simulated(past, names.old, 'a peer that has upgraded refuses its callers'),
     state: overlapWords(upgrade, names.new) ?? `${newStateWords(upgrade)}; ${stateWords(upgrade)}`,
-    back: (loses === undefined ? rollback + condition : `${rollback} ${loses.replace(/\.\s*$/, '')}`) + coverage,
+    back:
+      overlapBackWords(upgrade) ??
+      (loses === undefined ? rollback + condition : `${rollback} ${loses.replace(/\.\s*$/, '')}`) + coverage,
     health: healthWords(upgrade)
   }
 }
@@ -67,7 +69,17 @@ function overlapWords(upgrade: Parameters<typeof upgradeWords>[0], name: string)
   if (obstacle !== undefined)
     return `${newStateWords(upgrade)}; the releases do NOT overlap, because ${name} ${obstacle}`
   const condition = databasesOf(program).length === 0 ? '' : ' at peers that bind all databases as shared'
-  return `no folder is used, and both releases RUN AT ONCE${condition}, so callers do not wait; a peer that cannot overlap them says why`
+  return `the program uses no folder; both releases RUN AT ONCE${condition}, so callers do not wait; if a peer cannot overlap them, its status says why`
+}
+
+/** A program that can overlap keeps its data where no snapshot covers it. So a rollback does not undo its calls. */
+function overlapBackWords({ program, back }: Parameters<typeof upgradeWords>[0]): string | undefined {
+  if (back !== 'copy' || program?.overlap !== true || obstacleToOverlap(program) !== undefined) return undefined
+  const own =
+    databasesOf(program).length === 0
+      ? ''
+      : '; in a database that is not bound as shared, they are UNDONE, and SET ASIDE for the operator'
+  return `the old version starts again, and the writes of the trial to shared databases and other services STAY${own}`
 }
 
 function newStateWords(upgrade: Parameters<typeof upgradeWords>[0]): string {

@@ -177,6 +177,7 @@ export class StatusReporter {
       building: hostStats?.building ?? [],
       transform: this.#stageDetail.transform,
       snapshotBytes: this.#stageDetail.snapshotBytes,
+      startsBeside: this.#stageDetail.startsBeside,
       rehearsal: init.stateRehearsals.underWay
     }
     return withNames(statusOf(engine.state, sources, readNow()), init.details)

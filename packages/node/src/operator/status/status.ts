@@ -103,6 +103,7 @@ export interface StatusSources {
   readonly building: readonly BuildProgress[]
   readonly rehearsal: StateRehearsals['underWay']
   readonly snapshotBytes?: number | undefined
+  readonly startsBeside?: true | undefined
   readonly transform: { readonly to: number; readonly done?: number; readonly total?: number } | undefined
 }
 
@@ -269,7 +270,8 @@ function progressShown(
   if (!isSwitching(phase)) return undefined
   const { switching } = state.host
   if (switching?.version !== version || switching.stage === undefined) return undefined
-  const { transform, building, snapshotBytes } = from
+  const { transform, building, snapshotBytes, startsBeside } = from
+  if (startsBeside === true) return { stage: 'starting' }
   if (snapshotBytes !== undefined) return { stage: 'copying', done: snapshotBytes }
   // Show the progress of building the new state, which can happen while the old version is still serving calls (§8).
   if (switching.stage === 'loaded' && building[0] !== undefined) return buildingShown(building[0])
