@@ -78,7 +78,7 @@ export class BackgroundBuild {
     const assertOpen = (): void => {
       if (this.#over !== undefined) throw this.#over
     }
-    // These writes need no sync, for which commands would have to wait. The write that completes the state syncs all earlier ones.
+    // These writes are not synced, because commands would have to wait for that. `catchUp` syncs them together at its end.
     this.#built = new BuildAccess(store.db, assertOpen, layer => store.aside(() => writeLayer(store.db, layer)))
     this.#run = new MappingRun({ stateMapping, read: key => this.#read(key), built: this.#built })
     for (const [key, value] of stateMapping.initial.entries) this.#built.gather(key, value)
@@ -97,7 +97,7 @@ export class BackgroundBuild {
       const done = new AbortController()
       if (isFirst) void holdFiles(store.db, done.signal)
       await this.#runRounds().finally(() => done.abort())
-      // Commands wait for the sync that completes the state, so leave little for it to do.
+      // A power cut must not keep the record that completes the state and lose its entries. Commands do not wait for this sync.
       await store.aside(() => syncLogs(store.db))
     })
   }
@@ -135,7 +135,7 @@ export class BackgroundBuild {
       for (let at = 0; at < keys.length;)
         at = await this.#slice(until => Promise.resolve(this.#retract(keys, at, until)))
       for (let at = 0; at < keys.length;) at = await this.#slice(until => this.#again(keys, at, until, false))
-      // Commands change entries almost as fast as the build converts them. It would not catch up, unless its pauses get shorter.
+      // Commands change entries almost as fast as the build converts them. The build catches up only if its pauses get shorter.
       if (this.#dirty.size > keys.length / 2) this.#factorMax /= 2
     }
   }
@@ -178,29 +178,33 @@ export class BackgroundBuild {
    * is left to a later round, so the author's function never gets an outdated value.
    */
   async #convertNextPart(source: ByteKey): Promise<void> {
-    const part = await this.#readNextPart(source)
-    if (part.length === 0) this.#cursor.next()
+    const { part, isLast } = await this.#readNextPart(source)
     let at = 0
     do at = await this.#slice(until => this.#convert(part, at, until))
     while (at < part.length)
+    if (isLast) this.#cursor.next()
   }
 
-  /** Returns no entries at the end of the source state. Entries that are added to it later count as changed. */
-  async #readNextPart(source: ByteKey): Promise<readonly Entry[]> {
+  /** After the last part of a source state, the entries that are added to that state count as changed. */
+  async #readNextPart(source: ByteKey): Promise<{ part: readonly Entry[]; isLast: boolean }> {
     const { store } = this.#init
     const { last } = this.#fetched
     const range = { ...prefixRange(source), lower: last ?? source, lowerInside: last === undefined }
     // The read misses the writes that are not in the database yet, and those that commands make before it returns.
     const missed = (this.#missed = store.layers().flatMap(layer => [...layer.entries.keys()]))
-    const part = await this.#pace.onDisk(() =>
-      closing(storedEntries(store.db, range), entries => entries.next(entriesAtOnce))
+    const { part, isLast } = await this.#pace.onDisk(() =>
+      closing(storedEntries(store.db, range), async entries => ({
+        part: await entries.next(entriesAtOnce),
+        // The same iterator must find the end. While commands append entries, a new iterator would always find some more.
+        isLast: (await entries.next(1)).length === 0
+      }))
     )
     this.#missed = undefined
     const [end] = part.at(-1) ?? []
-    if (end === undefined) this.#fetched.next()
+    if (isLast || end === undefined) this.#fetched.next()
     else this.#fetched.mapped(end)
     for (const key of missed) if (this.#fetched.isBehind(key)) this.#dirty.add(key)
-    return part
+    return { part, isLast }
   }
 
   async #convert(part: readonly Entry[], from: number, until: number): Promise<number> {

@@ -34,11 +34,9 @@ async function openState(path: string): Promise<Database> {
     },
     iterator: (options: { gt?: Buffer; gte?: Buffer; highWaterMarkBytes?: number }) => {
       const made = iterator(options)
-      const nextv = made.nextv.bind(made)
+      const close = made.close.bind(made)
       const isOfBuild = options.highWaterMarkBytes !== undefined && isOld(options.gt ?? options.gte)
-      return isOfBuild
-        ? Object.assign(made, { nextv: (n: number) => nextv(n).finally(() => afterRead(++parts)) })
-        : made
+      return isOfBuild ? Object.assign(made, { close: () => close().finally(() => afterRead(++parts)) }) : made
     }
   })
 }
@@ -78,7 +76,7 @@ async function expectSameStates(): Promise<Record<string, string>> {
 
 it('converts the entries that commands change, delete or add while their part is being read', async () => {
   afterRead = async part => {
-    if (part === 4) await wearing().give('q', 'behind the end')
+    if (part === 3) await wearing().give('q', 'behind the end')
     if (part !== 2) return
     await wearing().swap(person(600), person(5))
     await wearing().swap(person(601), person(1090))
@@ -87,6 +85,14 @@ it('converts the entries that commands change, delete or add while their part is
   }
   await object.introduce(2)
   expect(await expectSameStates()).toMatchObject({ b5: 'p0600', b1090: 'p0601', new: 'p0603x', 'behind the end': 'q' })
+})
+
+it('ends although commands keep appending entries, as they do to a log', async () => {
+  let appended = 0
+  afterRead = () => appended < 100 && wearing().give(`q${person(appended)}`, `q${appended++}`)
+  await object.introduce(2)
+  expect(appended).toBeLessThan(10)
+  await expectSameStates()
 })
 
 it('converts a change that was not in the database yet when its part was read', async () => {
