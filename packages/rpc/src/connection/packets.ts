@@ -51,8 +51,8 @@ export function createPacketDecoder(): (pieces: Pieces) => Generator<Uint8Array>
   }
 }
 
-/** Large packets are joined in a buffer that all connections reuse. Small ones cannot be, because Noise decrypts them in place. */
-const lentBytesMin = 16 * 1024
+/** From this length on, a packet is joined in a buffer that all connections reuse. `noiseCrypto` must not decrypt such a packet in place. */
+export const lentBytesMin = 16 * 1024
 const packetBytesMax = 0xffff
 let spare: ArrayBufferLike | undefined
 

@@ -8,6 +8,7 @@
 
 import { getHeapStatistics, setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
+import { isMainThread } from 'node:worker_threads'
 
 /** What matters most for a transport. With `memory`, minor collections are more frequent, and major ones are not postponed. */
 export type Priority = 'speed' | 'memory'
@@ -61,7 +62,8 @@ function findCollector(): NodeJS.GCFunction {
 }
 
 function postponeMajorCollections(heapBytes: number): void {
-  if (process.execArgv.some(each => /^--heap.growing.percent/.test(each))) return
+  // The flag applies to all threads, and a worker can end before its timer has reset the flag.
+  if (!isMainThread || process.execArgv.some(each => /^--heap.growing.percent/.test(each))) return
   // V8's own choice lies between 10 and 300 percent. Whole multiples of the heap keep changes of the flag rare.
   setGrowthPercent(100 * Math.min(3, Math.floor(majorAfterBytesMax / heapBytes)))
   quiet ??= setTimeout(setGrowthPercent, quietMs, 0).unref()

@@ -3,6 +3,7 @@ import { defaultCrypto } from '@libp2p/noise/crypto'
 import { Uint8ArrayList } from 'uint8arraylist'
 import { expect, test } from 'vitest'
 import { noiseCrypto } from '../../src/connection/noise-crypto.js'
+import { lentBytesMin } from '../../src/connection/packets.js'
 
 const key = randomBytes(32)
 const nonce = randomBytes(12)
@@ -43,6 +44,17 @@ test.each(sizes)('decryption of %i bytes fails if one bit or the key differs', s
   }
   expect(() => open(sealed.slice(), randomBytes(32))).toThrow()
 })
+
+test.each([lentBytesMin, 65_535])(
+  'the plaintext of a packet of %i bytes outlives the reused buffer of that packet',
+  size => {
+    const bytes = randomBytes(size - 16)
+    const packet = noiseCrypto.chaCha20Poly1305Encrypt(bytes, nonce, ad, key).subarray()
+    const opened = noiseCrypto.chaCha20Poly1305Decrypt(packet, nonce, ad, key, packet.subarray(0, -16))
+    packet.fill(0)
+    expect(Buffer.compare(opened.subarray(), bytes)).toBe(0)
+  }
+)
 
 test('decryption fails if the additional data differs', () => {
   const beside = randomBytes(32)

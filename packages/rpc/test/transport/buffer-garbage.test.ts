@@ -45,6 +45,17 @@ test('collects more often to save memory, and then postpones no major collection
   expect(hasChangedFlags).toBe(false)
 }, 60_000)
 
+test('leaves no flag changed when a worker thread ends during the traffic', () => {
+  const inWorker = `import('${module}').then(({ maybeCollectBuffers }) => {
+    for (let i = 0; i < 1024; i++) maybeCollectBuffers(Buffer.allocUnsafeSlow(65536).byteLength)
+  })`
+  const script = `
+    const flags = v8.cachedDataVersionTag()
+    new worker_threads.Worker(${JSON.stringify(inWorker)}, { eval: true })
+      .on('exit', () => process.stdout.write(String(v8.cachedDataVersionTag() === flags)))`
+  expect(execFileSync(process.execPath, ['--eval', script], { encoding: 'utf8', timeout: 30_000 })).toBe('true')
+}, 60_000)
+
 test('does not throw in a process that refuses to set flags', () => {
   const refuse = `v8.setFlagsFromString = () => { throw new Error('refused') }; syncBuiltinESMExports()`
   expect(allocate('speed', refuse).hasChangedFlags).toBe(false)
