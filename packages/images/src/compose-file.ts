@@ -67,8 +67,8 @@ export async function readComposeFile(file: string, workplace: Workplace): Promi
     const files = z.array(envFileSchema).parse(finish(fields['env_file'] ?? []))
     envFiles.push(...files.map(each => each.path))
     const env: Record<string, string> = {}
-    for (const key of files.flatMap(namesInEnvFile).sort())
-      if (!(key in environment)) env[key] = variables.passed(key, true)
+    for (const { name: key, isRequired } of files.flatMap(namesInEnvFile).sort((a, b) => (a.name < b.name ? -1 : 1)))
+      if (!(key in environment)) env[key] = variables.passed(key, isRequired)
     Object.assign(env, environment)
     const volumes = z.array(mountSchema).parse(finish(fields['volumes'] ?? []))
     services.push({ ...service, name, env, volumes, aliases: aliasesOf(name, fields['networks'], expanded) })

@@ -11,24 +11,34 @@ export const envFileSchema = z.object({
   format: z.string().optional()
 })
 
-/** Matches an empty line, a comment, `NAME=value` or `NAME: value`. A quoted value can span several lines. */
+/** A name in such a file. */
+interface EnvFileName {
+  readonly name: string
+  /** False for a name without `=`. Compose sets such a variable only if its own environment has it. */
+  readonly isRequired: boolean
+}
+
+/** Matches an empty line, a comment, `NAME`, `NAME=value` or `NAME: value`. A quoted value can span several lines. */
 const entryPattern =
-  /[ \t]*(?:(?:export[ \t]+)?([A-Za-z_][\w.-]*)[ \t]*(?:=|:(?=\s))[ \t]*(?:(?:"(?:\\[^]|[^"\\])*"|'(?:\\[^]|[^'\\])*')[ \t]*|[^\s"'][^\n]*)?)?(?:#[^\n]*)?\n/gy
+  /[ \t]*(?:(?:export[ \t]+)?([A-Za-z_][\w.-]*)[ \t]*(?:(=|:(?=\s))[ \t]*(?:(?:"(?:\\[^]|[^"\\])*"|'(?:\\[^]|[^'\\])*')[ \t]*|[^\s"'][^\n]*)?|(?=\n)))?(?:#[^\n]*)?\n/gy
 /** The same for the format `raw`, in which quotes have no meaning. */
-const rawEntryPattern = /[ \t]*(?:([A-Za-z_][\w.-]*)=[^\n]*|#[^\n]*)?\n/gy
+const rawEntryPattern = /[ \t]*(?:([A-Za-z_][\w.-]*)(?:(=)[^\n]*)?|#[^\n]*)?\n/gy
 
 /** Returns the names of the variables in a file. @throws Error with the number of a malformed line, but without its text */
-export function namesInEnvFile({ path, required, format }: z.infer<typeof envFileSchema>): string[] {
+export function namesInEnvFile({ path, required, format }: z.infer<typeof envFileSchema>): EnvFileName[] {
   if (!existsSync(path)) {
     if (required) throw new Error(`its env_file ${path} is missing; create it with a line NAME= for each value`)
     return []
   }
   const text = `${readFileSync(path, 'utf8')}\n`.replace(/^\uFEFF/, '').replaceAll('\r\n', '\n')
-  const names: string[] = []
+  const names: EnvFileName[] = []
   let readLength = 0
-  for (const [entry, name] of text.matchAll(format === 'raw' ? rawEntryPattern : entryPattern)) {
-    if (endsBase64(entry.trim())) break
-    if (name !== undefined) names.push(name)
+  for (const [entry, name, sign] of text.matchAll(format === 'raw' ? rawEntryPattern : entryPattern)) {
+    if (name !== undefined) {
+      const isRequired = sign !== undefined
+      if (isRequired ? endsBase64(entry.trim()) : !isUsualName(name)) break
+      names.push({ name, isRequired })
+    }
     readLength += entry.length
   }
   if (readLength === text.length) return names
@@ -38,9 +48,18 @@ export function namesInEnvFile({ path, required, format }: z.infer<typeof envFil
   )
 }
 
+/** Whether a word looks like `TZ`, `S3_BUCKET` or `no_proxy`. Keys and tokens are longer, mix cases, or have digits in several places. */
+function isUsualName(name: string): boolean {
+  return (
+    /^[a-z]{2,5}_proxy$/.test(name) ||
+    name.split('_').every(word => word.length < 16 && /^(?:[A-Z]*\d{1,3})?[A-Z]*$/.test(word))
+  )
+}
+
 /** Whether a line is probably the padded end of a base64 text, which looks like `NAME=`. */
 function endsBase64(line: string): boolean {
   if (line.length % 4 !== 0 || !/^[\w-]+==?$/.test(line)) return false
-  // An empty variable has this form too. But its name has only one case, or sections as in `GITEA__mailer__USER`.
-  return line.endsWith('==') || (/[a-z]/.test(line) && /[A-Z]/.test(line) && !line.includes('__'))
+  // An empty variable has this form too. But its name has only one case, words as in `myToken`, or sections as in `GITEA__mailer__USER`.
+  const hasWords = /^[A-Z]?[a-z]{2,}(?:[A-Z][a-z]{2,})+=$/.test(line) || line.includes('__')
+  return line.endsWith('==') || (/[a-z]/.test(line) && /[A-Z]/.test(line) && !hasWords)
 }

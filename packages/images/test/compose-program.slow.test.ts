@@ -150,7 +150,23 @@ describe('a compose file', needs('docker-compose'), () => {
     expect((await build(web(`env_file: ${files}`))).program.config).toEqual(['A', 'B', 'C', 'D', 'E', 'F', 'URL'])
   })
 
+  it('lets operators set a name that an env_file has without a value, but does not require it', async () => {
+    const build = await createProject({
+      'web.env': 'TZ\nA=1\nexport S3_BUCKET \nno_proxy\nmyToken=\nA',
+      raw: 'HOME',
+      '.env': 'TZ=marker'
+    })
+    const { program } = await build(web('env_file: [web.env, { path: raw, format: raw }]'))
+    const optionalConfig = ['HOME', 'S3_BUCKET', 'TZ', 'no_proxy']
+    expect(program).toMatchObject({ config: ['A', 'myToken', ...optionalConfig], optionalConfig })
+    expect(JSON.stringify(program)).not.toContain('marker')
+  })
+
   it.each([
+    'KEY=\nJBSWY3DPEHPK3PXP',
+    'KEY=0123\nA1B2C3D4',
+    '# token\nghp_marker',
+    'A=1\nPASS#marker',
     'KEY=-----BEGIN KEY-----\nmarker\nmarkerA=\n-----END KEY-----',
     'KEY=MIIEvQIBADANBgkqhkiG\nmarkerA=',
     'KEY=\nmarker==',
