@@ -61,9 +61,8 @@ export function neededUpdateAt(
   halted: readonly number[]
 ): NeededUpdate | undefined {
   const seesAll = readsOutlines(instar)
-  const stop = seesAll
-    ? firstTooNew(log, running, instar, channel)
-    : log.slice(running).find(each => needsNewerInstar(each, instar))
+  // An older release cannot be past a version that it does not read. A member that claims so must not block each next release.
+  const stop = seesAll ? firstTooNew(log, running, instar, channel) : log.find(each => needsNewerInstar(each, instar))
   if (stop === undefined) return undefined
   const cause = `version ${stop.version} needs Instar ${stop.descriptor.runtime}, not ${instar}`
   if (selfUpdate === undefined) return { cause, remedy: 'Install it there by hand, because selfUpdate is not set.' }
@@ -83,8 +82,10 @@ export function neededUpdateAt(
 }
 
 /**
- * Refuses to publish the last version of the log if that would do lasting harm. A peer that cannot store the descriptor would still
- * spread the list that names it. And a member that sees no update behind the version could be reached only by hand.
+ * Refuses to publish the last version of the log in two cases:
+ *
+ * - The version would hide all later updates from a member of 0.2.0 that takes updates. Only an installation by hand could repair that.
+ * - The publishing peer cannot store the descriptor. It would spread a list of versions with an entry that no peer has.
  *
  * @throws InstarError OtherRelease
  */
@@ -98,7 +99,10 @@ export function assertPublishable(
   const halted = status.trust.halts.map(each => each.version)
   const stranded = members.filter(each => neededUpdateAt(each, log, halted)?.wouldStrand)
   if (stranded.length > 0)
-    throw new InstarError('OtherRelease', `Nothing was published. ${neededUpdates(log, stranded, halted).join(' ')}`)
+    throw new InstarError(
+      'OtherRelease',
+      `Nothing was published. ${neededUpdates(log, stranded, halted).join(' ')} Or update such a member by hand. To go on without it, run instar member gone if it is lost, or else instar member revoke.`
+    )
   // A visitor's own copy ends with the command.
   const keepers = isVisitor ? members : [status]
   if (keepers.length > 0 && keepers.every(each => cannotStore(descriptor, each)))

@@ -55,6 +55,20 @@ it('refuses a version that would hide all updates from a member that takes them,
   expect(() => assertPublishable(behindUpdate, statusWith({}), {})).not.toThrow()
 })
 
+it('says how to go on without such a member, and does not wait for one that is gone or revoked', () => {
+  const publish = (other: object) => () => assertPublishable(logOf(needs('0.3.0')), statusWith({}, other), {})
+  expect(publish({})).toThrow(/instar member gone.*instar member revoke/)
+  expect(publish({ admitted: false })).not.toThrow()
+})
+
+it.each(['0.2.0', '0.0.1', 'nonsense'])(
+  'lets no member block a repair by claiming to keep up with Instar %s',
+  instar => {
+    const log = logOf(needs('0.3.0'), needs('0.3.0'), { ...needs('0.3.0'), supersedes: [3] })
+    expect(() => assertPublishable(log, statusWith({}, { instar, running: 3 }), {})).not.toThrow()
+  }
+)
+
 it('refuses a version that no peer would store', () => {
   expect(() => assertPublishable(behindUpdate, statusWith({ instar: '0.2.0' }), {})).toThrow('this peer does not run')
   const visiting = statusWith({ joined: false })

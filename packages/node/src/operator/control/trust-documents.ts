@@ -24,7 +24,7 @@ export async function submitAll(
   if (descriptor !== undefined && trust.awaitsCommit(descriptor))
     throw new InstarError(
       'OtherRelease',
-      'This version needs the Instar that is still on trial at this peer: try again when the peer has committed that update.'
+      'This version needs the Instar that is still on trial at this peer: try again when the peer has committed that update, or publish at another peer.'
     )
   const verdicts = await trust.submitTogether(descriptor ? [...documents, descriptor] : documents, 'operator')
   return verdicts.map((verdict, i) => {

@@ -25,7 +25,14 @@ import { assertHttp, type HttpSettings } from '../../calls/http/settings.js'
 import { assertTcp, type TcpSettings } from '../../calls/tcp-listener.js'
 import { parseListenAddress, type ListenAddress } from '../../calls/http/listen-address.js'
 import { deliveredIn } from '../../storage/launcher-files.js'
-import { assertKnownToPrevious, readConfig, withSettings, writeConfig, type StoredConfig } from './stored-config.js'
+import {
+  assertKnownToPrevious,
+  readConfig,
+  settingUnknownTo,
+  withSettings,
+  writeConfig,
+  type StoredConfig
+} from './stored-config.js'
 
 /**
  * The options for starting a peer. Most are saved in `config.json`. An omitted option keeps its saved value, if any, or uses its default.
@@ -162,10 +169,11 @@ export async function settleConfig(options: PeerOptions, seed: string | undefine
   const className = options.className ?? stored?.className ?? invitedTo
   const { name, labels } = settleNames(options, stored)
   const invitedBy = addressesOf(ticket)
+  const previous = options.runsAs === 'candidate' ? (await deliveredIn(candidate))?.previous : undefined
   const given = defined({
     ...withOptions(stored ?? {}, options),
     ...({ format: 1, network, className } as const),
-    channel: ticket?.channel ?? stored?.channel,
+    channel: channelOf(ticket, previous) ?? stored?.channel,
     groups: [...(options.groups ?? stored?.groups ?? invited?.terms.groups ?? [])],
     labels: Object.keys(labels).length === 0 ? undefined : labels,
     bootstrap: invitedBy.length > 0 ? [] : stored?.bootstrap
@@ -180,7 +188,7 @@ export async function settleConfig(options: PeerOptions, seed: string | undefine
   if (next.http !== undefined) assertHttp(next.http)
   if (next.tcp !== undefined) assertTcp(next.tcp)
   if (className === noClass) assertNoService(next)
-  if (options.runsAs === 'candidate') assertKnownToPrevious((await deliveredIn(candidate))?.previous, next)
+  assertKnownToPrevious(previous, next)
   return {
     async save() {
       // The file may be read-only. So write it only if something has changed.
@@ -258,6 +266,12 @@ function withOptions(stored: StoredConfig, options: PeerOptions): StoredConfig {
     http: http === false ? undefined : { ...defined({ ...stored.http, public: undefined }), ...http },
     tcp: tcp === false ? undefined : tcp
   }
+}
+
+/** Returns the channel of a ticket. If the previous release has ignored it, a candidate does so too, because a refusal would fail the update. */
+function channelOf(ticket: Ticket | undefined, previous: string | undefined): string | undefined {
+  const channel = ticket?.channel
+  return previous === undefined || settingUnknownTo(previous, { channel }) === undefined ? channel : undefined
 }
 
 /** Returns the addresses of a ticket that this release can connect to. @throws InstarError BadTicket */

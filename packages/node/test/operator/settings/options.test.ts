@@ -154,3 +154,11 @@ test.each(['notify=true', 'policy.ask=true', 'timing.limitFactor=2'])(
     await startBefore('0.3.0')
   }
 )
+
+test('a candidate starts with the ticket whose channel 0.2.0 has ignored, and stores that channel only after its trial', async () => {
+  const ticket = encodeTicket({ network, addresses: [], channel: 'beta' })
+  await mkdir(join(directory, 'launcher'))
+  await writeFile(join(directory, 'launcher/candidate'), 'bundle 120 0.3.0 linux-x64 2 0.2.0\n')
+  expect((await startWith({ runsAs: 'candidate', ticket })).fixedChannel).toBeUndefined()
+  expect((await startWith({ runsAs: 'current', ticket })).fixedChannel).toBe('beta')
+})
