@@ -72,14 +72,10 @@ function overlapWords(upgrade: Parameters<typeof upgradeWords>[0], name: string)
   return `the program uses no folder; both releases RUN AT ONCE${condition}, so callers do not wait; if a peer cannot overlap them, its status says why`
 }
 
-/** A program that can overlap keeps its data where no snapshot covers it. So a rollback does not undo its calls. */
+/** A program that can overlap usually keeps its data where no snapshot covers it. A rollback then undoes none of its calls. */
 function overlapBackWords({ program, back }: Parameters<typeof upgradeWords>[0]): string | undefined {
   if (back !== 'copy' || program?.overlap !== true || obstacleToOverlap(program) !== undefined) return undefined
-  const own =
-    databasesOf(program).length === 0
-      ? ''
-      : '; in a database that is not bound as shared, they are UNDONE, and SET ASIDE for the operator'
-  return `the old version starts again, and the writes of the trial to shared databases and other services STAY${own}`
+  return 'the old version starts again; writes of the trial to shared databases and other services STAY; its writes to an own database or into an image, if any, are UNDONE and SET ASIDE for the operator'
 }
 
 function newStateWords(upgrade: Parameters<typeof upgradeWords>[0]): string {
