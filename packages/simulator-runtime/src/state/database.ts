@@ -51,8 +51,11 @@ export async function writeTables(db: Database): Promise<void> {
   await (db as Database & OnDisk).compactRange(afterAllKeys, afterAllKeys)
 }
 
-/** LevelDB begins to merge its newest tables when there are 4 of them. It delays each write at 8, and stops all writes at 12. */
-const newTablesMax = 6
+/**
+ * LevelDB begins to merge its newest tables when there are 4 of them. It delays each write by 1 ms at 8, and stops all writes at 12. Each
+ * merge rewrites much of the older data, so a build is faster if it lets many tables gather for one merge.
+ */
+const newTablesMax = 10
 
 /** Returns whether LevelDB merges its tables more slowly than new ones arrive. Background work should then write less. */
 export function isCompactionLagging(db: Database): boolean {

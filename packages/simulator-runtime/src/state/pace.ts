@@ -20,8 +20,15 @@ const quietMs = 100
 const lookAgainMs = 5
 /** The load of a process is an average over about this much time of pauses. */
 const loadSpanMs = 100
-/** At this load, the pauses are as long as they may be. */
-const loadMax = 2 / 3
+/** Up to the first load, the pauses are as short as they may be. At the second, they are as long as they may be. */
+const loadMin = 0.45
+const loadMax = 0.7
+
+/** Returns the share of the time that background work gets at a load of the process. */
+function shareAt(load: number): number {
+  const shareMin = 1 / (1 + restFactor)
+  return shareMax - ((shareMax - shareMin) * Math.max(0, load - loadMin)) / (loadMax - loadMin)
+}
 
 /** Paces one piece of background work, which runs in short steps, so that calls come first. */
 export class Pace {
@@ -63,8 +70,7 @@ export class Pace {
     const { busyMs, waitedMs } = this.#step
     this.#step = { busyMs: 0, waitedMs: 0 }
     const workMs = tookMs + busyMs
-    // The share falls faster than the idle time, because the work also keeps LevelDB's threads busy. At half load, it is a quarter.
-    const share = Math.min(shareMax, (1 - this.#load) ** 2)
+    const share = shareAt(this.#load)
     // In a busy process, a step waits for its turn several times. The longest pause is shorter by that time.
     const queuedMs = Math.max(0, begunMs - this.#restedMs - workMs)
     const pauseMs = Math.min(workMs * (1 / share - 1), workMs * factorMax - queuedMs)
