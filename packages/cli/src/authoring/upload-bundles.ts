@@ -1,4 +1,4 @@
-import { createReadStream, existsSync, readFileSync } from 'node:fs'
+import { closeSync, existsSync, openSync, readSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Bundle, ProgramFiles } from '@instar/bundler'
 import {
@@ -100,16 +100,29 @@ async function uploadFiles(
   return missing.size
 }
 
-/** Yields the bytes of files. It joins small files, because each write to the peer has its cost. */
+/** Yields the bytes of files, always in the same buffer. It joins small files, because each write to the peer has its cost. */
 async function* contentOf(files: readonly ManifestFile[], folder: string): AsyncGenerator<Uint8Array> {
-  const small: Uint8Array[] = []
+  const part = Buffer.allocUnsafe(chunkBytes)
+  let filled = 0
   for (const { path, bytes } of files) {
-    const isLarge = bytes > chunkBytes
-    if (isLarge || small.length === 64) yield Buffer.concat(small.splice(0))
-    if (isLarge) yield* createReadStream(join(folder, path), { highWaterMark: chunkBytes })
-    else small.push(readFileSync(`${folder}/${path}`))
+    const file = openSync(`${folder}/${path}`, 'r')
+    try {
+      // The reads ask for one more byte, so that the peer notices a file that has grown.
+      for (let left = bytes + 1, isEnd = false; !isEnd;) {
+        const asked = Math.min(left, chunkBytes - filled)
+        const read = readSync(file, part, filled, asked, null)
+        filled += read
+        left -= read
+        isEnd = read === 0 || left === 0 || (left === 1 && read < asked)
+        if (filled < chunkBytes) continue
+        yield part
+        filled = 0
+      }
+    } finally {
+      closeSync(file)
+    }
   }
-  yield Buffer.concat(small)
+  yield part.subarray(0, filled)
 }
 
 /** Maps each changed bundle of an upgrade to the bundle that it replaces, which is the base of its deltas. */

@@ -1,7 +1,7 @@
-import { request, type IncomingMessage } from 'node:http'
-import { Readable } from 'node:stream'
+import { request, type ClientRequest, type IncomingMessage } from 'node:http'
+import type { Readable } from 'node:stream'
 import { json } from 'node:stream/consumers'
-import { pipeline } from 'node:stream/promises'
+import { promisify } from 'node:util'
 import {
   defined,
   type Json,
@@ -149,7 +149,7 @@ export function createControlClient(access: ControlAccess, signal?: AbortSignal)
     bundle: (id: string): Promise<BundleState> => ask('GET', `/v1/bundles/${id}`),
     putManifest: (id: string, manifest: Uint8Array): Promise<BundleState> =>
       ask('PUT', `/v1/bundles/${id}/manifest`, manifest),
-    /** Uploads one file of a bundle. If `bytes` is an async iterable, the client sends each chunk as soon as it arrives. */
+    /** Uploads one file of a bundle. If `bytes` is an async iterable, the client sends each part before it takes the next one. */
     putFile: (id: string, path: string, bytes: Uint8Array | AsyncIterable<Uint8Array>): Promise<BundleState> =>
       ask('PUT', `/v1/bundles/${id}/file?path=${encodeURIComponent(path)}`, bytes),
     putFiles: (id: string, bytes: AsyncIterable<Uint8Array>): Promise<BundleState> =>
@@ -201,7 +201,7 @@ async function send({ signal, authorization, ...target }: Target, body?: Body): 
     const asked = request({ ...target, headers, ...defined({ signal }) }, resolve).on('error', fail)
     // The peer may respond and disconnect before the upload ends. The upload error is then ignored, because the promise has already
     // resolved.
-    if (isStream) pipeline(Readable.from(body).on('error', fail), asked).catch(fail)
+    if (isStream) sendParts(body, asked).catch((thrown: unknown) => asked.destroy(thrown as Error))
     else asked.end(payload)
   })
   const status = response.statusCode ?? 0
@@ -215,6 +215,13 @@ async function send({ signal, authorization, ...target }: Target, body?: Body): 
   if (status < 300) return response
   const failure: unknown = await json(response).catch(() => undefined)
   throw toRemoteError(failure, status)
+}
+
+/** Takes the next part only when the last one has left the process, so all parts can use the same buffer. */
+async function sendParts(parts: AsyncIterable<Uint8Array>, asked: ClientRequest): Promise<void> {
+  const write = promisify<Uint8Array, void>((part, done) => asked.write(part, done))
+  for await (const part of parts) await write(part)
+  asked.end()
 }
 
 function isAsyncIterable(body: Body | undefined): body is AsyncIterable<Uint8Array> {

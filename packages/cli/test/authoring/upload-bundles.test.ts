@@ -3,6 +3,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { readProgramFiles } from '@instar/bundler'
+import { chunkBytes } from '@instar/core'
 import { expect, it, onTestFinished } from 'vitest'
 import { uploadProgramFiles } from '../../src/authoring/upload-bundles.js'
 import type { ControlClient } from '../../src/control/control-client.js'
@@ -27,4 +28,21 @@ it.each([
   }
   await uploadProgramFiles(client as unknown as ControlClient, await readProgramFiles(folder))
   expect(requests).toEqual(expected)
+})
+
+it('uploads files of any size, and one byte more of a file that has grown', async () => {
+  const folder = await mkdtemp(join(tmpdir(), 'instar-upload-'))
+  onTestFinished(() => rm(folder, { recursive: true }))
+  const contents = [chunkBytes, 0, chunkBytes - 1, 1, 2 * chunkBytes + 1, 5].map((bytes, i) => String(i).repeat(bytes))
+  for (const [i, content] of contents.entries()) await writeFile(join(folder, String(i)), content)
+  const files = await readProgramFiles(folder)
+  await writeFile(join(folder, '5'), '55555+++')
+  let sent = ''
+  const client = {
+    putManifest: async () => ({ missing: Object.keys(contents) }),
+    putFiles: async (_id: string, bytes: AsyncIterable<Uint8Array>) => (sent = await text(bytes)),
+    bundle: async () => ({ complete: true })
+  }
+  await uploadProgramFiles(client as unknown as ControlClient, files)
+  expect(sent === `${contents.join('')}+`).toBe(true)
 })

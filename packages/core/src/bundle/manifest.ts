@@ -1,5 +1,5 @@
 import * as z from 'zod'
-import { parseBoundedJson, toCanonicalJson } from '../codec/json.js'
+import { parseBoundedJson, toCanonicalJson, type Json } from '../codec/json.js'
 import { sha256Hex } from '../codec/hash.js'
 import { hexDigest } from '../descriptor/fields.js'
 import { accept, reject, type Verdict } from '../verdict.js'
@@ -58,10 +58,35 @@ export function parseManifest(bytes: Uint8Array, bundle?: string): Verdict<Manif
     return reject('WrongHash', 'the manifest does not match the bundle id')
   const json = parseBoundedJson(bytes, { bytesMax: manifestBytesMax, depthMax: 6, itemsMax: 14 * bundleFilesMax })
   if (json.verdict !== 'accept') return json
-  const parsed = manifestSchema.safeParse(json.value)
+  const files = maybePlainFiles(json.value)
+  const parsed = manifestSchema.safeParse(files ? { ...(json.value as object), files: files.slice(0, 1) } : json.value)
   if (!parsed.success) return reject('NotAManifest', z.prettifyError(parsed.error).replace(/\n/g, ' ').slice(0, 500))
-  const flaw = flawOf(parsed.data)
-  return flaw === undefined ? accept(parsed.data) : reject('NotAManifest', flaw)
+  const manifest = files ? { ...parsed.data, files } : parsed.data
+  const flaw = flawOf(manifest)
+  return flaw === undefined ? accept(manifest) : reject('NotAManifest', flaw)
+}
+
+/**
+ * Returns the files of a manifest if all of them clearly match the schema. The schema itself needs 0.1 s for 7,000 files, in the command
+ * and in each peer. So it checks only the other manifests, and explains their flaws.
+ */
+function maybePlainFiles(json: Json): ManifestFile[] | undefined {
+  const files: unknown = (json as { readonly files?: Json } | null)?.files
+  return Array.isArray(files) && files.length <= bundleFilesMax && files.every(isPlainFile) ? files : undefined
+}
+
+function isPlainFile(file: unknown): file is ManifestFile {
+  if (typeof file !== 'object' || file === null) return false
+  const { path, bytes, sha256, chunks, executable } = file as Record<string, unknown>
+  if (Object.keys(file).length !== (executable === true ? 5 : 4)) return false
+  if (typeof path !== 'string' || path.length > bundlePathLengthMax || !isDigest(sha256)) return false
+  if (typeof bytes !== 'number' || !Number.isInteger(bytes) || bytes < 0 || bytes > bundleBytesMax) return false
+  if (!Array.isArray(chunks) || chunks.length !== Math.ceil(bytes / chunkBytes)) return false
+  return chunks.every(each => each === sha256 || isDigest(each))
+}
+
+function isDigest(value: unknown): boolean {
+  return typeof value === 'string' && /^[0-9a-f]{64}$/.test(value)
 }
 
 /** Encodes a manifest as canonical JSON. The hash of these bytes is the id of the bundle. */

@@ -45,7 +45,10 @@ export class VerifiedFiles {
     if (known === undefined) return false
     if (known.ctimeMs === found.ctimeMs) return true
     // Each new or removed hard link moves the change time. A program could forge the modification time, but it cannot write a shared file.
-    return known.nlink + found.nlink > 2 && known.ino === found.ino && known.mtimeMs === found.mtimeMs
+    if (known.nlink + found.nlink <= 2 || known.ino !== found.ino || known.mtimeMs !== found.mtimeMs) return false
+    // A file that is no longer shared may become writable, so its change time must count again.
+    this.add(path, found)
+    return true
   }
 }
 

@@ -158,6 +158,11 @@ export class BundleStore {
     return opening
   }
 
+  /** Whether {@link openPartial} has opened a bundle, which has been neither finished nor removed since. */
+  isOpen(bundle: string): boolean {
+    return this.#opened.has(bundle)
+  }
+
   /** Returns the manifest of an unfinished download, so that it need not be fetched again. */
   partialManifest(bundle: string): Promise<Uint8Array | undefined> {
     return bundlePattern.test(bundle)

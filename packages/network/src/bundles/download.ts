@@ -238,8 +238,9 @@ export class Download {
       const takesDelta = this.#takesDeltas(provider)
       const offer = await provider.offer(bundle, wanted, takesDelta)
       this.#awaited.delete(provider)
-      const asked = new Set(wanted)
-      if (offer?.chunks.some(chunk => asked.has(chunk)) !== true || (offer.base !== undefined && !takesDelta)) return
+      const offered = new Set(offer?.chunks)
+      if (offer === undefined || !wanted.some(chunk => offered.has(chunk)) || (offer.base !== undefined && !takesDelta))
+        return
       if (offer.base === undefined) await this.#awaitDeltas(provider)
       else if (!store.has(offer.base) || !(await hasDictionaries())) this.#withoutDeltas.add(provider.peer)
       // A stranger could hold up all other peers with deltas that it sends very slowly.
@@ -282,8 +283,9 @@ export class Download {
   async #accept(offer: Offer, provider: Provider, partial: PartialBundle): Promise<void> {
     const { bundle, rate, record, inTurn } = this.#init
     // Another peer may have offered the same chunks in the meantime.
-    const wanted = new Set(this.#wantedFrom(provider, partial))
-    const claim = { provider, chunks: offer.chunks.filter(chunk => wanted.has(chunk)), askedMs: Infinity }
+    const offered = new Set(offer.chunks)
+    const chunks = this.#wantedFrom(provider, partial).filter(chunk => offered.has(chunk))
+    const claim = { provider, chunks, askedMs: Infinity }
     if (claim.chunks.length === 0) return
     this.#claims.add(claim)
     try {

@@ -122,11 +122,18 @@ export async function layOutFiles(folder: string, manifest: Manifest, copies: Lo
     if (found === undefined) continue
     // A new copy can be too long as well, if its source was replaced at that moment.
     if (found.size > file.bytes) await truncate(path, file.bytes)
-    for (const ref of chunksOf(file)) {
-      const bytes = await readChunkAt(folder, ref, buffer.subarray(0, ref.bytes))
-      if (bytes === undefined || sha256(bytes) !== ref.sha256) continue
-      ofFile[ref.chunk] = 1
-      if (isWholeFile(ref, file) && !isAmbiguous) layout.verified.add(file.path, found)
+    try {
+      for (const ref of chunksOf(file)) {
+        const bytes = await readChunkAt(folder, ref, buffer.subarray(0, ref.bytes))
+        if (bytes === undefined || sha256(bytes) !== ref.sha256) continue
+        ofFile[ref.chunk] = 1
+        if (isWholeFile(ref, file) && !isAmbiguous) layout.verified.add(file.path, found)
+      }
+    } catch (thrown) {
+      if (errorCodeOf(thrown) !== 'EIO') throw thrown
+      // A bad sector in a shared file would otherwise stop each later release. The download creates a new file.
+      await rm(path)
+      ofFile.fill(0)
     }
   }
   // Create symbolic links last and never in place of a folder, so that nothing is written through a link.

@@ -15,18 +15,19 @@ const unpackedBytes = bundleLimits.unpackedBytesMax / 4
  */
 export class Offers {
   readonly #held: HeldBundle
-  readonly #counts = new Map<number, number>()
+  readonly #counts: Uint32Array
   /** By how much the last piece shrank. */
   #ratio = 1
 
   constructor(held: HeldBundle) {
     this.#held = held
+    this.#counts = new Uint32Array(held.chunks.length)
   }
 
   /** Returns an offer for some of the wanted chunks, or undefined if this peer has none of them. */
   async next(wanted: readonly number[], takesDelta: boolean): Promise<Offer | undefined> {
-    const offer = (takesDelta ? await this.#delta(new Set(wanted)) : undefined) ?? this.#ordinary(wanted)
-    for (const chunk of offer?.chunks ?? []) this.#counts.set(chunk, this.#countOf(chunk) + 1)
+    const offer = (takesDelta ? await this.#delta(wanted) : undefined) ?? this.#ordinary(wanted)
+    for (const chunk of offer?.chunks ?? []) this.#counts[chunk] = this.#countOf(chunk) + 1
     return offer
   }
 
@@ -42,8 +43,10 @@ export class Offers {
       : piece
   }
 
-  async #delta(wanted: ReadonlySet<number>): Promise<Offer | undefined> {
-    const [delta] = (await this.#held.deltas.list())
+  async #delta(wantedChunks: readonly number[]): Promise<Offer | undefined> {
+    const deltas = await this.#held.deltas.list()
+    const wanted = new Set(deltas.length === 0 ? [] : wantedChunks)
+    const [delta] = deltas
       .filter(({ chunks, bytes }) => this.bytesOf(chunks.filter(chunk => wanted.has(chunk))) > bytes)
       .sort((a, b) => this.#countOf(a.chunks[0]) - this.#countOf(b.chunks[0]))
     return delta && { ...delta, chunks: [...delta.chunks] }
@@ -54,13 +57,14 @@ export class Offers {
     // Content that hardly shrinks gains nothing from a large piece.
     const bytesMax = this.#ratio < 1.5 ? chunkBytes : Math.min(pieceBytes * this.#ratio, unpackedBytes)
     let bytes = 0
-    const chunks = ranked.slice(0, runsMax).filter(chunk => (bytes += this.bytesOf([chunk])) <= bytesMax)
+    const end = ranked.findIndex((chunk, at) => at === runsMax || (bytes += this.bytesOf([chunk])) > bytesMax)
+    const chunks = end < 0 ? ranked : ranked.slice(0, end)
     if (chunks.length === 0) return undefined
     return { chunks: chunks.sort((a, b) => a - b), bytes: Math.round(this.bytesOf(chunks) / this.#ratio) }
   }
 
   #countOf(chunk = 0): number {
-    return this.#counts.get(chunk) ?? 0
+    return this.#counts[chunk] ?? 0
   }
 
   /** Returns the unpacked size of these chunks. */

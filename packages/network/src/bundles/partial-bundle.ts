@@ -29,8 +29,8 @@ export interface PartialBundleInit {
   readonly onFinished: (bundle: string, verified?: VerifiedFiles) => void
 }
 
-/** A larger download begins to sync its files before the last ones have arrived. */
-const lateSyncBytesMax = 16 * 1024 * 1024
+/** A download syncs its files while others still arrive, so that little remains at its end. A sync also slows other users of the disk. */
+const earlySyncs = { countMax: 8, bytesMin: 6 * 1024 * 1024 }
 
 /** An unfinished download of a bundle. It can continue after the process was killed, because the next start verifies the files on disk. */
 export class PartialBundle implements HeldBundle {
@@ -44,8 +44,8 @@ export class PartialBundle implements HeldBundle {
   readonly #files = new Map<string, { readonly file: ManifestFile; readonly first: number }>()
   readonly #layout: Layout
   #missingBytes: number
-  /** The early sync begins when fewer bytes are missing. */
-  #syncBelowBytes: number
+  #unsyncedBytes = 0
+  /** Stays set after a failure. The end of the download reports that error, because a later sync might not see it again. */
   #earlySync: Promise<void> | undefined
   #finishing: Promise<void> | undefined
 
@@ -63,7 +63,6 @@ export class PartialBundle implements HeldBundle {
     }
     this.#layout = layout
     this.#missingBytes = bytesOf(this.missing())
-    this.#syncBelowBytes = this.#missingBytes > lateSyncBytesMax ? this.#missingBytes / 3 : 0
   }
 
   static async open(init: PartialBundleInit): Promise<PartialBundle> {
@@ -131,11 +130,19 @@ export class PartialBundle implements HeldBundle {
     // An upload and a download may have written the same chunk.
     if (!this.holds(number)) this.#missingBytes -= ref.bytes
     held[number] = 1
-    if (this.#missingBytes >= this.#syncBelowBytes) return
-    this.#syncBelowBytes = 0
+    this.#unsyncedBytes += ref.bytes
+    this.#maybeSyncEarly()
+  }
+
+  #maybeSyncEarly(): void {
+    if (this.#earlySync !== undefined || this.#missingBytes === 0) return
+    if (this.#unsyncedBytes < Math.max(earlySyncs.bytesMin, this.bytesTotal / earlySyncs.countMax)) return
+    this.#unsyncedBytes = 0
     this.#earlySync = syncTree(this.folder)
-    // The end of the download reports the error, because a later sync might not see it again.
-    this.#earlySync.catch(() => undefined)
+    this.#earlySync.then(
+      () => (this.#earlySync = undefined),
+      () => undefined
+    )
   }
 
   /**

@@ -26,11 +26,13 @@ export const chunkNumbersSchema = z
   .max(runsMax)
   .refine(runs => runs.every(run => Math.min(...run) >= 0) && runs.flat().reduce((a, b) => a + b, 0) <= chunksMax)
   .transform(runs => {
+    const numbers: number[] = []
     let next = 0
-    return runs.flatMap(([skipped, taken]) => {
+    for (const [skipped, taken] of runs) {
       next += skipped
-      return Array.from({ length: taken }, () => next++)
-    })
+      for (let count = 0; count < taken; count++) numbers.push(next++)
+    }
+    return numbers
   })
 
 /** Writes ascending chunk numbers as pairs: how many chunks to skip, and how many to take. Leaves out the runs after {@link runsMax}. */

@@ -45,8 +45,8 @@ export class StoredBundle {
     copies: Map<string, LocalCopy>,
     isAllowed: () => boolean
   ): Promise<void> {
-    // A manifest that is not loaded yet does not stay in memory.
-    const listing = await (this.#listing ?? this.#readListing())
+    // A manifest that is not loaded yet does not stay in memory. An unreadable bundle only costs the full download.
+    const listing = await (this.#listing ?? this.#readListing()).catch(() => undefined)
     if (listing === undefined) return
     // The root of an image may be changing the modes of the files.
     const mayShare = (): boolean => isAllowed() && this.#inTurn.activeCount === 0

@@ -1,5 +1,5 @@
 import { execFileSync } from 'node:child_process'
-import { chmod, mkdir, mkdtemp, readFile, rm, stat, symlink, writeFile } from 'node:fs/promises'
+import { chmod, mkdir, mkdtemp, readFile, rm, stat, symlink, utimes, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { encodeManifest, sha256Hex, type Manifest } from '@instar/core'
@@ -118,6 +118,26 @@ describe('a release that runs read-only', () => {
     const { mtimeMs } = await stat(path)
     while ((await stat(path)).mtimeMs === mtimeMs) await writeFile(path, 'SHARED')
     for (const each of [old, next]) await expect(run(...each)).rejects.toThrow('lib does not match')
+    expect(await readFile(join(await run(...next), 'lib'), 'utf8')).toBe('shared')
+  })
+
+  it('is refused if its formerly shared file is changed, and gets its old modification time back', async () => {
+    const path = join(await run(...old), 'lib')
+    await utimes(path, 1, 1)
+    await run(...old)
+    await run(...next)
+    await store.remove(sha256Hex(old[0]))
+    const own = join(await store.programFolder(sha256Hex(next[0])), 'lib')
+    const { ctimeMs } = await stat(own)
+    while ((await stat(own)).ctimeMs === ctimeMs) await writeFile(own, 'SHARED')
+    await utimes(own, 1, 1)
+    await expect(run(...next)).rejects.toThrow('lib does not match')
+  })
+
+  it('does not stop the next release if it cannot be read', async () => {
+    const manifest = join(store.folderOf(await store.put(...old)), 'manifest.json')
+    await rm(manifest)
+    await mkdir(manifest)
     expect(await readFile(join(await run(...next), 'lib'), 'utf8')).toBe('shared')
   })
 

@@ -22,8 +22,10 @@ export class BundleUpload {
 
   async putManifest(id: string, manifest: Uint8Array): Promise<BundleState> {
     if (sha256(manifest) !== id) throw new InstarError('BundleInvalid', `This is not the manifest of the bundle ${id}.`)
-    if (this.#store.has(id) || this.#uploads.has(id)) return this.#stateOf(id)
-    if (this.#uploads.size >= uploadsMax)
+    if (this.#store.has(id)) return this.#stateOf(id)
+    // The cleaner may have removed an interrupted upload, or a download may have completed it.
+    for (const each of this.#uploads.keys()) if (!this.#store.isOpen(each)) this.#uploads.delete(each)
+    if (this.#uploads.size >= uploadsMax && !this.#uploads.has(id))
       throw new InstarError('BundleInvalid', `${uploadsMax} bundles are being uploaded; finish one of them first.`)
     const upload = await this.#store.openPartial(manifest)
     this.#uploads.set(id, upload)

@@ -47,6 +47,16 @@ describe('uploading a bundle', () => {
     expect((await upload.putManifest(id, encodeManifest(manifest))).complete).toBe(true)
   })
 
+  it('begins anew if the cleaner has removed an interrupted upload', async () => {
+    const store = await emptyStore()
+    const upload = new BundleUpload(store)
+    await upload.putManifest(id, encodeManifest(manifest))
+    await upload.putFile(id, 'small.bin', inParts(small, 3))
+    await store.remove(id)
+    expect((await upload.putManifest(id, encodeManifest(manifest))).missing).toEqual(['large.bin', 'small.bin'])
+    expect((await upload.putFiles(id, inParts(Buffer.concat([large, small]), 100_001))).complete).toBe(true)
+  })
+
   it.each([
     ['altered', small.map(byte => byte ^ 1), 'chunk 0 differs'],
     ['longer', new Uint8Array(4), 'longer'],
