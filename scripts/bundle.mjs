@@ -64,16 +64,20 @@ function keepModuleUrl(code, path) {
 function skipIndexFiles(code) {
   return code.replace(
     /^import \{ (.*) \} from '(@instar\/(?:core|disk|driver|host|program|sandbox|network(?:\/store)?|node\/control))';/gm,
-    (_, names, from) => {
-      const index = fileURLToPath(import.meta.resolve(from))
-      const exports = readFileSync(index, 'utf8')
-      const imports = names.split(', ').map(name => {
-        const file = new RegExp(`[{,] ${name}(?:,.*)? \\} from '(\\..*)'`).exec(exports)?.[1]
-        return `import { ${name} } from ${JSON.stringify(file === undefined ? from : join(dirname(index), file))};`
-      })
-      return imports.join('')
-    }
+    (_, names, from) =>
+      names
+        .split(', ')
+        .map(name => `import { ${name} } from ${JSON.stringify(fileDefining(name, from))};`)
+        .join('')
   )
+}
+
+/** Follows a name through index files. One of them can pass on the name of another package. */
+function fileDefining(name, from) {
+  const index = fileURLToPath(import.meta.resolve(from))
+  const file = new RegExp(`[{,] ${name}(?:,.*)? \\} from '(\\..*|@instar/.*)'`).exec(readFileSync(index, 'utf8'))?.[1]
+  if (file === undefined) return from
+  return file.startsWith('.') ? join(dirname(index), file) : fileDefining(name, file)
 }
 
 /** An `import` of these modules loads all their optional parts, such as a WebSocket client for `node:http`. `require` does not. */

@@ -1,5 +1,6 @@
+import { fromString } from 'uint8arrays'
 import * as z from 'zod'
-import { parseBoundedJson, toCanonicalJson, type Json } from '../codec/json.js'
+import { parseBoundedJson, type Json } from '../codec/json.js'
 import { sha256Hex } from '../codec/hash.js'
 import { hexDigest } from '../descriptor/fields.js'
 import { accept, reject, type Verdict } from '../verdict.js'
@@ -89,9 +90,12 @@ function isDigest(value: unknown): boolean {
   return typeof value === 'string' && /^[0-9a-f]{64}$/.test(value)
 }
 
+const sortedKeys = ['bytes', 'chunks', 'executable', 'files', 'folders', 'format', 'links', 'path', 'sha256', 'target']
+
 /** Encodes a manifest as canonical JSON. The hash of these bytes is the id of the bundle. */
 export function encodeManifest(manifest: Manifest): Uint8Array {
-  return toCanonicalJson(manifest)
+  // With a list of keys, `JSON.stringify` writes them in that order. It is several times as fast as `toCanonicalJson`.
+  return fromString(JSON.stringify(manifest, sortedKeys), 'utf8')
 }
 
 /** Returns the id of a bundle as 64 hexadecimal digits. */

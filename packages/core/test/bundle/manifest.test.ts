@@ -1,5 +1,6 @@
 import { expect, it } from 'vitest'
-import { manifestSchema, parseManifest } from '../../src/bundle/manifest.js'
+import { encodeManifest, manifestSchema, parseManifest } from '../../src/bundle/manifest.js'
+import { toCanonicalJson } from '../../src/codec/json.js'
 
 const digest = 'a'.repeat(64)
 const file = { path: 'b', bytes: 1, sha256: digest, chunks: [digest] }
@@ -20,4 +21,10 @@ it.each([...Object.keys(file), 'executable', 'other'])('judges the field %s of a
       key === 'path' && value === `${digest}\n` ? undefined : manifestSchema.safeParse(JSON.parse(text)).data
     expect(parsed.verdict === 'accept' ? parsed.value : undefined, text).toEqual(expected)
   }
+})
+
+it('encodes each field of a manifest as canonical JSON', () => {
+  const files = [{ ...file, path: 'ü "\u{1F600}', executable: true as const }, file]
+  const manifest = { links: [{ target: 'b', path: 'c' }], format: 2 as const, folders: ['d'], files }
+  expect(encodeManifest(manifest)).toEqual(toCanonicalJson(manifest))
 })
