@@ -23,3 +23,9 @@ test('`instar --help` loads less than 200 kB of code', async () => {
   expect(bytes).toBeGreaterThan(10_000)
   expect(bytes).toBeLessThan(200_000)
 })
+
+test('`instar release` loads no native code before it builds', async () => {
+  const printAddons = `process.dlopen = (_, path) => console.error(path)`
+  const args = ['--import', `data:text/javascript,${encodeURIComponent(printAddons)}`, entry, 'release', '--help']
+  expect((await promisify(execFile)(process.execPath, args)).stderr).toBe('')
+})

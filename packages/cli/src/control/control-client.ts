@@ -219,7 +219,7 @@ async function send({ signal, authorization, ...target }: Target, body?: Body): 
 
 /** Takes the next part only when the last one has left the process, so all parts can use the same buffer. */
 async function sendParts(parts: AsyncIterable<Uint8Array>, asked: ClientRequest): Promise<void> {
-  const write = promisify<Uint8Array, void>((part, done) => asked.write(part, done))
+  const write = promisify((part: Uint8Array, done: (error?: Error | null) => void) => void asked.write(part, done))
   for await (const part of parts) await write(part)
   asked.end()
 }
