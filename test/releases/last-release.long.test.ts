@@ -106,7 +106,8 @@ const novelties: readonly Novelty[] = [
   { name: 'gRPC', channel: 'stable', write: writeGrpcRelease }
 ]
 
-describe.runIf(lastRelease === '0.2.0')('a member of 0.2.0 beside a version that it cannot read', { timeout }, () => {
+// This block and the last one concern 0.2.0 alone. Replace them when 0.3.0 becomes the last release.
+describe('a member of 0.2.0 beside a version that it cannot read', { timeout }, () => {
   for (const { name, channel, options = {}, write } of novelties)
     test(`${name}: the plan names it, it bans no peer, obeys halts, and then updates itself`, options, async () => {
       const { home, last, current } = await createInstallations()
@@ -293,7 +294,7 @@ const fromFiles = ({ oldDirectory, newState }) => newState.put('total', read(old
 const toFiles = async ({ oldState, newDirectory }) => void write(newDirectory, (await oldState.get('total')) ?? 0)
 export default `
 
-describe.runIf(lastRelease === '0.2.0')('a class with files, which 0.3.0 has removed', { timeout }, () => {
+describe('a class with files, which 0.3.0 has removed', { timeout }, () => {
   test('only a peer that still needs it refuses the update, and it pauses no other peer', async () => {
     const { home, last, current } = await createInstallations()
     const [behind, ahead] = [a, b]

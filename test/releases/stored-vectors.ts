@@ -1,7 +1,7 @@
 // Reads a folder that scripts/write-vectors.mjs has written, and runs its data directories with this build.
 
 import { readFileSync } from 'node:fs'
-import { join } from 'node:path'
+import { basename, join } from 'node:path'
 import { encodeTicket, parseTicket } from '@instar/core'
 import type { PeerStatus } from '@instar/node/control'
 import { expect, test } from 'vitest'
@@ -70,9 +70,10 @@ export function testVectors(folder: string): void {
     expect(await instar.call('one', 'add', '1')).toBe(43)
   })
 
-  test('a private network keeps its marks, its channels and the data of its program', needs('faketime'), async t => {
-    const { privateNetwork: network } = factsOf(folder)
-    if (network === undefined) return t.skip()
+  // Instar 0.2.0 has no private networks.
+  if (basename(folder) === '0.2.0') return
+  test('a private network keeps its marks, its channels and the data of its program', needs('faketime'), async () => {
+    const network = factsOf(folder).privateNetwork!
     const instar = await daysLater(0.01, 'private')
     await instar.start('vendor')
     const { addresses } = await instar.until('vendor', 'runs', () => true)

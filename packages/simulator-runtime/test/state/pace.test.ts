@@ -25,7 +25,8 @@ it('makes its longest pauses in a busy process, but still goes on', async () => 
   let next = setImmediate(function work() {
     next = setImmediate(work)
   })
-  await pace.rest(150)
+  // The first pause must be long enough to measure the load.
+  await pace.rest(450)
   const pauseMs = await durationOf(pace.rest(20))
   clearImmediate(next)
   expect(pauseMs).toBeGreaterThan(100)
