@@ -76,6 +76,9 @@ interface Serving extends Served {
   readonly program: RunningProgram
 }
 
+/** How long the deletion of unused files waits for the requests that are running. */
+const tidyAfterMsMax = 50
+
 /** Runs a program as the service of a peer. */
 export class ProgramDriver implements Driver {
   readonly #init: ProgramDriverInit
@@ -397,6 +400,9 @@ export class ProgramDriver implements Driver {
   #tidy({ program, meta }: Serving): void {
     const { stop, done } = this.#tidying
     this.#tidying.done = done
+      // The callers that have waited for the program get their answers first.
+      .then(() => nextTurn())
+      .then(() => this.#init.runner.gate.awaitRunning(tidyAfterMsMax, stop.signal))
       .then(() => deleteLeftOvers(program.job, meta, stop.signal))
       .then(() => this.#findWarnings(program))
       .catch((err: unknown) =>

@@ -85,8 +85,7 @@ export class DirectoryCopy {
     const touched = new Set<string>()
     const gone: string[] = []
     this.#marks.forEach((mark, path) => found.get(path)?.mark[0] === mark[0] || gone.push(path))
-    for (const path of gone.reverse()) {
-      await noLinks.remove(this.#target(path))
+    for (const path of gone) {
       this.#marks.delete(path)
       touched.add(dirname(path))
     }
@@ -98,14 +97,11 @@ export class DirectoryCopy {
       if (!isInPlace) touched.add(dirname(entry.path))
       if (entry.stats.isFile() || entry.stats.isDirectory()) touched.add(entry.path)
     }
-    // Directories come before their contents, and large files pause between their chunks.
-    const isAlone = ({ stats }: Entry): boolean => stats.isDirectory() || stats.size > chunkBytes
-    await this.#each(changed.filter(isAlone), 1, update)
-    await this.#each(
-      changed.filter(each => !isAlone(each)),
-      filesAtOnce,
-      update
-    )
+    const { inPlace = [], alone = [], small = [] } = Object.groupBy(changed, each => this.#turnOf(each))
+    // A database deletes its log when it stops. The disk can free those blocks while the database is compared.
+    await allEnded([this.#remove(gone.reverse()), this.#each(inPlace, 1, update)])
+    await this.#each(alone, 1, update)
+    await this.#each(small, filesAtOnce, update)
     await this.#each(hardLinks, filesAtOnce, async entry => {
       if (await this.#link(entry)) touched.add(dirname(entry.path))
     })
@@ -135,6 +131,17 @@ export class DirectoryCopy {
       } else if ((stats.mode & 0o700) !== 0o700) locked.push(entry)
     }
     return { changed, hardLinks, locked, size }
+  }
+
+  /** Directories come before their contents, and large files pause between their chunks. A large file that exists needs no new name. */
+  #turnOf({ path, stats }: Entry): 'inPlace' | 'alone' | 'small' {
+    if (stats.isDirectory()) return 'alone'
+    if (stats.size <= chunkBytes) return 'small'
+    return this.#marks.has(path) ? 'inPlace' : 'alone'
+  }
+
+  async #remove(paths: readonly string[]): Promise<void> {
+    for (const path of paths) await noLinks.remove(this.#target(path))
   }
 
   /** Brings one entry of the copy up to date. Returns whether it has to be synced. */
@@ -199,10 +206,7 @@ export class DirectoryCopy {
 
   async #each<T>(items: readonly T[], atOnce: number, work: (item: T) => Promise<void>): Promise<void> {
     for (let at = 0; at < items.length; at += atOnce) {
-      const running = items.slice(at, at + atOnce).map(work)
-      // Let all writes end before an error is thrown, because the caller then deletes the copy.
-      await Promise.allSettled(running)
-      await Promise.all(running)
+      await allEnded(items.slice(at, at + atOnce).map(work))
       await this.#rest()
     }
   }
@@ -221,6 +225,12 @@ export class DirectoryCopy {
   #target(path: string): Buffer {
     return toBytes(path === '/' ? this.#to : this.#to + path)
   }
+}
+
+/** Lets all writes end before it throws an error, because the caller then deletes the copy. */
+async function allEnded(running: ReadonlyArray<Promise<void>>): Promise<void> {
+  await Promise.allSettled(running)
+  await Promise.all(running)
 }
 
 /** Clones a file if the file system has reflinks. A failed clone deletes its target, so the clone gets another name first. */

@@ -109,9 +109,13 @@ export async function sizeOfData(stateDirectory: string): Promise<number> {
 
 /** Deletes an unfinished snapshot. */
 export async function discardSnapshot(stateDirectory: string): Promise<void> {
+  forgetPrepared(stateDirectory)
+  await noLinks.remove(dirname(unfinishedFilesOf(stateDirectory)))
+}
+
+function forgetPrepared(stateDirectory: string): void {
   prepared.get(stateDirectory)?.threads?.close()
   prepared.delete(stateDirectory)
-  await noLinks.remove(dirname(unfinishedFilesOf(stateDirectory)))
 }
 
 /** Keeps the occupant `from` as a snapshot. The files in the data folder then belong to the new state `to`. */
@@ -133,8 +137,11 @@ export async function takeSnapshot(
     await noLinks.rename(files, kept)
     await Promise.all([dirname(kept), storeOf(stateDirectory)].map(noLinks.sync))
     await setOccupant(stateDirectory, { phase: 'at', space: to })
-  } finally {
+    // The empty folder of the unfinished snapshot stays, because callers would wait while the disk frees it.
+    forgetPrepared(stateDirectory)
+  } catch (thrown) {
     await discardSnapshot(stateDirectory)
+    throw thrown
   }
 }
 
