@@ -21,6 +21,8 @@ const minorAfterBytes = { speed: 32 * mebibyte, memory: 4 * mebibyte }
 const busyAfterBytes = 8 * mebibyte
 /** The most garbage that may wait for a major collection. V8 itself decides for a heap that is larger than this. */
 const majorAfterBytesMax = 96 * mebibyte
+/** A host has a small heap. With the factor 3, which is V8's own maximum, its major collections would begin before the minor ones. */
+const growthInHeapsMax = 10
 /** V8 decides again after this time without such growth. */
 const quietMs = 1000
 
@@ -64,8 +66,8 @@ function findCollector(): NodeJS.GCFunction {
 function postponeMajorCollections(heapBytes: number): void {
   // The flag applies to all threads, and a worker can end before its timer has reset the flag.
   if (!isMainThread || process.execArgv.some(each => /^--heap.growing.percent/.test(each))) return
-  // V8's own choice lies between 10 and 300 percent. Whole multiples of the heap keep changes of the flag rare.
-  setGrowthPercent(100 * Math.min(3, Math.floor(majorAfterBytesMax / heapBytes)))
+  // Whole multiples of the heap keep changes of the flag rare.
+  setGrowthPercent(100 * Math.min(growthInHeapsMax, Math.floor(majorAfterBytesMax / heapBytes)))
   quiet ??= setTimeout(setGrowthPercent, quietMs, 0).unref()
   quiet.refresh()
 }
