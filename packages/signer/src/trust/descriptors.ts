@@ -33,7 +33,7 @@ export function judgeDescriptor(state: TrustState, bytes: Uint8Array, shape: Jso
     return judgeUnreadable(state, bytes, shape) ?? reject('NotADescriptor', 'the descriptor has an unknown form')
   if (network !== state.network) return reject('WrongNetwork', 'the descriptor belongs to another network')
   // Copy the bytes, because the caller's buffer can be part of a network frame and can be overwritten.
-  const held = { version, previous, hash: sha256Hex(bytes), bytes: bytes.slice() }
+  const held = { version, previous, hash: sha256Hex(bytes), bytes: new Uint8Array(bytes) }
   const named = state.named.run.find(each => each.hash === held.hash)
   if (named === undefined) return ignore(...whyUnnamed(state, held))
   const flaw = descriptorMismatch(state, named, held)
@@ -72,5 +72,5 @@ export function restoreDescriptor(state: TrustState, bytes: Uint8Array): TrustSt
   const parsed = parseDescriptorOrOutline(bytes)
   if (parsed.verdict !== 'accept' || parsed.value.network !== state.network) return state
   const { version, previous } = parsed.value
-  return keepDescriptor(state, { version, previous, hash: sha256Hex(bytes), bytes: bytes.slice() })
+  return keepDescriptor(state, { version, previous, hash: sha256Hex(bytes), bytes: new Uint8Array(bytes) })
 }

@@ -183,7 +183,8 @@ function copy(value: unknown): unknown {
   if (typeof value !== 'object' || value === null) return value
   if (Array.isArray(value)) return value.map(copy)
   if (value instanceof Date) return new Date(value)
-  if (value instanceof Uint8Array) return value.slice()
+  // A Buffer's own `slice` shares the bytes.
+  if (value instanceof Uint8Array) return Uint8Array.prototype.slice.call(value)
   const prototype: unknown = Object.getPrototypeOf(value)
   // Do not copy instances of other classes, which a validator may have created. Only the author knows how to copy them.
   if (prototype !== Object.prototype && prototype !== null) return value
