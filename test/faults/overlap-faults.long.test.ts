@@ -12,7 +12,7 @@ const inRollback = ['rollingBack', 'rolledBack']
 describeFullDisk(module, inUpgrade)
 describeFullDisk(module, inRollback, true)
 
-const upgradeSteps = ['before:stage-holding', 'before:stage-transformed', 'before:running@2', 'after:trial@2']
+const upgradeSteps = ['before:stage-holding@2', 'before:stage-transformed', 'before:running@2', 'after:trial@2']
 describePowerCuts('disk', module, [...inUpgrade, ...upgradeSteps, ...randomMoments])
 describePowerCuts('disk', module, [...inRollback, 'rollingBack + 200 ms', 'before:running@1'], true)
 

@@ -141,7 +141,7 @@ export const programWindows: Readonly<Record<string, Window>> = {
 
 const overlap = 'ledger/overlap-2'
 /** At these stages, both releases run. */
-const whileBothRun = ['stage-holding', 'stage-opened', 'stage-activated']
+const whileBothRun = ['stage-holding@2', 'stage-opened@2', 'stage-activated@2']
 
 /** The upgrade and the rollback of a program whose releases overlap. */
 export const overlapWindows: Readonly<Record<string, Window>> = {

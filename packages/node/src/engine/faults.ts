@@ -9,7 +9,8 @@ import { descendantsOf } from '@instar/sandbox'
  * - `kill:before:<moment>` or `kill:after:<moment>` kills the peer. The moment is a phase (`transforming`), another journal entry
  *   (`joined`, `running`), or an action of the core (`switchHost`, `announce`). Append `@2` to limit the fault to version 2.
  * - `kill:before:<step>Instar` kills the peer at a step of an update of Instar, as in `commitInstar`.
- * - `kill:before:stage-<stage>` kills the peer when the switch to another host process reaches this stage.
+ * - `kill:before:stage-<stage>` kills the peer when the switch to another host process reaches this stage. Without `@2`, that can
+ *   be the switch at the peer's start.
  * - `kill-all:…` also kills the host processes, like a power cut (Linux only). After a plain `kill`, a host runs on for a moment and may
  *   finish its transform.
  * - `kill-hosts:…` kills only the host processes, once.
@@ -26,6 +27,8 @@ export class FaultInjector {
   #holds: readonly Hold[]
   #faults: readonly Fault[]
   #held: Fact[] | undefined
+  /** The version that the newest switch concerns. */
+  #switching: number | undefined
 
   constructor(words: readonly string[], acts: Acts) {
     this.#acts = acts
@@ -36,6 +39,7 @@ export class FaultInjector {
   }
 
   before(effect: Effect): void {
+    if (effect.effect === 'switchHost') this.#switching = versionOf(effect)
     this.#strike(this.#faults.find(each => each.when === 'before' && concerns(each, effect)))
   }
 
@@ -45,7 +49,10 @@ export class FaultInjector {
 
   /** Returns the input events to handle now, normally just `fact`. Events are buffered during an injected delay and returned after it. */
   filter(fact: Fact): readonly Fact[] {
-    if (fact.fact === 'switchStage') this.#strike(this.#faults.find(each => each.what === `stage-${fact.stage}`))
+    if (fact.fact === 'switchStage') {
+      const atStage = this.#faults.filter(each => each.what === `stage-${fact.stage}`)
+      this.#strike(atStage.find(({ version }) => version === undefined || version === this.#switching))
+    }
     if (this.#held === undefined) return [fact]
     if (!endsHold(fact)) {
       this.#held.push(fact)
@@ -97,7 +104,7 @@ interface Acts {
 
 const hostFault = /^kill-host:after:command:([1-9][0-9]{0,5})$/
 const holdFault = /^hold:([A-Za-z]+)@([0-9]+)$/
-const killFault = /^kill(-all|-hosts)?:(?:(before|after):([A-Za-z]+)(?:@([0-9]+))?|(before):(stage-[a-z]+))$/
+const killFault = /^kill(-all|-hosts)?:(?:(before|after):([A-Za-z]+)|before:(stage-[a-z]+))(?:@([0-9]+))?$/
 
 /** Parses the value of `INSTAR_FAULTS`. @throws InstarError BadInput for an unknown fault */
 export function parseFaults(
@@ -120,7 +127,7 @@ function parseFault(word: string): Fault {
       `INSTAR_FAULTS contains "${word}", which is not a fault: write for example kill:after:transforming@2.`
     )
   }
-  const [, others, when, what, version, , stage] = match
+  const [, others, when, what, stage, version] = match
   return {
     word,
     victim: others === '-all' ? 'all' : others === '-hosts' ? 'hosts' : 'peer',
