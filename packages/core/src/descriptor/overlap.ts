@@ -15,9 +15,9 @@ export function obstacleToOverlap(program: Declared): string | undefined {
   const [folder] = foldersOf(program)
   const direct = endpoints.find(isDirect)
   const isPrivate = program.privateNetwork === true || imagesOf(program).length > 0
-  // A process that is told its port can be given another one. A check that names the port does not move it.
-  const told = processesIn(program).map(({ run, env }) => [run, env])
-  const fixed = endpoints.find(({ name, port }) => port !== undefined && !isPrivate && !names(told, name))
+  // The peer can change a fixed port only if a process reads it from its command or environment. A placeholder in a check does not count.
+  const inputs = processesIn(program).map(({ run, env }) => [run, env])
+  const fixed = endpoints.find(({ name, port }) => port !== undefined && !isPrivate && !names(inputs, name))
   if (program.replicated === true) return 'is replicated'
   if (program.migrate !== undefined) return 'has a migration'
   if (getsDataFolder(program)) return 'uses the data folder'

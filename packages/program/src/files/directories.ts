@@ -29,7 +29,7 @@ export function isOfService(name: string): boolean {
   return name !== 'lost+found' && name !== claimName && name !== snapshotsName
 }
 
-/** Whether the data folder is empty, and lies inside the peer. A program may know the path of an adopted folder without being told. */
+/** Whether the data folder is empty and not adopted. A program's own settings can name an adopted folder, even without `{data}`. */
 export function isDataFolderUnused(stateDirectory: string): boolean {
   return findBinding(stateDirectory) === undefined && !noLinks.list(dataFolderOf(stateDirectory)).some(isOfService)
 }

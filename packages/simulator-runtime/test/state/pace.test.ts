@@ -2,7 +2,7 @@ import { setTimeout as wait } from 'node:timers/promises'
 import { expect, it } from 'vitest'
 import { Pace } from '../../src/state/pace.js'
 
-/** A step so long that the test would time out in any pause after it. */
+/** Tests report a step of this length. If the pace then makes a pause, the test times out. */
 const hourMs = 3_600_000
 
 async function durationOf(work: Promise<void>): Promise<number> {
