@@ -82,10 +82,11 @@ export function neededUpdateAt(
 }
 
 /**
- * Refuses to publish the last version of the log in two cases:
+ * Refuses to publish the last version of the log in three cases:
  *
  * - The version would hide all later updates from a member of 0.2.0 that takes updates. Only an installation by hand could repair that.
  * - The publishing peer cannot store the descriptor. It would spread a list of versions with an entry that no peer has.
+ * - That peer may still return to a release that cannot store it. Its own refusal would come after the signature, which uses up the number.
  *
  * @throws InstarError OtherRelease
  */
@@ -109,5 +110,10 @@ export function assertPublishable(
     throw new InstarError(
       'OtherRelease',
       `Nothing was published, because version ${descriptor.version} needs Instar ${descriptor.runtime}, which ${isVisitor ? 'no member runs: update one first' : 'this peer does not run: update it first, or publish at another peer'}.`
+    )
+  if (status.previousInstar !== undefined && !canRun(descriptor.runtime, status.previousInstar))
+    throw new InstarError(
+      'OtherRelease',
+      `Nothing was published, because version ${descriptor.version} needs Instar ${descriptor.runtime}, which is still on trial at this peer: try again when the peer has committed that update, or publish at another peer.`
     )
 }

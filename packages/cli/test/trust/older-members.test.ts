@@ -75,6 +75,12 @@ it('refuses a version that no peer would store', () => {
   expect(() => assertPublishable(behindUpdate, visiting, { isVisitor: true })).toThrow('no member runs')
 })
 
+it('refuses a version before it is signed, while the peer may return to a release that cannot read it', () => {
+  const publish = (previousInstar: string) => () => assertPublishable(behindUpdate, statusWith({ previousInstar }), {})
+  expect(publish('0.2.0')).toThrow('still on trial')
+  expect(publish('0.3.0')).not.toThrow()
+})
+
 it('stops following a roll-out for a member of 0.2.0, unless that member is installing its update', () => {
   const obstacleWith = (other: object) => obstacleOf(behindUpdate, statusWith({}, other))
   expect(obstacleWith({ selfUpdate: undefined })).toMatchObject({ peer: 'ada', patience: 0 })

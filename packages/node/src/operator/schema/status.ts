@@ -340,6 +340,7 @@ export const peerStatusSchema = z.object({
   labels,
   channel,
   instar: z.string().describe('The release of Instar that this peer runs.'),
+  previousInstar: z.string().optional().describe('While an update is on trial: the release that may still return.'),
   selfUpdate: z.literal(true).optional().describe('Set if the peer has opted in to updates of Instar.'),
   asks: z.literal(true).optional().describe('Set if the peer has the rule `ask`.'),
   runs: z

@@ -129,6 +129,7 @@ export function statusOf(state: Readonly<PeerState>, from: StatusSources, now: N
     ...channelField(state),
     ...defined({ channelWait: channelWaitOf(state) }),
     instar: config.instar,
+    ...defined({ previousInstar: state.update.launch.trial?.previous }),
     ...(config.updates && { selfUpdate: true }),
     ...(effectivePolicy(state).ask && { asks: true }),
     epoch: Math.max(state.epoch, 1),
