@@ -222,7 +222,7 @@ describe('the last release and this build, installed by hand', { timeout }, () =
     const { last, current } = await createInstallations()
     await current.create('one', undefined, ['--set', 'policy.ask=true'])
     await current.launch('vendor', await current.ticket('one', '--class', 'none'))
-    await current.until('vendor', 'has joined', ({ joined }) => joined)
+    const vendor = await current.until('vendor', 'has joined', ({ joined }) => joined)
     await last.start('old', await current.ticket('vendor'))
     await current.release('vendor', 2, undefined, 'waves')
     const { banned, problems, peerCounts } = await last.committed('old', 2)
@@ -233,7 +233,7 @@ describe('the last release and this build, installed by hand', { timeout }, () =
       ({ floor, versions }) => floor === 1 && versions.some(each => each.approval)
     )
     // The document also has the mark of the first peer.
-    await current.sign('one', 'member', 'revoke', 'vendor')
+    await current.sign('one', 'member', 'revoke', vendor.peer)
     await last.until('old', 'obeys', status => status.peerCounts.admitted === 1)
   })
 
