@@ -1,8 +1,10 @@
 // Vitest runs this before every test file.
 
-import { beforeEach } from 'vitest'
+import { afterAll, beforeEach } from 'vitest'
+import { cleanUpFile } from './after-file.js'
 import './property-budget.js'
 
 beforeEach(({ task: { meta } }) => {
   if (meta.lacks !== undefined) throw new Error(`This test needs ${meta.lacks}, which this machine lacks.`)
 })
+afterAll(cleanUpFile)

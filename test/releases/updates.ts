@@ -9,7 +9,8 @@ import { runCaptured } from '@instar/cli'
 import { instarVersion } from '@instar/core'
 import type { LocalPeer } from '@instar/local-network'
 import type { PeerStatus } from '@instar/node/control'
-import { afterAll, expect, onTestFinished } from 'vitest'
+import { expect, onTestFinished } from 'vitest'
+import { afterFile } from '../after-file.js'
 import { counter } from '../fixtures/counter.js'
 import { fixtureModule } from '../fixtures/modules.js'
 import { createNetwork, network } from '../fixtures/network.js'
@@ -63,11 +64,14 @@ const leftOut = [
 ]
 
 let packed: Promise<string> | undefined
-afterAll(async () => rm((await packed) ?? '', { recursive: true, force: true }))
 
 /** Packs this clone. The file `open.tgz` lacks the two blocks that end an archive, so that further entries can replace earlier ones. */
 async function pack(isWhole: boolean, node: string): Promise<string> {
   const folder = await mkdtemp(join(tmpdir(), 'instar-archives-'))
+  afterFile(() => {
+    packed = undefined
+    return rm(folder, { recursive: true, force: true })
+  })
   const options = ['--blocking-factor=1', ...(isWhole ? [] : leftOut.map(each => `--exclude=${each}`))]
   const script = `import { packServer } from ${JSON.stringify(join(clone, 'scripts/pack-server.mjs'))}
     const whole = fs.readFileSync(packServer(process.cwd(), ${JSON.stringify(options)}))
