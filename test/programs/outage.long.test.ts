@@ -41,7 +41,8 @@ test.for([
     await peer.start({ words: ['--http', '0'], env: { PATH: `${server.bin}:${process.env['PATH']!}` } })
     await peer.until('serves', ({ served }) => served !== undefined)
     await author.succeed('release two --yes --stable 1h --no-wait')
-    const phase = async () => (await peer.status()).versions.find(each => each.version === 2)?.phase
+    const two = async () => (await peer.status()).versions.find(each => each.version === 2)
+    const phase = async () => (await two())?.phase
     await expect.poll(phase, { timeout: 120_000 }).toBe('trial')
     await http(peer, '/on-trial')
     const callUntil = async (isOver: () => Promise<boolean>): Promise<void> => {
@@ -59,8 +60,9 @@ test.for([
     await peer.until('has no problem', ({ problems, served }) => problems.length === 0 && served !== undefined)
     expect([await phase(), await http(peer, '/')]).toEqual(['trial', '/on-trial'])
 
+    // The old release does not start without the database either. So the peer may call off its rollback, and only report the failure.
     await server.stop()
-    await callUntil(async () => (await phase()) !== 'trial')
-    expect(await phase()).toMatch(/rollingBack|rolledBack/)
+    await callUntil(() => two().then(each => each?.hasFailed === true || each?.phase !== 'trial'))
+    expect((await peer.status()).problems.join()).not.toContain('its database db does not answer')
   }
 )
