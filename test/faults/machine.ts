@@ -168,8 +168,12 @@ async function runCell({ setting = {}, strike, says, stops, total }: Fault, mome
     if (stops === 'the service')
       await peer.until('does not serve', ({ host }) => (host.pid ?? host.isIdle) === undefined)
     else if (!restarts) {
-      await machine.untilRelease(each => /Instar was|bundle/.test(each.reason ?? ''))
-      expect(await http(peer, '/')).toEqual({ version: 1, total: 2 })
+      // The peer trusts its last look at the machine for some seconds, and this program's switch needs no file of Instar.
+      const mayGoOn = setting.ownInstar === true && moment === 'a switch'
+      await machine.untilRelease(
+        each => /Instar was|bundle/.test(each.reason ?? '') || (mayGoOn && each.phase === 'trial')
+      )
+      expect(await http(peer, '/')).toMatchObject({ total: 2, ...(!mayGoOn && { version: 1 }) })
     }
   }
 
