@@ -7,7 +7,7 @@ import { classUpgrade, twinUpgrade, versions } from './descriptors.js'
 import { phaseOf } from './one-peer.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
 
-type Fault = { cause: string; transient: boolean } | undefined
+type Fault = { cause: string; transient: boolean; wasKilled?: boolean } | undefined
 
 /** Creates a peer, and publishes versions 1 and 2. `fault` decides whether a rehearsal fails. */
 function start(
@@ -56,6 +56,16 @@ describe('an upgrade with a transform', () => {
     expect(phaseOf(peer, 2)).toBe('waiting')
     simulation.run(() => peer.isSettledAt(2))
     expect(plans).toHaveLength(4)
+  })
+
+  it.each([
+    [4, 'committed'],
+    [5, 'failed']
+  ])('is rehearsed again if its process is killed, and after %i kills it has %s', (kills, phase) => {
+    const killed = { cause: 'SIGKILL', transient: false, wasKilled: true }
+    const { simulation, peer, plans } = start(() => (plans.length <= kills ? killed : undefined))
+    simulation.run(() => phaseOf(peer, 2) === phase)
+    expect(plans).toHaveLength(5)
   })
 
   it('is rehearsed once: the result and the expected pause survive a restart', () => {

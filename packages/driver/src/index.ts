@@ -12,4 +12,11 @@ export {
   type StateRehearsalResult
 } from './state-rehearsal.js'
 export { findState, StateTables } from './state-tables.js'
-export { type StageDetail, SwitchClock, type SwitchOptions, type SwitchResult, toDriverError } from './switch.js'
+export {
+  type StageDetail,
+  SwitchClock,
+  type SwitchOptions,
+  type SwitchResult,
+  toDriverError,
+  wasKilled
+} from './switch.js'

@@ -93,6 +93,11 @@ export function toDriverError(thrown: unknown, signal: AbortSignal): InstarError
   return new InstarError(code, `The service ${what}: ${messageOf(thrown)}.`, { cause: thrown })
 }
 
+/** Whether an error says that a process was killed from outside, for example by the kernel when memory ran low. */
+export function wasKilled({ detail }: InstarError): boolean {
+  return /^SIG(KILL|TERM)/.test(String(detail['how']))
+}
+
 function msSince(begunMs: number): number {
   return Math.round((performance.now() - begunMs) * 100) / 100
 }

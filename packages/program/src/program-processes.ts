@@ -295,10 +295,11 @@ export async function runMigration(job: ProgramJob, words: readonly string[]): P
     const exit = await untilExit(command, job.signal)
     if (exit.code !== 0) {
       reportFailure(job, 'migration', exit)
+      const how = describeProcessExit(exit)
       throw new InstarError(
         mentionsFullDisk(exit) ? 'DiskFull' : 'TransformFailed',
-        `The migration of version ${job.version} failed: ${describeProcessExit(exit)}. Its changes are undone.`,
-        { detail: { reason: 'migration' } }
+        `The migration of version ${job.version} failed: ${how}. Its changes are undone.`,
+        { detail: { reason: 'migration', how } }
       )
     }
   } finally {

@@ -243,8 +243,15 @@ export type SwitchOutcome =
 /** The result of a rehearsal, which runs a transform on a copy of the real state (R13). */
 export type RehearsalOutcome =
   | { readonly of: 'rehearseState'; readonly ok: true; readonly rehearsed: RehearsedState }
-  /** `transient` means that the rehearsal could not run, so the transform is not at fault. */
-  | { readonly of: 'rehearseState'; readonly ok: false; readonly cause: Reason; readonly transient: boolean }
+  | {
+      readonly of: 'rehearseState'
+      readonly ok: false
+      readonly cause: Reason
+      /** The rehearsal could not run, so the transform is not at fault. */
+      readonly transient: boolean
+      /** The process was killed from outside, so a retry may help. */
+      readonly wasKilled?: boolean
+    }
 
 export type ScheduleOutcome =
   | { readonly of: 'evaluateSchedule'; readonly ok: true; readonly decision: ScheduleDecision }

@@ -20,7 +20,7 @@ import {
   type ScheduleInputs,
   toReason
 } from '@instar/core'
-import { toDriverError, type Driver, type StageDetail } from '@instar/driver'
+import { toDriverError, wasKilled, type Driver, type StageDetail } from '@instar/driver'
 import type { BundleExchange, FetchProgress, Announcements } from '@instar/network'
 import type { BundleStore } from '@instar/network/store'
 import type { Logger } from 'pino'
@@ -279,10 +279,9 @@ const transient: ReadonlySet<ErrorCode> = new Set([
 function failureOf(error: InstarError, machineProblem: string | undefined) {
   if (machineProblem !== undefined) return { cause: toReason('machine', machineProblem), transient: true }
   const { code, detail } = error
-  const wasKilled = /^SIG(KILL|TERM)/.test(String(detail['how']))
   return {
     cause: reasonOfError(error),
-    wasKilled,
+    wasKilled: wasKilled(error),
     programFailed: detail['programFailed'] === true,
     transient: transient.has(code),
     ...(code === 'DatabaseFailed' && { databaseFailed: true }),

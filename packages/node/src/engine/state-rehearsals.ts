@@ -11,7 +11,12 @@ import {
   type RehearsalOutcome,
   wholeWords
 } from '@instar/core'
-import type { StateRehearsalProgress, StateRehearsalResult, StateRehearsalReport } from '@instar/driver'
+import {
+  wasKilled,
+  type StateRehearsalProgress,
+  type StateRehearsalResult,
+  type StateRehearsalReport
+} from '@instar/driver'
 import { assertKnown } from './operator-commands.js'
 import type { Engine } from './engine.js'
 import { readNow, wallMs } from '../clock.js'
@@ -153,7 +158,8 @@ export function toOutcome(result: StateRehearsalResult, wallMs: number): Rehears
       of: 'rehearseState',
       ok: false,
       cause: reasonOfError(result.error, 'rehearsal'),
-      transient: result.transient
+      transient: result.transient,
+      wasKilled: wasKilled(result.error)
     }
   const { stateVersion, pauseMs, transformMs, entries, files, bytesBefore, bytesAfter, diskBytes } = result.report
   const { roundTrip, skipped, doubt, overlaps, whyNoOverlap } = result.report

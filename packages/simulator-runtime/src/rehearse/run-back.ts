@@ -1,4 +1,4 @@
-import { InstarError, messageOf, type HostPlan, type StateMeta } from '@instar/core'
+import { defined, InstarError, messageOf, type HostPlan, type StateMeta } from '@instar/core'
 import type { Database } from '@instar/disk/level'
 import type { LoadedCode } from '../code/load-code.js'
 import type { HostRuntimeInit } from '../host-types.js'
@@ -60,7 +60,8 @@ export async function runBack(init: RunBackInit): Promise<BackRun> {
 export function rollbackTestFailed(error: unknown, back: HostPlan): Error {
   if (!(error instanceof InstarError) || !error.code.startsWith('Transform')) return error as Error
   const what = `If the trial failed, this peer could not roll back to version ${back.object.version}: ${messageOf(error)}`
-  return new InstarError(error.code, what, { cause: error, detail: { reason: 'rollbackTest' } })
+  const detail = { reason: 'rollbackTest', ...defined({ how: error.detail['how'] }) }
+  return new InstarError(error.code, what, { cause: error, detail })
 }
 
 /** Counts the entries in which two states differ. It reads both at the same time, in the order of their keys. */

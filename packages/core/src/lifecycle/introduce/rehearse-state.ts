@@ -6,7 +6,7 @@ import { trustGate } from '../../gates/trust-gate.js'
 import { durationWords, plural } from '../../words.js'
 import type { HostPlan, SwitchStage } from '../../host-plan/host-plan.js'
 import { chainIdPrefix, upgradeAt } from '../../version-log/version-log.js'
-import { backoffMs } from '../../config.js'
+import { backoffMs, isFinalFailure } from '../../config.js'
 import { bundlesOf, goalAt, planBack, planOf, upgradePlanOf, needsRoundTrip } from '../../hosting/goal.js'
 import { refusalOf } from '../../hosting/programs.js'
 import { rollbackTargetOf } from '../../state/history.js'
@@ -191,7 +191,7 @@ export function stateRehearsed(turn: Turn, progress: VersionProgress, outcome: R
     })
     const chainId = chainIdPrefix(state.log, version) ?? ''
     turn.entries.push({ type: 'rehearsed', version, chainId, ...outcome.rehearsed })
-  } else if (outcome.transient) {
+  } else if (!isFinalFailure(state.config.timing, rehearsal.attempt + 1, outcome)) {
     rehearsal.attempt++
     rehearsal.cause = outcome.cause
     rehearsal.retryMonoMs = now.monoMs + backoffMs(state.config.timing, rehearsal.attempt)
