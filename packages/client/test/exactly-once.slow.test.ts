@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { CallError } from '@instar/core'
 import { Caller, type CallerInit, type CallHeader } from '@instar/rpc'
-import { decodeValue, encodeValue, openSession } from '@instar/simulator-runtime/codec'
+import { decodeValue, encodeValue, openSession, openSessionMethod } from '@instar/simulator-runtime/codec'
 import { createTestObject, type TestObject } from '@instar/simulator-runtime/testing'
 import fc from 'fast-check'
 import { expect, it } from 'vitest'
@@ -66,6 +66,8 @@ class World {
   #phase: 'old' | 'trial' | 'new' = 'old'
   /** The hosts that have crashed. They still run in this process, so they get no more requests, and their late answers are discarded. */
   readonly #dead = new Set<unknown>()
+  /** How many sessions each caller has opened. Flows that run at the same time need one each. */
+  readonly opened = new Map<string, number>()
   hadCrowd = false
   rolledBack = false
 
@@ -109,6 +111,7 @@ class World {
     const arrive = async ({ version, method, ...header }: CallHeader, body: Uint8Array): Promise<Uint8Array> => {
       const { host } = this.#object
       if (this.#dead.has(host)) throw broken()
+      if (method === openSessionMethod) this.opened.set(caller, (this.opened.get(caller) ?? 0) + 1)
       const answer = await this.#object.call(version, method, decodeValue(body) as unknown[], { ...header, caller })
       if (this.#dead.has(host)) throw broken()
       return encodeValue(answer)
@@ -222,7 +225,7 @@ it.each([
         try {
           for (const step of schedule) await world.take(step)
           const counts = await world.counts()
-          for (const { id, method, answered } of world.calls) {
+          for (const { id, method, caller, answered } of world.calls) {
             const outcome = await answered
             const times = counts[id] ?? 0
             const mayBeUndone = isLossy && world.rolledBack && method !== 'pass'
@@ -232,9 +235,11 @@ it.each([
             if (outcome !== 'answered' && outcome.detail.executed === 'no') expect(times, `${id} was ${said}`).toBe(0)
             // A rollback to a copy also undoes the stored answer of `pass`, although its queued call stays.
             const isRepeatOfUndone = isLossy && world.rolledBack && said === 'AnswerTooOld, executed: unknown'
+            // A full pool takes a session from the one of its four callers that has the most.
+            const mayHaveMost = (world.opened.get(`caller ${caller}`) ?? 0) > sessionsMax / 4
             // Calls must still succeed when a single other caller opens many sessions. The method `relay` is exempt, because it has several
             // steps and can fail between them.
-            if (!world.hadCrowd && !mayBeUndone && !isRepeatOfUndone && method !== 'relay')
+            if (!world.hadCrowd && !mayHaveMost && !mayBeUndone && !isRepeatOfUndone && method !== 'relay')
               expect(said, id).toBe('answered')
           }
         } finally {
