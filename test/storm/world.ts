@@ -197,6 +197,8 @@ export class World {
     peer.boot = () => {
       boot()
       this.#gossip()
+      // The network may have split while the peer was down.
+      for (const other of this.peers) if (other !== peer && !this.areConnected(other, peer)) this.#lose(other, peer)
     }
   }
 
