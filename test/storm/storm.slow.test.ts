@@ -9,18 +9,29 @@ import { scenarios, Storm, type Scenario, scenariosWithChannels } from './storm.
 import type { Step } from './steps.js'
 import { minuteMs } from './world.js'
 
-it('keeps all promises through any releases, orders and faults', { timeout: budget(600_000, 7_200_000) }, async () => {
-  const keepsPromises = fc.asyncProperty(fc.noBias(scenarios), scenario => new Storm(scenario).run())
-  await fc.assert(keepsPromises, { numRuns: budget(100, 5000), includeErrorInReport: true })
-})
+/** Fails with the shortest scenario that it finds within three minutes of the first breach. */
+function search(among: fc.Arbitrary<Scenario>, numRuns: number): Promise<void> {
+  let shrinksUntilMs = Infinity
+  const keepsPromises = fc.asyncProperty(fc.noBias(among), async scenario => {
+    if (performance.now() > shrinksUntilMs) return
+    try {
+      await new Storm(scenario).run()
+    } catch (breach) {
+      shrinksUntilMs = Math.min(shrinksUntilMs, performance.now() + 3 * minuteMs)
+      throw breach
+    }
+  })
+  return fc.assert(keepsPromises, { numRuns, includeErrorInReport: true })
+}
 
-it(
-  'keeps all promises with channels, promotions and changes of channel',
-  { timeout: budget(600_000, 7_200_000) },
-  async () => {
-    const keepsPromises = fc.asyncProperty(fc.noBias(scenariosWithChannels), scenario => new Storm(scenario).run())
-    await fc.assert(keepsPromises, { numRuns: budget(25, 2000), includeErrorInReport: true })
-  }
+const timeout = budget(600_000, 7_200_000)
+
+it('keeps all promises through any releases, orders and faults', { timeout }, () =>
+  search(scenarios, budget(100, 5000))
+)
+
+it('keeps all promises with channels, promotions and changes of channel', { timeout }, () =>
+  search(scenariosWithChannels, budget(25, 2000))
 )
 
 const settles = { thenMs: 15 * minuteMs }
@@ -151,6 +162,15 @@ it('lets that command wait for a peer that restarts, but not for ever', async ()
   expect(obstacleOf(world.log, world.status(author))).toBeUndefined()
   world.pass(30 * minuteMs)
   expect(obstacleOf(world.log, world.status(author))?.error).toContain('has not come back')
+})
+
+it('takes a peer for silent if the network splits while it restarts', async () => {
+  const storm = new Storm(ofProgram())
+  await storm.take({ does: 'crash' })
+  await storm.take({ does: 'cut off', ...settles })
+  const { world } = storm
+  const reachable = world.status(world.peers[1]!).peers.filter(each => each.reachable)
+  expect(reachable.map(each => each.peer)).toEqual([world.peers[2]!.id])
 })
 
 it('lets release wait for a repair at a peer whose old code has long kept crashing', async () => {
