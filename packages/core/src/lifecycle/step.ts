@@ -14,7 +14,7 @@ import {
 } from './receive-announcement.js'
 import { driveUpdates, recordUpdateCalls, updateTaskDone } from './update/update.js'
 import { catchUp } from './upgrade/catch-up.js'
-import { decide, followTrusted, learnVersions, trustVersion, updateRanVersions } from '../state/history.js'
+import { decide, followTrusted, learnVersions, trustVersion } from '../state/history.js'
 import { simulationBuilt } from './introduce/building.js'
 import { driveHost, switched, switchStage } from './upgrade/switch-host.js'
 import { configChanged, watchCrashLoop } from '../hosting/supervise.js'
@@ -41,6 +41,7 @@ import { beginTurn, wakeAtMono, type Turn } from '../state/turn.js'
 import { retireVersions } from './retire/retire.js'
 import { countStandstill } from './schedule/standstill.js'
 import { decideUpgrade, scheduleEvaluated } from './upgrade/upgrade.js'
+import { followWay } from './upgrade/record-upgrade.js'
 
 /** The result of one input. */
 export interface Step {
@@ -76,6 +77,8 @@ export function step(state: PeerState, input: Input): Step {
     tallies.watchReads(input.now)
     isSettled = runRules(turn, rulesOf)
     state.idleUntilMonoMs = turn.wakeMonoMs
+    // The rules can change the viewpoint. The next announcement must not update the results of the old one.
+    talliesOf(state, input.now)
   }
   const persist: Effect[] = turn.entries.length === 0 ? [] : [{ effect: 'persist', entries: turn.entries }]
   const wake: Effect[] = Number.isFinite(turn.wakeMonoMs)
@@ -111,7 +114,7 @@ const rules: readonly Rule[] = [
   followTrusted,
   learnVersions,
   applyResumeOrders,
-  ({ state }) => updateRanVersions(state),
+  followWay,
   applyStops,
   endRehearsals,
   judgeSimulations,

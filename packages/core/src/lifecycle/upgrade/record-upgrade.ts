@@ -28,7 +28,7 @@ export function recordUpgradeTo(turn: Turn, version: number): void {
   for (const { version: passed, phase } of state.versions.values())
     if (passed < version && (phase === 'introducing' || phase === 'probation')) setPhase(turn, passed, 'known')
   state.running = version
-  updateRanVersions(state)
+  followWay(turn)
   turn.entries.push({ type: 'running', version, chainId: chainIdPrefix(state.log, version) ?? '' })
   const crashesBefore = recentCrashes(state, turn.now.monoMs).length
   // Crashes of the old code do not count against the new one.
@@ -66,7 +66,7 @@ export function leave(turn: Turn, version: number): void {
   turn.entries.push({ type: 'running', version: state.running, chainId: chainIdPrefix(state.log, state.running) ?? '' })
   setPhase(turn, version, 'rolledBack', defined({ cause, reason: cause }))
   if (lineage === undefined) return
-  reintroduceRepair(turn, version, lineage)
+  reintroduceAbove(turn, version, lineage)
   if (upgradeAt(state.log, lineage, version)?.back === 'exact') keepWalkedVersions(turn, version, lineage)
 }
 
@@ -90,13 +90,21 @@ function keepWalkedVersions(turn: Turn, left: number, lineage: Lineage): void {
   }
 }
 
+/** Updates the object's lineage. An upgrade or a change of the channel can change the start from which it gets a later version. */
+export function followWay(turn: Turn): void {
+  const { state } = turn
+  const before = state.lineage
+  updateRanVersions(state)
+  if (before !== undefined && before !== state.lineage) reintroduceAbove(turn, state.running, before)
+}
+
 /**
- * Introduces the repair of a version again, if the rollback makes the peer use another of its modules. That module has passed no rehearsal
- * and no probation here.
+ * Introduces each version above `left` again, if the peer now uses another of its modules. That module has passed no rehearsal and no
+ * probation here.
  *
- * @param before the lineage from before the rollback
+ * @param before the lineage from before the change
  */
-function reintroduceRepair(turn: Turn, left: number, before: Lineage): void {
+function reintroduceAbove(turn: Turn, left: number, before: Lineage): void {
   const { log, lineage = before, versions } = turn.state
   for (const progress of [...versions.values()]) {
     const { version, phase } = progress
