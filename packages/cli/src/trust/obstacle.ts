@@ -13,7 +13,8 @@ import {
   type VersionLog,
   channelOf,
   channelsOf,
-  getsVersion
+  getsVersion,
+  wayOf
 } from '@instar/core'
 import type { PeerStatus } from '@instar/node/control'
 import { restartMsMax } from '../control/connect.js'
@@ -100,11 +101,16 @@ function isBusy({ versions }: PeerProgress): boolean {
 
 /** Goes through the versions that a peer must still pass, and returns the first obstacle. */
 function obstacleAt(log: VersionLog, status: PeerStatus, at: PeerProgress): Obstacle | undefined {
-  const { peer, floor, versions } = at
+  const { peer, floor, running, versions } = at
   const repair = repairWords(entryOf(log, log.length).descriptor)
   const patience = versions.some(each => each.phase === 'rollingBack') ? 1 : 0
+  // Only a repair ends a trial. After a change of the channel, the next version need not be one.
+  const [next] = wayOf(log, channelOf(at), running)
+  const isUnrepaired = next !== undefined && !entryOf(log, next).descriptor.supersedes.includes(running)
   for (const { version } of log.slice(Math.min(floor, log.length - 1))) {
-    const isOnWay = supersederOf(log, version, channelOf(at)) === undefined && getsVersion(log, at, version)
+    const isOnWay =
+      (version === running && isUnrepaired) ||
+      (supersederOf(log, version, channelOf(at)) === undefined && getsVersion(log, at, version))
     if (!isOnWay || updateAt(log, version) !== undefined) continue
     const halt = haltOf(status, version)
     const there = versions.find(each => each.version === version)
