@@ -1,6 +1,6 @@
 // The author of a storm with channels. Each migration has an id, so the storm knows which ones a release needs and a peer has had.
-import { belongsTo, newestOf, sha256Hex, updateAt, type Program } from '@instar/core'
-import { channelsNamed, choosePlace } from '../../packages/cli/src/authoring/place-on-way.js'
+import { ancestryOf, belongsTo, newestOf, sha256Hex, supersederOf, updateAt, type Program } from '@instar/core'
+import { channelsNamed, choosePlace, parentsOfPlace } from '../../packages/cli/src/authoring/place-on-way.js'
 import { draftPromotion } from '../../packages/cli/src/authoring/draft-promotion.js'
 import { draftRelease, type Source } from '../../packages/cli/src/authoring/draft-release.js'
 import { channelsToRevert, type RevertData } from '../../packages/cli/src/authoring/draft-revert.js'
@@ -20,9 +20,6 @@ import {
 import type { Code } from './world.js'
 
 export class ChannelAuthor extends Author {
-  /** The version that has last brought each migration as its own. */
-  readonly #origins = new Map<number, number>()
-
   override release(peer: SimulatedPeer, change: Change, advice: Advice = {}): Promise<string | undefined> {
     const id = ++this.lastId
     return this.#publish(peer, advice, options => this.#draft(peer, id, change, options))
@@ -34,7 +31,7 @@ export class ChannelAuthor extends Author {
     return this.#publish(peer, {}, async ({ builtOn = [], supersedes }) => {
       const choices = { ...this.terms({}), channel: [to], supersedes, from: builtOn.map(version => ({ version })) }
       const draft = await draftPromotion(version, choices, this.knowledge(peer))
-      return { draft, sources: merged([...builtOn, version].map(each => this.sourcesAt(each))), own: [] }
+      return { draft, sources: merged([...builtOn, version].map(each => this.sourcesAt(each))) }
     })
   }
 
@@ -50,7 +47,7 @@ export class ChannelAuthor extends Author {
   async #publish(
     peer: SimulatedPeer,
     advice: Advice,
-    draftWith: (options: Advice) => Promise<{ draft: Draft; sources: Sources; own: readonly number[] }>
+    draftWith: (options: Advice) => Promise<{ draft: Draft; sources: Sources }>
   ): Promise<string | undefined> {
     const tried = new Set<string>()
     for (let options = advice; ;) {
@@ -59,7 +56,6 @@ export class ChannelAuthor extends Author {
       if (typeof result !== 'string') {
         const { descriptor } = result.draft
         this.sources.set(descriptor.version, result.sources)
-        for (const each of result.own) this.#origins.set(each, descriptor.version)
         this.onRelease?.(
           descriptor,
           result.sources.run,
@@ -94,12 +90,18 @@ export class ChannelAuthor extends Author {
     const format =
       !this.isProgram && change.migrates && change.hasExtra && channel.includes('stable') ? id : base.format
     const needs = [...(base.needs ?? []), ...(change.migrates ? [id] : [])]
-    // The own migration of a repair must also do what those of the superseded versions did.
+    const kept = ancestryOf(log, lines).filter(each => !place.supersedes.includes(each) && !supersederOf(log, each))
+    // The own migration of a repair must also do what only superseded versions did, unless it starts from a contract that came later.
     const isRepeated = (each: number) =>
       (change.migrates === true || (migrates !== undefined && this.isProgram)) &&
-      place.supersedes.includes(this.#origins.get(each) ?? 0)
+      each > base.format &&
+      ![...parentsOfPlace(place), ...kept].some(version => this.sourcesAt(version).needs?.includes(each))
     const own = needs.filter(each => each === id || isRepeated(each))
-    const lackedAt = (start: number) => needs.filter(each => !this.sourcesAt(start).needs?.includes(each))
+    // The author's code for one start also takes back the migrations that the release does not know. Their ids are negative.
+    const lackedAt = (start: number, had = this.sourcesAt(start).needs ?? []) => [
+      ...had.filter(each => !needs.includes(each)).map(each => -each),
+      ...needs.filter(each => !had.includes(each))
+    ]
     const commandOf = (ids: readonly number[]) => (ids.length === 0 ? undefined : ['./migrate', ids.join()])
     const migrate = [
       ...(own.length > 0 || migrates !== undefined ? [{ command: commandOf(own) }] : []),
@@ -117,7 +119,7 @@ export class ChannelAuthor extends Author {
       }))
     ]
     const choices = { ...this.terms(change), channel, supersedes, from: named, ...(this.isProgram && { migrate }) }
-    return { draft: await draftRelease(sources, choices, knowledge), sources: { ...base, format, needs }, own }
+    return { draft: await draftRelease(sources, choices, knowledge), sources: { ...base, format, needs } }
   }
 
   #source(code: Code, oldFormat: number): Source {

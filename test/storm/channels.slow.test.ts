@@ -13,7 +13,7 @@ import { planWays } from '../../packages/cli/src/authoring/plan-ways.js'
 import { approvalText } from '../../packages/cli/src/output/approval-text.js'
 import { obstacleOf, pendingPeersOf } from '../../packages/cli/src/trust/obstacle.js'
 import type { Change } from './author.js'
-import { Storm } from './storm.js'
+import { Storm, type Scenario } from './storm.js'
 import type { Step } from './steps.js'
 import { minuteMs, stateOf } from './world.js'
 
@@ -152,4 +152,85 @@ it('shows an operator who is asked which migrations a promotion includes', async
   )
   const lines = world.status(world.peers[1]!).versions.flatMap(each => approvalText(each))
   expect(lines).toContain('  includes  the migration of version 2')
+})
+
+it('asks before a promotion repeats a migration whose data a revert has kept', async () => {
+  const promote: Step = { does: 'promote', from: 'beta', to: 'stable', thenMs: 8 * minuteMs }
+  const { storm, running } = await after(
+    ['stable', 'beta'],
+    [
+      release({ channel: 'beta', migrates: true }),
+      promote,
+      { does: 'revert', on: 'current', thenMs: 8 * minuteMs },
+      promote
+    ]
+  )
+  expect(running()).toEqual([4, 2])
+  expect(storm.transcript.at(-1)).toMatch(/may have kept the data from the migration of version 2.*--migrate 4=none/)
+})
+
+it('asks about a superseded migration when a channel has started from before it', async () => {
+  const { storm, first } = await after(['stable'], [release({ migrates: true }), { does: 'halt' }, release({})], false)
+  await storm.author.release(first, { channel: 'v1' }, { builtOn: [1] })
+  await storm.take(release({ channel: 'all' }))
+  const fromOldLine = storm.world.log[4]!.descriptor.classes.find(each => each.from === undefined)
+  expect(fromOldLine).toMatchObject({ transform: 'whole' })
+})
+
+const story = (channels: readonly string[], isProgram: boolean, ...steps: Step[]): Scenario => ({
+  ...{ seed: 3, peersCount: channels.length },
+  ...{ isProgram, channels, steps }
+})
+
+/** Orders of events that the search has found. */
+const stories = {
+  'a repair supersedes a migration that only a peer of another channel lacks': story(
+    ['stable', 'stable', 'v1'],
+    false,
+    release({ migrates: true }),
+    { does: 'halt' },
+    release({}, 0)
+  ),
+  'a repair for all channels supersedes a migration from before the first beta': story(
+    ['beta', 'stable', 'stable'],
+    false,
+    release({ migrates: true }),
+    { does: 'halt' },
+    release({ channel: 'beta', migrates: true })
+  ),
+  'a repair for all channels supersedes a migration that an old line has included': story(
+    ['stable', 'stable', 'v1'],
+    true,
+    release({ channel: 'all', migrates: true, flaw: 'start', flawAt: 1 }),
+    release({ channel: 'v1' })
+  ),
+  'an upgrade opens a shorter way to a contract that the peer already simulates': story(
+    ['beta', 'stable', 'stable'],
+    false,
+    release({ channel: 'all', schedule: 'manual' }),
+    release({ migrates: true, hasExtra: true }),
+    release({ channel: 'all', migrates: true, hasExtra: true })
+  ),
+  'a peer changes its channel during a roll-out': {
+    ...story(['beta', 'stable', 'stable', 'v1', 'stable'], false),
+    seed: 1158283355,
+    steps: [
+      { ...release({ flaw: 'errors', flawAt: 0, migrates: true, back: 'none' }, 100), at: 2 },
+      { does: 'peer policy channel', channel: 'beta', at: 2, thenMs: 40_000 }
+    ]
+  },
+  'a peer changes its channel with a trial in doubt, whose repair is for the old channel': {
+    ...story(['v1', 'stable', 'v1', 'v1'], false),
+    seed: 1776099113,
+    steps: [
+      { ...release({ channel: 'v1', flaw: 'refusals' }, 3000), at: 3 },
+      release({ migrates: true, schedule: 'rolling' }, 100),
+      { does: 'peer policy channel', channel: 'beta', at: 2 },
+      { ...release({ channel: 'v1' }, 40_000), at: 1 }
+    ]
+  }
+} satisfies Record<string, Scenario>
+
+it.for(Object.entries(stories))('keeps all promises if %s', async ([, scenario]) => {
+  await expect(new Storm(scenario).run()).resolves.toBeUndefined()
 })

@@ -169,7 +169,8 @@ export class Promises implements Observer {
         ].flatMap(each => each.program?.migrate?.[1]?.split(',').map(Number) ?? this.#world.codeOf(each).converts ?? [])
         // The author of a revert has said that the old code reads this data.
         const isRevert = peer.state.log[step.to - 1]!.descriptor.reverts !== undefined
-        migrations.set(step.to, isRevert ? (needs ?? []) : [...(migrations.get(step.from) ?? []), ...ran])
+        const had = [...(migrations.get(step.from) ?? []), ...ran].filter(each => each > 0 && !ran.includes(-each))
+        migrations.set(step.to, isRevert ? (needs ?? []) : had)
         continue
       }
       const format =

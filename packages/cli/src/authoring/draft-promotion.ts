@@ -100,7 +100,7 @@ function assertNotOlder(
     if (!hasSameContracts(log, base, promoted))
       throw new InstarError(
         'BadInput',
-        `Version ${base} of the channel ${channel} has another contract than version ${promoted}. Release the upgrade for both channels, as in instar release <upgrade> --channel ${stableChannel},${channel}.`
+        `Version ${base} of the channel ${channel} has another contract than version ${promoted}. Release the upgrade for both channels, as in instar release <upgrade> --channel ${channel === stableChannel ? 'all' : `${stableChannel},${channel}`}.`
       )
     if (!builtOn(choices).includes(base) && !canTakeOver(log, [promoted], base))
       throw new InstarError(

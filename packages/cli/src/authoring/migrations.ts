@@ -2,6 +2,7 @@
 // what the new code expects. So it finds the members that lack a migration, and asks the author.
 import {
   classesAt,
+  classNameAt,
   filesOfProgram,
   findLineage,
   InstarError,
@@ -12,14 +13,13 @@ import {
   upgradeAt,
   upgradePathTo,
   type Descriptor,
+  type Lineage,
   type VersionLog,
   ancestryOf,
   hasOwnMigration,
   migrationAt,
   missingMigrations,
   versionBefore,
-  channelOf,
-  channelsOf,
   entryOf,
   defined,
   parentsOf,
@@ -52,22 +52,16 @@ export function includeMigrations(built: BuiltStart, log: VersionLog, place: Pla
   if (place.channels === undefined || lineage === undefined || module.isDecided === true) return built
   const missing = missingMigrations(log, lineage, start, parentsOfPlace(place))
   const earlier = missing.flatMap(each => migrationAt(log, lineage, each) ?? [])
-  // A repair in one channel may have repeated, mended or dropped a migration that another channel still has.
-  const contained = ancestryOf(log, parentsOfPlace(place))
-  for (const repair of contained) {
-    const bad = entryOf(log, repair).descriptor.supersedes.find(
-      each => contained.includes(each) && migrationAt(log, lineage, each) !== undefined
-    )
-    if (bad === undefined || !(missing.includes(bad) || missing.includes(repair))) continue
-    const option =
-      fields.program === undefined
-        ? `--from ${start}=<module>`
-        : `--migrate "${start}=<command>", or --migrate ${start}=none`
+  const doubt = doubtAbout(built, log, lineage, place)
+  const option =
+    fields.program === undefined
+      ? `--from ${start}=<module>`
+      : `--migrate "${start}=<command>", or --migrate ${start}=none`
+  if (doubt !== undefined)
     throw new InstarError(
       'BadInput',
-      `Version ${repair} has replaced the migration of version ${bad} in only some channels. Say what runs at the peers with version ${start}: release with ${option}.`
+      `${doubt}. Say what runs at the peers with version ${start}: release with ${option}.`
     )
-  }
   // The module that leads to the new contract has the migration of that change.
   if (earlier.every(each => !each.compatible && !fields.compatible)) return built
   if (!fields.compatible || earlier.some(each => !each.compatible))
@@ -94,6 +88,78 @@ export function includeMigrations(built: BuiltStart, log: VersionLog, place: Pla
   }
 }
 
+/** Says why the versions do not tell which migrations the state of a start needs. Undefined if they do. */
+function doubtAbout(
+  { start, change: { fields } }: BuiltStart,
+  log: VersionLog,
+  lineage: Lineage,
+  place: PlaceOnWay
+): string | undefined {
+  const parents = parentsOfPlace(place)
+  const contained = ancestryOf(log, parents)
+  const missing = missingMigrations(log, lineage, start, parents)
+  // A repair in one channel may have repeated, mended or dropped a migration that another channel still has.
+  const repairs = [
+    ...contained.map(each => ({ ...entryOf(log, each).descriptor, runs: missing.includes(each) })),
+    { version: log.length + 1, supersedes: place.supersedes, runs: fields.transform !== 'none' }
+  ]
+  for (const { version, supersedes, runs } of repairs) {
+    const bad = supersedes.find(
+      each => contained.includes(each) && migrationAt(log, lineage, each) && (runs || missing.includes(each))
+    )
+    const repair = version > log.length ? 'This release replaces' : `Version ${version} has replaced`
+    if (bad !== undefined) return `${repair} the migration of version ${bad} in only some channels`
+  }
+  const [unsaid] = unsaidMigrations(log, lineage, start, parents)
+  if (unsaid !== undefined) return `The new code may need the migration of version ${unsaid}, which is superseded`
+  const kept = missing.find(each => mayHaveRun(log, lineage, start).has(each))
+  if (kept !== undefined) return `Some peers may have kept the data from the migration of version ${kept}`
+  const varied = missing.find(each => fields.compatible && hasSeveralMigrations(log, lineage, each))
+  return varied === undefined ? undefined : `Version ${varied} has another migration for each of its channels`
+}
+
+/** Returns the class upgrades of a version, each with its start. */
+function upgradesOf(log: VersionLog, lineage: Lineage, version: number) {
+  const name = version < lineage.since ? undefined : classNameAt(log, lineage, version)
+  return entryOf(log, version).descriptor.classes.flatMap(upgrade =>
+    upgrade.newClass === name ? { upgrade, start: startOf(upgrade, version) } : []
+  )
+}
+
+/**
+ * Returns the superseded migrations that the code of `versions` may need, and that the state of `start` lacks. Without channels, a repair
+ * says nothing about a migration that all members have had. A channel can later start from before it.
+ */
+function unsaidMigrations(log: VersionLog, lineage: Lineage, start: number, versions: readonly number[]): number[] {
+  const has = ancestryOf(log, [start])
+  return ancestryOf(log, versions).flatMap(repair => {
+    const { channels, reverts, supersedes } = entryOf(log, repair).descriptor
+    if ((channels ?? reverts ?? migrationAt(log, lineage, repair)) !== undefined || has.includes(repair)) return []
+    const taken = upgradesOf(log, lineage, repair).flatMap(each => ancestryOf(log, [each.start]))
+    return supersedes.filter(each => taken.includes(each) && !has.includes(each) && migrationAt(log, lineage, each))
+  })
+}
+
+/** Returns the versions whose changes the state of `start` may have. `instar revert --on current`, for example, keeps newer data. */
+function mayHaveRun(log: VersionLog, lineage: Lineage, start: number): ReadonlySet<number> {
+  const found = new Set([start])
+  for (const version of found) {
+    const kept = upgradesOf(log, lineage, version).filter(each => !hasOwnMigration(each.upgrade, version))
+    for (const each of [...parentsOf(entryOf(log, version).descriptor), ...kept.map(each => each.start)])
+      if (each > 0) found.add(each)
+  }
+  return found
+}
+
+/** Whether the author has named different migrations for the bases of a version. Each of them may then make up for earlier ones too. */
+function hasSeveralMigrations(log: VersionLog, lineage: Lineage, version: number): boolean {
+  const parents = parentsOf(entryOf(log, version).descriptor)
+  const codes = upgradesOf(log, lineage, version)
+    .filter(each => parents.includes(each.start))
+    .map(({ upgrade }) => JSON.stringify(upgrade.program?.migrate ?? upgrade.bundle))
+  return new Set(codes).size > 1
+}
+
 /** What the author of a repair has said, and what the members run. */
 export interface RepairFacts {
   /** All versions, with the repair as the last. */
@@ -113,6 +179,7 @@ export function assertMigrationsDecided(descriptor: Descriptor, facts: RepairFac
   const { log, base, members, migrations, namedStarts, isFolder } = facts
   const startFrom = (at: number, { channel }: PeerProgress): number =>
     versionBefore(log, { ran: [at], channel }, version)
+  const contained = ancestryOf(log, [version]).filter(each => !supersedes.includes(each))
   const starts = classes.flatMap(upgrade => {
     const start = startOf(upgrade, version)
     const name = upgrade.oldClass
@@ -122,18 +189,16 @@ export function assertMigrationsDecided(descriptor: Descriptor, facts: RepairFac
         ? classesAt(log, base).get(upgrade.newClass)?.contract !== upgrade.contract
         : !upgrade.compatible
     if (name === undefined || isNewContract) return []
-    // A member on trial can still roll back to its floor.
-    const member = members.find(
-      each =>
-        channelsOf(descriptor).includes(channelOf(each)) &&
-        [each.floor, each.running].some(at => at < version && startFrom(at, each) === start)
+    // A member on trial can still roll back to its floor, and a member of another channel can change over.
+    const member = members.find(each =>
+      [each.floor, each.running].some(at => at < version && startFrom(at, each) === start)
     )
     // With channels, the main module can have a start with the layout of a named one.
     const named = descriptor.channels === undefined ? namedStarts : namedStarts.filter(each => each === start)
     const isNamed = [...migrations.map(each => each.from), ...named].some(
       from => from !== undefined && layoutOf(log, name, from) === layoutOf(log, name, start)
     )
-    const lacks = migrationsBetween(log, name, start, base).find(each => supersedes.includes(each))
+    const lacks = migrationsBetween(log, name, start, base).find(each => !contained.includes(each))
     // With channels, a peer can come to the base at any time.
     const isBase = descriptor.channels !== undefined && parentsOf(descriptor).includes(start)
     const peer = member === undefined ? `a peer with version ${start}` : `peer ${shortPeer(member.peer)}`
@@ -153,7 +218,7 @@ export function assertMigrationsDecided(descriptor: Descriptor, facts: RepairFac
       const runs = isFolder ? `--migrate "${command ?? '<command>'}"` : `--from ${start}=<module with a transform>`
       throw new InstarError(
         'BadInput',
-        `This release supersedes version ${lacks}, whose migration ${peer} lacks. If the new code needs that migration, add ${runs}. If it reads the data of version ${start}, add --migrate none.`
+        `This release ${supersedes.includes(lacks) ? 'supersedes' : 'leaves out'} version ${lacks}, whose migration ${peer} lacks. If the new code needs that migration, add ${runs}. If it reads the data of version ${start}, add --migrate none.`
       )
     }
     if (lacks === undefined && isFolder && hasOwnMigration(upgrade, version))
@@ -172,14 +237,14 @@ function migrationsBetween(log: VersionLog, className: string, start: number, en
   const path = upgradePathTo(log, lineage, end)
   // Where channels have met, `end` also has migrations that lie beside this path.
   const beside = hasChannels(log)
-    ? missingMigrations(log, found, start, [end]).filter(each => !path.includes(each))
+    ? [...missingMigrations(log, found, start, [end]), ...unsaidMigrations(log, found, start, [end])].filter(
+        each => !path.includes(each)
+      )
     : []
   const onPath = path.filter(version => {
     // A version without an upgrade from this start converts the data as it does for other peers.
     const upgrade = upgradeAt(log, lineage, version) ?? upgradeAt(log, found, version)
-    const isNew =
-      version > start ||
-      (entryOf(log, version).descriptor.channels !== undefined && !ancestryOf(log, [start]).includes(version))
+    const isNew = version > start || (hasChannels(log) && !ancestryOf(log, [start]).includes(version))
     return isNew && upgrade !== undefined && hasOwnMigration(upgrade, version)
   })
   return [...onPath, ...beside]
