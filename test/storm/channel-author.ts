@@ -91,10 +91,11 @@ export class ChannelAuthor extends Author {
       !this.isProgram && change.migrates && change.hasExtra && channel.includes('stable') ? id : base.format
     const needs = [...(base.needs ?? []), ...(change.migrates ? [id] : [])]
     const kept = ancestryOf(log, lines).filter(each => !place.supersedes.includes(each) && !supersederOf(log, each))
+    const firstOfContract = [...this.sources.values()].find(each => each.format === base.format)
     // The own migration of a repair must also do what only superseded versions did, unless it starts from a contract that came later.
     const isRepeated = (each: number) =>
       (change.migrates === true || (migrates !== undefined && this.isProgram)) &&
-      each > base.format &&
+      firstOfContract?.needs?.includes(each) !== true &&
       ![...parentsOfPlace(place), ...kept].some(version => this.sourcesAt(version).needs?.includes(each))
     const own = needs.filter(each => each === id || isRepeated(each))
     // The author's code for one start also takes back the migrations that the release does not know. Their ids are negative.
