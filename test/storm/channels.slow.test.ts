@@ -177,6 +177,17 @@ it('asks about a superseded migration when a channel has started from before it'
   expect(fromOldLine).toMatchObject({ transform: 'whole' })
 })
 
+it('asks before a repair runs a superseded migration that an old line has included', async () => {
+  const { storm, first } = await after(['stable', 'v1'], [release({ migrates: true })])
+  await storm.author.release(first, { channel: 'v1' }, { builtOn: [1, 2] })
+  const draft = draftRelease(
+    [{ entry: 'fix', readFolder: program => Promise.resolve({ program, bundles: [], hints: [] }) }],
+    { ...storm.author.terms({}), channel: ['all'], supersedes: 2, migrate: [{ command: ['./mended'] }] },
+    storm.author.knowledge(first)
+  )
+  await expect(draft).rejects.toThrow('This release replaces the migration of version 2 in only some channels')
+})
+
 const story = (channels: readonly string[], isProgram: boolean, ...steps: Step[]): Scenario => ({
   ...{ seed: 3, peersCount: channels.length },
   ...{ isProgram, channels, steps }
@@ -198,12 +209,6 @@ const stories = {
     { does: 'halt' },
     release({ channel: 'beta', migrates: true })
   ),
-  'a repair for all channels supersedes a migration that an old line has included': story(
-    ['stable', 'stable', 'v1'],
-    true,
-    release({ channel: 'all', migrates: true, flaw: 'start', flawAt: 1 }),
-    release({ channel: 'v1' })
-  ),
   'an upgrade opens a shorter way to a contract that the peer already simulates': story(
     ['beta', 'stable', 'stable'],
     false,
@@ -223,10 +228,23 @@ const stories = {
     ...story(['v1', 'stable', 'v1', 'v1'], false),
     seed: 1776099113,
     steps: [
+      { does: 'return', thenMs: 243_100 },
       { ...release({ channel: 'v1', flaw: 'refusals' }, 3000), at: 3 },
       release({ migrates: true, schedule: 'rolling' }, 100),
       { does: 'peer policy channel', channel: 'beta', at: 2 },
       { ...release({ channel: 'v1' }, 40_000), at: 1 }
+    ]
+  },
+  'a returning peer passes an installed update of Instar in one switch': {
+    ...story(['stable', 'beta', 'beta', 'beta'], false),
+    seed: 214244187,
+    steps: [
+      { does: 'update', thenMs: 70_000 },
+      { does: 'leave', at: 1 },
+      { ...release({ channel: 'all', back: 'exact' }, 4 * minuteMs), at: 3 },
+      { ...release({ channel: 'all', flaw: 'errors', schedule: 'rolling' }, 4 * minuteMs), at: 2 },
+      { does: 'idle', at: 2, thenMs: 110_000 },
+      { ...release({ channel: 'all', back: 'none' }, 15 * minuteMs), at: 2 }
     ]
   }
 } satisfies Record<string, Scenario>

@@ -41,7 +41,9 @@ export function shownVersions(state: Readonly<PeerState>): VersionProgress[] {
     const createdMs = Date.parse(entryOf(state.log, version).descriptor.createdAt)
     if (!pending.includes(update)) {
       // The release is installed, even if an earlier version of the service keeps the peer from passing this one.
-      if (version > state.running && supersederOf(state.log, version) === undefined)
+      // A multi-version upgrade can pass it too, and commits it only at the end of its trial.
+      const isWalkedOver = passed !== undefined && ['known', 'introduced', 'waiting'].includes(passed.phase)
+      if ((version > state.running || isWalkedOver) && supersederOf(state.log, version) === undefined)
         shown.set(version, newProgress(version, 'committed', passed?.sinceWallMs ?? createdMs))
       continue
     }
