@@ -108,6 +108,18 @@ const stories = {
     ...ofProgram(release({ channel: 'beta', migrates: true, flaw: 'start' }), release({ migrates: true })),
     channels: ['stable', 'beta', 'v1']
   },
+  'an update of Instar lies between a version that keeps crashing and the next release': {
+    ...ofProgram(
+      release({ migrates: true, hasExtra: true }, { thenMs: 40_000 }),
+      release({ flaw: 'crash', flawAt: 1, migrates: true, hasExtra: true, back: 'none' }, { thenMs: 4 * minuteMs }),
+      { does: 'ask', thenMs: 4 * minuteMs },
+      { does: 'update', isBad: true, at: 2, thenMs: 4 * minuteMs },
+      { does: 'resume', back: 1, thenMs: 4 * minuteMs },
+      release({ migrates: true })
+    ),
+    seed: 2065857949,
+    isProgram: false
+  },
   'a version forks during its roll-out': ofProgram(release({}, { thenMs: 3000 }), { does: 'fork' }),
   'a migration takes longer than callers can wait': ofProgram(
     { does: 'trouble', trouble: 'slowMigration' },

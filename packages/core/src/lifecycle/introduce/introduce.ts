@@ -131,7 +131,7 @@ function introduce(turn: Turn, progress: VersionProgress): void {
     maybeMarkBuildAsSlow(turn, progress)
     progress.reason = closedGate(turn, version) ?? pauseOfHost(turn)
     // Peers of other classes wait for this peer, even if the version leaves its class unchanged.
-    if (upgrade === undefined ? isBlockedByFailure(state, version) : skipsProbation(turn, version)) {
+    if (upgrade === undefined ? isBlockedByFailure(turn, version) : skipsProbation(turn, version)) {
       progress.missedProbation = true
       setPhase(turn, version, 'introduced')
     }
@@ -153,12 +153,12 @@ function changesOnlyFiles({ log, lineage, running }: PeerState, upgrade: ClassUp
 function skipsProbation(turn: Turn, version: number): boolean {
   const { state } = turn
   const isServable = state.lineage !== undefined && isServableBefore(state, state.lineage, version)
-  return !isServable || isLooping(turn) || isBlockedByFailure(state, version)
+  return !isServable || isBlockedByFailure(turn, version)
 }
 
 /** Whether a lasting failure keeps this peer from serving the version. */
-function isBlockedByFailure(state: PeerState, version: number): boolean {
-  return isStuckRollingBack(state) || isLeftOutPermanently(state, version)
+function isBlockedByFailure(turn: Turn, version: number): boolean {
+  return isLooping(turn) || isStuckRollingBack(turn.state) || isLeftOutPermanently(turn.state, version)
 }
 
 /**
