@@ -19,7 +19,7 @@ const agree = `const [a, b] = ['{data}', '{media}'].map(each => fs.statSync(each
   if (a - b !== 0 && a - b !== 1) throw new Error('the copy mixes two moments')`
 
 /** Starts the writer, and rehearses an upgrade with this migration. */
-async function rehearse(migrate: readonly string[]) {
+async function rehearse(migrate: string[]) {
   const paths = dataPaths(await mkdtemp(join(tmpdir(), 'instar-rehearsal-')))
   const release = join(paths.root, 'release')
   for (const path of [paths.state, paths.scratch, release]) await mkdir(path)
