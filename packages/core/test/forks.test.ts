@@ -262,6 +262,11 @@ describe('halts, forks and decisions in any order', () => {
       atMs: fc.integer({ min: 0, max: 2500 }),
       word: fc.integer({ min: 0, max: words.length - 1 })
     })
+    // With these kills, the peer learns of each decision while it is down.
+    const thereAndBack = [
+      { atMs: 1447, word: 2 },
+      { atMs: 2412, word: 1 }
+    ]
     fc.assert(
       fc.property(
         fc.integer({ min: 1, max: 1_000_000 }),
@@ -321,7 +326,7 @@ describe('halts, forks and decisions in any order', () => {
           if (phaseOf(peer, 2) === 'trial') expect(halted || fork?.fact === 'forked', where).toBe(true)
         }
       ),
-      { numRuns: propertyRuns(150) }
+      { numRuns: propertyRuns(150), examples: [[17, thereAndBack, 22, copies]] }
     )
   })
 

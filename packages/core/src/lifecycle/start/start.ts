@@ -67,7 +67,11 @@ export function startBoot(
     foldHold(state.holds, entry)
     if (entry.type === 'update') continue
     if (isOfLog(state.log, entry)) fold(state, entry, turn.now)
-    else if (entry.type === 'phase') state.foreign.add(entry.version)
+    else if (entry.type === 'phase') {
+      state.foreign.add(entry.version)
+      // The peer has followed the other history since. So this history's version begins afresh.
+      if (entry.version > state.running) state.versions.delete(entry.version)
+    }
   }
   restoreUpdates(turn, boot.entries, boot.launch)
   state.host.stateVersion = boot.found?.version
