@@ -69,7 +69,7 @@ export function startBoot(
     if (isOfLog(state.log, entry)) fold(state, entry, turn.now)
     else if (entry.type === 'phase') {
       state.foreign.add(entry.version)
-      // The peer has followed the other history since. So this history's version begins afresh.
+      // The earlier entries of this version are outdated, because the peer has followed another history after them.
       if (entry.version > state.running) state.versions.delete(entry.version)
     }
   }
