@@ -8,7 +8,7 @@ import {
   type Descriptor
 } from '@instar/core'
 import { expect, it } from 'vitest'
-import { draftRelease } from '../../packages/cli/src/authoring/draft-release.js'
+import { draftRelease, type ReleaseChoices, type Source } from '../../packages/cli/src/authoring/draft-release.js'
 import { planWays } from '../../packages/cli/src/authoring/plan-ways.js'
 import { approvalText } from '../../packages/cli/src/output/approval-text.js'
 import { obstacleOf, pendingPeersOf } from '../../packages/cli/src/trust/obstacle.js'
@@ -18,6 +18,9 @@ import type { Step } from './steps.js'
 import { minuteMs, stateOf } from './world.js'
 
 const release = (change: Change, thenMs = 8 * minuteMs): Step => ({ does: 'release', change, thenMs })
+
+/** A folder with the files of the release before it. */
+const folder: Source = { entry: 'folder', readFolder: program => Promise.resolve({ program, bundles: [], hints: [] }) }
 
 /** Starts one peer for each of these channels, and takes the steps. */
 async function after(channels: readonly string[], steps: readonly Step[], isProgram = true) {
@@ -55,7 +58,7 @@ it('refuses to take the way from an absent member, and names the options', async
   )
   const draft = (from: Array<{ version: number; entry: string }>) =>
     draftRelease(
-      [{ entry: 'fix', readFolder: program => Promise.resolve({ program, bundles: [], hints: [] }) }],
+      [folder],
       { ...storm.author.terms({}), channel: ['beta'], supersedes: 2, migrate: [{}], from },
       storm.author.knowledge(first)
     )
@@ -134,7 +137,7 @@ it('advises neither a revert nor a retry after a revert, and builds the first be
   expect(problems).toMatch(/Version 3 has failed at.*The version is reverted/)
   expect(problems).not.toMatch(/instar revert|resume --local/)
   const { descriptor } = await draftRelease(
-    [{ entry: 'beta', readFolder: program => Promise.resolve({ program, bundles: [], hints: [] }) }],
+    [folder],
     { ...storm.author.terms({}), channel: ['beta'] },
     storm.author.knowledge(first)
   )
@@ -169,7 +172,7 @@ it('asks before a promotion repeats a migration whose data a revert has kept', a
   expect(storm.transcript.at(-1)).toMatch(/may have kept the data from the migration of version 2.*--migrate 4=none/)
 })
 
-it('asks about a superseded migration when a channel has started from before it', async () => {
+it('runs a superseded migration in a channel that has started from before it', async () => {
   const { storm, first } = await after(['stable'], [release({ migrates: true }), { does: 'halt' }, release({})], false)
   await storm.author.release(first, { channel: 'v1' }, { builtOn: [1] })
   await storm.take(release({ channel: 'all' }))
@@ -181,11 +184,22 @@ it('asks before a repair runs a superseded migration that an old line has includ
   const { storm, first } = await after(['stable', 'v1'], [release({ migrates: true })])
   await storm.author.release(first, { channel: 'v1' }, { builtOn: [1, 2] })
   const draft = draftRelease(
-    [{ entry: 'fix', readFolder: program => Promise.resolve({ program, bundles: [], hints: [] }) }],
+    [folder],
     { ...storm.author.terms({}), channel: ['all'], supersedes: 2, migrate: [{ command: ['./mended'] }] },
     storm.author.knowledge(first)
   )
   await expect(draft).rejects.toThrow('This release replaces the migration of version 2 in only some channels')
+})
+
+it('asks before an old line includes a version whose bases have different migrations', async () => {
+  const { storm, world, first } = await after(['stable', 'beta'], [release({ channel: 'beta' })])
+  const draft = (choices: Partial<ReleaseChoices>) =>
+    draftRelease([folder], { ...storm.author.terms({}), ...choices }, storm.author.knowledge(first))
+  const migrate = [1, 2].map(from => ({ from, command: [`./migrate-from-${from}`] }))
+  world.sign(first, (await draft({ channel: ['all'], migrate })).descriptor)
+  await expect(draft({ channel: ['v1'], from: [{ version: 1 }, { version: 3 }] })).rejects.toThrow(
+    'Version 3 has another migration for each of its channels'
+  )
 })
 
 const story = (channels: readonly string[], isProgram: boolean, ...steps: Step[]): Scenario => ({

@@ -1,5 +1,5 @@
 // Searches for breaches of the promises in docs/internals/rules.md. A failure shrinks to a short transcript, and prints its seed.
-import { toReason } from '@instar/core'
+import { startOf, toReason } from '@instar/core'
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { obstacleOf } from '../../packages/cli/src/trust/obstacle.js'
@@ -192,6 +192,16 @@ it('lets release wait for a repair at a peer whose old code has long kept crashi
   await storm.take(release({ migrates: true, schedule: 'eager' }, { thenMs: 0 }))
   world.pass(20 * minuteMs, () => obstacleOf(world.log, world.status(world.peers[0]!)) !== undefined)
   expect(world.peers[1]!.isCommittedAt(3)).toBe(true)
+})
+
+it('keeps a superseded migration that all members have had, because a restored peer lacks it', async () => {
+  const storm = new Storm(ofProgram())
+  for (const step of [release({ migrates: true }), { does: 'halt' } as const, release({})]) await storm.take(step)
+  const { classes } = storm.world.log[2]!.descriptor
+  expect(Object.fromEntries(classes.map(each => [startOf(each, 3), each.program?.migrate]))).toEqual({
+    1: ['./migrate', '1'],
+    2: undefined
+  })
 })
 
 describe('a planted mistake', () => {

@@ -1,5 +1,5 @@
 // A release that supersedes a version must not lose that version's migration, and must not run it twice (promise A). Instar cannot tell
-// what the new code expects. So it finds the members that lack a migration, and asks the author.
+// what the new code expects. So it finds the starts that lack a migration, and asks the author.
 import {
   classesAt,
   classNameAt,
@@ -110,8 +110,6 @@ function doubtAbout(
     const repair = version > log.length ? 'This release replaces' : `Version ${version} has replaced`
     if (bad !== undefined) return `${repair} the migration of version ${bad} in only some channels`
   }
-  const [unsaid] = unsaidMigrations(log, lineage, start, parents)
-  if (unsaid !== undefined) return `The new code may need the migration of version ${unsaid}, which is superseded`
   const kept = missing.find(each => mayHaveRun(log, lineage, start).has(each))
   if (kept !== undefined) return `Some peers may have kept the data from the migration of version ${kept}`
   const varied = missing.find(each => fields.compatible && hasSeveralMigrations(log, lineage, each))
@@ -124,20 +122,6 @@ function upgradesOf(log: VersionLog, lineage: Lineage, version: number) {
   return entryOf(log, version).descriptor.classes.flatMap(upgrade =>
     upgrade.newClass === name ? { upgrade, start: startOf(upgrade, version) } : []
   )
-}
-
-/**
- * Returns the superseded migrations that the code of `versions` may need, and that the state of `start` lacks. Without channels, a repair
- * says nothing about a migration that all members have had. A channel can later start from before it.
- */
-function unsaidMigrations(log: VersionLog, lineage: Lineage, start: number, versions: readonly number[]): number[] {
-  const has = ancestryOf(log, [start])
-  return ancestryOf(log, versions).flatMap(repair => {
-    const { channels, reverts, supersedes } = entryOf(log, repair).descriptor
-    if ((channels ?? reverts ?? migrationAt(log, lineage, repair)) !== undefined || has.includes(repair)) return []
-    const taken = upgradesOf(log, lineage, repair).flatMap(each => ancestryOf(log, [each.start]))
-    return supersedes.filter(each => taken.includes(each) && !has.includes(each) && migrationAt(log, lineage, each))
-  })
 }
 
 /** Returns the versions whose changes the state of `start` may have. `instar revert --on current`, for example, keeps newer data. */
@@ -173,7 +157,7 @@ export interface RepairFacts {
   readonly isFolder: boolean
 }
 
-/** Checks that the author has decided on each superseded migration that a member lacks. @throws InstarError BadInput */
+/** Checks that the author has decided on each superseded migration that a peer can lack. @throws InstarError BadInput */
 export function assertMigrationsDecided(descriptor: Descriptor, facts: RepairFacts): void {
   const { version, supersedes, classes } = descriptor
   const { log, base, members, migrations, namedStarts, isFolder } = facts
@@ -199,8 +183,8 @@ export function assertMigrationsDecided(descriptor: Descriptor, facts: RepairFac
       from => from !== undefined && layoutOf(log, name, from) === layoutOf(log, name, start)
     )
     const lacks = migrationsBetween(log, name, start, base).find(each => !contained.includes(each))
-    // With channels, a peer can come to the base at any time.
-    const isBase = descriptor.channels !== undefined && parentsOf(descriptor).includes(start)
+    // A peer can come to a base at any time: from a backup, from a snapshot or from another channel.
+    const isBase = parentsOf(descriptor).includes(start)
     const peer = member === undefined ? `a peer with version ${start}` : `peer ${shortPeer(member.peer)}`
     return member === undefined && !isBase ? [] : { upgrade, name, start, peer, isNamed, lacks }
   })
@@ -237,9 +221,7 @@ function migrationsBetween(log: VersionLog, className: string, start: number, en
   const path = upgradePathTo(log, lineage, end)
   // Where channels have met, `end` also has migrations that lie beside this path.
   const beside = hasChannels(log)
-    ? [...missingMigrations(log, found, start, [end]), ...unsaidMigrations(log, found, start, [end])].filter(
-        each => !path.includes(each)
-      )
+    ? missingMigrations(log, found, start, [end]).filter(each => !path.includes(each))
     : []
   const onPath = path.filter(version => {
     // A version without an upgrade from this start converts the data as it does for other peers.
