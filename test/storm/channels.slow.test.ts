@@ -202,6 +202,19 @@ it('asks before an old line includes a version whose bases have different migrat
   )
 })
 
+it('does not give the folder for one base to a superseded version because the other base has its own', async () => {
+  const { storm, first } = await after(
+    ['stable', 'v1'],
+    [release({ channel: 'v1' }), release({ channel: 'all' }), { does: 'halt' }]
+  )
+  const draft = draftRelease(
+    [folder, { ...folder, entry: 'other', from: 1 }],
+    { ...storm.author.terms({}), channel: ['all'], from: [{ version: 1, entry: 'other' }] },
+    storm.author.knowledge(first)
+  )
+  await expect(draft).rejects.toThrow('This release has no way from version 3')
+})
+
 const story = (channels: readonly string[], isProgram: boolean, ...steps: Step[]): Scenario => ({
   ...{ seed: 3, peersCount: channels.length },
   ...{ isProgram, channels, steps }
@@ -222,6 +235,14 @@ const stories = {
     release({ migrates: true }),
     { does: 'halt' },
     release({ channel: 'beta', migrates: true })
+  ),
+  'a repair with a new contract has a module for one of its two bases': story(
+    ['v1', 'stable', 'stable'],
+    false,
+    release({ channel: 'v1', migrates: true }),
+    release({ channel: 'all', migrates: true }),
+    { does: 'halt' },
+    release({ channel: 'all', migrates: true, hasExtra: true })
   ),
   'an upgrade opens a shorter way to a contract that the peer already simulates': story(
     ['beta', 'stable', 'stable'],

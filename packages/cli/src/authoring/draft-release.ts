@@ -29,7 +29,7 @@ import { draftUpgrade, type Draft, type Knowledge, type ReleaseTerms } from './d
 import { assertMigrationsDecided, migrationFrom, type Migration } from './migrations.js'
 import { programOf } from './program-folder.js'
 import { type StartModule } from './superseding.js'
-import { choosePlace, placeAfter, parentsOfPlace, type PlaceOnWay } from './place-on-way.js'
+import { choosePlace, defaultStartsOf, placeAfter, parentsOfPlace, type PlaceOnWay } from './place-on-way.js'
 import {
   assertBaseIsKnown,
   assertNoMigrationTwice,
@@ -207,16 +207,13 @@ function assertUsable(
     )
 }
 
-/** If the folders of `--from` cover the main base, returns the newest start that they leave to the main folder. */
-function mainStartOf(
-  sources: readonly Source[],
-  log: VersionLog,
-  { mainBase, supersedes }: PlaceOnWay
-): number | undefined {
+/** If the folders of `--from` cover the main base, returns the first default start that they leave to the main folder. */
+function mainStartOf(sources: readonly Source[], log: VersionLog, place: PlaceOnWay): number | undefined {
+  const { mainBase } = place
   const [name = ''] = [...classesAt(log, mainBase)].find(([, each]) => each.program !== undefined) ?? []
   const isCovered = (start: number): boolean =>
     sources.some(({ from }) => from !== undefined && layoutOf(log, name, from) === layoutOf(log, name, start))
-  return isCovered(mainBase) ? supersedes.find(start => !isCovered(start)) : undefined
+  return isCovered(mainBase) ? defaultStartsOf(place).find(start => !isCovered(start)) : undefined
 }
 
 function assertMigrationsUsed(migrations: readonly Migration[], starts: ReadonlyArray<number | undefined>): void {

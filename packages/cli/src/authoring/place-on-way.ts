@@ -81,6 +81,14 @@ export function parentsOfPlace({ channels = {}, mainBase, includes }: PlaceOnWay
   return [...new Set([mainBase, ...Object.values(channels), ...includes])]
 }
 
+/**
+ * Returns the starts for which code without `--from` can be written, the most likely first. All parents come before a superseded version,
+ * because code for a parent may repeat that version's migration.
+ */
+export function defaultStartsOf(place: PlaceOnWay): readonly number[] {
+  return [...parentsOfPlace(place), ...place.supersedes]
+}
+
 /** Returns the versions that `--from` names without a module. */
 export function builtOn({ from = [] }: RepairOptions): readonly number[] {
   return from.filter(each => each.entry === undefined).map(each => each.version)

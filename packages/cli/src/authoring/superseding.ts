@@ -9,7 +9,7 @@ import {
 } from '@instar/core'
 import type { BuiltClass } from './build-class.js'
 import type { ClassChange } from './class-change.js'
-import { type PlaceOnWay } from './place-on-way.js'
+import { defaultStartsOf, type PlaceOnWay } from './place-on-way.js'
 
 // Peers can upgrade to a repair from several versions, its starts (§4). A module is written for the state of one start. It is reused only
 // for starts with the same layout, because the same contract says nothing about the stored data.
@@ -33,8 +33,7 @@ export interface BuiltStart {
 }
 
 /**
- * Gives each module its starts. A module without `--from` is for the main base. If another module covers that start, it is for the
- * newest start that is left.
+ * Gives each module its starts. A module without `--from` is for the first of the default starts that no other module covers.
  *
  * @returns the upgrades, the newest start first
  * @throws InstarError BadInput if a module has no start
@@ -56,7 +55,7 @@ export async function assignStarts(
   for (const module of modules.toSorted((a, b) => rankOf(b) - rankOf(a))) {
     const { newClass } = module.facts
     const free = starts.filter(at => !own.some(each => each.start === at && each.change.fields.newClass === newClass))
-    const open = free.filter(each => each === place.mainBase || place.supersedes.includes(each))
+    const open = defaultStartsOf(place).filter(each => free.includes(each))
     const start = module.from ?? open.find(each => cover(newClass, each) === undefined) ?? open[0]
     if (module.isImplied === true && isChosen(cover(newClass, start ?? 0)?.module)) continue
     if (start !== undefined && free.includes(start)) own.push({ start, module, change: await changeAt(module, start) })
