@@ -111,6 +111,9 @@ export async function sizeOfData(stateDirectory: string): Promise<number> {
 export async function discardSnapshot(stateDirectory: string): Promise<void> {
   forgetPrepared(stateDirectory)
   await noLinks.remove(dirname(unfinishedFilesOf(stateDirectory)))
+  // A snapshot that was interrupted just before its end already has the occupant's name, which the next snapshot needs.
+  const occupant = findOccupant(stateDirectory)
+  if (occupant?.phase === 'at') await noLinks.remove(directoryOf(stateDirectory, occupant.space))
 }
 
 function forgetPrepared(stateDirectory: string): void {

@@ -9,7 +9,7 @@ import { describe, expect, it, onTestFinished, vi } from 'vitest'
 import { findDirectory, makeDirectory, setOccupant } from '../../src/files/directories.js'
 import { adoptDirectory } from '../../src/files/adopted.js'
 import { dataFolderOf, writeBinding } from '../../src/files/binding.js'
-import { occupy, prepareSnapshot, takeSnapshot } from '../../src/files/data-folder.js'
+import { isOccupant, occupy, prepareSnapshot, takeSnapshot } from '../../src/files/data-folder.js'
 import { removeDirectory } from '@instar/disk'
 import { needs } from '../../../../test/fixtures/needs.js'
 
@@ -150,6 +150,19 @@ describe.each([tmpdir(), '/dev/shm'].filter(each => existsSync(each)))(
       shell(data, 'mkdir repos; echo stray > repos/log')
       await occupy(state, { space: 'old' }, signal)
       expect(shell(data, 'cat repos/file repos.stray-*/log')).toBe('old\nstray\n')
+    })
+
+    it.for([true, false])('gets a new snapshot after one has crashed at any step (prepared: %s)', async isPrepared => {
+      for (let step = 1; ; step++) {
+        const { state, data, snapshot } = await create('echo first > file')
+        await crashAt(step, snapshot)
+        if (isOccupant(state, 'new')) return expect(step).toBeGreaterThan(2)
+        shell(data, 'echo second > file')
+        if (isPrepared) await prepareSnapshot(state, true, signal)
+        await snapshot()
+        await occupy(state, { space: 'old' }, signal)
+        expect(shell(data, 'cat file'), `step ${step}`).toBe('second\n')
+      }
     })
 
     it.each([['old'], ['old', 'new']])(
