@@ -100,8 +100,8 @@ export const errorCodes = [
   /** Lines of the audit log have changed or are missing. @fix Keep the files, and compare them with a copy. */
   'AuditDamaged',
   /**
-   * The machine has no file descriptors, processes or memory left, or a program's port is taken.
-   * @fix Wait for the peer's next attempt. If the error remains, raise the machine's limits or free the port.
+   * The machine has no file descriptors, processes or memory left, its disk has failed, or a program's port is taken.
+   * @fix Wait for the peer's next attempt. If the error remains, raise the machine's limits, check its disk or free the port.
    */
   'ProcessNotStarted',
   /**

@@ -1,5 +1,5 @@
 import { InstarError, messageOf, type StateMeta, type SwitchStage } from '@instar/core'
-import type { BuildProgress } from '@instar/simulator-runtime/host'
+import { machineFaultIn, type BuildProgress } from '@instar/simulator-runtime/host'
 
 export interface SwitchOptions {
   /** Cancels the switch. It has no effect once the state has the new version. */
@@ -86,9 +86,15 @@ export class SwitchClock {
   }
 }
 
-/** Gives an unexpected error of a switch or a rehearsal a code. `Stopped` blames no version. */
+/** Gives an unexpected error of a switch or a rehearsal a code. Only `HostFailed` blames the version. */
 export function toDriverError(thrown: unknown, signal: AbortSignal): InstarError {
   if (thrown instanceof InstarError) return thrown
+  if (machineFaultIn(thrown) !== undefined)
+    return new InstarError(
+      'ProcessNotStarted',
+      `A system call failed on this machine (${messageOf(thrown)}). If that repeats, check its disk and its limit of open files.`,
+      { cause: thrown, detail: { reason: 'machine' } }
+    )
   const [code, what] = signal.aborted ? (['Stopped', 'was stopped'] as const) : (['HostFailed', 'failed'] as const)
   return new InstarError(code, `The service ${what}: ${messageOf(thrown)}.`, { cause: thrown })
 }

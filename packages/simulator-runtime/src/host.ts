@@ -35,7 +35,7 @@ export {
 } from './open/record.js'
 export { restoreState } from './open/restore-state.js'
 export { rollbackTestFailed } from './rehearse/run-back.js'
-export { damagedState, openDatabase, stateError, unbuildable } from './state/database.js'
+export { damagedState, machineFaultIn, openDatabase, stateError, unbuildable } from './state/database.js'
 export { markDirectory, readStateMeta, type StoredMeta } from './state/meta.js'
 export { Pace, restFactor } from './state/pace.js'
 export { dueToSetAside, listSetAside, makeAsidePath, setAside, unmarkUnique, type SetAside } from './state/set-aside.js'
