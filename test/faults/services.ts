@@ -85,7 +85,10 @@ const withSharedLines: Ledger = {
       return commands.length === 1 && commands[0]?.split('\0')[2] === String(running.version)
     }
     await expect.poll(isOnlyRecorded, { timeout: patienceMs, message: `${where}: processes` }).toBe(true)
-    expect((await peer.status()).warnings?.join() ?? '', where).not.toContain('did not overlap')
+    // If the fault strikes the start of version 1, a rollback rightly stops version 2 first.
+    const { warnings = [] } = await peer.status()
+    const others = warnings.filter(each => !each.includes('version 1 could not start while version 2 was running'))
+    expect(others.join(), where).not.toContain('did not overlap')
     return lines
   }
 }
