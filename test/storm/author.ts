@@ -52,6 +52,12 @@ export interface Sources {
 export const className = 'Counter1'
 const dayMs = 1440 * minuteMs
 
+/** A folder with the files of the release before it. */
+export const folder: Source = {
+  entry: 'folder',
+  readFolder: program => Promise.resolve({ program, bundles: [], hints: [] })
+}
+
 export class Author {
   protected readonly world: World
   protected readonly isProgram: boolean

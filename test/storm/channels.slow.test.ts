@@ -8,19 +8,16 @@ import {
   type Descriptor
 } from '@instar/core'
 import { expect, it } from 'vitest'
-import { draftRelease, type ReleaseChoices, type Source } from '../../packages/cli/src/authoring/draft-release.js'
+import { draftRelease, type ReleaseChoices } from '../../packages/cli/src/authoring/draft-release.js'
 import { planWays } from '../../packages/cli/src/authoring/plan-ways.js'
 import { approvalText } from '../../packages/cli/src/output/approval-text.js'
 import { obstacleOf, pendingPeersOf } from '../../packages/cli/src/trust/obstacle.js'
-import type { Change } from './author.js'
+import { folder, type Change } from './author.js'
 import { Storm, type Scenario } from './storm.js'
 import type { Step } from './steps.js'
 import { minuteMs, stateOf } from './world.js'
 
 const release = (change: Change, thenMs = 8 * minuteMs): Step => ({ does: 'release', change, thenMs })
-
-/** A folder with the files of the release before it. */
-const folder: Source = { entry: 'folder', readFolder: program => Promise.resolve({ program, bundles: [], hints: [] }) }
 
 /** Starts one peer for each of these channels, and takes the steps. */
 async function after(channels: readonly string[], steps: readonly Step[], isProgram = true) {

@@ -2,8 +2,10 @@
 import { startOf, toReason } from '@instar/core'
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
+import { draftRelease } from '../../packages/cli/src/authoring/draft-release.js'
 import { obstacleOf } from '../../packages/cli/src/trust/obstacle.js'
 import { budget } from '../property-budget.js'
+import { folder } from './author.js'
 import type { Mistake } from './promises.js'
 import { scenarios, Storm, type Scenario, scenariosWithChannels } from './storm.js'
 import type { Step } from './steps.js'
@@ -202,6 +204,18 @@ it('keeps a superseded migration that all members have had, because a restored p
     1: ['./migrate', '1'],
     2: undefined
   })
+})
+
+it('does not repeat a migration at a superseded version that only a backup still has', async () => {
+  const storm = new Storm(ofProgram())
+  for (const step of [release({ migrates: true }), release({})]) await storm.take(step)
+  const migrate = [{ command: ['./migrate', '1'] }, { from: 3 }]
+  const draft = draftRelease(
+    [undefined, 2, 3].map(from => ({ ...folder, from })),
+    { ...storm.author.terms({}), supersedes: 2, migrate },
+    storm.author.knowledge(storm.world.peers[0]!)
+  )
+  await expect(draft).rejects.toThrow('add --migrate 2=none')
 })
 
 describe('a planted mistake', () => {

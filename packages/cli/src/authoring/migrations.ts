@@ -183,10 +183,9 @@ export function assertMigrationsDecided(descriptor: Descriptor, facts: RepairFac
       from => from !== undefined && layoutOf(log, name, from) === layoutOf(log, name, start)
     )
     const lacks = migrationsBetween(log, name, start, base).find(each => !contained.includes(each))
-    // A peer can come to a base at any time: from a backup, from a snapshot or from another channel.
-    const isBase = parentsOf(descriptor).includes(start)
-    const peer = member === undefined ? `a peer with version ${start}` : `peer ${shortPeer(member.peer)}`
-    return member === undefined && !isBase ? [] : { upgrade, name, start, peer, isNamed, lacks }
+    // A start without a member counts too, because a peer can come there from a backup, a snapshot or another channel.
+    const peer = member === undefined ? 'a peer' : `peer ${shortPeer(member.peer)}`
+    return { upgrade, name, start, peer, isNamed, lacks }
   })
   const behind = starts.find(each => each.lacks !== undefined)
   for (const { upgrade, name, start, peer, isNamed, lacks } of starts) {
@@ -202,13 +201,13 @@ export function assertMigrationsDecided(descriptor: Descriptor, facts: RepairFac
       const runs = isFolder ? `--migrate "${command ?? '<command>'}"` : `--from ${start}=<module with a transform>`
       throw new InstarError(
         'BadInput',
-        `This release ${supersedes.includes(lacks) ? 'supersedes' : 'leaves out'} version ${lacks}, whose migration ${peer} lacks. If the new code needs that migration, add ${runs}. If it reads the data of version ${start}, add --migrate none.`
+        `This release ${supersedes.includes(lacks) ? 'supersedes' : 'leaves out'} version ${lacks}, whose migration ${peer} with version ${start} lacks. If the new code needs that migration, add ${runs}. If it reads the data of version ${start}, add --migrate none.`
       )
     }
     if (lacks === undefined && isFolder && hasOwnMigration(upgrade, version))
       throw new InstarError(
         'BadInput',
-        `The migration of version ${behind.lacks} has already run at ${peer}, which runs version ${start}. Say what runs there now: add --migrate ${start}=none, or --migrate "${start}=<command>".`
+        `The migration of version ${behind.lacks} has already run at ${peer} with version ${start}. Say what runs there now: add --migrate ${start}=none, or --migrate "${start}=<command>".`
       )
   }
 }
