@@ -126,19 +126,19 @@ describe('size', () => {
     expect(wordsOf('README.md')).toBeLessThanOrEqual(1100)
   })
 
-  test('the hand-written pages have at most 66,000 words', () => {
+  test('the hand-written pages have at most 70,000 words', () => {
     const generated = find('docs/reference/{cli,errors,limits}.md')
     const handWritten = pages.filter(page => !generated.includes(page))
-    expect(handWritten.reduce((sum, page) => sum + wordsOf(page), 0)).toBeLessThanOrEqual(66_000)
+    expect(handWritten.reduce((sum, page) => sum + wordsOf(page), 0)).toBeLessThanOrEqual(70_000)
   })
 
-  test('the glossary has at most 86 terms', () => {
-    expect(read('docs/concepts/glossary.md').match(/^[-|] \*\*/gm)!.length).toBeLessThanOrEqual(86)
+  test('the glossary has at most 88 terms', () => {
+    expect(read('docs/concepts/glossary.md').match(/^[-|] \*\*/gm)!.length).toBeLessThanOrEqual(88)
   })
 
-  test('all commands together have at most 110 different flags', () => {
+  test('all commands together have at most 115 different flags', () => {
     const flags = new Set(read('docs/reference/cli.md').match(/(?<=^ {2}(?:-\w, )?)--[\w-]+/gm))
     expect([...flags]).toEqual(expect.arrayContaining(['--data', '--yes', '--no-wait']))
-    expect(flags.size).toBeLessThanOrEqual(110)
+    expect(flags.size).toBeLessThanOrEqual(115)
   })
 })

@@ -51,7 +51,7 @@ export function addRelease(program: Command): void {
       'instar release ./gitea-1.26.0-rc0 --channel beta',
       'instar release docker://miniflux/miniflux:2.3.0',
       'instar release compose.yaml',
-      'instar release --instar ./instar-0.3.0-linux-x64.tgz',
+      'instar release --instar ./instar-0.4.0-linux-x64.tgz',
       'instar release ./notes-2 -- ./notes serve --dir {data} --port {port}'
     )
     .run(async (io, words: Words, given: ReleaseOptions & SourceOptions & TicketOptions) => {
