@@ -212,6 +212,7 @@ Settings, with examples (an empty value, as in --set metrics=, restores the defa
   selfUpdate=true                 install the authors' updates of Instar, which run outside the sandbox
   archive=true                    keep the code of all versions
   shareOutput=true                let marked members read the output of a failed version
+  replay=false                    keep no recent requests for the rehearsal of a release
   policy.ask=true                 install later versions only after instar peer approve
   notify=/usr/local/bin/on-event  run this shell command with each event as JSON
   timing.heapMiB=1024             see docs/reference/configuration.md for timing, queue and policy`

@@ -41,7 +41,7 @@ export function addUpgradeOptions(command: Command): Command {
     .duration('--stable <duration>', 'minimum length of the trial, in which a peer can still roll back', '1m')
     .option(
       '--health <policy>',
-      `the rules that decide whether a trial passes; overrides the health policy in the module; for example ${healthExample}; with "off", crashes and errors do not stop the version`,
+      `the rules that decide whether a trial passes; overrides the health policy in the module; for example ${healthExample}; "replay:off" skips the replay of recent requests; with "off", crashes and errors do not stop the version`,
       parseHealth
     )
     .duration(
@@ -164,12 +164,13 @@ type Words = { -readonly [W in keyof Health]: Health[W] }
 const words: Readonly<Record<string, (text: string) => Words>> = {
   wait: text => ({ waitMs: parseDuration(text) }),
   timeout: text => ({ timeoutMs: parseDuration(text) }),
-  'on-failure': text => ({ onFailure: parseOnFailure(text) }),
+  'on-failure': text => ({ onFailure: parseChoice('on-failure', text, ['back', 'hold']) }),
   'min-calls': text => ({ minCalls: parseCount(text) }),
   errors: text => ({ errorPercent: parsePercent(text) }),
   'idle-commit': text => ({ idleCommitMs: parseDuration(text) }),
   abort: text => ({ abortPercent: parsePercent(text) }),
-  probe: text => ({ probe: parseProbe(text) })
+  probe: text => ({ probe: parseProbe(text) }),
+  replay: text => ({ replay: parseChoice('replay', text, ['on', 'off']) === 'on' })
 }
 
 export const healthExample = 'wait:10s,errors:2%,min-calls:100,idle-commit:1h,probe:size/5s,timeout:6h,on-failure:back'
@@ -212,9 +213,10 @@ function parseProbe(text: string): NonNullable<Health['probe']> {
   }
 }
 
-function parseOnFailure(text: string): 'back' | 'hold' {
-  if (text === 'back' || text === 'hold') return text
-  throw new InvalidArgumentError('The value of on-failure must be back or hold.')
+function parseChoice<Choice extends string>(field: string, text: string, choices: readonly Choice[]): Choice {
+  const choice = choices.find(each => each === text)
+  if (choice !== undefined) return choice
+  throw new InvalidArgumentError(`The value of ${field} must be ${choices.join(' or ')}.`)
 }
 
 function parsePercent(text: string): number {

@@ -31,6 +31,8 @@ const probeSchema = z.strictObject({
 export const healthSchema = z.strictObject({
   /** If true, the version fails only if it cannot load, start or convert the state. All other fields are then ignored. Default: false. */
   off: z.boolean().optional(),
+  /** If false, the rehearsal of a program replays no recent requests. Default: true. */
+  replay: z.boolean().optional(),
   /** The warm-up period of a trial. Errors are ignored while caches fill and callers reconnect. Default: 0. */
   waitMs: milliseconds.optional(),
   /**
@@ -75,6 +77,7 @@ export type HealthPolicy = Complete<Omit<WrittenHealth, 'probe'>> & {
 
 const defaults: HealthPolicy = Object.freeze({
   off: false,
+  replay: true,
   waitMs: 0,
   timeoutMs: 0,
   onFailure: 'back',
@@ -99,7 +102,7 @@ interface JudgedUpgrade extends WithTraits {
 /** Returns the health policy of a class upgrade, with defaults for absent fields. */
 export function healthPolicyOf(upgrade: JudgedUpgrade | undefined): HealthPolicy {
   const { probe, ...given } = upgrade?.health ?? {}
-  if (given.off === true) return { ...defaults, off: true }
+  if (given.off === true) return { ...defaults, off: true, replay: false }
   const byDefault = traitsOf(upgrade).isProbedByDefault ? readyProbe : undefined
   return {
     ...defaults,
@@ -144,6 +147,7 @@ export function healthWords(
   return [
     `committed after ${durationWords(upgrade.stableMs)} without a crash${calls}`,
     `if ${failed.join(', or ')}, ${end}`,
-    ...(waitMs === 0 ? [] : [`errors in the first ${durationWords(waitMs)} do not count`])
+    ...(waitMs === 0 ? [] : [`errors in the first ${durationWords(waitMs)} do not count`]),
+    ...(policy.replay ? [] : ['NO recent requests are replayed before the switch'])
   ].join('; ')
 }

@@ -11,6 +11,8 @@ type QueryNames<C extends Contract> = {
  * upgrade build --health` can override individual settings.
  */
 export interface HealthInit<To extends Contract> {
+  /** If false, the rehearsal of a program replays no recent requests. Default: true. */
+  readonly replay?: boolean
   /** The warm-up period at the start of the trial, during which calls do not count towards the result. Default: 0. */
   readonly waitMs?: number
   /** The trial fails if it is not successful within this time. Default: 0, which means no limit. */

@@ -105,6 +105,7 @@ export interface PeerConfiguration {
   readonly dev: StoredConfig['dev']
   readonly archive: boolean
   readonly shareOutput: boolean
+  readonly replay: boolean
   readonly selfUpdate: boolean
   readonly bundleMbits: NonNullable<StoredConfig['bundleMbits']>
   readonly isVisitor: boolean
@@ -206,6 +207,7 @@ export async function settleConfig(options: PeerOptions, seed: string | undefine
     invitation: invited?.bearer,
     ...{ policy: next.policy ?? {}, dev: next.dev },
     archive: next.archive ?? false,
+    replay: next.replay ?? true,
     ...{ shareOutput: next.shareOutput ?? false, selfUpdate: next.selfUpdate === true && options.runsAs !== undefined },
     ...{ bundleMbits: next.bundleMbits ?? {}, isVisitor: options.visitor !== undefined },
     sandbox: options.visitor === undefined ? next.sandbox : false,

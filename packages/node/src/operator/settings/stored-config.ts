@@ -29,7 +29,8 @@ export const addedSettings: readonly Feature[] = [
   { field: 'notify', since: '0.3.0' },
   { field: 'policy.ask', since: '0.3.0' },
   { field: 'policy.channel', since: '0.3.0' },
-  { field: 'timing.limitFactor', since: '0.3.0' }
+  { field: 'timing.limitFactor', since: '0.3.0' },
+  { field: 'replay', since: '0.4.0' }
 ]
 
 type Warn = (warning: string) => void
@@ -72,6 +73,8 @@ const settingsSchema = z.strictObject({
   selfUpdate: z.boolean().optional(),
   /** Whether members and authors may read the errors and the last output of a version that has failed here. */
   shareOutput: z.boolean().optional(),
+  /** Whether the peer keeps a sample of recent reads in memory, and replays it in rehearsals. Default: true. */
+  replay: z.boolean().optional(),
   bundleMbits: z.partialRecord(z.enum(['up', 'down']), z.number().min(0.1)).optional(),
   sandbox: sandboxSchema.optional(),
   public: z.boolean().optional(),
