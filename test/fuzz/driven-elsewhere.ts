@@ -47,6 +47,7 @@ export const driven: Readonly<Record<string, string>> = {
   'core:judgeAnswers': noBytes,
   'core:judgeCalls': noBytes,
   'core:judgeHealth': noBytes,
+  'core:judgeRoutes': noBytes,
   'core:judgeSimulations': noBytes,
   'disk:parseBatch': ownLog,
   'disk:readLogRecords': ownLog,

@@ -13,6 +13,7 @@ export {
   decisivePartOf,
   announcedCodeOf,
   reportsFailure,
+  reportsTrouble,
   type Announcement,
   type AnnouncementContent,
   type VersionRef,
@@ -300,9 +301,18 @@ export {
 export { effectivePolicy, trialPolicy } from './state/policy.js'
 export { crashLoopOf, crashLoopWords } from './health/crashes.js'
 export type { Effect } from './state/effect.js'
-export { isErrorStatus, rehearsalDoubts, slowCallMs, type AnswerFigures, type RehearsalDoubt } from './health/doubt.js'
+export {
+  isErrorStatus,
+  rehearsalDoubts,
+  routeErrorsMin,
+  slowCallMs,
+  type AnswerFigures,
+  type RehearsalDoubt
+} from './health/doubt.js'
 export { badVerdictOf, judgedVersionOf, untestedVersionOf } from './hosting/judged-version.js'
-export { doubtOf, doubtWords } from './hosting/in-doubt.js'
+export { doubtOf, doubtWords, isCaught } from './hosting/in-doubt.js'
+export { differenceKinds, type Difference, type DifferenceKind, type Replay } from './health/replay.js'
+export { lastReplayOf } from './state/replays.js'
 export type { CallFigures, FailedOutgoingCall } from './health/error-rate.js'
 export type { CheckOutcome, DatabasesOutcome, Fact, FoundState, Outcome, RehearsalOutcome } from './state/input.js'
 export type { FailedCall } from './health/error-rate.js'

@@ -50,6 +50,8 @@ export type ReasonCode =
   | 'errorRate'
   | 'refusals'
   | 'slowness'
+  | 'failingRoute'
+  | 'replay'
   | 'trialTimeout'
   | 'halted'
   | 'operator'

@@ -8,9 +8,13 @@ import { Simulation, type SimulatedPeer } from './simulation.js'
 
 const minute = 60_000
 
+function replayed(isCaught: boolean) {
+  return { replay: { reads: 1, differences: [{ kind: 'error', route: 'GET /a', words: 'fails', isCaught }] } } as const
+}
+
 /** One peer at version 1, and what its next rehearsals and upgrades will find. */
 class World {
-  rehearsal: 'passes' | 'fails' | 'skipped' | 'bothFail' | 'writesOutside' = 'passes'
+  rehearsal: 'passes' | 'fails' | 'skipped' | 'bothFail' | 'writesOutside' | 'catches' | 'names' = 'passes'
   /** Which releases do not start in the next upgrade. */
   unstartable: 'new' | 'both' | undefined
   readonly peer: SimulatedPeer
@@ -22,6 +26,7 @@ class World {
         rehearseState: () => (this.rehearsal === 'fails' ? { cause: 'it exits', transient: false } : undefined),
         untested: () => {
           if (this.rehearsal === 'passes' || this.rehearsal === 'fails') return undefined
+          if (this.rehearsal === 'catches' || this.rehearsal === 'names') return replayed(this.rehearsal === 'catches')
           return { skipped: 'the evidence', ...(this.rehearsal !== 'skipped' && { doubt: this.rehearsal }) }
         },
         switch: ({ steps }) => {
@@ -101,7 +106,12 @@ const unstartable =
 const crash: Event = ({ peer }) => crashHost(peer)
 
 /** Reports the answers of the trial and of the version before it. By default, each has accepted 100 quick calls. */
-function answers(now: Partial<AnswerFigures>, before: Partial<AnswerFigures> = {}, errors = 0): Event {
+function answers(
+  now: Partial<AnswerFigures>,
+  before: Partial<AnswerFigures> = {},
+  errors = 0,
+  failingRoutes: string[] = []
+): Event {
   const usual = { count: 100, accepted: 100, timed: 100, medianMs: 5 }
   return ({ peer }) => {
     const { running: version, versions } = peer.state
@@ -112,6 +122,7 @@ function answers(now: Partial<AnswerFigures>, before: Partial<AnswerFigures> = {
       version,
       round,
       ...calls,
+      failingRoutes,
       answers: { ...usual, ...now },
       answersBefore: { ...usual, ...before }
     })
@@ -124,6 +135,9 @@ const askedOnce = [...bothFail, approve, wait(5 * minute)]
 const refuses = answers({ accepted: 0 })
 const throws = answers({ accepted: 0 }, {}, 50)
 const few = answers({ count: 19, accepted: 19, timed: 19 })
+const caught = [rehearsals('catches'), release()]
+const fails = (route: string) => answers({}, {}, 0, [route])
+const resume: Event = ({ peer }) => peer.trust({ fact: 'resume', version: 2, order: 'the order' })
 const anHour = wait(61 * minute)
 
 type Row = readonly [title: string, end: string, ...events: Event[]]
@@ -135,6 +149,24 @@ const ofRehearsals: readonly Row[] = [
   ['fails with both releases', 'waiting in doubt', ...bothFail, anHour, restart],
   ['writes outside its folder', 'waiting in doubt', rehearsals('writesOutside'), release()],
   ['ignores --health off', 'waiting in doubt', rehearsals('bothFail'), release({ health: { off: true } })],
+  ['names a difference', 'committed', rehearsals('names'), release()],
+  ['catches the release', 'waiting in doubt', ...caught, anHour],
+  ['catches, and loses its sample', 'waiting in doubt', ...caught, rehearsals('passes'), restart],
+  [
+    'catches, and is held',
+    'waiting in doubt',
+    ...caught,
+    rehearsals('passes'),
+    order('hold'),
+    restart,
+    order('resume'),
+    restart
+  ],
+  ['catches, and is approved', 'committed', ...caught, approve, restart],
+  ['catches after an approval of another doubt', 'waiting in doubt', ...bothFail, rehearsals('catches'), approve],
+  ['catches, and is resumed', 'committed', ...caught, resume, restart],
+  ['catches after a resume', 'committed', rehearsals('catches'), release({ probationMs: 3 * minute }), resume],
+  ['catches, and gets a repair', 'committed', ...caught, rehearsals('passes'), releaseRepair],
   ['passes at a later try', 'committed', ...bothFail, rehearsals('passes')],
   ['fails at a later try', 'failed', ...bothFail, rehearsals('fails')],
   ['is skipped at a later try', 'waiting in doubt', ...bothFail, rehearsals('skipped')],
@@ -181,6 +213,14 @@ const ofTrials: readonly Row[] = [
   ['refuses with --health off', 'committed', release({ health: { off: true } }), refuses],
   ['refuses and throws', 'rolledBack', release(), throws],
   ['recovers', 'committed', release(), refuses, anHour, restart, answers({})],
+  ['has a failing route', 'trial in doubt', release(), fails('GET /a'), anHour, restart],
+  ['has a failing route with --health off', 'committed', release({ health: { off: true } }), fails('GET /a')],
+  ['has a route that recovers', 'committed', release(), fails('GET /a'), few],
+  ['has a failing route, and is approved', 'committed', release(), fails('GET /a'), approve],
+  ['has a failing route, and is resumed', 'committed', release(), fails('GET /a'), resume, fails('GET /a')],
+  ['has a failing route, and is resumed here', 'committed', release(), fails('GET /a'), order('resume')],
+  ['fails on the route that was approved', 'committed', ...caught, approve, wait(minute), fails('GET /a')],
+  ['fails on another route', 'trial in doubt', ...caught, approve, wait(minute), fails('GET /b')],
   ['is restarted in doubt', 'trial in doubt', release(), refuses, restart, few],
   ['is resumed in doubt', 'trial in doubt', release(), refuses, order('resume'), few],
   ['is approved in doubt', 'committed', release(), refuses, approve, restart],

@@ -59,6 +59,8 @@ const progressSchema = z.object({
   phase: z.enum(phases),
   /** Set if the version has failed, although its phase does not say so: the peer still runs it, or keeps trying to start it. */
   hasFailed: z.literal(true).optional(),
+  /** Set if a replay has caught the version before its switch. That counts as a trial in doubt. */
+  isCaught: z.literal(true).optional(),
   /** For a failure or a doubt: the id of the newest signed resume order that the peer had applied before the version failed (§1). */
   afterResume: z.string().max(80).optional(),
   /** For a failure or a doubt: set if the version had already failed at the peer before a signed resume order. The failure then does not count. */
@@ -153,6 +155,8 @@ const announcementSchema = z.object({
   untested: versionNumber.optional(),
   /** The newest committed version that has passed at the peer with real calls. */
   tested: versionNumber.optional(),
+  /** The kinds of differences that the peer's last replay has found, only for display. */
+  differences: z.object({ version: versionNumber, text: z.string().max(300) }).optional(),
   /** Set if the peer has the rule `ask`. A version that waits for the answer has the code `approval`. */
   asks: z.literal(true).optional(),
   /** Present if the peer takes updates of Instar: the release that it has committed, and its progress with later ones. */
@@ -204,9 +208,13 @@ export function reportsFailure({ phase, hasFailed }: Pick<AnnouncedProgress, 'ph
 
 /** Whether a peer reports a failure or a trial in doubt. Both can pause a roll-out, until a resume excuses them. */
 export function reportsTrouble(
-  progress: Pick<AnnouncedProgress, 'phase' | 'hasFailed'> & { doubt?: unknown }
+  progress: Pick<AnnouncedProgress, 'phase' | 'hasFailed' | 'isCaught'> & { doubt?: unknown }
 ): boolean {
-  return reportsFailure(progress) || (progress.phase === 'trial' && progress.doubt !== undefined)
+  return (
+    reportsFailure(progress) ||
+    progress.isCaught === true ||
+    (progress.phase === 'trial' && progress.doubt !== undefined)
+  )
 }
 
 /** Instar 0.2.0 sends no codes. It marks the two cases that an author's command must recognise with these fixed words. */
@@ -221,7 +229,7 @@ export function announcedCodeOf(why: Pick<Announcement['versions'][number], 'cod
 }
 
 /** The length limit of an announced `reason` or `doubt`. */
-const reasonCharactersMax = 300
+export const reasonCharactersMax = 300
 
 /** Turns a reason into text: `ownWords` for other peers, or `wholeWords` for the operator. */
 export type ShowWords = (words: Words) => string
@@ -251,6 +259,7 @@ export function decisivePartOf(progress: Announcement['versions'][number]): read
     isBlocked,
     pausedByOf(progress),
     progress.needs,
+    progress.isCaught,
     progress.doubt !== undefined
   ]
 }

@@ -32,6 +32,8 @@ export function failuresOf({ log, resumedHere }: Readonly<PeerState>, version: n
     if (progress === undefined || !reportsTrouble(progress)) return 'none'
     // A version has no code that could fail at a class that it does not change.
     if (termsAt(log, objectsAs, version) === undefined) return 'none'
+    // The resume will also reach a peer that has caught the version. That peer then upgrades, so it must stay in its wave.
+    if (progress.isCaught === true) return resumed?.order === undefined ? 'inDoubt' : 'none'
     if (progress.isExcused === true) return 'excused'
     const report = reportsFailure(progress) ? 'failed' : 'inDoubt'
     // An operator's resume does not end the wait for a doubt, because only the authors can (promise E).

@@ -18,7 +18,7 @@ import { closed, namePeers, open, type GateState } from '../state/gate.js'
 import { isInWindow, nextOpeningMs } from '../descriptor/maintenance-window.js'
 import { isPausedBySchedule, mayBePaused } from './pause.js'
 import { placeOf } from '../roster/roll-out-position.js'
-import { doubtOf } from '../hosting/in-doubt.js'
+import { doubtOf, isCaught } from '../hosting/in-doubt.js'
 import { restartLoopOf } from '../health/crashes.js'
 import { hasLasted } from '../state/program-check.js'
 import { inSentence, wholeWords, type Words, type Reason } from '../reason.js'
@@ -68,6 +68,8 @@ export function isBlockedHere(state: PeerState, version: number, now: Now): bool
     if (isFailurePhase(each.phase)) return each.version < version || each.hasFailedEarly
     if (keptOutReason(state, each.version) !== undefined) return true
     if (each.lack !== undefined || each.neededConfig !== undefined || each.isBuildSlow) return true
+    // A caught version keeps its peer's place, as a trial in doubt does.
+    if (isCaught(each) && each.version === version) return false
     if (isRetrying(state, each) || doubtOf(each) !== undefined) return true
     // A peer on hold still serves the version, and other peers must wait for that.
     if (each.version < version || (each.phase !== 'introduced' && each.phase !== 'waiting')) return false

@@ -22,7 +22,7 @@ export type WaveOrder = ReadonlyArray<
  * - `late`: the others pass the peer over, so it moves to the end of its stage.
  * - `gone`: the peer is in no wave, for example because it is silent.
  * - `stuck`: the peer has been trying the version for too long.
- * - `inDoubt`: the peer is live, its trial is in doubt, and no peer has passed with real calls.
+ * - `inDoubt`: the peer is live, its trial is in doubt or its replay has caught the version, and no peer has passed with real calls.
  * - `failing`: the version has failed, but the peer has not rolled it back.
  * - `unfit`: the version has failed before the peer could start, for example in a rehearsal. That can happen long before its wave.
  */
@@ -242,7 +242,7 @@ function pauseFor(peers: readonly WavePeer[]): WaveWait | undefined {
   if (failed.length > 0) return waitFor('failures', 'the roll-out is paused, because the version failed at', failed)
   return peers.length === 0
     ? undefined
-    : waitFor('failures', 'the roll-out is paused, because the trial is in doubt at', peers)
+    : waitFor('failures', 'the roll-out is paused, because the version is in doubt at', peers)
 }
 
 type Rolling = Extract<SimpleStrategy, { type: 'rolling' }>

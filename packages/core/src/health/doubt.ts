@@ -1,8 +1,9 @@
+import type { Reason } from '../reason.js'
 import { durationWords } from '../words.js'
 
 // A check ends as passed, failed or in doubt (docs/concepts/health.md). In doubt, the peer changes nothing and asks its operator.
 //
-// Refusals and slow answers cannot fail a trial, because any caller can cause them. They only delay its commit and the later waves.
+// Refusals, slow answers and single failing routes cannot fail a trial, because any caller can cause them. They only delay its commit and the later waves.
 
 /** How a version has answered its recent calls. */
 export interface AnswerFigures {
@@ -16,8 +17,10 @@ export interface AnswerFigures {
 
 /** Why a trial is in doubt. `evidence` has the figures with which the doubt began, so that announcements seldom change. */
 export interface TrialDoubt {
-  readonly kind: 'refusals' | 'slowness'
+  readonly kind: 'refusals' | 'slowness' | 'failingRoute'
   readonly evidence: string
+  /** The route or method that fails. Only the operator and marked members learn it. */
+  readonly route?: string
   /** Set once the authors have signed a resume during this doubt. It then holds no other peer. */
   readonly isExcused?: true
 }
@@ -34,6 +37,26 @@ export type RehearsalDoubt = (typeof rehearsalDoubts)[number]
 export const slowCallMs = 1000
 /** After this long in doubt, a trial has too many writes to set them aside without a person. */
 export const longDoubtMs = 3_600_000
+
+/** A route that worked before the switch is failing after this many errors without a success. */
+export const routeErrorsMin = 5
+
+/** Returns the evidence of a doubt, with its private part apart. */
+export function evidenceOf({ kind, evidence, route }: TrialDoubt): Reason {
+  return { code: kind, words: evidence, ...(route !== undefined && { withOutput: failingWords(route) }) }
+}
+
+/** Returns the doubt that failing routes raise. It stays the same while its route fails. */
+export function judgeRoutes(failing: readonly string[], last: TrialDoubt | undefined): TrialDoubt | undefined {
+  const [route] = failing
+  if (route === undefined) return undefined
+  if (last?.route !== undefined && failing.includes(last.route)) return last
+  return { kind: 'failingRoute', evidence: failingWords('a route or method'), route }
+}
+
+function failingWords(route: string): string {
+  return `${route} worked before, and now has ${routeErrorsMin} errors without one success`
+}
 
 /** Whether a program's HTTP status is an error. Any caller can get 501 or 505 with an unknown method or protocol, so these are refusals. */
 export function isErrorStatus(status: number): boolean {
@@ -53,7 +76,7 @@ export function judgeAnswers(
 ): TrialDoubt | undefined {
   const enough = Math.max(1, minCalls)
   const doubt = refusals(now, before, enough) ?? slowness(now, before, enough)
-  if (doubt === undefined) return now.count < enough ? last : undefined
+  if (doubt === undefined) return now.count < enough && last?.kind !== 'failingRoute' ? last : undefined
   return doubt.kind === last?.kind ? last : doubt
 }
 

@@ -1,6 +1,8 @@
+import { evidenceOf } from '../health/doubt.js'
+import { caughtBy } from '../health/replay.js'
 import type { PeerState, VersionProgress } from '../state/state.js'
 import { upgradeAt } from '../version-log/version-log.js'
-import { inSentence, type Words } from '../reason.js'
+import { inSentence, reasonCodeOf, type Words } from '../reason.js'
 
 /** Returns the evidence if a version's rehearsal or trial is in doubt, so that the peer waits for its operator. A failure comes first. */
 export function doubtOf({
@@ -8,10 +10,15 @@ export function doubtOf({
   trial,
   rehearsal
 }: Pick<VersionProgress, 'phase' | 'trial' | 'rehearsal'>): Words | undefined {
-  if (phase === 'introduced' || phase === 'waiting') return rehearsal.doubt
+  if (phase === 'introduced' || phase === 'waiting') return caughtBy(rehearsal.passed?.replay) ?? rehearsal.doubt
   return phase === 'trial' && trial?.failure === undefined && trial?.approved === false
-    ? trial.doubt?.evidence
+    ? trial.doubt && evidenceOf(trial.doubt)
     : undefined
+}
+
+/** Whether the replay has caught a version. For other peers, that counts as a trial in doubt. */
+export function isCaught(progress: VersionProgress): boolean {
+  return reasonCodeOf(doubtOf(progress)) === 'replay'
 }
 
 /** Completes the sentence "The version is …" with the evidence and the operator's choices. Undefined if it is not in doubt. */
@@ -20,6 +27,12 @@ export function doubtWords({ log, lineage }: Readonly<PeerState>, progress: Vers
   const evidence = doubtOf(progress)
   if (evidence === undefined) return undefined
   const approve = `\`instar peer approve ${version}\``
+  if (isCaught(progress))
+    return inSentence(
+      evidence,
+      clause =>
+        `in doubt: ${clause}; a repair replaces it, ${approve} accepts that here, \`instar resume ${version}\` at all peers`
+    )
   if (phase !== 'trial')
     return inSentence(
       evidence,

@@ -1,3 +1,4 @@
+import { defined } from '../primitives/defined.js'
 import type { Reason } from '../reason.js'
 import { floorOf } from '../state/history.js'
 import type { AfterCommit, PeerState } from '../state/state.js'
@@ -15,14 +16,16 @@ export function afterCommitOf(state: Readonly<PeerState>): AfterCommit | undefin
 
 /**
  * Returns the version and the round that a `health` fact about the running code must name. Undefined if the peer needs no such facts now.
- * The caller counts from zero whenever the version or the round changes.
+ * The caller counts from zero whenever the version or the round changes. `failingRoute` is the route of a doubt, which outlasts a restart.
  */
-export function judgedVersionOf(state: Readonly<PeerState>): { version: number; round: number } | undefined {
+export function judgedVersionOf(
+  state: Readonly<PeerState>
+): { version: number; round: number; failingRoute?: string } | undefined {
   const { log, lineage, running, versions, afterCommit } = state
   if (lineage === undefined) return undefined
   const version = classAt(log, lineage, running).codeVersion
   const watch = versions.get(version)?.trial ?? (afterCommit?.version === version ? afterCommit.watch : undefined)
-  return watch && { version, round: watch.round }
+  return watch && { version, round: watch.round, ...defined({ failingRoute: watch.doubt?.route }) }
 }
 
 /** Returns the committed version that has had too few calls for a verdict here, if there is one. */

@@ -2,6 +2,7 @@ import {
   explanationOf,
   loadMax,
   pastFailuresMax,
+  reasonCharactersMax,
   reportsFailure,
   reportsTrouble,
   type Announcement,
@@ -21,7 +22,8 @@ import { servedRange } from '../hosting/routes.js'
 import { hasJoined, type PeerState } from '../state/state.js'
 import { crashLoopOf, crashLoopWords } from '../health/crashes.js'
 import type { Turn } from '../state/turn.js'
-import { doubtOf } from '../hosting/in-doubt.js'
+import { doubtOf, isCaught } from '../hosting/in-doubt.js'
+import { lastDifferencesOf } from '../state/replays.js'
 import { badVerdictOf, untestedVersionOf } from '../hosting/judged-version.js'
 import { isDownWithOld } from '../hosting/supervise.js'
 import { personNeededFor, personNeededForUpdate } from './needs-person.js'
@@ -49,6 +51,7 @@ function contentOf(state: PeerState, now: Now, show: ShowWords): AnnouncementCon
   // A member without a service claims the newest version, so that Instar 0.2.0 keeps no older one for it.
   const running = lineage === undefined ? log.length : state.running
   const served = servedRange(state)
+  const found = lastDifferencesOf(state)
   return {
     class: lineage === undefined ? noClass : classAt(log, lineage, running).className,
     ...defined({ name: state.config.name, slot: state.slots.own, updates: updatesOf(state, now, show) }),
@@ -66,6 +69,7 @@ function contentOf(state: PeerState, now: Now, show: ShowWords): AnnouncementCon
     ].slice(0, versionsMax),
     ...pastFailuresOf(state),
     ...defined({ untested: untestedVersionOf(state), tested: state.tested }),
+    ...(found && { differences: { version: found.version, text: show(found.reason).slice(0, reasonCharactersMax) } }),
     newest: Math.max(state.trusted.length, 1),
     instar: state.config.instar
   }
@@ -202,6 +206,7 @@ function unsettled(state: PeerState, now: Now, show: ShowWords): Announcement['v
           phase,
           ...explanationOf(show, text, doubt),
           ...defined({ wait, isBlocked, hasFailed, needs: personNeededFor(state, progress, now) }),
+          ...(isCaught(progress) && { isCaught: true as const }),
           ...(reportsTrouble({ phase, hasFailed, doubt }) &&
             resumeMarksOf(state, version, hasFailed ? undefined : trial?.doubt))
         }

@@ -42,6 +42,8 @@ export type Effect =
       /** The host plan for the rollback, if the rollback runs a reverse transform. */
       readonly back?: HostPlan
       readonly roundTrip?: RoundTripPlans
+      /** Set if the rehearsal also replays recent reads. */
+      readonly replays?: true
     }
   /** Stop a `rehearse` or `rehearseState` whose result is no longer needed. */
   | { readonly effect: 'cancelRehearsal'; readonly id: number }

@@ -252,6 +252,6 @@ export function startAgain(turn: Turn, progress: VersionProgress): void {
   progress.attempt = 0
   progress.retryMonoMs = 0
   progress.cause = undefined
-  progress.rehearsal = { ...newRehearsal(), effect: progress.rehearsal.effect }
+  progress.rehearsal = { ...newRehearsal(progress.rehearsal), effect: progress.rehearsal.effect }
   setPhase(turn, progress.version, 'known')
 }

@@ -151,6 +151,8 @@ export type Fact =
       /** The refusals and times of a trial's incoming calls, and those of the previous version if they were measured. */
       readonly answers?: AnswerFigures
       readonly answersBefore?: AnswerFigures | undefined
+      /** The routes and methods that worked before the switch, and have had only errors since. */
+      readonly failingRoutes?: readonly string[]
       readonly outgoing?: CallReport<FailedOutgoingCall>
     })
   /** A call or probe has failed while the disk was full, and was not counted. */

@@ -1,5 +1,6 @@
 import type { HostPlan } from '../host-plan/host-plan.js'
 import type { RehearsalDoubt } from '../health/doubt.js'
+import type { Replay } from '../health/replay.js'
 
 /** The result of running a transform on a copy of the state. */
 export interface RehearsedState {
@@ -25,6 +26,8 @@ export interface RehearsedState {
   /** Set if the new program did not come up; `skipped` has the evidence. The core decides whether the upgrade may go on. */
   readonly doubt?: RehearsalDoubt
   readonly roundTrip?: RoundTrip
+  /** Absent if the core has not asked for a replay, or if the rehearsal was skipped. */
+  readonly replay?: Replay
   /** Set if the new release will start beside the running one. `pauseMs` is then 0. */
   readonly overlaps?: true
   /** Why it will not, although the authors allow that. */

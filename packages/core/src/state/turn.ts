@@ -1,3 +1,4 @@
+import { caughtBy } from '../health/replay.js'
 import type { AnnouncedWait } from '../announcement/announcement.js'
 import { invariant } from '../errors.js'
 import type { JournalEntry } from './journal-entries.js'
@@ -105,13 +106,14 @@ export function newWaited(): Waited {
   return { endedMs: new Map(), sinceMonoMs: new Map() }
 }
 
-export function newRehearsal(): StateRehearsal {
+/** Of an `earlier` rehearsal, only a catch stays, because the peer may no longer have the sample that would repeat it. */
+export function newRehearsal(earlier?: StateRehearsal): StateRehearsal {
   return {
     effect: undefined,
     attempt: 0,
     retryMonoMs: 0,
     cause: undefined,
-    passed: undefined,
+    passed: caughtBy(earlier?.passed?.replay) && earlier?.passed,
     doubt: undefined,
     passesDoubt: false
   }

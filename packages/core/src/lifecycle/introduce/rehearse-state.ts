@@ -5,7 +5,7 @@ import { askingWords, askSettled } from '../../gates/settled-check.js'
 import { trustGate } from '../../gates/trust-gate.js'
 import { durationWords, plural } from '../../words.js'
 import type { HostPlan, SwitchStage } from '../../host-plan/host-plan.js'
-import { chainIdPrefix, upgradeAt } from '../../version-log/version-log.js'
+import { upgradeAt } from '../../version-log/version-log.js'
 import { backoffMs, isFinalFailure } from '../../config.js'
 import { bundlesOf, goalAt, planBack, planOf, upgradePlanOf, needsRoundTrip } from '../../hosting/goal.js'
 import { refusalOf } from '../../hosting/programs.js'
@@ -22,7 +22,8 @@ import type { ClassUpgrade } from '../../descriptor/descriptor.js'
 import { healthPolicyOf } from '../../health/policy.js'
 import { isSwitching } from '../../phase.js'
 import type { RehearsalDoubt } from '../../health/doubt.js'
-import { doubtWords } from '../../hosting/in-doubt.js'
+import { doubtWords, isCaught } from '../../hosting/in-doubt.js'
+import { acceptReplay, keepRehearsed, whyNoReplay } from '../../state/replays.js'
 import { toReason, wholeWords, inSentence, type Words } from '../../reason.js'
 
 // A transform can fail on a single entry among a million. So the peer first rehearses the whole transform on a copy of its real state (R13,
@@ -31,6 +32,7 @@ import { toReason, wholeWords, inSentence, type Words } from '../../reason.js'
 // - If the rehearsal succeeds, the peer announces how long the upgrade will pause calls.
 // - If the transform fails, the new version is `failed` until it is resumed (§4). The running version keeps serving (P2).
 // - If a program does not come up, but may be sound, the rehearsal is in doubt. The peer asks its operator, and retries later.
+// - If the replay of recent reads catches a program, the version counts as a trial in doubt. The peer waits for a person.
 // - If the rehearsal could not run, for example because the disk was full, the peer reports the reason and retries later.
 //
 // Stopping a version also cancels its rehearsal (P1).
@@ -74,13 +76,13 @@ function maybeRehearse(turn: Turn, progress: VersionProgress): Words | undefined
   if ('refused' in plan) return tried ?? `${subject} has yet to be tried ${onCopy}: ${plan.refused}`
   if (!askSettled(turn, progress)) return tried ?? askingWords
   rehearsal.effect = nextEffectId(turn)
-  const { back, roundTrip } = plan
+  const { back, roundTrip, replays } = plan
   turn.effects.push({
     effect: 'rehearseState',
     id: rehearsal.effect,
     version,
     plan: plan.plan,
-    ...defined({ back, roundTrip })
+    ...defined({ back, roundTrip, replays })
   })
   return tried ?? `testing ${subject} ${onCopy}`
 }
@@ -105,6 +107,8 @@ export interface RehearsedPlans {
   readonly plan: HostPlan
   readonly back?: HostPlan
   readonly roundTrip?: RoundTripPlans
+  /** Set if the rehearsal also replays recent reads. */
+  readonly replays?: true
   readonly stateVersion: number
 }
 
@@ -142,7 +146,12 @@ export function rehearsalPlan(
   if (missing !== undefined) return refused(`bundle ${missing.slice(0, 12)}… is not here yet`)
   const roundTrip =
     needsRoundTrip(upgrade) && plan.steps.length === 1 ? roundTripPlans(state, plan, upgrade) : undefined
-  return { plan: roundTrip?.upgraded ?? plan, ...defined({ back, roundTrip }), stateVersion: host.stateVersion }
+  const replays = whyNoReplay(state, version) === undefined || undefined
+  return {
+    plan: roundTrip?.upgraded ?? plan,
+    ...defined({ back, roundTrip, replays }),
+    stateVersion: host.stateVersion
+  }
 }
 
 function roundTripPlans(state: Readonly<PeerState>, plan: HostPlan, upgrade: ClassUpgrade): RoundTripPlans {
@@ -169,7 +178,10 @@ export function stateRehearsed(turn: Turn, progress: VersionProgress, outcome: R
     // Ignore a result that arrives after the upgrade has begun. By then, the peer has already decided whether to keep a copy of the old
     // state.
     if (isSwitching(progress.phase)) return
-    const { doubt, skipped } = outcome.rehearsed
+    const { doubt, skipped, replay } = outcome.rehearsed
+    const last = rehearsalOf(state, progress)?.replay
+    // Only another replay can clear a release that was caught.
+    if (last !== undefined && isCaught(progress) && (replay?.reads ?? 0) === 0) return
     if (doubt !== undefined && doubt !== state.isolationCauses && !rehearsal.passesDoubt) {
       const retryMonoMs = now.monoMs + backoffMs(doubtRetries, ++rehearsal.attempt)
       rehearsal.doubt = skipped === undefined ? undefined : toReason(doubt, skipped)
@@ -182,15 +194,9 @@ export function stateRehearsed(turn: Turn, progress: VersionProgress, outcome: R
       return
     }
     if (skipped === undefined) setIsolationCauses(turn, undefined)
-    Object.assign(rehearsal, {
-      attempt: 0,
-      retryMonoMs: 0,
-      cause: undefined,
-      doubt: undefined,
-      passed: outcome.rehearsed
-    })
-    const chainId = chainIdPrefix(state.log, version) ?? ''
-    turn.entries.push({ type: 'rehearsed', version, chainId, ...outcome.rehearsed })
+    Object.assign(rehearsal, { attempt: 0, retryMonoMs: 0, cause: undefined, doubt: undefined })
+    keepRehearsed(turn, progress, outcome.rehearsed)
+    if (last?.isAccepted === true || state.resumed.has(version)) acceptReplay(turn, progress)
   } else if (!isFinalFailure(state.config.timing, rehearsal.attempt + 1, outcome)) {
     rehearsal.attempt++
     rehearsal.cause = outcome.cause

@@ -10,7 +10,8 @@ import { recordResume } from './stops.js'
 import { approveTrial, operatorRollback, rollBack, restartTrialChecks } from '../trial/trial.js'
 import type { PeerState, VersionProgress } from '../../state/state.js'
 import { newProgress, type Turn } from '../../state/turn.js'
-import { doubtOf } from '../../hosting/in-doubt.js'
+import { doubtOf, isCaught } from '../../hosting/in-doubt.js'
+import { acceptReplay } from '../../state/replays.js'
 import { installationOf, isAhead } from '../../state/terms.js'
 
 /**
@@ -49,7 +50,8 @@ function obey(turn: Turn, progress: VersionProgress, word: OperatorCommand, wasH
   // An approval passes only a pause or a doubt that the operator can know of. An earlier approval does not.
   const isApproval = word === 'approve' || word === 'goNow'
   const endsDoubt = isApproval && doubtOf(progress) !== undefined
-  if (endsDoubt && isAhead(state, progress)) applyOperatorOrder(turn, 'passDoubt', version)
+  if (endsDoubt && isCaught(progress)) acceptReplay(turn, progress)
+  else if (endsDoubt && isAhead(state, progress)) applyOperatorOrder(turn, 'passDoubt', version)
   if (isApproval && isPaused(state, progress, turn.now)) applyOperatorOrder(turn, 'passPause', version)
   const endsOnlyHold = wasHeld && isAhead(state, progress) && !isFailurePhase(progress.phase)
   // Discard the result of any running schedule evaluation, because it predates the operator's command.

@@ -22,6 +22,7 @@ import { badVerdictOf } from '../../hosting/judged-version.js'
 import { newProgress, newWaited, setPhase, type Turn } from '../../state/turn.js'
 import { defined } from '../../primitives/defined.js'
 import { maybeRollBackForRepair } from './revert.js'
+import { acceptReplay } from '../../state/replays.js'
 import { installationOf } from '../../state/terms.js'
 import { resumeUpdate } from '../progress/update-progress.js'
 
@@ -129,7 +130,10 @@ export function recordResume(turn: Turn, version: number, order?: string): void 
   // The failed peers leave the inputs of the schedule. New waiting times also make the roster list its members anew.
   state.rosterRevision++
   progress.waited = newWaited()
-  if (order !== undefined) excuseDoubt(turn, progress)
+  if (order !== undefined) {
+    excuseDoubt(turn, progress)
+    acceptReplay(turn, progress)
+  }
   if (badVerdictOf(state)?.version === version || progress.trial?.failure !== undefined)
     restartTrialChecks(turn, progress)
   if (progress.isUpdate) resumeUpdate(turn, version)

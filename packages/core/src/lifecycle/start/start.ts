@@ -134,7 +134,7 @@ function fold(state: PeerState, entry: Exclude<JournalEntry, { type: 'update' }>
       progress.missedProbation = entry.missedProbation
       endWalk(state, entry.version, entry.phase)
       // The upgrade has started over, possibly from a different running version, so any earlier rehearsal is invalid.
-      if (entry.phase === 'known') progress.rehearsal = newRehearsal()
+      if (entry.phase === 'known') progress.rehearsal = newRehearsal(progress.rehearsal)
       state.versions.set(entry.version, progress)
       if (entry.phase === 'retired') state.lowest = Math.max(state.lowest, entry.version + 1)
       break

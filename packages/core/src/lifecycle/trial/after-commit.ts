@@ -1,3 +1,4 @@
+import { evidenceOf } from '../../health/doubt.js'
 import { hasPassedCalls, judgeCalls, restartCallCounts, type TrialWatch } from '../../health/judge.js'
 import { afterCommitOf } from '../../hosting/judged-version.js'
 import { trialPolicy } from '../../state/policy.js'
@@ -32,7 +33,7 @@ export function judgeAfterCommit(turn: Turn, version: number, watch: TrialWatch)
   // The first figures stay, so that the announcement does not change with each call.
   if (watch.failure !== undefined) return
   const { doubt } = watch
-  const failure = judgeCalls(watch, policy) ?? (doubt && { code: doubt.kind, words: doubt.evidence })
+  const failure = judgeCalls(watch, policy) ?? (doubt && evidenceOf(doubt))
   if (failure === undefined) return
   watch.failure = failure
   keep(turn, version, watch)

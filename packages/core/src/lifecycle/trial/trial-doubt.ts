@@ -1,4 +1,4 @@
-import { judgeAnswers, longDoubtMs } from '../../health/doubt.js'
+import { judgeAnswers, judgeRoutes, longDoubtMs, type TrialDoubt } from '../../health/doubt.js'
 import { effectiveBack } from '../../hosting/goal.js'
 import type { TrialWatch } from '../../health/judge.js'
 import type { Fact } from '../../state/input.js'
@@ -11,14 +11,25 @@ import type { Words } from '../../reason.js'
 
 /** Begins or ends the doubt of a trial after a report on its answers. The journal keeps the doubt and its baseline. */
 export function recordAnswers(turn: Turn, trial: TrialWatch, report: Extract<Fact, { fact: 'health' }>): void {
-  const { version, round, answers, answersBefore } = report
+  const { version, round, answers, answersBefore, failingRoutes = [] } = report
   const { off, minCalls } = trialPolicy(turn.state, version)
   if (trial.answersBefore === undefined && answersBefore !== undefined) {
     trial.answersBefore = answersBefore
     note(turn, version, { answersBefore })
   }
   if (off || round !== trial.round || answers === undefined || trial.answersBefore === undefined) return
-  const doubt = judgeAnswers(answers, trial.answersBefore, minCalls, trial.doubt)
+  const failing = failingRoutes.filter(route => !isAccepted(turn.state, version, route))
+  const doubt = judgeAnswers(answers, trial.answersBefore, minCalls, trial.doubt) ?? judgeRoutes(failing, trial.doubt)
+  setDoubt(turn, version, trial, doubt)
+}
+
+/** Whether a person has accepted that a route fails: the authors with a resume, or the operator after the replay. */
+function isAccepted(state: Readonly<PeerState>, version: number, route: string): boolean {
+  const replay = state.versions.get(version)?.rehearsal.passed?.replay
+  return state.resumed.has(version) || replay?.differences.some(each => each.isCaught && each.route === route) === true
+}
+
+function setDoubt(turn: Turn, version: number, trial: TrialWatch, doubt: TrialDoubt | undefined): void {
   if (doubt === trial.doubt) return
   countTimeInDoubt(turn, trial)
   trial.doubt = doubt
@@ -48,9 +59,14 @@ export function whyRollbackNeedsPerson(
     : undefined
 }
 
+/** Ends a doubt about a single route after a resume. A rare route may not get its next call for days. */
+export function endRouteDoubt(turn: Turn, { version, trial }: VersionProgress): void {
+  if (trial?.doubt?.kind === 'failingRoute') setDoubt(turn, version, trial, undefined)
+}
+
 /** Marks the current doubt of a trial after a signed resume, so that it holds no other peer. A later doubt holds them again. */
-export function excuseDoubt(turn: Turn, { version, trial }: VersionProgress): void {
-  if (trial?.doubt === undefined) return
-  trial.doubt = { ...trial.doubt, isExcused: true }
-  note(turn, version, { doubt: trial.doubt })
+export function excuseDoubt(turn: Turn, progress: VersionProgress): void {
+  const { version, trial } = progress
+  endRouteDoubt(turn, progress)
+  if (trial?.doubt !== undefined) setDoubt(turn, version, trial, { ...trial.doubt, isExcused: true })
 }

@@ -28,7 +28,7 @@ import { defined } from '../../primitives/defined.js'
 import { doubtWords } from '../../hosting/in-doubt.js'
 import { badVerdictOf, judgedVersionOf } from '../../hosting/judged-version.js'
 import { judgeAfterCommit, judgeAgain, keepJudging, stopJudging } from './after-commit.js'
-import { countTimeInDoubt, recordAnswers, whyRollbackNeedsPerson } from './trial-doubt.js'
+import { countTimeInDoubt, endRouteDoubt, recordAnswers, whyRollbackNeedsPerson } from './trial-doubt.js'
 import {
   ownWords,
   wholeWords,
@@ -343,6 +343,7 @@ export function restartTrialChecks(turn: Turn, progress: VersionProgress): void 
   const { trial, version } = progress
   if (progress.phase !== 'trial' || trial === undefined) return judgeAgain(turn, version)
   restartCallCounts(trial)
+  endRouteDoubt(turn, progress)
   trial.crashes = 0
   trial.probes.missed = 0
   trial.begunMonoMs = turn.now.monoMs

@@ -1,0 +1,71 @@
+// The rehearsal of a program sends recent real reads to the running release and to the new one (docs/concepts/health.md#the-replay). This
+// file has the result. A route can reveal what a peer stores, so other peers learn only the kind of a difference.
+
+import type { Reason } from '../reason.js'
+
+/** The ways in which the new release can answer otherwise than the running one, the worst first, with the words for other peers. */
+const differenceWords = {
+  error: 'a route fails',
+  missingAsset: 'a page lacks a script or stylesheet',
+  emptyList: 'a list is empty',
+  shrunk: 'an answer has under a tenth of its bytes',
+  slow: 'a route takes ten times as long',
+  mostRoutesGone: 'most routes are gone',
+  logout: 'callers are logged out',
+  field: 'a field is gone or has another type',
+  routeGone: 'a route is gone',
+  refused: 'a route is refused'
+} as const
+
+/** How the new release answers otherwise than the running one. */
+export type DifferenceKind = keyof typeof differenceWords
+
+/** All kinds of differences, the worst first. */
+export const differenceKinds = Object.keys(differenceWords) as DifferenceKind[]
+
+/** One finding of a replay. It contains no query, header or value of a request or an answer. */
+export interface Difference {
+  readonly kind: DifferenceKind
+  /** A pattern such as `GET /invoices/<n>`, or the name of a declared method. */
+  readonly route: string
+  /** Continues a sentence that begins with the route. */
+  readonly words: string
+  /** Whether the difference stops the release. Other differences are only named. */
+  readonly isCaught: boolean
+}
+
+/** The result of a replay. */
+export interface Replay {
+  /** The number of reads whose answers were compared. */
+  readonly reads: number
+  /** Why no read was compared. */
+  readonly skipped?: string | undefined
+  /** The worst first, and at most one of each kind for a route. */
+  readonly differences: readonly Difference[]
+  /** Set once the operator has approved the differences, or the authors have resumed the version. */
+  readonly isAccepted?: true | undefined
+}
+
+const shownMax = 3
+
+/** Returns the evidence if a replay has caught the release, and no person has accepted that. */
+export function caughtBy(replay: Replay | undefined): Reason | undefined {
+  if (replay === undefined || replay.isAccepted === true) return undefined
+  return describeDifferences(replay.differences.filter(each => each.isCaught))
+}
+
+/** Puts differences into one clause. Undefined if there are none. */
+export function describeDifferences(differences: readonly Difference[]): Reason | undefined {
+  if (differences.length === 0) return undefined
+  const kinds = new Set(differences.map(each => differenceWords[each.kind]))
+  // Many differences of one kind must not hide the other kinds.
+  const firsts = differences.filter((each, at) => each.kind !== differences[at - 1]?.kind)
+  const shown = [...new Set([...firsts, ...differences])].slice(0, shownMax).map(each => `${each.route} ${each.words}`)
+  const more = differences.length > shownMax ? [`and ${differences.length - shownMax} more`] : []
+  const lead = 'in a replay of recent requests,'
+  return {
+    code: 'replay',
+    words: `${lead} ${[...kinds].join('; ')}`,
+    withOutput: `${lead} ${[...shown, ...more].join('; ')}`
+  }
+}

@@ -1,0 +1,52 @@
+import { caughtBy, describeDifferences, type Replay } from '../health/replay.js'
+import type { Reason } from '../reason.js'
+import { traitsOf } from '../traits.js'
+import { chainIdPrefix, classAt, entryOf, upgradeAt } from '../version-log/version-log.js'
+import { trialPolicy } from './policy.js'
+import type { RehearsedState } from './rehearsed-state.js'
+import type { PeerState, VersionProgress } from './state.js'
+import type { Turn } from './turn.js'
+
+/** Returns why the rehearsal of a version must replay nothing, or undefined if it may. */
+export function whyNoReplay(state: Readonly<PeerState>, version: number): string | undefined {
+  const { log, lineage } = state
+  if (!traitsOf(lineage && upgradeAt(log, lineage, version)).takesSnapshot) return 'the service does not run on a copy'
+  if (entryOf(log, version).descriptor.reverts !== undefined) return 'a revert waits for no replay'
+  return trialPolicy(state, version).replay ? undefined : 'the authors have waived the replay'
+}
+
+/** Keeps the result of a rehearsal. The journal has it too, because a restart loses the sample that has caught a release. */
+export function keepRehearsed(turn: Turn, { version, rehearsal }: VersionProgress, rehearsed: RehearsedState): void {
+  rehearsal.passed = rehearsed
+  turn.entries.push({ type: 'rehearsed', version, chainId: chainIdPrefix(turn.state.log, version) ?? '', ...rehearsed })
+}
+
+/** Lets a version go on, if its replay has caught it. */
+export function acceptReplay(turn: Turn, progress: VersionProgress): void {
+  const { passed } = progress.rehearsal
+  if (passed?.replay !== undefined && caughtBy(passed.replay) !== undefined)
+    keepRehearsed(turn, progress, { ...passed, replay: { ...passed.replay, isAccepted: true } })
+}
+
+/** Returns the replay of the release that this peer's program has rehearsed or installed last. Undefined before its first upgrade. */
+export function lastReplayOf(state: Readonly<PeerState>): (Replay & { readonly version: number }) | undefined {
+  const { log, lineage, running, versions } = state
+  if (lineage === undefined) return undefined
+  const { codeVersion, upgrade } = classAt(log, lineage, running)
+  if (!traitsOf(upgrade).hasOwnRelease) return undefined
+  const next = [...versions.values()].find(
+    ({ version, phase, rehearsal }) => version > running && phase !== 'superseded' && rehearsal.passed !== undefined
+  )
+  const version = next?.version ?? codeVersion
+  if (version <= state.joinedAt) return undefined
+  const replay = versions.get(version)?.rehearsal.passed?.replay
+  if (replay !== undefined) return { version, ...replay }
+  return { version, reads: 0, differences: [], skipped: whyNoReplay(state, version) ?? 'the rehearsal was skipped' }
+}
+
+/** Returns the differences of that replay in one clause, if it has found any. */
+export function lastDifferencesOf(state: Readonly<PeerState>): { version: number; reason: Reason } | undefined {
+  const { version = 0, differences = [] } = lastReplayOf(state) ?? {}
+  const reason = describeDifferences(differences)
+  return reason && { version, reason }
+}
