@@ -16,6 +16,7 @@ import {
 import { isBuiltInMethod } from '@instar/simulator-runtime/codec'
 import type { HostCallHeader } from './driver.js'
 import { CallTimes } from './call-times.js'
+import { RouteWatch } from './route-watch.js'
 
 export interface HealthWatchInit {
   readonly state: () => Readonly<PeerState>
@@ -29,6 +30,11 @@ export interface HealthWatchInit {
 export interface CallFailure {
   readonly code: CallErrorCode
   readonly status?: number | undefined
+}
+
+/** An incoming call. Without a `route`, its method is the route. */
+interface RoutedCall extends FailedCall {
+  readonly route?: string
 }
 
 /** The outgoing calls of one version's code that have ended since the last tally. */
@@ -64,6 +70,7 @@ export class HealthWatch {
   #running: Windows
   /** Counts the calls of each newer version that a simulation object serves. */
   readonly #simulated = new Map<number, Windows>()
+  readonly #routes = new RouteWatch()
   /** The version of the running code. Undefined before the first call of `changed`. */
   #measured: Measured | undefined
   #before: Baseline | undefined
@@ -97,8 +104,11 @@ export class HealthWatch {
   }
 
   /** Counts the answer to a call. For the error rate, an error that the contract declares is a success, and invalid input is no call. */
-  answered(window: CallWindow | undefined, call: FailedCall, elapsedMs: number, failure?: CallFailure): void {
+  answered(window: CallWindow | undefined, call: RoutedCall, elapsedMs: number, failure?: CallFailure): void {
     if (window === undefined) return
+    const { route = call.method } = call
+    const routes = window === this.#running.incoming ? this.#routes : undefined
+    if (failure === undefined || (failure.status ?? 400) < 400) routes?.succeeded(route)
     if (failure === undefined) {
       window.count(1)
       window.countAnswer(elapsedMs, true)
@@ -112,6 +122,7 @@ export class HealthWatch {
       const { caller, method, revision } = call
       window.count(1, 1, { caller, method, revision })
       window.countAnswer(elapsedMs, false)
+      routes?.failed(route)
       this.#reportSoon(errorDelayMs)
     }
     this.#hasChanged = true
@@ -168,8 +179,13 @@ export class HealthWatch {
     if (measured?.version === next.version && measured.round === next.round && measured.isJudged === next.isJudged)
       return
     this.#revision = revision
-    if (measured?.version === next.version && !next.isJudged) this.#measured = next
-    else this.#measure(next)
+    if (measured?.version === next.version && !next.isJudged) {
+      this.#measured = next
+      this.#routes.accept()
+    } else {
+      this.#measure(next)
+      this.#routes.begin(next.isJudged, judged?.failingRoute)
+    }
   }
 
   /** Reports the recent calls of the running version, by which an update of Instar is judged. */
@@ -201,6 +217,7 @@ export class HealthWatch {
         answered: incoming.answered,
         answers: incoming.answers(),
         answersBefore: before?.answers,
+        failingRoutes: this.#routes.failing,
         ...reportOn(incoming, before?.incoming),
         outgoing: reportOn(outgoing, before?.outgoing)
       })

@@ -2,6 +2,7 @@ export type { CallPort, Driver, HostCallHeader, Probe, Served, ServiceExit, Visi
 export { HealthWatch, type OutgoingTally } from './health-watch.js'
 export { LoadWatch } from './load-watch.js'
 export { askProbe, failedProbe } from './probe.js'
+export { RouteTable, toPattern } from './routes.js'
 export {
   isVerdict,
   NotTried,

@@ -4,7 +4,7 @@ import type { Logger } from 'pino'
 import { toDriverError } from './switch.js'
 
 /** The order to try an upgrade on a copy of the state. */
-export interface StateRehearsal extends Pick<RehearsedPlans, 'plan' | 'back' | 'roundTrip'> {
+export interface StateRehearsal extends Pick<RehearsedPlans, 'plan' | 'back' | 'roundTrip' | 'replays'> {
   readonly signal: AbortSignal
   readonly onProgress: (progress: StateRehearsalProgress) => void
   /** The rehearsal leaves this many bytes of disk space free for the running service and other programs. */
@@ -14,7 +14,7 @@ export interface StateRehearsal extends Pick<RehearsedPlans, 'plan' | 'back' | '
 
 /** The progress of a rehearsal. `done` and `total` count bytes while the state is being copied, and entries while the transform runs. */
 export interface StateRehearsalProgress {
-  readonly stage: 'copying' | 'rehearsing' | 'rehearsing old → new → old'
+  readonly stage: 'copying' | 'rehearsing' | 'replaying recent requests' | 'rehearsing old → new → old'
   readonly done?: number
   readonly total?: number
 }

@@ -214,3 +214,44 @@ it('counts outgoing calls apart, for the version and the host that have made the
     outgoing: { figures: { calls: 9, errors: 2 }, before, lastError }
   })
 })
+
+function fail(method: string, count = 5): void {
+  for (let i = 0; i < count; i++) answer(threw, { method })
+}
+
+it('reports a method that worked before the switch, and has five errors without one success', () => {
+  for (const method of ['broken', 'flaky', 'rare', 'brokenBefore']) answer(undefined, { method })
+  fail('brokenBefore')
+  beginTrial(2)
+  answer(undefined, { method: 'flaky' })
+  for (const method of ['broken', 'flaky', 'new', 'brokenBefore']) fail(method)
+  fail('rare', 4)
+  answer({ code: 'Failed' }, { method: 'broken' })
+  expect(lastReport()).toMatchObject({ failingRoutes: ['broken'] })
+  answer(undefined, { method: 'broken' })
+  expect(lastReport()).toMatchObject({ failingRoutes: [] })
+})
+
+it('goes on with the failing route of a doubt after a restart', () => {
+  state.running = 2
+  state.versions.set(2, { version: 2, phase: 'trial', trial: { round: 0, doubt: { route: 'add' } } } as VersionProgress)
+  watch.changed()
+  expect(lastReport()).toMatchObject({ failingRoutes: ['add'] })
+  answer()
+  expect(lastReport()).toMatchObject({ failingRoutes: [] })
+})
+
+it.for([
+  ['a repair', 'trial', ['add']],
+  ['no release after a version that was kept', 'committed', []]
+] as const)('blames %s for a method that still fails', ([, phase, failingRoutes]) => {
+  answer()
+  beginTrial(2)
+  fail('add')
+  if (phase === 'committed') state.versions.set(2, { version: 2, phase } as VersionProgress)
+  watch.changed()
+  beginTrial(3)
+  vi.advanceTimersByTime(5000)
+  fail('add')
+  expect(lastReport()).toMatchObject({ version: 3, failingRoutes })
+})

@@ -1,0 +1,52 @@
+import { routeErrorsMin } from '@instar/core'
+import { RouteTable } from './routes.js'
+
+const routesMax = 500
+
+/** Finds the routes and methods that worked before a switch, and have had only errors since (§15). */
+export class RouteWatch {
+  /** The routes that have worked, with the period of their last success, and their errors since then. */
+  readonly #working = new RouteTable<{ period: number; errors: number }>(routesMax)
+  /** These are kept apart, so that no flood of other routes evicts them. */
+  readonly #failing = new Set<string>()
+  #period = 0
+  #isJudging = false
+
+  get failing(): string[] {
+    return [...this.#failing]
+  }
+
+  /** Counts from zero, for another version or another attempt. `failingRoute` has failed before a restart of the peer. */
+  begin(isJudging: boolean, failingRoute: string | undefined): void {
+    this.#period++
+    this.#isJudging = isJudging
+    for (const each of this.#working.values()) each.errors = 0
+    this.#failing.clear()
+    if (failingRoute !== undefined) this.#failing.add(failingRoute)
+  }
+
+  /** Takes the running version as it is. The next version is not blamed for the routes that fail now. */
+  accept(): void {
+    this.#isJudging = false
+    for (const route of this.#failing) this.#working.delete(route)
+    this.#failing.clear()
+  }
+
+  succeeded(route: string): void {
+    const entry = this.#working.use(route, createEntry)
+    entry.period = this.#period
+    entry.errors = 0
+    this.#failing.delete(route)
+  }
+
+  failed(route: string): void {
+    const entry = this.#working.get(route)
+    if (entry === undefined || ++entry.errors < routeErrorsMin) return
+    if (this.#isJudging && entry.period < this.#period) this.#failing.add(route)
+    else this.#working.delete(route)
+  }
+}
+
+function createEntry() {
+  return { period: 0, errors: 0 }
+}

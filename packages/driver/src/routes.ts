@@ -1,0 +1,104 @@
+// A *route* groups the requests that run the same code, such as `GET /invoices/<n>`. The trial and the replay both judge by route.
+
+/** Matches each part of a path that is more than a plain word. A long run of letters may be a secret. */
+const unusualPart = /(?<![^/.])(?=[^/.]*?(?:[^/.A-Za-z_-]|[A-Za-z]{20}))[^/.]+/g
+const patternCharactersMax = 120
+
+/** Masks the numbers, hashes and tokens in a path. Short names such as `v1` and `oauth2` stay. */
+export function toPattern(path: string): string {
+  return path
+    .replace(unusualPart, part => (/^\d+$/.test(part) ? '<n>' : /^[A-Za-z]\w{1,5}$/.test(part) ? part : '<id>'))
+    .slice(0, patternCharactersMax)
+}
+
+interface Branch {
+  readonly parent: Branch | undefined
+  /** The part of the route that leads here. */
+  readonly name: string
+  readonly children: Map<string, Branch>
+  uses: number
+  /** The number of the last use, among all uses of the table. */
+  lastUse: number
+  /** Set if a route ends here. Such a branch has no children. */
+  route?: string
+}
+
+/** No part of a route contains a slash, so this name marks the end of one. */
+const endMark = '/'
+
+/**
+ * Keeps a value for a limited number of routes. The routes form a tree of paths, and a new one evicts a route from the branch with the most
+ * children. So a flood of junk paths, or of pages with names in their paths, mostly evicts its own kind.
+ */
+export class RouteTable<Value> {
+  readonly #routesMax: number
+  readonly #root = createBranch(undefined, '')
+  readonly #leaves = new Map<string, { readonly branch: Branch; readonly value: Value }>()
+  /** The branches that have had several children. */
+  readonly #forks = new Set<Branch>()
+  #uses = 0
+
+  constructor(routesMax: number) {
+    this.#routesMax = routesMax
+  }
+
+  get(route: string): Value | undefined {
+    return this.#leaves.get(route)?.value
+  }
+
+  /** Counts a use of a route, and returns its value. A new route gets its value from `create`. */
+  use(route: string, create: () => Value): Value {
+    const leaf = this.#leaves.get(route) ?? this.#add(route, create())
+    this.#uses++
+    for (let branch: Branch | undefined = leaf.branch; branch !== undefined; branch = branch.parent) {
+      branch.uses++
+      branch.lastUse = this.#uses
+    }
+    return leaf.value
+  }
+
+  delete(route: string): void {
+    let branch = this.#leaves.get(route)?.branch
+    this.#leaves.delete(route)
+    for (; branch?.children.size === 0; branch = branch.parent) {
+      branch.parent?.children.delete(branch.name)
+      this.#forks.delete(branch)
+    }
+  }
+
+  /** Returns the values of all routes, the most used first. */
+  values(): Value[] {
+    return [...this.#leaves.values()].sort((a, b) => b.branch.uses - a.branch.uses).map(each => each.value)
+  }
+
+  #add(route: string, value: Value) {
+    if (this.#leaves.size >= this.#routesMax) this.#evict()
+    let branch = this.#root
+    for (const name of [...route.split('/'), endMark]) {
+      const child = branch.children.get(name) ?? createBranch(branch, name)
+      if (branch.children.set(name, child).size > 1) this.#forks.add(branch)
+      branch = child
+    }
+    branch.route = route
+    const leaf = { branch, value }
+    this.#leaves.set(route, leaf)
+    return leaf
+  }
+
+  #evict(): void {
+    let branch = this.#root
+    for (const fork of this.#forks) if (fork.children.size > branch.children.size) branch = fork
+    while (branch.route === undefined) branch = leastUsedChild(branch)
+    this.delete(branch.route)
+  }
+}
+
+function createBranch(parent: Branch | undefined, name: string): Branch {
+  return { parent, name, children: new Map(), uses: 0, lastUse: 0 }
+}
+
+/** Returns the oldest child that was used only once, or else the one whose last use is the oldest. */
+function leastUsedChild({ children }: Branch): Branch {
+  for (const child of children.values()) if (child.uses === 1) return child
+  return [...children.values()].reduce((oldest, each) => (each.lastUse < oldest.lastUse ? each : oldest))
+}
