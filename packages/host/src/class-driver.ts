@@ -40,9 +40,15 @@ export class ClassDriver extends HostManager implements Driver {
     return askProbe(this, this.#init.peer ?? '', probe, signal)
   }
 
-  /** Loads the code of a plan in isolation, on an empty state, for the time of `work`. @throws InstarError */
-  async visit<T>(plan: HostPlan, signal: AbortSignal, work: (code: Visited) => T | Promise<T>): Promise<T> {
-    const [result] = await rehearse(this.#forRehearsal(signal), [plan], work)
+  /** Loads the code of a plan in isolation, on an empty state, for the time of `work`. `isMuted` drops its output and errors. @throws InstarError */
+  async visit<T>(
+    plan: HostPlan,
+    signal: AbortSignal,
+    work: (code: Visited) => T | Promise<T>,
+    isMuted = false
+  ): Promise<T> {
+    const muted = isMuted && { log: this.#init.log.child({}, { level: 'silent' }), onException: undefined }
+    const [result] = await rehearse({ ...this.#forRehearsal(signal), ...muted }, [plan], work)
     return result as T
   }
 

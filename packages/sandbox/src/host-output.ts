@@ -21,6 +21,7 @@ export class HostOutput {
   #second = -1
   #lines = 0
   #dropped = 0
+  #isMuted = false
 
   constructor(
     started: ServiceProcess,
@@ -45,6 +46,11 @@ export class HostOutput {
     if (hint === undefined || this.#hints.has(hint)) return
     this.#hints.add(hint)
     this.#log.warn(hint)
+  }
+
+  /** Neither logs nor keeps any further output. */
+  mute(): void {
+    this.#isMuted = true
   }
 
   lastStderr(): string {
@@ -74,6 +80,7 @@ export class HostOutput {
 
   #follow(stream: Readable, name: 'stdout' | 'stderr'): void {
     followLines(stream, line => {
+      if (this.#isMuted) return
       if (line.trim() !== '' && this.#lastLines.push(line) > lastLinesMax) this.#lastLines.shift()
       if (line === '' || !this.#admit()) return
       this.#log.info({ stream: name }, this.#redact(line).slice(0, lineCharactersMax))
@@ -81,7 +88,7 @@ export class HostOutput {
     })
     if (name === 'stderr')
       stream.on('data', (text: string) => {
-        this.#last = (this.#last + text).slice(-lastBytesMax)
+        if (!this.#isMuted) this.#last = (this.#last + text).slice(-lastBytesMax)
       })
   }
 }

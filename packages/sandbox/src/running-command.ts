@@ -30,6 +30,7 @@ export class RunningCommand {
    * killed. Never rejects.
    */
   readonly exited: Promise<ProcessExit>
+  readonly output: Pick<HostOutput, 'mute'>
   readonly #started: ServiceProcess
   readonly #tree: ProcessTree
   readonly #log: Logger
@@ -38,6 +39,7 @@ export class RunningCommand {
 
   constructor(init: RunningCommandInit) {
     this.pid = init.pid
+    this.output = init.output
     this.#started = init.started
     this.#tree = init.tree
     this.#log = init.log
