@@ -45,6 +45,7 @@ import { deleteLeftOvers, hasStatesToRelease, listOldStates, releaseStates } fro
 import { exposureWarnings } from './ports.js'
 import { databasesOf, withPort, type ProgramRunner, type RunningProgram } from './program-runner.js'
 import { rehearseProgram } from './rehearse-program.js'
+import type { SampledRead } from './replay/answer.js'
 import { hasTranslators, StateRecord, type RecordPlace } from './state-record.js'
 import { jobOf, switchProgram, type ProgramSwitch } from './switch-program.js'
 
@@ -54,8 +55,8 @@ interface ModuleHost extends Driver {
   close(): Promise<void>
   /** Makes calls wait if no process serves them. */
   hold(): void
-  /** Loads the code of a plan in isolation, for the time of `work`. */
-  visit<T>(plan: HostPlan, signal: AbortSignal, work: (code: Visited) => T | Promise<T>): Promise<T>
+  /** Loads the code of a plan in isolation, for the time of `work`. `isMuted` drops its output and its errors. */
+  visit<T>(plan: HostPlan, signal: AbortSignal, work: (code: Visited) => T | Promise<T>, isMuted?: boolean): Promise<T>
 }
 
 export interface ProgramDriverInit extends Omit<RecordPlace, 'stateDirectory'> {
@@ -66,6 +67,8 @@ export interface ProgramDriverInit extends Omit<RecordPlace, 'stateDirectory'> {
   readonly config: () => ConfigValues
   /** Returns a sentence if no program may run on the data that is there now. Default: no check. */
   readonly dataProblem?: () => string | undefined
+  /** Returns the recent reads that a rehearsal replays. Absent if the operator has switched that off. */
+  readonly sample?: (() => readonly SampledRead[]) | undefined
   readonly onExit: (exit: ServiceExit) => void
   readonly log: Logger
 }

@@ -1,4 +1,5 @@
 // Tries the upgrade of a program on a copy of its files. The rehearsal runs the same switch as the real upgrade, but in isolation.
+// Recent reads go to the running release before that switch, and to the new release after it (replay/replay.ts).
 
 import { join } from 'node:path'
 import {
@@ -6,6 +7,7 @@ import {
   databasesOf as declaredDatabasesOf,
   defined,
   InstarError,
+  invariant,
   messageOf,
   programsOfPlan,
   rehearsalCommandOf,
@@ -13,6 +15,7 @@ import {
   toClause,
   type HostPlan,
   type RehearsalDoubt,
+  type Replay,
   type RoundTrip,
   type RoundTripPlans,
   type StateMeta
@@ -41,6 +44,9 @@ import { directoryOf, makeDirectory } from './files/directories.js'
 import { decideOverlap } from './overlap.js'
 import { assertNetworkPossible } from './program-network.js'
 import { databasesOf, withPort, type ProgramRunner } from './program-runner.js'
+import type { ReplayTarget, SampledRead } from './replay/answer.js'
+import type { Baseline } from './replay/differences.js'
+import { defaultPace, learnBaseline, replayReads, skippedReplay } from './replay/replay.js'
 import { makeRoundTrip, nothingCompared, type WithProgram } from './round-trip.js'
 import { hasTranslators, StateRecord } from './state-record.js'
 import { jobOf, switchProgram } from './switch-program.js'
@@ -53,7 +59,14 @@ interface ProgramRehearsal extends StateRehearsal {
   readonly values: ConfigValues
   /** The folder for the copy. If the snapshots are on another disk, the rehearsal uses that disk instead. */
   readonly scratch: ScratchFolder
-  readonly visit: <T>(plan: HostPlan, signal: AbortSignal, work: (code: Visited) => Promise<T>) => Promise<T>
+  readonly visit: <T>(
+    plan: HostPlan,
+    signal: AbortSignal,
+    work: (code: Visited) => Promise<T>,
+    isMuted: boolean
+  ) => Promise<T>
+  /** Returns the peer's recent reads. Absent if the operator has switched the replay off. */
+  readonly sample?: (() => readonly SampledRead[]) | undefined
   readonly log: Logger
 }
 
@@ -64,6 +77,12 @@ interface OnCopy extends ProgramRehearsal {
 }
 
 type Outcome = Partial<StateRehearsalReport>
+
+/** The reads that the running release has answered well on the copy. If there are none, `replay` can say why. */
+interface Learned {
+  readonly baselines: readonly Baseline[]
+  readonly replay?: Replay
+}
 
 /** A program is suspended for the last round of a copy only if that round is expected to be shorter than this. */
 const suspendMsMax = 10_000
@@ -95,11 +114,15 @@ async function rehearseIn(init: OnCopy): Promise<Omit<StateRehearsalReport, 'ela
   const obstacle = isTorn
     ? 'a consistent copy of the files would suspend the running program for too long'
     : obstacleToCopy(init)
-  const outcome = obstacle === undefined ? await upgradeOrDoubt(init) : { skipped: obstacle }
+  const { baselines, ...learned } = obstacle === undefined && init.replays ? await learn(init) : { baselines: [] }
+  const outcome =
+    obstacle === undefined ? { ...learned, ...(await upgradeOrDoubt(init, baselines)) } : { skipped: obstacle }
   const { skipped, pauseMs = 0 } = outcome
   const roundTrip =
     init.roundTrip &&
-    (skipped === undefined ? await roundTripOn(init, init.roundTrip) : { calls: 0, unchecked: [], failures: [skipped] })
+    (skipped === undefined
+      ? await roundTripOn(init, init.roundTrip, baselines)
+      : { calls: 0, unchecked: [], failures: [skipped] })
   const overlap = decideOverlap(init.plan, init.runner.running?.job, jobOf(init, init.plan.object))
   return {
     ...{ stateVersion: init.serving.meta.current, files, bytesBefore: bytes, copyMs, entries: 0, entriesAfter: 0 },
@@ -140,6 +163,11 @@ async function copyFiles(init: OnCopy) {
   }
 }
 
+async function copyAgain(init: OnCopy): Promise<void> {
+  await noLinks.remove(init.stateDirectory)
+  await copyFiles(init)
+}
+
 function notRunning(): InstarError {
   return new InstarError('Stopped', 'The files cannot be copied now, because the program is down or being replaced.')
 }
@@ -154,10 +182,56 @@ function obstacleToCopy({ plan, back, runner }: OnCopy): string | undefined {
   return runner.place.launcher.sandbox === undefined ? 'this peer has no sandbox' : undefined
 }
 
-/** A failure that may not be the new version's fault is a doubt. */
-async function upgradeOrDoubt(init: OnCopy): Promise<Outcome> {
+/** Sends the sample to the running release on the copy. */
+async function learn(init: OnCopy): Promise<Learned> {
+  const nothing = (why: string): Learned => ({ baselines: [], replay: skippedReplay(why) })
+  const { serving, signal } = init
+  const plan = { ...serving.plan, future: [], steps: [], rollBack: undefined }
+  // A future translator has a state that the copy lacks.
+  const sample = init.sample?.().filter(each => each.revision <= plan.object.revision)
+  if (sample === undefined) return nothing('this peer has the setting replay=false')
+  if (sample.length === 0) return nothing('the peer has seen no recent read')
+  init.onProgress({ stage: 'replaying recent requests' })
+  const onCopy = async <T>(work: (target: ReplayTarget) => Promise<T>, isFresh: boolean): Promise<T> => {
+    if (isFresh) await copyAgain(init)
+    return withRunning(init, runner => withTarget(init, runner, plan, sample, work))
+  }
   try {
-    return await upgrade(init)
+    const baselines = mayStartRunning(init) ? await learnBaseline(sample, onCopy, { ...defaultPace, signal }) : []
+    return baselines.length > 0 ? { baselines } : nothing('the running release answers no recent read well on the copy')
+  } catch (thrown) {
+    if (!isVerdict(thrown, signal)) throw thrown
+    return nothing('the running release does not start on the copy')
+  }
+}
+
+/** Lets `work` send reads to the started program, and to its translators if a read needs them. Their output could quote credentials. */
+async function withTarget<T>(
+  { visit, signal }: OnCopy,
+  { started }: ProgramRunner,
+  plan: HostPlan,
+  reads: readonly SampledRead[],
+  work: (target: ReplayTarget) => Promise<T>,
+  needsHost = reads.some(read => plan.past.some(each => each.revision === read.revision))
+): Promise<T> {
+  invariant(started !== undefined, 'a replay has a started program')
+  const { processes } = started
+  const connect: ReplayTarget['connect'] = name => {
+    const endpoint = processes.endpoints.find(each => each.name === name)
+    return endpoint && processes.network?.connect(endpoint)
+  }
+  if (reads.length > 0) processes.mute()
+  if (!needsHost) return work({ connect })
+  let working: Promise<T> | undefined
+  const visiting = visit(withPort(plan, started), signal, host => (working = work({ connect, host })), reads.length > 0)
+  // If a read has crashed the host, its error quotes the output. The result of `work` shows the missing answers.
+  return visiting.catch(() => working ?? visiting)
+}
+
+/** A failure that may not be the new version's fault is a doubt. */
+async function upgradeOrDoubt(init: OnCopy, baselines: readonly Baseline[]): Promise<Outcome> {
+  try {
+    return await upgrade(init, baselines)
   } catch (thrown) {
     if (!isVerdict(thrown, init.signal)) throw thrown
     const inDoubt = (doubt: RehearsalDoubt, words: string, cause: string): Outcome => ({
@@ -174,24 +248,33 @@ async function upgradeOrDoubt(init: OnCopy): Promise<Outcome> {
   }
 }
 
-async function upgrade(init: OnCopy): Promise<Outcome> {
+async function upgrade(init: OnCopy, baselines: readonly Baseline[]): Promise<Outcome> {
   const { plan, back, serving, stateDirectory, signal } = init
   const runner = init.runner.forRehearsal(stateDirectory)
-  const run = async (plan: HostPlan, meta?: StateMeta) => {
+  const run = async (plan: HostPlan, meta?: StateMeta, replayed: readonly Baseline[] = []) => {
     const clock = new SwitchClock()
-    await switchProgram({ ...init, tables: undefined, plan, runner, meta, clock }).finally(() => runner.stop())
-    return clock.timings()
+    try {
+      await switchProgram({ ...init, tables: undefined, plan, runner, meta, clock })
+      const { pauseMs, stagesMs } = clock.timings()
+      const replay = await replayOn(init, runner, replayed)
+      // The real switch begins with a stop, which this one stands in for.
+      const stoppingMs = performance.now()
+      await runner.stop()
+      return { pauseMs: pauseMs + performance.now() - stoppingMs, stagesMs, replay }
+    } finally {
+      await runner.stop()
+    }
   }
   init.onProgress({ stage: 'rehearsing' })
   const before = await sizeOfFolder(stateDirectory)
   await runner.occupy({ space: serving.meta.spaces.object }, signal)
-  const { pauseMs, stagesMs } = await run(plan, serving.meta)
+  const { pauseMs, stagesMs, replay } = await run(plan, serving.meta, baselines)
   const { transformed = 0, transforming = transformed } = stagesMs
   const sizes = {
     bytesAfter: await sizeOfData(stateDirectory),
     diskBytes: (await sizeOfFolder(stateDirectory)) - before
   }
-  const outcome = { pauseMs, transformMs: transformed - transforming, ...sizes }
+  const outcome = { pauseMs, transformMs: transformed - transforming, ...sizes, ...defined({ replay }) }
   if (back === undefined) return outcome
   const timings = await run(back).catch((error: unknown) => Promise.reject(rollbackTestFailed(error, back)))
   const old = directoryOf(stateDirectory, serving.meta.spaces.object)
@@ -199,40 +282,66 @@ async function upgrade(init: OnCopy): Promise<Outcome> {
   return { ...outcome, back: { pauseMs: timings.pauseMs, entries: 0, differs } }
 }
 
+/** Sends the reads to the new release, which `runner` has started. */
+async function replayOn(
+  init: OnCopy,
+  runner: ProgramRunner,
+  baselines: readonly Baseline[]
+): Promise<Replay | undefined> {
+  const { plan, serving, signal } = init
+  if (baselines.length === 0) return undefined
+  init.onProgress({ stage: 'replaying recent requests' })
+  const hasNewContract = plan.object.revision !== serving.plan.object.revision
+  const reads = baselines.map(each => each.read)
+  return withTarget(init, runner, plan, reads, target =>
+    replayReads(baselines, target, { ...defaultPace, signal }, hasNewContract)
+  )
+}
+
 /** Starts the running version's program in isolation. Returns why it fails there, for example because it needs the network. */
 async function failureOfRunning(init: OnCopy): Promise<string | undefined> {
-  const { plan, meta } = init.serving
-  // `instar why` must keep showing the output of the new version.
-  const runner = init.runner.forRehearsal(init.stateDirectory, { onFailed: () => undefined })
-  const job = jobOf({ ...init, runner }, plan.object)
-  if (rehearsalCommandOf(job.program) === undefined) return undefined
   try {
-    await runner.start(job, meta.spaces.object)
+    if (mayStartRunning(init)) await withRunning(init, () => Promise.resolve())
     return undefined
   } catch (thrown) {
     if (!isVerdict(thrown, init.signal)) throw thrown
     return messageOf(thrown)
+  }
+}
+
+function mayStartRunning(init: OnCopy): boolean {
+  return rehearsalCommandOf(jobOf(init, init.serving.plan.object).program) !== undefined
+}
+
+/** Runs the running version's program on the copy, for the time of `work`. */
+async function withRunning<T>(init: OnCopy, work: (runner: ProgramRunner) => Promise<T>): Promise<T> {
+  const { plan, meta } = init.serving
+  // `instar why` must keep showing the output of the new version.
+  const runner = init.runner.forRehearsal(init.stateDirectory, { onFailed: () => undefined })
+  try {
+    await runner.start(jobOf({ ...init, runner }, plan.object), meta.spaces.object)
+    return await work(runner)
   } finally {
     await runner.stop()
   }
 }
 
-async function roundTripOn(init: OnCopy, plans: RoundTripPlans): Promise<RoundTrip> {
+async function roundTripOn(init: OnCopy, plans: RoundTripPlans, baselines: readonly Baseline[]): Promise<RoundTrip> {
   const { stateDirectory, signal } = init
-  if (plans.before.object.bundle === routelessBundleId && !hasTranslators(plans.before))
-    return { calls: 0, unchecked: [], failures: [nothingCompared] }
+  const reads = baselines.map(each => each.read)
+  const hasQueries = plans.before.object.bundle !== routelessBundleId || hasTranslators(plans.before)
+  if (!hasQueries && reads.length === 0) return { calls: 0, unchecked: [], failures: [nothingCompared] }
   // Make a fresh copy, because the new version has already run on the first one.
-  await noLinks.remove(stateDirectory)
-  await copyFiles(init)
+  await copyAgain(init)
   init.onProgress({ stage: 'rehearsing old → new → old' })
   const withProgram: WithProgram = async (plan, work) => {
     const runner = init.runner.forRehearsal(stateDirectory)
     try {
       await switchProgram({ ...init, tables: undefined, plan, runner, clock: new SwitchClock() })
-      return await init.visit(withPort(plan, runner.started), signal, work)
+      return await withTarget(init, runner, plan, reads, work, hasQueries)
     } finally {
       await runner.stop()
     }
   }
-  return createRedaction(init.values)(await makeRoundTrip(plans, withProgram, signal))
+  return createRedaction(init.values)(await makeRoundTrip(plans, reads, withProgram, signal))
 }

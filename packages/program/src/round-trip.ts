@@ -1,11 +1,12 @@
 // Tests whether the old version can still use the files after the new version has opened them (`back: exact`). Four programs run in
 // sequence on the same copy of the state:
 //
-// 1. The old version answers the queries of its contract.
+// 1. The old version answers the queries of its contract, and the reads of the replay.
 // 2. The old version answers them again. Values that differ after this restart, such as the time, are ignored from here on.
 // 3. The new version answers them. Its answers may differ: the calls only make it open, and perhaps convert, the files.
 // 4. The old version must give the same answers as in step 1.
 
+import { hash } from 'node:crypto'
 import {
   CallError,
   InstarError,
@@ -23,12 +24,14 @@ import {
 import { decodeValue, encodeValue } from '@instar/simulator-runtime/codec'
 import type { Visited } from '@instar/driver'
 import { compare, excerptOf, type Answer, isContainer } from './answers.js'
+import { isSuccess, parseContent, type ReplayTarget, type SampledRead } from './replay/answer.js'
+import { defaultPace, runPass, senderOf } from './replay/replay.js'
 
 /** The failure of a test that has compared no answer. */
 export const nothingCompared = 'no query returned data that could be compared'
 
 /** Starts the program of a plan on the copy, runs `work`, and ends the program. */
-export type WithProgram = <T>(plan: HostPlan, work: (host: Visited) => Promise<T>) => Promise<T>
+export type WithProgram = <T>(plan: HostPlan, work: (target: ReplayTarget) => Promise<T>) => Promise<T>
 
 const queryMs = 30_000
 const failuresMax = 5
@@ -39,6 +42,7 @@ const machineErrors: ReadonlySet<ErrorCode> = new Set(['DiskFull', 'ProcessNotSt
 /** @throws InstarError DiskFull, ProcessNotStarted, Stopped, or the reason of `signal` */
 export async function makeRoundTrip(
   plans: RoundTripPlans,
+  reads: readonly SampledRead[],
   withProgram: WithProgram,
   signal: AbortSignal
 ): Promise<RoundTrip> {
@@ -46,20 +50,16 @@ export async function makeRoundTrip(
   const given = probe === undefined ? [] : [{ method: probe.method, args: JSON.parse(probe.args) as unknown[] }]
   let failure = `version ${before.object.version} does not run on the copy`
   try {
-    const { queries, samples } = await withProgram(before, async host => {
-      const methods = host.facades.find(each => each.role === 'object')?.methods ?? []
+    const { queries, samples } = await withProgram(before, async target => {
+      const { host } = target
+      const methods = host?.facades.find(each => each.role === 'object')?.methods ?? []
       const queries = methods.filter(each => each.kind === 'query').map(each => each.name)
-      return { queries, samples: await explore(queries, given, askerOf(host, signal)) }
+      const samples = host === undefined ? [] : await explore(queries, given, askerOf(host, signal))
+      for (const [read, answer] of await askReads(reads, target, signal))
+        if ('value' in answer) samples.push({ method: read.route, args: [], value: answer.value, read })
+      return { queries: [...new Set([...queries, ...samples.map(each => each.method)])], samples }
     })
-    const askAll = async (host: Visited): Promise<Answer[]> => {
-      const ask = askerOf(host, signal)
-      const answers: Answer[] = []
-      for (const sample of samples) {
-        // Stop after the first timeout, instead of waiting for hundreds of further queries to time out.
-        answers.push(answers.find(each => 'code' in each && each.code === 'DeadlineExceeded') ?? (await ask(sample)))
-      }
-      return answers
-    }
+    const askAll = (target: ReplayTarget) => askAgain(samples, target, signal)
     const controls = await withProgram(before, askAll)
     failure = `version ${upgraded.object.version} does not run on the copy`
     const newAnswers = await withProgram(upgraded, askAll)
@@ -76,23 +76,56 @@ export async function makeRoundTrip(
   }
 }
 
-function judge(
-  queries: readonly string[],
-  samples: readonly Sample[],
-  controls: readonly Answer[],
-  afters: readonly Answer[]
-): RoundTrip {
+/** Returns an answer for each sample, or undefined for a read that came too late in its pass. */
+async function askAgain(samples: readonly Sample[], target: ReplayTarget, signal: AbortSignal): Promise<Answers> {
+  const reads = await askReads(
+    samples.flatMap(each => each.read ?? []),
+    target,
+    signal
+  )
+  const ask = target.host && askerOf(target.host, signal)
+  const answers: Answers = []
+  for (const sample of samples) {
+    // Stop after the first timeout, instead of waiting for hundreds of further queries to time out.
+    const late = answers.find(each => each !== undefined && 'code' in each && each.code === 'DeadlineExceeded')
+    answers.push(sample.read === undefined ? (late ?? (await ask?.(sample))) : reads.get(sample.read))
+  }
+  return answers
+}
+
+/** Of a larger answer to a read, only the hash is kept. */
+const readBytesMax = 32 * 1024
+
+function askReads(reads: readonly SampledRead[], target: ReplayTarget, signal: AbortSignal) {
+  return runPass(reads, { ...defaultPace, signal }, async (read, limited): Promise<Answer> => {
+    const answer = await senderOf(target, defaultPace.hangMs, limited)(read)
+    if (answer === undefined || !isSuccess(answer))
+      return { code: 'Failed', error: answer === undefined ? 'it gets no answer' : `its status is ${answer.status}` }
+    const { body } = answer
+    // A page is compared line by line, so that one token in it does not hide the rest.
+    const lines = (): string[] => body.toString('latin1').split('\n').filter(Boolean)
+    return {
+      value: body.length > readBytesMax ? hash('sha256', body) : (parseContent(answer) ?? lines()),
+      bytes: body.length
+    }
+  })
+}
+
+function judge(queries: readonly string[], samples: readonly Sample[], controls: Answers, afters: Answers): RoundTrip {
   const unchecked = new Set(queries)
   const failures = new Map<string, string>()
   for (const [i, sample] of samples.entries()) {
-    const [control, after] = [controls[i], afters[i]] as [Answer, Answer]
+    const [control, after] = [controls[i], afters[i]]
+    if (control === undefined || after === undefined) continue
     const { values, difference } =
       'error' in after
         ? { values: 0, difference: ` fails after the rollback: ${after.error}` }
         : compare(sample.value, 'error' in control ? sample.value : control.value, after.value)
     if (values > 0 || difference !== undefined) unchecked.delete(sample.method)
-    if (difference !== undefined && !failures.has(sample.method))
-      failures.set(sample.method, callText(sample) + difference)
+    if (difference === undefined || failures.has(sample.method)) continue
+    // The answer to a caller's read is private.
+    const ofRead = 'error' in after ? difference : ' answers differently after the rollback'
+    failures.set(sample.method, sample.read === undefined ? callText(sample) + difference : sample.method + ofRead)
   }
   const found = unchecked.size === queries.length ? [nothingCompared] : [...failures.values()]
   return { calls: samples.length, unchecked: [...unchecked], failures: found.slice(0, failuresMax) }
@@ -129,7 +162,11 @@ interface QueryCall {
 /** A call, and the old version's answer to it before the upgrade. */
 interface Sample extends QueryCall {
   readonly value: unknown
+  /** Set for a read of the replay. `method` is then its route. */
+  readonly read?: SampledRead
 }
+
+type Answers = Array<Answer | undefined>
 
 type Ask = (call: QueryCall) => Promise<Answer>
 

@@ -10,6 +10,7 @@ import {
   readGrpcMessage,
   toGrpcBody
 } from '@instar/simulator-runtime/codec'
+import { parseContent } from '../../../packages/program/dist/replay/answer.js'
 import { decodeSend, encodeSend } from '../../../packages/simulator-runtime/dist/outbox/send.js'
 import { decodeTimer, encodeTimer } from '../../../packages/simulator-runtime/dist/timers/timer.js'
 import type { Decoder } from '../decoder.js'
@@ -64,6 +65,12 @@ export function runtimeDecoders(): readonly Decoder[] {
       covers: ['simulator-runtime:readGrpcMessage'],
       seeds: [toGrpcBody(bytesOf('message')), toGrpcBody(gzipSync('message')).fill(1, 0, 1)],
       decode: bytes => readGrpcMessage(Buffer.from(bytes), 'gzip')
+    },
+    {
+      name: 'replayed gRPC answer',
+      covers: ['program:parseContent'],
+      seeds: [Buffer.from('0a070a0374656110071a01781d0000803f', 'hex')],
+      decode: bytes => parseContent({ status: 200, contentType: 'application/grpc', body: Buffer.from(bytes) })
     },
     {
       name: 'gRPC timeout',

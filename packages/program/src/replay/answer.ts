@@ -1,0 +1,154 @@
+// Sends one sampled read, and keeps only a summary of its answer. Hundreds of whole answers would not fit into a small peer's memory.
+
+import type { Socket } from 'node:net'
+import { maybeParseJson } from '@instar/core'
+import { toPattern, type Visited } from '@instar/driver'
+import { Parser } from 'htmlparser2'
+import { reader } from 'protons-runtime'
+
+/** A release that runs on the copy. */
+export interface ReplayTarget {
+  /** Connects to an endpoint in the rehearsal's network. Undefined if the release has no such endpoint. */
+  readonly connect: (endpoint: string) => Promise<Socket> | undefined
+  /** The host of its translators, if a read may need one. */
+  readonly host?: Visited | undefined
+}
+
+/** A recent request that has succeeded. Its query and headers stay inside the object, because they hold live credentials. */
+export interface SampledRead {
+  readonly route: string
+  /** The revision of the contract at which the request was answered. */
+  readonly revision: number
+  /** Whether another read has the same credentials. */
+  hasSameCaller(other: SampledRead): boolean
+  /** Returns the same request as a stranger would send it. Undefined if it has no credentials. */
+  withoutCredentials(): SampledRead | undefined
+  /** Returns the request with which a browser loads a link of this page. Undefined for a link to another site. */
+  follow(link: string, base: string | undefined): SampledRead | undefined
+  /** Rejects if the release gives no answer before `signal` aborts. */
+  send(target: ReplayTarget, signal: AbortSignal): Promise<Answer>
+}
+
+/** The answer to a read. A gRPC status appears as the nearest HTTP status, and `body` is then the message. */
+export interface Answer {
+  readonly status: number
+  readonly contentType: string
+  /** Only the beginning of a very large body. */
+  readonly body: Buffer
+  readonly isTranslated?: boolean
+}
+
+/** What a replay compares of an answer. */
+export interface Summary {
+  /** 0 if there was no answer. */
+  readonly status: number
+  readonly elapsedMs: number
+  readonly bytes: number
+  /** The types at each path of a JSON or gRPC answer, such as `.orders[].total`. The path of the whole answer is empty. */
+  readonly fields: ReadonlyMap<string, ReadonlySet<string>>
+  /** The route of a script or stylesheet that the page names, and that the release does not serve. */
+  readonly missingAsset?: string | undefined
+  readonly isTranslated?: boolean | undefined
+}
+
+/** Sends a read. It resolves with undefined if the release gives no answer in time. */
+export type Send = (read: SampledRead) => Promise<Answer | undefined>
+
+const fieldsMax = 300
+const depthMax = 8
+const assetsMax = 50
+
+/** Whether a read was answered with a status of 2xx. */
+export function isSuccess({ status }: { readonly status: number }): boolean {
+  return status >= 200 && status < 300
+}
+
+/** Sends a read, and loads the scripts and stylesheets of its page. `served` has the links that need no second look, and gains some. */
+export async function summarise(read: SampledRead, send: Send, served: Set<string>): Promise<Summary> {
+  const begunMs = performance.now()
+  const answer = await send(read)
+  const elapsedMs = performance.now() - begunMs
+  const fields = new Map<string, Set<string>>()
+  if (answer === undefined) return { status: 0, elapsedMs, bytes: 0, fields }
+  const { status, body, isTranslated } = answer
+  addFields(fields, parseContent(answer), '', 0)
+  const missingAsset =
+    isSuccess(answer) && isPage(answer) ? await findMissingAsset(read, body, send, served) : undefined
+  return { status, elapsedMs, bytes: body.byteLength, fields, missingAsset, isTranslated }
+}
+
+/** Returns the content of a JSON or gRPC answer, or undefined for any other answer. Many servers do not label their JSON. */
+export function parseContent({ contentType, body }: Answer): unknown {
+  return contentType.startsWith('application/grpc') ? fromProtobuf(body, 0) : maybeParseJson(body.toString())
+}
+
+function addFields(fields: Map<string, Set<string>>, value: unknown, path: string, depth: number): void {
+  if (value === undefined) return
+  const isList = Array.isArray(value)
+  const type = value === null ? 'null' : isList ? 'list' : typeof value
+  const entries = typeof value === 'object' && value !== null ? Object.entries(value) : []
+  const isCut =
+    entries.length > 0 && (depth >= depthMax || Math.max(fields.size, isList ? 0 : entries.length) >= fieldsMax)
+  fields.set(path, (fields.get(path) ?? new Set<string>()).add(isCut ? 'unread' : type))
+  if (isCut) return
+  // The keys of a map are data, and may be secret.
+  for (const [key, each] of entries)
+    addFields(fields, each, isList ? `${path}[]` : `${path}.${toPattern(key.replace(/[./]/g, '_'))}`, depth + 1)
+}
+
+/** Reads a message without its schema. Field 2 becomes `f2`, with a list of its values. Undefined if the bytes are no message. */
+function fromProtobuf(bytes: Uint8Array, depth: number): Record<string, unknown[]> | undefined {
+  const message: Record<string, unknown[]> = {}
+  const input = reader(bytes)
+  try {
+    while (input.pos < input.len) {
+      const tag = input.uint32()
+      const begin = input.pos
+      const inner = (tag & 7) === 2 ? input.bytes() : undefined
+      if (inner === undefined) input.skipType(tag & 7)
+      const encoded = Buffer.from(inner ?? bytes.subarray(begin, input.pos))
+      // Only some libraries write a field that has its default value.
+      if (encoded.every(byte => byte === 0)) continue
+      const isMessage = inner !== undefined && depth < depthMax && inner.some(byte => byte < 0x20)
+      const value = (isMessage ? fromProtobuf(inner, depth + 1) : undefined) ?? encoded.toString('latin1')
+      ;(message[`f${tag >>> 3}`] ??= []).push(value)
+    }
+    return message
+  } catch {
+    // A text and a message have the same wire type.
+    return undefined
+  }
+}
+
+function isPage({ contentType }: Answer): boolean {
+  return /^(text\/html|application\/xhtml)/i.test(contentType)
+}
+
+async function findMissingAsset(page: SampledRead, html: Buffer, send: Send, served: Set<string>) {
+  const { links, base } = assetLinksOf(html.toString())
+  for (const link of links.slice(0, assetsMax)) {
+    const key = link.startsWith('/') ? link : `${page.route} ${link}`
+    const asset = served.has(key) ? undefined : page.follow(link, base)
+    if (asset !== undefined && isMissing(await send(asset))) return asset.route
+    served.add(key)
+  }
+  return undefined
+}
+
+function isMissing(asset: Answer | undefined): boolean {
+  // A single-page application answers every unknown path with its page.
+  if (asset !== undefined && isSuccess(asset)) return isPage(asset) && /^\s*</.test(asset.body.toString('utf8', 0, 100))
+  return asset === undefined || (asset.status >= 400 && asset.status !== 401 && asset.status !== 429)
+}
+
+function assetLinksOf(html: string): { readonly links: string[]; readonly base: string | undefined } {
+  const links: string[] = []
+  let base: string | undefined
+  const onopentag = (name: string, { src, href, rel = '' }: Partial<Record<string, string>>): void => {
+    if (name === 'base') base ??= href
+    const link = name === 'script' ? src : name === 'link' && /\bstylesheet\b/i.test(rel) ? href : undefined
+    if (link !== undefined && link !== '') links.push(link)
+  }
+  new Parser({ onopentag }).end(html)
+  return { links, base }
+}

@@ -1,0 +1,129 @@
+// The rules of a replay (docs/concepts/health.md#the-replay). Good releases often drop a route or a field, or end all sessions. So those
+// differences are only named, and a release is caught only for what no author wants.
+
+import { differenceKinds, durationWords, isErrorStatus, type Difference, type DifferenceKind } from '@instar/core'
+import { isSuccess, type SampledRead, type Summary } from './answer.js'
+
+/** A read that the running release has answered well both times. */
+export interface Baseline {
+  readonly read: SampledRead
+  readonly old: readonly Summary[]
+  /** The running release's answer to the same request without its credentials. */
+  readonly stranger?: Summary | undefined
+}
+
+/** The same, with the answer of the new release. */
+export interface Compared extends Baseline {
+  readonly next: Summary
+}
+
+type Finding = readonly [kind: DifferenceKind, words: string]
+
+const slowMsMin = 250
+const differencesMax = 50
+const caughtKinds = new Set<DifferenceKind>(['error', 'missingAsset', 'emptyList', 'shrunk', 'slow', 'mostRoutesGone'])
+
+/** Returns the differences of a replay, the worst first. @param hasNewContract makes a translator's lost or retyped field count (R10) */
+export function differencesOf(all: readonly Compared[], hasNewContract: boolean): Difference[] {
+  const loggedOut = all.filter(each => isLoggedOut(each, all))
+  const found = new Map<string, Difference>()
+  const add = ({ read: { route }, next }: Compared, [kind, words]: Finding): void => {
+    const isCaught = caughtKinds.has(kind) || (kind === 'field' && hasNewContract && next.isTranslated === true)
+    found.set(`${kind} ${route}`, { kind, route, words, isCaught })
+  }
+  if (loggedOut[0] !== undefined) add(loggedOut[0], ['logout', 'treats its callers as logged out'])
+  const others = all.filter(each => !loggedOut.includes(each))
+  const routes = [...Map.groupBy(others, each => each.read.route).values()]
+  const gone = routes.filter(reads => reads.every(each => isGone(each.next)))
+  if (gone[0]?.[0] !== undefined && 2 * gone.length > routes.length)
+    add(gone[0][0], ['mostRoutesGone', `is not found, like ${gone.length} of ${routes.length} routes`])
+  for (const each of others) {
+    const finding = compare(each.old, each.next)
+    if (finding !== undefined) add(each, finding)
+  }
+  const rank = ({ kind, isCaught }: Difference): number => differenceKinds.indexOf(kind) - (isCaught ? 100 : 0)
+  return [...found.values()].sort((a, b) => rank(a) - rank(b)).slice(0, differencesMax)
+}
+
+/** Returns the worst way in which an answer differs from all the `old` ones, which have succeeded. */
+export function compare(old: readonly Summary[], next: Summary): Finding | undefined {
+  const { status, missingAsset, elapsedMs } = next
+  if (status === 0) return ['error', 'gets no answer']
+  if (!isSuccess(next))
+    return [isErrorStatus(status) ? 'error' : isGone(next) ? 'routeGone' : 'refused', `answers with status ${status}`]
+  if (missingAsset !== undefined && old.every(each => each.missingAsset === undefined))
+    return ['missingAsset', `needs a missing script or stylesheet (${missingAsset})`]
+  const loss = findLoss(old, next)
+  if (loss !== undefined) return loss
+  const oldMs = Math.max(1, Math.min(...old.map(each => each.elapsedMs)))
+  if (elapsedMs > slowMsMin && elapsedMs >= 10 * oldMs)
+    return ['slow', `takes ${durationWords(elapsedMs)} instead of ${durationWords(oldMs)}`]
+  return findChangedField(old, next)
+}
+
+/** Whether an answer asks for a login, or redirects the caller. */
+export function isRefusal({ status }: Summary): boolean {
+  return status === 401 || status === 403 || (status >= 300 && status < 400)
+}
+
+function isGone({ status }: Summary): boolean {
+  return status === 404
+}
+
+function findLoss(old: readonly Summary[], next: Summary): Finding | undefined {
+  // A list inside an item is only a detail of that item. Go writes an empty list as null.
+  const emptied = commonPaths(old)
+    .flatMap(path => /^([^[]*)\[\]$/.exec(path)?.[1] ?? [])
+    .find(list => !next.fields.has(`${list}[]`) && ['list', 'null'].some(type => next.fields.get(list)?.has(type)))
+  if (emptied !== undefined) return ['emptyList', `answers with an empty list${emptied && ` in ${nameOf(emptied)}`}`]
+  const bytes = Math.min(...old.map(each => each.bytes))
+  return 10 * next.bytes < bytes ? ['shrunk', `answers with ${next.bytes} bytes instead of ${bytes}`] : undefined
+}
+
+function findChangedField(old: readonly Summary[], { fields }: Summary): Finding | undefined {
+  for (const path of commonPaths(old)) {
+    const before = old.flatMap(each => knownTypes(each.fields.get(path)))
+    const after = knownTypes(fields.get(path))
+    if (before.length > 0 && after.length > 0 && !after.some(type => before.includes(type)))
+      return ['field', `has changed the type of ${nameOf(path)} from ${before[0]} to ${after[0]}`]
+    const parent = fields.get(path.replace(/\.[^.[]*$/, ''))
+    if (!fields.has(path) && parent?.has('object') === true && !parent.has('unread'))
+      return ['field', `has lost ${nameOf(path)}`]
+  }
+  return undefined
+}
+
+function commonPaths([first, ...others]: readonly Summary[]): string[] {
+  return [...(first?.fields.keys() ?? [])].filter(path => others.every(each => each.fields.has(path)))
+}
+
+function knownTypes(types: ReadonlySet<string> | undefined): string[] {
+  return [...(types ?? [])].filter(type => type !== 'null' && type !== 'unread')
+}
+
+function nameOf(path: string): string {
+  return path === '' ? 'its answer' : `the field ${path.replace(/^\./, '').slice(0, 80)}`
+}
+
+/**
+ * Whether a read differs only because its caller has lost its session. Software then redirects, hides pages behind a 404, or shows its
+ * login form with status 200. So this compares with what a stranger got before.
+ */
+function isLoggedOut(compared: Compared, all: readonly Compared[]): boolean {
+  if (!isPrivate(compared) || !looksLikeStranger(compared)) return false
+  const own = all.filter(each => each.read.hasSameCaller(compared.read) && isPrivate(each))
+  const isStillIn = own.some(({ old, next }) => isSuccess(next) && findLoss(old, next) === undefined)
+  // Empty lists alone prove no logout, because lost data looks the same.
+  return !isStillIn && own.some(each => looksLikeStranger(each) && compare(each.old, each.next)?.[0] !== 'emptyList')
+}
+
+/** Whether the running release gives a stranger much less than this caller. */
+function isPrivate({ old, stranger }: Baseline): boolean {
+  return stranger !== undefined && (!isSuccess(stranger) || findLoss(old, stranger) !== undefined)
+}
+
+function looksLikeStranger({ stranger, next }: Compared): boolean {
+  if (isRefusal(next)) return true
+  if (next.status !== stranger?.status) return false
+  return isSuccess(next) ? findLoss([stranger], next) === undefined : isGone(next)
+}

@@ -1,0 +1,140 @@
+// Sends the peer's recent reads to two releases on the rehearsal's copy, one after the other:
+//
+// 1. The running release answers each read twice, which shows what varies by itself, and once without its credentials.
+// 2. After the migration, the new release answers the reads that went well both times.
+// 3. Ten seconds later, it answers those again that differed, because many programs still load their data when they are ready.
+//
+// Each pass has a time limit, so that all of them together take under a minute. A read for which a pass has no time counts for nothing.
+
+import { setTimeout as delay } from 'node:timers/promises'
+import type { Replay } from '@instar/core'
+import { isSuccess, summarise, type ReplayTarget, type SampledRead, type Send, type Summary } from './answer.js'
+import { compare, differencesOf, isRefusal, type Baseline, type Compared } from './differences.js'
+
+/** The time limits of a replay, and the signal that ends it. */
+export interface Pace {
+  readonly signal: AbortSignal
+  /** The limit of one pass over the reads. */
+  readonly passMs: number
+  /** A read hangs if the running release needs longer than this. */
+  readonly hangMs: number
+  /** The next read begins after this time at the latest, so that long polls do not use up a pass. */
+  readonly headStartMs: number
+  /** How long a difference must last. */
+  readonly settleMs: number
+}
+
+export const defaultPace = { passMs: 8000, hangMs: 3000, headStartMs: 250, settleMs: 10_000 }
+
+/** Starts the running release on the copy for the time of `work`. With `isFresh`, it first makes a new copy. */
+type WithRunning = <T>(work: (target: ReplayTarget) => Promise<T>, isFresh: boolean) => Promise<T>
+
+const copiesMax = 3
+
+/** Learns how the running release answers. If a read has ended its caller's session, this starts over without that read. */
+export async function learnBaseline(
+  sample: readonly SampledRead[],
+  withRunning: WithRunning,
+  pace: Pace
+): Promise<Baseline[]> {
+  let spentMs = 0
+  for (let [reads, copies] = [sample, 1]; ; copies++) {
+    const { baselines, logouts, elapsedMs } = await withRunning(target => askRunning(reads, target, pace), copies > 1)
+    spentMs += elapsedMs
+    if (logouts.length === 0 || copies === copiesMax || spentMs > pace.passMs) return baselines
+    reads = reads.filter(each => !logouts.includes(each))
+  }
+}
+
+async function askRunning(reads: readonly SampledRead[], target: ReplayTarget, pace: Pace) {
+  const begunMs = performance.now()
+  const served = new Set<string>()
+  const ask = (some: readonly SampledRead[], toSent: (read: SampledRead) => SampledRead | undefined = read => read) =>
+    runPass(some, pace, async (read, signal) => {
+      const sent = toSent(read)
+      return sent && summarise(sent, senderOf(target, pace.hangMs, signal), served)
+    })
+  const wentWell = (answers: ReadonlyMap<SampledRead, Summary>) =>
+    reads.filter(read => isSuccess(answers.get(read) ?? { status: 0 }))
+  const first = await ask(reads)
+  const second = await ask(wentWell(first))
+  const strangers = await ask(wentWell(second), read => read.withoutCredentials())
+  const baselines = wentWell(second).map(read => {
+    return { read, old: [first, second].flatMap(each => each.get(read) ?? []), stranger: strangers.get(read) }
+  })
+  return { baselines, logouts: suspectedLogouts(wentWell(first), second), elapsedMs: performance.now() - begunMs }
+}
+
+/** A session that only the second pass has lost was ended by the last read that needed it, or by a later read of the same caller. */
+function suspectedLogouts(reads: readonly SampledRead[], second: ReadonlyMap<SampledRead, Summary>): SampledRead[] {
+  const lost = [...second].flatMap(([read, answer]) => (isRefusal(answer) ? read : []))
+  return lost.flatMap(read => {
+    const later = reads.slice(reads.indexOf(read) + 1).filter(each => each.hasSameCaller(read))
+    if (later.some(each => lost.includes(each))) return []
+    return later.length > 0 ? later : read
+  })
+}
+
+/** Sends the reads to the new release, and returns the differences that last. */
+export async function replayReads(
+  baselines: readonly Baseline[],
+  target: ReplayTarget,
+  pace: Pace,
+  hasNewContract: boolean
+): Promise<Replay> {
+  const served = new Set<string>()
+  const ask = async (baseline: Baseline, signal: AbortSignal): Promise<Compared> => {
+    const timeoutMs = Math.max(pace.hangMs, 10 * Math.min(...baseline.old.map(each => each.elapsedMs)))
+    return { ...baseline, next: await summarise(baseline.read, senderOf(target, timeoutMs, signal), served) }
+  }
+  const first = [...(await runPass(baselines, pace, ask)).values()]
+  const differing = first.filter(each => compare(each.old, each.next) !== undefined)
+  if (differing.length > 0) await delay(pace.settleMs, undefined, { signal: pace.signal })
+  // The reads now go strictly one by one. A slow one gets a second try, as it had at the running release, because of caches.
+  const again = await runPass(differing, { ...pace, headStartMs: pace.passMs }, async (each, signal) => {
+    const compared = await ask(each, signal)
+    return compare(each.old, compared.next)?.[0] === 'slow' ? ask(each, signal) : compared
+  })
+  const compared = [...first.filter(each => !differing.includes(each)), ...again.values()]
+  if (compared.length === 0) return skippedReplay('the time was too short for any request')
+  return { reads: compared.length, differences: differencesOf(compared, hasNewContract) }
+}
+
+/** Returns the result of a replay that has compared nothing. */
+export function skippedReplay(skipped: string): Replay {
+  return { reads: 0, differences: [], skipped }
+}
+
+/** Runs `ask` for the items in their order, and returns the results that came within the time of a pass. @throws the reason of the signal */
+export async function runPass<Item, Result>(
+  items: readonly Item[],
+  pace: Pace,
+  ask: (item: Item, signal: AbortSignal) => Promise<Result | undefined>
+): Promise<Map<Item, Result>> {
+  const results = new Map<Item, Result>()
+  await within(pace.passMs, pace.signal, async signal => {
+    const running: Promise<unknown>[] = []
+    for (const item of items) {
+      if (signal.aborted) break
+      const asked = ask(item, signal).then(
+        result => signal.aborted || result === undefined || results.set(item, result)
+      )
+      running.push(asked)
+      await Promise.race([asked, delay(pace.headStartMs, undefined, { ref: false })])
+    }
+    await Promise.all(running)
+  })
+  pace.signal.throwIfAborted()
+  return results
+}
+
+/** Returns a function that gives each read `timeoutMs`. It drops the error of a read, because that could quote the request. */
+export function senderOf(target: ReplayTarget, timeoutMs: number, signal: AbortSignal): Send {
+  return read => within(timeoutMs, signal, limited => read.send(target, limited)).catch(() => undefined)
+}
+
+async function within<T>(ms: number, signal: AbortSignal, work: (limited: AbortSignal) => Promise<T>): Promise<T> {
+  const late = new AbortController()
+  const timer = setTimeout(() => late.abort(), ms)
+  return work(AbortSignal.any([signal, late.signal])).finally(() => clearTimeout(timer))
+}
