@@ -9,6 +9,7 @@ import type { Output } from '../io.js'
 import { addDryRunOption, type PeerOptions, type WriteOptions } from '../options/global.js'
 import { parseVersion } from '../options/values.js'
 import type { Lines } from '../output/lines.js'
+import { replayLines } from '../output/replay-text.js'
 import { confirm } from '../options/confirm.js'
 import { approvalText } from '../output/approval-text.js'
 
@@ -22,7 +23,7 @@ function addPeerApprove(peer: Command): void {
     .argument('<version>', 'the version to upgrade to', parseVersion)
     .summary('approve an upgrade on this peer')
     .description(
-      'Approves an upgrade on this peer, and shows its title, notes, pause and way back. With the policy rule "ask", every version waits for this approval, and a terminal asks you to confirm it. An upgrade with the schedule "manual" waits for it too, and so does a revert to the snapshot, which sets newer writes aside. With --now, the peer does not wait for any schedule, for a maintenance window, or for other peers to serve the version. If its rehearsal is in doubt, or failures or doubts at other peers have paused the roll-out, the approval lets this peer upgrade anyway. The command fails if a halt, a fork, a failure, a hold (instar halt --local) or the policy rule "highest-version" blocks the upgrade. If you approve a version during its trial, the peer turns off the health checks of that trial. After the commit, an approval accepts a bad verdict on the calls.'
+      'Approves an upgrade on this peer, and shows its title, notes, pause and way back. With the policy rule "ask", every version waits for this approval, and a terminal asks you to confirm it. An upgrade with the schedule "manual" waits for it too, and so does a revert to the snapshot, which sets newer writes aside. With --now, the peer does not wait for any schedule, for a maintenance window, or for other peers to serve the version. If its rehearsal is in doubt, its replay has caught it, or failures or doubts at other peers have paused the roll-out, the approval lets this peer upgrade anyway. The command fails if a halt, a fork, a failure, a hold (instar halt --local) or the policy rule "highest-version" blocks the upgrade. If you approve a version during its trial, the peer turns off the health checks of that trial. After the commit, an approval accepts a bad verdict on the calls.'
     )
     .option('--now', 'do not wait for the schedule')
     .examples('instar peer approve 2 --data ./one', 'instar peer approve 2 --now --data ./one')
@@ -61,7 +62,7 @@ function addPeerRehearse(peer: Command): void {
     .argument('[version]', 'the version to try (default: the next one)', parseVersion)
     .summary('try an upgrade on a copy of the state')
     .description(
-      'Shows how long calls will wait during an upgrade, how much disk space the upgrade needs, and whether the upgrade works with the real data. The peer continues to serve calls during this test. The command copies the state of the peer, and runs the upgrade on the copied state. The command also tests the conversion back to the old state, if the upgrade has one. Peers run this test automatically before each upgrade that converts the state. Ctrl-C ends the test.'
+      'Shows how long calls will wait during an upgrade, how much disk space the upgrade needs, and whether the upgrade works with the real data. The peer continues to serve calls during this test. The command copies the state of the peer, and runs the upgrade on the copied state. For a program, it replays recent requests. The command also tests the conversion back to the old state, if the upgrade has one. Peers run this test automatically before each upgrade that converts the state. Ctrl-C ends the test.'
     )
     .without('--timeout')
     .examples('instar peer rehearse --data ./one', 'instar peer rehearse 2 --json | jq .pauseMs')
@@ -91,10 +92,16 @@ async function showProgress(client: ControlClient, rehearsing: Promise<unknown>,
   let shown = ''
   while (!(await Promise.race([over, pause(lookEveryMs, false)]))) {
     const { versions } = await client.status()
-    const stage = versions.map(each => each.progress?.stage ?? '').find(each => /^(copying|rehearsing)/.test(each))
+    const stage = versions
+      .map(each => each.progress?.stage ?? '')
+      .find(each => /^(copying|rehearsing|replaying)/.test(each))
     if (stage === undefined || stage === shown || output.isJson) continue
     shown = stage
-    output.line(stage === 'copying' ? 'Copying the state…' : `${stage.replace('rehearsing', 'Run')}…`)
+    output.line(
+      stage === 'copying'
+        ? 'Copying the state…'
+        : `${stage.replace('rehearsing', 'Run').replace('replaying', 'Replaying')}…`
+    )
   }
 }
 
@@ -141,6 +148,7 @@ function reportText(report: RehearsalReport): Lines {
     `  needed on disk      ${sizeWords(diskBytes)} in addition`,
     ...(report.back === undefined ? [] : [backText(report.back)]),
     ...(report.roundTrip === undefined ? [] : roundTripLines(report.roundTrip)),
+    ...(report.replay === undefined ? [] : replayLines('  replay              ', report.replay)),
     `  took                ${durationWords(elapsedMs)}`,
     ...(unread.length === 0 ? [] : [`  not checked         ${unread.join(', ')}: the class has no readEntry for it`])
   ]

@@ -27,6 +27,7 @@ import {
 } from '@instar/node/control'
 import type { Output } from '../io.js'
 import type { Lines } from './lines.js'
+import { replayLines } from './replay-text.js'
 import { approvalText } from './approval-text.js'
 
 /** Maximum number of rows in a table of peers, unless the user passes `--peers`. */
@@ -108,6 +109,7 @@ function peerLines(status: PeerStatus, output: Output, historyMax: number): Line
       ? []
       : [`channel  ${channelOf(status)}${status.channelWait === undefined ? '' : `: ${status.channelWait}`}`]),
     ...(status.untested === undefined ? [] : [`untested v${status.untested}: ${untestedWords}`]),
+    ...(status.replay === undefined ? [] : replayLines(`replay   v${status.replay.version}: `, status.replay)),
     ...(hasService(status)
       ? [
           `host     ${host.pid === undefined ? (host.isIdle ? 'none (the program runs)' : output.style('red', 'not running')) : `pid ${host.pid}, up ${durationWords(host.uptimeMs)}`}, plan ${host.plan}, ${host.restarts} restarts, ${host.heldCalls} calls queued${host.stateBytes === undefined ? '' : `, state ${sizeWords(host.stateBytes)}`}`,

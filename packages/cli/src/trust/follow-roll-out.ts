@@ -1,5 +1,15 @@
 import { setTimeout } from 'node:timers/promises'
-import { entryOf, InstarError, plural, toClause, updateAt, namePeers, type VersionLog, getsVersion } from '@instar/core'
+import {
+  entryOf,
+  InstarError,
+  plural,
+  toClause,
+  updateAt,
+  namePeers,
+  shortPeer,
+  type VersionLog,
+  getsVersion
+} from '@instar/core'
 import type { PeerStatus, RollOut, Why } from '@instar/node/control'
 import { withPeer, acrossRestarts } from '../control/connect.js'
 import { CheckFailed } from '../exit-code.js'
@@ -8,7 +18,7 @@ import type { PeerOptions } from '../options/global.js'
 import { RollOutProgress } from '../output/roll-out-progress.js'
 import { lastLines } from '../output/why-text.js'
 import { obstacleOf, pendingPeersOf, type Obstacle } from './obstacle.js'
-import { admittedPeersOf, allMembersOf, awaitsConsent, peersGetting } from './roll-out.js'
+import { admittedPeersOf, allMembersOf, awaitsConsent, peersGetting, type PeerProgress } from './roll-out.js'
 
 /** Waits before the next look at the status. The pause grows with the number of peers. */
 export function pauseAfter(status: PeerStatus): Promise<void> {
@@ -60,12 +70,23 @@ async function awaitEnd(log: VersionLog, progress: RollOutProgress, options: Pee
       throw new InstarError('Unreachable', `No member answers any more: see instar status ${version} at one of them.`)
     if (tally.end !== undefined && obstacle === undefined) {
       const { words, ...details } = tally.end
+      const differences = await differencesAt(peersGetting(log, status, version), version, options, io)
       progress.close()
       const answer = `It waits for consent at ${namePeers(asking)}. Each operator answers with instar peer approve; see instar status ${version}.`
-      io.result({ ...counts, done: true, ...details, ...(asking.length > 0 && { asking }) }, () => [
-        io.style('green', words),
-        asking.length === 0 ? [] : io.style('yellow', answer)
-      ])
+      io.result(
+        {
+          ...counts,
+          done: true,
+          ...details,
+          ...(asking.length > 0 && { asking }),
+          ...(differences.length > 0 && { differences })
+        },
+        () => [
+          io.style('green', words),
+          differences.map(each => io.style('yellow', each)),
+          asking.length === 0 ? [] : io.style('yellow', answer)
+        ]
+      )
       return
     }
     await pauseAfter(status)
@@ -126,8 +147,28 @@ function untestedNote(untested: number, peers: number): string {
   return ` ${where} call has tested it yet, or too few for a verdict, so ${who} go on judging it.`
 }
 
+const differingPeersMax = 5
+
+/** Returns a sentence for each thing that the peers' replays have named. It has the routes if that peer shares its output. */
+async function differencesAt(peers: readonly PeerProgress[], version: number, options: PeerOptions, io: Io) {
+  const found = peers.flatMap(({ peer, differences }) =>
+    differences?.version === version ? { peer, ...differences } : []
+  )
+  const distinct = found.filter((each, at) => found.findIndex(({ text }) => text === each.text) === at)
+  return Promise.all(
+    distinct.slice(0, differingPeersMax).map(async ({ peer, text }) => {
+      const why = await askFailedPeer({ peer, version }, options, io)
+      return `It answers differently at peer ${shortPeer(peer)}: ${toClause(why?.differences ?? text)}.`
+    })
+  )
+}
+
 /** Returns the explanation of the peer at which the version has failed or is in doubt, with the output that it shares. */
-async function askFailedPeer({ peer, version }: Obstacle, options: PeerOptions, io: Io): Promise<Why | undefined> {
+async function askFailedPeer(
+  { peer, version }: Pick<Obstacle, 'peer' | 'version'>,
+  options: PeerOptions,
+  io: Io
+): Promise<Why | undefined> {
   if (version === undefined) return undefined
   // The failure must be reported even if this question fails.
   return withPeer(options, io, client => client.why(peer)).catch(() => undefined)

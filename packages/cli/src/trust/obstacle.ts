@@ -194,7 +194,19 @@ function doubtObstacle(at: PeerProgress, version: number, repair: string): Obsta
   const error = doubtAt(at, version)
   if (error === undefined) return undefined
   const approve = `run instar peer approve ${version} there`
-  const isTrial = at.versions.some(each => each.version === version && each.phase === 'trial')
+  const { phase, isCaught, isExcused } = at.versions.find(each => each.version === version) ?? {}
+  if (isCaught === true) {
+    const accept = `To accept the difference at all peers, run instar resume ${version}.`
+    // A resume that is on its way ends this doubt.
+    return {
+      peer: at.peer,
+      version,
+      error,
+      next: `The old release serves on there. ${repair} ${accept}`,
+      patience: isExcused ? 1 : 0
+    }
+  }
+  const isTrial = phase === 'trial'
   const next = isTrial
     ? `${repair} If the version is sound, ${approve}.`
     : `Remove the cause and run instar peer rehearse at that peer. If only the isolation is the cause, ${approve}.`

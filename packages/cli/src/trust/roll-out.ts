@@ -40,6 +40,7 @@ export type PeerProgress = Pick<
   | 'versions'
   | 'reachable'
   | 'untested'
+  | 'differences'
   | 'asks'
   | 'instar'
   | 'selfUpdate'

@@ -100,6 +100,7 @@ const credentialSchema = z.object({ certificate: certificateSchema.optional(), p
 
 const sharedOutputSchema = z.object({
   reasons: z.array(z.object({ version: z.int().min(1), text: z.string().max(300) })).max(16),
+  differences: z.string().max(300).optional(),
   output: z
     .object({
       version: z.int().min(1),

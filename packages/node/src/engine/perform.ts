@@ -200,12 +200,12 @@ export class Performer {
   }
 
   async #rehearseState(
-    { id, version, plan, back, roundTrip }: Extract<Effect, { effect: 'rehearseState' }>,
+    { id, version, plan, back, roundTrip, replays }: Extract<Effect, { effect: 'rehearseState' }>,
     cancelled: AbortSignal
   ): Promise<void> {
     const result = await this.#init.stateRehearsals.run(
       version,
-      { plan, ...defined({ back, roundTrip }) },
+      { plan, ...defined({ back, roundTrip, replays }) },
       AbortSignal.any([this.#init.signal, cancelled])
     )
     if (!cancelled.aborted) this.#done(id, toOutcome(result, this.#init.wallMs()))

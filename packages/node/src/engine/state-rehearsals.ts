@@ -21,7 +21,7 @@ import { assertKnown } from './operator-commands.js'
 import type { Engine } from './engine.js'
 import { readNow, wallMs } from '../clock.js'
 
-type Plans = Pick<RehearsedPlans, 'plan' | 'back' | 'roundTrip'>
+type Plans = Pick<RehearsedPlans, 'plan' | 'back' | 'roundTrip' | 'replays'>
 
 export interface StateRehearsalsInit {
   /** Returns a sentence if the data or Instar's own files are not as the peer left them. No failure is then blamed on a version. */
@@ -162,13 +162,13 @@ export function toOutcome(result: StateRehearsalResult, wallMs: number): Rehears
       wasKilled: wasKilled(result.error)
     }
   const { stateVersion, pauseMs, transformMs, entries, files, bytesBefore, bytesAfter, diskBytes } = result.report
-  const { roundTrip, skipped, doubt, overlaps, whyNoOverlap } = result.report
+  const { roundTrip, replay, skipped, doubt, overlaps, whyNoOverlap } = result.report
   const rounded = { pauseMs: Math.ceil(pauseMs), transformMs: Math.ceil(transformMs) }
   const rehearsed = { stateVersion, atMs: wallMs, ...rounded, entries, files, bytesBefore, bytesAfter, diskBytes }
   return {
     of: 'rehearseState',
     ok: true,
-    rehearsed: { ...rehearsed, ...defined({ roundTrip, skipped, doubt, overlaps, whyNoOverlap }) }
+    rehearsed: { ...rehearsed, ...defined({ roundTrip, replay, skipped, doubt, overlaps, whyNoOverlap }) }
   }
 }
 

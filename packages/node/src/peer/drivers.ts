@@ -15,7 +15,8 @@ import {
   type ProgramOutput
 } from '@instar/program'
 import { Launcher } from '@instar/sandbox'
-import { wallMs } from '../clock.js'
+import { ReadSample } from '../calls/replay/read-sample.js'
+import { monoMs, wallMs } from '../clock.js'
 import type { Foundation } from './foundation.js'
 
 type Shared = Pick<ProgramDriverInit, 'tables' | 'scratch' | 'dataProblem' | 'onExit'> & {
@@ -50,8 +51,10 @@ export function createDrivers(foundation: Foundation, { folderOf, members, ...sh
     watchdog,
     ports
   )
+  const sample = config.replay ? new ReadSample(monoMs) : undefined
   const programs = new ProgramDriver({
     ...{ ...shared, runner, log, network: config.network, config: () => serviceConfig.values },
+    sample: sample && (() => sample.reads()),
     onExit: exit => {
       const { plan, cause, crash } = exit
       const fault = { className: plan.className, version: plan.object.version, role: 'object', method: '' } as const
@@ -60,7 +63,7 @@ export function createDrivers(foundation: Foundation, { folderOf, members, ...sh
     }
   })
   const driver = chooseDriver(shared.host, programs)
-  return { launcher, watchdog, ports, volumes, databaseWatch, failed, runner, programs, driver }
+  return { launcher, watchdog, ports, volumes, databaseWatch, failed, runner, sample, programs, driver }
 }
 
 function chooseDriver(classes: Driver, programs: Driver): Driver {

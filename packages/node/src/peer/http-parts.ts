@@ -65,11 +65,11 @@ export function createMemberHttp(parts: Parts, kind: 'http' | 'grpc'): MemberPro
 }
 
 function listenerInit(parts: Parts, endpoint = mainEndpoint): Omit<ListenerInit, 'settings'> {
-  const { config, engine, driver, run, runner, rpc, health, access, log, isProgram } = parts
+  const { config, engine, driver, run, runner, rpc, health, sample, access, log, isProgram } = parts
   const plan = () => (driver.lastServed() ?? engine.state.host).plan
   const isGrpc = (): boolean => plan()?.object.program?.endpoints?.[endpoint]?.kind === 'grpc'
   return {
-    ...{ rpc, health, access, log, isProgram, isGrpc },
+    ...{ rpc, health, sample, access, log, isProgram, isGrpc },
     ...(endpoint !== mainEndpoint && { endpoint }),
     http2: {
       // A peer that has just joined does not know its service yet. Its callers wait, whichever protocol they speak.

@@ -1,6 +1,12 @@
 import type { OutgoingHttpHeaders, ServerHttp2Stream } from 'node:http2'
 import { CallError } from '@instar/core'
-import { grpcPrefixBytes, nodeHttp2, parseGrpcTimeout, toGrpcTimeout } from '@instar/simulator-runtime/codec'
+import {
+  grpcPrefixBytes,
+  nodeHttp2,
+  parseGrpcTimeout,
+  readGrpcMessage,
+  toGrpcTimeout
+} from '@instar/simulator-runtime/codec'
 import { AdmittedRequest, type AdmittedInit } from '../http/admitted-request.js'
 import { ownHeaders } from '../http/headers.js'
 import { Refusal } from '../http/problem.js'
@@ -15,6 +21,7 @@ interface Sink {
 const notSent = new Set([...ownHeaders, 'host', 'content-length'])
 /** Node would add the header `date`, which a caller would see as metadata. */
 const withoutDate = { sendDate: false }
+const smallBytesMax = 16 * 1024
 const timerMsMax = 2 ** 31 - 1
 
 /** One authorized gRPC call of any kind. It aborts when it is over: at its status, at its deadline, or when the caller cancels it. */
@@ -33,6 +40,7 @@ export class GrpcCall extends AdmittedRequest {
   /** All bytes of the request so far, as long as the call can be repeated. */
   #kept: Buffer[] = []
   #keptBytesMax = 0
+  #smallRequest: readonly Buffer[] = []
   #sink: Sink | undefined
 
   constructor(init: AdmittedInit, stream: ServerHttp2Stream, rawHeaders: readonly string[]) {
@@ -109,8 +117,15 @@ export class GrpcCall extends AdmittedRequest {
     throw this.memoryRefusal() ?? new Refusal('TooLarge', `A translated request can have at most ${bytesMax} bytes.`)
   }
 
+  /** Returns the request of an answered call, if that was one small message. */
+  smallMessage(): Buffer | undefined {
+    const message = readGrpcMessage(Buffer.concat(this.#smallRequest), this.head.headers['grpc-encoding']?.toString())
+    return message !== undefined && message.byteLength <= smallBytesMax ? message : undefined
+  }
+
   /** Sends the headers of the answer. */
   respond(headers: OutgoingHttpHeaders): void {
+    if (this.heldBytes <= smallBytesMax) this.#smallRequest = this.#kept
     this.#forget()
     if (this.#isOpen()) this.stream.respond(toResponse(headers), { waitForTrailers: true, ...withoutDate })
   }

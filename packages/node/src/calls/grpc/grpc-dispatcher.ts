@@ -57,10 +57,14 @@ export class GrpcDispatcher {
     if (lease === 'wait') return lease
     if (lease === undefined) return this.#callHost(call, target)
     try {
-      const { onStatus, ...counting } = countPiped(this.#init, call, target, lease, isRead)
+      const { onStatus, onStream, onAbandoned } = countPiped(this.#init, call, target, lease, isRead)
       pipe = new GrpcPipe({
-        ...counting,
-        onStatus: status => onStatus(status && httpStatusOfGrpc[status], outcomeOfGrpc(status ?? 'INTERNAL')),
+        onStream,
+        onAbandoned,
+        onStatus: status => {
+          onStatus(status && httpStatusOfGrpc[status], outcomeOfGrpc(status ?? 'INTERNAL'))
+          if (status === 'OK') this.#maybeSample(call, target)
+        },
         call,
         session: this.#sessionAt(lease.port),
         version: target.version,
@@ -72,6 +76,13 @@ export class GrpcDispatcher {
       lease.release()
       throw thrown
     }
+  }
+
+  #maybeSample(call: GrpcCall, { method, revision }: Target): void {
+    const { sample, endpoint } = this.#init
+    if (sample === undefined || method?.kind !== 'query' || method.grpc?.isStream === true) return
+    const message = call.smallMessage()
+    if (message !== undefined) sample.add(call, { route: method.name, revision, endpoint, message })
   }
 
   #sessionAt(port: number): ClientHttp2Session {
@@ -107,6 +118,7 @@ export class GrpcDispatcher {
     )
     const first = metadata.filter(([name]) => !name.startsWith(grpcTrailerMark))
     call.respond({ ...Object.fromEntries(first), 'instar-version': `${version}` })
+    this.#maybeSample(call, target)
     call.write(toGrpcBody(value as Uint8Array))
     call.finish({ ...Object.fromEntries(trailers), 'grpc-status': '0' })
   }

@@ -2,7 +2,7 @@
 
 import { setTimeout as pause } from 'node:timers/promises'
 import { CallError, isErrorStatus, type CallErrorCode } from '@instar/core'
-import type { HealthWatch } from '@instar/driver'
+import { toPattern, type HealthWatch } from '@instar/driver'
 import type { ProgramGate, ProgramLease } from '@instar/program'
 import type { CallOutcome } from '@instar/rpc'
 import type { Logger } from 'pino'
@@ -31,12 +31,24 @@ export interface DispatcherInit {
   readonly programGate: Pick<ProgramGate, 'enter' | 'opened'>
   readonly rpc: Pick<Rpc, 'router'> & { readonly received: Pick<Rpc['received'], 'add'> }
   readonly health: Pick<HealthWatch, 'windowOf' | 'answered' | 'abandoned'>
+  /** Gets the successful reads of a program, for the next replay. */
+  readonly sample?: { add(request: AdmittedRequest, read: AnsweredRead): void } | undefined
   readonly refuseCommands: () => CallError | undefined
   /** Without it, the header Idempotency-Key is left to the program. */
   readonly keys?: KeyStore
   /** Returns monotonic milliseconds. */
   readonly now: () => number
   readonly log: Pick<Logger, 'warn'>
+}
+
+/** Where a read was answered. */
+export interface AnsweredRead {
+  readonly route: string
+  readonly revision: number
+  /** Undefined for the main endpoint. */
+  readonly endpoint: string | undefined
+  /** The request of a gRPC call. */
+  readonly message?: Uint8Array | undefined
 }
 
 interface Attempts<T> {
@@ -114,6 +126,15 @@ function assertProtocol({ isGrpc }: DispatcherInit, { method }: Target, protocol
   throw new CallError('UnknownMethod', { message })
 }
 
+/** Returns the name under which trials and replays group a request: its declared method, or else its verb and the pattern of its path. */
+function routeOf({ endpoint, isGrpc }: DispatcherInit, { head }: AdmittedRequest, { method }: Target): string {
+  if (method !== undefined) return method.name
+  // The path of a gRPC call names only its method.
+  const route =
+    isGrpc?.() === true ? head.path.replace(/[^\w./]/g, '').slice(0, 200) : `${head.verb} ${toPattern(head.path)}`
+  return endpoint === undefined ? route : `${endpoint}: ${route}`
+}
+
 /**
  * Begins to count a request that is piped to the program. Returns the functions through which the pipe reports. `onStatus` takes an HTTP
  * status, and what that means for a calling member.
@@ -136,10 +157,12 @@ export function countPiped(
     throw refusal
   }
   // The name may reach other peers in a failure report, so it leaves out the request's path.
-  const call = { revision: target.revision, method: target.method?.name ?? head.verb, caller }
+  const method = target.method?.name ?? head.verb
+  const call = { revision: target.revision, method, caller, route: routeOf(init, exchange, target) }
   const window = health.windowOf(call)
   const sentMs = now()
   return {
+    route: call.route,
     onStream: () => lease.streaming(),
     onAbandoned: () => health.abandoned(window, now() - sentMs),
     onStatus: (status: number | undefined, outcome: CallOutcome | undefined): void => {

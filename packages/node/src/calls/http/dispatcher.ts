@@ -104,7 +104,7 @@ export class Dispatcher {
   #pipe(exchange: Exchange, target: Target, lease: ProgramLease, keyed: Keyed | undefined): Pipe {
     // Treat a WebSocket like a command, because its messages can change the state.
     const isRead = safeVerbs.has(exchange.head.verb) && !exchange.isWebSocket
-    const { onStream, onAbandoned, onStatus } = countPiped(this.#init, exchange, target, lease, isRead)
+    const { route, onStream, onAbandoned, onStatus } = countPiped(this.#init, exchange, target, lease, isRead)
     if (this.#connections?.port !== lease.port) this.#connections = new ProgramConnections(lease.port)
     return new Pipe({
       exchange,
@@ -113,8 +113,20 @@ export class Dispatcher {
       keeping: keyed && this.#init.limits,
       onStream,
       onAbandoned,
-      onStatus: status => onStatus(status, outcomeOfStatus(status ?? 500, target))
+      onStatus: status => {
+        onStatus(status, outcomeOfStatus(status ?? 500, target))
+        this.#maybeSample(exchange, target, route, status)
+      }
     })
+  }
+
+  /** Leaves out redirects, because a GET that redirects is often an action, such as a login by a link. */
+  #maybeSample(exchange: Exchange, { method, revision }: Target, route: string, status = 0): void {
+    const { sample, endpoint } = this.#init
+    const isRead =
+      exchange.head.verb === 'GET' && exchange.announcedBytes === 0 && (method?.kind ?? 'query') === 'query'
+    if (isRead && ((status >= 200 && status < 300) || status === 304))
+      sample?.add(exchange, { route, revision, endpoint })
   }
 
   async #callHost(exchange: Exchange, target: Target, keyed: Keyed | undefined): Promise<Answer> {
@@ -132,6 +144,7 @@ export class Dispatcher {
     const answer = await answerOf(callHost(rpc.router, exchange, header, args), method, version)
     // The peer itself answers a translator's `Failed` with 422.
     exchange.report(answer.status === 422 ? 'ok' : outcomeOfStatus(answer.status, target), method.name)
+    if (isProgram()) this.#maybeSample(exchange, target, method.name, answer.status)
     exchange.reply(answer)
     return answer
   }

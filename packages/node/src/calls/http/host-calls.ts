@@ -34,21 +34,31 @@ export async function callHost(
   args: readonly unknown[]
 ): Promise<HostResult> {
   const verb = exchange.head.verb === 'HEAD' ? 'GET' : exchange.head.verb
-  const sent = exchange.headersWithout(verb === 'GET' ? droppedFromQueries : bodyHeaders)
+  const headers = exchange.headersWithout(verb === 'GET' ? droppedFromQueries : bodyHeaders)
   const call = {
     from: 'http' as const,
     signal: header.session === undefined ? exchange : never,
     remainingMs: header.remainingMs
   }
+  return callInEnvelope({ method: header.method, args, verb, headers }, envelope =>
+    router(exchange.caller, header, envelope, call)
+  )
+}
+
+/** Wraps a call with its HTTP verb and headers, lets `pass` bring it to a host, and unwraps the result. @throws CallError */
+export async function callInEnvelope(
+  call: { method: string; args: readonly unknown[]; verb: string; headers: readonly string[] },
+  pass: (envelope: Uint8Array) => Promise<Uint8Array>
+): Promise<HostResult> {
   let head: Omit<HostResult, 'value'> = { status: undefined, headers: [] }
   const send = async (bytes: Uint8Array) => {
-    const answer = await router(exchange.caller, header, toEnvelope(verb, sent, bytes), call)
+    const answer = await pass(toEnvelope(call.verb, call.headers, bytes))
     const [status, headers, result] = fromEnvelope(answer)
     head = { status, headers }
     return result
   }
   // The listener has limited the body already. Its encoded form can be slightly larger.
-  const value = await callWithValues(header.method, args, send, Infinity)
+  const value = await callWithValues(call.method, call.args, send, Infinity)
   return { value, ...head }
 }
 

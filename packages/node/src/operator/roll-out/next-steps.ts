@@ -1,6 +1,7 @@
 import {
   badVerdictOf,
   doubtOf,
+  isCaught,
   downtimeGate,
   localStopOf,
   obstacleToOrder,
@@ -91,7 +92,9 @@ export function actionsFor(state: Readonly<PeerState>, version: number, now: Now
   } else if (held) offer('Resume', 'resume', 'This peer ends the hold, and follows the schedule again.')
   else if (stateOf(progress.phase) === 'waiting' && !isStopped && scope === undefined) {
     const skip = { ...risky, body: { version, now: true } }
-    if (isPaused(state, progress, now))
+    if (isCaught(progress))
+      offer('Upgrade anyway', 'approve', 'This peer upgrades, although the replay has caught the version.', risky)
+    else if (isPaused(state, progress, now))
       offer(
         'Upgrade anyway',
         'approve',

@@ -1,4 +1,5 @@
 import {
+  reportsTrouble,
   admittedPeers,
   defined,
   entryOf,
@@ -180,12 +181,16 @@ function rowsOf({ state: { log }, status, history }: Knowledge, members: readonl
         sinceMs: history.movedMs(peer, version),
         ...defined({
           channel: announced.channel,
-          detail:
-            own || detail || (state === 'committed' && announced.untested === version ? untestedWords : undefined),
+          detail: own || detail || (state === 'committed' ? committedWords(announced, version) : undefined),
           waitsFor: state === 'waiting' ? waitWords(announced, version) : undefined
         })
       }
     })
+}
+
+function committedWords({ differences, untested }: Row['announced'], version: number): string | undefined {
+  if (differences?.version === version) return differences.text
+  return untested === version ? untestedWords : undefined
 }
 
 const awaited = {
@@ -244,9 +249,12 @@ function outcomeOf(
     return { outcome: 'paused', summary: `${name} has failed at ${failedAt}, so its roll-out is paused.` }
   const doubts = rows.filter(
     each =>
-      each.state === 'trial' && each.announced.versions.some(one => one.version === version && one.doubt !== undefined)
+      each.state !== 'failed' && each.announced.versions.some(one => one.version === version && reportsTrouble(one))
   )
-  if (doubts.length > 0 && rows.some(each => each.state === 'waiting' && waitsForFailures(each)))
+  const waiting = rows.filter(each => each.state === 'waiting')
+  // Peers that have all caught the version do not wait for each other.
+  const areAllCaught = waiting.length > 0 && waiting.every(each => doubts.includes(each))
+  if (areAllCaught || (doubts.length > 0 && waiting.some(waitsForFailures)))
     return { outcome: 'paused', summary: `${name} is in doubt at ${namesOf(doubts)}, so its roll-out is paused.` }
   const failures = failed.length === 0 ? '' : `, and has failed at ${failedAt}`
   const asking = rows.filter(each => each.announced.asks && each.waitsFor === awaited.approval)

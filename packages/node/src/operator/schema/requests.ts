@@ -1,6 +1,7 @@
 import { rehearsalDoubts, type Json } from '@instar/core'
 import * as z from 'zod'
 import { certificateStatusSchema } from './status.js'
+import { replaySchema } from './replay.js'
 import { roundTripSchema } from './round-trip.js'
 
 const version = z.int().min(1)
@@ -56,6 +57,7 @@ export const rehearsalSchema = z.object({
     .optional()
     .describe('Why the program and its migration were not tested. `pauseMs` then omits their time.'),
   roundTrip: roundTripSchema.optional(),
+  replay: replaySchema.optional(),
   overlaps: z.literal(true).optional().describe('Set if the new release will start beside the running one.'),
   whyNoOverlap: z.string().optional().describe('Why the releases will not overlap, although the authors allow it.'),
   unread: z

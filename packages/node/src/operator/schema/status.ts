@@ -1,6 +1,7 @@
 import { phases, rehearsalDoubts } from '@instar/core'
 import { trialReportSchema } from './trial.js'
 import { programLimitsSchema } from './program-limits.js'
+import { replaySchema } from './replay.js'
 import { roundTripSchema } from './round-trip.js'
 import { awaitedApprovalSchema } from './approval.js'
 import * as z from 'zod'
@@ -58,6 +59,7 @@ const marks = {
     .literal(true)
     .optional()
     .describe('Set if the version has failed, but the peer keeps running or trying it.'),
+  isCaught: z.literal(true).optional().describe('Set if a replay has caught the version before its switch.'),
   isExcused: z.literal(true).optional().describe('Set if a signed resume covers the failure or the doubt.'),
   needs: z.string().optional().describe('The kind of the wait, such as `config`, if it does not end without a person.')
 }
@@ -250,6 +252,11 @@ const untested = version
   .optional()
   .describe('A committed version that has had no calls, or too few for a verdict. The peer goes on judging it.')
 
+const differences = z
+  .object({ version, text: z.string() })
+  .optional()
+  .describe('What the last replay has found, in one clause. Other peers announce only the kinds.')
+
 export const neighbourStatusSchema = z.object({
   peer: z.string(),
   class: z.string(),
@@ -269,6 +276,7 @@ export const neighbourStatusSchema = z.object({
   running: version,
   floor: version,
   served: z.tuple([version, version]).optional(),
+  differences,
   untested,
   versions: z.array(
     z.object({
@@ -381,6 +389,8 @@ export const peerStatusSchema = z.object({
   floor: version,
   served: z.tuple([version, version]).optional(),
   untested,
+  differences,
+  replay: replaySchema.extend({ version }).optional(),
   failsCalls: z
     .object({ version, cause: z.string() })
     .optional()

@@ -118,6 +118,7 @@ export const whySchema = z.object({
   peer: z.string(),
   sharesOutput: z.boolean().optional().describe('True if another peer has sent the whole text of its failures.'),
   noOutput: z.string().optional().describe('Why a failed peer has sent no such text, and where to read it.'),
+  differences: z.string().optional().describe('What the last replay of another peer has found, if it shares that.'),
   self: z.boolean(),
   lastHeardMs: z.number().optional().describe('How long the peer has been silent, or 0. Absent for this peer itself.'),
   summary: z.string(),

@@ -212,11 +212,11 @@ function briefly(peer: NeighbourStatus): NeighbourStatus {
 export function marksOf(
   { resumed }: Readonly<PeerState>,
   announced: ShownVersion
-): Pick<VersionStatus, 'hasFailed' | 'isExcused' | 'needs'> {
-  const { version, hasFailed, needs, doubt, afterResume } = announced
+): Pick<VersionStatus, 'hasFailed' | 'isCaught' | 'isExcused' | 'needs'> {
+  const { version, hasFailed, isCaught, needs, doubt, afterResume } = announced
   const isOld = resumed.has(version) && afterResume !== resumed.get(version)
   const isExcused = announced.isExcused ?? ((isOld && (reportsFailure(announced) || doubt !== undefined)) || undefined)
-  return defined({ hasFailed, isExcused, needs })
+  return defined({ hasFailed, isCaught, isExcused, needs })
 }
 
 function neighbourStatus(
@@ -241,7 +241,7 @@ function neighbourStatus(
     running: announcement.running.version,
     ...runsShown(state.log, announcement.running.version, announcement.instar),
     floor: announcement.floor,
-    ...defined({ served: announcement.served, untested: announcement.untested }),
+    ...defined({ served: announcement.served, untested: announcement.untested, differences: announcement.differences }),
     versions: versionsShown(state, announcement).map(each => {
       const { version, reason, code, doubt, failsCalls } = each
       return {

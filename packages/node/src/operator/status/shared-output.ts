@@ -12,19 +12,20 @@ export function sharedOutputOf(
   output: Why['output'],
   exceptions: Why['exceptions']
 ): SharedOutput {
-  const { versions = [], updates } = announcedWithOutput ?? {}
+  const { versions = [], updates, differences } = announcedWithOutput ?? {}
   const reasons = [...(updates?.versions ?? []), ...versions].flatMap(({ version, reason, doubt }) => {
     const text = doubt ?? reason
     return text === undefined ? [] : { version, text }
   })
   return {
     reasons: reasons.slice(0, reasonsMax),
+    ...defined({ differences: differences?.text }),
     exceptions,
     ...(output !== undefined && output.version >= running && { output })
   }
 }
 
-/** If a version has failed or is in doubt at another peer, adds the output that it shares with this one, or says why there is none. */
+/** If another peer reports a failure, a doubt or differences, adds the output that it shares with this one, or says why there is none. */
 export async function withSharedOutput(
   why: Why,
   { roster }: Readonly<PeerState>,
@@ -34,10 +35,12 @@ export async function withSharedOutput(
   if (entry === undefined) return why
   const { announcement } = entry
   const listed = [...announcement.versions, ...(announcement.updates?.versions ?? [])]
-  if (!listed.some(each => reportsFailure(each) || each.doubt !== undefined)) return why
+  const hasTrouble = listed.some(each => reportsFailure(each) || each.doubt !== undefined)
+  if (!hasTrouble && announcement.differences === undefined) return why
   const details = members.mayRead() ? await members.ask(announcement, { isUp: isLive(entry) }) : undefined
   const shared = details?.shared
   if (shared === undefined) {
+    if (!hasTrouble) return why
     const noOutput = noOutputWords(members.mayRead(), details, announcement)
     return { ...why, summary: `${why.summary} ${noOutput}`, noOutput }
   }
@@ -45,7 +48,8 @@ export async function withSharedOutput(
     ...each,
     summary: shared.reasons.find(({ version }) => version === each.version)?.text ?? each.summary
   }))
-  return { ...why, versions, sharesOutput: true, ...defined({ output: shared.output, exceptions: shared.exceptions }) }
+  const { output, exceptions, differences } = shared
+  return { ...why, versions, sharesOutput: true, ...defined({ output, exceptions, differences }) }
 }
 
 function noOutputWords(mayRead: boolean, details: Details | undefined, { instar }: Announcement): string {

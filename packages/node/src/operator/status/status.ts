@@ -2,6 +2,7 @@ import {
   defined,
   badVerdictOf,
   doubtOf,
+  lastReplayOf,
   untestedVersionOf,
   haltOrForkOf,
   chainIdPrefix,
@@ -142,6 +143,7 @@ export function statusOf(state: Readonly<PeerState>, from: StatusSources, now: N
     floor: lineage === undefined ? running : Math.max(floorOf(state), 1),
     ...defined({ served: served && ([...served] as [number, number]), diverged }),
     ...defined({ untested: untestedVersionOf(state), failsCalls: bad && { ...bad, cause: wholeWords(bad.cause) } }),
+    ...defined({ replay: lastReplayOf(state), differences: state.announcedWithOutput?.differences }),
     clock: from.clock,
     trust: from.trust,
     admission: from.admission,
@@ -241,7 +243,7 @@ export function toTrialStatus(report: TrialReport): NonNullable<VersionStatus['t
   return { ...report, remarks: [...report.remarks] }
 }
 
-function rehearsedShown({ atMs, stateVersion, ...rest }: RehearsedState): VersionStatus['rehearsed'] {
+function rehearsedShown({ atMs, stateVersion, replay: _, ...rest }: RehearsedState): VersionStatus['rehearsed'] {
   return { at: new Date(atMs).toISOString(), onVersion: stateVersion, ...rest }
 }
 

@@ -1,0 +1,76 @@
+// The sample of recent reads that a rehearsal replays. It holds live credentials, so it is never stored, logged or shown.
+
+import type { IncomingHttpHeaders } from 'node:http'
+import { RouteTable } from '@instar/driver'
+import type { SampledRead } from '@instar/program'
+import type { AdmittedRequest } from '../http/admitted-request.js'
+import type { AnsweredRead } from '../http/delivery.js'
+import { ownHeaders } from '../http/headers.js'
+import { credentialHeader, RecordedRead } from './recorded-read.js'
+
+interface Kept {
+  readonly read: SampledRead
+  readonly credentials: string
+  readonly atMs: number
+}
+
+const routesMax = 200
+const callersMax = 2
+/** A newer request replaces a kept one only after this time. That keeps the cost low on a busy route. */
+const refreshMs = 1000
+const ageMsMax = 7 * 86_400_000
+
+/** The names of assets change with each release. The replay loads those that the new pages name instead. */
+const assetPath = /\.(m?js|css|map|wasm|woff2?|[ot]tf|eot|ico|svg|png|jpe?g|gif|webp|avif)$/i
+const assetDestination = /^(script|style|font)$/
+const logoutUrl = /(log|sign)[_-]?o(ut|ff)/i
+/** A replay needs whole, plain answers, and has its own time limits. */
+const notKept = new Set([
+  ...ownHeaders,
+  ...['accept-encoding', 'range', 'if-range', 'if-match', 'if-none-match', 'if-modified-since', 'if-unmodified-since'],
+  ...['content-length', 'grpc-timeout', 'grpc-encoding', 'grpc-accept-encoding']
+])
+
+/** Keeps the newest successful reads of up to 200 routes, from two callers each. */
+export class ReadSample {
+  readonly #routes = new RouteTable<Kept[]>(routesMax)
+  readonly #now: () => number
+
+  /** @param now returns monotonic milliseconds */
+  constructor(now: () => number) {
+    this.#now = now
+  }
+
+  /** Takes note of a read that has succeeded. */
+  add(request: AdmittedRequest, answered: AnsweredRead): void {
+    const { url, path, headers } = request.head
+    if (assetPath.test(path) || assetDestination.test(headers['sec-fetch-dest'] ?? '') || logoutUrl.test(url)) return
+    const kept = this.#routes.use(answered.route, createList)
+    const credentials = request.caller + credentialsOf(headers)
+    const replaced = kept.find(each => each.credentials === credentials) ?? kept[callersMax - 1]
+    const atMs = this.#now()
+    if (replaced !== undefined && atMs - replaced.atMs < refreshMs) return
+    if (replaced !== undefined) kept.splice(kept.indexOf(replaced), 1)
+    const { caller } = request
+    const read = new RecordedRead({ ...answered, caller, credentials, url, headers: request.headersWithout(notKept) })
+    kept.unshift({ read, credentials, atMs })
+  }
+
+  /** Returns the reads of the last seven days. A replay may lack the time for all, so each route comes once before any comes again. */
+  reads(): SampledRead[] {
+    const routes = this.#routes.values()
+    return Array.from({ length: callersMax }, (_, at) => routes.flatMap(kept => kept[at] ?? []))
+      .flat()
+      .flatMap(({ read, atMs }) => (this.#now() - atMs < ageMsMax ? read : []))
+  }
+}
+
+function createList(): Kept[] {
+  return []
+}
+
+function credentialsOf(headers: IncomingHttpHeaders): string {
+  let credentials = ''
+  for (const name in headers) if (credentialHeader.test(name)) credentials += `\n${String(headers[name])}`
+  return credentials
+}
