@@ -62,6 +62,9 @@ export class Promises implements Observer {
   readonly #released = new Set<number>()
   /** For each peer, the version whose trial has had enough calls to show their errors. */
   readonly #sawErrors = new Map<SimulatedPeer, number>()
+  /** For each peer, the version that its replay has caught, and the version that it ran then. */
+  readonly #caught = new Map<SimulatedPeer, string>()
+  readonly #resumed = new Set<number>()
 
   constructor(world: World, mistake: Mistake) {
     this.#world = world
@@ -88,8 +91,12 @@ export class Promises implements Observer {
     if (effect.effect === 'announce')
       for (const each of [...effect.content.versions, ...(effect.content.pastFailures ?? [])])
         if ((reportsFailure(each) || 'doubt' in each) && each.isExcused !== true) this.#troubled.add(each.version)
+    if (effect.effect === 'announce' && JSON.stringify(effect.content).includes('/private'))
+      throw new Error(`Peer ${peer.index} announces a route.`)
     if (effect.effect !== 'persist') return
     for (const entry of effect.entries) {
+      if (entry.type === 'rehearsed' && entry.replay !== undefined)
+        this.#caught.set(peer, `${entry.version} on ${entry.stateVersion}`)
       if (entry.type !== 'phase' || updateAt(peer.state.log, entry.version) !== undefined) continue
       if (entry.phase === 'preparing') this.#checkUpgrade(peer, entry.version)
       const [, revert] = /^version (\d+) reverts it$/.exec(entry.cause ?? '') ?? []
@@ -100,6 +107,7 @@ export class Promises implements Observer {
 
   resumed(version: number): void {
     this.#released.add(version)
+    this.#resumed.add(version)
     // A peer that has not heard of the resume still announces its failure.
     if (this.#world.peers.every(peer => this.#world.areConnected(peer, this.#world.peers[0]!) || peer.index === 0))
       this.#troubled.delete(version)
@@ -237,6 +245,9 @@ export class Promises implements Observer {
       [...forked].some(each => each <= version)
     )
       throw new Breach('E', `peer ${peer.index} installs version ${version}, which is stopped`)
+    const isAccepted = this.#resumed.has(version) || this.operators[peer.index]!.approved.has(version)
+    if (this.#caught.get(peer) === `${version} on ${peer.state.host.stateVersion}` && !isAccepted)
+      throw new Breach('E', `peer ${peer.index} installs version ${version}, which its replay has caught`)
     const hasWaves = ['waves', 'rolling'].includes(upgradeAt(log, lineage!, version)!.schedule.strategy.type)
     if (!hasWaves || this.#released.has(version) || this.#wasApproved(peer)) return
     // Below eight peers, each wave has one peer.

@@ -43,7 +43,7 @@ const release = (change: Extract<Step, { does: 'release' }>['change'], rest = se
   ...rest
 })
 const ofProgram = (...steps: Step[]): Scenario => ({ seed: 3, peersCount: 3, isProgram: true, steps })
-const everywhere = (does: 'idle'): Step[] => [0, 1, 2].map(at => ({ does, at }))
+const everywhere = (does: 'idle' | 'crash'): Step[] => [0, 1, 2].map(at => ({ does, at }))
 
 /** Orders of events in which rules have once failed together. */
 const stories = {
@@ -66,6 +66,13 @@ const stories = {
     does: 'a week passes',
     ...settles
   }),
+  'the peers restart without callers after their replays have caught a release': ofProgram(
+    { does: 'return', thenMs: minuteMs },
+    release({ flaw: 'route' }),
+    ...everywhere('idle'),
+    ...everywhere('crash'),
+    { does: 'a week passes', ...settles }
+  ),
   'the authors resume a version that an operator has rolled back': ofProgram(
     release({ schedule: 'eager' }, { thenMs: 30_000 }),
     { does: 'halt --local', thenMs: minuteMs },
@@ -161,6 +168,34 @@ it.for([0, 1, 2])('lets the other peers and release go on while peer %i asks', a
   ])
   expect(world.status(world.peers[at]!)).toMatchObject({ floor: 1, problems: [] })
   expect(obstacleOf(world.log, world.status(others[0]!))).toBeUndefined()
+})
+
+it('holds the waves behind a peer that has caught a release, past the deadline and until a resume', async () => {
+  const waitingCounts = []
+  for (const at of [0, 1, 2]) {
+    const storm = new Storm(ofProgram())
+    const { world } = storm
+    // A peer that passes with real calls would end the pause.
+    for (const step of everywhere('idle').filter(each => each.at !== at)) await storm.take(step)
+    world.pass(minuteMs)
+    await storm.take(release({ flaw: 'route', flawAt: at }))
+    await storm.take({ does: 'a week passes', ...settles })
+    expect(obstacleOf(world.log, world.status(world.peers[0]!))?.next).toContain('instar resume 2')
+    waitingCounts.push(world.peers.filter(each => each.state.running === 1).length)
+    await storm.take({ does: 'resume', ...settles })
+    expect(world.peers.map(each => each.isCommittedAt(2))).toEqual([true, true, true])
+  }
+  expect(waitingCounts.toSorted((a, b) => a - b)).toEqual([1, 2, 3])
+})
+
+it('lets the peers that have all caught a release upgrade one at a time after a resume', async () => {
+  const storm = new Storm(ofProgram())
+  const { world } = storm
+  world.pass(minuteMs)
+  await storm.take(release({ flaw: 'route' }))
+  expect(world.peers.map(each => each.announced?.versions[0]?.isCaught)).toEqual([true, true, true])
+  await storm.take({ does: 'resume', thenMs: 20_000 })
+  expect(world.peers.filter(each => each.state.running === 2)).toHaveLength(1)
 })
 
 it('lets that command wait for a peer that restarts, but not for ever', async () => {

@@ -23,8 +23,13 @@ import { statusOf, type StatusSources } from '../../packages/node/src/operator/s
 
 export const minuteMs = 60_000
 
-/** How code can be bad. `poison` converts a database that the release has not declared, so that earlier releases no longer start. */
-export const flaws = ['load', 'start', 'crash', 'errors', 'refusals', 'poison'] as const
+/**
+ * How code can be bad. `poison` converts a database that the release has not declared, so that earlier releases no longer start. With
+ * `route`, one rare read fails, which a replay or a trial finds.
+ */
+export const flaws = ['load', 'start', 'crash', 'errors', 'refusals', 'poison', 'route'] as const
+
+const rareRead = { kind: 'error', route: 'GET /private', words: 'answers with status 500', isCaught: true } as const
 
 /** A release as its author has written it. */
 export interface Code {
@@ -53,6 +58,10 @@ export class Machine {
   documentsCount = 0
   /** The id of the newest release that has converted the undeclared database. */
   poisonedBy = 0
+  /** Whether callers have come since the peer started. */
+  hasSample = false
+  /** Whether the rehearsal that began last finds the flaw `route`. */
+  catches = false
   /** The calls that the running code has had. */
   calls = { version: 0, epoch: 0, round: 0, count: 0 }
 }
@@ -187,6 +196,11 @@ export class World {
     }
     peer.act = effect => {
       this.observer?.effect(peer, effect)
+      if (effect.effect === 'rehearseState') {
+        const machine = this.machineOf(peer)
+        const isNew = this.flawOf(peer, effect.plan) === 'route' && this.flawOf(peer, peer.state.host.plan!) !== 'route'
+        machine.catches = effect.replays === true && machine.hasSample && isNew
+      }
       // A waiting peer repeats its probe every few seconds, which would take most of the storm's time.
       const isRepeated =
         effect.effect === 'probe' &&
@@ -195,6 +209,7 @@ export class World {
       else act(effect)
     }
     peer.boot = () => {
+      this.machineOf(peer).hasSample = false
       boot()
       this.#gossip()
       // The network may have split while the peer was down.
@@ -227,6 +242,7 @@ export class World {
         const { flaw, flawAt = index } = this.codes.get(program?.files['any'] ?? bundle)!
         return flaw === 'load' && flawAt === index ? 'it throws' : undefined
       },
+      untested: peer => (this.machineOf(peer).catches ? { replay: { reads: 1, differences: [rareRead] } } : undefined),
       switch: (plan, _, peer) => this.#start(peer, plan)
     }
   }
@@ -252,6 +268,7 @@ export class World {
     if (peer.state.oldStates?.length !== peer.disk.old.length) peer.input({ fact: 'oldStates', states: peer.disk.old })
     const machine = this.machineOf(peer)
     const flaw = this.flawOf(peer, host.plan!)
+    machine.hasSample ||= !machine.isIdle
     if (flaw === 'crash')
       return peer.input({
         fact: 'hostExited',
@@ -269,7 +286,13 @@ export class World {
     const [errors, accepted] = [flaw === 'errors' ? count : 0, flaw === 'errors' || flaw === 'refusals' ? 0 : count]
     const answers = { count, accepted, timed: count, medianMs: 5 }
     peer.input({
-      ...{ fact: 'health', version, round, answered: accepted },
+      ...{
+        fact: 'health',
+        version,
+        round,
+        answered: accepted,
+        failingRoutes: flaw === 'route' ? [rareRead.route] : []
+      },
       ...{ figures: { calls: count, errors }, before: { calls: 100, errors: 0 } },
       ...{ answers, answersBefore: { count: 100, accepted: 100, timed: 100, medianMs: 5 } }
     })
