@@ -1,0 +1,138 @@
+// Samples real requests, and replays them at two real servers. Only the time limits are shorter than in a peer.
+
+import { once } from 'node:events'
+import { createServer, type IncomingHttpHeaders } from 'node:http'
+import { connect, type AddressInfo } from 'node:net'
+import { inspect } from 'node:util'
+import { toPattern } from '@instar/driver'
+import { describe, expect, it, onTestFinished } from 'vitest'
+import { learnBaseline, replayReads } from '../../packages/program/src/replay/replay.js'
+import type { AdmittedRequest } from '../../packages/node/src/calls/http/admitted-request.js'
+import { parseRequestHead } from '../../packages/node/src/calls/http/request-head.js'
+import { ReadSample } from '../../packages/node/src/calls/replay/read-sample.js'
+
+/** A status, a page, a JSON value, or what else the server does. */
+type Reply = number | string | unknown[] | Record<string, unknown> | typeof hangs | typeof isSlow
+type Site = Record<string, Reply | ((headers: IncomingHttpHeaders, count: number) => Reply)>
+
+const hangs = Symbol()
+const isSlow = Symbol()
+const pace = { passMs: 20_000, hangMs: 1500, headStartMs: 250, settleMs: 0, signal: new AbortController().signal }
+
+async function serve(site: Site) {
+  const counts = new Map<string, number>()
+  const server = createServer(({ url = '', headers }, response) => {
+    const given = site[url] ?? 404
+    const count = counts.set(url, (counts.get(url) ?? 0) + 1).get(url)!
+    const reply = typeof given === 'function' ? given(headers, count) : given
+    if (reply === isSlow) setTimeout(() => response.end('text'), 900)
+    else if (typeof reply === 'number') response.writeHead(reply).end()
+    else if (typeof reply === 'string') response.writeHead(200, { 'content-type': 'text/html' }).end(reply)
+    else if (reply !== hangs) response.end(JSON.stringify(reply))
+  })
+  onTestFinished(() => server.close().closeAllConnections())
+  await once(server.listen(0, '127.0.0.1'), 'listening')
+  return { connect: () => Promise.resolve(connect((server.address() as AddressInfo).port, '127.0.0.1')) }
+}
+
+function add(sample: ReadSample, url: string, given: Record<string, string> = { cookie: 'secret' }): void {
+  const headers = { host: 'shop.example', ...given }
+  const head = parseRequestHead({ method: 'GET', url, headers })
+  const headersWithout = (dropped: ReadonlySet<string>) =>
+    Object.entries(headers)
+      .filter(([name]) => !dropped.has(name))
+      .flat()
+  const request = { head, caller: 'local', headersWithout } as AdmittedRequest
+  sample.add(request, { route: toPattern(head.path), revision: 1, endpoint: undefined })
+}
+
+/** Replays each path of the old site at a site with these changes. A caught difference ends with "!". */
+async function differences(old: Site, changes: Site, passMs = pace.passMs): Promise<string[]> {
+  const sample = new ReadSample(() => 0)
+  for (const url of Object.keys(old)) add(sample, url)
+  const baselines = await learnBaseline(sample.reads(), async work => work(await serve(old)), pace)
+  const replay = await replayReads(baselines, await serve({ ...old, ...changes }), { ...pace, passMs }, false)
+  return replay.differences.map(each => `${each.route} ${each.kind}${each.isCaught ? '!' : ''}`)
+}
+
+const long = 'x'.repeat(1000)
+const styled = (link: string) => `<link rel=stylesheet href="${link}">`
+const loggedIn = (reply: Reply, stranger: Reply) => (headers: IncomingHttpHeaders) =>
+  headers.cookie ? reply : stranger
+const firstThen = (first: Reply, later: Reply) => (_: unknown, count: number) => (count === 1 ? first : later)
+const three = { '/a': 'text', '/b': 'text', '/c': 'text' }
+const account = { '/a': loggedIn(long, 302), '/b': loggedIn(long, 404), '/c': loggedIn([1], []), '/d': long }
+const loggedOut = { '/a': 302, '/b': 404, '/c': [] }
+
+it.for<[title: string, old: Site, changes: Site, ...found: string[]]>([
+  ['an error', three, { '/a': 503 }, '/a error!'],
+  ['no answer', three, { '/a': hangs }, '/a error!'],
+  ['an error that passes', three, { '/a': firstThen(500, 'text') }],
+  ['an error that the old release has too', { '/a': firstThen('text', 500) }, { '/a': 500 }],
+  ['a read that hangs on the old release', { ...three, '/a': hangs }, { '/b': 500 }, '/b error!'],
+  ['a slow route', three, { '/a': isSlow }, '/a slow!'],
+  ['a cache that is cold every other time', three, { '/a': (_, count) => (count < 3 ? isSlow : 'text') }],
+  ['one route that is gone', three, { '/a': 404 }, '/a routeGone'],
+  ['most routes gone', three, { '/a': 404, '/b': 404 }, '/a mostRoutesGone!', '/a routeGone', '/b routeGone'],
+  ['a redirect', { '/a': long }, { '/a': 301 }, '/a refused'],
+  ['a short error page', { '/a': long }, { '/a': 'oops' }, '/a shrunk!'],
+  ['a size that varies by itself', { '/a': firstThen(long, 'text') }, { '/a': 'text' }],
+  ['an empty list', { '/a': [1] }, { '/a': [] }, '/a emptyList!'],
+  ['a list that is null', { '/a': { data: { all: [1] } } }, { '/a': { data: { all: null } } }, '/a emptyList!'],
+  ['a list that a read empties', { '/a': firstThen([1], []) }, { '/a': [] }],
+  ['an empty list inside an item', { '/a': [{ tags: [1] }] }, { '/a': [{ tags: [] }] }],
+  ['a lost field', { '/a': [{ id: 1, total: 2 }] }, { '/a': [{ id: 1 }] }, '/a field'],
+  ['a retyped field', { '/a': { id: 1 } }, { '/a': { id: '1' } }, '/a field'],
+  ['new fields and values', { '/a': { id: 1, note: null } }, { '/a': { id: 2, note: 'a', more: 3 } }],
+  ['a missing stylesheet', { '/': styled('a.css'), '/a.css': 'a' }, { '/a.css': 404 }, '/ missingAsset!'],
+  [
+    'a page in place of a script',
+    { '/': 'a' },
+    { '/': '<script src="//shop.example/a.js"></script>', '/a.js': '<html>' },
+    '/ missingAsset!'
+  ],
+  [
+    'a renamed stylesheet',
+    { '/': styled('a.css'), '/a.css': 'a' },
+    { '/': `<base href=/s/>${styled('b.css?a&amp;b')}`, '/a.css': 404, '/s/b.css?a&b': 'b' }
+  ],
+  ['a page that was not whole before', { '/': styled('a.css') }, {}],
+  [
+    'foreign and unused stylesheets',
+    { '/': 'a' },
+    { '/': `${styled('https://other.example/a.css')}<!-- ${styled('a.css')} -->` }
+  ],
+  ['a general logout', account, loggedOut, '/a logout'],
+  ['a logout and an empty public page', account, { ...loggedOut, '/d': '' }, '/d shrunk!', '/a logout'],
+  ['a login form with status 200', { '/a': loggedIn(long, 'log in') }, { '/a': 'sign in' }, '/a logout'],
+  ['one refusal and lost data', account, { '/a': 302, '/c': [] }, '/c emptyList!', '/a refused'],
+  ['lost data that looks like a logout', { '/c': account['/c'] }, { '/c': [] }, '/c emptyList!']
+])('judges %s', async ([, old, changes, ...found]) => {
+  expect(await differences(old, changes)).toEqual(found)
+})
+
+it('does not count a read for which it has no time', async () => {
+  expect(await differences(three, { '/a': hangs, '/b': hangs, '/c': hangs }, 100)).toEqual([])
+})
+
+describe('the sample', () => {
+  it('keeps two callers of a route with their queries, and neither assets nor logouts', async () => {
+    const sample = new ReadSample(() => 0)
+    for (const cookie of ['ada', 'ada', 'ben', 'eve']) add(sample, `/a/1?${cookie}`, { cookie, 'if-none-match': '1' })
+    for (const url of ['/app.3f.js', '/user/logout', '/?do=sign_out']) add(sample, url)
+    const echo = ({ cookie, 'if-none-match': tag }: IncomingHttpHeaders) => (tag === undefined ? cookie! : 304)
+    const target = await serve({ '/a/1?ada': echo, '/a/1?ben': echo })
+    const answers = await Promise.all(sample.reads().map(read => read.send(target, pace.signal)))
+    expect(answers.map(each => each.body.toString())).toEqual(['ben', 'ada'])
+  })
+
+  it('shows no credentials, and replays nothing that is older than a week', () => {
+    let nowMs = 0
+    const sample = new ReadSample(() => nowMs)
+    add(sample, '/a?secret')
+    expect(sample.reads()).toHaveLength(1)
+    expect(JSON.stringify(sample.reads()) + inspect([sample, sample.reads()], { depth: 9 })).not.toContain('secret')
+    nowMs = 7 * 86_400_000
+    expect(sample.reads()).toEqual([])
+  })
+})

@@ -1,0 +1,120 @@
+import { describe, expect, test } from 'vitest'
+import { needs } from '../fixtures/needs.js'
+import { quickly } from '../fixtures/releases.js'
+import { browse, keepShopping, openShop, visit } from './web-shop.js'
+
+const options = { ...needs('bubblewrap'), timeout: 300_000 }
+const trial = '--yes --stable 20s --timeout 10s'
+
+async function usedShop(...words: string[]) {
+  const { author, peers } = await openShop(1, ...words)
+  await browse(peers[0])
+  return { author, peer: peers[0] }
+}
+
+describe('a bad release that passes its health check', options, () => {
+  test.for([
+    ['all-500', 'GET / answers with status 500'],
+    ['invoices-500', 'GET /invoices/<n> answers with status 500'],
+    ['no-stylesheet', 'GET / needs a missing script or stylesheet (/static/<id>.css)'],
+    ['empty-page', 'GET / answers with 0 bytes instead of'],
+    ['no-orders', 'GET /orders answers with an empty list in the field orders'],
+    ['slow', ' ms instead of ']
+  ] as const)('is caught, and costs no caller a wrong answer: %s', async ([flaw, words]) => {
+    const { author, peer } = await usedShop()
+    const stop = keepShopping(peer)
+    expect(await author.fail(1, `release ${flaw} ${trial}`)).toContain(words)
+    expect(await stop()).toEqual([])
+    expect(await peer.status()).toMatchObject({ running: { version: 1 } })
+  })
+
+  test('is caught when the callers have gone, and an approval installs it', async () => {
+    const { author, peer } = await usedShop()
+    expect(await author.fail(1, `release all-500 ${quickly}`)).toContain('status 500')
+    await author.succeed('peer approve 2')
+    await peer.until('has committed', ({ floor }) => floor === 2)
+    expect(await author.succeed('status')).toContain('GET / answers with status 500 (caught, and accepted)')
+    // The bad release answers nothing well, so nothing can hold up its repair.
+    await author.succeed(`release new-look ${quickly}`)
+    expect(await author.succeed('status')).toContain('nothing was replayed, because the running release answers no')
+  })
+
+  test('is in doubt if a rare write fails', async () => {
+    const { author, peer } = await usedShop()
+    keepShopping(peer)
+    expect(await author.fail(1, `release refunds-500 ${trial}`)).toMatch(/in doubt .*POST \/refunds\/<n> worked before/)
+    expect(await peer.status()).toMatchObject({ running: { version: 2 }, floor: 1 })
+  })
+
+  test.for([
+    ['lost-field', 'GET /orders has lost the field orders[].total'],
+    ['logout', 'GET /orders treats its callers as logged out']
+  ] as const)('is committed, but named: %s', async ([flaw, words]) => {
+    const { author, peer } = await usedShop()
+    keepShopping(peer)
+    expect(await author.succeed(`release ${flaw} ${trial}`)).toContain(words)
+    expect(await author.succeed('status')).toContain(words)
+  })
+
+  test.for(['logout', 'bye'])('is caught although GET /%s ends the session', async path => {
+    const { author, peer } = await usedShop()
+    await visit(peer, `GET /${path}`)
+    await browse(peer)
+    expect(await author.fail(1, `release no-orders ${quickly}`)).toContain('empty list')
+  })
+})
+
+describe('the replay', options, () => {
+  test('passes a new look, a new field and new asset names, and does not hold up their revert', async () => {
+    const { author, peer } = await usedShop()
+    keepShopping(peer)
+    expect(await author.succeed('release new-look --yes --stable 3s')).not.toContain('differently')
+    expect((await peer.status()).replay).toEqual({ version: 2, reads: 3, differences: [] })
+    await author.succeed('revert --on current --yes --stable 0s')
+    expect(await author.succeed('status')).toContain('nothing was replayed, because a revert waits for no replay')
+  })
+
+  test.for([
+    ['the authors have waived the replay', [], ' --health replay:off'],
+    ['this peer has the setting replay=false', ['--set', 'replay=false'], '']
+  ] as const)('is skipped if %s', async ([reason, settings, option]) => {
+    const { author } = await usedShop(...settings)
+    await author.succeed(`release all-500 ${quickly}${option}`)
+    expect(await author.succeed('status')).toContain(`v2: nothing was replayed, because ${reason}`)
+  })
+
+  test.for([
+    ['new-look', []],
+    ['no-orders', ['GET /orders answers differently after the rollback']]
+  ] as const)('gives its reads to the test of an exact rollback: %s', async ([flaw, failures]) => {
+    const { author, peer } = await usedShop()
+    await author.succeed(`release ${flaw} ${quickly} --back exact --schedule manual --no-wait`)
+    const { versions } = await peer.until('has rehearsed', status => status.versions.at(-1)?.rehearsed !== undefined)
+    const { calls, failures: found } = versions.at(-1)!.rehearsed!.roundTrip!
+    expect([calls, found.slice(0, 1)]).toEqual([3, failures])
+  })
+
+  test('shows other peers only the kind, and one resume accepts it also at a peer that rehearses later', async () => {
+    const { author, peers } = await openShop(3)
+    const [first, second, late] = [peers[0], peers[1]!, peers[2]!]
+    for (const peer of peers) await browse(peer)
+    await author.succeed(`halt --local --data ${late.dataDirectory}`)
+    await author.fail(1, `release invoices-500 ${quickly}`)
+    const seen = await late.until('sees both', status => status.peers.every(each => each.versions[0]?.isCaught))
+    expect(seen.peers[0]!.versions[0]!.doubt).toBe('in a replay of recent requests, a route fails')
+    expect(JSON.stringify(seen)).not.toContain('/invoices')
+
+    // The peer that has created the network is marked.
+    expect(await author.succeed(`why ${second.id}`)).not.toContain('/invoices')
+    await second.stop()
+    await second.start({ words: ['--set', 'shareOutput=true'] })
+    await expect.poll(() => author.succeed(`why ${second.id}`), { timeout: 60_000 }).toContain('GET /invoices/<n>')
+
+    await author.succeed('resume 2 --yes')
+    await author.succeed(`resume --local --data ${late.dataDirectory}`)
+    for (const peer of [late, second, first]) {
+      const { replay } = await peer.until('has committed', ({ floor }) => floor === 2)
+      expect(replay).toMatchObject({ isAccepted: true, differences: [{ kind: 'error' }] })
+    }
+  })
+})
