@@ -16,18 +16,18 @@ import {
   untilAt
 } from './updates.js'
 
-test('a peer leaves an update that refuses its callers, and a committed one that no longer starts, and takes the repair', async () => {
+test('a peer leaves an update that refuses local callers without a token, and a committed one that no longer starts, and takes the repair', async () => {
   const [next, repair] = [laterRelease(1), laterRelease(1, 1)]
   const blocker = createServer().listen(0, '127.0.0.1')
   await once(blocker, 'listening')
   const { port } = blocker.address() as { port: number }
   await once(blocker.close(), 'close')
   await createNetwork({ classes: [fixtureModule('counter')] })
-  const words = [...optedIn, '--http', `${port}`, '--set', 'http.requireToken=true']
+  const words = [...optedIn, '--http', `${port}`]
   const peer = (await network.startPeers(['a'], { words }))[0]!
 
-  await setFault('candidate refuses callers')
-  await expect(releaseUpdate(peer, next)).rejects.toThrow('listener')
+  await setFault('candidate demands a token')
+  await expect(releaseUpdate(peer, next)).rejects.toThrow('status 401 (a local caller without a token)')
   await untilAt(peer, instarVersion, 2, `rolledBack: its listener http://127.0.0.1:${port} failed the check`)
   expect(await instarAt(peer, 'status')).toMatch(/^runs +v1 /m)
   expect(await instarAt(peer, 'why')).toContain('It runs version 1;')

@@ -33,15 +33,17 @@ const [, home = '/tmp', peer] = /^(.*)\/(peer-\d+)\//.exec(import.meta.filename)
 const role = process.env.INSTAR_RUNS_AS
 fs.appendFileSync(home + '/starts', [peer, role, RELEASE].join(' ') + '\n')
 const has = fault => fs.existsSync(home + '/fault') && fs.readFileSync(home + '/fault', 'utf8') === role + ' ' + fault
+globalThis.hasFault = has
 if (has('crashes')) throw new Error('a test has broken this release')
 if (has('hangs')) Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0)
 if (has('converts')) process.on('exit', () => fs.writeFileSync(process.argv.at(-1) + '/config.json', '{"novelty":1}'))
-if (has('refuses callers')) {
+if (role === 'candidate') {
   const { Server } = process.getBuiltinModule('http')
   const { emit } = Server.prototype
   Server.prototype.emit = function (event, request, response) {
     if (event !== 'request' || request.url.startsWith('/v1/')) return emit.apply(this, arguments)
-    return response.writeHead(403).end()
+    const refuses = has('refuses callers') || has('refuses callers at ' + request.socket.localPort)
+    return refuses ? response.writeHead(403).end() : emit.apply(this, arguments)
   }
 }
 if (has('is cut off')) {
@@ -51,6 +53,22 @@ if (has('is cut off')) {
   }
 }
 `
+
+/** Mistakes in the rules for callers, by the name of their fault. Each pattern ends where a condition of the bundled peer begins. */
+const mistakes = {
+  'demands a token': [/if\((?=\s*\w+\.\s*requireToken===\s*true\|\|)/, true],
+  'is not public': [/if\((?=\s*\w+\.\s*public===\s*true&&\s*!isOwnPath)/, false],
+  'refuses clients': [/if\((?=\s*!isTokenProven\()/, true],
+  'refuses public clients': [/if\((?=\s*this\.\s*#init\.\s*isPublic\)\s*return)/, false]
+} as const
+
+/** Gives each of these conditions a fixed value while its fault is set. */
+function plantMistakes(bundle: string): string {
+  return Object.entries(mistakes).reduce((text, [fault, [place, value]]) => {
+    if (!place.test(text)) throw new Error(`The peer has no place for the fault "${fault}": update its pattern.`)
+    return text.replace(place, `$&hasFault("${fault}")?${value}:`)
+  }, bundle)
+}
 
 /** The path of Node in an archive. */
 export const ownNode = `node_modules/node-${process.platform}-${process.arch}/bin/node`
@@ -90,7 +108,7 @@ export async function archiveOf(release: string, isWhole = false, node = process
     'package.json': text => text.replace(`"version": "${instarVersion}"`, `"version": "${release}"`),
     'bin/instar.js': text => text.replace('\n', () => `\n{${prelude.replace('RELEASE', `'${release}'`)}}\n`),
     'dist/bundled/peer.cjs': text =>
-      text.replaceAll('\\\n', '').replace(/(instarVersion=\s*)"[\d.]+"/, `$1"${release}"`)
+      plantMistakes(text.replaceAll('\\\n', '')).replace(/(instarVersion=\s*)"[\d.]+"/, `$1"${release}"`)
   }
   const changed = join(folder, 'instar/packages/cli')
   for (const [path, edit] of Object.entries(edits)) {

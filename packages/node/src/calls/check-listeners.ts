@@ -1,26 +1,22 @@
-// Sends the service's check through each listener, during the trial of an update of Instar.
+// Sends the service's check through each listener with each kind of access, during the trial of an update of Instar.
 //
 // A listener fails only if the service passes the same check without it. So a service that is broken, or that refuses the check, never
 // counts against the update, and the previous release need not have measured anything.
 
 import { once } from 'node:events'
-import { get, type IncomingMessage, type OutgoingHttpHeaders } from 'node:http'
+import { get, type IncomingMessage, type OutgoingHttpHeaders, type RequestOptions } from 'node:http'
 import { connect } from 'node:net'
 import { setTimeout as pause } from 'node:timers/promises'
-import { isErrorStatus, messageOf } from '@instar/core'
+import { defined, isErrorStatus, messageOf } from '@instar/core'
 import { httpStatusOfGrpc } from '@instar/simulator-runtime/codec'
 import { askGrpcHealth } from '@instar/simulator-runtime/host'
+import { ownCheckMark } from './http/headers.js'
+import { kindsOfAccess, type AccessRules, type KindOfAccess } from './kinds-of-access.js'
 
 /** A listener, and the way to the service behind it. */
-export interface CheckedListener {
-  /** `http://host:port` or `tcp://host:port`. */
-  readonly url: string
-  /** The path of the check, for HTTP. */
-  readonly path: string
-  /** Whether the check is a call of gRPC's health service. A program that lacks the service still answers it. */
-  readonly isGrpc?: boolean
-  /** The version and the token, for HTTP and gRPC. */
-  readonly headers: OutgoingHttpHeaders
+export interface CheckedListener extends AccessRules {
+  /** The version that each request names, if any. */
+  readonly version?: number | undefined
   /** The address of the program, or a function that says whether the class answers the check. */
   readonly service: { readonly host: string; readonly port: number } | (() => Promise<boolean>)
 }
@@ -44,37 +40,51 @@ export async function checkListener(listener: CheckedListener, signal: AbortSign
 
 type Address = Exclude<CheckedListener['service'], () => unknown>
 
-async function checkHttp(
-  { path, headers, service, isGrpc }: CheckedListener,
-  address: Address
-): Promise<string | undefined> {
+async function checkHttp(listener: CheckedListener, address: Address): Promise<string | undefined> {
+  const { path, service, isGrpc, version } = listener
   const ask = isGrpc === true ? askGrpc : askHttp
-  const isServing = async (): Promise<boolean> =>
+  const isServing = async ({ headers = {} }: KindOfAccess): Promise<boolean> =>
     typeof service === 'function'
       ? service()
-      : ask(service, path, {}).then(
+      : ask(service, { path, headers }).then(
           ({ statusCode = 500 }) => !isErrorStatus(statusCode),
           () => false
         )
-  // Ask the service first. Its error would otherwise count as a failed call of the trial.
-  if (!(await isServing())) return undefined
-  // The listener adds this header only to the answers of the service.
-  const failure = await ask(address, path, headers).then(
-    answer => ('instar-version' in answer.headers ? undefined : `it answered with status ${answer.statusCode}`),
-    messageOf
-  )
-  return failure !== undefined && (await isServing()) ? failure : undefined
+  const own = defined({ 'instar-version': version, 'instar-check': ownCheckMark })
+  for (const kind of kindsOfAccess(listener)) {
+    // Ask the service first. Its error would otherwise count as a failed call of the trial.
+    if (!(await isServing(kind))) continue
+    const request = {
+      method: kind.method,
+      path: kind.path ?? path,
+      headers: { ...kind.headers, ...kind.credential, ...own }
+    }
+    const failure = await ask(address, request).then(answer => flawOf(answer, kind), messageOf)
+    if (failure !== undefined && (await isServing(kind))) return `${failure} (${kind.name})`
+  }
+  return undefined
 }
 
+type Request = Pick<RequestOptions, 'method' | 'path'> & { readonly headers: OutgoingHttpHeaders }
 type Answer = Pick<IncomingMessage, 'statusCode' | 'headers'>
 
-async function askGrpc(address: Address, _path: string, headers: OutgoingHttpHeaders): Promise<Answer> {
+function flawOf(
+  { statusCode = 500, headers }: Answer,
+  { excused = [], headers: sent }: KindOfAccess
+): string | undefined {
+  // The listener adds this header only to the answers of the service.
+  if (!('instar-version' in headers) && !excused.includes(statusCode)) return `it answered with status ${statusCode}`
+  const isAllowed = sent?.origin === undefined || sent.origin === headers['access-control-allow-origin']
+  return isAllowed ? undefined : 'its answer did not allow the origin'
+}
+
+async function askGrpc(address: Address, { headers }: Request): Promise<Answer> {
   const answer = await askGrpcHealth(connect(address), headers, AbortSignal.timeout(answerMs))
   return { statusCode: httpStatusOfGrpc[answer.status], headers: { ...answer.headers, ...answer.trailers } }
 }
 
-async function askHttp(address: Address, path: string, headers: OutgoingHttpHeaders): Promise<Answer> {
-  const request = get({ ...address, path, headers, agent: false, signal: AbortSignal.timeout(answerMs) })
+async function askHttp(address: Address, options: Request): Promise<Answer> {
+  const request = get({ ...address, ...options, agent: false, signal: AbortSignal.timeout(answerMs) })
   try {
     const [answer] = (await once(request, 'response')) as [IncomingMessage]
     return answer

@@ -9,6 +9,7 @@ import type { TcpSettings } from './tcp-listener.js'
 /** An HTTP or TCP listener that has started. */
 export interface RunningListener {
   readonly url: string
+  readonly versionUrls?: readonly string[]
   /** Frees the port at once, and resolves when the last connection has ended. */
   stop(): Promise<void>
 }
@@ -30,6 +31,8 @@ const hostsWithLoopback = ['0.0.0.0', '::', '127.0.0.1']
 export class EndpointListeners {
   /** The URLs of `--http` and `--tcp`, which lead to the main endpoint. */
   mainUrls: readonly string[] = []
+  /** The URLs of the setting `http.versions`, which lead there too. */
+  versionUrls: readonly string[] = []
   readonly #init: EndpointListenersInit
   readonly #open = new Map<string, { readonly endpoint: BoundEndpoint; readonly listener: RunningListener }>()
   #program: ProgramPlan | undefined

@@ -36,9 +36,12 @@ export async function startHttp(settings: HttpSettings, parts: Parts): Promise<R
   }
   try {
     const url = await main.start()
-    for (const [version, each] of further)
-      log.info(`${await each.start(`--set http.versions.${version}=<address>`)} serves version ${version}`)
-    return { url, stop }
+    const versionUrls = []
+    for (const [version, each] of further) {
+      versionUrls.push(await each.start(`--set http.versions.${version}=<address>`))
+      log.info(`${versionUrls.at(-1)} serves version ${version}`)
+    }
+    return { url, versionUrls, stop }
   } catch (thrown) {
     await stop()
     throw thrown

@@ -1,46 +1,77 @@
-import { classAt, endpointsOf, healthPolicyOf, mainEndpoint, readyCheckMs } from '@instar/core'
-import { contractMethod } from '@instar/simulator-runtime/codec'
+import { CallError, classAt, endpointsOf, healthPolicyOf, mainEndpoint, readyCheckMs } from '@instar/core'
+import { proveToken } from '@instar/rpc/token'
+import { contractMethod, encodeValue } from '@instar/simulator-runtime/codec'
 import { ContractRoutes } from '../calls/access/contract-routes.js'
 import { checkListener, type CheckedListener } from '../calls/check-listeners.js'
 import type { EndpointListeners } from '../calls/endpoint-listeners.js'
+import { callHeader } from '../calls/http/route-request.js'
 import type { Foundation } from './foundation.js'
 import type { ObjectParts } from './object-parts.js'
 
 /** The parts of a peer that the check of its listeners needs. */
 export type ListenerParts = Foundation &
-  Pick<ObjectParts, 'access' | 'driver'> & { readonly endpoints: EndpointListeners }
+  Pick<ObjectParts, 'access' | 'driver' | 'rpc'> & { readonly endpoints: EndpointListeners }
 
-type Target = Omit<CheckedListener, 'headers'>
+type Target = Omit<CheckedListener, 'secret'>
 
 /** Sends the service's check through each bound listener. Returns a sentence about the first one that fails. */
 export async function findBrokenListener(parts: ListenerParts): Promise<string | undefined> {
-  const { engine, access, signal } = parts
+  const { engine, access, config, driver, signal } = parts
   const { log, lineage, running } = engine.state
   if (lineage === undefined) return undefined
   const at = classAt(log, lineage, running)
   const targets = at.upgrade.program === undefined ? await targetsOfClass(parts, at) : targetsOfProgram(parts, at)
-  // With a token, the check passes whatever rules the operator has set for callers.
+  // Most callers name no version. But the check must name one if it could otherwise reach an older contract.
+  const hasChoice =
+    driver.lastServed()?.facades.length !== 1 || (config.http?.version ?? config.http?.versions) !== undefined
+  const version = hasChoice ? running : undefined
   return access.withOwnToken(async secret => {
-    const headers = { 'instar-token': secret, 'instar-version': `${running}` }
     const failures = await Promise.all(
       targets.map(async target => {
-        const failure = await checkListener({ ...target, headers }, signal)
+        const failure = await checkListener({ ...config.http, ...target, secret, version }, signal)
         return failure && `${target.url} failed the check: ${failure}`
       })
     )
-    return failures.find(each => each !== undefined)
+    return failures.find(each => each !== undefined) ?? findRefusedClient(parts, at, secret)
   })
+}
+
+/** Asks for the contract as the client library does: with a token, and at a public peer also without one. */
+async function findRefusedClient(parts: ListenerParts, at: RunningClass, secret: string): Promise<string | undefined> {
+  const { rpc, config, engine } = parts
+  // The library cannot call a program without a contract, and the request would start a host process for it.
+  if (facadeOf(parts, at)?.methods.length === 0) return undefined
+  const id = 'instar-check'
+  const header = callHeader({ ...at, version: engine.state.running }, contractMethod, readyCheckMs)
+  for (const credential of [{ token: proveToken(secret, config.network, id) }, ...(config.public ? [{}] : [])]) {
+    const { channel } = await rpc.connectClient(id, credential)
+    const answer = await channel.request(header, encodeValue([])).catch((thrown: unknown) => thrown)
+    await channel.close()
+    if (answer instanceof CallError && answer.code === 'NotAdmitted')
+      return `for the client library refused a caller ${'token' in credential ? 'with' : 'without'} a token`
+  }
+  return undefined
+}
+
+function facadeOf({ driver }: ListenerParts, { revision }: RunningClass) {
+  return driver.lastServed()?.facades.find(each => each.revision === revision)
 }
 
 type RunningClass = ReturnType<typeof classAt>
 
 /** The check of a program is the `ready` path of the endpoint, or else `/`. For gRPC, it is the health service. */
-function targetsOfProgram({ endpoints }: ListenerParts, { upgrade: { program } }: RunningClass): Target[] {
+function targetsOfProgram(
+  { endpoints, serviceConfig }: ListenerParts,
+  { upgrade: { program } }: RunningClass
+): Target[] {
   const declared = endpointsOf(program ?? {})
   return (endpoints.status() ?? []).flatMap(({ name, kind, port, listeners }) => {
     const checks = [declared.find(each => each.name === name)?.ready, name === mainEndpoint && program?.ready]
     const path = checks.find((each): each is string => typeof each === 'string' && each.startsWith('/')) ?? '/'
-    return listeners.map(url => ({ url, path, isGrpc: kind === 'grpc', service: { host: '127.0.0.1', port } }))
+    const target = { path, isGrpc: kind === 'grpc', service: { host: '127.0.0.1', port } }
+    if (name === mainEndpoint) return [...listeners, ...endpoints.versionUrls].map(url => ({ ...target, url }))
+    const isPublic = serviceConfig.endpointBindings().some(each => each.name === `endpoint.${name}` && each.isPublic)
+    return listeners.map(url => ({ ...target, url, public: isPublic }))
   })
 }
 
@@ -49,10 +80,10 @@ async function targetsOfClass(parts: ListenerParts, at: RunningClass): Promise<T
   const { engine, endpoints, driver, signal } = parts
   const { className, revision } = at
   const { probe } = healthPolicyOf(at.upgrade)
-  const facade = driver.lastServed()?.facades.find(each => each.revision === revision)
+  const facade = facadeOf(parts, at)
   const route = facade && ContractRoutes.of(facade).methods.find(({ name }) => name === probe?.method)
   // The HTTP code is loaded only by peers that have a listener.
-  const urls = endpoints.mainUrls.filter(url => url.startsWith('http'))
+  const urls = [...endpoints.mainUrls, ...endpoints.versionUrls].filter(url => url.startsWith('http'))
   if (urls.length === 0) return []
   const { openApiPath } = await import('../calls/http/openapi.js')
   const { method, args, path } =

@@ -238,6 +238,7 @@ export class Peer {
     this.#http = await parts.startHttp()
     await parts.tcpListener?.start()
     parts.endpoints.mainUrls = [this.httpUrl(), this.tcpUrl()].filter(url => url !== undefined)
+    parts.endpoints.versionUrls = this.#http?.versionUrls ?? []
     for (const warning of this.warnings()) log.warn(warning)
     await parts.server.start()
     await parts.metricsServer?.start()

@@ -262,10 +262,15 @@ test('an HTTP/1.1 request never reaches a gRPC program, so it cannot fail a tria
 })
 
 test('the check of an update passes a listener that forwards, although the program lacks the health service', async () => {
-  const { port, grpcPort, arrivals } = await start(call => failWith(call, status.UNIMPLEMENTED))
+  const { port, grpcPort, arrivals, tokens } = await start(call => failWith(call, status.UNIMPLEMENTED))
   const service = { host: '127.0.0.1', port: grpcPort }
-  const checked = { url: `http://127.0.0.1:${port}`, isGrpc: true, path: '/', headers: {}, service }
-  expect([await checkListener(checked, AbortSignal.timeout(10_000)), arrivals.length]).toEqual([undefined, 2])
+  const { secret } = await tokens.create({ name: 'check', scope: 'read' })
+  const checked = { url: `http://127.0.0.1:${port}`, isGrpc: true, path: '/', secret, service }
+  // Each of five kinds of access arrives directly and through the listener.
+  expect([await checkListener(checked, AbortSignal.timeout(10_000)), arrivals.length]).toEqual([undefined, 10])
+  expect(await checkListener({ ...checked, public: true }, AbortSignal.timeout(10_000))).toContain(
+    'public caller behind a proxy'
+  )
 })
 
 test('each call to an absent member gets UNAVAILABLE on a new connection', async () => {

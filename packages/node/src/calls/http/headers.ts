@@ -1,7 +1,12 @@
+import { randomUUID } from 'node:crypto'
+
+/** The secret value of the header `instar-check`, which marks the requests of this process to its own listeners. It grants no access. */
+export const ownCheckMark = randomUUID()
+
 /** Headers that are never forwarded: those that describe one connection (RFC 9110, 7.6.1), and those that only the peer may set. */
 export const ownHeaders: ReadonlySet<string> = new Set([
   ...['connection', 'keep-alive', 'proxy-connection', 'proxy-authorization', 'te', 'trailer', 'transfer-encoding'],
-  ...['upgrade', 'http2-settings', 'expect', 'instar-token', 'instar-version', 'instar-caller'],
+  ...['upgrade', 'http2-settings', 'expect', 'instar-token', 'instar-version', 'instar-caller', 'instar-check'],
   // CGI, WSGI and PHP treat other punctuation like `-`, so a caller could use these spellings to forge `instar-caller`.
   ...Array.from("!#$%&'*+.^_`|~", mark => `instar${mark}caller`)
 ])

@@ -4,12 +4,14 @@ import type { Overlay, Refusals } from '@instar/network'
 import {
   CallerQuotas,
   ChannelPool,
+  createTransportPair,
   encodeHello,
   Libp2pTransport,
   greet,
   rpcProtocol,
   type CallerLimits,
   type ChannelLimits,
+  type FrameTransport,
   type Greeted,
   type Hello,
   type RetryCounters
@@ -81,7 +83,7 @@ export class Rpc {
     this.router = createRouter({ ...init, record: this.received })
     this.#pool = new ChannelPool({
       open: async (peer, signal) =>
-        this.#greet(await overlay.openStream(peer, rpcProtocol, { signal }), peer, { signal })
+        this.#greet(new Libp2pTransport(await overlay.openStream(peer, rpcProtocol, { signal })), peer, { signal })
     })
     this.#outgoing = new Outgoing({
       self: overlay.peerId,
@@ -135,8 +137,16 @@ export class Rpc {
     return this.#pool.peers()
   }
 
+  /** Connects a client within this process. It passes the same checks as one that libp2p has authenticated with this id. */
+  async connectClient(id: string, credential: Pick<Hello, 'token'>): Promise<Greeted> {
+    const [transport, accepted] = createTransportPair()
+    const { format, network, instar } = this.#init.hello()
+    const hello: Hello = { format, network, instar, role: 'client', versions: [], ...credential }
+    return (await Promise.all([greet({ transport, hello }), this.#greet(accepted, id, { isAsked: true })]))[0]
+  }
+
   #greet(
-    stream: Stream,
+    transport: FrameTransport,
     peer: string,
     { signal, isAsked }: { signal?: AbortSignal; isAsked?: true }
   ): Promise<Greeted> {
@@ -145,7 +155,7 @@ export class Rpc {
     const waits = isAsked && this.#init.helloFilter?.() !== undefined
     const identify = this.#init.access.guard(peer)
     return greet({
-      transport: new Libp2pTransport(stream),
+      transport,
       name: peer,
       quotas: this.#quotas,
       hello,
@@ -201,7 +211,7 @@ export class Rpc {
       return
     }
     try {
-      this.#pool.add(peer, await this.#greet(stream, peer, { isAsked: true }))
+      this.#pool.add(peer, await this.#greet(new Libp2pTransport(stream), peer, { isAsked: true }))
     } catch (thrown) {
       // The remote end has already received the error. Tell the local operator only if the remote peer belongs to another network.
       const level = thrown instanceof InstarError && thrown.code === 'WrongNetwork' ? 'info' : 'debug'
