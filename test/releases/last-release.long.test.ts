@@ -4,14 +4,12 @@ import { existsSync } from 'node:fs'
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { instarVersion } from '@instar/core'
-import { describe, expect, test, type TestOptions } from 'vitest'
+import { describe, expect, test } from 'vitest'
 import { freePort } from '../fixtures/free-port.js'
-import { busybox, writeImage } from '../fixtures/images.js'
-import { needs } from '../fixtures/needs.js'
 import type { Installation } from './installation.js'
 import { createInstallations, currentArchive, lastRelease } from './last-release.js'
 import { createNewerAuthor } from './newer-author.js'
-import { atOnce, createNotes, notesExample, notesFolder, writeGrpcRelease } from './notes.js'
+import { atOnce, createNotes, notesExample, notesFolder } from './notes.js'
 import { keepWriting, notesProgram, tallyClass } from './services.js'
 import { archiveOf, optedIn } from './updates.js'
 
@@ -19,6 +17,8 @@ const timeout = 1_200_000
 /** The lean archive of `archiveOf` logs its starts beside peers with such names. */
 const [a, b, c] = ['peer-1', 'peer-2', 'peer-3'] as const
 const runsPrograms = ['--allow-programs']
+/** Options that only this build knows. Replace them with each new series. */
+const novelty = { version: ['--health', 'replay:off'], setting: ['--set', 'replay=false'] }
 
 async function expectNoBans({ home }: Installation, peers: readonly string[]): Promise<void> {
   for (const peer of peers) expect(await readFile(join(home, peer, 'log'), 'utf8')).not.toContain('banned')
@@ -47,17 +47,15 @@ describe('the last release delivers this build', { timeout }, () => {
     await checkWrites()
     const update = ['release', '--instar', await currentArchive()]
 
-    // This build takes writes in its trial. It refuses a version and a setting with which 0.2.0 would not start again.
+    // This build takes writes in its trial. It refuses a version and a setting with which the last release would not start again.
     await last.sign(a, ...update, '--schedule', 'eager', '--stable', '1h', '--no-wait')
     for (const peer of [a, b]) await last.reaches(peer, 2, 'trial', instarVersion)
     await checkWrites()
-    if (lastRelease === '0.2.0') {
-      await expect(service.patch(current, b, 3, '--channel', 'beta')).rejects.toThrow('still on trial')
-      await last.run(b, 'peer', 'stop')
-      await expect(last.start(b, undefined, ['--set', 'notify=true'])).rejects.toThrow('may still return')
-      await last.start(b)
-      await last.reaches(b, 2, 'trial', instarVersion)
-    }
+    await expect(service.patch(current, b, 3, ...novelty.version)).rejects.toThrow('still on trial')
+    await last.run(b, 'peer', 'stop')
+    await expect(last.start(b, undefined, novelty.setting)).rejects.toThrow('may still return')
+    await last.start(b)
+    await last.reaches(b, 2, 'trial', instarVersion)
 
     // The last release returns, and counts on from there.
     await last.sign(a, 'halt', '2')
@@ -83,98 +81,60 @@ describe('the last release delivers this build', { timeout }, () => {
   })
 })
 
-/** Something that only this build can release. `write` returns the words that release it after the notes program. */
-interface Novelty {
-  readonly name: string
-  readonly channel: string
-  readonly options?: TestOptions
-  readonly write: (by: Installation) => Promise<string[]>
-}
+describe('a member of the last release beside a version that it cannot read', { timeout }, () => {
+  test('the plan names it, it bans no peer, obeys halts, and takes an update behind that version', async () => {
+    const { home, last, current } = await createInstallations()
+    const [author, late, staying] = [a, b, c]
+    await notesProgram.create(current, author)
+    const port = await freePort()
+    await last.start(late, await current.ticket(author), [...runsPrograms, ...optedIn])
+    await last.start(staying, await current.ticket(author), [...runsPrograms, '--http', `${port}`])
+    await current.until(author, 'knows both members', ({ peerCounts }) => peerCounts.admitted === 2)
+    const checkWrites = keepWriting(notesProgram, [port])
 
-const novelties: readonly Novelty[] = [
-  { name: 'a channel', channel: 'beta', write: async by => [await notesFolder(by, 2), '--channel', 'beta'] },
-  {
-    name: 'an image',
-    channel: 'stable',
-    options: needs('bubblewrap', 'busybox', 'pasta'),
-    async write({ home }) {
-      const config = { Cmd: ['httpd', '-f', '-p', '80', '-h', '/www'], ExposedPorts: { '80/tcp': {} } }
-      await writeImage(join(home, 'image.tar'), { layers: [busybox(), { 'www/healthz': 'ok' }], config })
-      return ['image.tar', '--', ...config.Cmd]
-    }
-  },
-  { name: 'gRPC', channel: 'stable', write: writeGrpcRelease }
-]
+    // The command does not wait for a member that cannot follow.
+    const output = await current
+      .sign(author, 'release', await notesFolder(current, 2), ...atOnce, ...novelty.version)
+      .catch((error: unknown) => `${(error as { stdout: string }).stdout}${String(error)}`)
+    expect(output).toMatch(RegExp(`update first at ${late}: .*instar release --instar`))
+    expect(output).toMatch(RegExp(`update first at ${staying}: .*by hand`))
+    expect(output).toMatch(/stays? behind/)
+    await current.committed(author, 2)
+    for (const peer of [late, staying])
+      await last.until(peer, 'asks for an update', ({ problems }) => problems.join().includes('Version 2 needs Instar'))
+    await expect(notesProgram.patch(last, staying, 3)).rejects.toThrow('install the newer Instar here')
 
-// This block and the last one concern 0.2.0 alone. Replace them when 0.3.0 becomes the last release.
-describe('a member of 0.2.0 beside a version that it cannot read', { timeout }, () => {
-  for (const { name, channel, options = {}, write } of novelties)
-    test(`${name}: the plan names it, it bans no peer, obeys halts, and then updates itself`, options, async () => {
-      const { home, last, current } = await createInstallations()
-      const [author, late, staying] = [a, b, c]
-      await notesProgram.create(current, author)
-      const port = await freePort()
-      await last.start(late, await current.ticket(author), [...runsPrograms, ...optedIn])
-      await last.start(staying, await current.ticket(author), [...runsPrograms, '--http', `${port}`])
-      await current.until(author, 'knows both members', ({ peerCounts }) => peerCounts.admitted === 2)
-      const checkWrites = keepWriting(notesProgram, [port])
-      await last.run(late, 'peer', 'stop')
-      await current.run(author, 'peer', 'policy', 'channel', channel)
-      const words = [...atOnce, '--back', 'copy', ...(await write(current))]
-      const releaseAt = (peer: string, ...more: string[]) => current.sign(peer, 'release', ...more, ...words)
+    // The trial of version 3 lasts until it is halted, and that of version 4 is short.
+    await last.run(late, 'peer', 'stop')
+    const update = ['release', '--instar', await archiveOf(instarVersion), '--schedule', 'eager', '--no-wait']
+    for (const stable of ['1h', '1s']) await current.sign(author, ...update, '--stable', stable)
 
-      // An update must come first. The trial of version 2 lasts until it is halted, and that of version 3 is short.
-      await expect(releaseAt(author)).rejects.toThrow(/Nothing was published.*--instar <archive> BEFORE/)
-      const update = ['release', '--instar', await archiveOf(instarVersion), '--schedule', 'eager', '--no-wait']
-      for (const stable of ['1h', '1s']) await current.sign(author, ...update, '--stable', stable)
-      await expect(releaseAt(staying)).rejects.toThrow(/Nothing was published.*this peer does not run/)
+    // The returning member finds a halt for each version, in a document with data that it does not know.
+    const order = (word: string, version: number) => current.sign(author, word, `${version}`, '--wait', '0s')
+    for (const version of [2, 3, 4]) await order('halt', version)
+    await (await createNewerAuthor(home, author)).extend('halt')
+    await current.run(author, 'network', 'renew', '--keys', 'keys')
+    await last.start(late)
+    await last.reaches(late, 4, 'halted', lastRelease)
 
-      // The command does not wait for a member that cannot follow.
-      const output = await releaseAt(author).catch(
-        (error: unknown) => `${(error as { stdout: string }).stdout}${String(error)}`
-      )
-      expect(output).toMatch(RegExp(`update first at ${late}: .*The update in version 3 is on its way`))
-      expect(output).toMatch(RegExp(`update first at ${staying}: .*by hand`))
-      expect(output).toContain(channel === 'stable' ? `${staying} stays behind` : 'is committed at 1 of 1')
-      await current.committed(author, 4)
-      await last.until(staying, 'asks for an update', ({ problems }) => problems.join().includes('update Instar'))
-      await expect(notesProgram.patch(last, staying, 5)).rejects.toThrow('Command failed')
+    // In its trial, this build stores nothing that would keep the last release from starting again.
+    await order('resume', 3)
+    await last.reaches(late, 3, 'trial', instarVersion)
+    await order('halt', 3)
+    await last.reaches(late, 3, 'halted', lastRelease)
 
-      // The returning member finds a halt for each version, in a document with data that it does not know.
-      const order = (word: string, version: number) => current.sign(author, word, `${version}`, '--wait', '0s')
-      for (const version of [2, 3, 4]) await order('halt', version)
-      await (await createNewerAuthor(home, author)).extend('halt')
-      await current.run(author, 'network', 'renew', '--keys', 'keys')
-      await last.start(late)
-      await last.reaches(late, 3, 'halted', lastRelease)
+    // After the commit, the member reads the version, and obeys the halt that it has kept.
+    await order('resume', 4)
+    await last.reaches(late, 4, 'committed', instarVersion)
+    await last.reaches(late, 2, 'halted', instarVersion)
+    await order('resume', 2)
+    await last.until(late, 'has committed version 2', ({ floor }) => floor >= 2)
 
-      // In its trial, this build syncs, but stores nothing that would keep 0.2.0 from starting again.
-      await order('resume', 2)
-      await last.reaches(late, 2, 'trial', instarVersion)
-      await order('halt', 2)
-      await last.reaches(late, 2, 'halted', lastRelease)
-
-      // After the commit, the member reads the version, and obeys the halt that it has kept.
-      await order('resume', 3)
-      await last.until(late, 'knows version 4', ({ newest }) => newest === 4)
-      await current.run(late, 'peer', 'policy', 'channel', channel)
-      await last.reaches(late, 4, 'halted', instarVersion)
-      await order('resume', 4)
-      await last.committed(late, 4)
-
-      await checkWrites()
-      expect(await last.until(staying, 'answers', () => true)).toMatchObject({ instar: lastRelease, newest: 3 })
-      for (const line of ['status', 'why', 'peer policy']) await last.run(late, ...line.split(' '))
-      await expectNoBans(last, [author, late, staying])
-    })
-
-  test('it learns nothing in a private network, and asks for an update', async () => {
-    const { last, current } = await createInstallations()
-    await current.create(a, undefined, [], ['--private'])
-    await last.launch(b, await current.ticket(a))
-    const status = await last.until(b, 'asks for an update', ({ problems }) => /update Instar/i.test(problems.join()))
-    expect(status).toMatchObject({ joined: false, peers: [] })
-    expect((await current.until(a, 'runs', () => true)).peers).toEqual([])
+    await checkWrites()
+    const status = await last.until(staying, 'knows all versions', ({ newest }) => newest === 4)
+    expect(status).toMatchObject({ instar: lastRelease, running: { version: 1 } })
+    for (const line of ['status', 'why', 'peer policy']) await last.run(late, ...line.split(' '))
+    await expectNoBans(last, [author, late, staying])
   })
 })
 
@@ -216,6 +176,15 @@ describe('the last release and this build, installed by hand', { timeout }, () =
     await current.release('one', 4)
     await expectBothAt(4)
     await expectNoBans(current, ['one', 'two'])
+  })
+
+  test('a peer of the last release joins a private network of this build, and takes its release', async () => {
+    const { last, current } = await createInstallations()
+    await current.create(a, undefined, [], ['--private'])
+    await last.start(b, await current.ticket(a))
+    await current.release(a, 2)
+    expect(await last.committed(b, 2)).toMatchObject({ instar: lastRelease, problems: [] })
+    await expectNoBans(last, [a, b])
   })
 
   test('a peer of the last release joins through a member without a service, passes a peer that asks, and obeys a revocation', async () => {
@@ -274,66 +243,5 @@ describe('the last release and this build, installed by hand', { timeout }, () =
     await last.sign(a, 'halt', '3')
     await last.until(a, 'runs version 1', ({ running }) => running.version === 1)
     expect(await notes(1)).toMatchObject(old)
-  })
-})
-
-/** Classes that only Instar 0.2.0 can build and run. */
-const withFiles = `
-import { readFileSync, writeFileSync } from 'node:fs'
-import { defineClass, defineUpgrade } from '@instar/simulator-runtime'
-import managed, { tally } from './tally.js'
-const read = folder => Number(readFileSync(folder + '/total', 'utf8'))
-const write = (folder, total) => (writeFileSync(folder + '/total', String(total)), total)
-class Files {
-  constructor(ctx) { this.ctx = ctx }
-  add(amount) { return write(this.ctx.directory, this.total() + amount) }
-  total() { return read(this.ctx.directory) }
-}
-const files = defineClass(tally, Files, { state: 'directory', initialize: folder => void write(folder, 0) })
-const fromFiles = ({ oldDirectory, newState }) => newState.put('total', read(oldDirectory))
-const toFiles = async ({ oldState, newDirectory }) => void write(newDirectory, (await oldState.get('total')) ?? 0)
-export default `
-
-describe('a class with files, which 0.3.0 has removed', { timeout }, () => {
-  test('only a peer that still needs it refuses the update, and it pauses no other peer', async () => {
-    const { home, last, current } = await createInstallations()
-    const [behind, ahead] = [a, b]
-    await last.create(behind, `${withFiles}files`, optedIn)
-    await last.start(ahead, await last.ticket(behind), optedIn)
-    for (const peer of [behind, ahead]) await last.call(peer, 'add', '7')
-    const toManaged = `${withFiles}defineUpgrade({ from: tally, to: managed, transform: fromFiles })`
-    await last.release(ahead, 2, toManaged, 'manual')
-    await last.run(ahead, 'peer', 'approve', '2')
-    await last.committed(ahead, 2)
-
-    const refusal = /does not support a class with files of its own.*until this peer has committed version 2/
-    const stored = () =>
-      Promise.all(['release.json', 'journal', 'config.json'].map(name => readFile(join(home, behind, name))))
-    await last.run(behind, 'peer', 'stop')
-    const before = await stored()
-    await expect(current.start(behind)).rejects.toThrow(refusal)
-    expect(await stored()).toEqual(before)
-    await last.start(behind)
-
-    // The refusing peer is the canary, so a failure there would pause the other peer. An approval would let that peer pass a pause.
-    const { peer: canary } = await last.until(behind, 'is connected', ({ peerCounts }) => peerCounts.connected === 1)
-    const terms = ['--schedule', `canary:${canary}`, '--stable', '1s', '--no-wait']
-    await last.sign(ahead, 'release', '--instar', await archiveOf(instarVersion), ...terms)
-    const { versions } = await last.reaches(behind, 3, 'failed', lastRelease)
-    expect(versions.find(each => each.version === 3)?.reason).toMatch(refusal)
-    expect(await last.call(behind, 'add', '1')).toBe(8)
-    await last.reaches(ahead, 3, 'committed', instarVersion)
-    expect(await last.call(ahead, 'total')).toBe(7)
-
-    await last.run(behind, 'peer', 'approve', '2')
-    await last.committed(behind, 2)
-    await last.run(behind, 'resume', '--local', '3')
-    await last.reaches(behind, 3, 'committed', instarVersion)
-
-    await expect(current.release(ahead, 5, `${withFiles}files`)).rejects.toThrow('run it as a program')
-    await last.release(ahead, 4, `${withFiles}defineUpgrade({ from: tally, to: files, transform: toFiles })`)
-    const { problems } = await current.until(behind, 'has a problem', status => status.problems.length > 0)
-    expect(problems.join()).toMatch(/Version 4 cannot run here.*files of its own.*supersede the version/)
-    expect(await last.call(behind, 'add', '1')).toBe(9)
   })
 })
