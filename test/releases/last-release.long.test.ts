@@ -92,13 +92,14 @@ describe('a member of the last release beside a version that it cannot read', { 
     await current.until(author, 'knows both members', ({ peerCounts }) => peerCounts.admitted === 2)
     const checkWrites = keepWriting(notesProgram, [port])
 
-    // The command does not wait for a member that cannot follow.
+    // The command ends although no member can fetch the code or follow.
     const output = await current
-      .sign(author, 'release', await notesFolder(current, 2), ...atOnce, ...novelty.version)
+      .sign(author, 'release', await notesFolder(current, 2), ...atOnce, ...novelty.version, '--timeout', '15s')
       .catch((error: unknown) => `${(error as { stdout: string }).stdout}${String(error)}`)
     expect(output).toMatch(RegExp(`update first at ${late}: .*instar release --instar`))
     expect(output).toMatch(RegExp(`update first at ${staying}: .*by hand`))
-    expect(output).toMatch(/stays? behind/)
+    expect(output).toContain('because the live ones need a newer Instar')
+    expect(output).toMatch(/Version 2 waits at peer .*Instar/)
     await current.committed(author, 2)
     for (const peer of [late, staying])
       await last.until(peer, 'asks for an update', ({ problems }) => problems.join().includes('Version 2 needs Instar'))

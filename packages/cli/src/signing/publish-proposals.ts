@@ -3,6 +3,7 @@ import { dirname, join } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
 import {
   appendVersion,
+  canRun,
   partsOf,
   shortPeer,
   toClause,
@@ -26,7 +27,7 @@ import type { SpreadingOptions } from '../options/proposal.js'
 import type { IrreversibleOptions } from '../options/upgrade.js'
 import { assertNotForked } from '../trust/forks.js'
 import { maybeOnlineKeysOf, maybeOpenKeystore } from '../trust/keystore.js'
-import { assertPublishable, cannotStore } from '../trust/older-members.js'
+import { assertPublishable } from '../trust/older-members.js'
 import { readAnyTrust, readTrustState, readTrustAfter } from '../trust/read-trust.js'
 import { isNeighbourUpToDate, reportReach } from './reach.js'
 import type { VisitOptions } from './visit-network.js'
@@ -223,7 +224,8 @@ export function handOver(
   const operation = async (client: ControlClient): Promise<void> => {
     const holders = new Set<string>()
     const live = (await client.wholeStatus()).peers.filter(each => each.admitted && each.reachable)
-    if (isStaying && live.length > 0 && live.every(each => cannotStore(descriptor, each))) {
+    // A member that reads only the outline of a version does not know its bundles (§16).
+    if (isStaying && live.length > 0 && live.every(each => !canRun(descriptor.runtime, each.instar))) {
       noteOnlyCopy(version, 'the live ones need a newer Instar', io)
       return
     }

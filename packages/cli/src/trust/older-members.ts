@@ -11,7 +11,6 @@ import {
   publishedUpdates,
   skipsSeries,
   supersederOf,
-  type Descriptor,
   type VersionLog
 } from '@instar/core'
 import type { PeerStatus } from '@instar/node/control'
@@ -32,11 +31,6 @@ interface NeededUpdate {
 /** Whether a release reads the outline of a descriptor. Older ones neither store nor announce a version that they cannot read, or a later one. */
 export function readsOutlines(release: string): boolean {
   return canRun('>=0.3.0', release)
-}
-
-/** Whether a peer's Instar cannot even store a version. Such a peer fetches none of its code. */
-export function cannotStore({ runtime }: Descriptor, { instar }: Pick<Member, 'instar'>): boolean {
-  return !readsOutlines(instar) && !canRun(runtime, instar)
 }
 
 /**
@@ -104,9 +98,11 @@ export function assertPublishable(
       'OtherRelease',
       `Nothing was published. ${neededUpdates(log, stranded, halted).join(' ')} Or update such a member by hand. To go on without it, run instar member gone if it is lost, or else instar member revoke.`
     )
-  // A visitor's own copy ends with the command.
+  // A visitor's own copy ends with the command, and a member that reads only the outline fetches no code.
   const keepers = isVisitor ? members : [status]
-  if (keepers.length > 0 && keepers.every(each => cannotStore(descriptor, each)))
+  const canKeep = (release: string): boolean =>
+    canRun(descriptor.runtime, release) || (!isVisitor && readsOutlines(release))
+  if (keepers.length > 0 && !keepers.some(each => canKeep(each.instar)))
     throw new InstarError(
       'OtherRelease',
       `Nothing was published, because version ${descriptor.version} needs Instar ${descriptor.runtime}, which ${isVisitor ? 'no member runs: update one first' : 'this peer does not run: update it first, or publish at another peer'}.`

@@ -73,6 +73,8 @@ it('refuses a version that no peer would store', () => {
   expect(() => assertPublishable(behindUpdate, statusWith({ instar: '0.2.0' }), {})).toThrow('this peer does not run')
   const visiting = statusWith({ joined: false })
   expect(() => assertPublishable(behindUpdate, visiting, { isVisitor: true })).toThrow('no member runs')
+  const withOutline = statusWith({ joined: false }, { instar: '0.3.0' })
+  expect(() => assertPublishable(logOf(needs('0.4.0')), withOutline, { isVisitor: true })).toThrow('no member runs')
 })
 
 it('refuses a version before it is signed, while the peer may return to a release that cannot read it', () => {
