@@ -64,7 +64,7 @@ it.concurrent.for<[string, (request: IncomingMessage) => unknown]>([
 ])('fails a listener for one kind of access: %s', { timeout: 30_000 }, async ([failure, refuses], context) => {
   const listener = createHttpServer((request, response) => {
     if (refuses(request)) response.writeHead(401)
-    else if (request.method === 'OPTIONS') response.writeHead(204, { 'access-control-allow-origin': origins })
+    else if (request.method === 'OPTIONS') response.writeHead(204, { 'access-control-allow-origin': origins[0] })
     else response.writeHead(200, { 'instar-version': 1 })
     response.end()
   })
@@ -98,7 +98,7 @@ it.for([{}, { requireToken: true }, { public: true }])(
 it('does not blame a listener whose callers without a token have used up their limit', async ({ signal }) => {
   const { port, server, tokens, raw, ask } = await startListener({
     requestsMax: 3,
-    program: ({ url }, response) => void (url === '/hang' || response.end())
+    program: ({ url }, response) => (url === '/hang' ? undefined : void response.end())
   })
   raw('GET /hang HTTP/1.1\r\nHost: localhost\r\n\r\n')
   await once(server, 'request')

@@ -3,6 +3,7 @@ import { shownCaller, toCallerName, type CallError, type Token } from '@instar/c
 import type { CallOutcome, Cancellation } from '@instar/rpc'
 import type { MemberConnection } from '../member-connection.js'
 import { accountOf } from './bound-connections.js'
+import { ownCheckMark } from './headers.js'
 import { isLoopback } from './listen-address.js'
 import type { Quota } from './quota.js'
 import type { RequestHead } from './request-head.js'
@@ -56,6 +57,11 @@ export abstract class AdmittedRequest implements Cancellation {
       ? accountOf(this.#init.remoteAddress, init.head.headers['x-forwarded-for']?.toString())
       : this.caller
     this.isWebSocket = isWebSocket
+  }
+
+  /** Whether the peer has sent the request itself, to check its listener. */
+  get isOwnCheck(): boolean {
+    return this.head.headers['instar-check'] === ownCheckMark
   }
 
   abstract readonly aborted: boolean

@@ -9,7 +9,6 @@ import type { Logger } from 'pino'
 import { assertRequestInScope } from '../access/scope.js'
 import type { Rpc } from '../rpc/rpc.js'
 import type { AdmittedRequest } from './admitted-request.js'
-import { ownCheckMark } from './headers.js'
 import type { KeyStore } from './key-store.js'
 import type { HttpLimits } from './limits.js'
 import { Refusal } from './problem.js'
@@ -161,7 +160,7 @@ export function countPiped(
   const method = target.method?.name ?? head.verb
   const call = { revision: target.revision, method, caller, route: routeOf(init, exchange, target) }
   // A program may refuse all of the peer's own checks, which must not put a trial in doubt.
-  const window = head.headers['instar-check'] === ownCheckMark ? undefined : health.windowOf(call)
+  const window = exchange.isOwnCheck ? undefined : health.windowOf(call)
   const sentMs = now()
   return {
     route: call.route,

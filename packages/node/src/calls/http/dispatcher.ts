@@ -125,7 +125,7 @@ export class Dispatcher {
     const { sample, endpoint } = this.#init
     const isRead =
       exchange.head.verb === 'GET' && exchange.announcedBytes === 0 && (method?.kind ?? 'query') === 'query'
-    if (isRead && ((status >= 200 && status < 300) || status === 304))
+    if (isRead && !exchange.isOwnCheck && ((status >= 200 && status < 300) || status === 304))
       sample?.add(exchange, { route, revision, endpoint })
   }
 
