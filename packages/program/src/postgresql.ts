@@ -1,6 +1,14 @@
 // Saves and restores a PostgreSQL database with the machine's pg_dump, pg_restore and psql. A restore first empties the database, because
 // `pg_restore --clean` leaves newer tables behind, and doubles the rows of a table that it cannot drop. The database itself is never dropped,
 // so it keeps its settings, and its user needs no right to create databases.
+//
+// PostgreSQL writes some dumps that it cannot restore (findings/postgresql-dumps-a-check-that-it-cannot-restore.sh). So emptying and restoring
+// are one transaction. pg_restore cannot join a transaction, so it passes its statements to psql.
+
+import { readFile } from 'node:fs/promises'
+import { explainingLine } from '@instar/core'
+import { noLinks } from '@instar/disk'
+import { describeProcessExit, type ProcessExit } from '@instar/sandbox'
 
 /** What the peer does with one database. Each method throws if its command fails. */
 export interface DatabaseTools {
@@ -14,33 +22,101 @@ export interface DatabaseTools {
   assertEmpty?(): Promise<void>
   /** Ends the sessions of killed processes, whose statements would otherwise keep running. */
   disconnect?(): Promise<void>
+  /** Returns a text that changes with each restore. It exists only if a failed restore changes nothing. @param file a temporary file */
+  fingerprint?(file: string): Promise<string>
+  /** Runs statements, and returns the value that the last one selects. @param file a temporary file */
+  query?(sql: string, file: string): Promise<string>
 }
 
 /** Returns the tools for the database at `address`. @param run gives a command the password, and the folder of `file` */
 export function createPostgresql(
   address: string,
   run: (words: readonly string[], file?: string) => Promise<void>
-): DatabaseTools {
+): Required<DatabaseTools> {
   const connection = ['--no-password', `--dbname=${address}`]
   const quiet = ['--no-psqlrc', '--quiet', '--output=/dev/null', '--set=ON_ERROR_STOP=1', '--set=VERBOSITY=terse']
   const psql = (...words: string[]) => ['psql', ...connection, ...quiet, '-c', settings, ...words]
+  const replace = (file: string, option: string, first: string, last: string): Promise<void> => {
+    const before = ['-c', 'begin', '-c', first, '-c', dropAll, `--file=${file}.sql`, '-c', prepareTimescale]
+    return run(['sh', '-ec', pipeDump, 'sh', file, option, ...psql(...before, '--file=-', '-c', last)], file)
+  }
+  async function query(sql: string, file: string): Promise<string> {
+    await run(psql('--no-align', '--tuples-only', `--output=${file}`, '-c', `set names 'utf8'`, '-c', sql), file)
+    return (await noLinks.on(file, pinned => readFile(pinned, 'utf8'))).trim()
+  }
   return {
     save: file => run(['pg_dump', ...connection, '--format=custom', '--lock-wait-timeout=10s', `--file=${file}`], file),
-    async restore(file) {
-      // Read the whole file first, so that a damaged one drops nothing.
-      await run(['pg_restore', '--file=/dev/null', file], file)
-      await run(psql('-c', dropAll))
-      await run(['pg_restore', ...connection, '--single-transaction', file], file)
-    },
+    restore: file =>
+      replace(file, '--single-transaction', lockRestores, assertCommitted).catch((thrown: unknown) =>
+        // A release that has failed at its start has often changed nothing.
+        run(['sh', '-ec', compareDump, 'sh', file, ...connection], file).catch(() => {
+          throw thrown
+        })
+      ),
     assertPermitted: () => run(psql('-c', failIfAny(obstacles))),
-    async assertRestorable(file) {
-      await run(['pg_restore', '--schema-only', `--file=${file}.sql`, file], file)
-      await run(psql('-c', 'begin', '-c', forbidCommit, '-c', dropAll, `--file=${file}.sql`, '-c', 'rollback'), file)
-    },
+    assertRestorable: file => replace(file, '--schema-only', forbidCommit, 'rollback'),
     assertEmpty: () => run(psql('-c', failIfAny(`select format('it contains %s', oid::regclass) from ${tables}`))),
-    disconnect: () => run(psql('-c', endSessions))
+    disconnect: () => run(psql('-c', endSessions)),
+    fingerprint: file => query(`${lockRestores}; ${objectIds}`, file),
+    query
   }
 }
+
+/** Throws the error of a command that has failed on a database. */
+export function assertSucceeded(exit: ProcessExit): void {
+  if (exit.code === 0) return
+  // If pg_restore fails, the error of psql is only a consequence.
+  const line =
+    /^pg_restore: error: (?!could not write).+/m.exec(exit.lastStderr)?.[0] ?? explainingLine(exit.lastStderr)
+  const error = /\berror: +(.+)/i.exec(line)?.[1] ?? describeProcessExit(exit)
+  throw new Error(
+    error.replace(/out of shared memory.*/, 'its server has too few locks, so raise max_locks_per_transaction')
+  )
+}
+
+/**
+ * Writes the schemas and extensions of a dump to a script, and pipes the rest into a command. That rest can be too large for a file.
+ * With rows, it needs `--single-transaction` (findings/pg-restore-script-commits-at-large-objects.sh).
+ */
+const pipeDump = `dump=$1 option=$2; shift 2
+pg_restore --list --file="$dump.list" "$dump"
+first='/^[0-9]+; [0-9]+ [0-9]+ (SCHEMA|EXTENSION) /'
+sed -E "$first!d" "$dump.list" > "$dump.first"
+sed -E "$first d" "$dump.list" > "$dump.rest"
+pg_restore --use-list="$dump.first" --file="$dump.sql" "$dump"
+pg_restore --use-list="$dump.rest" "$option" --file=- "$dump" | "$@"`
+
+/** Succeeds if a database has exactly the content of a dump. Each script of pg_restore has a random key, which the hash leaves out. */
+const compareDump = String.raw`dump=$1; shift
+pg_dump "$@" --format=custom --lock-wait-timeout=10s --file="$dump.now"
+digest() { { pg_restore --file=- "$1" || echo "$1"; } | { sed -E '/^\\(un)?restrict [[:alnum:]]+$/d' || echo "$1"; } | sha256sum; }
+saved=$(digest "$dump")
+[ "$saved" = "$(digest "$dump.now")" ]`
+
+/** This statement fails in a transaction. So it finds a script that has broken off before its COMMIT. */
+const assertCommitted = 'discard all'
+
+/** The server may still be committing the restore of a killed peer. The number is "instar" in ASCII. */
+const lockRestores = `do $$ begin perform pg_advisory_xact_lock(x'696e73746172'::bigint); end $$`
+
+/** Each restore creates the schema `public` anew. */
+const objectIds = `select concat(oid, '.', to_regnamespace('public')::oid) from pg_database where datname = current_database()`
+
+/**
+ * Calls TimescaleDB's function before a restore, and makes the commit call the one after it. The first also stops the background jobs,
+ * and a failed transaction would leave them stopped. Their restart waits for the end of the transaction.
+ */
+const prepareTimescale = `do $$ declare home regnamespace; begin
+  select extnamespace into home from pg_extension where extname = 'timescaledb';
+  if not found then return; end if;
+  perform set_config('search_path', format('_timescaledb_functions, _timescaledb_internal, %s', home), true);
+  perform timescaledb_pre_restore(), restart_background_workers();
+  create function pg_temp.finish() returns trigger language plpgsql set search_path from current
+    as 'begin perform timescaledb_post_restore(); return null; end';
+  create temporary table restoring ();
+  create constraint trigger finish after insert on restoring initially deferred for each row execute function pg_temp.finish();
+  insert into restoring default values;
+end $$`
 
 const settings = `set search_path = ''; set client_min_messages = error; set lock_timeout = '10s'; set statement_timeout = 0`
 
@@ -50,17 +126,19 @@ const tables = `pg_class where relkind in ('r', 'p', 'v', 'm', 'f') and relnames
   and oid not in (select objid from pg_depend where classid = 'pg_class'::regclass and deptype = 'e')`
 
 const obstacles = `
-  select format('the user %I does not own the %s', current_user, name) from (
+  select format('the user %I does not own the %s, so change its owner or bind a superuser', current_user, name) from (
     select 'database', datdba from pg_database where datname = current_database()
     union all select 'schema ' || nspname, nspowner from ${schemas}
     union all select 'table ' || relname, relowner from ${tables}
   ) as objects (name, owner) where not pg_has_role(owner, 'usage')
-  union all select format('only a superuser can create the extension %s', name) from pg_available_extension_versions
-    where installed and superuser and not trusted and current_setting('is_superuser') = 'off'`
+  union all select format('only a superuser can create the extension %s, so bind one', name)
+    from pg_available_extension_versions where installed and superuser and not trusted and current_setting('is_superuser') = 'off'`
 
-/** A dump expects the schema `public` as a new database has it. */
+/** A dump expects the schema `public` as a new database has it. A schema that is part of an extension goes only with that extension. */
 const dropAll = `do $$ declare command text; begin
-  for command in select format('drop schema if exists %I cascade', nspname) from ${schemas}
+  for command in select format('drop extension if exists %I cascade', extname) from pg_extension
+      where oid in (select refobjid from pg_depend where classid = 'pg_namespace'::regclass and deptype = 'e')
+    union all select format('drop schema if exists %I cascade', nspname) from ${schemas}
     union all select format('drop publication %I', pubname) from pg_publication
   loop execute command; end loop;
   perform lo_unlink(oid) from pg_largeobject_metadata;
