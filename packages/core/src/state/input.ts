@@ -235,6 +235,8 @@ export type SwitchOutcome =
       readonly programFailed?: boolean
       /** An own database of the program could not be saved or restored. */
       readonly databaseFailed?: boolean
+      /** That database answers, but has refused a restore, and keeps its rows. */
+      readonly restoreFailed?: boolean
       readonly stage: SwitchStage | undefined
       readonly restored: boolean
       readonly stateVersion: number | undefined

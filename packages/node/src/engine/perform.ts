@@ -284,7 +284,7 @@ function failureOf(error: InstarError, machineProblem: string | undefined) {
     wasKilled: wasKilled(error),
     programFailed: detail['programFailed'] === true,
     transient: transient.has(code),
-    ...(code === 'DatabaseFailed' && { databaseFailed: true }),
+    ...(code === 'DatabaseFailed' && { databaseFailed: true, restoreFailed: detail['restoreFailed'] === true }),
     needsConfig: code === 'ConfigNeeded',
     ...stepOf(error)
   }

@@ -283,7 +283,10 @@ function switchFailed(
   // If the stored state is already at the old version, the rollback has succeeded. Only the host still needs to start.
   const isStuck = purpose === 'rollBack' && outcome.stateVersion !== switching.plan.object.version
   if (isStuck && !(outcome.programFailed === true && maybeReturnToTrial(turn)))
-    rollbackFailed(turn, outcome.cause, isResourceShortage)
+    rollbackFailed(turn, outcome.cause, isResourceShortage && outcome.restoreFailed !== true)
+  // The rows have gone back, and cannot return. Only the old version can run on them, so the rollback begins afresh.
+  const left = state.versions.get(state.running)
+  if (purpose === 'start' && outcome.restoreFailed === true && left?.phase === 'rollingBack') left.attempt = 0
   if (host.status === 'down' || isResourceShortage || (purpose !== 'upgrade' && purpose !== 'introduce')) {
     host.failures++
     // A program's time begins when the machine lets it start.
