@@ -48,6 +48,8 @@ export const sandboxSchema = z.union(
 export interface Reach extends Partial<Pick<View, 'read' | 'write' | 'temporary' | 'hide'>> {
   /** A rehearsal gets an empty home, and cannot write to the operator's grants. */
   readonly isRehearsal?: boolean
+  /** Makes the command see itself as the user `nobody`, for software that refuses to run as root. */
+  readonly isUnprivileged?: boolean
   /** Default: true, except in a rehearsal. */
   readonly hasNetwork?: boolean
   /** Replaces the machine's network. */
@@ -296,6 +298,7 @@ function processOptions({ cwd = '/', env, reach = {} }: ServiceCommand, { home }
   // With the id 0, the second bubblewrap would need a capability.
   if (image !== undefined) return [...common, ...asUser(1, 1), '--chdir', '/']
   const options = [...common, '--chdir', cwd, ...toEnvironmentOptions({ ...env, HOME: home, TMPDIR: undefined })]
+  if (reach.isUnprivileged === true) return [...options, ...asUser(65_534, 65_534)]
   if (process.getuid?.() === 0) return [...options, ...capabilitiesOfRoot.flatMap(name => ['--cap-add', `CAP_${name}`])]
   return namespaces === undefined ? options : [...options, ...asUser(process.getuid?.(), process.getgid?.())]
 }
