@@ -5,6 +5,7 @@ import { needs } from '../fixtures/needs.js'
 import { startAsOrdinaryUser } from '../fixtures/ordinary-user.js'
 import { passwordPart, startPostgresql } from '../fixtures/postgresql-server.js'
 import { Author, http, quickly } from '../fixtures/releases.js'
+import { startNotes, unrestorable } from './notes-in-postgresql.js'
 
 const patiently = { timeout: 120_000 }
 
@@ -23,11 +24,13 @@ const files = {
   'one/restored.sh': 'cd "$1"; [ -e begun ] || { touch begun; exec sleep 600; }; echo >> finished',
   'two/main.mjs': program(`alter table notes drop old; create schema extra; create view extra.recent as table notes;
     select lo_from_bytea(0, 'new'); insert into notes (text) values ('on trial')`),
+  'two/restored.sh': '',
   'tools/kill': ''
 }
 
 /** Stands before a real tool. It notes its command line, and waits for a kill if that line matches the pattern in the file `kill`. */
 const tool = (bin: string): string => `#!/bin/bash
+[ -w "\${0%/*}" ] || exec ${bin}/\${0##*/} "$@" # in a rehearsal
 cd "\${0%/*}"; echo "$0 $*" >> lines; read -r when pattern < kill
 [[ -n $when && "$0 $*" =~ $pattern ]] || exec ${bin}/\${0##*/} "$@"
 [ $when = before ] || ${bin}/\${0##*/} "$@"
@@ -37,9 +40,8 @@ const kills = [
   'before pg_dump',
   'after pg_dump',
   'before drop.schema',
-  'after drop.schema',
-
-  'after single-transaction'
+  'before single-transaction',
+  'after drop.schema'
 ]
 
 test(
@@ -55,6 +57,19 @@ test(
     expect(texts + JSON.stringify(await peer.status())).not.toContain(passwordPart)
   }
 )
+
+const withPeer = { ...needs('PostgreSQL', 'bubblewrap'), timeout: 300_000 }
+
+test('rows, files and version stay if PostgreSQL cannot restore its dump', withPeer, async () => {
+  const { sql, peer, release, reaches, reports } = await startNotes()
+  sql(unrestorable)
+  await release()
+  await reaches('trial')
+  await reports(/skipped the program.*relation "notes" does not exist.*a rollback may fail/)
+  await peer.control.rollBack(2)
+  await reports(/could not be restored: relation "notes" does not exist.*The peer has given up, and keeps running it/)
+  expect([await http(peer, '/'), (await peer.status()).setAside ?? []]).toEqual(['two|migrated|new', []])
+})
 
 type World = Awaited<ReturnType<typeof setUp>>
 
@@ -96,7 +111,7 @@ async function upgrade({ server, author, peer }: World): Promise<void> {
     peer.until(text, ({ versions }) => versions.some(each => each.reason?.includes(text)))
   const asAdministrator = (text: string) => server.sql('notes', text, 'postgres')
   asAdministrator('create table locked (); create function locked() returns int return 1')
-  expect(await author.succeed(`release two ${quickly} --stable 1h --no-wait`)).toContain('Peers skip the rehearsal')
+  expect(await author.succeed(`release two ${quickly} --stable 1h --no-wait`)).toContain('only with an own PostgreSQL')
   await waitsFor('the user app does not own the table locked')
   // Only the attempt at a restore finds the function.
   asAdministrator('drop table locked')
@@ -105,6 +120,7 @@ async function upgrade({ server, author, peer }: World): Promise<void> {
   asAdministrator('drop function locked')
   await peer.until('tries version 2', ({ running }) => running.version === 2)
   expect(await http(peer, '/')).toBe('first\non trial')
+  expect(await readFile(author.path('peer-1/log'), 'utf8')).toMatch(/"rehearsal".*([0-9a-f]{24})@127\S+ \1/)
 }
 
 async function rollBack({ server, author, peer, start, before }: World): Promise<void> {

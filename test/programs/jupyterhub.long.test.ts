@@ -11,6 +11,7 @@ import { startAsOrdinaryUser } from '../fixtures/ordinary-user.js'
 import { startPostgresql } from '../fixtures/postgresql-server.js'
 import { Author, quickly } from '../fixtures/releases.js'
 import { commandsOf } from '../fixtures/terminal.js'
+import { rehearsalOf } from './notes-in-postgresql.js'
 
 const root = join(import.meta.dirname, '../..')
 const page = readFileSync(join(root, 'docs/start/jupyterhub.md'), 'utf8')
@@ -48,7 +49,9 @@ test(
     expect(await hub()).toEqual(['4.1.6', 'ada'])
 
     const start = author.path('jupyterhub-5.4.6/start')
-    await writeFile(start, `${script.replace(/exec python.*--upgrade-db/, 'python -m jupyterhub upgrade-db')}exit 1`)
+    // This release passes its rehearsal, and fails only on the real database.
+    const failing = `${script.replace(/exec python.*--upgrade-db/, 'python -m jupyterhub upgrade-db')}exit 1`
+    await writeFile(start, `#!/bin/sh\nif [ "$INSTAR_REHEARSAL" ]; then\n${script}fi\n${failing}`)
     expect(await author.fail(1, `${command('release')} ${quickly}`)).toContain('Version 2 failed')
     await api('users/bob', 'POST')
     expect(await hub()).toEqual(['4.1.6', 'ada', 'bob'])
@@ -59,6 +62,7 @@ test(
     await writeFile(start, script)
     await author.succeed(`${command('release')} ${quickly}`)
     await peer.until('has committed', ({ floor }) => floor === 3)
+    expect((await rehearsalOf(peer)).skipped).toBeUndefined()
     await api('users/cy', 'POST')
     expect(await hub()).toEqual(['5.4.6', 'ada', 'bob', 'cy'])
 

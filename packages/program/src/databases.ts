@@ -7,7 +7,8 @@
 //     aside/version-<n>.…      rows that a restore has dropped. Only the operator deletes them
 //     work/, measuring/        the file of the running command
 //
-// Each step is on disk before the next begins, and is safe to repeat after a kill.
+// Each step is on disk before the next begins, and is safe to repeat after a kill. After a failed restore, the peer returns to the last
+// state. PostgreSQL then still has the rows of that state, so the return needs no restore, which could fail too.
 
 import { constants, existsSync } from 'node:fs'
 import { copyFile, link, lstat, mkdir, readdir, readFile, rename } from 'node:fs/promises'
@@ -21,15 +22,14 @@ import {
   toClause,
   toDatabaseBinding,
   unlessMissing,
-  type ProgramPlan,
-  explainingLine
+  type ProgramPlan
 } from '@instar/core'
 import { removeDirectory, replaceFile, syncPath } from '@instar/disk'
 import { directoryOf, findDirectory, partsFileOf } from './files/directories.js'
 import { stateError } from '@instar/simulator-runtime/host'
 import { createRedaction, describeProcessExit, type RunningCommand } from '@instar/sandbox'
 import { configOf, inheritedEnvironment } from './command-line.js'
-import { createPostgresql, type DatabaseTools } from './postgresql.js'
+import { assertSucceeded, createPostgresql, type DatabaseTools } from './postgresql.js'
 import { launch, mentionsFullDisk, syncChanges, untilExit, type ProgramJob } from './program-commands.js'
 
 /** Says whose rows the databases hold. */
@@ -42,9 +42,12 @@ interface Contents {
   readonly phase: 'used' | 'saved' | 'restoring'
   /** While restoring: the addresses of the databases whose rows are safe elsewhere. A backup lists none. */
   readonly replaceable?: readonly string[]
+  /** While restoring: the fingerprint that the database at each address had with the rows of `space`. */
+  readonly fingerprints?: Readonly<Record<string, string | undefined>> | undefined
 }
 
-interface OwnDatabase {
+/** A database that only this peer's program uses. */
+export interface OwnDatabase {
   readonly name: string
   readonly address: string
   readonly tools: DatabaseTools
@@ -97,19 +100,27 @@ export class Databases {
     for (const { name } of this.#own(last)) await this.#setAside(join(this.#savedOf(space), name), last.version)
   }
 
-  /**
-   * Checks that a restore is permitted, and returns how many milliseconds saving takes. It only reads, and runs no command of the new
-   * version.
-   */
-  async measure(): Promise<number> {
-    const begunMs = performance.now()
+  /** Checks that a restore is permitted. It only reads. */
+  async assertPermitted(): Promise<void> {
+    for (const { name, tools } of this.#own(await this.#read()))
+      await this.#try(cannotRestore(name), () => tools.assertPermitted?.(), withoutRestores)
+  }
+
+  /** Returns how many milliseconds saving takes, and lends each dump to `use`. It only reads, and runs no command of the new version. */
+  async measure(use: (database: OwnDatabase, dump: string) => Promise<void>): Promise<number> {
+    let savingMs = 0
     const builtIn = databasesOf(this.#job.program).filter(([, { kind }]) => kind === 'postgresql')
     const program = { ...this.#job.program, volumes: Object.fromEntries(builtIn) }
-    for (const { name, tools } of this.#own(await this.#read(), { ...this.#job, program })) {
-      await this.#try(cannotRestore(name), () => tools.assertPermitted?.())
-      await this.#withFile(name, file => this.#saveTo(file, tools), 'measuring')
+    for (const database of this.#own(await this.#read(), { ...this.#job, program })) {
+      const save = async (file: string): Promise<void> => {
+        const begunMs = performance.now()
+        await this.#saveTo(file, database.tools)
+        savingMs += performance.now() - begunMs
+        await use(database, file)
+      }
+      await this.#withFile(database.name, save, 'measuring')
     }
-    return performance.now() - begunMs
+    return savingMs
   }
 
   /** Writes the rows of all states to a backup, while the program is stopped. Returns the names of the databases. */
@@ -137,7 +148,7 @@ export class Databases {
 
   async #saveForSwitch(last: Contents): Promise<void> {
     await this.#save(this.#own(last), this.#savedOf(last.space), ({ name, tools }, file) =>
-      this.#try(cannotRestore(name), () => tools.assertRestorable?.(file))
+      this.#try(cannotRestore(name), () => tools.assertRestorable?.(file), withoutRestores)
     )
     await this.#write({ ...last, phase: 'saved' })
   }
@@ -154,24 +165,49 @@ export class Databases {
     for (const database of due)
       if (last.phase === 'restoring' && last.replaceable?.includes(database.address) !== true)
         await this.#protectUnknown(database)
-    for (const { name, tools } of due) await this.#try(`The database ${name} is not usable`, () => tools.disconnect?.())
+    const found = await this.#disconnect(due)
     if (last.phase !== 'restoring') {
       await this.#save(this.#own(last), left)
-      for (const { name } of due) await this.#setAside(join(left, name), last.version)
+      // The author's command can fail after it has dropped the rows.
+      for (const { name, tools } of due)
+        if (tools.fingerprint === undefined) await this.#setAside(join(left, name), last.version)
     }
-    await this.#write({ ...last, phase: 'restoring', replaceable: due.map(each => each.address) })
-    for (const { name, tools, source } of due)
-      await this.#withFile(name, file =>
-        this.#try(`The database ${name} could not be restored`, async () => {
-          // The author's command may change its file.
-          await copyFile(source, file, constants.COPYFILE_FICLONE)
-          await tools.restore(file)
-        })
-      )
+    const fingerprints = last.phase === 'restoring' ? last.fingerprints : found
+    await this.#write({ ...last, phase: 'restoring', replaceable: due.map(each => each.address), fingerprints })
+    for (const { source, ...database } of due) {
+      const { address } = database
+      const isUntouched = found[address] !== undefined && found[address] === fingerprints?.[address]
+      if (!isUntouched || dirname(source) !== left) await this.#restoreFrom(source, database)
+    }
+    for (const name of last.space === space ? [] : await namesIn(left))
+      if (existsSync(join(saved, name))) await this.#setAside(join(left, name), last.version)
     // The operator has bound these databases as shared meanwhile, and may want to restore them by hand.
     for (const name of await namesIn(saved))
       if (!due.some(each => each.name === name)) await this.#setAside(join(saved, name), version)
     await this.#write({ space, version, program, phase: 'saved' })
+  }
+
+  /** Ends old sessions, and returns the fingerprints by address. */
+  async #disconnect(databases: readonly OwnDatabase[]): Promise<Record<string, string | undefined>> {
+    const found: Record<string, string | undefined> = {}
+    for (const { name, address, tools } of databases)
+      await this.#withFile(name, file =>
+        this.#try(`The database ${name} is not usable`, async () => {
+          await tools.disconnect?.()
+          found[address] = await tools.fingerprint?.(file)
+        })
+      )
+    return found
+  }
+
+  #restoreFrom(source: string, { name, tools }: OwnDatabase): Promise<void> {
+    const advice = `; remove the cause or, if the program stays down, restore ${source} into a new database by hand, and bind that as shared`
+    const detail = { restoreFailed: tools.fingerprint !== undefined }
+    return this.#withFile(name, async file => {
+      // The author's command may change its file.
+      await copyFile(source, file, constants.COPYFILE_FICLONE)
+      await this.#try(`The database ${name} could not be restored`, () => tools.restore(file), advice, detail)
+    })
   }
 
   /** A restored backup may still name the database of the original peer. Only built-in tools can tell whether it is empty. */
@@ -230,12 +266,12 @@ export class Databases {
     return [...new Map(all.map(each => [each.name, each])).values()]
   }
 
-  async #try(what: string, work: () => Promise<void> | undefined): Promise<void> {
+  async #try(what: string, work: () => Promise<void> | undefined, advice = '', detail = {}): Promise<void> {
     try {
       await work()
     } catch (cause) {
       this.#job.signal.throwIfAborted()
-      throw new InstarError('DatabaseFailed', `${what}: ${toClause(messageOf(cause))}.`, { cause })
+      throw new InstarError('DatabaseFailed', `${what}: ${toClause(messageOf(cause))}${advice}.`, { cause, detail })
     }
   }
 
@@ -277,11 +313,7 @@ export async function runAfterRestore(job: ProgramJob): Promise<void> {
 
 function ownDatabasesOf(job: ProgramJob): OwnDatabase[] {
   const { launcher, values, version, signal } = job
-  const succeed = async (command: RunningCommand): Promise<void> => {
-    const exit = await untilExit(command, signal)
-    const error = /\berror: +(.+)/i.exec(explainingLine(exit.lastStderr))?.[1]
-    if (exit.code !== 0) throw new Error(error ?? describeProcessExit(exit))
-  }
+  const succeed = async (command: RunningCommand): Promise<void> => assertSucceeded(await untilExit(command, signal))
   return databasesOf(job.program).flatMap(([name, volume]) => {
     const binding = toDatabaseBinding(values[`database.${name}`])
     if (binding?.isOwn !== true) return []
@@ -304,6 +336,8 @@ function ownDatabasesOf(job: ProgramJob): OwnDatabase[] {
 async function assertFile(file: string): Promise<void> {
   if ((await lstat(file).catch(unlessMissing))?.isFile() !== true) throw new Error('its command wrote no {file}')
 }
+
+const withoutRestores = '; to go on without rollbacks of its rows, bind the database as shared'
 
 function cannotRestore(name: string): string {
   return `A rollback would fail to restore the database ${name}`

@@ -19,7 +19,7 @@ import type { FolderVolumes } from './files/folder-volumes.js'
 import { type ProcessExit, createRedaction, type Command, type Launcher, type RunningCommand } from '@instar/sandbox'
 import { databaseValuesOf, toCommandLine } from './command-line.js'
 import { hasPrivateNetwork, type BoundEndpoint } from './ports.js'
-import { openNetworkOfCommand, type ProgramNetwork } from './program-network.js'
+import { openNetworkOfCommand, type DatabaseCopy, type ProgramNetwork } from './program-network.js'
 import type { DatabaseWatch } from './database-watch.js'
 import type { PartPaths } from './files/state-parts.js'
 import { viewOfMembers, type MemberSource } from './member-view.js'
@@ -50,6 +50,8 @@ export interface ProgramPlace {
   readonly databases?: string | undefined
   /** Set in a rehearsal: the real state directory, of which `stateDirectory` is a copy. All commands then run in isolation. */
   readonly copyOf?: string
+  /** Set in a rehearsal, whose commands get only these databases. */
+  readonly databaseCopies?: readonly DatabaseCopy[]
   /** Where the parts of the states lie. Absent in a rehearsal. */
   readonly parts?: PartPaths | undefined
   /** Absent in a rehearsal. */
@@ -185,7 +187,8 @@ async function toCommand(
   const members = await viewOfMembers(job)
   const { cwd, data, folders, previous, reach } = await viewOfProgram(job, words, file && dirname(file), members.read)
   const bindings = Object.entries(job.values).filter(([name]) => name.startsWith('database.'))
-  const databases = databaseValuesOf(job.program, isRehearsal ? {} : job.values)
+  const copies = (job.databaseCopies ?? []).map(({ name, binding }) => [`database.${name}`, binding] as const)
+  const databases = databaseValuesOf(job.program, isRehearsal ? Object.fromEntries(copies) : job.values)
   const { argv, env } = toCommandLine(words, {
     process: job.process,
     data,

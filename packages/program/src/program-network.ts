@@ -5,7 +5,7 @@
 // - A *door* is a loopback address inside that the peer relays to the same address on the machine. Bound databases, the members' addresses
 //   and a local DNS resolver have doors.
 //
-// The network of a rehearsal has only one opening, through which a host queries the main endpoint.
+// The network of a rehearsal has one opening through which a host queries the main endpoint, and doors to the copies of its databases.
 
 import { createSocket, type Socket as UdpSocket } from 'node:dgram'
 import { once } from 'node:events'
@@ -21,6 +21,15 @@ import { rootNameOf } from './files/roots.js'
 import type { MemberSource } from './member-view.js'
 import { hasPrivateNetwork, loopback, portInside, type Address, type BoundEndpoint } from './ports.js'
 
+/** The copy of a database in a rehearsal. */
+export interface DatabaseCopy {
+  readonly name: string
+  /** Replaces the operator's value `database.<name>`. It names a door at `port`. */
+  readonly binding: string
+  readonly port: number
+  readonly connect: () => Promise<Socket>
+}
+
 /** Says whose network to open. */
 interface NetworkJob {
   readonly launcher: Pick<Launcher, 'openNamespaces'>
@@ -30,6 +39,7 @@ interface NetworkJob {
   readonly folderOf: (bundle: string) => Promise<string>
   readonly endpoints: () => Promise<readonly BoundEndpoint[]>
   readonly copyOf?: string
+  readonly databaseCopies?: readonly DatabaseCopy[]
   readonly volumes?: FolderVolumes | undefined
   readonly members?: Pick<MemberSource, 'addresses'> | undefined
 }
@@ -64,7 +74,8 @@ export async function openNetwork(job: NetworkJob): Promise<ProgramNetwork | und
 
 /** Does the same for a single command, which needs no endpoints. */
 export async function openNetworkOfCommand(job: NetworkJob): Promise<ProgramNetwork | undefined> {
-  return hasPrivateNetwork(job.program) ? open(job, [], await rootsOf(job)) : undefined
+  const { program, databaseCopies = [] } = job
+  return hasPrivateNetwork(program) || databaseCopies.length > 0 ? open(job, [], await rootsOf(job)) : undefined
 }
 
 /** Finds out whether this machine allows the network of a program. Another program may run meanwhile. @throws InstarError ProcessNotStarted */
@@ -97,6 +108,10 @@ async function open(
     namespaces.write('hosts', hostsOf(job.program))
     namespaces.write('resolv.conf', '')
     if (!isRehearsal) await doors.open()
+    for (const copy of job.databaseCopies ?? []) {
+      const door = Object.assign(await namespaces.listen(loopback, copy.port), { maxConnections: socketsPerDoorMax })
+      servers.set(`database.${copy.name}`, relay(door, copy.connect))
+    }
     for (const endpoint of endpoints.filter(each => (isRehearsal ? each.name === mainEndpoint : !isDirect(each)))) {
       const server = relay(createServer(), () => connectTo(endpoint))
       servers.set(endpoint.name, server)

@@ -18,6 +18,7 @@ import {
 import type { ServiceExit } from '@instar/driver'
 import { stateError } from '@instar/simulator-runtime/host'
 import { configOf } from './command-line.js'
+import { databaseCopiesAt } from './database-copies.js'
 import { Databases, runAfterRestore } from './databases.js'
 import { isOccupant, occupy, type Occupation } from './files/data-folder.js'
 import { assertParts, recordParts } from './files/state-parts.js'
@@ -128,7 +129,12 @@ export class ProgramRunner {
   /** Returns a runner for a copy of the state. Stop it before the copy is deleted. */
   forRehearsal(stateDirectory: string, overrides: Pick<ProgramPlace, 'onFailed'> = {}): ProgramRunner {
     const { stateDirectory: copyOf, volumes } = this.place
-    const copy = { stateDirectory, copyOf, volumes: volumes?.forRehearsal() }
+    const copy = {
+      stateDirectory,
+      copyOf,
+      volumes: volumes?.forRehearsal(),
+      databaseCopies: databaseCopiesAt(stateDirectory)
+    }
     const onlyReal = { databases: undefined, parts: undefined, databaseWatch: undefined }
     return new ProgramRunner({ ...this.place, ...overrides, ...copy, ...onlyReal }, undefined, this.#ports)
   }

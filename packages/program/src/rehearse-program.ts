@@ -4,7 +4,6 @@
 import { join } from 'node:path'
 import {
   closing,
-  databasesOf as declaredDatabasesOf,
   defined,
   InstarError,
   invariant,
@@ -36,6 +35,7 @@ import { createRedaction } from '@instar/sandbox'
 import type { ConfigValues } from '@instar/simulator-runtime'
 import { rollbackTestFailed, withoutOtherStates } from '@instar/simulator-runtime/host'
 import type { Logger } from 'pino'
+import { copyDatabases, discardDatabaseCopies, obstacleToDatabases, renewDatabaseCopies } from './database-copies.js'
 import { dataFolderOf, findBinding } from './files/binding.js'
 import { countDifferences } from './files/compare-folders.js'
 import { DirectoryCopy } from './files/copy-directory.js'
@@ -98,7 +98,8 @@ export async function rehearseProgram(init: ProgramRehearsal): Promise<StateRehe
   const place = { scratch, measure: () => sizeOfData(stateDirectory), log }
   const result = await rehearseOnCopy(place, init, (folder, signal) => {
     if (serving === undefined) throw notRunning()
-    return rehearseIn({ ...init, serving, signal, stateDirectory: join(folder, 'state') })
+    const copy = join(folder, 'state')
+    return rehearseIn({ ...init, serving, signal, stateDirectory: copy }).finally(() => discardDatabaseCopies(copy))
   })
   await volumes?.discardCopy().catch((err: unknown) => log.warn({ err }, 'could not delete the volumes of a rehearsal'))
   return result
@@ -108,12 +109,9 @@ async function rehearseIn(init: OnCopy): Promise<Omit<StateRehearsalReport, 'ela
   // A peer that lacks the sandbox or pasta waits here, and takes no turn in the roll-out.
   await assertNetworkPossible(jobOf(init, init.plan.object))
   const begunMs = performance.now()
-  const savingMs = (await databasesOf(jobOf(init, init.plan.object))?.measure()) ?? 0
-  const { files, bytes, lastRoundMs, isTorn } = await copyFiles(init)
+  await databasesOf(jobOf(init, init.plan.object))?.assertPermitted()
+  const { files, bytes, lastRoundMs, savingMs, obstacle } = await copyFiles(init)
   const copyMs = performance.now() - begunMs
-  const obstacle = isTorn
-    ? 'a consistent copy of the files would suspend the running program for too long'
-    : obstacleToCopy(init)
   const { baselines, ...learned } = obstacle === undefined && init.replays ? await learn(init) : { baselines: [] }
   const outcome =
     obstacle === undefined ? { ...learned, ...(await upgradeOrDoubt(init, baselines)) } : { skipped: obstacle }
@@ -132,8 +130,17 @@ async function rehearseIn(init: OnCopy): Promise<Omit<StateRehearsalReport, 'ela
   }
 }
 
-/** Copies the files in rounds. The last round suspends the program, so that the copy is as consistent as the files after a crash. */
+/** Makes a fresh copy of the files and the rows. With an `obstacle`, no program may run on that copy. */
 async function copyFiles(init: OnCopy) {
+  const copied = await copyFolders(init)
+  const torn = 'a consistent copy of the files would suspend the running program for too long'
+  // A dump shows the moment of its start, so the rows are only a little newer than the files.
+  const obstacle = copied.isTorn ? torn : obstacleToCopy(init)
+  return { ...copied, ...(await copyDatabases(jobOf(init, init.plan.object), init.stateDirectory, obstacle)) }
+}
+
+/** Copies the files in rounds. The last round suspends the program, so that the copy is as consistent as the files after a crash. */
+async function copyFolders(init: OnCopy) {
   const { runner, serving, plan, stateDirectory, onProgress } = init
   const { running, place } = runner
   try {
@@ -163,9 +170,10 @@ async function copyFiles(init: OnCopy) {
   }
 }
 
-async function copyAgain(init: OnCopy): Promise<void> {
+/** Replaces the copy by a fresh one, and returns its obstacle. */
+async function copyAgain(init: OnCopy): Promise<string | undefined> {
   await noLinks.remove(init.stateDirectory)
-  await copyFiles(init)
+  return (await copyFiles(init)).obstacle
 }
 
 function notRunning(): InstarError {
@@ -173,13 +181,13 @@ function notRunning(): InstarError {
 }
 
 /** Says why a second instance of the program could cause harm. */
-function obstacleToCopy({ plan, back, runner }: OnCopy): string | undefined {
+function obstacleToCopy({ plan, back, runner, values }: OnCopy): string | undefined {
   const programs = [plan, back ?? plan].flatMap(programsOfPlan)
   if (programs.some(each => rehearsalCommandOf(each) === undefined))
     return 'the author does not allow a second instance of the program'
-  if (programs.some(each => declaredDatabasesOf(each).length > 0))
-    return 'the program needs its database, which a rehearsal must not reach'
-  return runner.place.launcher.sandbox === undefined ? 'this peer has no sandbox' : undefined
+  return runner.place.launcher.sandbox === undefined
+    ? 'this peer has no sandbox'
+    : obstacleToDatabases(programs, values)
 }
 
 /** Sends the sample to the running release on the copy. */
@@ -193,7 +201,8 @@ async function learn(init: OnCopy): Promise<Learned> {
   if (sample.length === 0) return nothing('the peer has seen no recent read')
   init.onProgress({ stage: 'replaying recent requests' })
   const onCopy = async <T>(work: (target: ReplayTarget) => Promise<T>, isFresh: boolean): Promise<T> => {
-    if (isFresh) await copyAgain(init)
+    const obstacle = isFresh ? await copyAgain(init) : undefined
+    if (obstacle !== undefined) throw new InstarError('Stopped', `The data cannot be copied again, because ${obstacle}.`)
     return withRunning(init, runner => withTarget(init, runner, plan, sample, work))
   }
   try {
@@ -238,6 +247,8 @@ async function upgradeOrDoubt(init: OnCopy, baselines: readonly Baseline[]): Pro
       skipped: `${words}: ${toClause(createRedaction(init.values)(cause))}`,
       doubt
     })
+    const skipped = await renewDatabaseCopies(jobOf(init, init.plan.object), init.stateDirectory)
+    if (skipped !== undefined) return { skipped }
     const failure = await failureOfRunning(init)
     if (failure !== undefined)
       return inDoubt('bothFail', 'neither the new nor the running version starts in isolation', failure)
@@ -332,7 +343,8 @@ async function roundTripOn(init: OnCopy, plans: RoundTripPlans, baselines: reado
   const hasQueries = plans.before.object.bundle !== routelessBundleId || hasTranslators(plans.before)
   if (!hasQueries && reads.length === 0) return { calls: 0, unchecked: [], failures: [nothingCompared] }
   // Make a fresh copy, because the new version has already run on the first one.
-  await copyAgain(init)
+  const obstacle = await copyAgain(init)
+  if (obstacle !== undefined) return { calls: 0, unchecked: [], failures: [obstacle] }
   init.onProgress({ stage: 'rehearsing old → new → old' })
   const withProgram: WithProgram = async (plan, work) => {
     const runner = init.runner.forRehearsal(stateDirectory)

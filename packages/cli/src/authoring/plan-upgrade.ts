@@ -183,7 +183,7 @@ function planUpdate({ release }: InstarUpdate, members: readonly Known[]): strin
 function databaseWarnings({ classes }: Descriptor): string[] {
   return classes.some(each => databasesOf(each.program).length > 0)
     ? [
-        'Peers skip the rehearsal, because it must not reach the real database. So this release first runs during the switch.'
+        'A peer rehearses only with an own PostgreSQL database that it can copy. At other peers, this release first runs during the switch.'
       ]
     : []
 }

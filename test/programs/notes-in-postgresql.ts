@@ -1,0 +1,75 @@
+// A real peer whose program keeps notes in an own PostgreSQL database.
+
+import { readFile, writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import type { RehearsedState } from '@instar/core'
+import type { LocalPeer } from '@instar/local-network'
+import { startPostgresql } from '../fixtures/postgresql-server.js'
+import { Author, quickly } from '../fixtures/releases.js'
+
+/** Answers with its name, its file and its rows. It does not start while the table `refused` names it. */
+export const program = (name: string, atStart = ''): string => `
+import { execFileSync } from 'node:child_process'
+import { readFileSync } from 'node:fs'
+import { createServer } from 'node:http'
+const sql = text => execFileSync('psql', ['-XAtq', '-d', process.env.DB_URL, '-c', text], { encoding: 'utf8' }).trim()
+const look = () => ['${name}', readFileSync(process.argv[2] + '/file', { flag: 'a+' }), sql('select text from notes')]
+sql(${JSON.stringify(atStart)})
+if (look() && sql('table refused') === '${name}') process.exit(1)
+createServer((_, response) => response.end(JSON.stringify(look().join('|')))).listen(process.env.PORT, '127.0.0.1')`
+
+/** With these statements, PostgreSQL cannot restore its own dump. */
+export const unrestorable = `create function is_known(text) returns boolean language sql as 'select exists (table notes)';
+  create table tags (text text check (is_known(text))); insert into tags values ('a')`
+
+/** PostgreSQL 18 with TimescaleDB and pg_cron. */
+export const timescaleRoot = join(import.meta.dirname, '../../.cache/software/timescaledb')
+
+/** Returns the result of a peer's last rehearsal. The status shows it only until the switch. */
+export async function rehearsalOf(peer: LocalPeer): Promise<RehearsedState> {
+  const lines = (await readFile(join(peer.dataDirectory, 'log'), 'utf8')).split('\n')
+  return (JSON.parse(lines.findLast(line => line.includes('"type":"rehearsed"'))!) as { entry: RehearsedState }).entry
+}
+
+/** Starts the server and the peer, and waits until release one serves. @param words further options of the peer */
+export async function startNotes(options?: Parameters<typeof startPostgresql>[0], ...words: string[]) {
+  const server = await startPostgresql(options)
+  const url = server.create('notes')
+  const sql = (text: string, user?: string): string => server.sql('notes', text, user)
+  sql(`create table notes as select 'old' as text; create table refused (name text)`)
+  const author = await Author.with({
+    'one/main.mjs': program('one'),
+    'two/main.mjs': program('two'),
+    'two/migrate': 'printf migrated >> "$1/file"; psql -Xq -v ON_ERROR_STOP=1 -d "$2" -f migration.sql'
+  })
+  async function bind(use: 'own' | 'shared'): Promise<void> {
+    await writeFile(author.path('value'), `${use}:${url}`)
+    await author.succeed('service config --set database.db --file value')
+  }
+  await author.succeed('network create --no-passphrase --program one --volume db:postgresql -- {node} main.mjs {data}')
+  await bind('own')
+  const peer = author.network.addPeer('peer')
+  const PATH = `${options?.bin ?? '/usr/bin'}:${process.env['PATH']!}`
+  const start = (...tools: string[]) =>
+    peer.start({
+      words: ['--http', '0', '--set', 'timing.retryMinMs=100', ...words],
+      env: { PATH: [...tools, PATH].join(':') }
+    })
+  await start()
+  await peer.until('serves', ({ served }) => served !== undefined)
+  return {
+    ...{ server, sql, author, peer, bind, start },
+    /** Publishes release two with this migration. */
+    release: async (migration = `update notes set text = 'new'`, stable = '1h'): Promise<void> => {
+      await writeFile(author.path('two/migration.sql'), migration)
+      await author.succeed(`release two --migrate sh\tmigrate\t{data}\t{db} ${quickly} --stable ${stable} --no-wait`)
+    },
+    reaches: (phase: string) =>
+      peer.until(phase, ({ versions }) => versions.some(each => each.version === 2 && each.phase === phase)),
+    /** Waits until a problem or a warning of the status matches. */
+    reports: (pattern: RegExp) =>
+      peer.until(`reports ${pattern}`, ({ problems, warnings = [] }) =>
+        pattern.test([...problems, ...warnings].join('\n'))
+      )
+  }
+}
