@@ -32,8 +32,12 @@ interface RealServer extends Readonly<Record<'user' | 'database' | 'roles' | 'se
   readonly bytes: number
 }
 
-/** The copies that belong to the state directory of each rehearsal. */
-const copies = new Map<string, readonly Copy[]>()
+/** The data of one rehearsal. Only this file changes `databaseCopies`, which begins empty. */
+export interface CopiedData {
+  /** The state directory of the copy. */
+  readonly stateDirectory: string
+  readonly databaseCopies: Copy[]
+}
 
 const serverPort = 5432
 /** The port of a door, if the real server has no port on the loopback. */
@@ -52,29 +56,24 @@ export function obstacleToDatabases(programs: readonly ProgramPlan[], values: Co
   return undefined
 }
 
-/** Returns the databases of the rehearsal in a state directory. */
-export function databaseCopiesAt(stateDirectory: string): readonly DatabaseCopy[] {
-  return copies.get(stateDirectory) ?? []
-}
-
 /**
- * Gives the rehearsal in a state directory fresh copies of the own databases. Call `discardDatabaseCopies` in the end.
+ * Gives a rehearsal fresh copies of the own databases. Call `discardDatabaseCopies` in the end.
  *
  * @param job the new version, at the place of the real program
  * @param obstacle says why the rehearsal is skipped anyway. The function then only times the dumps
  * @returns how long the switch will take to save and check the databases, and why the rehearsal must be skipped
  * @throws InstarError DatabaseFailed if a real database cannot be saved
  */
-export async function copyDatabases(job: ProgramJob, stateDirectory: string, obstacle?: string) {
-  await discardDatabaseCopies(stateDirectory)
+export async function copyDatabases(job: ProgramJob, data: CopiedData, obstacle?: string) {
+  await discardDatabaseCopies(data)
   let checkMs = 0
   const copy = async (database: OwnDatabase, dump: string): Promise<void> => {
     if (obstacle !== undefined) return
     await withinLimit(job, async limited => {
       try {
-        checkMs += await startCopy(limited, stateDirectory, database, dump)
+        checkMs += await startCopy(limited, data, database, dump)
       } catch (thrown) {
-        await discardDatabaseCopies(stateDirectory)
+        await discardDatabaseCopies(data)
         job.signal.throwIfAborted()
         const why = limited.signal.aborted ? 'that took longer than transformMs' : toClause(messageOf(thrown))
         obstacle = `the database ${database.name} could not be copied into a temporary server: ${why}`
@@ -86,15 +85,16 @@ export async function copyDatabases(job: ProgramJob, stateDirectory: string, obs
 }
 
 /** Undoes the changes of a failed release to the copies. Returns why the rehearsal must be skipped instead. */
-export async function renewDatabaseCopies(job: ProgramJob, stateDirectory: string): Promise<string | undefined> {
-  if (!copies.has(stateDirectory)) return undefined
-  return (await discardDatabaseCopies(stateDirectory)) ?? (await copyDatabases(job, stateDirectory)).obstacle
+export async function renewDatabaseCopies(job: ProgramJob, data: CopiedData): Promise<string | undefined> {
+  if (data.databaseCopies.length === 0) return undefined
+  return (await discardDatabaseCopies(data)) ?? (await copyDatabases(job, data)).obstacle
 }
 
 /** Ends the servers of a rehearsal, and deletes their files. Returns a fault of a server, for which no release is to blame. */
-export async function discardDatabaseCopies(stateDirectory: string): Promise<string | undefined> {
+export async function discardDatabaseCopies(data: CopiedData): Promise<string | undefined> {
   let fault: string | undefined
-  for (const { name, namespaces, server, connect } of copies.get(stateDirectory) ?? []) {
+  const copies = data.databaseCopies.splice(0)
+  for (const { name, namespaces, server, connect } of copies) {
     const isUp = await connect().then(
       socket => socket.destroy().destroyed,
       () => false
@@ -105,7 +105,7 @@ export async function discardDatabaseCopies(stateDirectory: string): Promise<str
     if (/ERROR: +(extension "\S+" is not available|could not open extension control)/.test(exit?.lastStderr ?? ''))
       fault = `this machine lacks an extension that the new version creates in the database ${name}`
   }
-  if (copies.delete(stateDirectory)) await noLinks.remove(folderOf(stateDirectory))
+  if (copies.length > 0) await noLinks.remove(folderOf(data.stateDirectory))
   return fault
 }
 
@@ -115,8 +115,9 @@ function folderOf(stateDirectory: string): string {
 }
 
 /** Starts and fills one server. Returns how many milliseconds the switch's check of the schema takes there. */
-async function startCopy(job: ProgramJob, stateDirectory: string, database: OwnDatabase, dump: string) {
+async function startCopy(job: ProgramJob, data: CopiedData, database: OwnDatabase, dump: string) {
   const { launcher, version, signal } = job
+  const { stateDirectory, databaseCopies } = data
   const described = await database.tools.query?.(describeServer, `${dump}.json`)
   if (described === undefined) return 0
   const real = JSON.parse(described) as RealServer
@@ -126,11 +127,10 @@ async function startCopy(job: ProgramJob, stateDirectory: string, database: OwnD
   const free = await freeBytes(stateDirectory)
   if (free < needed) throw new Error(`it needs ${sizeWords(needed)} of disk space, and ${sizeWords(free)} are free`)
 
-  const others = copies.get(stateDirectory) ?? []
   const namespaces = await launcher.openNamespaces({ roots: new Map(), isVolatile: true })
   const connect = (): Promise<Socket> => namespaces.connect(serverPort)
-  const copy: Copy = { ...doorOf(job, database, real, others), namespaces, connect }
-  copies.set(stateDirectory, [...others, copy])
+  const copy: Copy = { ...doorOf(job, database, real, databaseCopies), namespaces, connect }
+  databaseCopies.push(copy)
   namespaces.write('hosts', `${loopback} localhost\n`)
   const cwd = join(folderOf(stateDirectory), database.name)
   await noLinks.makeFolder(cwd)

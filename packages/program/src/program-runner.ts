@@ -18,7 +18,6 @@ import {
 import type { ServiceExit } from '@instar/driver'
 import { stateError } from '@instar/simulator-runtime/host'
 import { configOf } from './command-line.js'
-import { databaseCopiesAt } from './database-copies.js'
 import { Databases, runAfterRestore } from './databases.js'
 import { isOccupant, occupy, type Occupation } from './files/data-folder.js'
 import { assertParts, recordParts } from './files/state-parts.js'
@@ -127,14 +126,12 @@ export class ProgramRunner {
   }
 
   /** Returns a runner for a copy of the state. Stop it before the copy is deleted. */
-  forRehearsal(stateDirectory: string, overrides: Pick<ProgramPlace, 'onFailed'> = {}): ProgramRunner {
+  forRehearsal(
+    stateDirectory: string,
+    overrides: Pick<ProgramPlace, 'onFailed' | 'databaseCopies'> = {}
+  ): ProgramRunner {
     const { stateDirectory: copyOf, volumes } = this.place
-    const copy = {
-      stateDirectory,
-      copyOf,
-      volumes: volumes?.forRehearsal(),
-      databaseCopies: databaseCopiesAt(stateDirectory)
-    }
+    const copy = { stateDirectory, copyOf, volumes: volumes?.forRehearsal() }
     const onlyReal = { databases: undefined, parts: undefined, databaseWatch: undefined }
     return new ProgramRunner({ ...this.place, ...overrides, ...copy, ...onlyReal }, undefined, this.#ports)
   }

@@ -35,7 +35,13 @@ import { createRedaction } from '@instar/sandbox'
 import type { ConfigValues } from '@instar/simulator-runtime'
 import { rollbackTestFailed, withoutOtherStates } from '@instar/simulator-runtime/host'
 import type { Logger } from 'pino'
-import { copyDatabases, discardDatabaseCopies, obstacleToDatabases, renewDatabaseCopies } from './database-copies.js'
+import {
+  copyDatabases,
+  discardDatabaseCopies,
+  obstacleToDatabases,
+  renewDatabaseCopies,
+  type CopiedData
+} from './database-copies.js'
 import { dataFolderOf, findBinding } from './files/binding.js'
 import { countDifferences } from './files/compare-folders.js'
 import { DirectoryCopy } from './files/copy-directory.js'
@@ -70,10 +76,8 @@ interface ProgramRehearsal extends StateRehearsal {
   readonly log: Logger
 }
 
-interface OnCopy extends ProgramRehearsal {
+interface OnCopy extends ProgramRehearsal, CopiedData {
   readonly serving: Served
-  /** The state directory of the copy. */
-  readonly stateDirectory: string
 }
 
 type Outcome = Partial<StateRehearsalReport>
@@ -98,8 +102,8 @@ export async function rehearseProgram(init: ProgramRehearsal): Promise<StateRehe
   const place = { scratch, measure: () => sizeOfData(stateDirectory), log }
   const result = await rehearseOnCopy(place, init, (folder, signal) => {
     if (serving === undefined) throw notRunning()
-    const copy = join(folder, 'state')
-    return rehearseIn({ ...init, serving, signal, stateDirectory: copy }).finally(() => discardDatabaseCopies(copy))
+    const copy: CopiedData = { stateDirectory: join(folder, 'state'), databaseCopies: [] }
+    return rehearseIn({ ...init, serving, signal, ...copy }).finally(() => discardDatabaseCopies(copy))
   })
   await volumes?.discardCopy().catch((err: unknown) => log.warn({ err }, 'could not delete the volumes of a rehearsal'))
   return result
@@ -110,7 +114,7 @@ async function rehearseIn(init: OnCopy): Promise<Omit<StateRehearsalReport, 'ela
   await assertNetworkPossible(jobOf(init, init.plan.object))
   const begunMs = performance.now()
   await databasesOf(jobOf(init, init.plan.object))?.assertPermitted()
-  const { files, bytes, lastRoundMs, savingMs, obstacle } = await copyFiles(init)
+  const { files, bytes, lastRoundMs, savingMs, obstacle } = await copyData(init)
   const copyMs = performance.now() - begunMs
   const { baselines, ...learned } = obstacle === undefined && init.replays ? await learn(init) : { baselines: [] }
   const outcome =
@@ -131,12 +135,12 @@ async function rehearseIn(init: OnCopy): Promise<Omit<StateRehearsalReport, 'ela
 }
 
 /** Makes a fresh copy of the files and the rows. With an `obstacle`, no program may run on that copy. */
-async function copyFiles(init: OnCopy) {
+async function copyData(init: OnCopy) {
   const copied = await copyFolders(init)
   const torn = 'a consistent copy of the files would suspend the running program for too long'
   // A dump shows the moment of its start, so the rows are only a little newer than the files.
   const obstacle = copied.isTorn ? torn : obstacleToCopy(init)
-  return { ...copied, ...(await copyDatabases(jobOf(init, init.plan.object), init.stateDirectory, obstacle)) }
+  return { ...copied, ...(await copyDatabases(jobOf(init, init.plan.object), init, obstacle)) }
 }
 
 /** Copies the files in rounds. The last round suspends the program, so that the copy is as consistent as the files after a crash. */
@@ -173,7 +177,7 @@ async function copyFolders(init: OnCopy) {
 /** Replaces the copy by a fresh one, and returns its obstacle. */
 async function copyAgain(init: OnCopy): Promise<string | undefined> {
   await noLinks.remove(init.stateDirectory)
-  return (await copyFiles(init)).obstacle
+  return (await copyData(init)).obstacle
 }
 
 function notRunning(): InstarError {
@@ -202,7 +206,8 @@ async function learn(init: OnCopy): Promise<Learned> {
   init.onProgress({ stage: 'replaying recent requests' })
   const onCopy = async <T>(work: (target: ReplayTarget) => Promise<T>, isFresh: boolean): Promise<T> => {
     const obstacle = isFresh ? await copyAgain(init) : undefined
-    if (obstacle !== undefined) throw new InstarError('Stopped', `The data cannot be copied again, because ${obstacle}.`)
+    if (obstacle !== undefined)
+      throw new InstarError('Stopped', `The data cannot be copied again, because ${obstacle}.`)
     return withRunning(init, runner => withTarget(init, runner, plan, sample, work))
   }
   try {
@@ -247,7 +252,7 @@ async function upgradeOrDoubt(init: OnCopy, baselines: readonly Baseline[]): Pro
       skipped: `${words}: ${toClause(createRedaction(init.values)(cause))}`,
       doubt
     })
-    const skipped = await renewDatabaseCopies(jobOf(init, init.plan.object), init.stateDirectory)
+    const skipped = await renewDatabaseCopies(jobOf(init, init.plan.object), init)
     if (skipped !== undefined) return { skipped }
     const failure = await failureOfRunning(init)
     if (failure !== undefined)
@@ -261,7 +266,7 @@ async function upgradeOrDoubt(init: OnCopy, baselines: readonly Baseline[]): Pro
 
 async function upgrade(init: OnCopy, baselines: readonly Baseline[]): Promise<Outcome> {
   const { plan, back, serving, stateDirectory, signal } = init
-  const runner = init.runner.forRehearsal(stateDirectory)
+  const runner = init.runner.forRehearsal(stateDirectory, { databaseCopies: init.databaseCopies })
   const run = async (plan: HostPlan, meta?: StateMeta, replayed: readonly Baseline[] = []) => {
     const clock = new SwitchClock()
     try {
@@ -328,7 +333,10 @@ function mayStartRunning(init: OnCopy): boolean {
 async function withRunning<T>(init: OnCopy, work: (runner: ProgramRunner) => Promise<T>): Promise<T> {
   const { plan, meta } = init.serving
   // `instar why` must keep showing the output of the new version.
-  const runner = init.runner.forRehearsal(init.stateDirectory, { onFailed: () => undefined })
+  const runner = init.runner.forRehearsal(init.stateDirectory, {
+    databaseCopies: init.databaseCopies,
+    onFailed: () => undefined
+  })
   try {
     await runner.start(jobOf({ ...init, runner }, plan.object), meta.spaces.object)
     return await work(runner)
@@ -347,7 +355,7 @@ async function roundTripOn(init: OnCopy, plans: RoundTripPlans, baselines: reado
   if (obstacle !== undefined) return { calls: 0, unchecked: [], failures: [obstacle] }
   init.onProgress({ stage: 'rehearsing old → new → old' })
   const withProgram: WithProgram = async (plan, work) => {
-    const runner = init.runner.forRehearsal(stateDirectory)
+    const runner = init.runner.forRehearsal(stateDirectory, { databaseCopies: init.databaseCopies })
     try {
       await switchProgram({ ...init, tables: undefined, plan, runner, clock: new SwitchClock() })
       return await withTarget(init, runner, plan, reads, work, hasQueries)
