@@ -126,6 +126,17 @@ describe('the sample', () => {
     expect(answers.map(each => each.body.toString())).toEqual(['ben', 'ada'])
   })
 
+  it.for([
+    ['/a', { authorization: 'AWS4-HMAC-SHA256 Credential=ann, SignedHeaders=instar-token;range, Signature=1' }],
+    ['/a?X-Amz-SignedHeaders=instar-token%3Brange&X-Amz-Signature=1', {}]
+  ] as const)('keeps the headers that a signature covers, except those of the peer: %s', async ([url, signature]) => {
+    const sample = new ReadSample(() => 0)
+    const given = { range: 'bytes=0-9', 'accept-encoding': 'gzip', 'instar-token': 'secret' }
+    add(sample, url, { ...given, ...signature })
+    const target = await serve({ [url]: headers => Object.keys(given).filter(name => name in headers) })
+    expect((await sample.reads()[0]!.send(target, pace.signal)).body.toString()).toBe('["range"]')
+  })
+
   it('shows no credentials, and replays nothing that is older than a week', () => {
     let nowMs = 0
     const sample = new ReadSample(() => nowMs)

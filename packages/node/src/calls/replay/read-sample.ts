@@ -52,7 +52,8 @@ export class ReadSample {
     if (replaced !== undefined && atMs - replaced.atMs < refreshMs) return
     if (replaced !== undefined) kept.splice(kept.indexOf(replaced), 1)
     const { caller } = request
-    const read = new RecordedRead({ ...answered, caller, credentials, url, headers: request.headersWithout(notKept) })
+    const sent = request.headersWithout(droppedHeadersOf(headers.authorization ?? url))
+    const read = new RecordedRead({ ...answered, caller, credentials, url, headers: sent })
     kept.unshift({ read, credentials, atMs })
   }
 
@@ -63,6 +64,13 @@ export class ReadSample {
       .flat()
       .flatMap(({ read, atMs }) => (this.#now() - atMs < ageMsMax ? read : []))
   }
+}
+
+/** S3 clients sign headers such as `accept-encoding`, and a server refuses the request without them. */
+function droppedHeadersOf(signature: string): ReadonlySet<string> {
+  const signed = /SignedHeaders=([^,&]+)/.exec(signature)?.[1]?.split(/;|%3B/i)
+  if (signed === undefined) return notKept
+  return new Set([...notKept].filter(name => ownHeaders.has(name) || !signed.includes(name)))
 }
 
 function createList(): Kept[] {
