@@ -56,6 +56,7 @@ async function differences(old: Site, changes: Site, passMs = pace.passMs): Prom
 }
 
 const long = 'x'.repeat(1000)
+const whole = '<html><div>A page with all of its content</div></html>'
 const styled = (link: string) => `<link rel=stylesheet href="${link}">`
 const loggedIn = (reply: Reply, stranger: Reply) => (headers: IncomingHttpHeaders) =>
   headers.cookie ? reply : stranger
@@ -76,6 +77,10 @@ it.for<[title: string, old: Site, changes: Site, ...found: string[]]>([
   ['most routes gone', three, { '/a': 404, '/b': 404 }, '/a mostRoutesGone!', '/a routeGone', '/b routeGone'],
   ['a redirect', { '/a': long }, { '/a': 301 }, '/a refused'],
   ['a short error page', { '/a': long }, { '/a': 'oops' }, '/a shrunk!'],
+  ['half a page and an error page', { '/a': whole }, { '/a': '<html><div><html>oops</html>' }, '/a error!'],
+  ['a page without its optional end', { '/a': whole }, { '/a': '<html><div>text</div>' }],
+  ['a page with a forgotten end tag', { '/a': whole }, { '/a': '<html><div>text</html>' }],
+  ['a page that never had an end', { '/a': '<html><div>text' }, { '/a': '<html><div>' }],
   ['a size that varies by itself', { '/a': firstThen(long, 'text') }, { '/a': 'text' }],
   ['an empty list', { '/a': [1] }, { '/a': [] }, '/a emptyList!'],
   ['a list that is null', { '/a': { data: { all: [1] } } }, { '/a': { data: { all: null } } }, '/a emptyList!'],

@@ -48,6 +48,8 @@ export interface Summary {
   readonly fields: ReadonlyMap<string, ReadonlySet<string>>
   /** The route of a script or stylesheet that the page names, and that the release does not serve. */
   readonly missingAsset?: string | undefined
+  /** Whether the answer is a page that ends in the middle of its content. */
+  readonly breaksOff?: boolean
   readonly isTranslated?: boolean | undefined
 }
 
@@ -72,9 +74,9 @@ export async function summarise(read: SampledRead, send: Send, served: Set<strin
   if (answer === undefined) return { status: 0, elapsedMs, bytes: 0, fields }
   const { status, body, isTranslated } = answer
   addFields(fields, parseContent(answer), '', 0)
-  const missingAsset =
-    isSuccess(answer) && isPage(answer) ? await findMissingAsset(read, body, send, served) : undefined
-  return { status, elapsedMs, bytes: body.byteLength, fields, missingAsset, isTranslated }
+  const html = isSuccess(answer) && isPage(answer) ? body.toString() : ''
+  const missingAsset = await findMissingAsset(read, html, send, served)
+  return { status, elapsedMs, bytes: body.byteLength, fields, missingAsset, breaksOff: breaksOff(html), isTranslated }
 }
 
 /** Returns the content of a JSON or gRPC answer, or undefined for any other answer. Many servers do not label their JSON. */
@@ -124,8 +126,16 @@ function isPage({ contentType }: Answer): boolean {
   return /^(text\/html|application\/xhtml)/i.test(contentType)
 }
 
-async function findMissingAsset(page: SampledRead, html: Buffer, send: Send, served: Set<string>) {
-  const { links, base } = assetLinksOf(html.toString())
+/**
+ * A server that streams a template has sent status 200 before the template fails. Gitea then appends a whole error page. One open tag
+ * proves nothing, because minifiers drop `</html>`, and authors forget a `</div>`.
+ */
+function breaksOff(html: string): boolean {
+  return ['html', 'div'].every(tag => html.split(`<${tag}`).length > html.split(`</${tag}`).length)
+}
+
+async function findMissingAsset(page: SampledRead, html: string, send: Send, served: Set<string>) {
+  const { links, base } = assetLinksOf(html)
   for (const link of links.slice(0, assetsMax)) {
     const key = link.startsWith('/') ? link : `${page.route} ${link}`
     const asset = served.has(key) ? undefined : page.follow(link, base)

@@ -51,6 +51,9 @@ export function compare(old: readonly Summary[], next: Summary): Finding | undef
   if (status === 0) return ['error', 'gets no answer']
   if (!isSuccess(next))
     return [isErrorStatus(status) ? 'error' : isGone(next) ? 'routeGone' : 'refused', `answers with status ${status}`]
+  // A page that has grown may have been cut by the replay's own limit.
+  if (next.breaksOff === true && old.every(each => each.breaksOff !== true && each.bytes > next.bytes))
+    return ['error', 'answers with a page that breaks off']
   if (missingAsset !== undefined && old.every(each => each.missingAsset === undefined))
     return ['missingAsset', `needs a missing script or stylesheet (${missingAsset})`]
   const loss = findLoss(old, next)
