@@ -74,6 +74,7 @@ it.for<[title: string, old: Site, changes: Site, ...found: string[]]>([
   ['a slow route', three, { '/a': isSlow }, '/a slow!'],
   ['a cache that is cold every other time', three, { '/a': (_, count) => (count < 3 ? isSlow : 'text') }],
   ['one route that is gone', three, { '/a': 404 }, '/a routeGone'],
+  ['a route that is gone on purpose', three, { '/a': 410 }, '/a routeGone'],
   ['most routes gone', three, { '/a': 404, '/b': 404 }, '/a mostRoutesGone!', '/a routeGone', '/b routeGone'],
   ['a redirect', { '/a': long }, { '/a': 301 }, '/a refused'],
   ['a short error page', { '/a': long }, { '/a': 'oops' }, '/a shrunk!'],

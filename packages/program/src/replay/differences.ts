@@ -70,7 +70,7 @@ export function isRefusal({ status }: Summary): boolean {
 }
 
 function isGone({ status }: Summary): boolean {
-  return status === 404
+  return status === 404 || status === 410
 }
 
 function findLoss(old: readonly Summary[], next: Summary): Finding | undefined {
