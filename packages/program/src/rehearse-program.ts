@@ -86,6 +86,8 @@ type Outcome = Partial<StateRehearsalReport>
 interface Learned {
   readonly baselines: readonly Baseline[]
   readonly replay?: Replay
+  /** Set if the running release was started on the copy, and may have changed it. */
+  readonly hasUsedCopy?: true
 }
 
 /** A program is suspended for the last round of a copy only if that round is expected to be shorter than this. */
@@ -116,9 +118,9 @@ async function rehearseIn(init: OnCopy): Promise<Omit<StateRehearsalReport, 'ela
   await databasesOf(jobOf(init, init.plan.object))?.assertPermitted()
   const { files, bytes, lastRoundMs, savingMs, obstacle } = await copyData(init)
   const copyMs = performance.now() - begunMs
-  const { baselines, ...learned } = obstacle === undefined && init.replays ? await learn(init) : { baselines: [] }
-  const outcome =
-    obstacle === undefined ? { ...learned, ...(await upgradeOrDoubt(init, baselines)) } : { skipped: obstacle }
+  const learned = obstacle === undefined && init.replays ? await learn(init) : { baselines: [] }
+  const { baselines, replay } = learned
+  const outcome = obstacle === undefined ? await upgradeOrDoubt(init, learned) : { skipped: obstacle }
   const { skipped, pauseMs = 0 } = outcome
   const roundTrip =
     init.roundTrip &&
@@ -128,7 +130,7 @@ async function rehearseIn(init: OnCopy): Promise<Omit<StateRehearsalReport, 'ela
   const overlap = decideOverlap(init.plan, init.runner.running?.job, jobOf(init, init.plan.object))
   return {
     ...{ stateVersion: init.serving.meta.current, files, bytesBefore: bytes, copyMs, entries: 0, entriesAfter: 0 },
-    ...{ unread: [], bytesAfter: 0, diskBytes: bytes, transformMs: 0, ...outcome, ...defined({ roundTrip }) },
+    ...{ unread: [], bytesAfter: 0, diskBytes: bytes, transformMs: 0, ...defined({ roundTrip, replay }), ...outcome },
     ...overlap,
     pauseMs: overlap.overlaps === true ? 0 : lastRoundMs + savingMs + pauseMs
   }
@@ -203,6 +205,7 @@ async function learn(init: OnCopy): Promise<Learned> {
   const sample = init.sample?.().filter(each => each.revision <= plan.object.revision)
   if (sample === undefined) return nothing('this peer has the setting replay=false')
   if (sample.length === 0) return nothing('the peer has seen no recent read')
+  if (!mayStartRunning(init)) return nothing('the running release must not run on a copy')
   init.onProgress({ stage: 'replaying recent requests' })
   const onCopy = async <T>(work: (target: ReplayTarget) => Promise<T>, isFresh: boolean): Promise<T> => {
     const obstacle = isFresh ? await copyAgain(init) : undefined
@@ -211,11 +214,12 @@ async function learn(init: OnCopy): Promise<Learned> {
     return withRunning(init, runner => withTarget(init, runner, plan, sample, work))
   }
   try {
-    const baselines = mayStartRunning(init) ? await learnBaseline(sample, onCopy, { ...defaultPace, signal }) : []
-    return baselines.length > 0 ? { baselines } : nothing('the running release answers no recent read well on the copy')
+    const baselines = await learnBaseline(sample, onCopy, { ...defaultPace, signal })
+    if (baselines.length > 0) return { baselines, hasUsedCopy: true }
+    return { ...nothing('the running release answers no recent read well on the copy'), hasUsedCopy: true }
   } catch (thrown) {
     if (!isVerdict(thrown, signal)) throw thrown
-    return nothing('the running release does not start on the copy')
+    return { ...nothing('the running release does not start on the copy'), hasUsedCopy: true }
   }
 }
 
@@ -243,11 +247,16 @@ async function withTarget<T>(
 }
 
 /** A failure that may not be the new version's fault is a doubt. */
-async function upgradeOrDoubt(init: OnCopy, baselines: readonly Baseline[]): Promise<Outcome> {
+async function upgradeOrDoubt(init: OnCopy, { baselines, hasUsedCopy }: Learned): Promise<Outcome> {
   try {
     return await upgrade(init, baselines)
   } catch (thrown) {
     if (!isVerdict(thrown, init.signal)) throw thrown
+    // The running release may have left work on the copy that it would finish before a real switch.
+    if (hasUsedCopy === true) {
+      const skipped = await copyAgain(init)
+      return skipped === undefined ? upgradeOrDoubt(init, { baselines }) : { skipped }
+    }
     const inDoubt = (doubt: RehearsalDoubt, words: string, cause: string): Outcome => ({
       skipped: `${words}: ${toClause(createRedaction(init.values)(cause))}`,
       doubt
