@@ -8,6 +8,9 @@ import { expect, onTestFinished, test } from 'vitest'
 import { freePort } from '../fixtures/free-port.js'
 import { needs } from '../fixtures/needs.js'
 import { Author } from '../fixtures/releases.js'
+import { statusOf } from '../fixtures/software/server.js'
+import { withAlertTemplates } from '../fixtures/software/software.js'
+import { expectReplayed, visitAlertmanager } from '../fixtures/software/visits.js'
 import { commandsOf, Terminal } from '../fixtures/terminal.js'
 
 const clone = join(import.meta.dirname, '../..')
@@ -28,13 +31,9 @@ alerting: { alertmanagers: [{ api_version: v1, timeout: 30s, static_configs: [{ 
     for (const folder of ['alertmanager-0.25.0', 'alertmanager-0.28.1'])
       await cp(join(clone, '.cache/software', folder), author.path(folder), { recursive: true })
     await cp(join(clone, 'packages/examples/src/alertmanager/v2.ts'), author.path('v2.ts'))
-    const places = { INSTAR_DATA: author.path('peer'), INSTAR_KEYS: author.path('keys') }
+    const places = { INSTAR_DATA: author.path('.instar'), INSTAR_KEYS: author.path('keys') }
     const env = { ...process.env, ...places, PATH: `${clone}/bin:${process.env['PATH']}` }
-    // Debian's builds read their templates from a fixed path. The commands get that path in a mount namespace of their own.
-    const script =
-      'mount -t tmpfs none /usr/share/prometheus && mkdir "$0" && cp alertmanager-0.25.0/*.tmpl "$0" && exec "$@"'
-    const prefix = ['unshare', '--mount', 'sh', '-c', script, '/usr/share/prometheus/alertmanager']
-    const terminal = new Terminal(author.path('.'), env, prefix)
+    const terminal = new Terminal(author.path('.'), env, withAlertTemplates)
     onTestFinished(() => terminal.close())
     const page = (await readFile(join(clone, 'docs/start/alertmanager.md'), 'utf8'))
       .replace('/var/lib/alertmanager', 'data --no-passphrase')
@@ -57,7 +56,9 @@ alerting: { alertmanagers: [{ api_version: v1, timeout: 30s, static_configs: [{ 
     await expect.poll(() => count('sent'), patiently).toBeGreaterThan(5)
     // Prometheus drops alerts until it has discovered its target.
     const dropped = await count('dropped')
+    await visitAlertmanager(command => terminal.run(command), `http://127.0.0.1:${port}`)
     await terminal.run(`${release!.command} --probation 1s --stable 5s`)
+    await expectReplayed(() => statusOf({ folder: author.path('.') }), 2, 9)
     const sent = await count('sent')
     await expect.poll(() => count('sent'), patiently).toBeGreaterThan(sent + 10)
     expect([await count('errors'), await count('dropped')]).toEqual([0, dropped])

@@ -10,8 +10,8 @@ import { needs } from '../fixtures/needs.js'
 import { startAsOrdinaryUser } from '../fixtures/ordinary-user.js'
 import { startPostgresql } from '../fixtures/postgresql-server.js'
 import { Author, quickly } from '../fixtures/releases.js'
-import { commandsOf } from '../fixtures/terminal.js'
-import { rehearsalOf } from './notes-in-postgresql.js'
+import { expectReplayed, visitJupyterHub } from '../fixtures/software/visits.js'
+import { commandsOf, Terminal } from '../fixtures/terminal.js'
 
 const root = join(import.meta.dirname, '../..')
 const page = readFileSync(join(root, 'docs/start/jupyterhub.md'), 'utf8')
@@ -60,9 +60,11 @@ test(
     expect(server.contents('hub')).not.toContain(newColumn)
 
     await writeFile(start, script)
+    const terminal = new Terminal(author.path('.'), process.env)
+    await visitJupyterHub(line => terminal.run(line), new URL('/', peer.httpUrl).origin, token)
     await author.succeed(`${command('release')} ${quickly}`)
     await peer.until('has committed', ({ floor }) => floor === 3)
-    expect((await rehearsalOf(peer)).skipped).toBeUndefined()
+    await expectReplayed(() => peer.status(), 3, 10)
     await api('users/cy', 'POST')
     expect(await hub()).toEqual(['5.4.6', 'ada', 'bob', 'cy'])
 
@@ -78,11 +80,12 @@ test(
 async function prepare(): Promise<Author> {
   const author = await Author.with({
     'jupyterhub/jupyterhub_config.py': `
-c.JupyterHub.authenticator_class = 'null'
+c.JupyterHub.authenticator_class = 'dummy'
 c.JupyterHub.hub_port = ${await freePort()}
 c.ConfigurableHTTPProxy.api_url = 'http://127.0.0.1:${await freePort()}'
 c.JupyterHub.services = [{'name': 'test', 'api_token': '${token}'}]
-c.JupyterHub.load_roles = [{'name': 'test', 'services': ['test'], 'scopes': ['admin:users']}]`
+scopes = ['admin:users', 'admin:groups', 'list:services', 'read:services', 'read:hub', 'read:tokens', 'proxy']
+c.JupyterHub.load_roles = [{'name': 'test', 'services': ['test'], 'scopes': scopes}]`
   })
   for (const name of ['jupyterhub-4.1.6', 'jupyterhub-5.4.6']) {
     execFileSync('cp', ['-a', join(root, '.cache/software', name), author.path(name)])

@@ -4,15 +4,14 @@ import { readFileSync } from 'node:fs'
 import { readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
-import { createControlClient } from '@instar/cli'
-import { readControlAccess } from '@instar/node/control'
 import { expect, onTestFinished, test } from 'vitest'
 import { writeImage } from '../fixtures/images.js'
 import { needs } from '../fixtures/needs.js'
 import { giveToOrdinaryUser } from '../fixtures/ordinary-user.js'
 import { findBelow, stateOf } from '../fixtures/processes.js'
 import { createMachines, type Machine } from '../fixtures/software/machines.js'
-import { patiently } from '../fixtures/software/server.js'
+import { patiently, statusOf } from '../fixtures/software/server.js'
+import { expectReplayed, visitMiniflux } from '../fixtures/software/visits.js'
 import { commandsOf } from '../fixtures/terminal.js'
 
 const root = join(import.meta.dirname, '../..')
@@ -56,6 +55,7 @@ test(
     )
     expect(await states()).toEqual(Array(2).fill('2.2.6, 2 unread articles'))
 
+    for (const { address } of servers) await visitMiniflux(client.run, `http://${address}:8080`, password)
     // No request fails during a good release, and no acknowledged write is lost.
     const released = new AbortController()
     const writing = readers.map(each => each.keepWriting(released.signal))
@@ -64,6 +64,7 @@ test(
       const stored = JSON.parse(await readers[i]!.api('GET', 'categories')) as Array<{ title: string }>
       expect(new Set(stored.map(each => each.title))).toEqual(new Set(['All', ...titles]))
     }
+    for (const server of servers) await expectReplayed(() => statusOf(server), 3, 20)
     for (const state of await states()) expect(state).toMatch(/^2\.[3-9].*, 2 unread articles/)
 
     // After the commit, a frozen Miniflux restarts alone. Its check gives up by itself, with an exit code.
@@ -133,10 +134,6 @@ async function start(one: Machine, two: Machine): Promise<void> {
     await expect
       .poll(() => statusOf(server), { ...patiently, timeout: 900_000 })
       .toMatchObject({ host: { isIdle: true } })
-}
-
-async function statusOf({ folder }: Machine) {
-  return createControlClient(await readControlAccess(join(folder, '.instar'))).status()
 }
 
 async function find({ run }: Machine, words: string): Promise<number> {

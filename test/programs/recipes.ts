@@ -7,6 +7,7 @@ import { metricsOf } from '../fixtures/metrics.js'
 import { createMachines } from '../fixtures/software/machines.js'
 import { patiently, Server } from '../fixtures/software/server.js'
 import { gitea, standIn, valkey, type Software } from '../fixtures/software/software.js'
+import { expectReplayed } from '../fixtures/software/visits.js'
 
 type Servers = readonly [Server, Server]
 
@@ -50,11 +51,14 @@ const release = ([one]: Servers, stable: string) =>
 
 async function releaseNext(servers: Servers, software: Software): Promise<void> {
   await software.install(software.versions[1], nextFolder(servers, software))
+  for (const server of servers) await server.user.browse?.()
   const released = new AbortController()
   const writing = servers.map(server => server.keepWriting(released.signal))
   await release(servers, '3s').finally(() => released.abort())
   // The switch may close one open TCP connection. No HTTP request fails.
   for (const errors of await Promise.all(writing)) expect(errors.slice(software === valkey ? 1 : 0)).toEqual([])
+  if (software.readsMin !== undefined)
+    for (const server of servers) await expectReplayed(() => server.status(), 2, software.readsMin)
 }
 
 async function releaseUnstartable(servers: Servers, software: Software): Promise<void> {

@@ -10,6 +10,7 @@ import { freePort } from '../fixtures/free-port.js'
 import { needs } from '../fixtures/needs.js'
 import { startAsOrdinaryUser } from '../fixtures/ordinary-user.js'
 import { Author, quickly } from '../fixtures/releases.js'
+import { expectReplayed } from '../fixtures/software/visits.js'
 
 const clone = join(import.meta.dirname, '../..')
 const cache = join(clone, '.cache/software')
@@ -73,6 +74,7 @@ test(
 
     await author.succeed(`release ${cache}/seaweedfs-4.18 ${quickly} --supersedes 2 --no-wait`)
     while ((await peer.status()).floor !== 3) await writeAndCheck()
+    await expectReplayed(() => peer.status(), 3, 3)
     await peer.stop()
     await startAsOrdinaryUser(peer)
     await peer.until('serves', ({ served }) => served !== undefined)
