@@ -33,13 +33,13 @@ test('old reads pass through the past translator, whose mistakes are caught', ne
   expect(await author.fail(1, `release app/throws.ts ${quickly}`)).toMatch(/list answers with status 5\d\d/)
   expect((await author.succeed('why')) + (await author.succeed('log'))).not.toContain('a private note')
   await author.succeed(`release app/v2.ts ${quickly}`)
-  expect((await peer.status()).replay).toEqual({ version: 4, reads: 1, differences: [] })
+  expect((await peer.status()).replay).toEqual({ version: 4, reads: 1, sampled: 1, differences: [] })
 
   // From now on, the read needs the translator at both releases.
   await cp(author.path('app/v2'), author.path('patch'), { recursive: true })
   await writeFile(author.path('patch/changed'), '')
   await author.succeed(`release patch ${quickly}`)
-  expect((await peer.status()).replay).toEqual({ version: 5, reads: 1, differences: [] })
+  expect((await peer.status()).replay).toEqual({ version: 5, reads: 1, sampled: 1, differences: [] })
 })
 
 test('gRPC queries are replayed, directly and through a translator', needs('bubblewrap', "Python's gRPC"), async () => {
@@ -64,5 +64,5 @@ test('gRPC queries are replayed, directly and through a translator', needs('bubb
   expect(await author.fail(1, `release app/broken ${quickly}`)).toContain('Prices_Get answers with status 500')
   expect(await author.fail(1, `release app/loses.ts ${quickly}`)).toContain('Prices_Get has lost the field f1')
   await author.succeed(`release app/v2.ts ${quickly}`)
-  expect((await peer.status()).replay).toEqual({ version: 4, reads: 1, differences: [] })
+  expect((await peer.status()).replay).toEqual({ version: 4, reads: 1, sampled: 1, differences: [] })
 })

@@ -26,7 +26,7 @@ test(
 
     await author.succeed(`release refunds-500 ${quickly} --health idle-commit:1h,min-calls:200 --no-wait`)
     await peer.until('is on trial', ({ running }) => running.version === 3)
-    expect(await author.succeed('status')).toContain('replay   v3: 3 recent reads showed no difference')
+    expect(await author.succeed('status')).toContain('replay   v3: 3 of 3 recent reads showed no difference')
     for (let id = 1; id <= 5; id++) expect(await visit(peer, `POST /refunds/${id}`)).toContain('500')
     const { versions } = await peer.until('is in doubt', status => status.versions.at(-1)?.doubt !== undefined)
     expect(versions.at(-1)).toMatchObject({

@@ -86,8 +86,8 @@ type Outcome = Partial<StateRehearsalReport>
 interface Learned {
   readonly baselines: readonly Baseline[]
   readonly replay?: Replay
-  /** Set if the running release was started on the copy, and may have changed it. */
-  readonly hasUsedCopy?: true
+  /** The size of the sample. Set if the running release was started on the copy, and may have changed it. */
+  readonly sampled?: number
 }
 
 /** A program is suspended for the last round of a copy only if that round is expected to be shorter than this. */
@@ -119,8 +119,10 @@ async function rehearseIn(init: OnCopy): Promise<Omit<StateRehearsalReport, 'ela
   const { files, bytes, lastRoundMs, savingMs, obstacle } = await copyData(init)
   const copyMs = performance.now() - begunMs
   const learned = obstacle === undefined && init.replays ? await learn(init) : { baselines: [] }
-  const { baselines, replay } = learned
-  const outcome = obstacle === undefined ? await upgradeOrDoubt(init, learned) : { skipped: obstacle }
+  const { baselines, sampled } = learned
+  const outcome =
+    obstacle === undefined ? await upgradeOrDoubt(init, baselines, sampled !== undefined) : { skipped: obstacle }
+  const replay = outcome.replay === undefined ? learned.replay : { ...outcome.replay, sampled }
   const { skipped, pauseMs = 0 } = outcome
   const roundTrip =
     init.roundTrip &&
@@ -130,7 +132,7 @@ async function rehearseIn(init: OnCopy): Promise<Omit<StateRehearsalReport, 'ela
   const overlap = decideOverlap(init.plan, init.runner.running?.job, jobOf(init, init.plan.object))
   return {
     ...{ stateVersion: init.serving.meta.current, files, bytesBefore: bytes, copyMs, entries: 0, entriesAfter: 0 },
-    ...{ unread: [], bytesAfter: 0, diskBytes: bytes, transformMs: 0, ...defined({ roundTrip, replay }), ...outcome },
+    ...{ unread: [], bytesAfter: 0, diskBytes: bytes, transformMs: 0, ...outcome, ...defined({ roundTrip, replay }) },
     ...overlap,
     pauseMs: overlap.overlaps === true ? 0 : lastRoundMs + savingMs + pauseMs
   }
@@ -215,11 +217,11 @@ async function learn(init: OnCopy): Promise<Learned> {
   }
   try {
     const baselines = await learnBaseline(sample, onCopy, { ...defaultPace, signal })
-    if (baselines.length > 0) return { baselines, hasUsedCopy: true }
-    return { ...nothing('the running release answers no recent read well on the copy'), hasUsedCopy: true }
+    if (baselines.length > 0) return { baselines, sampled: sample.length }
+    return { ...nothing('the running release answers no recent read well on the copy'), sampled: sample.length }
   } catch (thrown) {
     if (!isVerdict(thrown, signal)) throw thrown
-    return { ...nothing('the running release does not start on the copy'), hasUsedCopy: true }
+    return { ...nothing('the running release does not start on the copy'), sampled: sample.length }
   }
 }
 
@@ -247,15 +249,15 @@ async function withTarget<T>(
 }
 
 /** A failure that may not be the new version's fault is a doubt. */
-async function upgradeOrDoubt(init: OnCopy, { baselines, hasUsedCopy }: Learned): Promise<Outcome> {
+async function upgradeOrDoubt(init: OnCopy, baselines: readonly Baseline[], isCopyUsed: boolean): Promise<Outcome> {
   try {
     return await upgrade(init, baselines)
   } catch (thrown) {
     if (!isVerdict(thrown, init.signal)) throw thrown
     // The running release may have left work on the copy that it would finish before a real switch.
-    if (hasUsedCopy === true) {
+    if (isCopyUsed) {
       const skipped = await copyAgain(init)
-      return skipped === undefined ? upgradeOrDoubt(init, { baselines }) : { skipped }
+      return skipped === undefined ? upgradeOrDoubt(init, baselines, false) : { skipped }
     }
     const inDoubt = (doubt: RehearsalDoubt, words: string, cause: string): Outcome => ({
       skipped: `${words}: ${toClause(createRedaction(init.values)(cause))}`,

@@ -11,6 +11,7 @@ const differenceSchema = z.object({
 export const replaySchema = z
   .object({
     reads: z.int().min(0).describe('The number of reads whose answers were compared.'),
+    sampled: z.int().min(0).optional().describe('The number of reads in the sample.'),
     skipped: z.string().optional().describe('Why no read was compared.'),
     differences: z.array(differenceSchema).readonly().describe('The worst first.'),
     isAccepted: z.literal(true).optional().describe('Set if an approval or a resume has accepted a caught release.')
