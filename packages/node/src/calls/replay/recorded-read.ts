@@ -129,7 +129,8 @@ async function askTranslator(
   signal: AbortSignal
 ): Promise<ReadAnswer> {
   const { url, revision, caller, message } = read
-  const header = callHeader({ version: revision, className: host.plan.className }, method.name, hostCallMs)
+  const { className } = host.facades.find(each => each.revision === revision) ?? host.plan
+  const header = callHeader({ version: revision, className }, method.name, hostCallMs)
   const call = (verb: string, args: readonly unknown[]) =>
     callInEnvelope({ method: method.name, args, verb, headers: without(read.headers, notTranslated) }, envelope =>
       host.call({ ...header, revision, caller }, envelope, signal)
