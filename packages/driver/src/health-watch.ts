@@ -108,7 +108,7 @@ export class HealthWatch {
     if (window === undefined) return
     const { route = call.method } = call
     const routes = window === this.#running.incoming ? this.#routes : undefined
-    if (failure === undefined || (failure.status ?? 400) < 400) routes?.succeeded(route)
+    if (failure === undefined || (failure.status ?? 400) < 400) routes?.succeeded(route, failure !== undefined)
     if (failure === undefined) {
       window.count(1)
       window.countAnswer(elapsedMs, true)

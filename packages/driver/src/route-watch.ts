@@ -6,7 +6,7 @@ const routesMax = 500
 /** Finds the routes and methods that worked before a switch, and have had only errors since (§15). */
 export class RouteWatch {
   /** The routes that have worked, with the period of their last success, and their errors since then. */
-  readonly #working = new RouteTable<{ period: number; errors: number }>(routesMax)
+  readonly #working = new RouteTable<{ period: number; errors: number; onlyRedirects: boolean }>(routesMax)
   /** These are kept apart, so that no flood of other routes evicts them. */
   readonly #failing = new Set<string>()
   #period = 0
@@ -32,8 +32,11 @@ export class RouteWatch {
     this.#failing.clear()
   }
 
-  succeeded(route: string): void {
+  /** A redirect may only send a stranger to the login. So it counts only on a route that has had no other success. */
+  succeeded(route: string, isRedirect: boolean): void {
     const entry = this.#working.use(route, createEntry)
+    if (isRedirect && !entry.onlyRedirects) return
+    entry.onlyRedirects = isRedirect
     entry.period = this.#period
     entry.errors = 0
     this.#failing.delete(route)
@@ -48,5 +51,5 @@ export class RouteWatch {
 }
 
 function createEntry() {
-  return { period: 0, errors: 0 }
+  return { period: 0, errors: 0, onlyRedirects: true }
 }

@@ -1,7 +1,7 @@
 // A *route* groups the requests that run the same code, such as `GET /invoices/<n>`. The trial and the replay both judge by route.
 
-/** Matches each part of a path that is more than a plain word. A long run of letters may be a secret. */
-const unusualPart = /(?<![^/.])(?=[^/.]*?(?:[^/.A-Za-z_-]|[A-Za-z]{20}))[^/.]+/g
+/** Matches each part of a path that is more than a plain word. A long run of letters, or many capitals, may be a secret. */
+const unusualPart = /(?<![^/.])(?=[^/.]*?(?:[^/.A-Za-z_-]|[A-Za-z]{20})|(?=[^/.]{14})(?:[^/.A-Z]*[A-Z]){4})[^/.]+/g
 const patternCharactersMax = 120
 
 /** Masks the numbers, hashes and tokens in a path. Short names such as `v1` and `oauth2` stay. */
@@ -66,9 +66,9 @@ export class RouteTable<Value> {
     }
   }
 
-  /** Returns the values of all routes, the most used first. */
+  /** Returns the values of all routes. The branches take turns, so that many similar routes do not put a rare one last. */
   values(): Value[] {
-    return [...this.#leaves.values()].sort((a, b) => b.branch.uses - a.branch.uses).map(each => each.value)
+    return routesInTurn(this.#root).map(route => this.get(route) as Value)
   }
 
   #add(route: string, value: Value) {
@@ -95,6 +95,15 @@ export class RouteTable<Value> {
 
 function createBranch(parent: Branch | undefined, name: string): Branch {
   return { parent, name, children: new Map(), uses: 0, lastUse: 0 }
+}
+
+function routesInTurn({ route, children }: Branch): string[] {
+  if (route !== undefined) return [route]
+  return [...children.values()]
+    .sort((a, b) => b.uses - a.uses)
+    .flatMap(child => [...routesInTurn(child).entries()])
+    .sort(([turn], [otherTurn]) => turn - otherTurn)
+    .map(([, each]) => each)
 }
 
 /** Returns the oldest child that was used only once, or else the one whose last use is the oldest. */

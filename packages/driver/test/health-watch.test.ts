@@ -226,7 +226,7 @@ it('reports a method that worked before the switch, and has five errors without 
   answer(undefined, { method: 'flaky' })
   for (const method of ['broken', 'flaky', 'new', 'brokenBefore']) fail(method)
   fail('rare', 4)
-  answer({ code: 'Failed' }, { method: 'broken' })
+  for (const status of [302, 404]) answer({ code: 'Failed', status }, { method: 'broken' })
   expect(lastReport()).toMatchObject({ failingRoutes: ['broken'] })
   answer(undefined, { method: 'broken' })
   expect(lastReport()).toMatchObject({ failingRoutes: [] })

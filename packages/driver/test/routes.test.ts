@@ -7,6 +7,7 @@ it.for([
   ['/commit/3fa85f6/a.b', '/commit/<id>/a.b'],
   ['/items/123e4567-e89b-12d3-a456-426614174000', '/items/<id>'],
   ['/feed/kQzLmWnRtYpBvXcDfGhJ', '/feed/<id>'],
+  ['/share/ABCp_xKqz-RtbWma/activeTargetsCount', '/share/<id>/activeTargetsCount'],
   ['/users/ada%40example/`advice`', '/users/<id>/<id>']
 ])('masks %s as %s', ([path, pattern]) => {
   expect(toPattern(path!)).toBe(pattern)
@@ -30,4 +31,10 @@ it('evicts the route with the oldest use if all were used several times, and lis
   const table = new RouteTable<string>(2)
   for (const route of ['/a', '/b', '/b', '/a', '/c', '/c', '/c']) table.use(route, () => route)
   expect(table.values()).toEqual(['/c', '/a'])
+})
+
+it('lists a rare route before most of many similar ones', () => {
+  const table = new RouteTable<string>(200)
+  for (const route of ['/p/a', '/p/b', '/p/c', '/p/a', '/p/b', '/p/c', '/invoices']) table.use(route, () => route)
+  expect(table.values()).toEqual(['/p/a', '/invoices', '/p/b', '/p/c'])
 })

@@ -171,7 +171,8 @@ export function countPiped(
       exchange.report(outcome, call.method)
       const code = codeOf(status)
       rpc.received.add(caller, header, code ?? 'ok')
-      health.answered(window, call, now() - sentMs, code && { code })
+      const isRedirect = status !== undefined && status >= 300 && status < 400 && status !== 304
+      health.answered(window, call, now() - sentMs, isRedirect ? { code: 'Failed', status } : code && { code })
     }
   }
 }
