@@ -136,6 +136,13 @@ const refuses = answers({ accepted: 0 })
 const throws = answers({ accepted: 0 }, {}, 50)
 const few = answers({ count: 19, accepted: 19, timed: 19 })
 const caught = [rehearsals('catches'), release()]
+const rehearsesWell =
+  (route: string): Event =>
+  ({ peer }) => {
+    const replay = { reads: 1, routes: [route], differences: [] }
+    const rehearsed = { ...peer.state.versions.get(2)!.rehearsal.passed!, replay }
+    peer.input({ fact: 'stateRehearsed', version: 2, outcome: { of: 'rehearseState', ok: true, rehearsed } })
+  }
 const fails = (route: string) => answers({}, {}, 0, [route])
 const resume: Event = ({ peer }) => peer.trust({ fact: 'resume', version: 2, order: 'the order' })
 const anHour = wait(61 * minute)
@@ -162,6 +169,8 @@ const ofRehearsals: readonly Row[] = [
     order('resume'),
     restart
   ],
+  ['catches, and then replays only another route', 'waiting in doubt', ...caught, rehearsesWell('GET /b')],
+  ['catches, and then replays that route well', 'committed', ...caught, rehearsesWell('GET /a')],
   ['catches, and is approved', 'committed', ...caught, approve, restart],
   ['catches after an approval of another doubt', 'waiting in doubt', ...bothFail, rehearsals('catches'), approve],
   ['catches, and is resumed', 'committed', ...caught, resume, restart],

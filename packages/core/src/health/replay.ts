@@ -38,6 +38,8 @@ export interface Difference {
 export interface Replay {
   /** The number of reads whose answers were compared. */
   readonly reads: number
+  /** The routes of those reads. The peer does not keep this list. */
+  readonly routes?: readonly string[] | undefined
   /** The size of the sample. Its other reads failed at the running release, or there was no time for them. */
   readonly sampled?: number | undefined
   /** Why no read was compared. */

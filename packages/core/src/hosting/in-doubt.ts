@@ -31,7 +31,7 @@ export function doubtWords({ log, lineage }: Readonly<PeerState>, progress: Vers
     return inSentence(
       evidence,
       clause =>
-        `in doubt: ${clause}; a repair replaces it, ${approve} accepts that here, \`instar resume ${version}\` at all peers`
+        `in doubt: ${clause}; a repair replaces it, ${approve} accepts it at one peer, \`instar resume ${version}\` at all peers`
     )
   if (phase !== 'trial')
     return inSentence(

@@ -47,7 +47,9 @@ const doubtRetries = { retryMinMs: 60_000, retryMaxMs: 3_600_000 }
 export function rehearseBeforeUpgrade(turn: Turn, progress: VersionProgress): Words | undefined {
   const reason = maybeRehearse(turn, progress)
   const doubt = doubtWords(turn.state, progress)
-  return doubt === undefined ? reason : inSentence(doubt, clause => `it is ${clause}`)
+  if (doubt === undefined) return reason
+  // No answer of the operator would let a stopped version go on.
+  return stopOf(turn.state, progress.version)?.reason ?? inSentence(doubt, clause => `it is ${clause}`)
 }
 
 function maybeRehearse(turn: Turn, progress: VersionProgress): Words | undefined {
@@ -180,8 +182,10 @@ export function stateRehearsed(turn: Turn, progress: VersionProgress, outcome: R
     if (isSwitching(progress.phase)) return
     const { doubt, skipped, replay } = outcome.rehearsed
     const last = rehearsalOf(state, progress)?.replay
-    // Only another replay can clear a release that was caught.
-    if (last !== undefined && isCaught(progress) && (replay?.reads ?? 0) === 0) return
+    const { routes = [], ...kept } = replay ?? { reads: 0, differences: [] }
+    // Only a replay of the same routes can clear a release that was caught.
+    if (isCaught(progress) && last?.differences.some(each => each.isCaught && !routes.includes(each.route)) === true)
+      return
     if (doubt !== undefined && doubt !== state.isolationCauses && !rehearsal.passesDoubt) {
       const retryMonoMs = now.monoMs + backoffMs(doubtRetries, ++rehearsal.attempt)
       rehearsal.doubt = skipped === undefined ? undefined : toReason(doubt, skipped)
@@ -195,7 +199,7 @@ export function stateRehearsed(turn: Turn, progress: VersionProgress, outcome: R
     }
     if (skipped === undefined) setIsolationCauses(turn, undefined)
     Object.assign(rehearsal, { attempt: 0, retryMonoMs: 0, cause: undefined, doubt: undefined })
-    keepRehearsed(turn, progress, outcome.rehearsed)
+    keepRehearsed(turn, progress, { ...outcome.rehearsed, ...(replay && { replay: kept }) })
     if (last?.isAccepted === true || state.resumed.has(version)) acceptReplay(turn, progress)
   } else if (!isFinalFailure(state.config.timing, rehearsal.attempt + 1, outcome)) {
     rehearsal.attempt++

@@ -1,6 +1,7 @@
 // A command that cannot have its effect fails, and names the obstacle. A wait that ends by itself is no obstacle, so an operator can
 // approve a version before its download, its wave or its window.
 
+import { isCaught } from '../../hosting/in-doubt.js'
 import { badVerdictOf } from '../../hosting/judged-version.js'
 import { pendingUpdates } from '../../hosting/releases.js'
 import { isFailurePhase, isStopped, isSwitching, phaseWords } from '../../phase.js'
@@ -93,6 +94,9 @@ function toResume(state: State, version: number): string | undefined {
     return attempt > 0 ? undefined : 'it is being rolled back; repeat the command when that has ended'
   if (isHeld(state, version) || badVerdictOf(state)?.version === version) return undefined
   if (isInstalled(state, version)) return 'this peer has installed or passed it, so there is nothing to resume'
+  const progress = state.versions.get(version)
+  if (progress !== undefined && isCaught(progress))
+    return whyStopped(state, version) ?? `its replay has caught it; \`instar peer approve ${version}\` accepts that`
   if (!isFailurePhase(phase)) return whyStopped(state, version)
   return (isUpdate(state, version) ? updateStopOf(state, version) : stopOf(state, version))?.reason
 }

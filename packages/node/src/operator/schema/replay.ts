@@ -11,6 +11,7 @@ const differenceSchema = z.object({
 export const replaySchema = z
   .object({
     reads: z.int().min(0).describe('The number of reads whose answers were compared.'),
+    routes: z.array(z.string()).readonly().optional().describe('Their routes. Absent in the status.'),
     sampled: z.int().min(0).optional().describe('The number of reads in the sample.'),
     skipped: z.string().optional().describe('Why no read was compared.'),
     differences: z.array(differenceSchema).readonly().describe('The worst first.'),
