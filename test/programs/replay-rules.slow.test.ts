@@ -12,19 +12,24 @@ import { parseRequestHead } from '../../packages/node/src/calls/http/request-hea
 import { ReadSample } from '../../packages/node/src/calls/replay/read-sample.js'
 
 /** A status, a page, a JSON value, or what else the server does. */
-type Reply = number | string | unknown[] | Record<string, unknown> | typeof hangs | typeof isSlow
+type Reply = number | string | unknown[] | Record<string, unknown> | typeof hangs | typeof blocks | typeof isSlow
 type Site = Record<string, Reply | ((headers: IncomingHttpHeaders, count: number) => Reply)>
 
 const hangs = Symbol()
+/** The server answers no further request, as if it had only one thread. */
+const blocks = Symbol()
 const isSlow = Symbol()
 const pace = { passMs: 20_000, hangMs: 1500, headStartMs: 250, settleMs: 0, signal: new AbortController().signal }
 
 async function serve(site: Site) {
+  let isBlocked = false
   const counts = new Map<string, number>()
   const server = createServer(({ url = '', headers }, response) => {
     const given = site[url] ?? 404
     const count = counts.set(url, (counts.get(url) ?? 0) + 1).get(url)!
     const reply = typeof given === 'function' ? given(headers, count) : given
+    isBlocked ||= reply === blocks
+    if (isBlocked) return
     if (reply === isSlow) setTimeout(() => response.end('text'), 900)
     else if (typeof reply === 'number') response.writeHead(reply).end()
     else if (typeof reply === 'string') response.writeHead(200, { 'content-type': 'text/html' }).end(reply)
@@ -71,6 +76,14 @@ it.for<[title: string, old: Site, changes: Site, ...found: string[]]>([
   ['an error that passes', three, { '/a': firstThen(500, 'text') }],
   ['an error that the old release has too', { '/a': firstThen('text', 500) }, { '/a': 500 }],
   ['a read that hangs on the old release', { ...three, '/a': hangs }, { '/b': 500 }, '/b error!'],
+  ['a first read that blocks the old release', { ...three, '/a': blocks }, { '/b': 500 }, '/b error!'],
+  ['a last read that blocks the old release', { ...three, '/c': blocks }, { '/b': 500 }, '/b error!'],
+  [
+    'a path that only looks like a logout',
+    { '/catalog-offers': 'text' },
+    { '/catalog-offers': 500 },
+    '/catalog-offers error!'
+  ],
   ['a slow route', three, { '/a': isSlow }, '/a slow!'],
   ['a cache that is cold every other time', three, { '/a': (_, count) => (count < 3 ? isSlow : 'text') }],
   ['one route that is gone', three, { '/a': 404 }, '/a routeGone'],
@@ -115,6 +128,10 @@ it.for<[title: string, old: Site, changes: Site, ...found: string[]]>([
   ['lost data that looks like a logout', { '/c': account['/c'] }, { '/c': [] }, '/c emptyList!']
 ])('judges %s', async ([, old, changes, ...found]) => {
   expect(await differences(old, changes)).toEqual(found)
+})
+
+it('catches a slow route that now hangs, although ten times its time exceed a pass', async () => {
+  expect(await differences({ '/a': isSlow }, { '/a': hangs }, 8000)).toEqual(['/a error!'])
 })
 
 it('does not count a read for which it has no time', async () => {

@@ -48,7 +48,7 @@ describe('a bad release that passes its health check', options, () => {
 
   test.for([
     ['lost-field', 'GET /orders has lost the field orders[].total'],
-    ['logout', 'GET /orders treats its callers as logged out']
+    ['logout', 'GET /orders shows that callers are logged out']
   ] as const)('is committed, but named: %s', async ([flaw, words]) => {
     const { author, peer } = await usedShop()
     keepShopping(peer)

@@ -151,6 +151,13 @@ function isMissing(asset: Answer | undefined): boolean {
   return asset === undefined || (asset.status >= 400 && asset.status !== 401 && asset.status !== 429)
 }
 
+/** Keeps no list of open elements. The links need none, and that list can be slow enough to stall the peer. */
+class FlatParser extends Parser {
+  protected override isVoidElement(): boolean {
+    return true
+  }
+}
+
 function assetLinksOf(html: string): { readonly links: string[]; readonly base: string | undefined } {
   const links: string[] = []
   let base: string | undefined
@@ -159,6 +166,6 @@ function assetLinksOf(html: string): { readonly links: string[]; readonly base: 
     const link = name === 'script' ? src : name === 'link' && /\bstylesheet\b/i.test(rel) ? href : undefined
     if (link !== undefined && link !== '') links.push(link)
   }
-  new Parser({ onopentag }).end(html)
+  new FlatParser({ onopentag }).end(html)
   return { links, base }
 }

@@ -31,12 +31,12 @@ export function differencesOf(all: readonly Compared[], hasNewContract: boolean)
     const isCaught = caughtKinds.has(kind) || (kind === 'field' && hasNewContract && next.isTranslated === true)
     found.set(`${kind} ${route}`, { kind, route, words, isCaught })
   }
-  if (loggedOut[0] !== undefined) add(loggedOut[0], ['logout', 'treats its callers as logged out'])
+  if (loggedOut[0] !== undefined) add(loggedOut[0], ['logout', 'shows that callers are logged out'])
   const others = all.filter(each => !loggedOut.includes(each))
   const routes = [...Map.groupBy(others, each => each.read.route).values()]
   const gone = routes.filter(reads => reads.every(each => isGone(each.next)))
   if (gone[0]?.[0] !== undefined && 2 * gone.length > routes.length)
-    add(gone[0][0], ['mostRoutesGone', `is not found, like ${gone.length} of ${routes.length} routes`])
+    add(gone[0][0], ['mostRoutesGone', `is not found (routes gone: ${gone.length} of ${routes.length})`])
   for (const each of others) {
     const finding = compare(each.old, each.next)
     if (finding !== undefined) add(each, finding)

@@ -24,45 +24,55 @@ export interface Pace {
   readonly settleMs: number
 }
 
-export const defaultPace = { passMs: 8000, hangMs: 3000, headStartMs: 250, settleMs: 10_000 }
+export const defaultPace = { passMs: 7000, hangMs: 3000, headStartMs: 250, settleMs: 10_000 }
 
 /** Starts the running release on the copy for the time of `work`. With `isFresh`, it first makes a new copy. */
 type WithRunning = <T>(work: (target: ReplayTarget) => Promise<T>, isFresh: boolean) => Promise<T>
 
-const copiesMax = 3
+const attemptsMax = 3
 
-/** Learns how the running release answers. If a read has ended its caller's session, this starts over without that read. */
+/** Learns how the running release answers. If a read has blocked the program or ended a session, this starts over without that read. */
 export async function learnBaseline(
   sample: readonly SampledRead[],
   withRunning: WithRunning,
   pace: Pace
 ): Promise<Baseline[]> {
   let spentMs = 0
-  for (let [reads, copies] = [sample, 1]; ; copies++) {
-    const { baselines, logouts, elapsedMs } = await withRunning(target => askRunning(reads, target, pace), copies > 1)
-    spentMs += elapsedMs
-    if (logouts.length === 0 || copies === copiesMax || spentMs > pace.passMs) return baselines
-    reads = reads.filter(each => !logouts.includes(each))
+  for (let [reads, attempt] = [sample, 1]; ; attempt++) {
+    const { baselines, harmful } = await withRunning(target => {
+      const begunMs = performance.now()
+      return askRunning(reads, target, pace).finally(() => (spentMs += performance.now() - begunMs))
+    }, attempt > 1)
+    reads = reads.filter(each => !harmful.includes(each))
+    const mayRepeat = reads.length > 0 && attempt < attemptsMax && spentMs < 1.5 * pace.passMs
+    if (harmful.length === 0 || !mayRepeat) return baselines
   }
 }
 
 async function askRunning(reads: readonly SampledRead[], target: ReplayTarget, pace: Pace) {
-  const begunMs = performance.now()
   const served = new Set<string>()
-  const ask = (some: readonly SampledRead[], toSent: (read: SampledRead) => SampledRead | undefined = read => read) =>
-    runPass(some, pace, async (read, signal) => {
-      const sent = toSent(read)
-      return sent && summarise(sent, senderOf(target, pace.hangMs, signal), served)
-    })
+  const ask = async (read: SampledRead | undefined, signal: AbortSignal) =>
+    read && summarise(read, senderOf(target, pace.hangMs, signal), served)
   const wentWell = (answers: ReadonlyMap<SampledRead, Summary>) =>
     reads.filter(read => isSuccess(answers.get(read) ?? { status: 0 }))
-  const first = await ask(reads)
-  const second = await ask(wentWell(first))
-  const strangers = await ask(wentWell(second), read => read.withoutCredentials())
-  const baselines = wentWell(second).map(read => {
+  const first = await runPass(reads, pace, ask)
+  // A server with one thread answers nothing else while a read hangs.
+  const hung = reads.find(read => first.get(read)?.status === 0)
+  const other = wentWell(first)[0] ?? reads.find(read => read.route !== hung?.route)
+  if (
+    hung !== undefined &&
+    other !== undefined &&
+    (await senderOf(target, pace.hangMs, pace.signal)(other)) === undefined
+  )
+    return { baselines: [], harmful: reads.filter(read => read.route === hung.route) }
+  const second = await runPass(wentWell(first), pace, ask)
+  const strangers = await runPass(wentWell(second), pace, (read, signal) => ask(read.withoutCredentials(), signal))
+  // Without the stranger's answer, a logout could look like lost data.
+  const known = wentWell(second).filter(read => strangers.has(read) || read.withoutCredentials() === undefined)
+  const baselines = known.map(read => {
     return { read, old: [first, second].flatMap(each => each.get(read) ?? []), stranger: strangers.get(read) }
   })
-  return { baselines, logouts: suspectedLogouts(wentWell(first), second), elapsedMs: performance.now() - begunMs }
+  return { baselines, harmful: suspectedLogouts(wentWell(first), second) }
 }
 
 /** A session that only the second pass has lost was ended by the last read that needed it, or by a later read of the same caller. */
@@ -84,7 +94,9 @@ export async function replayReads(
 ): Promise<Replay> {
   const served = new Set<string>()
   const ask = async (baseline: Baseline, signal: AbortSignal): Promise<Compared> => {
-    const timeoutMs = Math.max(pace.hangMs, 10 * Math.min(...baseline.old.map(each => each.elapsedMs)))
+    const slowMs = 10 * Math.min(...baseline.old.map(each => each.elapsedMs))
+    // A longer wait would not fit into a pass.
+    const timeoutMs = Math.min(2 * pace.hangMs, Math.max(pace.hangMs, slowMs))
     return { ...baseline, next: await summarise(baseline.read, senderOf(target, timeoutMs, signal), served) }
   }
   const first = [...(await runPass(baselines, pace, ask)).values()]
@@ -97,7 +109,8 @@ export async function replayReads(
   })
   const compared = [...first.filter(each => !differing.includes(each)), ...again.values()]
   if (compared.length === 0) return skippedReplay('the time was too short for any request')
-  return { reads: compared.length, differences: differencesOf(compared, hasNewContract) }
+  const routes = [...new Set(compared.map(each => each.read.route))]
+  return { reads: compared.length, routes, differences: differencesOf(compared, hasNewContract) }
 }
 
 /** Returns the result of a replay that has compared nothing. */

@@ -23,7 +23,7 @@ const ageMsMax = 7 * 86_400_000
 /** The names of assets change with each release. The replay loads those that the new pages name instead. */
 const assetPath = /\.(m?js|css|map|wasm|woff2?|[ot]tf|eot|ico|svg|png|jpe?g|gif|webp|avif)$/i
 const assetDestination = /^(script|style|font)$/
-const logoutUrl = /(log|sign)[_-]?o(ut|ff)/i
+const logoutUrl = /(log|sign)[_-]?o(ut|ff)(?![a-z])/i
 /** A replay needs whole, plain answers, and has its own time limits. */
 const notKept = new Set([
   ...ownHeaders,
