@@ -29,7 +29,10 @@ function describeOrder(trusted: TrustState, { version, order, unload, reason, at
   return [
     `${order}s version ${version}${title}`,
     ...(order === 'resume'
-      ? ['  peers may introduce it and upgrade to it again']
+      ? [
+          '  peers may introduce it and upgrade to it again',
+          '  no replay and no single failing route stops it any more'
+        ]
       : [
           '  peers do not introduce it or upgrade to it; peers on trial roll back',
           unload
