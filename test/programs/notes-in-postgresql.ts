@@ -65,7 +65,7 @@ export async function startNotes(options?: Parameters<typeof startPostgresql>[0]
       await author.succeed(`release two --migrate sh\tmigrate\t{data}\t{db} ${quickly} --stable ${stable} --no-wait`)
     },
     reaches: (phase: string) =>
-      peer.until(phase, ({ versions }) => versions.some(each => each.version === 2 && each.phase === phase)),
+      peer.until(phase, ({ versions }) => versions.some(each => each.version === 2 && each.phase === phase), 300_000),
     /** Waits until a problem or a warning of the status matches. */
     reports: (pattern: RegExp) =>
       peer.until(`reports ${pattern}`, ({ problems, warnings = [] }) =>
