@@ -184,6 +184,11 @@ async function copyAgain(init: OnCopy): Promise<string | undefined> {
   return (await copyData(init)).obstacle
 }
 
+/** Makes the peer rehearse again later. A skipped rehearsal would let a release through that has just failed. */
+function assertCopied(obstacle: string | undefined): void {
+  if (obstacle !== undefined) throw new InstarError('Stopped', `The data cannot be copied again, because ${obstacle}.`)
+}
+
 function notRunning(): InstarError {
   return new InstarError('Stopped', 'The files cannot be copied now, because the program is down or being replaced.')
 }
@@ -210,9 +215,7 @@ async function learn(init: OnCopy): Promise<Learned> {
   if (!mayStartRunning(init)) return nothing('the running release must not run on a copy')
   init.onProgress({ stage: 'replaying recent requests' })
   const onCopy = async <T>(work: (target: ReplayTarget) => Promise<T>, isFresh: boolean): Promise<T> => {
-    const obstacle = isFresh ? await copyAgain(init) : undefined
-    if (obstacle !== undefined)
-      throw new InstarError('Stopped', `The data cannot be copied again, because ${obstacle}.`)
+    if (isFresh) assertCopied(await copyAgain(init))
     return withRunning(init, runner => withTarget(init, runner, plan, sample, work))
   }
   try {
@@ -256,8 +259,8 @@ async function upgradeOrDoubt(init: OnCopy, baselines: readonly Baseline[], isCo
     if (!isVerdict(thrown, init.signal)) throw thrown
     // The running release may have left work on the copy that it would finish before a real switch.
     if (isCopyUsed) {
-      const skipped = await copyAgain(init)
-      return skipped === undefined ? upgradeOrDoubt(init, baselines, false) : { skipped }
+      assertCopied(await copyAgain(init))
+      return upgradeOrDoubt(init, baselines, false)
     }
     const inDoubt = (doubt: RehearsalDoubt, words: string, cause: string): Outcome => ({
       skipped: `${words}: ${toClause(createRedaction(init.values)(cause))}`,
