@@ -20,8 +20,9 @@ createServer((_, response) => response.end(JSON.stringify(sql('select text from 
 
 const files = {
   'one/main.mjs': program('select old from notes'),
-  // The first run waits for the test to kill the peer.
-  'one/restored.sh': 'cd "$1"; [ -e begun ] || { touch begun; exec sleep 600; }; echo >> finished',
+  // The first real run waits for the test to kill the peer.
+  'one/restored.sh':
+    'cd "$1"; [ -e begun ] || [ "$INSTAR_REHEARSAL" ] || { touch begun; exec sleep 600; }; echo >> finished',
   'two/main.mjs': program(`alter table notes drop old; create schema extra; create view extra.recent as table notes;
     select lo_from_bytea(0, 'new'); insert into notes (text) values ('on trial')`),
   'two/restored.sh': '',
