@@ -116,7 +116,9 @@ async function startAlertmanager(): Promise<Machine> {
   await mkdir(join(folder, 'data'))
   await writeFile(join(folder, 'data/alertmanager.yml'), settingsOf('on-call'))
   await run(commands[0]!.replace('/var/lib/alertmanager', 'data'))
-  onTestFinished(async () => void (await run('instar peer stop || true')))
+  onTestFinished(async () => {
+    await run('instar peer stop || true')
+  })
   const startAndVisit = async () => {
     await run(`'${withAlertTemplates.join("' '")}' ${commands[1]}`, ['Press Ctrl-C…'])
     await expect.poll(() => statusOf(machine), patiently).toMatchObject({ served: [1, 1] })
