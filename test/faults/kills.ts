@@ -71,7 +71,7 @@ export function describeKills(name: string, window: Window, cells: readonly Kill
         await strike
         const all = [...took, ...(await recover(peer, window.closed, where))]
         if (serviceOf(window.module).hasFiles)
-          expect(all.join(), `${where}: needs no person`).not.toContain('resume of')
+          expect(all.join(), `${where}: needs no person: ${all.join()}`).not.toContain('resume of')
       } finally {
         await load.stop()
       }

@@ -307,8 +307,9 @@ export async function runAfterRestore(job: ProgramJob): Promise<void> {
   const exit = await untilExit(await launch(job, job.program.afterRestore, { source: 'migration' }), job.signal)
   // The peer records next that the command has run, so a power cut must not undo its work.
   if (exit.code === 0) return job.copyOf === undefined ? syncChanges(job, begunMs) : undefined
-  const message = `The command that version ${job.version} runs after a restore failed: ${describeProcessExit(exit)}.`
-  throw new InstarError(mentionsFullDisk(exit) ? 'DiskFull' : 'HostFailed', message)
+  const how = describeProcessExit(exit)
+  const message = `The command that version ${job.version} runs after a restore failed: ${how}.`
+  throw new InstarError(mentionsFullDisk(exit) ? 'DiskFull' : 'HostFailed', message, { detail: { how } })
 }
 
 function ownDatabasesOf(job: ProgramJob): OwnDatabase[] {
