@@ -433,6 +433,23 @@ export {
   hasNoWay,
   migrationAt,
   missingMigrations,
+  promotedVersionOf,
   getsVersion
 } from './version-log/channels.js'
 export { channelsOfLog, hasChannels, newestOf, wayOf } from './version-log/version-log.js'
+export {
+  isStepFile,
+  leastRecord,
+  missingSteps,
+  neededSteps,
+  readableSteps,
+  recordedName,
+  sortSteps,
+  stepFilePattern,
+  stepOfVersion,
+  stepsMax,
+  stepWords,
+  type Steps
+} from './descriptor/steps.js'
+export { lastReleaseWith, planSteps, stepsAt, type StepPlan } from './version-log/steps.js'
+export { extraStepsOf, stepPlanOf, stepRecordOf } from './state/step-record.js'

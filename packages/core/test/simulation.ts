@@ -53,6 +53,8 @@ interface Disk {
   twins: Set<number>
   /** The states that the peer keeps after an upgrade, so that an operator can restore them. */
   old: OldState[]
+  /** The steps of the newest old state of each version. */
+  records: Map<number, StateMeta['steps']>
   /** The signed groups. */
   groups?: readonly Group[]
   epoch: number
@@ -265,6 +267,7 @@ export class SimulatedPeer {
     words: new Map(),
     futures: new Map(),
     walkedTo: undefined,
+    records: new Map(),
     twins: new Set(),
     old: [],
     epoch: 0
@@ -327,7 +330,7 @@ export class SimulatedPeer {
       found: this.disk.meta && {
         version: this.disk.meta.current,
         chainId: this.disk.meta.chainId,
-        ...defined({ walkedTo: this.disk.walkedTo })
+        ...defined({ walkedTo: this.disk.walkedTo, steps: this.disk.meta.steps })
       },
       bundles: [...this.disk.bundles],
       others: this.disk.others,
@@ -620,7 +623,13 @@ export class SimulatedPeer {
     const { version, chainId, generation } = old
     disk.journal.push({ type: 'restore', version, chainId, atMs: simulation.wallMs() })
     if (isKilled || disk.meta === undefined) return
-    this.#moveTo({ ...disk.meta, current: version, chainId, generation: disk.meta.generation + 1 })
+    this.#moveTo({
+      ...disk.meta,
+      current: version,
+      chainId,
+      steps: disk.records.get(version),
+      generation: disk.meta.generation + 1
+    })
     disk.old = disk.old.filter(each => each.generation !== generation)
   }
 
@@ -628,13 +637,27 @@ export class SimulatedPeer {
   #moveTo(meta: StateMeta): void {
     const { disk, simulation } = this
     if (disk.meta !== undefined && disk.meta.current !== meta.current) {
-      const { current: version, chainId } = disk.meta
+      const { current: version, chainId, steps } = disk.meta
+      disk.records.set(version, steps)
       disk.old = [
         ...disk.old,
         { generation: meta.generation, version, chainId, sinceMs: simulation.wallMs(), bytes: 100 }
       ]
     }
     disk.meta = meta
+  }
+
+  #metaAfter(plan: HostPlan): StateMeta {
+    const { meta, records } = this.disk
+    const { version, record } = plan.object
+    const upgraded = plan.steps.at(-1)?.record ?? meta?.steps
+    const steps =
+      meta === undefined
+        ? record
+        : plan.rollBack === 'copy' && meta.current !== version
+          ? records.get(version)
+          : upgraded
+    return { ...metaOf(plan, (meta?.generation ?? 0) + 1), ...defined({ steps }) }
   }
 
   #switchHost({ id, plan, purpose }: Extract<Effect, { effect: 'switchHost' }>): void {
@@ -658,7 +681,8 @@ export class SimulatedPeer {
         programFailed: fault?.programFailed === true,
         stage,
         restored,
-        stateVersion: this.disk.meta?.current
+        stateVersion: this.disk.meta?.current,
+        steps: this.disk.meta?.steps
       })
     }
     // A rollback from a twin upgrade reuses the host process, whereas a rollback from a patch starts a new process. The contract revision
@@ -679,15 +703,14 @@ export class SimulatedPeer {
       if (isAsked && simulation.options.faults?.member?.(this, 'settled') !== undefined)
         return fail('busy', 'loaded', true, true)
       if (fault?.stage === stage) {
-        if (fault.moved === true) this.#moveTo(metaOf(plan, (this.disk.meta?.generation ?? 0) + 1))
+        if (fault.moved === true) this.#moveTo(this.#metaAfter(plan))
         return fail(fault.cause, stage, fault.restored ?? true)
       }
       // An upgrade can be cancelled until the peer has recorded the new state as current.
       if (switching.cancelled && (stage === 'transforming' || stage === 'transformed'))
         return fail('cancelled', stage, true)
       // A single write to the disk makes the new state the current one.
-      if (stage === (isTakenOver ? 'activated' : 'transformed'))
-        this.#moveTo(metaOf(plan, (this.disk.meta?.generation ?? 0) + 1))
+      if (stage === (isTakenOver ? 'activated' : 'transformed')) this.#moveTo(this.#metaAfter(plan))
       this.input({ fact: 'switchStage', id, stage })
       simulation.later(this, 1 + simulation.random(10), () => advance(i + 1))
     }
@@ -707,7 +730,7 @@ export class SimulatedPeer {
     }
     disk.futures = new Map(plan.future.map(({ revision, bundle }) => [revision, bundle]))
     disk.walkedTo = undefined
-    this.done(id, { of: 'switchHost', ok: true, stateVersion: plan.object.version, building })
+    this.done(id, { of: 'switchHost', ok: true, stateVersion: plan.object.version, steps: disk.meta?.steps, building })
     if (simulation.options.scarceBundles !== undefined) this.input({ fact: 'oldStates', states: disk.old })
     if (simulation.options.faults?.endlessBuild?.(this) === true) return
     for (const revision of building) {

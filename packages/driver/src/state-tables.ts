@@ -61,8 +61,8 @@ export async function findState(directory: string, tables: TableVerifier): Promi
     try {
       const meta = await readStateMeta(directory, tables)
       if (meta === undefined) return undefined
-      const { current: version, chainId, walked } = meta
-      return { version, chainId, ...defined({ walkedTo: walked?.meta.current }) }
+      const { current: version, chainId, walked, steps } = meta
+      return { version, chainId, ...defined({ walkedTo: walked?.meta.current, steps }) }
     } catch (thrown) {
       const held = thrown instanceof InstarError && thrown.code === 'DataDirectoryInUse'
       if (!held || attempt === tries) throw thrown

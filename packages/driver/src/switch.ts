@@ -36,6 +36,8 @@ interface SwitchFailure {
    * version can then no longer run, and the caller must repeat the switch.
    */
   readonly stateVersion?: number
+  /** The steps that this state has had. */
+  readonly steps?: StateMeta['steps']
   readonly timings: SwitchTimings
 }
 

@@ -41,6 +41,7 @@ function obstacleOfSwitch(plan: HostPlan, running: ProgramJob, next: ProgramJob)
   const pinned = endpointsOf(next.program).find(({ name }) => choicesFor(name, next.values).port !== undefined)
   if (steps.length > 1) return 'the upgrade passes several versions'
   if (included !== undefined) return `the upgrade includes the migration of version ${included.version}`
+  if (steps.some(({ missing = [] }) => missing.length > 0)) return 'the data lacks a step'
   if (plan.rollBack === 'transform') return 'the rollback runs a migration'
   if (plan.rollBack === 'copy' && next.program.afterRestore !== undefined)
     return `version ${next.version} runs a command after a restore`

@@ -244,8 +244,8 @@ export class ProgramDriver implements Driver {
     const signal = AbortSignal.any([this.#stopping.signal, ...(options.signal ? [options.signal] : [])])
     const clock = new SwitchClock(options.onStage)
     const previous = this.#isUp ? this.#last?.plan : undefined
-    let stateVersion: number | undefined
-    const onRecord = (meta: StateMeta): void => void (stateVersion = meta.current)
+    let recorded: StateMeta | undefined
+    const onRecord = (meta: StateMeta): void => void (recorded = meta)
     try {
       const meta = await this.#serve({ plan, clock, signal, whileClosed, onRecord })
       log.info({ plan: plan.plan, ...clock.timings() }, 'the program runs its new plan')
@@ -257,10 +257,11 @@ export class ProgramDriver implements Driver {
         `the program was not switched: ${error.message}`
       )
       // The old version cannot run on a state that has the new version (R13).
-      const canReturn = previous !== undefined && (stateVersion ?? previous.object.version) === previous.object.version
+      const canReturn =
+        previous !== undefined && (recorded?.current ?? previous.object.version) === previous.object.version
       if (!this.serving) this.#isUp = canReturn && (await this.#serveAgain(previous, onRecord))
       const meta = this.#isUp ? this.#last?.meta : undefined
-      const found = defined({ stage: clock.stage, meta, stateVersion })
+      const found = defined({ stage: clock.stage, meta, stateVersion: recorded?.current, steps: recorded?.steps })
       return { ok: false, error, restored: this.#isUp, ...found, timings: clock.timings() }
     }
   }

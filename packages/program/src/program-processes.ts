@@ -27,15 +27,7 @@ import {
 } from '@instar/core'
 import { describeProcessExit, type ProcessExit, type RunningCommand } from '@instar/sandbox'
 import { assertFree, type BoundEndpoint } from './ports.js'
-import {
-  launch,
-  mentionsFullDisk,
-  nameOf,
-  reportFailure,
-  syncChanges,
-  untilExit,
-  type ProgramJob
-} from './program-commands.js'
+import { launch, mentionsFullDisk, nameOf, reportFailure, type ProgramJob } from './program-commands.js'
 import { openNetwork, type ProgramNetwork } from './program-network.js'
 import { subjectOf } from './program-watchdog.js'
 import { checkReady, untilReady, type ReadyCheck, type Unready } from './readiness.js'
@@ -282,35 +274,6 @@ export class ProgramProcesses {
     const run: Run = { job, command, endpoints, over: over.signal, ended, stop, fail, isUnready: false, unsureUntilMs }
     return run
   }
-}
-
-/**
- * Runs a migration or its reverse in the data folder, and flushes the result to disk. The processes that start before the main process
- * run meanwhile, because one of them may be its database.
- *
- * @throws InstarError TransformFailed, HostFailed, DiskFull
- */
-export async function runMigration(job: ProgramJob, words: readonly string[]): Promise<void> {
-  const begunMs = Date.now()
-  const needed = withDependencies([job.process], processesOf(job.program)).filter(each => !each.isMain)
-  const processes = needed.length === 0 ? undefined : await ProgramProcesses.open(job)
-  try {
-    await processes?.start(job, undefined, needed)
-    const command = await launch(job, words, { source: 'migration', network: processes?.network })
-    const exit = await untilExit(command, job.signal)
-    if (exit.code !== 0) {
-      reportFailure(job, 'migration', exit)
-      const how = describeProcessExit(exit)
-      throw new InstarError(
-        mentionsFullDisk(exit) ? 'DiskFull' : 'TransformFailed',
-        `The migration of version ${job.version} failed: ${how}. Its changes are undone.`,
-        { detail: { reason: 'migration', how } }
-      )
-    }
-  } finally {
-    await processes?.stop()
-  }
-  await syncChanges(job, begunMs)
 }
 
 function subjectOfJob(job: ProgramJob): string {

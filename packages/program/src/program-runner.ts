@@ -23,6 +23,7 @@ import { isOccupant, occupy, type Occupation } from './files/data-folder.js'
 import { assertParts, recordParts } from './files/state-parts.js'
 import { assertFree, hasSecondPorts, loopback, Ports, type BoundEndpoint } from './ports.js'
 import { enterVolumes, nameOf, withinLimit, type ProgramJob, type ProgramPlace } from './program-commands.js'
+import { commandOf, runMigrations, type Migration } from './migrations.js'
 import { ProgramGate } from './program-gate.js'
 import { assertNetworkPossible } from './program-network.js'
 import { ProgramProcesses, type CheckName, type ReadyProcess } from './program-processes.js'
@@ -239,14 +240,27 @@ export class ProgramRunner {
     return (this.#current = await this.#launch(job, true))
   }
 
+  /** Runs migrations on a state without a snapshot. @throws InstarError */
+  async migrate(job: ProgramJob, space: string, migrations: readonly Migration[]): Promise<void> {
+    if (migrations.length === 0) return
+    await this.stop()
+    await this.#enterWithDatabases(job, space)
+    await withinLimit(job, ({ signal }) => runMigrations(migrations, signal))
+  }
+
   /**
    * Starts the next release on the other ports, and waits until it is ready. The current release keeps serving. Call `handOver` or
    * `stopBeside` in the end, also after a failure.
    *
    * @param spaces the state of the current release, and the one that the roots of the next release get
+   * @param isUpgrade whether its `onUpgrade` runs first
    * @throws InstarError
    */
-  async startBeside(next: ProgramJob, spaces: { readonly current: string; readonly next: string }): Promise<void> {
+  async startBeside(
+    next: ProgramJob,
+    spaces: { readonly current: string; readonly next: string },
+    isUpgrade: boolean
+  ): Promise<void> {
     await this.endLeaving()
     const current = this.#current
     invariant(current !== undefined, 'only a program that was started can overlap')
@@ -256,6 +270,7 @@ export class ProgramRunner {
     volumes?.spare(current.job.program)
     await enterVolumes({ ...current.job, signal: job.signal }, spaces.current)
     await enterVolumes(job, spaces.next)
+    if (isUpgrade) await withinLimit(job, ({ signal }) => runMigrations(commandOf(job, 'onUpgrade'), signal))
     beside.ready = await this.#launch(job, false)
     volumes?.spare(current.job.program, job.program)
     await assertAllRun(beside.ready)

@@ -44,9 +44,9 @@ export async function viewOfProgram(
   shown: ReadonlyArray<{ readonly from: string; readonly to: string }> = []
 ): Promise<ProgramView> {
   const { launcher, program, folderOf, stateDirectory, copyOf } = place
-  const isMigration = words === program.migrate || words === program.reverse
+  const isNamed = JSON.stringify([words, place.process.env]).includes('{previous}')
   const release = await folderOf(place.process.bundle)
-  const previous = isMigration && program.previous !== undefined ? await folderOf(program.previous) : undefined
+  const previous = isNamed && program.previous !== undefined ? await folderOf(program.previous) : undefined
   const data = dataFolderOf(copyOf ?? stateDirectory)
   const folders = place.volumes?.mountsOf(program) ?? []
   if (launcher.sandbox === undefined) {

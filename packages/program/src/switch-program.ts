@@ -34,7 +34,7 @@ import { assertRollbackParts, recordParts } from './files/state-parts.js'
 import { decideOverlap } from './overlap.js'
 import { enterVolumes, prepareSandboxes, withinLimit, type ProgramJob } from './program-commands.js'
 import type { Requests } from './program-gate.js'
-import { runMigration } from './program-processes.js'
+import { commandOf, migrationsOf, runMigrations, type Migration } from './migrations.js'
 import { databasesOf, type ProgramRunner } from './program-runner.js'
 import { StateRecord, type RecordPlace } from './state-record.js'
 
@@ -102,6 +102,7 @@ export async function switchProgram(init: ProgramSwitch): Promise<StateMeta> {
 
     // Snapshot, migrate, start and record.
     await applyChanges(rest, record, overlaps)
+    await maybeSetUp(runner, job, record)
     const meta = await record.settle()
     if (runner.started === undefined) await runner.start(job, meta.spaces.object)
     await record.close()
@@ -130,7 +131,10 @@ async function applyChanges(init: ProgramSwitch, record: StateRecord, overlaps: 
     const traces = plan.rollBack === 'exact' ? await tracesOf(job, from, to) : undefined
     try {
       if (!overlaps) await runner.stop()
-      if (change.made !== undefined) await convert(init, change, record.meta)
+      const migrations = overlaps ? [] : commandsOf(init, step)
+      // A member of a cluster has no snapshot.
+      if (change.made === undefined) await runner.migrate(next, to.spaces.object, migrations)
+      else await convert(init, change, record.meta, migrations)
       await (overlaps ? runner.enterBeside(to.spaces.object) : runner.start(next, to.spaces.object))
     } catch (error) {
       // Delete the new files at once, because the old program may need the disk space.
@@ -140,6 +144,14 @@ async function applyChanges(init: ProgramSwitch, record: StateRecord, overlaps: 
     await record.write(change, traces)
     if (step !== undefined) clock.reached('transformed', { transform: { to: to.current } })
   }
+}
+
+/** Runs `onUpgrade` on new data. The record asks for it until it has succeeded. */
+async function maybeSetUp(runner: ProgramRunner, job: ProgramJob, record: StateRecord): Promise<void> {
+  const { isNew, ...meta } = record.meta
+  if (isNew === undefined) return
+  await runner.migrate(job, meta.spaces.object, commandOf(job, 'onUpgrade'))
+  await record.replace(meta)
 }
 
 /** Describes the commands of one version of a plan. */
@@ -224,7 +236,7 @@ async function startBeside(init: ProgramSwitch, job: ProgramJob): Promise<boolea
   // The state of an upgrade gets its name only when the record is open.
   const next = (plan.rollBack && before) ?? `beside.${randomBytes(4).toString('hex')}`
   try {
-    await runner.startBeside(job, { current, next })
+    await runner.startBeside(job, { current, next }, plan.rollBack === undefined && !plan.steps.at(-1)?.isRevert)
   } catch (error) {
     if (plan.rollBack === undefined) throw failedAt(job.version, error)
     signal.throwIfAborted()
@@ -256,7 +268,12 @@ async function useRecordedFiles({ runner }: ProgramSwitch, meta: StateMeta): Pro
 }
 
 /** Builds the files of one change. The migration and its reverse both belong to the newer version. */
-async function convert(init: ProgramSwitch, { from, to, step }: StateChange, recorded: StateMeta): Promise<void> {
+async function convert(
+  init: ProgramSwitch,
+  { from, to, step }: StateChange,
+  recorded: StateMeta,
+  migrations: readonly Migration[]
+): Promise<void> {
   const { plan, runner, clock, signal } = init
   const isReverse = plan.rollBack !== undefined
   const newer = jobOf(init, { version: isReverse ? from.current : to.current, program: step?.program })
@@ -264,23 +281,24 @@ async function convert(init: ProgramSwitch, { from, to, step }: StateChange, rec
   // Without this, the disk could fill up with one state for each version.
   await deleteOtherDirectories(newer.stateDirectory, spacesOf(recorded), signal)
   clock.reached('transforming', { transform: { to: to.current, done: 0 } })
-  await snapshotAndMigrate(
-    runner,
-    newer,
-    { from: from.spaces.object, to: to.spaces.object, isReverse },
-    (step?.included ?? []).map(each => jobOf(init, each))
-  )
+  await snapshotAndMigrate(runner, newer, { from: from.spaces.object, to: to.spaces.object, isReverse }, migrations)
 }
 
-/** Keeps the files and rows of the state `from` as a snapshot. The data folder continues as `to`, and gets the `included` migrations and its own. */
+/** Returns the commands that one change of the version runs. */
+function commandsOf(init: ProgramSwitch, step: StateChange['step']): Migration[] {
+  if (step === undefined) return []
+  if (init.plan.rollBack === undefined) return migrationsOf(step, each => jobOf(init, each))
+  invariant(step.program?.reverse !== undefined, 'the core refuses a transform function for a program')
+  return commandOf(jobOf(init, { version: step.from, program: step.program }), 'reverse')
+}
+
+/** Keeps the files and rows of the state `from` as a snapshot. The data folder continues as `to`, and gets the migrations. */
 export function snapshotAndMigrate(
   runner: ProgramRunner,
   newer: ProgramJob,
   { from, to, isReverse }: { readonly from: string; readonly to: string; readonly isReverse: boolean },
-  included: readonly ProgramJob[] = []
+  migrations: readonly Migration[]
 ): Promise<void> {
-  const command = isReverse ? newer.program.reverse : newer.program.migrate
-  invariant(command !== undefined || !isReverse, 'the core refuses a transform function for a program')
   return withinLimit(newer, async job => {
     await runner.enter(job, from)
     await databasesOf(job)?.leave(from, isReverse)
@@ -288,9 +306,7 @@ export function snapshotAndMigrate(
     await enterVolumes(job, to)
     await databasesOf(job)?.enter(to)
     if (job.parts !== undefined) await recordParts(job.parts, from)
-    for (const each of included)
-      if (each.program.migrate !== undefined) await runMigration({ ...each, signal: job.signal }, each.program.migrate)
-    if (command !== undefined) await runMigration(job, command)
+    await runMigrations(migrations, job.signal)
   })
 }
 

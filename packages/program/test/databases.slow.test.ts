@@ -10,6 +10,7 @@ import { pino } from 'pino'
 import { expect, it, onTestFinished } from 'vitest'
 import { Launcher } from '@instar/sandbox'
 import { databasesOf, ProgramRunner } from '../src/program-runner.js'
+import { commandOf } from '../src/migrations.js'
 import { snapshotAndMigrate } from '../src/switch-program.js'
 
 const node = (code: string) => ['{node}', '-e', `const [, url, file] = process.argv; ${code}`, '{db}', '{file}']
@@ -52,7 +53,7 @@ async function setUp(use: 'own' | 'shared') {
   const migrate = async (options?: Partial<ProgramPlan>) => {
     const job = jobOf(2, options)
     await runner.stop()
-    await snapshotAndMigrate(runner, job, { from: '1', to: '2', isReverse: false })
+    await snapshotAndMigrate(runner, job, { from: '1', to: '2', isReverse: false }, commandOf(job, 'migrate'))
   }
   const rows = databasesOf(jobOf(1))!
   const aside = async () =>

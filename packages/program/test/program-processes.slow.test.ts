@@ -8,6 +8,7 @@ import { beforeEach, expect, it, vi } from 'vitest'
 import type { ProgramOutput } from '../src/program-commands.js'
 import { ProgramRunner } from '../src/program-runner.js'
 import { Watchdog } from '../src/program-watchdog.js'
+import { commandOf } from '../src/migrations.js'
 import { snapshotAndMigrate } from '../src/switch-program.js'
 
 /** Notes its start and its end in `{data}/order`. It is ready a moment after its start, and does not start while its file `broken` exists. */
@@ -127,7 +128,7 @@ it('blames the database that dies while another process waits for it', async () 
 
 it('runs a migration while the processes before the main process run', async () => {
   const job = jobWith({ migrate: ['sh', '-c', 'echo "migrate-$NAME" >> {data}/order'] })
-  await snapshotAndMigrate(runner, job, { from: 'old', to: 'new', isReverse: false })
+  await snapshotAndMigrate(runner, job, { from: 'old', to: 'new', isReverse: false }, commandOf(job, 'migrate'))
   expect(await order()).toBe('+db setup migrate-app -db')
 })
 

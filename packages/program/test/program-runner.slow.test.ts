@@ -11,6 +11,7 @@ import { Launcher, findSandbox } from '@instar/sandbox'
 import type { ProgramLease } from '../src/program-gate.js'
 import { ProgramRunner } from '../src/program-runner.js'
 import type { ProgramJob } from '../src/program-commands.js'
+import { commandOf } from '../src/migrations.js'
 import { snapshotAndMigrate } from '../src/switch-program.js'
 import { needs } from '../../../test/fixtures/needs.js'
 
@@ -209,7 +210,12 @@ it('keeps a rehearsed migration from the Unix sockets of other services', needs(
   await once(database, 'listening')
   const options = { migrate: ['{node}', '-e', `require('node:net').connect('${path}').resume()`] }
   const migrate = (at: ProgramRunner) =>
-    snapshotAndMigrate(at, jobWith(options, { at }), { from: 'old', to: 'new', isReverse: false })
+    snapshotAndMigrate(
+      at,
+      jobWith(options, { at }),
+      { from: 'old', to: 'new', isReverse: false },
+      commandOf(jobWith(options, { at }), 'migrate')
+    )
   await migrate(runner)
   await mkdir(join(folder, 'copy/files/old'), { recursive: true })
   await expect(migrate(runner.forRehearsal(join(folder, 'copy')))).rejects.toThrow(/connect E/)

@@ -142,6 +142,11 @@ const announcementSchema = z.object({
   /** Identifies the process that made the announcement. If two processes use the same key, they are copies of one peer. */
   run: runSchema.optional(),
   running: versionRef,
+  /** For each step that the running version accepts, `1` if the data has had it. The data has had all needed steps. */
+  accepted: z
+    .string()
+    .regex(/^[01]{1,1000}$/)
+    .optional(),
   /** The lowest version that the peer can still run. During a trial, this is the version that the peer would roll back to. */
   floor: versionNumber,
   /** The lowest and highest version that the peer serves now. Absent if it serves no version. */

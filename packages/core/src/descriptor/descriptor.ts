@@ -22,6 +22,7 @@ import { filesOfProgram, flawOfReplicated, programSchema } from './program.js'
 import { runtimePattern } from './runtime.js'
 import { functionsOf, scheduleSchema, soakMsOf, partsOf } from './schedule.js'
 import { flawOfStarts, flawOfChannels } from './starts.js'
+import { stepsSchema } from './steps.js'
 
 /** The size limit of a descriptor. */
 export const descriptorBytesMax = 64 * 1024
@@ -78,8 +79,8 @@ const classUpgradeSchema = z.strictObject({
   /** How the new state is created; see {@link transformKinds}. */
   transform: z.enum(transformKinds),
   /**
-   * Present if the peer lacks migrations of another channel (§4): the versions whose migrations run, in order. The list ends with this
-   * version if it has a migration of its own. `transform` is then `whole`.
+   * Only Instar 0.3.0 writes this: the versions of other channels whose migrations run, in order. The list ends with this version if it has
+   * a migration of its own. `transform` is then `whole`.
    */
   migrations: z.array(versionNumber).min(1).max(64).optional(),
   /** See {@link stateKinds}. In Instar 0.2.0, a class could also have a directory; see `removedFeatureOf`. */
@@ -162,6 +163,8 @@ export const descriptorSchema = z.strictObject({
   reverts: z.literal([true, 'snapshot']).optional(),
   /** Present if the version is an update of Instar. Such a version changes no class. */
   instar: updateSchema.optional(),
+  /** The steps of each program that has any; see `stepsAt`. */
+  steps: z.array(stepsSchema).min(1).max(64).optional(),
   classes: z.array(classUpgradeSchema).max(64)
 })
 
@@ -286,6 +289,7 @@ function flawOf(descriptor: Descriptor): string | undefined {
       each =>
         flawOfReferences(each, version) ??
         flawOfMigrations(each, version) ??
+        flawOfSteps(each, descriptor) ??
         flawOfTwin(each) ??
         flawOfExact(each) ??
         flawOfBack(each) ??
@@ -316,6 +320,13 @@ function flawOfMigrations(
   return isInOrder && compatible && transform === 'whole'
     ? undefined
     : `the upgrade to ${newClass} can list only earlier migrations, in order, and must then keep its contract and have the transform \`whole\``
+}
+
+function flawOfSteps({ newClass, program }: ClassUpgrade, { steps }: Descriptor): string | undefined {
+  const files = Object.keys(steps?.find(each => each.className === newClass)?.files ?? {})
+  return files.length > 0 && program?.migrations === undefined
+    ? `${newClass} has steps, but no folder for them`
+    : undefined
 }
 
 /** Whether a class upgrade to `version` converts the state with its own code, and not only with that of earlier versions. */

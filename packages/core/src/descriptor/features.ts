@@ -34,7 +34,10 @@ export const features: readonly Feature[] = [
   { field: 'classes.program.processes', since: '0.3.0' },
   { field: 'classes.program.privateNetwork', since: '0.3.0' },
   { field: 'classes.program.endpoints.*.process', since: '0.3.0' },
-  { field: 'classes.health.replay', since: '0.4.0' }
+  { field: 'classes.health.replay', since: '0.4.0' },
+  { field: 'steps', since: '0.4.0' },
+  { field: 'classes.program.migrations', since: '0.4.0' },
+  { field: 'classes.program.onUpgrade', since: '0.4.0' }
 ]
 
 /** Raises the `runtime` of a descriptor to the first release that reads all its fields. Call it when the descriptor is complete. */

@@ -151,7 +151,14 @@ const programFields = processFields.extend({
   volumes: named(volume).optional(),
   /** The command that runs after the data was restored, before the program starts. */
   afterRestore: command.optional(),
-  /** The command that converts the previous version's directory. */
+  /** The folder with the steps: a path inside the release, or an absolute path in the main image. */
+  migrations: z
+    .string()
+    .regex(/^(?!(.*\/)?\.\.(\/|$))[^\0{]{1,500}$/, 'must be a folder inside the release')
+    .optional(),
+  /** The command that runs at each upgrade after the steps, and before the first start on new data. */
+  onUpgrade: command.optional(),
+  /** The transform: a command that converts the previous version's directory. */
   migrate: command.optional(),
   /** The command that converts this version's directory back to the previous version's format. */
   reverse: command.optional()
@@ -159,7 +166,7 @@ const programFields = processFields.extend({
 
 /** The part of a class upgrade that describes a program. It is signed, so a peer runs only commands that the signers have seen. */
 export const programSchema = programFields.superRefine((program, context) => {
-  const message = flawOfEndpoints(program) ?? flawOfProcesses(program)
+  const message = flawOfEndpoints(program) ?? flawOfProcesses(program) ?? flawOfReplicatedSteps(program)
   if (message !== undefined) context.addIssue({ code: 'custom', message })
 })
 
@@ -170,7 +177,7 @@ export type Program = Readonly<z.infer<typeof programFields>>
 export type ProgramPlan = Omit<Program, 'files' | 'processes'> & {
   readonly bundle: string
   readonly processes?: Readonly<Record<string, FurtherProcess & { readonly bundle?: string }>> | undefined
-  /** The bundle of the release before this one, if a migration names `{previous}`. */
+  /** The bundle of the release before this one, for steps, or if a command of the upgrade names `{previous}`. */
   readonly previous?: string
   /** The time limit for one check, if the operator has raised it. */
   readonly checkMs?: number
@@ -258,6 +265,12 @@ export function platformsOf(program: Program): string[] {
   const named = new Set(filesOfProgram(program).map(each => each.platform))
   const processes = processesOf(program)
   return [...named].filter(platform => processes.every(each => bundleForPlatform(each, platform) !== undefined))
+}
+
+function flawOfReplicatedSteps({ replicated, migrations }: Program): string | undefined {
+  return replicated === true && migrations !== undefined
+    ? 'a replicated program has no snapshot that could undo a failed step, so remove its `migrations`'
+    : undefined
 }
 
 function flawOfProcesses(program: Program): string | undefined {

@@ -86,6 +86,8 @@ interface CallingCode extends CodeRef {
 export interface ObjectPlan extends CallingCode {
   /** Present if the object is an external program. */
   readonly program?: ProgramPlan
+  /** The record that new or adopted data gets; see `StateMeta.steps`. */
+  readonly record?: readonly string[]
   /** The port of 127.0.0.1 at which the routes of the object are served. The driver of a program adds it for the host. */
   readonly port?: number
   /** The newest version that changed the code of this object. `meta.current` has the same value. */
@@ -115,7 +117,13 @@ export interface UpgradeStep extends CodeRef {
   /** The chain id prefix of version `to`. */
   readonly chainId: string
   readonly transform: TransformKind
-  /** The migrations of another channel that run before the step's own, in order (§4). */
+  /** The steps of a program that the data lacks, in order. They run after the transform. */
+  readonly missing?: readonly MissingStep[]
+  /** The record of the data afterwards; see `StateMeta.steps`. */
+  readonly record?: readonly string[]
+  /** Set if version `to` only brings earlier code back. The program's `onUpgrade` does not run then. */
+  readonly isRevert?: true
+  /** In a release of Instar 0.3.0: the migrations of another channel that run before the transform, in order. */
   readonly included?: readonly IncludedMigration[]
   /** Set if the step runs only those. */
   readonly isOnlyIncluded?: true
@@ -124,6 +132,14 @@ export interface UpgradeStep extends CodeRef {
   /** The revisions of the contract before and after the upgrade. They are equal if the upgrade does not change the contract. */
   readonly fromRevision: number
   readonly toRevision: number
+}
+
+/** A step of a program's data, and the version whose files have it. */
+interface MissingStep {
+  readonly name: string
+  readonly version: number
+  /** The program of that version, if it is an earlier one. */
+  readonly program?: ProgramPlan | undefined
 }
 
 /** The migration of an earlier version, with the code of that version. */
@@ -165,7 +181,7 @@ export function programsOfPlan({ object, steps, reverse = [], rollback }: HostPl
   const parts = [
     object,
     ...steps,
-    ...steps.flatMap(step => step.included ?? []),
+    ...steps.flatMap(({ included = [], missing = [] }) => [...included, ...missing]),
     ...reverse,
     ...(rollback?.by === 'exact' ? [rollback.object] : [])
   ]
@@ -196,6 +212,10 @@ export interface StateMeta {
   /** The chain id prefix of version `current` (R1). */
   readonly chainId: string
   readonly revision: number
+  /** The steps that a program's data has had. Absent until it meets a release with steps; see `stepRecordOf`. */
+  readonly steps?: readonly string[] | undefined
+  /** Set while new data still waits for the program's `onUpgrade`. */
+  readonly isNew?: true | undefined
   /** Increases each time a new state is built. The number is part of the state's key prefixes. */
   readonly generation: number
   readonly spaces: StateSpaces
@@ -238,7 +258,7 @@ export interface StateMeta {
 }
 
 /** The stored state of one version. */
-type VersionState = Pick<StateMeta, 'current' | 'chainId' | 'revision' | 'spaces'>
+type VersionState = Pick<StateMeta, 'current' | 'chainId' | 'revision' | 'spaces' | 'steps' | 'isNew'>
 
 /** A backup of the state of an earlier version, which the operator can restore. */
 export interface KeptState extends VersionState {

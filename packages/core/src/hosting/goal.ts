@@ -29,7 +29,9 @@ import { snapshotRevertOf } from '../state/snapshot-revert.js'
 import { isLeftOut } from './probation.js'
 import { isSwitching, occupiesLimit, type Phase } from '../phase.js'
 import type { Goal } from '../state/host-state.js'
-import { codeOf, codeOfStep } from './programs.js'
+import { codeOf, codeOfStep, missingStepsOf } from './programs.js'
+import { leastRecord } from '../descriptor/steps.js'
+import { stepsAt } from '../version-log/steps.js'
 import type { PeerState } from '../state/state.js'
 import { defined } from '../primitives/defined.js'
 import { bundlesOfProgram } from '../descriptor/program.js'
@@ -180,7 +182,16 @@ export function upgradePlanOf(state: PeerState, version: number): HostPlan {
 function objectPlan(state: PeerState, lineage: Lineage, { codeVersion, revision, upgrade }: ClassAt): ObjectPlan {
   const chainId = chainIdPrefix(state.log, codeVersion) ?? ''
   const contracts = contractsOf(state, lineage, revision, { version: codeVersion, calls: upgrade.calls })
-  return { version: codeVersion, chainId, revision, ...contracts, ...codeOf(state.config, upgrade) }
+  const record =
+    entryOf(state.log, codeVersion).descriptor.steps && leastRecord(stepsAt(state.log, lineage, codeVersion))
+  return {
+    version: codeVersion,
+    chainId,
+    revision,
+    ...contracts,
+    ...codeOf(state.config, upgrade),
+    ...defined({ record })
+  }
 }
 
 /** Returns the contract that the code of `version` serves, and the contracts that it calls. */
@@ -309,6 +320,8 @@ function upgradeSteps(state: PeerState, lineage: Lineage, object: number): Upgra
       transform: upgrade.transform,
       ...(v < last && isSkippable(upgrade) && { isSkipped: true }),
       ...(included.length > 0 && { included, ...(!hasOwnMigration(upgrade, v) && { isOnlyIncluded: true }) }),
+      ...(upgrade.program?.onUpgrade && entryOf(state.log, v).descriptor.reverts && { isRevert: true }),
+      ...missingStepsOf(state, v, before.upgrade),
       ...codeOfStep(state.config, upgrade, before.upgrade)
     })
     before = after

@@ -10,13 +10,14 @@ import {
   type ProgramPlan
 } from '../descriptor/program.js'
 import { readyCheckMs } from '../health/policy.js'
-import type { HostPlan, ObjectPlan } from '../host-plan/host-plan.js'
-import { classAt, upgradeAt } from '../version-log/version-log.js'
+import type { HostPlan, ObjectPlan, UpgradeStep } from '../host-plan/host-plan.js'
+import { classAt, upgradeAt, type Lineage, type VersionLog } from '../version-log/version-log.js'
 import type { PeerConfig, Timing } from '../config.js'
 import { isStopped } from '../phase.js'
 import { removedFeatureAt } from '../state/removed-features.js'
 import type { PeerState } from '../state/state.js'
-import { includedMigrations } from '../version-log/channels.js'
+import { includedMigrations, migrationAt } from '../version-log/channels.js'
+import { stepPlanOf } from '../state/step-record.js'
 
 /** Returns the code of a class upgrade for a host plan. Omits the external program if this peer may not or cannot run it. */
 export function codeOf(
@@ -54,21 +55,54 @@ function raisedLimits(
   return limitFactor === 1 ? {} : { readyMs: readyMs * limitFactor, stopMs: stopMs * limitFactor }
 }
 
-/** Like {@link codeOf}, for a step between two versions. A migration that names `{previous}` also gets the files of the older one. */
+/** Like {@link codeOf}, for an upgrade between two versions. Steps, and commands that name `{previous}`, also get the files of the older one. */
 export function codeOfStep(config: PeerConfig, newer: ClassUpgrade, older: ClassUpgrade): ReturnType<typeof codeOf> {
   const code = codeOf(config, newer)
   const previous = codeOf(config, older).program?.bundle
   if (code.program === undefined || previous === undefined) return code
-  const { migrate = [], reverse = [] } = code.program
-  const isNamed = [...migrate, ...reverse].some(word => word.includes('{previous}'))
+  const { migrate = [], reverse = [], onUpgrade = [], migrations } = code.program
+  const isNamed =
+    migrations !== undefined || [...migrate, ...reverse, ...onUpgrade].some(word => word.includes('{previous}'))
   return isNamed ? { ...code, program: { ...code.program, previous } } : code
 }
 
-/** Returns the bundles that this peer needs for a class upgrade and its included migrations: modules, and files for this platform. */
-export function bundlesToRun({ config, log, lineage }: Readonly<PeerState>, upgrade: ClassUpgrade): readonly string[] {
-  const included = lineage === undefined ? [] : includedMigrations(log, lineage, upgrade)
-  return [upgrade, ...included.map(each => each.upgrade)].flatMap(each => {
-    const { program } = codeOf(config, each)
+/** Returns the steps of the upgrade from the code `older` to a version, for a host plan. */
+export function missingStepsOf(
+  state: Readonly<PeerState>,
+  version: number,
+  older: ClassUpgrade
+): Pick<UpgradeStep, 'missing' | 'record'> {
+  const { config, log, lineage } = state
+  const plan = stepPlanOf(state, version)
+  if (plan === undefined || lineage === undefined) return {}
+  const missing = plan.run.map(each =>
+    each.version === version
+      ? each
+      : { ...each, program: codeOfStep(config, releaseAt(log, lineage, each.version), older).program }
+  )
+  return { missing, record: plan.record }
+}
+
+/** Only some class upgrades of a repair may have the migration of Instar 0.3.0. */
+function releaseAt(log: VersionLog, lineage: Lineage, version: number): ClassUpgrade {
+  return migrationAt(log, lineage, version) ?? classAt(log, lineage, version).upgrade
+}
+
+/** Returns the earlier releases whose migrations a class upgrade runs at this peer. */
+function earlierCodeOf(state: Readonly<PeerState>, upgrade: ClassUpgrade): ClassUpgrade[] {
+  const { log, lineage } = state
+  const version = log.findLast(each => each.descriptor.classes.includes(upgrade))?.version
+  if (lineage === undefined || version === undefined) return []
+  const earlier = [...includedMigrations(log, lineage, upgrade), ...(stepPlanOf(state, version)?.run ?? [])]
+  return [...new Set(earlier.map(each => each.version))]
+    .filter(each => each < version)
+    .map(each => releaseAt(log, lineage, each))
+}
+
+/** Returns the bundles that this peer needs for a class upgrade and its migrations: modules, and files for this platform. */
+export function bundlesToRun(state: Readonly<PeerState>, upgrade: ClassUpgrade): readonly string[] {
+  return [upgrade, ...earlierCodeOf(state, upgrade)].flatMap(each => {
+    const { program } = codeOf(state.config, each)
     return program === undefined ? [each.bundle] : [each.bundle, ...bundlesOfProgram(program)]
   })
 }
@@ -78,7 +112,7 @@ export function unavailableBundle(state: Readonly<PeerState>, upgrade: ClassUpgr
   return bundlesToRun(state, upgrade).find(id => (state.bundles.get(id)?.attempt ?? 0) > 0)
 }
 
-/** Returns why this peer refuses to run a version: it needs a removed feature, or a program that cannot run here. */
+/** Returns why this peer refuses to run a version: it needs a removed feature, or its program does not fit this machine or its data. */
 export function refusalOf(state: Readonly<PeerState>, version: number): string | undefined {
   const { config, log, lineage, running } = state
   const removed = removedFeatureAt(state, version)
@@ -88,10 +122,10 @@ export function refusalOf(state: Readonly<PeerState>, version: number): string |
   if (lineage === undefined || upgrade?.program === undefined) return undefined
   if (programs === undefined)
     return 'it is a program, and this peer does not allow programs: restart the peer with --allow-programs'
-  const included = version > running ? includedMigrations(log, lineage, upgrade).map(each => each.upgrade) : []
+  const included = version > running ? earlierCodeOf(state, upgrade) : []
   const all = [upgrade, ...included].map(({ program }) => (program === undefined ? ['any'] : platformsOf(program)))
   const platforms = all.find(each => !each.includes('any') && !each.includes(programs.platform))
-  if (platforms === undefined) return undefined
+  if (platforms === undefined) return stepPlanOf(state, version)?.obstacle
   return `${platforms === all[0] ? 'its program' : 'a migration that it includes'} has files for ${platforms.join(', ')}, but this machine is ${programs.platform}: ask the authors to supersede the version with one for this platform`
 }
 

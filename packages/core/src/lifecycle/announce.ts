@@ -29,6 +29,7 @@ import { isDownWithOld } from '../hosting/supervise.js'
 import { personNeededFor, personNeededForUpdate } from './needs-person.js'
 import { announcedUpdates } from './progress/update-progress.js'
 import { ownWords, wholeWords, inSentence } from '../reason.js'
+import { announcedSteps } from '../state/step-record.js'
 import { noClass } from '../roster/admission.js'
 import { channelField, isOfOtherChannel, supersederHere } from '../state/way.js'
 
@@ -68,7 +69,7 @@ function contentOf(state: PeerState, now: Now, show: ShowWords): AnnouncementCon
       ...withBadVerdict(state, withCrashLoop(state, now.monoMs, unsettled(state, now, show), show), show)
     ].slice(0, versionsMax),
     ...pastFailuresOf(state),
-    ...defined({ untested: untestedVersionOf(state), tested: state.tested }),
+    ...defined({ untested: untestedVersionOf(state), tested: state.tested, accepted: announcedSteps(state) }),
     ...(found && { differences: { version: found.version, text: show(found.reason).slice(0, reasonCharactersMax) } }),
     newest: Math.max(state.trusted.length, 1),
     instar: state.config.instar

@@ -15,6 +15,7 @@ import { isFailurePhase, isStopped, isSwitching } from '../phase.js'
 import { isLive } from '../roster/entry.js'
 import { trialPolicy } from '../state/policy.js'
 import type { PeerState, VersionProgress } from '../state/state.js'
+import { stepPlanOf } from '../state/step-record.js'
 import { termsOf } from '../state/terms.js'
 import { entryOf, updateAt, upgradeAt, type VersionLog } from '../version-log/version-log.js'
 
@@ -25,6 +26,7 @@ const remedies = {
   documents: () => 'Connect the peer to a member that has the newest trust documents',
   contact: (version: number) => `Connect the peer to another member, or run \`instar peer approve ${version} --now\``,
   machine: () => 'Give the machine what it lacks',
+  steps: (_: number, repair: string) => `Release ${repair} that has or reads that step`,
   database: () => 'Bring its database back; the peer then goes on by itself',
   config: () => 'Set the values with `instar service config --set`',
   download: (version: number) =>
@@ -109,6 +111,7 @@ function neededByMachine(state: PeerState, progress: VersionProgress, now: Now):
   const { log, lineage, config } = state
   const { version, phase, attempt, rehearsal } = progress
   const canRunHere = canRun(entryOf(log, version).descriptor.runtime, config.instar)
+  if (stepPlanOf(state, version)?.obstacle !== undefined) return 'steps'
   if (!canRunHere || progress.lack !== undefined || refusedVersion(state)?.version === version) return 'machine'
   if (progress.neededConfig !== undefined) return 'config'
   const upgrade = lineage && upgradeAt(log, lineage, version)

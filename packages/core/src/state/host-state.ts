@@ -28,6 +28,8 @@ export interface HostState extends CrashCounts {
   building: Set<number>
   /** The last known version of the stored state. Undefined if there is no state yet. */
   stateVersion: number | undefined
+  /** The record of that state; see `StateMeta.steps`. */
+  steps?: readonly string[] | undefined
   /** The host can no longer write its state. Another process with the same plan must replace it. */
   isSpent: boolean
   /** How many times the service's configuration has changed. The next host plan copies this value. */

@@ -1,7 +1,7 @@
 import type { Announcement, VersionRef } from '../announcement/announcement.js'
 import type { Descriptor } from '../descriptor/descriptor.js'
 import type { ScheduleDecision } from './schedule-inputs.js'
-import type { SwitchStage } from '../host-plan/host-plan.js'
+import type { StateMeta, SwitchStage } from '../host-plan/host-plan.js'
 import type { JournalEntry, OperatorCommand } from './journal-entries.js'
 import type { MachineFacts, OldState } from './host-state.js'
 import type { Admission } from '../roster/admission.js'
@@ -19,7 +19,7 @@ import type { Reason } from '../reason.js'
  * The version of the stored state, from its `meta` record (§10). After an interrupted upgrade through several versions, `walkedTo` is the
  * last version for which the state was fully converted (§14).
  */
-export type FoundState = VersionRef & { readonly walkedTo?: number }
+export type FoundState = VersionRef & { readonly walkedTo?: number } & Pick<StateMeta, 'steps'>
 
 /** An event that is fed into the core. The calling code must already have verified any data from other peers. */
 export type Fact =
@@ -218,6 +218,7 @@ export type SwitchOutcome =
       readonly of: 'switchHost'
       readonly ok: true
       readonly stateVersion: number
+      readonly steps?: StateMeta['steps']
       readonly building: readonly number[]
     }
   /** `restored` means that the previous host serves again. `stateVersion` is the last known version of the stored state. */
@@ -240,6 +241,7 @@ export type SwitchOutcome =
       readonly stage: SwitchStage | undefined
       readonly restored: boolean
       readonly stateVersion: number | undefined
+      readonly steps?: StateMeta['steps']
       /** If a multi-version upgrade failed: the version that caused the failure, if known. */
       readonly step?: number
     }

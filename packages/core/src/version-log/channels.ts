@@ -2,8 +2,10 @@
 // part in a version, and which migrations it contains.
 import { hasOwnMigration, type ClassUpgrade } from '../descriptor/descriptor.js'
 import { stableChannel } from '../descriptor/channel-name.js'
-import { parentsOf, startOf } from '../descriptor/starts.js'
+import { isSameJson } from '../codec/json.js'
+import { channelsOf, parentsOf, startOf } from '../descriptor/starts.js'
 import {
+  classesAt,
   classNameAt,
   entryOf,
   hasChannels,
@@ -56,6 +58,24 @@ export function ancestryOf(log: VersionLog, versions: readonly number[]): readon
   for (const version of found)
     for (const parent of parentsOf(entryOf(log, version).descriptor)) if (parent > 0) found.add(parent)
   return [...found].sort((a, b) => a - b)
+}
+
+/** If a version is a promotion, returns the version of another channel whose code and settings it has. */
+export function promotedVersionOf(log: VersionLog, version: number): number | undefined {
+  const { descriptor } = entryOf(log, version)
+  if (descriptor.channels === undefined || descriptor.reverts !== undefined) return undefined
+  const codeAt = (each: number) =>
+    Object.fromEntries(
+      [...classesAt(log, each)].map(([name, { bundle, program }]) => [
+        name,
+        { ...program, bundle, migrate: [], reverse: [] }
+      ])
+    )
+  return parentsOf(descriptor).findLast(
+    parent =>
+      channelsOf(descriptor).some(each => !isOfferedTo(log, parent, each)) &&
+      isSameJson(codeAt(parent), codeAt(version))
+  )
 }
 
 /**

@@ -229,7 +229,13 @@ export class Performer {
     onPause(version, result.timings.pauseMs)
     if (result.ok) {
       const building = [...result.building.keys()]
-      this.#done(id, { of: 'switchHost', ok: true, stateVersion: result.meta.current, building })
+      this.#done(id, {
+        of: 'switchHost',
+        ok: true,
+        stateVersion: result.meta.current,
+        steps: result.meta.steps,
+        building
+      })
       // Report the old states after the switch result, because measuring their sizes is slow.
       const states = await driver.keepStates('all')
       if (states !== undefined && !signal.aborted) input({ fact: 'oldStates', states })
@@ -244,6 +250,7 @@ export class Performer {
       stage,
       restored,
       stateVersion,
+      steps: result.steps ?? result.meta?.steps,
       ...failureOf(error, this.#init.machineProblem() ?? problem)
     })
   }

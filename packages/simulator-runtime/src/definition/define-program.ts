@@ -72,6 +72,7 @@ function assertConsistent(name: string, options: ProgramOptions): void {
     ...[options, ...Object.values(processes)].flatMap(({ run, ready, env = {} }) => [run, ready, Object.values(env)]),
     caughtUp,
     settled,
+    options.onUpgrade,
     ...Object.values(endpoints).map(each => each.ready)
   ]
     .flat()

@@ -61,6 +61,10 @@ export interface ProgramOptions {
   readonly readyMs?: number
   /** The folders and databases in which the program keeps data besides `{data}`, by name. Each operator binds them. */
   readonly volumes?: Program['volumes']
+  /** A folder in `files` with one executable file for each step. A peer runs the steps that its data lacks; see docs/authoring/data-migrations.md. */
+  readonly migrations?: string
+  /** A command that runs at each upgrade after the steps, and before the first start on new data. It must keep its own record of what it has done. */
+  readonly onUpgrade?: readonly string[]
   /** A command that runs after the data was restored, before the program starts. */
   readonly afterRestore?: readonly string[]
   /** Environment variables. Their values can have the placeholders of a command. */

@@ -2,13 +2,13 @@
 // builds each new state beside the old one, and then records the change in one synced batch. After a kill before that batch, the next start
 // repeats the change. After it, the next start continues with the following one (R13).
 
-import { InstarError, type HostPlan, type ReverseStep, type StateMeta, type UpgradeStep } from '@instar/core'
+import { defined, InstarError, type HostPlan, type ReverseStep, type StateMeta, type UpgradeStep } from '@instar/core'
 import { undoneAnswers } from '../sessions/session-records.js'
 import type { StoredMeta } from '../state/meta.js'
 import { markUnique, unmarkUnique } from '../state/set-aside.js'
 import { listSpaces, spaceNamer } from '../state/spaces.js'
 import { copyStatesForRollback } from './copy-for-rollback.js'
-import { keepObject, withCopyFor, withoutStatesOfOtherCode } from './kept-states.js'
+import { keepObject, ownFieldsOf, withCopyFor, withoutStatesOfOtherCode } from './kept-states.js'
 import { writeRecord, type RecordInit } from './record.js'
 import { rolledBack, upgraded } from './take-over.js'
 import { undoneWork } from './undone-work.js'
@@ -74,7 +74,7 @@ function canResume({ steps, rollback }: HostPlan, from: number, { current, chain
 }
 
 function afterUpgrade(init: RecordInit, step: UpgradeStep, from: StateMeta): Pick<StateChange, 'to' | 'made'> {
-  const { prepared, ...meta } = from
+  const { prepared, isNew: _wasNew, ...meta } = from
   const { transform, program, fromRevision, toRevision } = step
   // A twin has usually built its state when the peer began to serve the new version (§8).
   const twin = transform === 'mapping' ? upgraded(meta, step) : undefined
@@ -95,7 +95,7 @@ function afterUpgrade(init: RecordInit, step: UpgradeStep, from: StateMeta): Pic
     past: isSameContract || !isNew ? meta.spaces.past : { ...meta.spaces.past, [String(fromRevision)]: past },
     future: isSameContract ? meta.spaces.future : future
   }
-  const version = { current: step.to, chainId: step.chainId, revision: toRevision }
+  const version = { current: step.to, chainId: step.chainId, revision: toRevision, ...defined({ steps: step.record }) }
   const to = { ...unmarkUnique(meta, used), ...version, generation, spaces }
   return { to, made: isNew && !isPrepared ? made : undefined }
 }
@@ -104,8 +104,7 @@ function afterUpgrade(init: RecordInit, step: UpgradeStep, from: StateMeta): Pic
 async function withWayBack(init: RecordInit, from: StateMeta, { before: _old, ...to }: StateMeta): Promise<StateMeta> {
   const { rollback } = init.plan
   if (rollback?.by !== 'copy') return to
-  const { current, chainId, revision, spaces } = from
-  const before = from.before?.current === rollback.to ? from.before : { current, chainId, revision, spaces }
+  const before = from.before?.current === rollback.to ? from.before : ownFieldsOf(from)
   return { ...(await copyStatesForRollback(init, to, before.spaces)), before }
 }
 
@@ -143,7 +142,12 @@ function returnOf(init: RecordInit, from: StateMeta): StateChange {
       `The state of version ${object.version} was not kept, so the peer cannot roll back to it.`,
       { detail: { current: meta.current } }
     )
-  const to = markUnique({ ...meta, ...before, generation: meta.generation + 1 }, listSpaces(meta.spaces), meta.current)
+  const { steps: _undone, ...shared } = meta
+  const to = markUnique(
+    { ...shared, ...before, generation: meta.generation + 1 },
+    listSpaces(meta.spaces),
+    meta.current
+  )
   const record = async (): Promise<StoredMeta> => {
     const undone = await undoneAnswers(init.db, before.current)
     undone.absorb(await undoneWork(init.db, meta))

@@ -1,19 +1,20 @@
 import { type KeptState, type StateMeta, defined, type HostPlan, type StateSpaces } from '@instar/core'
 import { listSpaces } from '../state/spaces.js'
 
-type ReplacedState = Pick<KeptState, 'current' | 'chainId' | 'revision' | 'spaces'>
+type ReplacedState = Omit<KeptState, 'generation' | 'sinceMs'>
+
+/** Returns the fields of a record that belong to one state, and go with it into a snapshot and back. */
+export function ownFieldsOf({ current, chainId, revision, spaces, steps, isNew }: ReplacedState): ReplacedState {
+  return { current, chainId, revision, spaces, ...defined({ steps, isNew }) }
+}
 
 /** A hard limit on retained old states, whatever the operator configures. The list must stay short, because every `meta` update rewrites it. */
 const keptMax = 64
 
 /** Adds an old state to the list of states that the operator can restore. The state stays listed until the retention policy releases it. */
-export function keep(
-  meta: StateMeta,
-  { current, chainId, revision, spaces }: ReplacedState,
-  sinceMs: number
-): StateMeta {
+export function keep(meta: StateMeta, left: ReplacedState, sinceMs: number): StateMeta {
   const generation = Math.max(meta.generation, (meta.kept?.at(-1)?.generation ?? 0) + 1)
-  const state: KeptState = { generation, current, chainId, revision, spaces, sinceMs }
+  const state: KeptState = { generation, ...ownFieldsOf(left), sinceMs }
   return { ...meta, kept: [...(meta.kept ?? []), state].slice(-keptMax) }
 }
 
@@ -24,7 +25,7 @@ export function withCopyFor(meta: StateMeta, { chainId }: HostPlan['object']): S
   if (meta.before !== undefined || found === undefined) return meta
   // Only an upgrade with the rollback mode `copy` has copied the states of its simulation objects.
   const spaces = { ...found.spaces, past: { ...meta.spaces.past, ...found.spaces.past } }
-  const before = { current: found.current, chainId, revision: found.revision, spaces }
+  const before = { ...ownFieldsOf(found), spaces }
   return { ...meta, before, kept: kept.filter(each => each !== found) }
 }
 

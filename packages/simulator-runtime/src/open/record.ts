@@ -44,9 +44,13 @@ export async function writeRecord(init: RecordInit, stored: StoredMeta, layer = 
 
 /** Returns the record of a new peer. @param space names a state that exists already */
 export function firstRecord({ plan, network, random }: RecordInit, space?: string): StoredMeta {
-  const { version: current, chainId, revision } = plan.object
+  const { version: current, chainId, revision, record: steps, program } = plan.object
+  const isNew = (space === undefined && program?.onUpgrade !== undefined) || undefined
   const spaces = { object: space ?? spaceNamer(1, random)('object', revision), past: {}, future: {} }
-  return { className: plan.className, meta: { format: 1, network, current, chainId, revision, generation: 1, spaces } }
+  return {
+    className: plan.className,
+    meta: { format: 1, network, current, chainId, revision, generation: 1, spaces, ...defined({ steps, isNew }) }
+  }
 }
 
 /** Returns the record for a copy of the current state. */

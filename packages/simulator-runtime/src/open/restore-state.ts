@@ -3,7 +3,7 @@ import { TableVerifier } from '@instar/disk/level'
 import { undoneAnswers } from '../sessions/session-records.js'
 import { writeLayerSynced } from '../state/store.js'
 import { openDatabase } from '../state/database.js'
-import { keep } from './kept-states.js'
+import { keep, ownFieldsOf } from './kept-states.js'
 import { putMeta, readMeta } from '../state/meta.js'
 import { markUnique, unmarkUnique } from '../state/set-aside.js'
 
@@ -46,9 +46,7 @@ export async function restoreState({
     const meta: StateMeta = {
       format,
       network,
-      current: chosen.current,
-      chainId: chosen.chainId,
-      revision: chosen.revision,
+      ...ownFieldsOf(chosen),
       generation: stored.meta.generation + 1,
       // Only the object's state is restored. The simulation objects have no states, so the peer serves no older versions.
       spaces: { object: chosen.spaces.object, past: {}, future: {} },

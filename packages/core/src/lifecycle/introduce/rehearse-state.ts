@@ -22,6 +22,7 @@ import type { ClassUpgrade } from '../../descriptor/descriptor.js'
 import { healthPolicyOf } from '../../health/policy.js'
 import { isSwitching } from '../../phase.js'
 import type { RehearsalDoubt } from '../../health/doubt.js'
+import { ensureClass } from './bundles.js'
 import { doubtWords, isCaught } from '../../hosting/in-doubt.js'
 import { acceptReplay, keepRehearsed, whyNoReplay } from '../../state/replays.js'
 import { toReason, wholeWords, inSentence, type Words } from '../../reason.js'
@@ -59,8 +60,8 @@ function maybeRehearse(turn: Turn, progress: VersionProgress): Words | undefined
   // Skip the rehearsal if the host keeps crashing. Only a running host can copy the state, and a failed upgrade would disturb no calls
   // anyway.
   if (state.host.status === 'down' && isLooping(turn)) return undefined
-  const hasTransform = state.lineage !== undefined && upgradeAt(state.log, state.lineage, version)?.transform !== 'none'
-  const subject = hasTransform ? 'its transform' : 'the new release'
+  const upgrade = state.lineage && upgradeAt(state.log, state.lineage, version)
+  const subject = upgrade?.transform === 'none' ? 'the new release' : 'its transform'
   const onCopy = 'on a copy of the state'
   if (rehearsal.effect !== undefined) return `testing ${subject} ${onCopy}`
   const tried =
@@ -74,6 +75,8 @@ function maybeRehearse(turn: Turn, progress: VersionProgress): Words | undefined
   // Do not rehearse while one of these gates is closed. The caller reports the closed gate.
   if (!trustGate(state, version, now).open || !healthGate(state, version, now).open) return tried
   if (!settledGate(state, progress, now).open) return undefined
+  // After a halt, a step can come from another release than at the time of the download.
+  if (upgrade !== undefined) ensureClass(turn, upgrade)
   const plan = rehearsalPlan(state, version, now)
   if ('refused' in plan) return tried ?? `${subject} has yet to be tried ${onCopy}: ${plan.refused}`
   if (!askSettled(turn, progress)) return tried ?? askingWords

@@ -9,7 +9,8 @@ import {
   entryOf,
   findLineage,
   hasChannels,
-  newestOf
+  newestOf,
+  type Lineage
 } from '../../version-log/version-log.js'
 import { bundlesOf } from '../../hosting/goal.js'
 import { rollbackTargetOf, floorOf } from '../../state/history.js'
@@ -20,6 +21,8 @@ import type { PeerState } from '../../state/state.js'
 import { belongsTo, channelOf, missingMigrations } from '../../version-log/channels.js'
 import { isOfOtherChannel, ownChannel } from '../../state/way.js'
 import { stableChannel } from '../../descriptor/channel-name.js'
+import { leastRecord, missingSteps } from '../../descriptor/steps.js'
+import { lastReleaseWith, stepsAt } from '../../version-log/steps.js'
 import { hasService } from '../../roster/admission.js'
 
 /** The bundles that the peer must keep. `because` gives the operator the reason, as a part of a sentence. */
@@ -59,8 +62,8 @@ export function neededBundles(state: Readonly<PeerState>, now: Now): NeededBundl
 }
 
 /**
- * Returns the code that channels need: the newest of each channel, the ways of their members, and the migrations that a member lacks, which
- * a later release may include. So an old line does not keep all releases of the others.
+ * Returns the code that channels need: the newest of each channel, the ways of their members, and the releases with the migrations that a
+ * member lacks. So an old line does not keep all releases of the others.
  */
 function neededByChannels(state: Readonly<PeerState>): ClassUpgrade[] {
   const { log, roster } = state
@@ -85,13 +88,30 @@ function neededByChannels(state: Readonly<PeerState>): ClassUpgrade[] {
           .slice(place.floor)
           .map(each => each.version)
           .filter(each => belongsTo(log, each, channelOf(place)))
-        const missing = lineages.flatMap(lineage => missingMigrations(log, lineage, place.floor, newest))
+        const missing = lineages.flatMap(lineage => [
+          ...missingMigrations(log, lineage, place.floor, newest),
+          ...[...ahead, ...newest].flatMap(each => releasesWithGoneSteps(state, lineage, place.floor, each))
+        ])
         return [
           ...classesAt(log, place.floor).values(),
           ...[...ahead, ...missing].flatMap(each => entryOf(log, each).descriptor.classes)
         ]
       })
   ]
+}
+
+/** Returns the releases from which data of version `floor` gets the steps whose files `version` no longer has. */
+function releasesWithGoneSteps(
+  { log, halted }: Readonly<PeerState>,
+  lineage: Lineage,
+  floor: number,
+  version: number
+): number[] {
+  const gone = missingSteps({ ...stepsAt(log, lineage, version), files: {} }, leastRecord(stepsAt(log, lineage, floor)))
+  // A resume makes a halted release the source again.
+  return gone.flatMap(name =>
+    [halted, new Set()].flatMap(stopped => lastReleaseWith(log, lineage, name, version, stopped) || [])
+  )
 }
 
 /** Says for which member this peer keeps older code than it needs itself. Undefined if there is no such member. */

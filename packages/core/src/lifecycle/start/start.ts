@@ -75,6 +75,7 @@ export function startBoot(
   }
   restoreUpdates(turn, boot.entries, boot.launch)
   state.host.stateVersion = boot.found?.version
+  state.host.steps = boot.found?.steps
   updateRanVersions(state)
   if (state.lineage === undefined) {
     if (boot.found !== undefined)

@@ -198,11 +198,14 @@ export function switched(turn: Turn, outcome: SwitchOutcome): void {
   if (outcome.ok || !outcome.restored || switching.purpose === 'renew') host.isSpent = false
   const upgraded = switching.purpose === 'upgrade' ? state.versions.get(switching.version ?? 0) : undefined
   if (upgraded !== undefined) compareWithRealStart(turn, upgraded, outcome)
+  if (outcome.stateVersion !== undefined) {
+    host.stateVersion = outcome.stateVersion
+    host.steps = outcome.steps
+  }
   if (outcome.ok) {
     host.status = 'up'
     host.goal = switching.goal
     host.plan = switching.plan
-    host.stateVersion = outcome.stateVersion
     host.building = new Set(outcome.building)
     host.lastError = undefined
     host.upMonoMs = turn.now.monoMs
@@ -230,7 +233,6 @@ export function switched(turn: Turn, outcome: SwitchOutcome): void {
       ...outcome.cause,
       withOutput: `${wholeWords(outcome.cause)} If it needs a server that is down, bring it back; the peer keeps trying.`
     }
-  if (outcome.stateVersion !== undefined) host.stateVersion = outcome.stateVersion
   if (!outcome.restored) host.status = 'down'
   switchFailed(turn, switching, outcome)
   if (outcome.needsConfig !== true) return

@@ -7,7 +7,7 @@ export const awaitedApprovalSchema = z
     notes: z.string().describe("The authors' text. It can contain control characters."),
     pause: z.string().describe('How long calls will wait.'),
     back: z.string().describe('What a rollback keeps and loses.'),
-    includes: z.string().optional().describe('The migrations of other versions that the installation runs first.'),
+    includes: z.string().optional().describe('The steps that the installation runs on the data.'),
     loss: z.string().optional().describe('The data that the installation itself gives up.')
   })
   .describe("Present while the version waits for this operator's approval.")

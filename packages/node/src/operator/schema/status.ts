@@ -248,6 +248,11 @@ const labels = z
 
 const channel = z.string().optional().describe('The channel that the peer follows. Absent for `stable`.')
 
+const extraSteps = z
+  .array(z.string())
+  .optional()
+  .describe('The steps that the data has had, although the running version does not need them.')
+
 const untested = version
   .optional()
   .describe('A committed version that has had no calls, or too few for a verdict. The peer goes on judging it.')
@@ -278,6 +283,7 @@ export const neighbourStatusSchema = z.object({
   served: z.tuple([version, version]).optional(),
   differences,
   untested,
+  extraSteps,
   versions: z.array(
     z.object({
       version,
@@ -389,6 +395,8 @@ export const peerStatusSchema = z.object({
   floor: version,
   served: z.tuple([version, version]).optional(),
   untested,
+  steps: z.array(z.string()).optional().describe('All steps that the data has had.'),
+  extraSteps,
   differences,
   replay: replaySchema.extend({ version }).optional(),
   failsCalls: z

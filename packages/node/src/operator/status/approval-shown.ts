@@ -1,6 +1,8 @@
 import {
   chainIdPrefix,
   defined,
+  stepPlanOf,
+  stepWords,
   downtimeGate,
   durationWords,
   effectivePolicy,
@@ -37,8 +39,12 @@ export function awaitedApprovalOf(state: Readonly<PeerState>, progress: VersionP
   const back = upgrade && upgradeWords(upgrade, { old: 'the old version', new: `version ${version}` }).back
   const pause = pauseWords(state, progress, upgrade?.needs?.pauseMs)
   const earlier = upgrade?.migrations?.filter(each => each < version) ?? []
-  const includes =
-    earlier.length === 0 ? undefined : earlier.map(each => `the migration of version ${each}`).join(', then ')
+  const steps = stepPlanOf(state, version)?.run.map(each => each.name) ?? []
+  const migrations = [
+    ...earlier.map(each => `the migration of version ${each}`),
+    ...(steps.length === 0 ? [] : [stepWords(steps)])
+  ]
+  const includes = migrations.join(', then ') || undefined
   return {
     chainId,
     notes,

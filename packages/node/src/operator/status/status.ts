@@ -4,6 +4,8 @@ import {
   doubtOf,
   lastReplayOf,
   untestedVersionOf,
+  extraStepsOf,
+  stepRecordOf,
   haltOrForkOf,
   chainIdPrefix,
   crashLoopOf,
@@ -142,6 +144,7 @@ export function statusOf(state: Readonly<PeerState>, from: StatusSources, now: N
     newest: Math.max(log.length, 1),
     floor: lineage === undefined ? running : Math.max(floorOf(state), 1),
     ...defined({ served: served && ([...served] as [number, number]), diverged }),
+    ...stepsShown(state),
     ...defined({ untested: untestedVersionOf(state), failsCalls: bad && { ...bad, cause: wholeWords(bad.cause) } }),
     ...defined({ replay: lastReplayOf(state), differences: state.announcedWithOutput?.differences }),
     clock: from.clock,
@@ -241,6 +244,13 @@ export function shownPhase(
 /** Copies the report of a trial. The types of the control API need mutable arrays. */
 export function toTrialStatus(report: TrialReport): NonNullable<VersionStatus['trial']> {
   return { ...report, remarks: [...report.remarks] }
+}
+
+function stepsShown(state: Readonly<PeerState>): Pick<PeerStatus, 'steps' | 'extraSteps'> {
+  const steps = [...stepRecordOf(state)]
+  return steps.length === 0
+    ? {}
+    : defined({ steps, extraSteps: state.announced && extraStepsOf(state.log, state.announced) })
 }
 
 function rehearsedShown({ atMs, stateVersion, replay: _, ...rest }: RehearsedState): VersionStatus['rehearsed'] {

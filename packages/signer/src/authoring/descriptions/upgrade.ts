@@ -17,7 +17,10 @@ import {
   updateWords,
   baseOf,
   channelsOf,
-  startsOf
+  startsOf,
+  sortSteps,
+  stepWords,
+  type Steps
 } from '@instar/core'
 import type { JsonObject } from '../../metadata/canonical.js'
 import { readTargets, type TargetsMetadata } from '../../metadata/targets.js'
@@ -37,6 +40,7 @@ export function describeUpgrade(trusted: TrustState, change: UpgradeChange, body
     ...(descriptor.supersedes.length === 0 ? [] : [describeSuperseding(descriptor)]),
     ...(descriptor.withoutUpgradeFrom ?? []).map(start => describeMissingStart(start, descriptor)),
     ...descriptor.classes.flatMap(each => describeClass(each, change)),
+    ...(descriptor.steps ?? []).flatMap(describeSteps),
     ...describeUpdate(descriptor),
     ...(descriptor.notes === '' ? [] : [`notes: ${descriptor.notes}`]),
     ...describeVersions(
@@ -54,6 +58,24 @@ function describeChannels(descriptor: Descriptor): readonly string[] {
       ? []
       : channelsOf(descriptor).map(each => `for the channel ${each}, after version ${baseOf(descriptor, each)}`)),
     ...includes.map(each => `contains the changes of version ${each}`)
+  ]
+}
+
+function describeSteps({
+  className,
+  files,
+  gone,
+  accepted,
+  had
+}: Steps & { readonly className: string }): readonly string[] {
+  const line = (names: readonly string[], words: string) =>
+    names.length === 0 ? [] : [`  ${words} ${stepWords(names)}`]
+  return [
+    `MIGRATIONS of ${className}: a peer runs each needed step that its data lacks`,
+    ...line(sortSteps(Object.keys(files)), 'has and needs'),
+    ...line(gone, 'needs from earlier releases'),
+    ...line(accepted, 'also reads data that has had'),
+    ...Object.entries(had).map(([file, earlier]) => `  ${file} does NOT run on data that has had ${earlier}`)
   ]
 }
 

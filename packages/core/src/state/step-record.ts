@@ -1,0 +1,53 @@
+// Says which steps the data of this peer has had, and which ones an upgrade runs on it.
+
+import type { Announcement } from '../announcement/announcement.js'
+import { leastRecord, sortSteps } from '../descriptor/steps.js'
+import { planSteps, stepsAt, type StepPlan } from '../version-log/steps.js'
+import { findLineage, upgradeAt, upgradePathTo, type VersionLog } from '../version-log/version-log.js'
+import type { PeerState } from './state.js'
+
+/** Returns the steps that the data has had. Until the first release with steps stores a record, they follow from the versions that ran here. */
+export function stepRecordOf({ log, lineage, host, joinedAt, running }: Readonly<PeerState>): readonly string[] {
+  if (host.steps !== undefined || lineage === undefined || running > log.length) return host.steps ?? []
+  const ran = upgradePathTo(log, lineage, running).filter(each => each >= Math.min(joinedAt, running))
+  return sortSteps([...new Set(ran.flatMap(each => leastRecord(stepsAt(log, lineage, each))))])
+}
+
+/**
+ * Returns what the upgrade to a version does to the data, after the upgrades before it. Undefined if the version does not lie ahead, or if
+ * the data needs no record yet.
+ *
+ * @param lineage another upgrade path to try, instead of the peer's own
+ */
+export function stepPlanOf(state: Readonly<PeerState>, version: number, lineage = state.lineage): StepPlan | undefined {
+  const { log, host, running, halted } = state
+  const from = host.stateVersion ?? running
+  if (lineage === undefined || version <= from || upgradeAt(log, lineage, version)?.program === undefined)
+    return undefined
+  let plan: StepPlan | undefined
+  const ahead = upgradePathTo(log, lineage, version).filter(each => each > from && upgradeAt(log, lineage, each))
+  if (host.steps !== undefined || ahead.some(each => log[each - 1]?.descriptor.steps !== undefined))
+    for (const each of ahead) plan = planSteps(log, lineage, each, plan?.record ?? stepRecordOf(state), halted)
+  return plan
+}
+
+/** Returns the field `accepted` of this peer's announcement. */
+export function announcedSteps(state: Readonly<PeerState>): string | undefined {
+  const { log, lineage, running } = state
+  const accepted = lineage === undefined ? [] : stepsAt(log, lineage, running).accepted
+  const record = new Set(accepted.length === 0 ? [] : stepRecordOf(state))
+  return accepted.some(each => record.has(each)) ? accepted.map(each => Number(record.has(each))).join('') : undefined
+}
+
+/** Returns the steps that a member's data has had, although its version does not need them. Undefined if it announces none. */
+export function extraStepsOf(
+  log: VersionLog,
+  member: Pick<Announcement, 'class' | 'running' | 'accepted'>
+): string[] | undefined {
+  const {
+    running: { version },
+    accepted
+  } = member
+  const lineage = accepted === undefined || version > log.length ? undefined : findLineage(log, member.class, version)
+  return lineage && stepsAt(log, lineage, version).accepted.filter((_, i) => accepted?.[i] === '1')
+}
