@@ -31,8 +31,11 @@ const arrows = {
   ],
   client: ['core', 'rpc', 'simulator-runtime'],
   dashboard: ['core', 'node'],
+  // Of `node`, the planner uses only the type of a status.
+  planner: ['core', 'bundler', 'node'],
   cli: [
     'core',
+    'planner',
     'signer',
     'scheduler',
     'simulator-runtime',
@@ -61,7 +64,7 @@ const arrows = {
   ]
 }
 
-const pure = '^packages/(core|scheduler|fleet)/src/'
+const pure = '^packages/(core|scheduler|planner)/src/'
 const among = names => `^packages/(${names.join('|')})/`
 
 export default {

@@ -1,13 +1,15 @@
 import type { ContractFacts, ModuleFacts } from '@instar/bundler'
 import type { ClassUpgrade } from '@instar/core'
-import { describe, expect, test } from 'vitest'
 import {
   assertCallsServed,
+  assertNotRepeated,
   callerWarnings,
+  contractHash,
+  linkContracts,
+  type BuiltClass,
   type ServingPeer
-} from '../../packages/cli/src/authoring/affected-callers.js'
-import type { BuiltClass } from '../../packages/cli/src/authoring/build-class.js'
-import { assertNotRepeated, contractHash, linkContracts } from '../../packages/cli/src/authoring/link-contracts.js'
+} from '@instar/planner'
+import { describe, expect, test } from 'vitest'
 import { classUpgrade, gateway, logOf, patchOf2, twinUpgrade } from '../../packages/core/test/descriptors.js'
 
 const contractWith = (method: string): ContractFacts => ({

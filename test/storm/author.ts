@@ -9,13 +9,18 @@ import {
   type Strategy,
   revertMark
 } from '@instar/core'
-import type { BuiltClass } from '../../packages/cli/src/authoring/build-class.js'
-import { draftRelease, type Source } from '../../packages/cli/src/authoring/draft-release.js'
-import { draftRevert, revertTargetOf, type RevertData } from '../../packages/cli/src/authoring/draft-revert.js'
-import type { Knowledge, ReleaseTerms } from '../../packages/cli/src/authoring/draft-upgrade.js'
-import { contractHash } from '../../packages/cli/src/authoring/link-contracts.js'
-import type { Migration } from '../../packages/cli/src/authoring/migrations.js'
-import { haltOf } from '../../packages/cli/src/trust/roll-out.js'
+import {
+  contractHash,
+  draftRelease,
+  draftRevert,
+  haltOf,
+  revertTargetOf,
+  type BuiltClass,
+  type Knowledge,
+  type ReleaseTerms,
+  type RevertData,
+  type Source
+} from '@instar/planner'
 import { classUpgrade, descriptor } from '../../packages/core/test/descriptors.js'
 import type { SimulatedPeer } from '../../packages/core/test/simulation.js'
 import { minuteMs, type Code, type World } from './world.js'

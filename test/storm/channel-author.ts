@@ -1,10 +1,16 @@
 // The author of a storm with channels. Each migration has an id, so the storm knows which ones a release needs and a peer has had.
 import { ancestryOf, belongsTo, newestOf, sha256Hex, supersederOf, updateAt, type Program } from '@instar/core'
-import { channelsNamed, choosePlace, parentsOfPlace } from '../../packages/cli/src/authoring/place-on-way.js'
-import { draftPromotion } from '../../packages/cli/src/authoring/draft-promotion.js'
-import { draftRelease, type Source } from '../../packages/cli/src/authoring/draft-release.js'
-import { channelsToRevert, type RevertData } from '../../packages/cli/src/authoring/draft-revert.js'
-import type { Draft } from '../../packages/cli/src/authoring/draft-upgrade.js'
+import {
+  channelsNamed,
+  channelsToRevert,
+  choosePlace,
+  draftPromotion,
+  draftRelease,
+  parentsOfPlace,
+  type Draft,
+  type RevertData,
+  type Source
+} from '@instar/planner'
 import type { SimulatedPeer } from '../../packages/core/test/simulation.js'
 import {
   Author,

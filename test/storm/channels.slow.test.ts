@@ -7,11 +7,9 @@ import {
   routesOf,
   type Descriptor
 } from '@instar/core'
+import { draftRelease, obstacleOf, pendingPeersOf, planWays, type ReleaseChoices } from '@instar/planner'
 import { expect, it } from 'vitest'
-import { draftRelease, type ReleaseChoices } from '../../packages/cli/src/authoring/draft-release.js'
-import { planWays } from '../../packages/cli/src/authoring/plan-ways.js'
 import { approvalText } from '../../packages/cli/src/output/approval-text.js'
-import { obstacleOf, pendingPeersOf } from '../../packages/cli/src/trust/obstacle.js'
 import { folder, type Change } from './author.js'
 import { Storm, type Scenario } from './storm.js'
 import type { Step } from './steps.js'

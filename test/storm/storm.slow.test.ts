@@ -1,9 +1,8 @@
 // Searches for breaches of the promises in docs/internals/rules.md. A failure shrinks to a short transcript, and prints its seed.
 import { startOf, toReason } from '@instar/core'
+import { draftRelease, obstacleOf } from '@instar/planner'
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import { draftRelease } from '../../packages/cli/src/authoring/draft-release.js'
-import { obstacleOf } from '../../packages/cli/src/trust/obstacle.js'
 import { budget } from '../property-budget.js'
 import { folder } from './author.js'
 import type { Mistake } from './promises.js'

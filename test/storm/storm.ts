@@ -11,8 +11,8 @@ import {
   isOffWay,
   newestOf
 } from '@instar/core'
+import { obstacleOf } from '@instar/planner'
 import fc from 'fast-check'
-import { obstacleOf } from '../../packages/cli/src/trust/obstacle.js'
 import type { SimulatedPeer } from '../../packages/core/test/simulation.js'
 import { Author, withAdvice, type Advice } from './author.js'
 import { Breach, Promises, type Mistake } from './promises.js'

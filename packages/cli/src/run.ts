@@ -1,4 +1,5 @@
-import { CallError, InstarError, messageOf } from '@instar/core'
+import { CallError, InstarError, messageOf, plural } from '@instar/core'
+import { OpenQuestions } from '@instar/planner'
 import { CommanderError } from 'commander'
 import { completionRequest, completionsOf } from './completion.js'
 import { exitCodeOf, Refused, CheckFailed, SignaturesNeeded } from './exit-code.js'
@@ -22,7 +23,7 @@ export async function run(argv: readonly string[], process: ProcessIo): Promise<
   } catch (caught) {
     const thrown = await toOperatingError(caught)
     // Commander has already printed its own errors.
-    if (!(thrown instanceof CommanderError)) report(thrown, argv.includes('--json'), io)
+    if (!(thrown instanceof CommanderError)) report(thrown, argv, io)
     return exitCodeOf(thrown)
   }
 }
@@ -35,7 +36,8 @@ async function toOperatingError(thrown: unknown): Promise<unknown> {
   return toPathError(path, thrown) ?? thrown
 }
 
-function report(thrown: unknown, asJson: boolean, io: Io): void {
+function report(thrown: unknown, argv: readonly string[], io: Io): void {
+  const asJson = argv.includes('--json')
   // With `--json`, the printed result already contains the problems.
   if (asJson && thrown instanceof CheckFailed) return
   const isOurs = thrown instanceof Refused || thrown instanceof CheckFailed || thrown instanceof SignaturesNeeded
@@ -46,7 +48,27 @@ function report(thrown: unknown, asJson: boolean, io: Io): void {
     createOutput(io, { json: true }).result({ error: { code, message: messageOf(thrown), detail } }, () => '')
     return
   }
-  io.err(isKnown ? `instar: ${thrown.message} (${code})` : stackOf(thrown))
+  if (thrown instanceof InstarError && 'questions' in thrown) io.err(questionsText(thrown as OpenQuestions, argv))
+  else io.err(isKnown ? `instar: ${thrown.message} (${code})` : stackOf(thrown))
+}
+
+/** Lists the questions, and ends with the user's own command line and the answers. It hides a ticket, because build servers keep their logs. */
+function questionsText({ questions, options, code }: OpenQuestions, argv: readonly string[]): Lines {
+  const words = argv.map((word, i) => {
+    if (argv[i - 1] === '--ticket' || word.startsWith('--ticket='))
+      return word.replace(/^(--ticket=)?.*/s, '$1<ticket>')
+    return /^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", `'\\''`)}'`
+  })
+  const line = words.toSpliced(argv.includes('--') ? argv.indexOf('--') : argv.length, 0, ...options).join(' ')
+  return [
+    `instar: Nothing was signed, because you must first answer ${plural(questions.length, 'question')}. (${code})`,
+    ...questions.map(({ text }, i) => ['', `${i + 1}. ${text}`]),
+    '',
+    options.some(each => each.includes('<'))
+      ? 'Fill in the <gaps>, check the other answers, and run:'
+      : 'To answer yes, run:',
+    `  instar ${line}`
+  ]
 }
 
 /**

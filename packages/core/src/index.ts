@@ -149,7 +149,7 @@ export {
   type CodeRef,
   type SimulationModel
 } from './descriptor/fields.js'
-export { raiseWords } from './time-limits.js'
+export { raiseWords, restartMsMax } from './time-limits.js'
 export { flawOfHealth, readyCheckMs, readyProbeMethod, healthPolicyOf, type Health } from './health/policy.js'
 export {
   functionsOf,

@@ -11,3 +11,6 @@ import type { Timing } from './config.js'
 export function raiseWords(setting: keyof Timing, option?: string): string {
   return `(to allow more, raise ${option === undefined ? '' : `${option}, or `}timing.${setting} at the peer)`
 }
+
+/** How long a peer may be away during an update of Instar. A hanging candidate keeps it down for some minutes. */
+export const restartMsMax = 15 * 60_000

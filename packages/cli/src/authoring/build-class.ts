@@ -2,29 +2,11 @@ import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
 import type { BuiltBundle, ModuleFacts } from '@instar/bundler'
-import {
-  defined,
-  InstarError,
-  messageOf,
-  classesAt,
-  noClass,
-  type ClassUpgrade,
-  type CodeRef,
-  type VersionLog
-} from '@instar/core'
+import { classesAt, InstarError, messageOf, noClass, type CodeRef, type VersionLog } from '@instar/core'
 import { bundleFolderOf } from '@instar/node/control'
+import { withoutUpgrade, type BuiltClass } from '@instar/planner'
 import { describeAttempts } from '@instar/simulator-runtime/confinement'
-import { buildProgram, type BuiltProgram } from './build-program.js'
-
-export interface BuiltClass {
-  readonly built: BuiltBundle
-  readonly facts: ModuleFacts
-  readonly builtProgram?: BuiltProgram | undefined
-  /** The contracts that the class calls, if it is the class of a published version. */
-  readonly publishedCalls?: ClassUpgrade['calls']
-  readonly source: string
-  readonly hints: readonly string[]
-}
+import { buildProgram } from './build-program.js'
 
 /**
  * Builds a bundle from an author's module. The returned metadata is read from the bundle, not the source, because peers run the bundle.
@@ -34,23 +16,6 @@ export interface BuiltClass {
 export async function buildClass(entry: string): Promise<BuiltClass> {
   const { buildBundle } = await import('@instar/bundler')
   return inspectClass(await buildBundle({ entry }), entry)
-}
-
-/** Returns only the class to which a module leads, so that the module can serve as a patch. */
-export function withoutUpgrade(module: BuiltClass): BuiltClass {
-  const { newClass, contract, state, config } = module.facts
-  const facts = {
-    kind: 'class',
-    newClass,
-    contract,
-    state,
-    ...defined({ config }),
-    transform: 'none',
-    compatible: false
-  } as const
-  if (module.builtProgram === undefined) return { ...module, facts }
-  const { migrate: _migrate, reverse: _reverse, ...program } = module.builtProgram.program
-  return { ...module, facts, builtProgram: { ...module.builtProgram, program } }
 }
 
 /** Loads a bundle in a sandbox, and reads what it defines. @param entry the path of the bundle's source */

@@ -16,13 +16,17 @@ import {
   type Token
 } from '@instar/core'
 import { createFirstIdentity, storeProgramFiles, writeGenesisSeed } from '@instar/node/control'
+import {
+  assertCallsServed,
+  assertStillSupported,
+  contractHash,
+  unknownContract,
+  type BuiltClass,
+  type BuiltProgram
+} from '@instar/planner'
 import type { NewProtection } from '@instar/signer'
 import { admissionLedgerFile, signCertificate } from '../trust/keystore.js'
-import { assertCallsServed } from './affected-callers.js'
-import type { BuiltClass } from './build-class.js'
-import { assertStillSupported } from './class-change.js'
-import { contractHash, unknownContract } from './link-contracts.js'
-import { assertNoSecrets, type BuiltProgram } from './build-program.js'
+import { assertNoSecrets } from './build-program.js'
 import { changedPaths, type FileChanges } from './file-changes.js'
 
 export interface GenesisInit {
@@ -100,6 +104,7 @@ export function buildGenesis(init: GenesisInit): Genesis {
       createdAt: new Date(init.nowMs).toISOString(),
       runtime: builtRuntime,
       supersedes: [],
+      ...stepsOf(classes),
       classes: classes.map(each => genesisClass(each, init))
     })
   // The network has no id yet, and the check needs none.
@@ -147,6 +152,19 @@ export function buildGenesis(init: GenesisInit): Genesis {
       return network
     }
   }
+}
+
+function stepsOf(classes: readonly GenesisClass[]): Pick<Descriptor, 'steps'> {
+  const steps = classes
+    .map(({ className, builtProgram }) => ({
+      className,
+      files: builtProgram?.steps ?? {},
+      gone: [],
+      accepted: [],
+      had: {}
+    }))
+    .filter(each => Object.keys(each.files).length > 0)
+  return steps.length === 0 ? {} : { steps }
 }
 
 function filesOf({ className, builtProgram }: GenesisClass): FileChanges[] {

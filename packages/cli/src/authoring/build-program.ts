@@ -11,14 +11,9 @@ import {
   releasePath,
   type Program
 } from '@instar/core'
+import type { BuiltProgram } from '@instar/planner'
 import { claimName } from '@instar/program'
-
-/** The descriptor entry for an external program, and the bundles that contain the program's files. */
-export interface BuiltProgram {
-  readonly program: Program
-  readonly bundles: readonly ProgramFiles[]
-  readonly hints: readonly string[]
-}
+import { stepFilesOf } from './step-files.js'
 
 /**
  * Makes one bundle for each platform and each process that has its own files. It writes no files.
@@ -49,7 +44,7 @@ export async function buildProgram(facts: ProgramFacts, module: string): Promise
     ...volumeHints(program),
     ...[...bundles.values()].flatMap(buildFolderHints)
   ]
-  return { program, bundles: [...bundles.values()], hints }
+  return { program, bundles: [...bundles.values()], steps: stepFilesOf(program, [...bundles.values()]), hints }
 }
 
 /** Replaces the main files of a program that has one platform with a folder. @throws InstarError `BundleBuildFailed` */
@@ -61,17 +56,20 @@ export async function buildProgramFolder(earlier: Program, folder: string): Prom
   return {
     program,
     bundles: [read],
+    steps: stepFilesOf(program, [read]),
     hints: [...dataHints(program, folder), ...volumeHints(program), ...checkHints(program), ...buildFolderHints(read)]
   }
 }
 
 /** Checks the commands of all processes that have these files. */
 function assertCommands(program: Program, read: ProgramFiles, source: string): void {
-  const { migrate, reverse, rehearse, settled } = program
+  const { migrate, reverse, onUpgrade, rehearse, settled } = program
   for (const process of processesOf(program)) {
     if (!Object.values(process.files).includes(read.bundle)) continue
     const checks = endpointsOf(program).flatMap(each => (listensAt(process, each) ? [each.ready] : []))
-    const ofProgram = process.isMain ? [migrate, reverse, rehearse, settled, ...restoreCommandsOf(program)] : []
+    const ofProgram = process.isMain
+      ? [migrate, reverse, onUpgrade, rehearse, settled, ...restoreCommandsOf(program)]
+      : []
     for (const command of [process.run, process.ready, ...checks, ...ofProgram])
       if (Array.isArray(command)) assertRunnable(command[0], read, source)
   }

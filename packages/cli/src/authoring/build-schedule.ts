@@ -10,17 +10,12 @@ import {
   type Schedule
 } from '@instar/core'
 import { ScheduleSandbox } from '@instar/node/schedule'
+import type { BuiltSchedule } from '@instar/planner'
 import type { Io } from '../io.js'
 import type { WrittenPart, WrittenStrategy } from '../options/schedule.js'
 import { inputsOf, type Situation } from './situation.js'
 
 /** A scheduling strategy in descriptor format, and the bundles of its scheduling functions. */
-export interface BuiltSchedule {
-  readonly strategy: Strategy
-  readonly bundles: readonly BuiltBundle[]
-  readonly hints: readonly string[]
-}
-
 /** Runs the scheduling functions of this command. */
 export const sandbox = new ScheduleSandbox()
 

@@ -1,9 +1,9 @@
 import { classesAt, InstarError } from '@instar/core'
+import type { Draft, Knowledge } from '@instar/planner'
 import type { Proposal } from '@instar/signer'
 import type { PublishedClasses } from './build-class.js'
 import type { ReadTrust } from '../trust/read-trust.js'
 import { flawOfSchedule } from './build-schedule.js'
-import type { Draft, Knowledge } from './draft-upgrade.js'
 
 /** What the local peer knows about the network. */
 export interface NetworkView extends Knowledge {

@@ -42,18 +42,15 @@ import {
   wayOf
 } from '@instar/core'
 import type { PeerStatus } from '@instar/node/control'
+import { callerWarnings, neededUpdates, planWays, runsService, type WayPlan } from '@instar/planner'
 import type { TrustState, UpgradeChange } from '@instar/signer'
 import type { Output } from '../io.js'
 import type { Lines } from '../output/lines.js'
 import { peerRowsMax } from '../output/status-text.js'
-import { callerWarnings } from './affected-callers.js'
 import { sandbox } from './build-schedule.js'
 import { functionsIn } from './schedule-code.js'
 import { rollOutText, simulateRollOut, type RollOutPlan } from './simulate-roll-out.js'
-import { neededUpdates } from '../trust/older-members.js'
 import { newRequirements } from './requirements.js'
-import { runsService } from '../trust/roll-out.js'
-import { planWays, waysText, type WayPlan } from './plan-ways.js'
 
 /** What an upgrade will probably do at each peer, according to what the local peer knows now. */
 export interface UpgradePlan {
@@ -181,11 +178,14 @@ function planUpdate({ release }: InstarUpdate, members: readonly Known[]): strin
 }
 
 function databaseWarnings({ classes }: Descriptor): string[] {
-  return classes.some(each => databasesOf(each.program).length > 0)
-    ? [
-        'A peer rehearses only with an own PostgreSQL database that it can copy. At other peers, this release first runs during the switch.'
-      ]
-    : []
+  const programs = classes.map(each => each.program).filter(each => databasesOf(each).length > 0)
+  if (programs.length === 0) return []
+  const ofSteps =
+    'Each peer runs the steps for itself. If peers share a database, convert it with --on-upgrade instead.'
+  return [
+    'A peer rehearses only with an own PostgreSQL database that it can copy. At other peers, this release first runs during the switch.',
+    ...(programs.some(each => each?.migrations !== undefined) ? [ofSteps] : [])
+  ]
 }
 
 function logBefore({ version, network, previous }: Descriptor, known: readonly Descriptor[]): VersionLog {
@@ -389,4 +389,21 @@ function peerRow({ peer, class: name, running, will, servesBefore, servesAfter, 
 
 function range([low, high]: readonly [number, number]): string {
   return low === high ? `v${low}` : `v${low}–v${high}`
+}
+
+/** Formats the ways as a table, such as `v1 → v3 → v4 (migration of v2)`. */
+function waysText(ways: readonly WayPlan[], output: Output): Lines {
+  const wayWords = ({ running, steps, hasNoWay }: WayPlan): string => {
+    if (steps.length === 0) return `stays at v${running}${hasNoWay ? ': NO WAY leads on from there' : ''}`
+    const words = steps.map(({ version, migrations }) =>
+      migrations.length === 0
+        ? `v${version}`
+        : `v${version} (${migrations.length === 1 ? 'migration' : 'migrations'} of ${migrations.map(each => `v${each}`).join(', ')})`
+    )
+    return [`v${running}`, ...words].join(' → ')
+  }
+  return output.table(
+    ['CHANNEL', 'PEERS', 'WAY'],
+    ways.map(each => [each.channel, String(each.peersCount), wayWords(each)])
+  )
 }

@@ -2,16 +2,14 @@ import { realpathSync } from 'node:fs'
 import type { BuiltBundle } from '@instar/bundler'
 import { defined, flawOfProgram, InstarError, mayBeWorker, type Program } from '@instar/core'
 import { isInside } from '@instar/node/control'
+import { routelessClass, type BuiltClass, type BuiltProgram } from '@instar/planner'
 import { isFolder } from '../files.js'
 import type { ProgramSettings } from '../options/program.js'
-import { inspectClass, type BuiltClass } from './build-class.js'
-import { buildProgramFolder, type BuiltProgram } from './build-program.js'
+import { inspectClass } from './build-class.js'
+import { buildProgramFolder } from './build-program.js'
 
 // A program needs no module of its author. Version 1 gets a generated module without routes, so the peer passes every request on. A later
 // folder takes the module and the settings of the version that it replaces.
-
-/** The name of the class in the generated module. */
-export const routelessClass = 'Program'
 
 /** Returns the generated module. Its bundle id is the same in all networks. */
 export async function routelessBundle(): Promise<BuiltBundle> {
@@ -50,25 +48,35 @@ export function programOf(folder: string, given: ProgramSettings, earlier?: Prog
 
 /** The processes, commands and ports of images would not fit a folder. */
 function withoutImages(
-  { chosen, volumes, overlap }: Program,
+  { chosen, volumes, overlap, migrations, onUpgrade }: Program,
   folder: string,
   { run }: ProgramSettings
 ): Partial<Program> {
   if (run === undefined)
     throw unbuildable(folder, 'the last release was an image, so add -- and the command of this folder')
-  return defined({ volumes, overlap, config: chosen?.config, readyMs: chosen?.readyMs, stopMs: chosen?.stopMs })
+  return defined({
+    volumes,
+    overlap,
+    migrations,
+    onUpgrade,
+    config: chosen?.config,
+    readyMs: chosen?.readyMs,
+    stopMs: chosen?.stopMs
+  })
 }
 
 /** Applies the settings of the command line to a program, and checks the result. @throws InstarError BadInput */
 export function withSettings(source: string, given: ProgramSettings, base: Program): Program {
   // A new volume must not silently take an earlier one out of rollbacks and backups.
   const volumes = given.volumes && { volumes: { ...base.volumes, ...given.volumes } }
-  const { settled, overlap, ...others } = { ...base, ...given, ...volumes }
-  // Instar 0.2.0 can read a release again once these two are taken back.
+  const { settled, overlap, migrations = 'none', onUpgrade = ['none'], ...others } = { ...base, ...given, ...volumes }
+  // An older Instar can read a release again once these are taken back.
   const program: Program = {
     ...others,
     ...(settled !== undefined && settled !== 'none' && { settled }),
-    ...(overlap === true && { overlap })
+    ...(overlap === true && { overlap }),
+    ...(migrations !== 'none' && { migrations }),
+    ...(onUpgrade.join() !== 'none' && { onUpgrade })
   }
   const flaw = flawOfProgram(program) ?? flawOfPlaceholders(program)
   if (flaw !== undefined) throw unbuildable(source, flaw)
@@ -80,10 +88,10 @@ function unbuildable(source: string, flaw: string): InstarError {
 }
 
 function flawOfPlaceholders(program: Program): string | undefined {
-  const { settled, migrate, config, endpoints = {} } = program
+  const { settled, onUpgrade, config, endpoints = {} } = program
   // The commands of an image may use braces for a purpose of their own.
   const { run, ready } = program.image === undefined ? program : (program.chosen ?? {})
-  const names = [run, ready, settled, migrate, ...Object.values(endpoints).map(each => each.ready)]
+  const names = [run, ready, settled, onUpgrade, ...Object.values(endpoints).map(each => each.ready)]
     .flat()
     .flatMap(word => word?.match(/(?<=(?<![$%{])\{)[A-Z][A-Z0-9_]+(?=\})/g) ?? [])
   const missing = names.find(name => !config.includes(name))

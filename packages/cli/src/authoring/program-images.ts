@@ -4,12 +4,14 @@ import { basename, join, resolve } from 'node:path'
 import type { ProgramFiles } from '@instar/bundler'
 import { defined, foldersOf, InstarError, type Program } from '@instar/core'
 import type { Chosen, Workplace } from '@instar/images'
+import type { BuiltProgram } from '@instar/planner'
 import { interruptedExitCode } from '../exit-code.js'
 import { isFolderOrArchive } from '../files.js'
 import { passphraseVariable, type Io } from '../io.js'
 import type { ProgramSettings } from '../options/program.js'
-import { assertNoSecrets, unusedFoldersOf, type BuiltProgram } from './build-program.js'
+import { assertNoSecrets, unusedFoldersOf } from './build-program.js'
 import { withSettings } from './program-folder.js'
+import { stepFilesOf } from './step-files.js'
 
 /** What a word of the command line names. `path` is absolute, or the address of an image. */
 export interface NamedSource {
@@ -77,17 +79,18 @@ export async function buildImages(source: NamedSource, init: ImagesInit): Promis
   const build = source.kind === 'compose' ? buildCompose : buildImage
   const { privatePaths = [], ...built } = await build(path, { chosen, earlier, workplace, privateFolders })
   assertNoSecrets({ bundles: [{ source: `the mounts of ${basename(path)}`, privatePaths }] }, init.public)
-  const { settled, overlap, afterRestore, rehearse, replicated, caughtUp, caughtUpMs } = earlier ?? {}
+  const { migrations, onUpgrade, settled, overlap, afterRestore, rehearse, replicated, caughtUp, caughtUpMs } =
+    earlier ?? {}
   const volumes = { ...built.program.volumes, ...earlier?.volumes }
   const program = withSettings(path, others, {
     ...built.program,
-    ...defined({ settled, overlap, afterRestore, rehearse, replicated, caughtUp, caughtUpMs }),
+    ...defined({ migrations, onUpgrade, settled, overlap, afterRestore, rehearse, replicated, caughtUp, caughtUpMs }),
     ...(Object.keys(volumes).length > 0 && { volumes }),
     ...(Object.keys(chosen).length > 0 && { chosen })
   })
   const known = foldersOf({ volumes })
   const mistyped = unusedFoldersOf(program).find(name => !known.includes(name))
-  if (mistyped === undefined) return { ...built, program }
+  if (mistyped === undefined) return { ...built, program, steps: stepFilesOf(program, built.bundles) }
   const advice =
     known.length === 0 ? `mount it, or pass {${mistyped}} to the program` : `choose from ${known.join(', ')}`
   throw new InstarError('BadInput', `--volume names ${mistyped}, but ${basename(path)} has no such volume: ${advice}.`)

@@ -4,28 +4,28 @@ import {
   encodeDescriptor,
   encodeManifest,
   filesOfProgram,
+  InstarError,
   plural,
   sizeWords,
   type Descriptor,
   type Program
 } from '@instar/core'
 import type { Workplace } from '@instar/images'
+import { draftRelease, type BuiltClass, type BuiltProgram, type RepairOptions, type Source } from '@instar/planner'
 import { maybeFetchBundle } from '../control/bundle-copies.js'
 import { withPeer } from '../control/connect.js'
 import { writeAtomically } from '../files.js'
 import { type Io, keysDirectoryOf } from '../io.js'
 import { dataDirectoryOf, type PeerOptions } from '../options/global.js'
 import type { ProgramSettings } from '../options/program.js'
-import type { RepairOptions, UpgradeOptions } from '../options/upgrade.js'
+import type { UpgradeOptions } from '../options/upgrade.js'
 import { assertCanBuildOn, writeProposal, readTrust } from '../trust/read-trust.js'
-import { buildClass, type BuiltClass, PublishedClasses } from './build-class.js'
-import { assertNoSecrets, buildProgramFolder, type BuiltProgram } from './build-program.js'
+import { buildClass, PublishedClasses } from './build-class.js'
+import { assertNoSecrets, buildProgramFolder } from './build-program.js'
 import { buildSchedule } from './build-schedule.js'
 import { proposeDraft, type BuiltUpgrade, type NetworkView } from './build-upgrade.js'
-import { draftRelease, type Source } from './draft-release.js'
 import { fileChangesOf, fileChangesText } from './file-changes.js'
-import type { Migration } from './migrations.js'
-import { assertOutside } from './program-folder.js'
+import { assertOutside, programOf } from './program-folder.js'
 import { buildImages, sourceAt } from './program-images.js'
 import { functionsIn } from './schedule-code.js'
 
@@ -35,7 +35,6 @@ export interface BuildOptions extends UpgradeOptions, RepairOptions {
   readonly keys?: string
   readonly public?: readonly string[]
   readonly program?: ProgramSettings
-  readonly migrate?: readonly Migration[]
 }
 
 /**
@@ -85,6 +84,7 @@ export async function buildNext(
   io: Io
 ): Promise<BuiltUpgrade> {
   const privateFolders = [dataDirectoryOf(options, io), resolve(io.cwd, keysDirectoryOf(options, io))]
+  const { program: given = {} } = options
   view.published.readProgramsAhead()
   const named = [
     ...paths.map(entry => ({ entry, version: undefined })),
@@ -98,20 +98,25 @@ export async function buildNext(
       assertNoSecrets(module.builtProgram, options.public)
       return module
     }
-    async function readFolder(program: Program): Promise<BuiltProgram> {
-      const built = await buildProgramFolder(program, path)
+    async function readFolder(earlier: Program | undefined): Promise<BuiltProgram> {
+      const built = await buildProgramFolder(programOf(entry, given, earlier), path)
       assertNoSecrets(built, options.public)
       return built
     }
+    if (kind === 'module' && from === undefined && Object.keys(given).length > 0)
+      throw new InstarError(
+        'BadInput',
+        `Options such as --ready, --config and --migrations work only with a program's folder: set them in ${entry}.`
+      )
     if (kind === 'module') return { entry, from, readModule }
     if (kind !== 'folder')
       return {
         entry,
         from,
-        readImages: (given, earlier) => buildImages(source, { ...options, privateFolders, given, earlier })
+        readProgram: earlier => buildImages(source, { ...options, privateFolders, given, earlier })
       }
     assertOutside(path, privateFolders)
-    return { entry, from, readFolder }
+    return { entry, from, readProgram: readFolder }
   })
   const sources = await Promise.all(reading)
   const schedule = await buildSchedule(options.schedule, io)

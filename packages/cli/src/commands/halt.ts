@@ -8,7 +8,8 @@ import { confirm } from '../options/confirm.js'
 import { keystoreFlags } from '../options/keystore.js'
 import { addOfferOptions, addWaitOption, addYesOption } from '../options/proposal.js'
 import { parseVersion } from '../options/values.js'
-import { signAndPublish, type MakeProposal, type SignAndPublishOptions } from '../signing/sign-and-publish.js'
+import { proposeOrder } from '../signing/halt-orders.js'
+import { signAndPublish, type SignAndPublishOptions } from '../signing/sign-and-publish.js'
 
 type VersionStatus = PeerStatus['versions'][number]
 
@@ -21,7 +22,7 @@ interface Options extends SignAndPublishOptions {
 export function addHalt(program: Command): void {
   addOrder(program, 'halt', haltHere)
     .description(
-      'Stops a bad version in the whole network. Peers no longer load the version or upgrade to it. A peer rolls back if it still runs the version on trial. A peer that has already committed the version keeps running it: see instar revert. The halt takes effect within seconds, even if the trust documents have expired. If your keystore has too few halt keys, the command writes a proposal for the other signers, and exits with 5.\n\nWith --local, only this peer stays away from the version, even after a deadline, a signed resume or a restore. If the version is on trial here, the peer rolls back; the command asks first if that loses writes. A trial without a way back is not committed. Without a version, --local holds all upgrades, and the peer runs no code of any newer version. Use that if keys are stolen.'
+      'Stops a bad version in the whole network, and its waiting promotions. Peers no longer load the version or upgrade to it. A peer rolls back if it still runs the version on trial. A peer that has already committed the version keeps running it: see instar revert. The halt takes effect within seconds, even if the trust documents have expired. If your keystore has too few halt keys, the command writes a proposal for the other signers, and exits with 5.\n\nWith --local, only this peer stays away from the version, even after a deadline, a signed resume or a restore. If the version is on trial here, the peer rolls back; the command asks first if that loses writes. A trial without a way back is not committed. Without a version, --local holds all upgrades, and the peer runs no code of any newer version. Use that if keys are stolen.'
     )
     .option(
       '--unload',
@@ -55,11 +56,7 @@ function addOrder(program: Command, order: 'halt' | 'resume', here: typeof haltH
       if (local === true) return here(version ?? 'all', options, io)
       if (version === undefined)
         throw new InstarError('BadInput', `Give a version to ${order} it at every peer, or --local for this peer only.`)
-      const { orderFor, propose } = await import('@instar/signer')
-      const make: MakeProposal = async init => {
-        const orders = [orderFor(init.trusted, { version, order, reason, unload, nowMs: init.nowMs })]
-        return propose('halt', { orders }, init)
-      }
+      const make = proposeOrder({ version, order, reason, unload }, options, io)
       return signAndPublish(make, options, io)
     })
   return addOfferOptions(

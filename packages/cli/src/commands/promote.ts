@@ -1,9 +1,9 @@
+import { draftPromotion, type RepairOptions } from '@instar/planner'
 import { buildSchedule } from '../authoring/build-schedule.js'
 import { proposeDraft } from '../authoring/build-upgrade.js'
-import { draftPromotion } from '../authoring/draft-promotion.js'
 import { readNetwork } from '../authoring/write-upgrade.js'
 import type { Command } from '../command.js'
-import { addReleaseOptions, addRepairOptions, type ReleaseOptions, type RepairOptions } from '../options/upgrade.js'
+import { addReleaseOptions, addRepairOptions, type ReleaseOptions } from '../options/upgrade.js'
 import { parseChannels, parseVersion } from '../options/values.js'
 import { releaseUpgrade } from '../signing/release-upgrade.js'
 import { addTicketOption, maybeVisit, type TicketOptions } from '../signing/visit-network.js'
@@ -14,7 +14,7 @@ export function addPromote(program: Command): void {
     .argument('<version>', 'the version whose code the channel gets', parseVersion)
     .argument('<channels>', 'the channel, several with commas between them, or "all"', parseChannels)
     .description(
-      'Offers the signed code of a version to another channel, as a new version with its own schedule and waves. It takes the code from the peers, so you need no source. The peers of the channel first run the migrations that they lack. Otherwise the command works like instar release.'
+      'Offers the signed code of a version to another channel, as a new version with its own schedule and waves. It takes the code from the peers, so you need no source. The peers of the channel run the steps that their data lacks. The command refuses a version that has failed or is in doubt, and asks before it takes a release of the channel away. Otherwise the command works like instar release.'
     )
   addReleaseOptions(addTicketOption(addRepairOptions(command)))
     .examples('instar promote 7 stable --keys ./keys', 'instar promote 7 stable --from 8')

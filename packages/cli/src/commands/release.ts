@@ -1,19 +1,18 @@
 import { parse } from 'node:path'
+import type { RepairOptions } from '@instar/planner'
 import { InvalidArgumentError } from 'commander'
 import { buildUpdate } from '../authoring/build-update.js'
-import type { Migration } from '../authoring/migrations.js'
 import { sourceAt, withWorkplace } from '../authoring/program-images.js'
 import { buildNext, readNetwork, writeUpgrade } from '../authoring/write-upgrade.js'
 import type { Command } from '../command.js'
 import { archiveSuffix } from '../files.js'
 import type { Io } from '../io.js'
-import { addProgramOptions, programSettingsOf, splitCommand, type ProgramOptions } from '../options/program.js'
+import { addProgramOptions, programSettingsOf, type ProgramOptions } from '../options/program.js'
 import {
   addReleaseOptions,
-  type ReleaseOptions,
   addRepairOptions,
-  type RepairOptions,
   addUpgradeOptions,
+  type ReleaseOptions,
   type UpgradeOptions
 } from '../options/upgrade.js'
 import { releaseUpgrade } from '../signing/release-upgrade.js'
@@ -23,7 +22,6 @@ import { parseChannels } from '../options/values.js'
 interface SourceOptions extends RepairOptions, ProgramOptions {
   readonly title?: string
   readonly instar?: true
-  readonly migrate?: readonly Migration[]
 }
 
 type Words = readonly [string, ...string[]]
@@ -31,8 +29,8 @@ type Words = readonly [string, ...string[]]
 /** The options that only a release of the service has. */
 const serviceFlags = [
   ...['before-last', 'needs', 'health', 'probation', 'durability', 'back', 'irreversible', 'public'],
-  ...['channel', 'supersedes', 'from', 'retire-after', 'retire-by', 'overlap'],
-  ...['migrate', 'ready', 'settled', 'config', 'volume', 'endpoint', 'after-restore', 'start-timeout', 'stop-timeout']
+  ...['channel', 'supersedes', 'from', 'reads', 'retire-after', 'retire-by', 'overlap', 'migrations', 'on-upgrade'],
+  ...['had', 'ready', 'settled', 'config', 'volume', 'endpoint', 'after-restore', 'start-timeout', 'stop-timeout']
 ].map(name => `--${name}`)
 
 export function addRelease(program: Command): void {
@@ -51,6 +49,7 @@ export function addRelease(program: Command): void {
       'instar release ./gitea-1.26.0-rc0 --channel beta',
       'instar release docker://miniflux/miniflux:2.3.0',
       'instar release compose.yaml',
+      'instar release ./shop-2 --migrations migrations',
       'instar release --instar ./instar-0.4.0-linux-x64.tgz',
       'instar release ./notes-2 -- ./notes serve --dir {data} --port {port}'
     )
@@ -106,20 +105,18 @@ function addSources(command: Command): Command {
       parseChannels
     )
     .option(
-      '--migrate <command>',
-      'for a folder or an image: a command in quotes that converts the data before the new release starts; later releases do not repeat it. In a repair, "none" runs no migration, and 2=<command> or 2=none applies only to the peers that run version 2',
-      collectMigration
+      '--had <file>=<earlier>',
+      'a step does not run on data that has had this earlier step, or the --migrate of this version; all data has had version 1; may be repeated, and later releases inherit it; "none" says that all added steps are new',
+      collectHad
     )
   return addRepairOptions(addProgramOptions(command, 'as before'))
 }
 
-function collectMigration(text: string, earlier: readonly Migration[] = []): readonly Migration[] {
-  const [, from, words = ''] = /^(?:(\d+)=)?(.*)$/s.exec(text) ?? []
-  const start = from === undefined ? undefined : Number(from)
-  if (words.trim() === '') throw new InvalidArgumentError('Give a command in quotes, or the word none.')
-  if (earlier.some(each => each.from === start))
-    throw new InvalidArgumentError('Give --migrate once for all peers, and at most once for each version.')
-  return [...earlier, { from: start, command: words === 'none' ? undefined : splitCommand(words) }]
+function collectHad(text: string, before: RepairOptions['had'] = {}): RepairOptions['had'] {
+  const [, file, earlier = ''] = /^([^=]+)=(.+)$/.exec(text) ?? []
+  if (file !== undefined) return { ...before, [parse(file).base]: parse(earlier).base }
+  if (text === 'none') return before
+  throw new InvalidArgumentError('Write <new name>=<old name> for a renamed step, <file>=<version>, or the word none.')
 }
 
 async function sourcesOf([first, ...rest]: Words, options: SourceOptions, io: Io) {

@@ -2,16 +2,20 @@ import { mkdir } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
 import { entryOf, InstarError, occupiesLimit, revertMark, type VersionLog, updateAt } from '@instar/core'
 import type { PeerStatus } from '@instar/node/control'
+import {
+  channelsNamed,
+  channelsToRevert,
+  draftRevert,
+  haltOf,
+  isReverted,
+  livePeersOf,
+  revertData,
+  revertTargetOf,
+  type RevertData
+} from '@instar/planner'
 import { Option } from 'commander'
 import { buildSchedule } from '../authoring/build-schedule.js'
 import { proposeDraft, type NetworkView } from '../authoring/build-upgrade.js'
-import {
-  draftRevert,
-  revertTargetOf,
-  revertData,
-  type RevertData,
-  channelsToRevert
-} from '../authoring/draft-revert.js'
 import { readNetwork } from '../authoring/write-upgrade.js'
 import type { Command } from '../command.js'
 import { withPeer } from '../control/connect.js'
@@ -19,12 +23,11 @@ import { CheckFailed, SignaturesNeeded } from '../exit-code.js'
 import type { Io } from '../io.js'
 import { addReleaseOptions, type ReleaseOptions } from '../options/upgrade.js'
 import { releaseUpgrade, type OpenedOptions } from '../signing/release-upgrade.js'
-import { signAndPublish, type MakeProposal } from '../signing/sign-and-publish.js'
+import { proposeOrder } from '../signing/halt-orders.js'
+import { signAndPublish } from '../signing/sign-and-publish.js'
 import { withKeystore } from '../trust/keystore.js'
 import { pauseAfter } from '../trust/follow-roll-out.js'
-import { haltOf, isReverted, livePeersOf } from '../trust/roll-out.js'
 import { parseChannels } from '../options/values.js'
-import { channelsNamed } from '../authoring/place-on-way.js'
 
 type Options = OpenedOptions & {
   readonly reason?: string
@@ -101,15 +104,11 @@ async function revertIn(channel: string, before: NetworkView, options: Options, 
 }
 
 async function halt(log: VersionLog, version: number, options: Options, io: Io): Promise<void> {
-  const { orderFor, propose } = await import('@instar/signer')
   const { classes } = entryOf(log, version).descriptor
   // Only a future simulation object runs the release's code before the upgrade.
   const unload = classes.some(each => each.future !== undefined)
   const reason = options.reason === undefined ? revertMark : `${revertMark}: ${options.reason}`
-  const make: MakeProposal = async init => {
-    const order = orderFor(init.trusted, { version, order: 'halt', reason, unload, nowMs: init.nowMs })
-    return propose('halt', { orders: [order] }, init)
-  }
+  const make = proposeOrder({ version, order: 'halt', reason, unload }, options, io)
   if (options.dryRun !== true) await mkdir(resolve(io.cwd, options.out), { recursive: true })
   await signAndPublish(make, { ...options, out: join(options.out, 'halt.json'), wait: 0, reachMs: 10_000 }, io).catch(
     (thrown: unknown) => {

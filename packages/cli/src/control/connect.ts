@@ -1,5 +1,5 @@
 import { setTimeout } from 'node:timers/promises'
-import { durationWords, errorCodeOf, InstarError } from '@instar/core'
+import { durationWords, errorCodeOf, InstarError, restartMsMax } from '@instar/core'
 import { readControlAccess, toPathError } from '@instar/node/control'
 import type { Io } from '../io.js'
 import { type PeerOptions, dataDirectoryOf } from '../options/global.js'
@@ -69,9 +69,6 @@ function isAbort(thrown: unknown): boolean {
   const { name, code } = (thrown ?? {}) as { name?: unknown; code?: unknown }
   return name === 'AbortError' || name === 'TimeoutError' || code === 'ECONNRESET'
 }
-
-/** A hanging candidate keeps its peer down for some minutes. */
-export const restartMsMax = 15 * 60_000
 
 /** Repeats an operation while the local peer restarts for an update of Instar. The operation must be safe to repeat. */
 export async function acrossRestarts<T>(operation: () => Promise<T>, io: Io): Promise<T> {

@@ -1,10 +1,9 @@
 import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { invariant, stableChannel, wayOf } from '@instar/core'
+import { assertNotBlocked, draftUpgrade, placeAfter, type BuiltClass } from '@instar/planner'
 import { finishProposals, loadKeystore } from '@instar/signer'
-import type { BuiltClass } from '../authoring/build-class.js'
 import { proposeDraft } from '../authoring/build-upgrade.js'
-import { draftUpgrade } from '../authoring/draft-upgrade.js'
 import { newBundlesOf, uploadBundles } from '../authoring/upload-bundles.js'
 import { writeBuilt } from '../authoring/write-upgrade.js'
 import type { ControlClient } from '../control/control-client.js'
@@ -13,7 +12,6 @@ import { submitDocuments } from '../signing/publish-proposals.js'
 import { addSignatures, availableSigners } from '../signing/sign-proposal.js'
 import { onlineKeysOf } from '../trust/keystore.js'
 import { readTrust } from '../trust/read-trust.js'
-import { placeAfter } from '../authoring/place-on-way.js'
 
 interface Release {
   readonly title: string
@@ -67,6 +65,7 @@ export class Publisher {
       ...(staysOnTrial ? { stable: dayMs } : { stable: 0, back: 'none' }),
       nowMs: io.now()
     })
+    assertNotBlocked(draft.log, status)
     const built = await proposeDraft(draft, trust)
     const out = join(this.#directory, 'upgrade')
     await rm(out, { recursive: true, force: true })

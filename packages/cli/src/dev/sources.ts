@@ -2,7 +2,8 @@ import { existsSync, mkdirSync, watch, writeFileSync, type FSWatcher } from 'nod
 import { dirname, join, sep } from 'node:path'
 import { buildBundle, missingImportsOf, prepareInspection, type Inspection } from '@instar/bundler'
 import { InstarError, isSameJson, messageOf } from '@instar/core'
-import { toBuiltClass, type BuiltClass } from '../authoring/build-class.js'
+import type { BuiltClass } from '@instar/planner'
+import { toBuiltClass } from '../authoring/build-class.js'
 
 /** The built modules of `instar dev`. */
 export interface Code {

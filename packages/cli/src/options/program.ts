@@ -1,7 +1,7 @@
-import { resolve } from 'node:path'
+import { posix, resolve } from 'node:path'
 import { defined, InstarError, type Program } from '@instar/core'
 import { dataPaths } from '@instar/node/control'
-import { InvalidArgumentError } from 'commander'
+import { InvalidArgumentError, Option } from 'commander'
 import type { Command } from '../command.js'
 import type { Io } from '../io.js'
 import { parseDuration, collect } from './values.js'
@@ -10,7 +10,7 @@ type Endpoints = NonNullable<Program['endpoints']>
 
 export interface ProgramOptions extends Pick<
   ProgramSettings,
-  'ready' | 'settled' | 'overlap' | 'config' | 'afterRestore'
+  'ready' | 'settled' | 'overlap' | 'config' | 'afterRestore' | 'migrations' | 'onUpgrade'
 > {
   readonly endpoint?: Endpoints
   readonly public?: readonly string[]
@@ -21,7 +21,7 @@ export interface ProgramOptions extends Pick<
 
 /** Adds the options for a program that is given as a folder. @param readyDefault the default of `--ready`, in words */
 export function addProgramOptions(command: Command, readyDefault: string): Command {
-  return command
+  return addMigrationOptions(command)
     .option(
       '--ready <check>',
       `for a folder or an image: its health check; an HTTP path such as /healthz, "port" for an open port, "grpc" for gRPC's health service, or a command in quotes (default: ${readyDefault})`,
@@ -74,12 +74,33 @@ export function addProgramOptions(command: Command, readyDefault: string): Comma
     )
 }
 
+function addMigrationOptions(command: Command): Command {
+  const refuse = (): never => {
+    throw new InstarError(
+      'BadInput',
+      "--migrate no longer exists. Put each change of the data into a folder as an executable file, and add --migrations <folder>: each peer runs the files that its data has not had. For a tool that keeps its own record, add --on-upgrade './manage.py migrate': it runs at every upgrade."
+    )
+  }
+  return command
+    .option(
+      '--migrations <folder>',
+      'for a folder or an image: a folder inside it, in which each executable file is a step that converts the data in $INSTAR_DATA; a peer runs the steps that its data lacks, in the order of their names (default: as before, or "none")',
+      text => posix.join(text, '.')
+    )
+    .option(
+      '--on-upgrade <command>',
+      'for a folder or an image: a command in quotes that runs at every upgrade after the steps, and before the first start on new data; for a tool that keeps its own record (default: as before, or "none")',
+      splitCommand
+    )
+    .addOption(new Option('--migrate [command]').preset('').argParser(refuse).hideHelp())
+}
+
 /** Returns the settings that the command line gives. @param run the words after `--` */
-export function programSettingsOf(
-  { ready, settled, overlap, endpoint, config, afterRestore, startTimeout, stopTimeout, volume }: ProgramOptions,
-  run: readonly string[]
-): ProgramSettings {
+export function programSettingsOf(options: ProgramOptions, run: readonly string[]): ProgramSettings {
+  const { ready, settled, overlap, endpoint, config, afterRestore, startTimeout, stopTimeout, volume } = options
   return defined({
+    migrations: options.migrations,
+    onUpgrade: options.onUpgrade,
     ready,
     settled,
     overlap,
@@ -188,7 +209,8 @@ export type ProgramSettings = Partial<
   Pick<
     Program,
     | 'run'
-    | 'migrate'
+    | 'migrations'
+    | 'onUpgrade'
     | 'ready'
     | 'settled'
     | 'overlap'

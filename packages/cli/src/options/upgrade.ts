@@ -1,4 +1,5 @@
 import { defined, flawOfHealth, type Health, type Needs, type ClassUpgrade } from '@instar/core'
+import type { NamedStart, UpgradeTerms } from '@instar/planner'
 import { Option, InvalidArgumentError } from 'commander'
 import type { Command } from '../command.js'
 import { addDryRunOption, type PeerOptions, type WriteOptions } from './global.js'
@@ -80,9 +81,11 @@ export function addUpgradeOptions(command: Command): Command {
 const headings: Readonly<Record<string, readonly string[]>> = {
   'Roll-out:': ['channel', 'deadline', 'deadline-spread', 'before-last', 'needs'],
   'Health and data:': ['on', 'health', 'probation', 'durability', 'irreversible'],
-  'Older versions:': ['supersedes', 'from', 'retire-after', 'retire-by'],
+  'Older versions:': ['supersedes', 'reads', 'from', 'retire-after', 'retire-by'],
   'Programs:': [
-    'migrate',
+    'migrations',
+    'had',
+    'on-upgrade',
     'ready',
     'settled',
     'overlap',
@@ -118,20 +121,6 @@ export function addReleaseOptions(command: Command): Command {
   return addUpgradeOptions(addYesOption(command))
 }
 
-/** A module or a program's folder for the peers that run one version, as in `--from 1=./from-one.ts`. */
-interface NamedStart {
-  readonly version: number
-  /** Absent if the release is built on that version. `none` leaves its peers without an upgrade. */
-  readonly entry?: string
-}
-
-/** Options of an upgrade that supersedes bad versions (§4). */
-export interface RepairOptions {
-  readonly supersedes?: number | 'none' | undefined
-  readonly from?: readonly NamedStart[]
-  readonly channel?: readonly string[]
-}
-
 export function addRepairOptions(command: Command): Command {
   return command
     .option(
@@ -140,8 +129,13 @@ export function addRepairOptions(command: Command): Command {
       text => (text === 'none' ? text : parseVersion(text))
     )
     .option(
+      '--reads <version>',
+      'your code reads the data of this version, so its peers get the release; a superseded version stays superseded; may be repeated',
+      (text: string, before: readonly number[] = []) => [...before, parseVersion(text)]
+    )
+    .option(
       '--from <version>[=<module>]',
-      'upgrade from this version; may be repeated. A version alone says that your code is built on it: the release supersedes later versions of its channel, and includes the migrations of another channel. With a module or folder, its peers get that code, which must read or convert their state. With "none", they get no upgrade',
+      'upgrade from this version; may be repeated. A version alone says that your code is built on it: the release supersedes later versions of its channel, and needs the steps of another channel. With a module or folder, its peers get that code, which must read or convert their state. With "none", they get no upgrade',
       collectStart
     )
 }
@@ -256,22 +250,4 @@ const rollbackModes = ['exact', 'transform', 'copy', 'none'] as const satisfies 
 /** The option `--irreversible`. It skips the confirmation prompts for signing and publishing an upgrade without a rollback (§8). */
 export interface IrreversibleOptions {
   readonly irreversible?: true
-}
-
-export interface UpgradeTerms {
-  readonly notes: string
-  readonly deadline: number
-  readonly deadlineSpread: number
-  readonly beforeLast?: number | 'approval'
-  readonly retireAfter: number
-  readonly retireBy?: number | undefined
-  readonly stable: number
-  readonly health?: Health | undefined
-  readonly probation: number
-  readonly needs?: Needs | undefined
-  /**
-   * Whether acknowledged writes survive only a process crash (`os`) or also a power cut (`disk`). By default, each class keeps its setting.
-   */
-  readonly durability?: ClassUpgrade['durability'] | undefined
-  readonly back?: ClassUpgrade['back'] | undefined
 }

@@ -13,6 +13,7 @@ import {
   bundlesOfVersion
 } from '@instar/core'
 import type { DocumentVerdict, Submission, PeerStatus } from '@instar/node/control'
+import { assertNotForked, assertPublishable } from '@instar/planner'
 import type { FinishedProposals, OnlineKeys, Proposal, TrustState } from '@instar/signer'
 import { askIfIrreversible } from '../authoring/rollback.js'
 import { basesOf, newBundlesOf, uploadBundles } from '../authoring/upload-bundles.js'
@@ -25,9 +26,7 @@ import { type PeerOptions, type WriteOptions, dataDirectoryOf } from '../options
 import type { KeystoreOptions } from '../options/keystore.js'
 import type { SpreadingOptions } from '../options/proposal.js'
 import type { IrreversibleOptions } from '../options/upgrade.js'
-import { assertNotForked } from '../trust/forks.js'
 import { maybeOnlineKeysOf, maybeOpenKeystore } from '../trust/keystore.js'
-import { assertPublishable } from '../trust/older-members.js'
 import { readAnyTrust, readTrustState, readTrustAfter } from '../trust/read-trust.js'
 import { isNeighbourUpToDate, reportReach } from './reach.js'
 import type { VisitOptions } from './visit-network.js'

@@ -1,6 +1,27 @@
 import { rm } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
-import { filesOfProgram, isOnSameState, type CodeRef } from '@instar/core'
+import {
+  bundlesOfUpgrade,
+  comparePhases,
+  entryOf,
+  filesOfProgram,
+  getsVersion,
+  InstarError,
+  isOnSameState,
+  supersederOf,
+  type CodeRef,
+  type VersionLog
+} from '@instar/core'
+import type { PeerStatus } from '@instar/node/control'
+import {
+  assertNotBlocked,
+  assertNotForked,
+  assertPublishable,
+  isFork,
+  peersGetting,
+  stepPlansOf,
+  type PeerProgress
+} from '@instar/planner'
 import type { BuiltUpgrade, NetworkView } from '../authoring/build-upgrade.js'
 import { checksOf } from '../authoring/check-record.js'
 import { fileChangesOf, fileChangesText } from '../authoring/file-changes.js'
@@ -8,16 +29,14 @@ import { peerPlanText, planUpgrade } from '../authoring/plan-upgrade.js'
 import { askIfIrreversible } from '../authoring/rollback.js'
 import { uploadProgramFiles } from '../authoring/upload-bundles.js'
 import { writeBuilt, writePrograms } from '../authoring/write-upgrade.js'
+import type { ControlClient } from '../control/control-client.js'
 import { withPeer, acrossRestarts } from '../control/connect.js'
 import { SignaturesNeeded } from '../exit-code.js'
 import type { Io } from '../io.js'
 import type { ReleaseOptions } from '../options/upgrade.js'
-import { assertNotForked, isFork } from '../trust/forks.js'
 import type { OpenKeys } from '../trust/keystore.js'
-import { assertPublishable } from '../trust/older-members.js'
 import { writeProposal, readTrust } from '../trust/read-trust.js'
 import { followRollOut } from '../trust/follow-roll-out.js'
-import { assertCodeIsHeld, assertNotBlocked, peersGetting } from '../trust/roll-out.js'
 import { awaitTimestamp, handOver, publishProposals, type Finished } from './publish-proposals.js'
 import { addSignatures, askToSign, availableSigners, missingSignatures } from './sign-proposal.js'
 import type { VisitOptions } from './visit-network.js'
@@ -150,4 +169,30 @@ async function showPlan(
     '',
     hints.map(hint => io.style('yellow', `Note: ${hint}`))
   ])
+}
+
+/**
+ * Checks that the new version does not follow one whose code is lost, for example because its release from a build server was cancelled.
+ *
+ * @param log all versions, with the new one as the last
+ * @throws InstarError BadInput
+ */
+async function assertCodeIsHeld(log: VersionLog, status: PeerStatus, client: ControlClient): Promise<void> {
+  const next = entryOf(log, log.length).descriptor
+  const included = stepPlansOf(log, status).flatMap(({ plan }) => plan.run.map(each => each.version))
+  for (const { version, descriptor } of log.slice(1, -1)) {
+    const peers = peersGetting(log, status, version).filter(each => getsVersion(log, each, next.version))
+    const hasFetched = ({ floor, versions }: PeerProgress): boolean =>
+      floor >= version || versions.some(each => each.version === version && comparePhases(each.phase, 'fetching') > 0)
+    const isAwaited = peers.length > 0 && !peers.some(hasFetched) && supersederOf(log, version) === undefined
+    if (!isAwaited && !included.includes(version)) continue
+    const remedy = isAwaited ? `build again with --supersedes ${version}, or first` : 'first'
+    for (const bundle of new Set(descriptor.classes.flatMap(bundlesOfUpgrade))) {
+      if ((await client.bundle(bundle)).complete || (await client.copies(bundle)).some(each => each.complete)) continue
+      throw new InstarError(
+        'BadInput',
+        `No connected member has the code of version ${version}, so version ${log.length} would wait behind it: ${remedy} run instar peer add-bundle with that code.`
+      )
+    }
+  }
 }

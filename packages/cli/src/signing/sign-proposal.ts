@@ -1,6 +1,7 @@
 import { existsSync } from 'node:fs'
 import { dirname, join, resolve } from 'node:path'
 import { appendVersion, defined, InstarError, type Descriptor, descriptorHash, plural } from '@instar/core'
+import { assertNotBlocked } from '@instar/planner'
 import type { Keystore, Ledger, Proposal, Signer, TrustState, DiscardedProposal, LedgerEntry } from '@instar/signer'
 import { checksOf } from '../authoring/check-record.js'
 import { fileChangesText, proposedFileChanges } from '../authoring/file-changes.js'
@@ -16,7 +17,6 @@ import type { SigningOptions } from '../options/proposal.js'
 import type { IrreversibleOptions } from '../options/upgrade.js'
 import { openKeystore } from '../trust/keystore.js'
 import { readProposal, writeProposal, readAnyTrust } from '../trust/read-trust.js'
-import { assertNotBlocked } from '../trust/roll-out.js'
 import { missedStarts, readNewestTrust } from './publish-proposals.js'
 
 export interface SignProposalOptions extends WriteOptions, SigningOptions, IrreversibleOptions {

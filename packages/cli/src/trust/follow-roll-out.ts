@@ -11,14 +11,22 @@ import {
   getsVersion
 } from '@instar/core'
 import type { PeerStatus, RollOut, Why } from '@instar/node/control'
+import {
+  admittedPeersOf,
+  allMembersOf,
+  awaitsConsent,
+  obstacleOf,
+  peersGetting,
+  pendingPeersOf,
+  type Obstacle,
+  type PeerProgress
+} from '@instar/planner'
 import { withPeer, acrossRestarts } from '../control/connect.js'
 import { CheckFailed } from '../exit-code.js'
 import type { Io } from '../io.js'
 import type { PeerOptions } from '../options/global.js'
 import { RollOutProgress } from '../output/roll-out-progress.js'
 import { lastLines } from '../output/why-text.js'
-import { obstacleOf, pendingPeersOf, type Obstacle } from './obstacle.js'
-import { admittedPeersOf, allMembersOf, awaitsConsent, peersGetting, type PeerProgress } from './roll-out.js'
 
 /** Waits before the next look at the status. The pause grows with the number of peers. */
 export function pauseAfter(status: PeerStatus): Promise<void> {

@@ -11,11 +11,11 @@ import {
   messageOf
 } from '@instar/core'
 import type { PeerStatus } from '@instar/node/control'
+import { assertNotForked } from '@instar/planner'
 import type { TrustState, Proposal } from '@instar/signer'
 import type { ControlClient } from '../control/control-client.js'
 import { writeAtomically } from '../files.js'
 import type { Io } from '../io.js'
-import { assertNotForked } from './forks.js'
 
 /** The trust documents of the local peer. The command verifies them itself and does not rely on the peer (R19). */
 export interface ReadTrust {

@@ -1,7 +1,7 @@
 import { defined, type ClassUpgrade, type Descriptor } from '@instar/core'
+import { rollbackModeOf, type ClassChange } from '@instar/planner'
 import { describe, expect, it } from 'vitest'
-import type { ClassChange } from '../../src/authoring/class-change.js'
-import { askIfIrreversible, rollbackModeOf } from '../../src/authoring/rollback.js'
+import { askIfIrreversible } from '../../src/authoring/rollback.js'
 
 type Change = Pick<ClassChange, 'fields' | 'reverse'>
 

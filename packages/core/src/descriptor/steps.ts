@@ -59,7 +59,7 @@ export function readableSteps(steps: Steps): string[] {
 /** Returns the needed steps that data with this record lacks, in their order. */
 export function missingSteps(steps: Steps, record: readonly string[]): string[] {
   const had = new Set([stepOfVersion(1), ...record])
-  return neededSteps(steps).filter(each => !had.has(recordedName(steps, each)))
+  return neededSteps(steps).filter(each => !had.has(each) && !had.has(recordedName(steps, each)))
 }
 
 /** Sorts names and drops duplicates. Numbers count by their value, so `9-a` comes before `10-b` in every locale. */

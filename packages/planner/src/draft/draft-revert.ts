@@ -1,32 +1,34 @@
 import {
+  channelOf,
+  channelsOfLog,
   classesAt,
   entryOf,
-  filesOfProgram,
   InstarError,
   isRevertible,
   isRevertibleToSnapshot,
   isSameJson,
   layoutOf,
+  newestOf,
   plural,
   shortPeer,
-  updateAt,
-  type VersionLog,
-  channelOf,
-  channelsOfLog,
-  newestOf,
   stableChannel,
-  wayOf
+  updateAt,
+  wayOf,
+  type VersionLog
 } from '@instar/core'
+import { draftUpgrade, type Draft } from './draft-upgrade.js'
+import { codeOf, type StartModule } from './superseding.js'
+import { placeAfter, type PlaceOnWay } from './place-on-way.js'
 import {
   admittedPeersOf,
   badVersionsOf,
   isRollingBack,
   serviceVersionAt,
   type PeerProgress
-} from '../trust/roll-out.js'
-import { draftUpgrade, type Draft, type Knowledge, type ReleaseTerms } from './draft-upgrade.js'
-import { type StartModule } from './superseding.js'
-import { placeAfter, type PlaceOnWay } from './place-on-way.js'
+} from '../roll-out/roll-out.js'
+import type { Knowledge, ReleaseTerms } from './inputs.js'
+import { assertNotBlocked } from './channel-checks.js'
+import { publishedCodeAt, stepHints } from './steps.js'
 
 // Decides what `instar revert` does. The command halts the version of `revertTargetOf`, waits for the rollbacks, and then calls `draftRevert`.
 
@@ -114,7 +116,7 @@ export async function draftRevert(
   const offers = revertDataAt(log, first.class, running, place).map(on => `instar revert --on ${on} ${revertData[on]}.`)
   const next =
     offers.join(' ') ||
-    `Write an upgrade (defineUpgrade) from version ${running} to the old class, with a transform that converts the state back. Then run instar release <old code> --from ${running}=<upgrade>. If the old code reads the new state as it is, name the old code in --from too.`
+    `Write an upgrade (defineUpgrade) from version ${running} to the old class, with a transform that converts the state back. Then run instar release <old code> --from ${running}=<upgrade>. If the old code reads the new state as it is, write --reads ${running} instead.`
   return { outcome: 'stays', peer, error, next }
 }
 
@@ -122,10 +124,7 @@ export async function draftRevert(
 function isBadCode(log: VersionLog, name: string, version: number, { mainBase, supersedes }: PlaceOnWay): boolean {
   if (!supersedes.includes(version)) return false
   const [good, now] = [mainBase, version].map(each => classesAt(log, each).get(name))
-  const isOldCode = isSameJson(
-    [now?.bundle, filesOfProgram(now?.program)],
-    [good?.bundle, filesOfProgram(good?.program)]
-  )
+  const isOldCode = isSameJson(codeOf(now), codeOf(good))
   return now !== good && !(entryOf(log, serviceVersionAt(log, version)).descriptor.reverts !== undefined && isOldCode)
 }
 
@@ -169,17 +168,17 @@ function canGoBack(log: VersionLog, { class: name, running, served }: PeerProgre
 
 /** Returns the code of version `mainBase` for each class that has changed since, with the starts that `--on` adds or removes. */
 async function previousModules(
-  { log, published }: Knowledge,
+  knowledge: Knowledge,
   place: PlaceOnWay,
   on: RevertData | undefined
 ): Promise<StartModule[]> {
-  const { mainBase } = place
+  const [{ log }, { mainBase }] = [knowledge, place]
   const modules: StartModule[] = []
   for (const [name, good] of classesAt(log, mainBase)) {
     const changed = place.supersedes.filter(version => classesAt(log, version).get(name) !== good)
     if (changed.length === 0) continue
     const chosen = changed.filter(version => on !== undefined && revertDataAt(log, name, version, place).includes(on))
-    const module = { ...(await published.at(name, mainBase)), notFrom: on === 'snapshot' ? chosen : [] }
+    const module = { ...(await publishedCodeAt(knowledge, name, mainBase)), notFrom: on === 'snapshot' ? chosen : [] }
     const reverted = changed.filter(version => !isBadCode(log, name, version, place))
     const starts = [mainBase, ...reverted, ...(on === 'current' ? chosen : [])]
     modules.push(...starts.map(from => ({ ...module, from })))
@@ -190,6 +189,7 @@ async function previousModules(
 async function draftPrevious(place: PlaceOnWay, choices: RevertChoices, knowledge: Knowledge): Promise<Draft> {
   const { log } = knowledge
   const { on } = choices
+  const modules = await previousModules(knowledge, place, on)
   const built = await draftUpgrade({
     // On a state with its own layout, even a program rolls back exactly. On newer data, it needs a snapshot.
     back: on === 'current' ? undefined : 'exact',
@@ -198,8 +198,10 @@ async function draftPrevious(place: PlaceOnWay, choices: RevertChoices, knowledg
     reverts: on === 'snapshot' ? on : true,
     title: `Revert to version ${place.mainBase}`,
     place,
-    modules: await previousModules(knowledge, place, on)
+    modules,
+    reads: modules.flatMap(each => each.from ?? [])
   })
+  assertNotBlocked(built.log, knowledge.status)
   const hints = (built.descriptor.withoutUpgradeFrom ?? []).flatMap(version =>
     [...classesAt(log, version).values()]
       .filter(each => isRevertible(each) && entryOf(log, version).descriptor.classes.includes(each))
@@ -213,5 +215,5 @@ async function draftPrevious(place: PlaceOnWay, choices: RevertChoices, knowledg
     hints.push(
       `This revert ${revertData[on]}${on === 'snapshot' ? ` with instar peer approve ${built.descriptor.version}` : ''}.`
     )
-  return { ...built, hints }
+  return { ...built, hints: [...hints, ...stepHints(built.log, knowledge.status)] }
 }

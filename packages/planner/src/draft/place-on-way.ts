@@ -16,8 +16,8 @@ import {
   versionBefore
 } from '@instar/core'
 import type { PeerStatus } from '@instar/node/control'
-import type { RepairOptions } from '../options/upgrade.js'
-import { admittedPeersOf, badVersionsOf, newestStableOf } from '../trust/roll-out.js'
+import { admittedPeersOf, badVersionsOf, newestStableOf } from '../roll-out/roll-out.js'
+import type { RepairOptions } from './inputs.js'
 
 /** The place of the next version on the way of each of its channels. A *base* is a version that it follows. */
 export interface PlaceOnWay {
@@ -140,7 +140,7 @@ export function choosePlace(
 
 function assertVersionsExist(
   log: VersionLog,
-  { supersedes, from = [] }: RepairOptions,
+  { supersedes, from = [], reads = [] }: RepairOptions,
   channels: readonly string[]
 ): void {
   const refuse = (message: string): never => {
@@ -152,6 +152,8 @@ function assertVersionsExist(
     )
   if (typeof supersedes === 'number' && !channels.some(each => belongsTo(log, supersedes, each)))
     refuse(`Version ${supersedes} is not in the channel ${channels.join(' or ')}: correct --supersedes or --channel.`)
+  for (const version of reads)
+    if (version > log.length) refuse(`The service has no version ${version}: correct --reads.`)
   for (const { version, entry } of from) {
     // The drafting checks the versions of modules, and names the possible ones.
     if (entry !== undefined && !hasChannels(log) && channels.join() === stableChannel) continue
@@ -160,7 +162,7 @@ function assertVersionsExist(
     if (!isStart) refuse(`The service has no version ${version}: correct --from.`)
     if (entry === undefined && !channelsOfLog(log).some(each => wayOf(log, each).includes(version)))
       refuse(
-        `Version ${version} is superseded, so no release can be built on it: name a module for its peers, as in --from ${version}=<module>.`
+        `Version ${version} is superseded, so no release can be built on it: if your code reads its data, write --reads ${version} instead.`
       )
   }
 }

@@ -1,23 +1,23 @@
 // Says when `instar release` stops following a roll-out, and what it advises then (promises B and C). Nothing here does I/O.
 import {
   announcedCodeOf,
+  channelOf,
+  channelsOf,
   entryOf,
+  getsVersion,
   isRevertibleToSnapshot,
   occupiesLimit,
   remedyWords,
+  restartMsMax,
   shortPeer,
   supersederOf,
   toClause,
   updateAt,
+  wayOf,
   type Descriptor,
-  type VersionLog,
-  channelOf,
-  channelsOf,
-  getsVersion,
-  wayOf
+  type VersionLog
 } from '@instar/core'
 import type { PeerStatus } from '@instar/node/control'
-import { restartMsMax } from '../control/connect.js'
 import { forkWords } from './forks.js'
 import { neededUpdateAt, readsOutlines } from './older-members.js'
 import {
@@ -172,7 +172,7 @@ function silenceObstacle({ peer, lastHeardMs = 0 }: PeerProgress): Obstacle | un
 }
 
 function skipAdvice({ running }: PeerProgress, version: number): string {
-  const from = running < version ? '' : ` --from ${running}=<module or folder>`
+  const from = running < version ? '' : ` --reads ${running}, if your code reads the data of that version`
   return `To let the peer skip version ${version}, release again with --supersedes ${version}${from}.`
 }
 

@@ -1,9 +1,9 @@
 import { sha256Hex, type Descriptor } from '@instar/core'
 import type { PeerStatus } from '@instar/node/control'
 import { expect, it } from 'vitest'
-import { classUpgrade, versions } from '../../../core/test/descriptors.js'
-import { obstacleOf } from '../../src/trust/obstacle.js'
-import { assertPublishable, neededUpdates } from '../../src/trust/older-members.js'
+import { classUpgrade, versions } from '../../core/test/descriptors.js'
+import { obstacleOf } from '../src/roll-out/obstacle.js'
+import { assertPublishable, neededUpdates } from '../src/roll-out/older-members.js'
 
 type Shape = Partial<Descriptor>
 const logOf = (...later: Shape[]) => versions(later.length + 1, version => later[version - 2] ?? {})

@@ -1,9 +1,9 @@
 import { defined, appendVersion, type ClassUpgrade, type VersionLog } from '@instar/core'
 import { describe, expect, it } from 'vitest'
-import type { ClassChange } from '../../src/authoring/class-change.js'
-import { assignStarts, startsWithoutUpgrade, type StartModule } from '../../src/authoring/superseding.js'
-import { choosePlace, placeAfter } from '../../src/authoring/place-on-way.js'
 import { type PeerStatus } from '@instar/node/control'
+import type { ClassChange } from '../src/draft/class-change.js'
+import { choosePlace, placeAfter } from '../src/draft/place-on-way.js'
+import { assignStarts, startsWithoutUpgrade, type StartModule } from '../src/draft/superseding.js'
 
 const network = '0'.repeat(64)
 const at = '2030-01-01T00:00:00.000Z'

@@ -1,34 +1,37 @@
 import type { BuiltBundle, ProgramFiles } from '@instar/bundler'
 import {
-  defined,
-  toIsoEnd,
   appendVersion,
+  builtRuntime,
+  channelOf,
+  channelsOf,
   classesAt,
+  defined,
   entryOf,
+  findLineage,
+  flawOfChannels,
   InstarError,
+  isSameJson,
+  isStepFile,
+  leastRecord,
+  missingSteps,
+  neededSteps,
+  routelessBundleId,
   soakMsOf,
+  stableChannel,
+  stepsAt,
+  toIsoEnd,
+  traitsOf,
+  updateAt,
+  withRuntime,
   type ClassUpgrade,
   type Descriptor,
-  type VersionLog,
-  builtRuntime,
-  withRuntime,
-  updateAt,
-  traitsOf,
-  flawOfChannels,
-  stableChannel,
-  channelOf,
-  channelsOf
+  type Lineage,
+  type Steps,
+  type VersionLog
 } from '@instar/core'
-import type { PeerStatus } from '@instar/node/control'
-import type { UpgradeTerms } from '../options/upgrade.js'
-import { admittedPeersOf, assertNotBlocked, livePeersOf, runsService } from '../trust/roll-out.js'
 import { assertCallsServed, lowestServedOf } from './affected-callers.js'
-import { withoutUpgrade, type PublishedClasses } from './build-class.js'
-import type { BuiltSchedule } from './build-schedule.js'
 import { assertStillSupported, changeOf, healthOf, patchOf, type ClassChange } from './class-change.js'
 import { assertNotRepeated, contractHash, linkContracts } from './link-contracts.js'
-import { routelessBundle, routelessClass } from './program-folder.js'
-import { rollbackModeOf } from './rollback.js'
 import {
   assertNotOlderCode,
   assignStarts,
@@ -38,31 +41,19 @@ import {
   isChosen
 } from './superseding.js'
 import { twinHints } from './twin-hints.js'
-import { parentsOfPlace, type PlaceOnWay } from './place-on-way.js'
-import { includeMigrations } from './migrations.js'
+import { parentsOfPlace } from './place-on-way.js'
+import { admittedPeersOf, livePeersOf, runsService } from '../roll-out/roll-out.js'
+import { routelessClass, withoutUpgrade, type Knowledge, type ReleaseTerms } from './inputs.js'
+import { rollbackModeOf } from './rollback-mode.js'
+import { draftSteps, stepHints, type StepSources } from './steps.js'
 
 // Turns built modules into the descriptor of the next version. Nothing here does I/O, reads a clock or needs a key.
 
-/** What the local peer knows about the versions and the members. */
-export interface Knowledge {
-  readonly log: VersionLog
-  readonly status: PeerStatus
-  readonly published: Pick<PublishedClasses, 'at'>
-}
-
-/** What the author has chosen for a version, besides its code. */
-export interface ReleaseTerms extends UpgradeTerms {
-  readonly title: string
-  readonly schedule: BuiltSchedule
-  readonly nowMs: number
-}
-
-export interface UpgradeInit extends ReleaseTerms, Knowledge {
+/** Everything that a descriptor is made from. */
+export interface UpgradeInit extends ReleaseTerms, Knowledge, StepSources {
   /** Whether the new version only brings back earlier code. */
   readonly reverts?: Descriptor['reverts']
   readonly modules: readonly StartModule[]
-  readonly place: PlaceOnWay
-
   /** The version from which a class inherits its durability. Default: each start. */
   readonly base?: number
 }
@@ -88,7 +79,8 @@ export async function draftUpgrade(init: UpgradeInit): Promise<Draft> {
     return { ...change, hints: [...module.hints, ...change.hints], ...defined({ health }) }
   })
   await assertOneContract(init.modules)
-  const built = withWholeStarts(assigned, init).map(each => includeMigrations(each, log, place))
+  const built = withWholeStarts(assigned, init)
+  const steps = stepsOfRelease(built, init)
   const missing = startsWithoutUpgrade(built, log, mainBase, supersedes)
   const draft: Descriptor = {
     format: 1,
@@ -103,11 +95,12 @@ export async function draftUpgrade(init: UpgradeInit): Promise<Draft> {
     ...defined({ channels, includes: includes.length === 0 ? undefined : [...includes] }),
     ...defined({
       withoutUpgradeFrom: missing.length === 0 ? undefined : missing,
-      reverts: init.reverts
+      reverts: init.reverts,
+      steps: steps.length === 0 ? undefined : steps
     }),
-    classes: built.map(({ start, module, change }) => ({
-      ...defined({ from: start === log.length ? undefined : start }),
-      ...classUpgradeOf(module, change, classesAt(log, start), init)
+    classes: built.map(each => ({
+      ...defined({ from: each.start === log.length ? undefined : each.start }),
+      ...classUpgradeOf(each, steps, init)
     }))
   }
   const flaw = flawOfChannels(draft)
@@ -119,22 +112,27 @@ export async function draftUpgrade(init: UpgradeInit): Promise<Draft> {
   const descriptor = withRuntime(withContracts(draft, built, init))
   const extended = appendVersion(log, descriptor)
   assertCallsServed(extended, admittedPeersOf(status))
-  assertNotBlocked(extended, status)
   const code = [...built.map(each => each.module.built), ...init.schedule.bundles]
   const bundles = [...new Map(code.map(each => [each.bundle, each])).values()]
   const files = init.modules.flatMap(each => each.builtProgram?.bundles ?? [])
   const programFiles = [...new Map(files.map(each => [each.bundle, each])).values()]
+  return { descriptor, log: extended, bundles, programFiles, hints: hintsOf(extended, built, init) }
+}
+
+function hintsOf(log: VersionLog, built: readonly BuiltStart[], { status, place, schedule }: UpgradeInit): string[] {
+  const { descriptor } = entryOf(log, log.length)
+  const { channels, withoutUpgradeFrom = [] } = descriptor
   const lowestServed = livePeersOf(status)
     .filter(each => channelsOf(descriptor).includes(channelOf(each)))
     .reduce(
       (low, each) => Math.min(low, each.served?.[0] ?? low),
-      runsService(status) ? status.running.version : log.length
+      runsService(status) ? status.running.version : log.length - 1
     )
   const hints = [
     ...built.flatMap(({ change }) => change.hints),
-    ...(channels === undefined ? missing : []).map(
+    ...(channels === undefined ? withoutUpgradeFrom : []).map(
       each =>
-        `No live peer runs version ${each}, so the new code gets the state of version ${mainBase}, without the changes of version ${each}.`
+        `No live peer runs version ${each}, so the new code gets the state of version ${place.mainBase}, without the changes of version ${each}.`
     ),
     ...descriptor.supersedes
       .filter(each => updateAt(log, each) !== undefined)
@@ -142,10 +140,11 @@ export async function draftUpgrade(init: UpgradeInit): Promise<Draft> {
         each =>
           `This also supersedes the update of Instar in version ${each}. If peers still need it, release it again.`
       ),
-    ...twinHints(extended, lowestServed),
-    ...init.schedule.hints
+    ...stepHints(log, status),
+    ...twinHints(log, lowestServed),
+    ...schedule.hints
   ]
-  return { descriptor, log: extended, bundles, programFiles, hints: [...new Set(hints)] }
+  return [...new Set(hints)]
 }
 
 /**
@@ -170,6 +169,33 @@ function withWholeStarts(built: readonly BuiltStart[], { log, place }: UpgradeIn
     'BadInput',
     `The versions ${mainBase} and ${needed} differ in a class for which this release has no module: name a module for each class that differs.`
   )
+}
+
+type StatedSteps = NonNullable<Descriptor['steps']>
+
+/** Returns the steps of each program. It leaves out those that ask nothing of a peer, so that Instar 0.3.0 can still run such a release. */
+function stepsOfRelease(built: readonly BuiltStart[], init: UpgradeInit): StatedSteps {
+  return [...Map.groupBy(built, each => each.change.fields.newClass)].flatMap(([className, starts]) => {
+    const [files = {}, ...others] = starts.map(each => each.module.builtProgram?.steps ?? {})
+    if (others.some(each => !isSameJson(each, files)))
+      throw new InstarError(
+        'BadInput',
+        `The folders of ${className} in this release have different steps: give all of them the same files.`
+      )
+    const steps = draftSteps(files, starts.map(each => lineageOf(each, init.log)).find(Boolean), init)
+    const hasFiles = [...neededSteps(steps), ...steps.accepted].some(isStepFile)
+    return hasFiles || starts.some(each => stepsToRun(each, steps, init.log).length > 0) ? { className, ...steps } : []
+  })
+}
+
+function lineageOf({ start, change }: BuiltStart, log: VersionLog): Lineage | undefined {
+  return findLineage(log, change.fields.oldClass ?? '', start)
+}
+
+/** Returns the steps that the data at a start can lack. */
+function stepsToRun(built: BuiltStart, steps: Steps | undefined, log: VersionLog): string[] {
+  const lineage = lineageOf(built, log)
+  return steps && lineage ? missingSteps(steps, leastRecord(stepsAt(log, lineage, built.start))) : []
 }
 
 /** Adds the called contracts to a descriptor. This comes last, because a class may call a contract of the same release. */
@@ -201,7 +227,7 @@ async function changeAt(module: StartModule, start: number, init: UpgradeInit): 
   const { log, published } = init
   const { facts } = module
   const known = classesAt(log, start)
-  const isNamed = isChosen(module)
+  const isNamed = isChosen(module) || init.reads?.includes(start) === true
   const patch = async (code: StartModule): Promise<ClassChange> => {
     const before = { ...(await published.at(facts.newClass, start)).facts, version: start }
     const change = await patchOf(
@@ -214,7 +240,7 @@ async function changeAt(module: StartModule, start: number, init: UpgradeInit): 
   }
   const isFirstContract =
     facts.program !== undefined &&
-    known.get(routelessClass)?.bundle === (await routelessBundle()).bundle &&
+    known.get(routelessClass)?.bundle === routelessBundleId &&
     (known.size === 1 || (facts.oldClass ?? facts.newClass) === routelessClass)
   // The first module of a program that began as a folder only describes routes that the program already has, and names the class.
   if (isFirstContract) {
@@ -258,14 +284,11 @@ async function isInstalled(module: StartModule, start: number, { log, published 
   )
 }
 
-function classUpgradeOf(
-  { built: { bundle, entry }, facts: { config, contract }, source }: StartModule,
-  change: ClassChange,
-  known: ReadonlyMap<string, ClassUpgrade>,
-  init: UpgradeInit
-): ClassUpgrade {
+function classUpgradeOf(built: BuiltStart, stated: StatedSteps, init: UpgradeInit): ClassUpgrade {
+  const { start, module, change } = built
+  const [{ bundle, entry }, { config, contract }] = [module.built, module.facts]
   const { oldClass, newClass, program } = change.fields
-  const before = known.get(oldClass ?? newClass)
+  const before = classesAt(init.log, start).get(oldClass ?? newClass)
   const inherited = init.base === undefined ? undefined : classesAt(init.log, init.base).get(newClass)
   // Without the flag, a rollback would give a member of the cluster an old copy of its files.
   if (traitsOf(before).isReplicated && program !== undefined && program.replicated === undefined)
@@ -273,12 +296,14 @@ function classUpgradeOf(
       'BadInput',
       `The running version of ${newClass} is a replicated program, but the new one does not say so: add \`replicated: true\`, or \`replicated: false\` if it has left its cluster.`
     )
-  // `--back` is for the release's own changes, which included migrations go beyond.
-  const rollback = rollbackModeOf(
-    change,
-    change.fields.migrations === undefined || init.back === 'none' ? init.back : undefined
+  const steps = stepsToRun(
+    built,
+    stated.find(each => each.className === newClass),
+    init.log
   )
-  assertStillSupported(source, { ...change.fields, ...rollback }, before)
+  // The `exact` of a revert is only its default.
+  const rollback = rollbackModeOf(change, init.reverts !== undefined && steps.length > 0 ? undefined : init.back, steps)
+  assertStillSupported(module.source, { ...change.fields, ...rollback }, before)
   return {
     ...change.fields,
     bundle,

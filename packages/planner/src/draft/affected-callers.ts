@@ -24,7 +24,7 @@ import {
   type Lineage,
   type VersionLog
 } from '@instar/core'
-import type { PeerProgress } from '../trust/roll-out.js'
+import type { PeerProgress } from '../roll-out/roll-out.js'
 
 // These functions say what a release means for callers. In each `log`, the release is the last version.
 

@@ -15,8 +15,6 @@ import {
   type VersionLog,
   wayOf
 } from '@instar/core'
-import type { Output } from '../io.js'
-import type { Lines } from '../output/lines.js'
 
 /** The way of the members of one channel that run the same version. A channel without members has the way of a newcomer. */
 export interface WayPlan {
@@ -69,21 +67,4 @@ function stepsFrom(log: VersionLog, channel: string, running: number): Pick<WayP
       .flatMap(each => upgradeAt(log, each, version) ?? [])
       .flatMap(upgrade => upgrade.migrations ?? (hasOwnMigration(upgrade, version) ? version : []))
   return { steps: way.map(version => ({ version, migrations: [...new Set(migrationsTo(version))] })) }
-}
-
-/** Formats the ways as a table, such as `v1 → v3 → v4 (migration of v2)`. */
-export function waysText(ways: readonly WayPlan[], output: Output): Lines {
-  const wayWords = ({ running, steps, hasNoWay }: WayPlan): string => {
-    if (steps.length === 0) return `stays at v${running}${hasNoWay ? ': NO WAY leads on from there' : ''}`
-    const words = steps.map(({ version, migrations }) =>
-      migrations.length === 0
-        ? `v${version}`
-        : `v${version} (${migrations.length === 1 ? 'migration' : 'migrations'} of ${migrations.map(each => `v${each}`).join(', ')})`
-    )
-    return [`v${running}`, ...words].join(' → ')
-  }
-  return output.table(
-    ['CHANNEL', 'PEERS', 'WAY'],
-    ways.map(each => [each.channel, String(each.peersCount), wayWords(each)])
-  )
 }

@@ -4,12 +4,13 @@ import {
   InstarError,
   layoutOf,
   upgradePathTo,
+  type ClassUpgrade,
   type Program,
   type VersionLog
 } from '@instar/core'
-import type { BuiltClass } from './build-class.js'
 import type { ClassChange } from './class-change.js'
 import { defaultStartsOf, type PlaceOnWay } from './place-on-way.js'
+import type { BuiltClass } from './inputs.js'
 
 // Peers can upgrade to a repair from several versions, its starts (§4). A module is written for the state of one start. It is reused only
 // for starts with the same layout, because the same contract says nothing about the stored data.
@@ -17,10 +18,8 @@ import { defaultStartsOf, type PlaceOnWay } from './place-on-way.js'
 /** A built module. `from` is the version that the author has named for it with `--from`. */
 export interface StartModule extends BuiltClass {
   readonly from?: number | undefined
-  /** Set if `from` is no choice of the author, but a further start in a network with channels. */
+  /** Set if `from` is a further start of the main module: one of `--reads`, or one in another channel. */
   readonly isImplied?: boolean
-  /** Set if the author has said what converts the state of its start. Otherwise the start also gets the migrations that it lacks. */
-  readonly isDecided?: boolean
   /** The starts that get no upgrade from this module, even if it fits their layout. */
   readonly notFrom?: readonly number[]
 }
@@ -110,17 +109,22 @@ export function assertNotOlderCode(
   start: number
 ): void {
   const { newClass } = facts
-  const codeOf = (module: string, program?: Program): string[] =>
+  const bundlesOf = (module: string, program?: Program): string[] =>
     program === undefined ? [module] : filesOfProgram(program).map(each => each.bundle)
-  const bundles = codeOf(built.bundle, builtProgram?.program)
+  const bundles = bundlesOf(built.bundle, builtProgram?.program)
   const last = upgradePathTo(log, { since: 1, className: newClass }, start).findLast(version => {
     const upgrade = classesAt(log, version).get(newClass)
-    const published = upgrade === undefined ? [] : codeOf(upgrade.bundle, upgrade.program)
+    const published = upgrade === undefined ? [] : bundlesOf(upgrade.bundle, upgrade.program)
     return bundles.every(each => published.includes(each))
   })
   if (last === undefined || layoutOf(log, newClass, last) === layoutOf(log, newClass, start)) return
   throw new InstarError(
     'BadInput',
-    `${source} is the code of version ${last}, but the state of version ${start} may have another layout. Use instar revert, or write an upgrade with a transform. If this code does read the newer state, add --from ${start}=${source}.`
+    `${source} is the code of version ${last}, but the state of version ${start} may have another layout. Use instar revert, or write an upgrade with a transform. If this code does read the newer state, add --reads ${start}.`
   )
+}
+
+/** Returns what identifies the code of a class upgrade. */
+export function codeOf(upgrade: ClassUpgrade | undefined): unknown[] {
+  return [upgrade?.bundle, filesOfProgram(upgrade?.program)]
 }

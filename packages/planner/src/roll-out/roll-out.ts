@@ -1,30 +1,23 @@
 import {
-  bundlesOfUpgrade,
-  entryOf,
+  announcedCodeOf,
+  channelOf,
   findLineage,
-  InstarError,
+  getsVersion,
+  hasNoWay,
+  hasService,
   lacksUpgrade,
+  newestOf,
+  phaseWords,
   reportsFailure,
   revertMark,
-  supersederOf,
-  comparePhases,
   shortPeer,
-  phaseWords,
+  stableChannel,
   toClause,
   updateAt,
-  announcedCodeOf,
-  hasService,
-  type VersionLog,
-  channelOf,
-  channelsOf,
-  hasNoWay,
-  newestOf,
-  stableChannel,
-  getsVersion,
-  wayOf
+  wayOf,
+  type VersionLog
 } from '@instar/core'
 import type { NeighbourStatus, PeerStatus } from '@instar/node/control'
-import type { ControlClient } from '../control/control-client.js'
 
 // These functions read from a peer's status how far the published versions have come, and what that means for the next version.
 
@@ -40,6 +33,7 @@ export type PeerProgress = Pick<
   | 'versions'
   | 'reachable'
   | 'untested'
+  | 'extraSteps'
   | 'differences'
   | 'asks'
   | 'instar'
@@ -67,8 +61,16 @@ export function allMembersOf(status: PeerStatus): readonly PeerProgress[] {
     return phase === 'committed' ? [] : [each]
   })
   const bad = status.failsCalls
+  const isExcused = status.versions.find(each => each.version === bad?.version)?.isExcused
   if (bad !== undefined && !versions.some(each => each.version === bad.version))
-    versions.unshift({ version: bad.version, phase: 'committed', reason: bad.cause, hasFailed: true, failsCalls: true })
+    versions.unshift({
+      version: bad.version,
+      phase: 'committed',
+      reason: bad.cause,
+      hasFailed: true,
+      failsCalls: true,
+      isExcused
+    })
   const self = { ...status, running, versions, reachable: true }
   return [...(status.joined ? [self] : []), ...status.peers.filter(each => each.admitted)]
 }
@@ -178,70 +180,4 @@ export function newestStableOf(log: VersionLog, status: PeerStatus): number {
 export function isWithoutUpgrade(log: VersionLog, peer: PeerProgress, version: number): boolean {
   const lineage = findLineage(log, peer.class, peer.running)
   return lineage !== undefined && lacksUpgrade(log, lineage, peer.running, version)
-}
-
-/**
- * Checks that nothing known keeps the live peers from installing a new version.
- *
- * @param log all versions, with the new one as the last
- * @throws InstarError BadInput
- */
-export function assertNotBlocked(log: VersionLog, status: PeerStatus): void {
-  const { descriptor } = entryOf(log, log.length)
-  const { version: next, supersedes, reverts, channels } = descriptor
-  const getting = peersGetting(log, status, next)
-  const bad = channelsOf(descriptor).flatMap(channel => badVersionsOf(log, status, channel))
-  for (const { version, channel, cause, isResumed } of bad.filter(each => each.version < next)) {
-    const peers = getting.filter(each => channelOf(each) === channel && getsVersion(log, each, version))
-    const behind = peers.filter(each => each.floor < version)
-    const troubled = behind.filter(each => troubleAt(each, version) !== undefined)
-    // The authors may go on without the peers that have failed: after a resume, or once all other peers have committed.
-    if (
-      troubled.length < peers.length &&
-      (isResumed || (behind.length < peers.length && troubled.length === behind.length))
-    )
-      continue
-    const goOn = peers.some(each => doubtAt(each, version) === cause) ? 'peer approve' : 'resume'
-    throw new InstarError(
-      'BadInput',
-      `${cause}. Version ${next} would wait behind it: build again with --supersedes ${version}, or first finish the roll-out with instar ${goOn} ${version}.`
-    )
-  }
-  // With channels, the author may leave members behind; see `checkWays`.
-  const left =
-    reverts === undefined && channels === undefined
-      ? getting.find(each => isWithoutUpgrade(log, each, next))
-      : undefined
-  if (left === undefined) return
-  const before = next - supersedes.length - 1
-  throw new InstarError(
-    'BadInput',
-    `Peer ${shortPeer(left.peer)} runs ${left.class} at version ${left.running}, whose state may have another layout than at version ${before}. Add --from ${left.running}=<module or folder> with code that reads or converts that state. If your code already expects that state, add --from ${before}=<module> instead.`
-  )
-}
-
-/**
- * Checks that the new version does not follow one whose code is lost, for example because its release from a build server was cancelled.
- *
- * @param log all versions, with the new one as the last
- * @throws InstarError BadInput
- */
-export async function assertCodeIsHeld(log: VersionLog, status: PeerStatus, client: ControlClient): Promise<void> {
-  const next = entryOf(log, log.length).descriptor
-  const included = next.classes.flatMap(each => each.migrations ?? [])
-  for (const { version, descriptor } of log.slice(1, -1)) {
-    const peers = peersGetting(log, status, version).filter(each => getsVersion(log, each, next.version))
-    const hasFetched = ({ floor, versions }: PeerProgress): boolean =>
-      floor >= version || versions.some(each => each.version === version && comparePhases(each.phase, 'fetching') > 0)
-    const isAwaited = peers.length > 0 && !peers.some(hasFetched) && supersederOf(log, version) === undefined
-    if (!isAwaited && !included.includes(version)) continue
-    const remedy = isAwaited ? `build again with --supersedes ${version}, or first` : 'first'
-    for (const bundle of new Set(descriptor.classes.flatMap(bundlesOfUpgrade))) {
-      if ((await client.bundle(bundle)).complete || (await client.copies(bundle)).some(each => each.complete)) continue
-      throw new InstarError(
-        'BadInput',
-        `No connected member has the code of version ${version}, so version ${log.length} would wait behind it: ${remedy} run instar peer add-bundle with that code.`
-      )
-    }
-  }
 }

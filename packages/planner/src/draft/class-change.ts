@@ -1,12 +1,12 @@
 import type { ModuleFacts } from '@instar/bundler'
 import { defined, InstarError, type ClassUpgrade, removedFeatureOf, type Health } from '@instar/core'
-import type { BuiltClass } from './build-class.js'
+import type { BuiltClass } from './inputs.js'
 
 /** The fields of a class upgrade that come from the author's code rather than from command-line options. */
 export interface ClassChange {
   readonly fields: Pick<
     ClassUpgrade,
-    'oldClass' | 'newClass' | 'compatible' | 'future' | 'past' | 'transform' | 'migrations' | 'state' | 'program'
+    'oldClass' | 'newClass' | 'compatible' | 'future' | 'past' | 'transform' | 'state' | 'program'
   >
   /** Present if the module has a reverse transform for rolling back the upgrade. `loses` describes the data lost in a rollback. */
   readonly reverse?: { readonly loses: string }
@@ -80,7 +80,7 @@ export async function patchOf(
       oldClass: newClass,
       newClass,
       compatible: true,
-      transform: builtProgram?.program.migrate === undefined ? 'none' : 'whole',
+      transform: 'none',
       state: facts.state,
       ...defined({ program: builtProgram?.program })
     },

@@ -17,7 +17,7 @@ import {
   type Json,
   type VersionLog
 } from '@instar/core'
-import type { BuiltClass } from './build-class.js'
+import type { BuiltClass } from './inputs.js'
 
 // A module contains copies of the contracts that it names, and no version numbers. These functions find the published contract for each
 // copy, by the hashes in the descriptors. So the build needs no code of other classes, and peers never compare contracts.

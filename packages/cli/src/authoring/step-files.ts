@@ -1,0 +1,91 @@
+// Finds the steps of a program in its built bundles, so that the descriptor lists exactly the files that peers get.
+
+import { readFileSync } from 'node:fs'
+import { join, posix } from 'node:path'
+import type { ProgramFiles } from '@instar/bundler'
+import {
+  imageTreePath,
+  InstarError,
+  isStepFile,
+  sha256Hex,
+  sortSteps,
+  stepsMax,
+  type ImageEntry,
+  type ManifestFile,
+  type Program,
+  type Steps
+} from '@instar/core'
+
+/** A file, folder or link of a bundle. Only an executable file has a hash. */
+interface Entry {
+  readonly path: string
+  readonly isFolder?: boolean
+  readonly hash?: (() => string) | undefined
+}
+
+/**
+ * Returns the steps in the folder `migrations`, with their hashes. Hidden files and further folders are no steps, so they can hold shared code.
+ *
+ * @throws InstarError BadInput
+ */
+export function stepFilesOf({ migrations, files, image }: Program, bundles: readonly ProgramFiles[]): Steps['files'] {
+  if (migrations === undefined) return {}
+  const refuse = (flaw: string): never => {
+    throw new InstarError('BadInput', `The steps in ${migrations} cannot be released, because ${flaw}.`)
+  }
+  const folder =
+    image === undefined ? posix.join(migrations, '/') : `${posix.resolve(image.cwd ?? '/', migrations).slice(1)}/`
+  const platforms = bundles
+    .filter(each => Object.values(files).includes(each.bundle))
+    .map(bundle => {
+      const inside = (image === undefined ? entriesOfFolder(bundle) : entriesOfImage(bundle)).filter(each =>
+        (each.isFolder ? `${each.path}/` : each.path).startsWith(folder)
+      )
+      if (inside.length === 0)
+        refuse(
+          `the ${image ? 'main image' : 'release'} has no such folder: give a path inside it, or write --migrations none`
+        )
+      return new Map(inside.filter(each => !each.isFolder).map(each => [each.path.slice(folder.length), each.hash]))
+    })
+  const names = sortSteps(platforms.flatMap(each => [...each.keys()])).filter(name => !/^\.|\//.test(name))
+  if (names.length > stepsMax) refuse(`there are more than ${stepsMax}: run your own tool with --on-upgrade instead`)
+  return Object.fromEntries(
+    names.map(name => {
+      if (!isStepFile(name))
+        refuse(`${name} is not a valid name: begin with a letter or a digit, and use at most 120 of these and _ . + -`)
+      if (platforms.some(each => !each.has(name))) refuse(`only some platforms have ${name}: add it to the others`)
+      const hashes = platforms.map(
+        each =>
+          each.get(name)?.() ??
+          refuse(`${name} is not an executable file: run chmod +x on it, or move it out of that folder`)
+      )
+      return [name, sha256Hex(hashes.join()).slice(0, 8)]
+    })
+  )
+}
+
+function entriesOfFolder({ manifest: { files, links = [], folders = [] } }: ProgramFiles): Entry[] {
+  const toEntry = (path: string, file?: ManifestFile): Entry => ({
+    path,
+    hash: file?.executable && (() => file.sha256)
+  })
+  const byPath = new Map(files.map(each => [each.path, each]))
+  return [
+    ...files.map(each => toEntry(each.path, each)),
+    ...links.map(each => toEntry(each.path, byPath.get(each.target))),
+    ...folders.map(path => ({ path, isFolder: true }))
+  ]
+}
+
+function entriesOfImage({ source }: ProgramFiles): Entry[] {
+  const entries = JSON.parse(readFileSync(join(source, imageTreePath), 'utf8')) as ImageEntry[]
+  return entries.map(entry => {
+    if (entry.kind !== 'file' || (entry.mode & 0o100) === 0)
+      return { path: entry.path, isFolder: entry.kind === 'folder' }
+    const [file, offset, bytes] = entry.packed ?? [entry.path, 0, Infinity]
+    return {
+      path: entry.path,
+      hash: () => sha256Hex(readFileSync(join(source, file)).subarray(offset, offset + bytes))
+    }
+  })
+}

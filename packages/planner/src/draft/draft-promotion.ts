@@ -1,0 +1,182 @@
+// Decides what `instar promote` publishes: a new version with the bundles of an earlier one, for other channels (§4).
+import {
+  ancestryOf,
+  baseOf,
+  channelsOf,
+  classesAt,
+  entryOf,
+  getsVersion,
+  InstarError,
+  neededSteps,
+  newestOf,
+  promotedVersionOf,
+  stableChannel,
+  supersederOf,
+  updateAt,
+  type VersionLog
+} from '@instar/core'
+import { canTakeOver, checkWays, furtherStartsOf, hasSameContracts, repairQuestions } from './channel-checks.js'
+import { builtOn, choosePlace, parentsOfPlace, type PlaceOnWay } from './place-on-way.js'
+import { draftUpgrade, type Draft } from './draft-upgrade.js'
+import type { StartModule } from './superseding.js'
+import { admittedPeersOf, badVersionsOf, haltOf, serviceVersionAt, troubleAt } from '../roll-out/roll-out.js'
+import type { Knowledge, ReleaseTerms, RepairOptions } from './inputs.js'
+import { withReleaseHints } from './draft-release.js'
+import { askAtOnce, assertAnswered, type Question } from './questions.js'
+import { publishedCodeAt } from './steps.js'
+import { undecidedStarts } from './transforms.js'
+
+/** The author's choices for a promotion. */
+export type PromotionChoices = Omit<ReleaseTerms, 'title'> & RepairOptions
+
+/** Drafts the version that gives the code of `promoted` to the chosen channels. @throws OpenQuestions, or InstarError BadInput */
+export async function draftPromotion(promoted: number, given: PromotionChoices, knowledge: Knowledge): Promise<Draft> {
+  const { log, status } = knowledge
+  assertSound(promoted, knowledge)
+  if (given.from?.some(({ entry = 'none' }) => entry !== 'none'))
+    throw new InstarError(
+      'BadInput',
+      'A promotion has no modules of its own: give --from only a version, or use instar release.'
+    )
+  return askAtOnce(given, async choices => {
+    const { reads = [] } = choices
+    const { causes, ...place } = choosePlace(log, status, choices, promoted)
+    const bases = [promoted, ...builtOn(choices)]
+    const ofFixes = fixQuestions(promoted, place, [...builtOn(choices), ...reads], log)
+    const draft = await draftWithCode(promoted, bases, place, choices, knowledge)
+    assertAnswered(repairQuestions(draft.log, status))
+    const ways = checkWays(draft.log, status, choices)
+    const ofTransforms = undecidedStarts(draft.log, bases, reads).map(({ start, cause }) => ({
+      text: `${cause} Does the code of version ${promoted} read their data as it is? If not, use instar release with --from ${start}=<module>.`,
+      answer: { reads: [start] }
+    }))
+    assertAnswered([...ofFixes, ...ofTransforms, ...ways.questions])
+    return withReleaseHints(draft, causes, [...untriedHints(promoted, knowledge), ...ways.hints], knowledge)
+  })
+}
+
+async function draftWithCode(
+  promoted: number,
+  bases: readonly number[],
+  place: PlaceOnWay,
+  choices: PromotionChoices,
+  knowledge: Knowledge
+): Promise<Draft> {
+  const { log, status } = knowledge
+  const parents = parentsOfPlace(place)
+  const further = [...furtherStartsOf(log, place, status), ...place.supersedes].filter(each =>
+    canTakeOver(log, bases, each)
+  )
+  const starts = [...parents, ...further, ...(choices.reads ?? [])]
+  const code = [...classesAt(log, promoted)]
+  const changed = code.filter(([name, upgrade]) =>
+    [...parents, ...place.supersedes].some(each => classesAt(log, each).get(name) !== upgrade)
+  )
+  const modules: StartModule[] = []
+  for (const [name] of changed.length === 0 ? code : changed) {
+    const module = await publishedCodeAt(knowledge, name, promoted)
+    modules.push(...[...new Set(starts)].map(from => ({ ...module, from })))
+  }
+  const { title, notes, classes } = entryOf(log, promoted).descriptor
+  const terms = {
+    ...choices,
+    title,
+    notes: choices.notes || notes,
+    needs: choices.needs ?? classes[0]?.needs,
+    health: choices.health ?? (changed.length > 1 ? undefined : classes[0]?.health)
+  }
+  return draftUpgrade({ ...terms, ...knowledge, modules, place, base: promoted, builtOn: bases })
+}
+
+/** What has not passed does not spread (promise E). */
+function assertSound(version: number, { log, status }: Knowledge): void {
+  if (version > log.length || updateAt(log, version) !== undefined)
+    throw new InstarError('BadInput', `The service has no version ${version}: see instar status --history.`)
+  const by = supersederOf(log, version)
+  const bad = channelsOf(entryOf(log, version).descriptor)
+    .flatMap(channel => badVersionsOf(log, status, channel))
+    .find(each => each.version <= version && !each.isResumed)
+  // `badVersionsOf` leaves out a version whose calls fail after its commit, and one that other peers have passed.
+  const trouble = admittedPeersOf(status)
+    .map(peer => troubleAt({ ...peer, versions: peer.versions.filter(each => !each.isExcused) }, version))
+    .find(Boolean)
+  const cause =
+    by === undefined
+      ? (haltOf(status, version) ?? bad?.cause ?? trouble)
+      : `Version ${by} supersedes version ${version}`
+  if (cause !== undefined)
+    throw new InstarError(
+      'BadInput',
+      `${cause}. Promote a repair instead${by === undefined ? `, or first run instar resume ${bad?.version ?? version}` : ''}.`
+    )
+}
+
+function untriedHints(version: number, { log, status }: Knowledge): string[] {
+  const ran = admittedPeersOf(status).filter(each => each.running >= version && getsVersion(log, each, version))
+  if (ran.some(each => each.floor >= version && each.untested !== version)) return []
+  return [
+    ran.length === 0
+      ? `NO peer has run version ${version} yet.`
+      : `Version ${version} has NOT passed a trial with real calls yet.`
+  ]
+}
+
+/** Asks about each channel whose newest release the promotion would take away. @throws InstarError BadInput if no answer would help */
+function fixQuestions(
+  promoted: number,
+  { channels, mainBase }: PlaceOnWay,
+  answered: readonly number[],
+  log: VersionLog
+): Question[] {
+  const ancestry = ancestryOf(log, [promoted])
+  return Object.entries(channels ?? { [stableChannel]: mainBase }).flatMap(([channel, base]) => {
+    if (newestOf(log, channel) !== undefined && ancestryOf(log, [base]).includes(promoted))
+      throw new InstarError(
+        'BadInput',
+        `The channel ${channel} already has the changes of version ${promoted}. To go back to that code, use instar revert.`
+      )
+    if (!hasSameContracts(log, base, promoted))
+      throw new InstarError(
+        'BadInput',
+        `Version ${base} of the channel ${channel} has another contract than version ${promoted}. Release the upgrade for both channels, as in instar release <upgrade> --channel ${channel === stableChannel ? 'all' : `${stableChannel},${channel}`}.`
+      )
+    const release = serviceVersionAt(log, base)
+    if (
+      answered.includes(base) ||
+      [release, promotedVersionOf(log, release)].some(each => ancestry.includes(each ?? 0))
+    )
+      return []
+    return {
+      text: `Version ${promoted} was not built on version ${release} of the channel ${channel}, so the promotion TAKES AWAY the changes of that release. Do you want that, and does version ${promoted} read its data? If the code has those changes, write --from ${base} instead. Otherwise release code that has both with --channel all.`,
+      answer: { reads: [base] }
+    }
+  })
+}
+
+/**
+ * Says what else a halt of a version concerns. `promotions` have the same code. `others` have one of its new steps. Both list only the
+ * versions that are not halted, and that a member has yet to commit.
+ */
+export function pendingCopiesOf(
+  version: number,
+  { log, status }: Pick<Knowledge, 'log' | 'status'>
+): { promotions: number[]; others: Array<{ version: number; steps: string[] }> } {
+  const pending = log
+    .map(each => each.version)
+    .filter(each => {
+      const members = admittedPeersOf(status).filter(member => getsVersion(log, member, each))
+      const isOpen = each !== version && supersederOf(log, each) === undefined && haltOf(status, each) === undefined
+      return isOpen && (members.length === 0 || members.some(member => member.floor < each))
+    })
+  const isCopy = (each: number | undefined): boolean =>
+    each !== undefined && (each === version || isCopy(promotedVersionOf(log, each)))
+  const stepsOf = (each: number): string[] => (log[each - 1]?.descriptor.steps ?? []).flatMap(neededSteps)
+  const { descriptor } = entryOf(log, version)
+  const added = stepsOf(version).filter(name =>
+    channelsOf(descriptor).some(each => !stepsOf(serviceVersionAt(log, baseOf(descriptor, each))).includes(name))
+  )
+  const others = pending
+    .filter(each => !isCopy(each))
+    .map(each => ({ version: each, steps: stepsOf(each).filter(name => added.includes(name)) }))
+  return { promotions: pending.filter(isCopy), others: others.filter(each => each.steps.length > 0) }
+}

@@ -1,0 +1,244 @@
+import {
+  ancestryOf,
+  belongsTo,
+  channelOf,
+  channelsOf,
+  classesAt,
+  getsVersion,
+  InstarError,
+  isSameJson,
+  newestOf,
+  plural,
+  shortPeer,
+  stableChannel,
+  updateAt,
+  type ClassUpgrade,
+  type Program,
+  type VersionLog
+} from '@instar/core'
+import { draftUpgrade, type Draft } from './draft-upgrade.js'
+import { type StartModule } from './superseding.js'
+import { builtOn, choosePlace, parentsOfPlace, type PlaceOnWay } from './place-on-way.js'
+import { baseQuestions, checkWays, furtherStartsOf, repairQuestions } from './channel-checks.js'
+import { badVersionsOf, isReverted, livePeersOf, troubleAt } from '../roll-out/roll-out.js'
+import type { BuiltClass, BuiltProgram, Knowledge, ReleaseTerms, RepairOptions } from './inputs.js'
+import { askAtOnce, assertAnswered } from './questions.js'
+import { renamingQuestions } from './steps.js'
+import { assertTransformIsForStable, undecidedStarts } from './transforms.js'
+
+// Decides what `instar release` publishes (promise A). The result depends only on the arguments, which bring the functions that read code.
+
+/** A module, a program's folder or an image that the author has named. `from` is its version in `--from`. */
+export type Source = { readonly entry: string; readonly from?: number | undefined } & (
+  | { readonly readModule: () => Promise<BuiltClass> }
+  | { readonly readProgram: (earlier: Program | undefined) => Promise<BuiltProgram> }
+)
+
+/** The author's choices for a release. */
+export type ReleaseChoices = ReleaseTerms & RepairOptions
+
+/**
+ * Drafts the next version. It inherits from the newest release of its channel that was not reverted. By default, it supersedes the versions of
+ * `badVersionsOf`.
+ *
+ * @throws OpenQuestions, or InstarError BadInput
+ */
+export function draftRelease(sources: readonly Source[], given: ReleaseChoices, knowledge: Knowledge): Promise<Draft> {
+  const { log, status } = knowledge
+  const named = sources.flatMap(each => each.from ?? [])
+  // Reading an image takes long, and an answer rarely changes what it inherits.
+  const codeByBase = new Map<number, readonly StartModule[]>()
+  return askAtOnce(given, async choices => {
+    const { reads = [] } = choices
+    const { causes, ...place } = choosePlace(log, status, choices)
+    if (builtOn(choices).length === 0) assertAnswered(baseQuestions(log, place, status).slice(0, 1))
+    assertUsable(named, place, log.length)
+    const lines = newestCodeOf(place, knowledge)
+    const base = baseOfSettings(log, lines)
+    const code = codeByBase.get(base) ?? (await readSources(sources, base, place, knowledge))
+    codeByBase.set(base, code)
+    const modules = withFurtherStarts(code, place, choices, knowledge)
+    const basis = { builtOn: [...parentsOfPlace(place), ...lines], reads: [...reads, ...named] }
+    const draft = await draftUpgrade({ ...choices, ...knowledge, ...basis, modules, place, base })
+    assertTransformIsForStable(draft.log)
+    assertAnswered(repairQuestions(draft.log, status))
+    const ways = checkWays(draft.log, status, choices)
+    assertAnswered([
+      ...ways.questions,
+      ...undecidedStarts(draft.log, basis.builtOn, basis.reads).map(({ start, cause }) => ({
+        text: `${cause} Which module upgrades from version ${start}? If your code takes that data as it is, write --reads ${start} instead.`,
+        answer: { from: [{ version: start, entry: '<module>' }] }
+      })),
+      ...(choices.had === undefined ? renamingQuestions(draft.log) : [])
+    ])
+    return withReleaseHints(draft, causes, ways.hints, knowledge)
+  })
+}
+
+/** Adds the notes that a release and a promotion share. @param causes why the draft supersedes versions */
+export function withReleaseHints(
+  draft: Draft,
+  causes: readonly string[],
+  more: readonly string[],
+  knowledge: Knowledge
+): Draft {
+  const superseded = causes.map(cause => `${cause}. This release supersedes it.`)
+  return {
+    ...draft,
+    hints: [...superseded, ...more, ...leftOutHints(draft, knowledge), ...changeHints(draft, knowledge), ...draft.hints]
+  }
+}
+
+/** Builds the sources. A folder or an image inherits the module and the settings of version `base`. */
+async function readSources(
+  sources: readonly Source[],
+  base: number,
+  { mainBase }: PlaceOnWay,
+  knowledge: Knowledge
+): Promise<StartModule[]> {
+  const modules: StartModule[] = []
+  for (const { entry, from, ...source } of sources) {
+    if ('readModule' in source) {
+      modules.push({ ...(await source.readModule()), from })
+      continue
+    }
+    const start = from ?? (sources.some(each => each.from === mainBase) ? base : mainBase)
+    const inherited = await inheritedProgram(knowledge, base, start, entry)
+    const builtProgram = await source.readProgram(inherited.builtProgram?.program)
+    modules.push({ ...inherited, builtProgram, source: entry, hints: builtProgram.hints, from })
+  }
+  return modules
+}
+
+/** Gives the code without `--from` also to the versions of `--reads`, and to those of other channels that it can take over. */
+function withFurtherStarts(
+  code: readonly StartModule[],
+  place: PlaceOnWay,
+  { from = [], reads = [] }: RepairOptions,
+  { log, status }: Knowledge
+): StartModule[] {
+  const parents = parentsOfPlace(place)
+  const main = code.filter(each => each.from === undefined)
+  const converting = main.find(({ facts }) => facts.compatible && facts.transform !== 'none')
+  const other = reads.find(each => !parents.includes(each))
+  if (converting !== undefined && other !== undefined)
+    throw new InstarError(
+      'BadInput',
+      `${converting.source} has a transform, and --reads does not say whether it runs on the data of version ${other}: write --from ${other}=<module> instead.`
+    )
+  const starts = [...new Set([...parents.slice(1), ...furtherStartsOf(log, place, status), ...reads])].filter(
+    start => !from.some(each => each.version === start && each.entry === 'none')
+  )
+  return [...code, ...main.flatMap(module => starts.map(start => ({ ...module, from: start, isImplied: true })))]
+}
+
+/** Returns the versions that the new code follows: in each channel the newest that was not reverted, and the included ones. */
+function newestCodeOf({ channels, mainBase, includes }: PlaceOnWay, { log, status }: Knowledge): readonly number[] {
+  const newest = Object.entries(channels ?? { [stableChannel]: mainBase }).map(([channel, base]) => {
+    if (newestOf(log, channel) === undefined) return base
+    return (
+      log.findLast(
+        ({ version }) => belongsTo(log, version, channel) && !updateAt(log, version) && !isReverted(status, version)
+      )?.version ?? 1
+    )
+  })
+  return [...new Set([...newest, ...includes])]
+}
+
+/** Where channels meet, a program inherits from the one that has changed its settings since they parted, or else from the newest. */
+function baseOfSettings(log: VersionLog, lines: readonly number[]): number {
+  const shared =
+    ancestryOf(log, lines).findLast(version => lines.every(each => ancestryOf(log, [each]).includes(version))) ?? 1
+  const settingsAt = (version: number) =>
+    [...classesAt(log, version).values()].map(each => [each.contract, settingsOf(each)])
+  const changed = lines.filter(each => !isSameJson(settingsAt(each), settingsAt(shared)))
+  return Math.max(...(changed.length === 0 ? lines : changed))
+}
+
+/** Checks that peers can upgrade from each version that `--from` gives a source. */
+function assertUsable(named: readonly number[], { mainBase, channels }: PlaceOnWay, newest: number): void {
+  for (const from of named)
+    if ((channels === undefined && from < mainBase) || from > newest)
+      throw new InstarError(
+        'BadInput',
+        `No peer upgrades from version ${from}, because this release starts from ${mainBase === newest ? `version ${mainBase}` : `the versions ${mainBase} to ${newest}`}: correct --from or --supersedes.`
+      )
+}
+
+/** Returns the module and the settings that a folder inherits. A folder cannot lead from one contract to another. */
+async function inheritedProgram(
+  { log, published }: Knowledge,
+  base: number,
+  start: number,
+  folder: string
+): Promise<BuiltClass> {
+  const [first, ...others] = [...classesAt(log, base).values()].filter(each => each.program !== undefined)
+  if (first === undefined || others.length > 0)
+    throw new InstarError(
+      'BadInput',
+      `${folder} is not a module, but the network has ${first === undefined ? 'no program' : 'several programs'}: name a module instead.`
+    )
+  if (classesAt(log, start).get(first.newClass)?.contract !== first.contract)
+    throw new InstarError(
+      'BadInput',
+      `${folder} would get the contract of version ${base}, but version ${start} has another one. Release the module with the upgrade again, or first take version ${base} back with instar revert.`
+    )
+  return published.at(first.newClass, base)
+}
+
+/** Names the live peers that will not get the release, because an earlier version has failed there and is not superseded. */
+function leftOutHints({ log, descriptor }: Draft, { status }: Knowledge): string[] {
+  return channelsOf(descriptor)
+    .flatMap(channel => badVersionsOf(log, status, channel))
+    .flatMap(({ version, channel }) => {
+      const peers = livePeersOf(status).filter(
+        each => channelOf(each) === channel && each.floor < version && troubleAt(each, version) !== undefined
+      )
+      const names = peers.slice(0, 3).map(each => shortPeer(each.peer))
+      return peers.length === 0
+        ? []
+        : `Version ${version} has not passed at ${plural(peers.length, 'peer')} (${names.join(', ')}), and this release waits behind it there. To let those peers skip it, add --supersedes ${version}.`
+    })
+}
+
+/** Lists the settings of a program that differ from what live peers run. Inherited settings are easy to overlook. */
+function changeHints({ descriptor, log }: Draft, { status }: Knowledge): string[] {
+  const peers = livePeersOf(status).filter(
+    each => each.running < descriptor.version && getsVersion(log, each, descriptor.version)
+  )
+  return [...Map.groupBy(peers, each => `${each.running} ${each.class}`).values()].flatMap(same => {
+    const { running, class: name } = same[0] ?? { running: 1, class: '' }
+    const before = settingsOf(classesAt(log, running).get(name))
+    const after = settingsOf(descriptor.classes.find(each => each.oldClass === name))
+    if (before === undefined || after === undefined) return []
+    const shown = (value: unknown): string => (value === undefined ? 'the default' : JSON.stringify(value))
+    // The check of a release belongs to its own code. The running code may answer that path with an error for ever.
+    const late = (key: string): string =>
+      key === 'settled'
+        ? ` This upgrade ${before[key] === undefined ? 'does not wait' : 'uses the old check'}, because a peer asks the version that it runs.`
+        : ''
+    return Object.keys({ ...before, ...after })
+      .filter(key => !isSameJson(before[key], after[key]))
+      .map(
+        key =>
+          `At ${plural(same.length, 'live peer')} with version ${running}, \`${key}\` changes from ${shown(before[key])} to ${shown(after[key])}.${late(key)}`
+      )
+  })
+}
+
+function settingsOf(upgrade: ClassUpgrade | undefined): Record<string, unknown> | undefined {
+  if (upgrade?.program === undefined) return undefined
+  const { migrate: _migrate, reverse: _reverse, chosen: _chosen, processes = {}, ...main } = upgrade.program
+  const ofProcesses = Object.entries(processes).flatMap(([name, process]) => fieldsOf(process, `processes.${name}.`))
+  return { ...Object.fromEntries([...fieldsOf(main, ''), ...ofProcesses]), durability: upgrade.durability }
+}
+
+/** An image has many variables, so each gets a line of its own. */
+function fieldsOf(
+  { files: _files, env = {}, image, ...others }: Pick<Program, 'env' | 'image'> & { readonly files?: unknown },
+  prefix: string
+): Array<[string, unknown]> {
+  const named = (fields: object, start: string) =>
+    Object.entries(fields).map(([key, value]): [string, unknown] => [start + key, value])
+  return [...named(others, prefix), ...named(env, `${prefix}env.`), ...named(image ?? {}, `${prefix}image.`)]
+}

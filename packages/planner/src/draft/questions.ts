@@ -1,0 +1,85 @@
+// Instar cannot know from which sources an author has built a release, or which data that code reads. It asks, and it asks everything at once.
+
+import { InstarError } from '@instar/core'
+import type { RepairOptions } from './inputs.js'
+
+/** Something that only the author can decide. */
+export interface Question {
+  /** The facts, the question, and what to do if the answer is no. */
+  readonly text: string
+  /** The options that answer yes. The author must replace a value in angle brackets, such as `<module>`. */
+  readonly answer: Omit<RepairOptions, 'channel'>
+}
+
+/** The error for a release with open questions. */
+export class OpenQuestions extends InstarError {
+  readonly questions: readonly Question[]
+  /** The words to add to the command line, if the answer to all questions is yes. */
+  readonly options: readonly string[]
+
+  constructor(questions: readonly Question[]) {
+    const options = [...new Set(questions.flatMap(each => optionsOf(each.answer)))].flatMap(each => each.split(' '))
+    const texts = questions.map(each => each.text)
+    super('BadInput', texts.join(' '), { detail: { questions: texts, options } })
+    this.questions = questions
+    this.options = options
+  }
+}
+
+/**
+ * Returns the result of `draft`. If that has questions, it tries again with their answers, because an answer can raise further questions.
+ *
+ * @throws OpenQuestions with the questions of all rounds
+ */
+export async function askAtOnce<Choices extends RepairOptions, T>(
+  choices: Choices,
+  draft: (choices: Choices) => Promise<T>
+): Promise<T> {
+  const asked: Question[] = []
+  for (let count = -1; count < asked.length;) {
+    count = asked.length
+    try {
+      const drafted = await draft(asked.map(each => each.answer).reduce(withAnswer<Choices>, choices))
+      if (count === 0) return drafted
+    } catch (thrown) {
+      if (thrown instanceof OpenQuestions) {
+        const known = new Set(asked.map(each => JSON.stringify(each.answer)))
+        asked.push(...thrown.questions.filter(each => !known.has(JSON.stringify(each.answer))))
+      } else if (count > 0 && thrown instanceof InstarError)
+        throw new OpenQuestions([
+          ...asked,
+          { text: `With these answers, one problem remains. ${thrown.message}`, answer: {} }
+        ])
+      else throw thrown
+    }
+  }
+  throw new OpenQuestions(asked)
+}
+
+/** @throws OpenQuestions if there are any */
+export function assertAnswered(questions: readonly Question[]): void {
+  if (questions.length > 0) throw new OpenQuestions(questions)
+}
+
+/** Adds an answer to the author's options, apart from the values that the author must fill in. */
+function withAnswer<Choices extends RepairOptions>(
+  choices: Choices,
+  { supersedes, from = [], reads = [] }: Question['answer']
+): Choices {
+  return {
+    ...choices,
+    supersedes: supersedes ?? choices.supersedes,
+    from: [...(choices.from ?? []), ...from.filter(each => each.entry === undefined)],
+    reads: [...(choices.reads ?? []), ...reads]
+  }
+}
+
+function optionsOf({ supersedes, from = [], reads = [], had }: Question['answer']): string[] {
+  const pairs = Object.entries(had ?? {}).map(([file, earlier]) => `--had ${file}=${earlier}`)
+  return [
+    ...(supersedes === undefined ? [] : [`--supersedes ${supersedes}`]),
+    ...from.map(({ version, entry }) => `--from ${version}${entry === undefined ? '' : `=${entry}`}`),
+    ...reads.map(each => `--reads ${each}`),
+    ...(had !== undefined && pairs.length === 0 ? ['--had none'] : pairs)
+  ]
+}

@@ -1,0 +1,53 @@
+import { flawOfReplicated, InstarError, isOnSameState, stepWords, traitsOf, type ClassUpgrade } from '@instar/core'
+import type { ClassChange } from './class-change.js'
+
+/**
+ * Chooses the rollback mode of a class upgrade. The default is:
+ * - `copy` for a program that is not replicated and has no reverse transform or runs a step, because many programs convert their files when they start
+ * - `exact` for an upgrade that keeps both states up to date (a twin), or a compatible upgrade without a transform
+ * - `transform` for an upgrade with a reverse transform
+ * - `none` for a new class, and for a replicated program that cannot roll back exactly
+ * - `copy` otherwise
+ *
+ * @param chosen the value of `--back`
+ * @param steps the steps that a peer may run. Only the snapshot undoes them
+ * @throws InstarError `BadInput` if the code does not support the chosen mode
+ */
+export function rollbackModeOf(
+  { fields, reverse }: Pick<ClassChange, 'fields' | 'reverse'>,
+  chosen: ClassUpgrade['back'] | undefined,
+  steps: readonly string[] = []
+): Pick<ClassUpgrade, 'back' | 'loses' | 'program'> {
+  const back = chosen ?? (steps.length > 0 ? 'copy' : reverse === undefined ? defaultRollbackMode(fields) : 'transform')
+  const ofSteps =
+    steps.length > 0 && (back === 'exact' || back === 'transform')
+      ? `peers would run ${stepWords(steps)}, which only a snapshot can undo, so leave --back out`
+      : undefined
+  const flaw = ofSteps ?? flawOfReplicated({ ...fields, back }) ?? flawOf(back, fields, reverse !== undefined)
+  if (flaw !== undefined)
+    throw new InstarError('BadInput', `The upgrade to ${fields.newClass} does not support --back ${back}: ${flaw}.`)
+  if (back === 'transform') return { back, ...reverse }
+  if (fields.program === undefined) return { back }
+  // Remove the program's reverse migration unless the rollback mode is `transform`. It would never run, and would mislead signers.
+  const { reverse: _unused, ...program } = fields.program
+  return { back, program }
+}
+
+function defaultRollbackMode(fields: ClassChange['fields']): ClassUpgrade['back'] {
+  if (fields.oldClass === undefined || traitsOf(fields).isReplicated) return isExact(fields) ? 'exact' : 'none'
+  return !traitsOf(fields).convertsState && isExact(fields) ? 'exact' : 'copy'
+}
+
+/** Whether a peer can roll back to the old class without losing data that the new class wrote. */
+function isExact(fields: ClassChange['fields']): boolean {
+  return fields.transform === 'mapping' || (fields.oldClass !== undefined && isOnSameState(fields))
+}
+
+function flawOf(back: ClassUpgrade['back'], fields: ClassChange['fields'], hasReverse: boolean): string | undefined {
+  if (fields.transform === 'mapping')
+    return back === 'exact' || back === 'none' ? undefined : 'it is a twin, which supports only exact and none'
+  if (back === 'exact' && !isExact(fields))
+    return 'only a twin, or a compatible upgrade without a transform, can roll back without losing calls'
+  if (back === 'transform' && !hasReverse) return 'its module has no reverse transform (`reverse` of defineUpgrade)'
+  return undefined
+}

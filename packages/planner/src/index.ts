@@ -1,0 +1,39 @@
+export { assertCallsServed, callerWarnings, type ServingPeer } from './draft/affected-callers.js'
+export { assertNotBlocked } from './draft/channel-checks.js'
+export { assertStillSupported, type ClassChange } from './draft/class-change.js'
+export { draftPromotion, pendingCopiesOf } from './draft/draft-promotion.js'
+export { draftRelease, type ReleaseChoices, type Source } from './draft/draft-release.js'
+export { channelsToRevert, draftRevert, revertData, revertTargetOf, type RevertData } from './draft/draft-revert.js'
+export { draftUpgrade, type Draft } from './draft/draft-upgrade.js'
+export {
+  routelessClass,
+  withoutUpgrade,
+  type BuiltClass,
+  type BuiltProgram,
+  type BuiltSchedule,
+  type Knowledge,
+  type NamedStart,
+  type ReleaseTerms,
+  type RepairOptions,
+  type UpgradeTerms
+} from './draft/inputs.js'
+export { assertNotRepeated, contractHash, linkContracts, unknownContract } from './draft/link-contracts.js'
+export { channelsNamed, choosePlace, parentsOfPlace, placeAfter } from './draft/place-on-way.js'
+export { planWays, type WayPlan } from './draft/plan-ways.js'
+export { OpenQuestions } from './draft/questions.js'
+export { rollbackModeOf } from './draft/rollback-mode.js'
+export { stepPlansOf } from './draft/steps.js'
+export { assertNotForked, isFork } from './roll-out/forks.js'
+export { obstacleOf, pendingPeersOf, type Obstacle } from './roll-out/obstacle.js'
+export { assertPublishable, neededUpdates } from './roll-out/older-members.js'
+export {
+  admittedPeersOf,
+  allMembersOf,
+  awaitsConsent,
+  haltOf,
+  isReverted,
+  livePeersOf,
+  peersGetting,
+  runsService,
+  type PeerProgress
+} from './roll-out/roll-out.js'
