@@ -35,5 +35,6 @@ export {
   livePeersOf,
   peersGetting,
   runsService,
+  serviceVersionAt,
   type PeerProgress
 } from './roll-out/roll-out.js'

@@ -4,17 +4,22 @@ import { readFileSync } from 'node:fs'
 import { join, posix } from 'node:path'
 import type { ProgramFiles } from '@instar/bundler'
 import {
+  channelsOfLog,
+  entryOf,
   imageTreePath,
   InstarError,
   isStepFile,
+  newestOf,
   sha256Hex,
   sortSteps,
   stepsMax,
   type ImageEntry,
   type ManifestFile,
   type Program,
-  type Steps
+  type Steps,
+  type VersionLog
 } from '@instar/core'
+import { serviceVersionAt, type BuiltProgram } from '@instar/planner'
 
 /** A file, folder or link of a bundle. Only an executable file has a hash. */
 interface Entry {
@@ -28,25 +33,19 @@ interface Entry {
  *
  * @throws InstarError BadInput
  */
-export function stepFilesOf({ migrations, files, image }: Program, bundles: readonly ProgramFiles[]): Steps['files'] {
+export function stepFilesOf(program: Program, bundles: readonly ProgramFiles[]): Steps['files'] {
+  const { migrations } = program
   if (migrations === undefined) return {}
   const refuse = (flaw: string): never => {
     throw new InstarError('BadInput', `The steps in ${migrations} cannot be released, because ${flaw}.`)
   }
-  const folder =
-    image === undefined ? posix.join(migrations, '/') : `${posix.resolve(image.cwd ?? '/', migrations).slice(1)}/`
-  const platforms = bundles
-    .filter(each => Object.values(files).includes(each.bundle))
-    .map(bundle => {
-      const inside = (image === undefined ? entriesOfFolder(bundle) : entriesOfImage(bundle)).filter(each =>
-        (each.isFolder ? `${each.path}/` : each.path).startsWith(folder)
+  const platforms = entriesIn(migrations, program, bundles).map(inside => {
+    if (inside.length === 0)
+      refuse(
+        `the ${program.image ? 'main image' : 'release'} has no such folder: give a path inside it, or write --migrations none`
       )
-      if (inside.length === 0)
-        refuse(
-          `the ${image ? 'main image' : 'release'} has no such folder: give a path inside it, or write --migrations none`
-        )
-      return new Map(inside.filter(each => !each.isFolder).map(each => [each.path.slice(folder.length), each.hash]))
-    })
+    return new Map(inside.filter(each => !each.isFolder).map(each => [each.path, each.hash]))
+  })
   const names = sortSteps(platforms.flatMap(each => [...each.keys()])).filter(name => !/^\.|\//.test(name))
   if (names.length > stepsMax) refuse(`there are more than ${stepsMax}: run your own tool with --on-upgrade instead`)
   return Object.fromEntries(
@@ -62,6 +61,45 @@ export function stepFilesOf({ migrations, files, image }: Program, bundles: read
       return [name, sha256Hex(hashes.join()).slice(0, 8)]
     })
   )
+}
+
+/**
+ * Refuses files that contain the steps of another channel or of a reverted release, if they do not inherit its `--migrations`. The code would
+ * start on unconverted data.
+ *
+ * @throws InstarError BadInput
+ */
+export function assertStepsNotForgotten({ program, bundles }: BuiltProgram, log: VersionLog): void {
+  const newest = channelsOfLog(log).map(
+    each => entryOf(log, serviceVersionAt(log, newestOf(log, each) ?? 1)).descriptor
+  )
+  for (const version of program.migrations === undefined
+    ? newest.flatMap(each => [each.version, ...each.supersedes])
+    : []) {
+    const folder = entryOf(log, version).descriptor.classes.find(each => each.program)?.program?.migrations
+    if (
+      folder !== undefined &&
+      entriesIn(folder, program, bundles)
+        .flat()
+        .some(each => each.hash)
+    )
+      throw new InstarError(
+        'BadInput',
+        `Version ${version} has its steps in ${folder}. This release has that folder too, but does not inherit the option: add --migrations ${folder}, or --migrations none.`
+      )
+  }
+}
+
+/** Lists a folder of the main process, with relative paths, for each platform. */
+function entriesIn(path: string, { files, image }: Program, bundles: readonly ProgramFiles[]): Entry[][] {
+  const folder = image === undefined ? posix.join(path, '/') : `${posix.resolve(image.cwd ?? '/', path).slice(1)}/`
+  return bundles
+    .filter(each => Object.values(files).includes(each.bundle))
+    .map(bundle =>
+      (image === undefined ? entriesOfFolder(bundle) : entriesOfImage(bundle))
+        .filter(each => (each.isFolder ? `${each.path}/` : each.path).startsWith(folder))
+        .map(each => ({ ...each, path: each.path.slice(folder.length) }))
+    )
 }
 
 function entriesOfFolder({ manifest: { files, links = [], folders = [] } }: ProgramFiles): Entry[] {

@@ -28,6 +28,7 @@ import { fileChangesOf, fileChangesText } from './file-changes.js'
 import { assertOutside, programOf } from './program-folder.js'
 import { buildImages, sourceAt } from './program-images.js'
 import { functionsIn } from './schedule-code.js'
+import { assertStepsNotForgotten } from './step-files.js'
 
 export interface BuildOptions extends UpgradeOptions, RepairOptions {
   readonly title: string
@@ -98,9 +99,12 @@ export async function buildNext(
       assertNoSecrets(module.builtProgram, options.public)
       return module
     }
-    async function readFolder(earlier: Program | undefined): Promise<BuiltProgram> {
-      const built = await buildProgramFolder(programOf(entry, given, earlier), path)
+    async function readProgram(earlier: Program | undefined): Promise<BuiltProgram> {
+      const built = await (kind === 'folder'
+        ? buildProgramFolder(programOf(entry, given, earlier), path)
+        : buildImages(source, { ...options, privateFolders, given, earlier }))
       assertNoSecrets(built, options.public)
+      if (given.migrations === undefined) assertStepsNotForgotten(built, view.log)
       return built
     }
     if (kind === 'module' && from === undefined && Object.keys(given).length > 0)
@@ -108,15 +112,8 @@ export async function buildNext(
         'BadInput',
         `Options such as --ready, --config and --migrations work only with a program's folder: set them in ${entry}.`
       )
-    if (kind === 'module') return { entry, from, readModule }
-    if (kind !== 'folder')
-      return {
-        entry,
-        from,
-        readProgram: earlier => buildImages(source, { ...options, privateFolders, given, earlier })
-      }
-    assertOutside(path, privateFolders)
-    return { entry, from, readProgram: readFolder }
+    if (kind === 'folder') assertOutside(path, privateFolders)
+    return kind === 'module' ? { entry, from, readModule } : { entry, from, readProgram }
   })
   const sources = await Promise.all(reading)
   const schedule = await buildSchedule(options.schedule, io)
