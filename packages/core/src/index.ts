@@ -277,7 +277,7 @@ export {
 export { obstacleToOrder, type OperatorOrder } from './lifecycle/orders/obstacles.js'
 export { carriedStops, lacksConsent, localStopOf, type LocalStop, type StoredStops } from './state/local-stops.js'
 export { compactEntries } from './lifecycle/start/compact.js'
-export { divergedAt, floorOf } from './state/history.js'
+export { divergedAt, floorOf, rollbackTargetOf } from './state/history.js'
 export { snapshotRevertOf } from './state/snapshot-revert.js'
 export {
   haltOrForkOf,
@@ -333,6 +333,7 @@ export type { MachineFacts, OldState } from './state/host-state.js'
 export { servedOldVersions, type Need } from './lifecycle/retire/retire.js'
 export { routesOf, servedRange, type VersionRoute, type Routes } from './hosting/routes.js'
 export { createPeerState, hasJoined, type PeerState, type VersionProgress } from './state/state.js'
+export { followsSkip, planSkips, skipReason } from './state/skips.js'
 export { isRollbackRefused, nextVersion, effectiveBack, needsRoundTrip } from './hosting/goal.js'
 export type { RehearsedState, RoundTrip, RoundTripPlans } from './state/rehearsed-state.js'
 export { rehearsalPlan, type RehearsedPlans } from './lifecycle/introduce/rehearse-state.js'

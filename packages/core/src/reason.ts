@@ -56,6 +56,7 @@ export type ReasonCode =
   | 'halted'
   | 'operator'
   | 'replaced'
+  | 'skipped'
   | 'rejected'
   | 'missedCommands'
   | 'rollbackFailed'

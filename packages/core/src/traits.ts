@@ -1,7 +1,7 @@
 /** The ways in which the rules treat classes, programs and replicated programs differently. */
 export interface Traits {
   /**
-   * The code may convert its state when it opens it. So a peer skips none of its versions, and does not assume that the old code can still
+   * The code may convert its state when it opens it. So a peer skips only bad versions, and does not assume that the old code can still
    * read the state.
    */
   readonly convertsState: boolean

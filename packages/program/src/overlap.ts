@@ -39,7 +39,7 @@ function obstacleOfSwitch(plan: HostPlan, running: ProgramJob, next: ProgramJob)
   const steps = plan.rollBack === undefined ? plan.steps.filter(each => each.from >= running.version) : []
   const included = steps.flatMap(each => each.included ?? []).find(each => each.program?.migrate !== undefined)
   const pinned = endpointsOf(next.program).find(({ name }) => choicesFor(name, next.values).port !== undefined)
-  if (steps.length > 1) return 'the upgrade passes several versions'
+  if (steps.length > 1 || plan.skips === true) return 'the upgrade passes several versions'
   if (included !== undefined) return `the upgrade includes the migration of version ${included.version}`
   if (steps.some(({ missing = [] }) => missing.length > 0)) return 'the data lacks a step'
   if (plan.rollBack === 'transform') return 'the rollback runs a migration'

@@ -19,7 +19,8 @@ import {
   needsRoundTrip,
   upgradeAt,
   type PeerState,
-  type VersionProgress
+  type VersionProgress,
+  followsSkip
 } from '@instar/core'
 import { decodeValue, encodeValue } from '@instar/simulator-runtime/codec'
 import type { Visited } from '@instar/driver'
@@ -235,6 +236,7 @@ export function fallbackReason(state: Readonly<PeerState>, progress: VersionProg
   const upgrade = state.lineage && upgradeAt(state.log, state.lineage, version)
   if (upgrade === undefined || !needsRoundTrip(upgrade) || effectiveBack(state, version, upgrade) === 'exact')
     return undefined
+  if (followsSkip(state, version)) return 'this peer skips the version before it'
   if (rehearsal.passed === undefined && phase !== 'trial') return undefined
   const failures = rehearsal.passed?.roundTrip?.failures ?? []
   return failures.length === 0

@@ -8,7 +8,7 @@ import type { Lines } from './lines.js'
  */
 export function approvalText({ version, title, approval }: PeerStatus['versions'][number], notesMax = Infinity): Lines {
   if (approval === undefined) return []
-  const { notes, pause, back, includes, loss } = approval
+  const { notes, pause, back, includes, skips, loss } = approval
   const lines = notes === '' ? [] : notes.trimEnd().split('\n').flatMap(wrapped)
   const more = lines.length - notesMax
   return [
@@ -17,6 +17,7 @@ export function approvalText({ version, title, approval }: PeerStatus['versions'
     ...lines.slice(0, notesMax).map((line, i) => `  ${i === 0 ? 'notes' : '     '}     | ${line}`),
     ...(more > 0 ? [`            and more: instar peer approve ${version} --dry-run`] : []),
     ...(includes === undefined ? [] : [`  includes  ${includes}`]),
+    ...(skips === undefined ? [] : [`  skips     version ${skips.join(', ')}`]),
     ...(loss === undefined ? [] : [`  LOSS      ${loss}`]),
     `  pause     ${pause}`,
     `  way back  ${back}`

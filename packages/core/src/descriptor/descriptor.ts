@@ -407,9 +407,19 @@ export function isOnSameState({ compatible, transform }: Pick<ClassUpgrade, 'com
  * A patch's simulation objects outlive its class, so the peer needs their code.
  */
 export function isSkippable(upgrade: ClassUpgrade): boolean {
+  return canBeSkipped(upgrade) && !traitsOf(upgrade).convertsState
+}
+
+/** Whether a peer may leave out an upgrade that is bad for it (R4). Unlike {@link isSkippable}, this can hold for a program too. */
+export function canBeSkipped(upgrade: ClassUpgrade): boolean {
   const { oldClass, newClass, simulations } = upgrade
-  if (simulations !== undefined) return false
-  return isOnSameState(upgrade) && !traitsOf(upgrade).convertsState && oldClass === newClass
+  return isOnSameState(upgrade) && oldClass === newClass && simulations === undefined && !traitsOf(upgrade).isReplicated
+}
+
+/** Whether an upgrade can start before skipped versions. A program's transforms expect the files as the release before it has left them. */
+export function canFollowSkip(upgrade: ClassUpgrade): boolean {
+  const { convertsState, takesSnapshot } = traitsOf(upgrade)
+  return !convertsState || (takesSnapshot && upgrade.transform === 'none' && upgrade.back !== 'transform')
 }
 
 /** Checks that `loses` is set if the upgrade rolls back by a reverse transform, and absent otherwise (R22). */

@@ -8,7 +8,7 @@ import type { TrialDoubt } from '../health/doubt.js'
 import type { Now } from '../now.js'
 import type { Sequence, SortedList } from '../roster/sorted-list.js'
 import { countInRollOut, ownClassKey } from './count.js'
-import { announcedProgress } from '../roster/entry.js'
+import { announcedProgress, announcesSkip } from '../roster/entry.js'
 import { byId, type RosterQuery } from '../roster/tally.js'
 import { termsAt } from '../state/terms.js'
 
@@ -78,7 +78,10 @@ export function holdingDoubts(state: Readonly<PeerState>, version: number, now: 
   if (doubts.size === 0 || updateAt(state.log, version) !== undefined) return doubts
   const passed = select(
     'tested',
-    peer => Math.min(peer.announcement.tested ?? 0, peer.committed) >= version && !hasFailed(peer)
+    peer =>
+      Math.min(peer.announcement.tested ?? 0, peer.committed) >= version &&
+      !hasFailed(peer) &&
+      !announcesSkip(peer.announcement, version)
   )
   for (const key of passed.keys()) doubts.delete(key)
   if (state.lineage !== undefined && (state.tested ?? 0) >= version) doubts.delete(classKey(state.lineage))

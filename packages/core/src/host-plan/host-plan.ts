@@ -9,6 +9,8 @@ import type { CodeRef, SimulationModel, stateKinds, transformKinds } from '../de
  * version of each call to a revision. So a version that does not change the class does not change the plan.
  */
 export interface HostPlan {
+  /** Set if the upgrade or its rollback leaves out a version that is bad for this peer (R4). */
+  readonly skips?: true
   readonly format: 1
   /** A sequence number that increases with each new plan of this peer. Logs and the journal use it to identify the host process. */
   readonly plan: number

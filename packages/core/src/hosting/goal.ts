@@ -36,6 +36,8 @@ import type { PeerState } from '../state/state.js'
 import { defined } from '../primitives/defined.js'
 import { bundlesOfProgram } from '../descriptor/program.js'
 import { includedMigrations } from '../version-log/channels.js'
+import { followsSkip } from '../state/skips.js'
+import { isSkippedHere } from '../state/way.js'
 
 /**
  * Decides which versions the host process must serve, based on the phases of all versions. This is the only place that makes this decision.
@@ -155,6 +157,7 @@ export function planOf(state: PeerState, goal: Goal, plan: number): HostPlan {
     future: futurePlans(state, lineage, goal),
     steps: upgradeSteps(state, lineage, goal.object),
     ...(goal.rollBack ? rollbackFrom(state, lineage, object) : { rollBack: undefined }),
+    ...(followsSkip(state, Math.max(goal.object, state.running)) && { skips: true }),
     ...defined({ rollback, configChanges: state.host.configChanges }),
     durability: object.upgrade.durability,
     limits: {
@@ -303,7 +306,7 @@ function upgradeSteps(state: PeerState, lineage: Lineage, object: number): Upgra
   const last = classAt(state.log, lineage, object).codeVersion
   let before = classAt(state.log, lineage, state.joinedAt)
   for (const v of upgradePathTo(state.log, lineage, object)) {
-    if (v <= state.joinedAt) continue
+    if (v <= state.joinedAt || isSkippedHere(state, v)) continue
     const upgrade = upgradeAt(state.log, lineage, v)
     if (upgrade === undefined) continue
     const after = classAt(state.log, lineage, v)
@@ -378,6 +381,8 @@ export function effectiveBack(
     for (const repair of versionsAbove(state, version))
       if (snapshotRevertOf(state, repair)?.isApproved === true) return 'copy'
   if (!needsRoundTrip(upgrade) || state.lineage === undefined) return upgrade.back
+  // The authors have promised an exact rollback only to the skipped version.
+  if (followsSkip(state, version)) return 'copy'
   const passed = state.versions.get(version)?.rehearsal.passed
   const before = classAt(state.log, state.lineage, rollbackTargetOf(state, version))
   return passed?.stateVersion === before.codeVersion && passed.roundTrip?.failures.length === 0 ? 'exact' : 'copy'

@@ -6,7 +6,7 @@ import { comparePhases, isFailurePhase, occupiesLimit } from '../phase.js'
 import { newestKnown, type PeerState } from '../state/state.js'
 import { defined } from '../primitives/defined.js'
 import { ownWords } from '../reason.js'
-import { isOfOtherChannel, supersederHere } from '../state/way.js'
+import { isOfOtherChannel, isSkippedHere, supersederHere } from '../state/way.js'
 import { contractIdAt } from '../version-log/same-contract.js'
 
 /** How the peer answers calls at one version (R2, R3). */
@@ -88,7 +88,7 @@ export function routesOf(state: PeerState): Routes {
         const { revision } = classAt(log, lineage, state.running)
         return { ...base, state: 'served', revision, ...(isChanging && { isProvisional: true }) }
       }
-      if (phase === 'superseded' || isSkipped(state, version)) {
+      if ((phase === 'superseded' && !isSkippedHere(state, version)) || isSkipped(state, version)) {
         const by = supersederHere(state, version)
         return { ...base, state: 'superseded', ...defined({ by }) }
       }

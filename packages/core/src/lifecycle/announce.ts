@@ -32,6 +32,8 @@ import { ownWords, wholeWords, inSentence } from '../reason.js'
 import { announcedSteps } from '../state/step-record.js'
 import { noClass } from '../roster/admission.js'
 import { channelField, isOfOtherChannel, supersederHere } from '../state/way.js'
+import { skipReason } from '../state/skips.js'
+import { caughtBy } from '../health/replay.js'
 
 const versionsMax = 16
 
@@ -66,7 +68,8 @@ function contentOf(state: PeerState, now: Now, show: ShowWords): AnnouncementCon
     ...defined({ served: served && ([...served] as [number, number]) }),
     versions: [
       ...supersededUpToFloor(state),
-      ...withBadVerdict(state, withCrashLoop(state, now.monoMs, unsettled(state, now, show), show), show)
+      ...withBadVerdict(state, withCrashLoop(state, now.monoMs, unsettled(state, now, show), show), show),
+      ...skipped(state, show)
     ].slice(0, versionsMax),
     ...pastFailuresOf(state),
     ...defined({ untested: untestedVersionOf(state), tested: state.tested, accepted: announcedSteps(state) }),
@@ -167,10 +170,26 @@ function skippedByRejectedRepair(state: PeerState): number | undefined {
   return log.find(({ version }) => version < rejected && (supersederOf(log, version) ?? 0) >= rejected)?.version
 }
 
+/**
+ * Lists the skipped versions like held ones, until they are retired. Other peers would count an unlisted version as committed, and would
+ * take `superseded` for news of a repair.
+ */
+function skipped({ versions, lowest, log }: PeerState, show: ShowWords): Announcement['versions'] {
+  return [...versions.values()].flatMap(({ version, skippedFor }) => {
+    if (skippedFor === undefined || version < lowest) return []
+    const why = explanationOf(show, skipReason(skippedFor))
+    return { version, chainId: chainIdPrefix(log, version) ?? '', phase: 'halted', isBlocked: true, ...why } as const
+  })
+}
+
 function pastFailuresOf(state: PeerState): Pick<AnnouncementContent, 'pastFailures'> {
-  const failures = [...state.versions.values()].flatMap(({ version, pastFailure }) =>
-    pastFailure === undefined || isOfOtherChannel(state, version) ? [] : [{ version, ...pastFailure }]
-  )
+  const failures = [...state.versions.values()].flatMap(({ version, pastFailure, skippedFor, rehearsal }) => {
+    if (skippedFor === undefined)
+      return pastFailure === undefined || isOfOtherChannel(state, version) ? [] : [{ version, ...pastFailure }]
+    // Other peers may still install a skipped version. So its failure or catch pauses them until a resume.
+    const phase = pastFailure?.phase ?? (caughtBy(rehearsal.passed?.replay) && 'failed')
+    return phase === undefined ? [] : [{ version, phase, ...resumeMarksOf(state, version) }]
+  })
   if (failures.length === 0) return {}
   return { pastFailures: failures.sort((a, b) => a.version - b.version).slice(-pastFailuresMax) }
 }
@@ -182,6 +201,7 @@ function unsettled(state: PeerState, now: Now, show: ShowWords): Announcement['v
       .filter(({ version, phase }) => version >= state.lowest && !(isSettled(phase) && version <= state.running))
       // A switch to a version goes on for a moment after a change of the channel.
       .filter(({ version, phase }) => phase !== 'superseded' || !isOfOtherChannel(state, version))
+      .filter(({ skippedFor }) => skippedFor === undefined)
       // During an upgrade through several versions, the peer announces only the target version.
       .filter(({ version }) => !(walk?.isBegun === true && version > walk.from && version < walk.to))
       .sort((a, b) => a.version - b.version)

@@ -127,6 +127,11 @@ export function announcesCrashLoop({ running, versions }: Announcement): boolean
   )
 }
 
+/** Whether a peer announces that it skips a version, or has skipped it (R4). */
+export function announcesSkip({ versions }: Pick<Announcement, 'versions'>, version: number): boolean {
+  return versions.some(each => each.version === version && each.code === 'skipped')
+}
+
 /** Whether the peer serves calls at this version now. */
 export function serves(announcement: Announcement, version: number): boolean {
   const served = announcement.served

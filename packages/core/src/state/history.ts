@@ -17,7 +17,7 @@ import { isSwitching, type Phase } from '../phase.js'
 import type { PeerState, VersionProgress } from './state.js'
 import { newProgress, setPhase, type Turn, newRehearsal, newWaited } from './turn.js'
 import { defined } from '../primitives/defined.js'
-import { channelField, usesChannels } from './way.js'
+import { channelField, isSkippedHere, usesChannels } from './way.js'
 
 // A peer keeps two version histories, because authors can fork a version by signing two descriptors for it (§6). `log` is the peer's own
 // history, which always contains the running version. `trusted` is the network's history. They differ if the root key holders reject a
@@ -216,15 +216,15 @@ function logThrough(trusted: VersionLog, others: readonly Descriptor[], tip: Ver
 }
 
 /**
- * Updates `lineage.channel`, and `lineage.ran`, the list of superseded versions that this object has run (§4). Versions that were skipped or rolled back are not
- * listed.
+ * Updates `lineage.channel`, and `lineage.ran`, the list of superseded versions that this object has run (§4). A version that only this peer has
+ * skipped is listed too, because it stays on the upgrade path.
  */
 export function updateRanVersions(state: PeerState): void {
   const { lineage, log, versions, joinedAt, running } = state
   if (lineage === undefined) return
   const ran: number[] = []
   for (let version = joinedAt; version <= Math.min(running, log.length); version++) {
-    const isOwn = version === joinedAt || versions.get(version)?.phase !== 'superseded'
+    const isOwn = version === joinedAt || versions.get(version)?.phase !== 'superseded' || isSkippedHere(state, version)
     if (isOwn && (usesChannels(state) || supersederOf(log, version) !== undefined)) ran.push(version)
   }
   const { channel } = channelField(state)

@@ -25,7 +25,7 @@ export type JournalEntry =
    * - `cause` is the whole text of the last failure, and `reason` is its public part.
    * - `attempt` counts the failed attempts of the current transition.
    * - `readyMs` is when the peer became ready to upgrade.
-   * - `pastFailure` says how a superseded version had failed.
+   * - `pastFailure` says how a superseded version had failed, and `skippedFor` marks one that only this peer skips.
    * - `missedProbation` marks a version that counts as introduced, although its code was not in the host for a whole probation.
    */
   | {
@@ -38,6 +38,7 @@ export type JournalEntry =
       readonly attempt?: number
       readonly readyMs?: number
       readonly pastFailure?: PastFailure
+      readonly skippedFor?: number
       readonly missedProbation?: true
     }
   /**

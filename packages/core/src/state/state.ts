@@ -201,6 +201,8 @@ export interface VersionProgress {
   isBuildSlow: boolean
   /** For a superseded version: how it had failed here. The peer keeps announcing this, for peers that do not know the repair yet. */
   pastFailure: PastFailure | undefined
+  /** Set if only this peer treats the version as superseded: the version that it installs instead; see `planSkips`. */
+  skippedFor?: number | undefined
   /** Why the version is still in its current phase, worded so that it can be embedded in a sentence (R18). */
   reason: Words | undefined
   /** The machine-readable form of `reason`. Set only while a gate is closed. */

@@ -5,6 +5,7 @@ import { leastRecord, sortSteps } from '../descriptor/steps.js'
 import { planSteps, stepsAt, type StepPlan } from '../version-log/steps.js'
 import { findLineage, upgradeAt, upgradePathTo, type VersionLog } from '../version-log/version-log.js'
 import type { PeerState } from './state.js'
+import { isSkippedHere } from './way.js'
 
 /** Returns the steps that the data has had. Until the first release with steps stores a record, they follow from the versions that ran here. */
 export function stepRecordOf({ log, lineage, host, joinedAt, running }: Readonly<PeerState>): readonly string[] {
@@ -17,17 +18,24 @@ export function stepRecordOf({ log, lineage, host, joinedAt, running }: Readonly
  * Returns what the upgrade to a version does to the data, after the upgrades before it. Undefined if the version does not lie ahead, or if
  * the data needs no record yet.
  *
- * @param lineage another upgrade path to try, instead of the peer's own
+ * @param isSkipped other skips to try, instead of the peer's own. No step comes from the files of a skipped version
  */
-export function stepPlanOf(state: Readonly<PeerState>, version: number, lineage = state.lineage): StepPlan | undefined {
-  const { log, host, running, halted } = state
+export function stepPlanOf(
+  state: Readonly<PeerState>,
+  version: number,
+  isSkipped = (each: number) => isSkippedHere(state, each)
+): StepPlan | undefined {
+  const { log, lineage, host, running, halted } = state
   const from = host.stateVersion ?? running
   if (lineage === undefined || version <= from || upgradeAt(log, lineage, version)?.program === undefined)
     return undefined
   let plan: StepPlan | undefined
-  const ahead = upgradePathTo(log, lineage, version).filter(each => each > from && upgradeAt(log, lineage, each))
+  const ahead = upgradePathTo(log, lineage, version).filter(
+    each => each > from && upgradeAt(log, lineage, each) && !isSkipped(each)
+  )
+  const unusable = { has: (each: number) => halted.has(each) || isSkipped(each) }
   if (host.steps !== undefined || ahead.some(each => log[each - 1]?.descriptor.steps !== undefined))
-    for (const each of ahead) plan = planSteps(log, lineage, each, plan?.record ?? stepRecordOf(state), halted)
+    for (const each of ahead) plan = planSteps(log, lineage, each, plan?.record ?? stepRecordOf(state), unusable)
   return plan
 }
 

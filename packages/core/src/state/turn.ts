@@ -132,13 +132,13 @@ export function setPhase(
   turn: Turn,
   version: number,
   phase: Phase,
-  why: { reason?: Words; cause?: Reason; wait?: AnnouncedWait; pastFailure?: PastFailure } = {}
+  why: { reason?: Words; cause?: Reason; wait?: AnnouncedWait; pastFailure?: PastFailure; skippedFor?: number } = {}
 ): void {
   const progress = progressOf(turn.state, version)
   progress.reason = why.reason
   progress.wait = why.wait
   if (why.cause !== undefined) progress.cause = why.cause
-  if (progress.phase === phase) return
+  if (progress.phase === phase && progress.skippedFor === why.skippedFor) return
   turn.changesCount++
   progress.hasFailedEarly = isFailurePhase(phase) && ['rehearsing', 'introduced', 'waiting'].includes(progress.phase)
   progress.phase = phase
@@ -149,6 +149,7 @@ export function setPhase(
   progress.unstartedTrial = undefined
   progress.isBuildSlow = false
   progress.pastFailure = why.pastFailure
+  progress.skippedFor = why.skippedFor
   progress.neededConfig = undefined
   endWalk(turn.state, version, phase)
   progress.sinceWallMs = turn.now.wallMs
@@ -169,6 +170,7 @@ export function setPhase(
       attempt: progress.attempt === 0 ? undefined : progress.attempt,
       readyMs: progress.readyMs,
       pastFailure: progress.pastFailure,
+      skippedFor: progress.skippedFor,
       missedProbation: progress.missedProbation
     })
   })

@@ -40,7 +40,14 @@ export function supersederHere(state: State, version: number): number | undefine
 
 /** Whether this peer does not install a version, or has left it out, or must get a repair of it. */
 export function isOffWay(state: State, version: number): boolean {
-  return supersederHere(state, version) !== undefined || isOfOtherChannel(state, version)
+  return (
+    supersederHere(state, version) !== undefined || isOfOtherChannel(state, version) || isSkippedHere(state, version)
+  )
+}
+
+/** Whether this peer skips a version of its channel by its own decision, or has done so (R4). */
+export function isSkippedHere({ versions }: State, version: number): boolean {
+  return versions.get(version)?.skippedFor !== undefined
 }
 
 /** Whether only the channels keep a version from this peer. Such a version is nothing that the peer shows, announces or waits for. */

@@ -32,6 +32,7 @@ export function NextSteps({ rollOut }: { rollOut: RollOut }) {
             Title: title,
             Notes: approval.notes !== '' && <span class="notes">{approval.notes}</span>,
             Includes: approval.includes,
+            'Skips version': approval.skips?.join(', '),
             Loss: approval.loss,
             Pause: approval.pause,
             'Way back': approval.back

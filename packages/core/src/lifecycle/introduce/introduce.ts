@@ -29,7 +29,7 @@ import { isOffWay } from '../../state/way.js'
 /**
  * Moves each pending version from `known` to `introduced`, so that the peer serves it before upgrading (§2). The peer fetches the code,
  * tests it in a scratch process, and waits for its wave. The peer then loads the code into its host, and monitors the code
- * for a probation period. Each version depends on its predecessor, so a failed version blocks all later versions (R4).
+ * for a probation period. Each version depends on its predecessor, so a failed version blocks all later versions, unless the peer skips it (R4).
  */
 export function introduceVersions(turn: Turn): void {
   const { state } = turn

@@ -26,6 +26,7 @@ import { ensureClass } from './bundles.js'
 import { doubtWords, isCaught } from '../../hosting/in-doubt.js'
 import { acceptReplay, keepRehearsed, whyNoReplay } from '../../state/replays.js'
 import { toReason, wholeWords, inSentence, type Words } from '../../reason.js'
+import { followsSkip, skipReason } from '../../state/skips.js'
 
 // A transform can fail on a single entry among a million. So the peer first rehearses the whole transform on a copy of its real state (R13,
 // P2), while the host keeps serving. The stored result stays valid until the state's version changes.
@@ -141,6 +142,7 @@ export function rehearsalPlan(
   if (host.status !== 'up' || host.stateVersion === undefined) return refused('its host is down')
   if (host.switching !== undefined) return refused('its host process is being replaced')
   const progress = state.versions.get(version)
+  if (progress?.skippedFor !== undefined) return refused(skipReason(progress.skippedFor).words)
   const settled = progress && settledGate(state, progress, now)
   if (settled?.open === false) return refused(settled.reason)
   const plan = upgradePlanOf(state, version)
@@ -150,7 +152,9 @@ export function rehearsalPlan(
   const missing = needed.find(bundle => state.bundles.get(bundle)?.status !== 'ready')
   if (missing !== undefined) return refused(`bundle ${missing.slice(0, 12)}… is not here yet`)
   const roundTrip =
-    needsRoundTrip(upgrade) && plan.steps.length === 1 ? roundTripPlans(state, plan, upgrade) : undefined
+    needsRoundTrip(upgrade) && plan.steps.length === 1 && !followsSkip(state, version)
+      ? roundTripPlans(state, plan, upgrade)
+      : undefined
   const replays = whyNoReplay(state, version) === undefined || undefined
   return {
     plan: roundTrip?.upgraded ?? plan,

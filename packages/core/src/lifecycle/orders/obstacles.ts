@@ -14,6 +14,7 @@ import type { PeerState, VersionProgress } from '../../state/state.js'
 import { haltOrForkOf, stopOf, updateStopOf } from '../../state/stop.js'
 import { supersederOf, updateAt, upgradeAt } from '../../version-log/version-log.js'
 import { isOffWay, isOfOtherChannel, ownChannel, supersederHere } from '../../state/way.js'
+import { areSkipsFixed, planSkips, skipReason } from '../../state/skips.js'
 
 type State = Readonly<PeerState>
 
@@ -54,8 +55,10 @@ function toApprove(state: State, version: number): string | undefined {
     return `this peer has no snapshot from before version ${state.running}; ask the authors for a repair`
   // Peers install versions in order (R4). A peer that has not joined yet may begin after any of them.
   const first = state.lineage === undefined ? version : state.running + (isOnHeldTrial(state) ? 0 : 1)
+  const skips = planSkips(state, version)
+  if (skips.has(version)) return `this peer skips it for version ${skips.get(version)}`
   for (let earlier = first; earlier < version; earlier++) {
-    if (isOffWay(state, earlier) || isUpdate(state, earlier)) continue
+    if (skips.has(earlier) || isOffWay(state, earlier) || isUpdate(state, earlier)) continue
     const stopped = whyStopped(state, earlier)
     if (stopped !== undefined) return `it waits for version ${earlier}, and ${stopped}`
   }
@@ -95,6 +98,8 @@ function toResume(state: State, version: number): string | undefined {
   if (isHeld(state, version) || badVerdictOf(state)?.version === version) return undefined
   if (isInstalled(state, version)) return 'this peer has installed or passed it, so there is nothing to resume'
   const progress = state.versions.get(version)
+  if (progress?.skippedFor !== undefined)
+    return progress.pastFailure && !areSkipsFixed(state) ? undefined : skipReason(progress.skippedFor).words
   if (progress !== undefined && isCaught(progress))
     return whyStopped(state, version) ?? `its replay has caught it; \`instar peer approve ${version}\` accepts that`
   if (!isFailurePhase(phase)) return whyStopped(state, version)

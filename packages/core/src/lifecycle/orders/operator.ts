@@ -53,7 +53,7 @@ function obey(turn: Turn, progress: VersionProgress, word: OperatorCommand, wasH
   if (endsDoubt && isCaught(progress)) acceptReplay(turn, progress)
   else if (endsDoubt && isAhead(state, progress)) applyOperatorOrder(turn, 'passDoubt', version)
   if (isApproval && isPaused(state, progress, turn.now)) applyOperatorOrder(turn, 'passPause', version)
-  const endsOnlyHold = wasHeld && isAhead(state, progress) && !isFailurePhase(progress.phase)
+  const endsOnlyHold = wasHeld && isAhead(state, progress) && !isFailurePhase(progress.pastFailure?.phase ?? phase)
   // Discard the result of any running schedule evaluation, because it predates the operator's command.
   state.rosterRevision++
   state.schedulesRestMonoMs = -Infinity

@@ -19,12 +19,13 @@ import {
 import { restartTrialChecks, rollBack } from '../trial/trial.js'
 import { excuseDoubt } from '../trial/trial-doubt.js'
 import { badVerdictOf } from '../../hosting/judged-version.js'
-import { newProgress, newWaited, setPhase, type Turn } from '../../state/turn.js'
+import { newProgress, newWaited, progressOf, setPhase, type Turn } from '../../state/turn.js'
 import { defined } from '../../primitives/defined.js'
 import { maybeRollBackForRepair } from './revert.js'
 import { acceptReplay } from '../../state/replays.js'
 import { installationOf } from '../../state/terms.js'
 import { resumeUpdate } from '../progress/update-progress.js'
+import { areSkipsFixed, planSkips, skipReason } from '../../state/skips.js'
 
 /** The phases after a failure. A version leaves them only when it is resumed (§4). A halt does not change them. */
 const givenUp: ReadonlySet<Phase> = new Set<Phase>(['introduceFailed', 'failed', 'rolledBack'])
@@ -35,18 +36,35 @@ const givenUp: ReadonlySet<Phase> = new Set<Phase>(['introduceFailed', 'failed',
  */
 export function applyStops(turn: Turn): void {
   const { state } = turn
+  const skips = areSkipsFixed(state) ? undefined : planSkips(state)
   for (const progress of [...state.versions.values()]) {
-    if (progress.version > state.running && !isSwitching(progress.phase)) stopOrRelease(turn, progress)
+    if (progress.version <= state.running || isSwitching(progress.phase)) continue
+    const later = skips === undefined ? progress.skippedFor : skips.get(progress.version)
+    if (later === undefined) stopOrRelease(turn, progress)
+    else skip(turn, progress, later)
   }
   endTrial(turn)
   maybeRollBackForRepair(turn)
   markDiverged(turn)
 }
 
+function skip(turn: Turn, progress: VersionProgress, skippedFor: number): void {
+  const { state } = turn
+  if (progress.skippedFor === skippedFor) return
+  stopWork(turn, progress)
+  const reason = skipReason(skippedFor)
+  setPhase(turn, progress.version, 'superseded', { reason, skippedFor, ...failureToKeep(state, progress) })
+  // An earlier `instar peer rehearse` has tested the way through the skipped version.
+  const later = progressOf(state, skippedFor)
+  if (later.rehearsal.passed === undefined) return
+  stopWork(turn, later)
+  startAgain(turn, later)
+}
+
 function stopOrRelease(turn: Turn, progress: VersionProgress): void {
   const { version, phase, cause, pastFailure } = progress
   const stop = stopOf(turn.state, version)
-  // The root key holders have rejected the repair. The version has still failed here.
+  // The root key holders have rejected the repair, or a skip has ended. The version has still failed here.
   if (pastFailure !== undefined && stop?.phase !== 'superseded')
     return setPhase(turn, version, pastFailure.phase, defined({ cause, reason: cause }))
   if (stop === undefined) {
@@ -54,14 +72,15 @@ function stopOrRelease(turn: Turn, progress: VersionProgress): void {
     return
   }
   const reason = stop.code === undefined ? stop.reason : { code: stop.code, words: stop.reason }
-  if (phase === stop.phase) progress.reason = reason
+  if (phase === stop.phase && progress.skippedFor === undefined) progress.reason = reason
   else if (appliesTo(turn.state, progress, stop)) {
     stopWork(turn, progress)
     setPhase(turn, version, stop.phase, { reason, ...failureToKeep(turn.state, progress) })
   }
 }
 
-function failureToKeep(state: PeerState, { version, phase, cause }: VersionProgress) {
+function failureToKeep(state: PeerState, { version, phase, cause, pastFailure }: VersionProgress) {
+  if (pastFailure !== undefined) return defined({ cause, pastFailure })
   return isFailurePhase(phase) ? defined({ cause, pastFailure: { phase, ...resumeMarksOf(state, version) } }) : {}
 }
 
@@ -137,7 +156,12 @@ export function recordResume(turn: Turn, version: number, order?: string): void 
   if (badVerdictOf(state)?.version === version || progress.trial?.failure !== undefined)
     restartTrialChecks(turn, progress)
   if (progress.isUpdate) resumeUpdate(turn, version)
-  else if (version > state.running && givenUp.has(progress.phase)) startAgain(turn, progress)
+  else if (version > state.running && givenUp.has(phaseToResume(state, progress))) startAgain(turn, progress)
+}
+
+/** A resume retries a skipped failure, until the switch to the later version begins. */
+function phaseToResume(state: PeerState, { phase, skippedFor, pastFailure }: VersionProgress): Phase {
+  return skippedFor === undefined || areSkipsFixed(state) ? phase : (pastFailure?.phase ?? phase)
 }
 
 /** Applies the journal entry of a resume to the state. */
@@ -157,7 +181,8 @@ function hasFailedHere({ state, now }: Turn, version: number): boolean {
   if (isDownWithOld(state, version)) return true
   if (version === state.running && crashLoopOf(state, now.monoMs) !== undefined) return true
   if (badVerdictOf(state)?.version === version) return true
-  const { phase = 'known', cause, trial } = installationOf(state, version) ?? {}
+  const { phase = 'known', cause, trial, skippedFor, pastFailure } = installationOf(state, version) ?? {}
+  if (skippedFor !== undefined) return pastFailure !== undefined
   // A trial that a halt has ended has not shown anything about the version.
   if (isFailurePhase(phase) || phase === 'rollingBack') return cause?.code !== 'halted'
   return trial?.failure !== undefined

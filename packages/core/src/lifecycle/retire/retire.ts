@@ -17,7 +17,7 @@ import { defined } from '../../primitives/defined.js'
 import { durationWords, plural } from '../../words.js'
 import type { Reason } from '../../reason.js'
 import { hasService } from '../../roster/admission.js'
-import { isOfOtherChannel } from '../../state/way.js'
+import { isOfOtherChannel, isSkippedHere } from '../../state/way.js'
 import { channelOf } from '../../version-log/channels.js'
 import type { CountedPeer } from '../../roster/counted-peer.js'
 
@@ -49,8 +49,7 @@ export function retireVersions(turn: Turn): void {
       if (need.quietLeftMs !== undefined && need.quietLeftMs > 0) wakeAtMono(turn, turn.now.monoMs + need.quietLeftMs)
       return
     }
-    setPhase(turn, version, 'retired')
-    state.lowest = version + 1
+    retire(turn, version)
     state.quiet.delete(version)
   }
 }
@@ -62,9 +61,15 @@ export function retireBelow(turn: Turn, low: number, cause: Reason): void {
     if (passSkipped(turn, version)) continue
     const progress = state.versions.get(version) ?? newProgress(version, 'committed', turn.now.wallMs)
     state.versions.set(version, progress)
-    setPhase(turn, version, 'retired', { cause, reason: cause })
-    state.lowest = version + 1
+    retire(turn, version, cause)
   }
+}
+
+/** A version that this peer has skipped keeps its phase, so that no revert returns to it. */
+function retire(turn: Turn, version: number, cause?: Reason): void {
+  if (isSkippedHere(turn.state, version)) turn.entries.push({ type: 'served', low: version + 1 })
+  else setPhase(turn, version, 'retired', defined({ cause, reason: cause }))
+  turn.state.lowest = version + 1
 }
 
 /** Moves the lowest served version past this one, if the peer has skipped it. Returns whether it did. */

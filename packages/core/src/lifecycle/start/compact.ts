@@ -51,7 +51,7 @@ export function compactEntries(state: Readonly<PeerState>, now: Now): readonly J
       phase,
       ...defined({ cause: wholeWords(cause), reason: toStoredReason(cause) }),
       ...defined({ attempt: attempt === 0 ? undefined : attempt, readyMs, missedProbation }),
-      ...defined({ pastFailure: progress.pastFailure })
+      ...defined({ pastFailure: progress.pastFailure, skippedFor: progress.skippedFor })
     })
     const of = { version, chainId: chainId(version) }
     if (rehearsal.passed !== undefined) entries.push({ type: 'rehearsed', ...of, ...rehearsal.passed })

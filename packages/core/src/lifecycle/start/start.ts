@@ -132,6 +132,7 @@ function fold(state: PeerState, entry: Exclude<JournalEntry, { type: 'update' }>
       progress.attempt = entry.attempt ?? 0
       progress.readyMs = entry.readyMs
       progress.pastFailure = entry.pastFailure
+      progress.skippedFor = entry.skippedFor
       progress.missedProbation = entry.missedProbation
       endWalk(state, entry.version, entry.phase)
       // The upgrade has started over, possibly from a different running version, so any earlier rehearsal is invalid.

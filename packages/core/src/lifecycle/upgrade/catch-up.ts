@@ -20,6 +20,7 @@ import type { PeerState, VersionProgress, Walk } from '../../state/state.js'
 import { nextEffectId, progressOf, setPhase, wakeAtMono, type Turn } from '../../state/turn.js'
 import { maybeEvaluateSchedule } from './upgrade.js'
 import type { Words } from '../../reason.js'
+import { announcesSkip } from '../../roster/entry.js'
 
 // A peer that has fallen behind upgrades through several versions in one host switch, which the code calls a *walk* (§14). A walk has one
 // rehearsal, and only its last version gets a trial. This is safe because other peers have already committed all of these versions.
@@ -190,7 +191,11 @@ export function isCommittedElsewhere(state: PeerState, version: number, now: Now
     now,
     'committed',
     version,
-    peer => peer.isOwnClass && isInRollOut(state, peer, version) && peer.committed >= version
+    peer =>
+      peer.isOwnClass &&
+      isInRollOut(state, peer, version) &&
+      peer.committed >= version &&
+      !announcesSkip(peer.announcement, version)
   )
   return committed.length > admittedOfOwnClass(state, version, now) / 2
 }

@@ -26,7 +26,8 @@ import {
   hasChannels,
   isOffWay,
   newestOf,
-  stableChannel
+  stableChannel,
+  planSkips
 } from '@instar/core'
 import type { OperatorAction, RollOut, SuggestedCommand } from '../schema/roll-out.js'
 import { rollbackTerms } from '../status/why.js'
@@ -80,17 +81,20 @@ export function actionsFor(state: Readonly<PeerState>, version: number, now: Now
   const isStopped = haltOrForkOf(state, version, state.halted.get(version)) !== undefined
   const { chainId, loss } = awaitedApprovalOf(state, progress) ?? {}
   const seen = { body: { version, ...defined({ chainId }) } }
+  const skipped = [...planSkips(state, version).keys()].filter(each => each < version && !isOffWay(state, each))
   if (loss !== undefined)
     offer('Approve', 'approve', 'This peer returns to its snapshot, and sets all newer writes aside.', {
       ...risky,
       ...seen
     })
+  else if (skipped.length > 0)
+    offer('Approve', 'approve', `This peer skips version ${skipped.join(' and ')}, and tests this one.`, seen)
   else if (scope === 'unapproved' && chainId !== undefined)
     offer('Approve', 'approve', 'This peer tests the version, and installs it in its turn.', seen)
   if (isFailurePhase(progress.phase)) {
     if (!isStopped) offer('Try again', 'resume', 'This peer tries the version once more.')
   } else if (held) offer('Resume', 'resume', 'This peer ends the hold, and follows the schedule again.')
-  else if (stateOf(progress.phase) === 'waiting' && !isStopped && scope === undefined) {
+  else if (stateOf(progress.phase) === 'waiting' && !isStopped && scope === undefined && skipped.length === 0) {
     const skip = { ...risky, body: { version, now: true } }
     if (isCaught(progress))
       offer('Upgrade anyway', 'approve', 'This peer upgrades, although the replay has caught the version.', risky)

@@ -8,6 +8,7 @@ export const awaitedApprovalSchema = z
     pause: z.string().describe('How long calls will wait.'),
     back: z.string().describe('What a rollback keeps and loses.'),
     includes: z.string().optional().describe('The steps that the installation runs on the data.'),
+    skips: z.array(z.int()).optional().describe('The earlier versions that the peer then skips.'),
     loss: z.string().optional().describe('The data that the installation itself gives up.')
   })
   .describe("Present while the version waits for this operator's approval.")

@@ -20,7 +20,11 @@ import {
   upgradeAt,
   upgradeWords,
   type PeerState,
-  type VersionProgress
+  type VersionProgress,
+  isFailurePhase,
+  needsRoundTrip,
+  obstacleToOrder,
+  planSkips
 } from '@instar/core'
 import type { AwaitedApproval } from '../schema/approval.js'
 import { shownVersions } from './updates-shown.js'
@@ -36,7 +40,9 @@ export function awaitedApprovalOf(state: Readonly<PeerState>, progress: VersionP
     return { chainId, notes, pause: 'the peer and its service restart once', back: updateWords(instar).back }
   // A peer that must roll back before a revert has no upgrade to it yet.
   const upgrade = (lineage && upgradeAt(log, lineage, version)) ?? classes[0]
-  const back = upgrade && upgradeWords(upgrade, { old: 'the old version', new: `version ${version}` }).back
+  const skips = [...planSkips(state, version)].flatMap(([each, later]) => (later <= version ? each : []))
+  const here = upgrade && skips.length > 0 && needsRoundTrip(upgrade) ? { ...upgrade, back: 'copy' as const } : upgrade
+  const back = here && upgradeWords(here, { old: 'the old version', new: `version ${version}` }).back
   const pause = pauseWords(state, progress, upgrade?.needs?.pauseMs)
   const earlier = upgrade?.migrations?.filter(each => each < version) ?? []
   const steps = stepPlanOf(state, version)?.run.map(each => each.name) ?? []
@@ -50,6 +56,7 @@ export function awaitedApprovalOf(state: Readonly<PeerState>, progress: VersionP
     notes,
     pause,
     back: back ?? '',
+    ...(skips.length > 0 && { skips }),
     ...defined({ includes, loss: snapshotRevertOf(state, version)?.effect })
   }
 }
@@ -69,6 +76,10 @@ function waitsForApproval(state: Readonly<PeerState>, progress: VersionProgress)
   const isPending = stateOf(phase) === 'waiting' || (phase === 'halted' && !isUpdate)
   if (!isPending || !isAhead(state, progress) || haltOrForkOf(state, version, state.halted.get(version))) return false
   if ((localStopOf(state, version)?.scope ?? 'unapproved') !== 'unapproved') return false
+  const isBehindFailure = [...state.versions.values()].some(
+    each => each.version < version && isFailurePhase(each.phase)
+  )
+  if (isBehindFailure && obstacleToOrder(state, 'approve', version) !== undefined) return false
   const revert = snapshotRevertOf(state, version)
   if (revert !== undefined) return !revert.isApproved && revert.hasSnapshot !== false
   const schedule = termsOf(state, progress)?.schedule

@@ -132,7 +132,10 @@ function versionsShown({ log, running }: Readonly<PeerState>, announcement: Anno
     ({ version }) => version === running || (version > running && supersederOf(log, version) === undefined)
   )
   const others = versions.filter(({ version }) => !failures.some(each => each.version === version))
-  return [...failures, ...others].sort((a, b) => a.version - b.version)
+  const skipOf = (version: number) => versions.find(each => each.version === version && each.code === 'skipped')
+  return [...failures.map(each => ({ ...skipOf(each.version), ...each })), ...others].sort(
+    (a, b) => a.version - b.version
+  )
 }
 
 function addTo(spread: ReadonlyMap<number, Spread>, state: Readonly<PeerState>, announcement: Announcement): void {
@@ -143,7 +146,7 @@ function addTo(spread: ReadonlyMap<number, Spread>, state: Readonly<PeerState>, 
     const progress = versions.find(each => each.version === version)
     const update = updateAt(state.log, version)
     const isRun = update ? canRun(`>=${update.release}`, announcement.instar) : running.version >= version
-    if (isRun) counts.running++
+    if (isRun && progress?.code !== 'skipped') counts.running++
     if (isRun || running.version >= version || progress !== undefined) counts.known++
     if (progress !== undefined && reportsFailure(progress)) counts.failing++
   }

@@ -32,6 +32,7 @@ export function versionWords({ phase, reason, progress, trial }: VersionStatus):
 
 /** The core stops a version that waits for an approval like a halted one. Users see it as waiting. */
 export function phaseForUsers({ phase, code }: { readonly phase: Phase; readonly code?: string | undefined }): Phase {
+  if (phase === 'halted' && code === 'skipped') return 'superseded'
   return phase === 'halted' && code === 'approval' ? 'waiting' : phase
 }
 

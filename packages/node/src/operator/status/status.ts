@@ -50,7 +50,8 @@ import {
   channelToJoin,
   channelWaitOf,
   isOfOtherChannel,
-  ownChannel
+  ownChannel,
+  skipReason
 } from '@instar/core'
 import { fallbackProblems } from '@instar/program'
 import type { FetchProgress, BannedPeer, Contacts } from '@instar/network'
@@ -213,7 +214,7 @@ function versionStatus(
     phase,
     ...defined({
       reason,
-      code: reasonCodeOf(progress.reason ?? progress.cause),
+      code: progress.skippedFor === undefined ? reasonCodeOf(progress.reason ?? progress.cause) : 'skipped',
       doubt: wholeWords(doubtOf(progress)),
       instar: updateAt(state.log, version)?.release
     }),
@@ -230,8 +231,12 @@ function versionStatus(
 /** Returns a version's phase and reason for users. The core keeps a replaced version as committed for as long as it serves its callers. */
 export function shownPhase(
   state: Readonly<PeerState>,
-  { version, phase, reason, cause }: VersionProgress
+  { version, phase, reason, cause, skippedFor, pastFailure }: VersionProgress
 ): Pick<VersionStatus, 'phase' | 'reason'> {
+  if (skippedFor !== undefined) {
+    const failure = pastFailure && cause ? `, because it has failed here: ${wholeWords(cause)}` : ''
+    return { phase, reason: skipReason(skippedFor).words + failure }
+  }
   const { log, running } = state
   const failure = isDownWithOld(state, version) ? cause : undefined
   const replaced =

@@ -38,7 +38,10 @@ import {
   isOffWay,
   ownChannel,
   usesChannels,
-  versionBefore
+  versionBefore,
+  followsSkip,
+  planSkips,
+  rollbackTargetOf
 } from '@instar/core'
 import type { Fault } from '@instar/host'
 import { fallbackReason } from '@instar/program'
@@ -108,7 +111,8 @@ export function rollbackTerms(
   if (upgrade === undefined) return undefined
   const fallback = fallbackReason(state, progress)
   const here = fallback === undefined ? upgrade : { ...upgrade, back: 'copy' as const }
-  const old = usesChannels(state) ? versionBefore(state.log, state.lineage, version) : version - 1
+  const before = usesChannels(state) ? versionBefore(state.log, state.lineage, version) : version - 1
+  const old = followsSkip(state, version) ? rollbackTargetOf(state, version) : before
   const words = upgradeWords(here, { old: `version ${old}`, new: `version ${version}` })
   return {
     back: fallback === undefined ? words.back : `${words.back}; this mode applies here, because ${fallback}`,
@@ -186,6 +190,8 @@ function blockedWords(state: Readonly<PeerState>, { version, phase, reason }: Ve
   for (let earlier = state.running; earlier < version; earlier++) {
     const progress = state.versions.get(earlier)
     if (progress === undefined || progress.phase === 'committed' || isOffWay(state, earlier)) continue
+    if (planSkips(state, version).get(earlier) === version)
+      return `Version ${earlier} comes first. \`instar peer approve ${version}\` skips it.`
     const hasFailed = isFailurePhase(progress.phase) || progress.trial?.failure !== undefined
     if (hasFailed || serviceHaltOf(state, earlier) !== undefined)
       return `It is blocked by version ${earlier}, which ${hasFailed ? 'has failed here' : 'is halted'}. The authors can supersede both with \`instar release <code> --supersedes ${earlier}\`, or try again with \`instar resume ${earlier}\`.`
