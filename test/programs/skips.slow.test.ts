@@ -29,7 +29,8 @@ test('a peer at which a release crashes goes on to the next one', { timeout: 240
 
   await author.succeed('peer policy ask on --data peer-2')
   await author.succeed(`release four ${quickly}`)
-  await author.run('release five --yes --probation 0s --stable 1h --back exact --schedule eager --no-follow')
+  await author.succeed('peer policy ask on')
+  await author.succeed('release five --yes --probation 0s --stable 1h --back exact --schedule eager')
   await unfit.until('asks', ({ newest }) => newest === 5)
   expect(await author.succeed('peer approve 5 --data peer-2')).toContain('skips     version 4')
   await unfit.until('tries it', ({ running }) => running.version === 5)

@@ -111,7 +111,9 @@ export {
   type ClassUpgrade,
   type Descriptor,
   bundlesOfVersion,
-  type InstarUpdate
+  type InstarUpdate,
+  canBeSkipped,
+  canFollowSkip
 } from './descriptor/descriptor.js'
 export { createNamer, downloadWords, durationWords, plural, shortPeer, sizeWords, toClause } from './words.js'
 export {

@@ -20,11 +20,12 @@ import { draftUpgrade, type Draft } from './draft-upgrade.js'
 import { type StartModule } from './superseding.js'
 import { builtOn, choosePlace, parentsOfPlace, type PlaceOnWay } from './place-on-way.js'
 import { baseQuestions, checkWays, furtherStartsOf, repairQuestions } from './channel-checks.js'
-import { badVersionsOf, isReverted, livePeersOf, troubleAt } from '../roll-out/roll-out.js'
+import { badVersionsOf, isReverted, livePeersOf, failureAt, troubleAt } from '../roll-out/roll-out.js'
 import type { BuiltClass, BuiltProgram, Knowledge, ReleaseTerms, RepairOptions } from './inputs.js'
 import { askAtOnce, assertAnswered } from './questions.js'
 import { renamingQuestions } from './steps.js'
 import { assertTransformIsForStable, undecidedStarts } from './transforms.js'
+import { canSkip } from '../roll-out/skips.js'
 
 // Decides what `instar release` publishes (promise A). The result depends only on the arguments, which bring the functions that read code.
 
@@ -186,14 +187,14 @@ async function inheritedProgram(
   return published.at(first.newClass, base)
 }
 
-/** Names the live peers that will not get the release, because an earlier version has failed there and is not superseded. */
+/** Names the live peers that will not get the release, because an earlier version has failed there and cannot be skipped. */
 function leftOutHints({ log, descriptor }: Draft, { status }: Knowledge): string[] {
   return channelsOf(descriptor)
     .flatMap(channel => badVersionsOf(log, status, channel))
     .flatMap(({ version, channel }) => {
-      const peers = livePeersOf(status).filter(
-        each => channelOf(each) === channel && each.floor < version && troubleAt(each, version) !== undefined
-      )
+      const peers = livePeersOf(status)
+        .filter(each => channelOf(each) === channel && each.floor < version && troubleAt(each, version) !== undefined)
+        .filter(each => failureAt(each, version) === undefined || !canSkip(log, status, each, version))
       const names = peers.slice(0, 3).map(each => shortPeer(each.peer))
       return peers.length === 0
         ? []

@@ -31,6 +31,7 @@ import {
   type PeerProgress,
   peersGetting
 } from './roll-out.js'
+import { canSkip } from './skips.js'
 
 /** Why a roll-out cannot finish without a person. `error` is a sentence without a full stop, and `next` has the remedy. */
 export interface Obstacle {
@@ -114,6 +115,7 @@ function obstacleAt(log: VersionLog, status: PeerStatus, at: PeerProgress): Obst
     if (!isOnWay || updateAt(log, version) !== undefined) continue
     const halt = haltOf(status, version)
     const there = versions.find(each => each.version === version)
+    if (halt === undefined && there?.code === 'skipped') continue
     const trouble =
       halt === undefined
         ? (failureObstacle(at, version, repair, patience) ?? doubtObstacle(at, version, repair))
@@ -121,7 +123,9 @@ function obstacleAt(log: VersionLog, status: PeerStatus, at: PeerProgress): Obst
     // A plain release supersedes neither a resumed version, nor one that the author's peer has passed.
     if (trouble !== undefined && (version < log.length || (halt === undefined && there?.isExcused === true))) {
       const goOn = halt === undefined ? nextAt(at, version) : `If the version is sound, run instar resume ${version}.`
-      return { ...trouble, isLocal: true, next: `${skipAdvice(at, version)} ${goOn}` }
+      const next = `${skipAdvice(log, status, at, version)} ${goOn}`
+      // The peer announces its skip only when it has learned of the later version.
+      return { ...trouble, isLocal: true, next, ...(canSkip(log, status, at, version) && { patience: 1 }) }
     }
     if (trouble !== undefined) return trouble
     if (isWithoutUpgrade(log, at, version)) return isRollingBack(at) ? undefined : leftBehind(log, at, version)
@@ -171,7 +175,10 @@ function silenceObstacle({ peer, lastHeardMs = 0 }: PeerProgress): Obstacle | un
   return { peer, error, next: 'Start the peer again, or read its log.', patience: 0, isLocal: true }
 }
 
-function skipAdvice({ running }: PeerProgress, version: number): string {
+function skipAdvice(log: VersionLog, status: PeerStatus, at: PeerProgress, version: number): string {
+  const { running } = at
+  if (canSkip(log, status, at, version))
+    return `To let the peer skip version ${version}, run instar peer approve ${log.length} there.`
   const from = running < version ? '' : ` --reads ${running}, if your code reads the data of that version`
   return `To let the peer skip version ${version}, release again with --supersedes ${version}${from}.`
 }
