@@ -287,8 +287,8 @@ export {
   isLeftBehind,
   updateStopOf,
   serviceHaltOf,
-  keptOutReason,
-  revertMark
+  revertMark,
+  mayInstall
 } from './state/stop.js'
 export {
   backoffMs,

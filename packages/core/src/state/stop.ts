@@ -5,7 +5,8 @@ import { serviceLocalStopOf } from './local-stops.js'
 import { snapshotRevertOf } from './snapshot-revert.js'
 import type { Halt, PeerState } from './state.js'
 import { lacksUpgrade } from '../version-log/layout.js'
-import { isOfOtherChannel, ownChannel, supersederHere } from './way.js'
+import { isOffWay, isOfOtherChannel, ownChannel, supersederHere } from './way.js'
+import { isFailurePhase } from '../phase.js'
 
 /** The reason in the halt of `instar revert` begins with these words. Peers of 0.2.0 would refuse a further field in a halt. */
 export const revertMark = 'reverted by its authors'
@@ -52,6 +53,15 @@ function supersededBy(repair: number): Stop {
 /** Whether a repair has no upgrade from the version that this peer runs (§4). */
 export function isLeftBehind({ log, lineage, running }: Readonly<PeerState>, repair: number): boolean {
   return lineage !== undefined && repair <= log.length && lacksUpgrade(log, lineage, running, repair)
+}
+
+/** Whether a later version is on this peer's way, and no stop or failure lies before its upgrade. Only then may it open the service to members. */
+export function mayInstall(state: Readonly<PeerState>, version: number): boolean {
+  const isClear = (each: number): boolean =>
+    (stopOf(state, each) ?? serviceLocalStopOf(state, each)) === undefined &&
+    !isFailurePhase(state.versions.get(each)?.phase ?? 'known')
+  const ahead = state.log.slice(state.running, version).map(each => each.version)
+  return !isOffWay(state, version) && ahead.every(each => isOffWay(state, each) || isClear(each))
 }
 
 /** Returns why the operator forbids this peer to load any code of the version, if so. */

@@ -4,7 +4,7 @@ import {
   floorOf,
   hasJoined,
   isOffWay,
-  keptOutReason,
+  mayInstall,
   servedRange,
   type PeerState
 } from '@instar/core'
@@ -12,7 +12,7 @@ import type { Hello } from '@instar/rpc'
 
 /**
  * Returns why a member of a private network may not call this peer, or undefined if it may. A release on this peer's way must declare the
- * call, and the operator must not keep it out, as with `ask`. The declaration counts until this peer has retired that release, because the caller
+ * call, and it must be neither stopped nor failed here. The declaration counts until this peer has retired that release, because the caller
  * may still run it.
  */
 export function refuseUndeclared(state: Readonly<PeerState>, callerClass: string, hello: Hello): CallError | undefined {
@@ -25,8 +25,8 @@ export function refuseUndeclared(state: Readonly<PeerState>, callerClass: string
   // A queued call is dropped after a refusal, so it must wait if the declaration may be on its way.
   const notYet = (message: string) => new CallError('NotYet', { message, retryAfterMs: 200 })
   if (first !== undefined)
-    return way.some(version => version <= first && keptOutReason(state, version) !== undefined)
-      ? notYet('The operator of this peer has not allowed the release that declares this call yet.')
+    return first > running && !mayInstall(state, first)
+      ? notYet('This peer may not install the release that declares this call yet.')
       : undefined
   if (!hasJoined(state) || (hello.versions.at(-1)?.[0] ?? 0) > log.length)
     return notYet('This peer does not know yet who may call it.')

@@ -10,7 +10,8 @@ import {
   type CalledClass,
   type Endpoint,
   type PeerState,
-  type Routes
+  type Routes,
+  mayInstall
 } from '@instar/core'
 import { Tunnel, type Acceptor, type FrameTransport, type TunnelSocket } from '@instar/rpc'
 import type { MemberProtocol, MemberServer } from '../member-connection.js'
@@ -18,7 +19,7 @@ import { parseLabel, type Label, type ProxiedKind } from './label.js'
 
 export interface IncomingInit {
   readonly self: string
-  readonly state: () => Pick<PeerState, 'log' | 'lineage' | 'running' | 'versions'>
+  readonly state: () => Readonly<PeerState>
   readonly routes: () => Routes
   /** Returns the class in a member's certificate, or undefined if the peer is not admitted. */
   readonly classOf: (peer: string) => string | undefined
@@ -80,15 +81,18 @@ export class IncomingConnections {
   }
 
   /**
-   * Returns the running program's endpoint if it is open to the caller. A newer release that this peer already serves can open it too.
+   * Returns the running program's endpoint if it is open to the caller. A newer release that this peer serves and may install can open it too.
    * Otherwise the first member that installs such a release could call no other.
    */
   #endpointFor(peer: string, { endpoint: name }: Label): Endpoint | CallError {
-    const { log, lineage, running } = this.#init.state()
+    const state = this.#init.state()
+    const { log, lineage, running } = state
     const callerClass = this.#init.classOf(peer)
     if (lineage === undefined || callerClass === undefined)
       return new CallError('NotYet', { message: 'it does not know its class or that of the caller yet', retryAfterMs })
-    const newer = this.#init.routes().entries.filter(each => each.version > running && each.state === 'served')
+    const newer = this.#init
+      .routes()
+      .entries.filter(each => each.version > running && each.state === 'served' && mayInstall(state, each.version))
     const isOpen = [running, ...newer.map(each => each.version)].some(version =>
       endpointsOpenTo(log, classAt(log, lineage, version).upgrade, callerClass).some(each => each.name === name)
     )

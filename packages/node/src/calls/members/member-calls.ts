@@ -8,15 +8,7 @@
 import { mkdir, rename, writeFile } from 'node:fs/promises'
 import type { Socket } from 'node:net'
 import { join } from 'node:path'
-import {
-  classAt,
-  isSameClass,
-  messageOf,
-  programsCalledBy,
-  shortPeer,
-  type CalledProgram,
-  type PeerState
-} from '@instar/core'
+import { classAt, isSameClass, messageOf, programsCalledBy, shortPeer, type CalledProgram } from '@instar/core'
 import { onDisk, type DataPaths } from '@instar/disk'
 import type { HealthWatch } from '@instar/driver'
 import type { Overlay } from '@instar/network'
@@ -31,8 +23,7 @@ import { IncomingConnections, type IncomingInit } from './incoming.js'
 import { encodeLabel, type ProxiedKind } from './label.js'
 import { OutgoingConnections, type Destination } from './outgoing.js'
 
-export interface MemberCallsInit extends Omit<IncomingInit, 'state' | 'self'> {
-  readonly state: () => Readonly<PeerState>
+export interface MemberCallsInit extends Omit<IncomingInit, 'self'> {
   readonly network: string
   readonly paths: Pick<DataPaths, 'members' | 'memberAddresses'>
   readonly overlay: Pick<Overlay, 'peerId' | 'openStream' | 'handle' | 'privacy'>

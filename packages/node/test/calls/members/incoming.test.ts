@@ -1,10 +1,11 @@
-import { contractIdOf, findLineage, type Phase, type Program, type Routes } from '@instar/core'
+import { contractIdOf, findLineage, type Phase, type Program, type Routes, type PeerState } from '@instar/core'
 import { createTransportPair, Tunnel, TunnelSocket } from '@instar/rpc'
 import { expect, onTestFinished, test } from 'vitest'
-import { classUpgrade, gateway, logOf } from '../../../../core/test/descriptors.js'
+import { classUpgrade, gateway, logOf, asPatch, versions as versionsOf } from '../../../../core/test/descriptors.js'
 import type { MemberConnection } from '../../../src/calls/member-connection.js'
 import { IncomingConnections } from '../../../src/calls/members/incoming.js'
 import { encodeLabel } from '../../../src/calls/members/label.js'
+import { Simulation } from '../../../../core/test/simulation.js'
 
 const program: Program = {
   ...{ files: { any: '0'.repeat(64) }, run: ['x', '{members.raft}'], config: [] },
@@ -12,18 +13,27 @@ const program: Program = {
 }
 const log = logOf([classUpgrade(1, { program }), gateway(1, 1)], [classUpgrade(2, { program })])
 
+const blank = new Simulation({ peers: 1, seed: 1 }).peers[0]!.state
+
 /** A peer that runs version 1, and has not loaded version 2. A member's id is the name of its class. */
-function createReceiver() {
+function createReceiver(over: Partial<PeerState> = {}, second = 'notYet') {
   const revoked = new Set<string>()
   const versions = new Map<number, { phase: Phase }>()
   const entries = [
     { version: 1, state: 'served' },
-    { version: 2, state: 'notYet' }
+    { version: 2, state: second }
   ]
   const accepted: MemberConnection[] = []
   const incoming = new IncomingConnections({
     self: 'self',
-    state: () => ({ log, lineage: findLineage(log, 'Counter1'), running: 1, versions: versions as never }),
+    state: () => ({
+      ...blank,
+      log,
+      lineage: findLineage(log, 'Counter1'),
+      running: 1,
+      versions: versions as never,
+      ...over
+    }),
     routes: () => ({ entries }) as unknown as Routes,
     classOf: peer => (revoked.has(peer) ? undefined : peer),
     protocolOf: async () => ({
@@ -54,6 +64,27 @@ test.for([
   const names = ['port', 'raft', 'admin', 'missing']
   const answers = await Promise.all(names.map(name => connect(peer, name)))
   expect(names.filter((_, i) => answers[i] !== 'NotAdmitted')).toEqual(open)
+})
+
+/** Version 2 is a patch for one channel, which opens the endpoint `admin`. */
+function opening(channel: string) {
+  const patch = classUpgrade(2, { ...asPatch, program: { ...program, run: ['x', '{members.admin}'] } })
+  return versionsOf(2, version =>
+    version === 1 ? { classes: [classUpgrade(1, { program })] } : { classes: [patch], channels: { [channel]: 1 } }
+  )
+}
+
+test.for<[string, boolean, Partial<PeerState>]>([
+  ['is on its way', true, {}],
+  ['is of another channel', false, { log: opening('beta') }],
+  ['is held', false, { holds: new Map([[2, { chainId: undefined, isUpdate: false }]]) }],
+  ['is not approved', false, { policy: { ask: true } }],
+  ['is halted', false, { halted: new Map([[2, { unload: false, reason: 'bad' }]]) }],
+  ['has failed', false, { versions: new Map([[2, { phase: 'failed' } as never]]) }],
+  ['is skipped', false, { versions: new Map([[2, { phase: 'superseded', skippedFor: 3 } as never]]) }]
+])('a served release that %s opens an endpoint: %s', async ([, isOpen, over]) => {
+  const { connect } = createReceiver({ log: opening('stable'), ...over }, 'served')
+  expect((await connect('Counter1', 'admin')) instanceof TunnelSocket).toBe(isOpen)
 })
 
 test('a revoked member loses its open connections, and gets no new ones', async () => {
