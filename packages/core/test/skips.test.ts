@@ -146,7 +146,7 @@ it.for([false, true])('rolls back to the snapshot of its own start after restart
   release({ stableMs: 3_600_000 }, after(2))
   restart()
   restart()
-  expect(peer.state.host.plan?.rollback).toEqual({ by: 'copy', to: 1 })
+  expect(peer.state.host.plan).toMatchObject({ skips: true, rollback: { by: 'copy', to: 1 } })
   expect(phaseAt(peer.announced!, 2)).toBe('introduceFailed')
   order('rollBack', 3)
   expect([peer.state.running, phaseOf(peer, 2)]).toEqual([1, 'introduceFailed'])
@@ -177,4 +177,13 @@ it('finishes a skip, wherever the peer is killed', () => {
     simulation.run(() => peer.isCommittedAt(3))
     expect([runs(), peer.state.damage]).toEqual([[3], undefined])
   }
+})
+
+it('begins no skip while an update of Instar is on trial', () => {
+  const { peer, release } = start({ faults: failsToLoad(2) })
+  release()
+  peer.state.update.launch = { bundles: [], trial: { version: 9, previous: '0.3.0' } }
+  const third = descriptor(peer.state.log, { classes: [classUpgrade(3, asPatch)] })
+  peer.input({ fact: 'versionTrusted', descriptor: third })
+  expect(JSON.stringify(peer.disk.journal)).not.toContain('skippedFor')
 })
