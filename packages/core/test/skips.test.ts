@@ -115,7 +115,7 @@ it.for(['holds it', 'is asked', 'has a doubt'])('skips only after an approval if
       : undefined
   const { peer, release, order, runs } = start({ faults: { untested } }, asProgram)
   if (how === 'holds it') peer.input({ fact: 'operator', word: 'hold', version: 2 })
-  if (how === 'is asked') peer.input({ fact: 'policy', set: { ask: true } })
+  if (how === 'is asked') peer.input({ fact: 'policy', unset: [], set: { ask: true } })
   release()
   release({ retirement: { quietMs: 3_600_000 } })
   expect(runs()).toEqual([])
@@ -127,7 +127,7 @@ it('ends a skip that has not begun at a halt, and tries the version again after 
   let bad = 2
   const { peer, release, order, runs } = start({ faults: { rehearse: v => failsToLoad(bad).rehearse(v) } })
   release()
-  peer.input({ fact: 'policy', set: { highestVersion: 2 } })
+  peer.input({ fact: 'policy', unset: [], set: { highestVersion: 2 } })
   release()
   expect(phaseOf(peer, 2)).toBe('superseded')
   peer.input({ fact: 'halt', version: 2, unload: false, reason: 'bad' })

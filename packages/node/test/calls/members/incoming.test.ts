@@ -13,7 +13,7 @@ const program: Program = {
 }
 const log = logOf([classUpgrade(1, { program }), gateway(1, 1)], [classUpgrade(2, { program })])
 
-const blank = new Simulation({ peers: 1, seed: 1 }).peers[0]!.state
+const blank = new Simulation({ peers: 1, seed: 1 }).peers[0]!.state as unknown as PeerState
 
 /** A peer that runs version 1, and has not loaded version 2. A member's id is the name of its class. */
 function createReceiver(over: Partial<PeerState> = {}, second = 'notYet') {
