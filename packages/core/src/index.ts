@@ -454,5 +454,5 @@ export {
   stepWords,
   type Steps
 } from './descriptor/steps.js'
-export { lastReleaseWith, planSteps, stepsAt, type StepPlan } from './version-log/steps.js'
+export { planSteps, stepsAt, type StepPlan } from './version-log/steps.js'
 export { extraStepsOf, stepPlanOf, stepRecordOf } from './state/step-record.js'

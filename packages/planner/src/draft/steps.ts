@@ -6,7 +6,6 @@ import {
   findLineage,
   InstarError,
   isStepFile,
-  lastReleaseWith,
   leastRecord,
   missingSteps,
   namePeers,
@@ -55,7 +54,7 @@ export function draftSteps(files: Steps['files'], lineage: Lineage | undefined, 
     .flatMap(version => {
       // The folder of a repair says which files of the bad release it keeps. It cannot say that of the files that were gone before.
       const needed = place.supersedes.includes(version)
-        ? at(version).gone.filter(each => lastReleaseWith(log, lineage, each, version, new Set(place.supersedes)) > 0)
+        ? at(version).gone.filter(each => !place.supersedes.map(stepOfVersion).includes(each))
         : neededSteps(at(version))
       const replaced = Object.keys(files)
         .filter(each => !needed.includes(each))
