@@ -1,84 +1,63 @@
-// The author of the storm. It writes code, and gives it to the real drafting of `instar release` and `instar revert`.
+// The author of the storm. It writes code, gives it to the real drafting of the commands, and answers their questions truthfully.
 import {
-  classesAt,
-  InstarError,
-  sha256Hex,
-  type ClassUpgrade,
-  type Descriptor,
-  type Program,
-  type Strategy,
-  revertMark
+  belongsTo, classesAt, InstarError, newestOf, revertMark, sha256Hex, updateAt,
+  type ClassUpgrade, type Descriptor, type Strategy
 } from '@instar/core'
 import {
-  contractHash,
-  draftRelease,
-  draftRevert,
-  haltOf,
-  revertTargetOf,
-  type BuiltClass,
-  type Knowledge,
-  type ReleaseTerms,
-  type RevertData,
-  type Source
+  channelsToRevert, choosePlace, contractHash, draftPromotion, draftRelease, draftRevert, haltOf, OpenQuestions, parentsOfPlace, revertTargetOf, withoutUpgrade,
+  type BuiltClass, type Draft, type Knowledge, type ReleaseTerms, type RepairOptions, type RevertData, type Source
 } from '@instar/planner'
 import { classUpgrade, descriptor } from '../../packages/core/test/descriptors.js'
 import type { SimulatedPeer } from '../../packages/core/test/simulation.js'
+import { Breach } from './promises.js'
+import { className, classOf, contractOf, edited, merged, programOf, type edits, type Sources } from './sources.js'
 import { minuteMs, type Code, type World } from './world.js'
 
 /** What the author changes in a release, and the options of the command. */
 export interface Change extends Pick<Code, 'flaw' | 'flawAt'> {
-  /** Whether the data gets a new format. For a class, the contract changes too. */
+  /** Whether a program gets a step, or a class a transform. Without channels, the contract of the class changes too. */
   readonly migrates?: boolean
-  /** Whether the command of a program gets a further flag, or whether a class's upgrade is a twin. */
+  readonly edit?: (typeof edits)[number] | undefined
+  /** Without channels: a further flag for a program, or a twin for a class. With channels: a new contract for a class. */
   readonly hasExtra?: boolean
   readonly back?: 'exact' | 'none' | undefined
   readonly schedule?: 'eager' | 'manual' | 'rolling' | undefined
-  /** Only a storm with channels reads this. */
   readonly channel?: string | undefined
 }
 
-/** The options that the author adds when a message names them. */
-export interface Advice {
-  readonly supersedes?: number
-  readonly from?: readonly number[]
-  /** The versions of `--from` without a module. */
-  readonly builtOn?: readonly number[]
-  /** Set once the command has asked about a migration: the starts for which it wants a separate answer. */
-  readonly migrates?: readonly number[]
+/** What the author adds when Instar asks for it. */
+export interface Advice extends RepairOptions {
+  /** Whether the author puts the deleted files of steps back. */
+  readonly hasAllFiles?: boolean
 }
 
-/** The author's files and command. */
-export interface Sources {
-  readonly format: number
-  readonly needs?: readonly number[]
-  readonly run: readonly string[]
+/** Code that is ready for a command. */
+interface Written {
+  readonly sources: Sources
+  readonly draft: (options: RepairOptions) => Promise<Draft>
 }
 
-export const className = 'Counter1'
 const dayMs = 1440 * minuteMs
 
-/** A folder with the files of the release before it. */
-export const folder: Source = {
-  entry: 'folder',
-  readFolder: program => Promise.resolve({ program, bundles: [], hints: [] })
-}
-
 export class Author {
-  protected readonly world: World
-  protected readonly isProgram: boolean
-  /** The sources from which each version of the service was released. */
-  protected readonly sources = new Map<number, Sources>()
+  readonly #world: World
+  readonly #isProgram: boolean
+  readonly #hasChannels: boolean
   /** The versions whose halt came from `instar revert`. */
   readonly reverted = new Set<number>()
-  protected lastId = 0
+  #lastId = 0
+  /** The refusals that the last release or promotion has met, and the notes of its plan. */
+  refusals: InstarError[] = []
+  hints: readonly string[] = []
   /** Called with each release, its author's command, and whether the author chose what it supersedes. */
   onRelease: ((published: Descriptor, run: readonly string[], isChosen: boolean) => void) | undefined
   /** Changes what the command knows. Only a planted mistake does that. */
   distort: (knowledge: Knowledge) => Knowledge = knowledge => knowledge
 
-  constructor(world: World, isProgram: boolean) {
-    this.world = world
-    this.isProgram = isProgram
+  constructor(world: World, isProgram: boolean, hasChannels: boolean) {
+    this.#world = world
+    this.#isProgram = isProgram
+this.#hasChannels = hasChannels
   }
 
   /** Creates the network at a peer. */
@@ -86,9 +65,9 @@ export class Author {
     const run = ['./serve', '{data}']
     const files = this.#bundle({ id: 0, format: 0 })
     const program = { files: { any: files }, run, ready: '/', config: [] }
-    const code = this.isProgram ? ({ program, state: 'directory' } as const) : { bundle: files }
-    this.sources.set(1, { format: 0, run })
-    this.world.sign(
+    const code = this.#isProgram ? ({ program, state: 'directory' } as const) : { bundle: files }
+    this.#world.sources.set(1, { format: 0, run, folder: [], needs: [], reads: [] })
+    this.#world.sign(
       peer,
       descriptor([], { classes: [classUpgrade(1, { ...code, contract: contractHash(contractOf(0)) })] })
     )
@@ -96,48 +75,47 @@ export class Author {
 
   /** Whether a peer has all documents. A release at another peer would fork the version. */
   canWorkAt(peer: SimulatedPeer): boolean {
-    const world = this.world
+    const world = this.#world
     return (
       peer.isUp && peer.state.lineage !== undefined && world.machineOf(peer).documentsCount === world.documents.length
     )
   }
 
-  /** Runs `instar release`, and adds the options that its errors name. Returns the last error if the author has to give up. */
-  async release(peer: SimulatedPeer, change: Change, advice: Advice = {}): Promise<string | undefined> {
-    const id = ++this.lastId
-    const base = this.#newestSources()
-    const run = change.hasExtra === true && this.isProgram ? [...base.run, `--flag-${id}`] : base.run
-    const code = { id, format: change.migrates === true ? id : base.format, flaw: change.flaw, flawAt: change.flawAt }
-    for (let options = advice; ;) {
-      const program = { ...(run !== base.run && { run: [...run] }) }
-      const migrate = this.#migrations(code, change, options)
-      const sources = [undefined, ...(options.from ?? [])].map(from => this.#source(code, from, base, change))
-      const choices = {
-        ...this.terms(change),
-        supersedes: options.supersedes,
-        ...(this.isProgram && { program, migrate })
+  /** Runs `instar release`. Returns the last error if the author has to give up. */
+  release(peer: SimulatedPeer, change: Change, advice: Advice = {}): Promise<string | undefined> {
+    const id = ++this.#lastId
+    const channel = [change.channel ?? 'stable']
+    return this.#publish(peer, { channel, ...advice }, options => this.#write(id, change, options, this.knowledge(peer)))
+  }
+
+  /** Runs `instar promote` for the newest version of another channel. */
+  promote(peer: SimulatedPeer, from: string, to: string): Promise<string | undefined> {
+    const version = newestOf(this.#world.log, from) ?? 1
+    return this.#publish(peer, { channel: [to] }, options => {
+      const knowledge = this.knowledge(peer)
+      return {
+        sources: { ...this.#world.sourcesAt(version), reads: this.#readBy([version, ...(options.reads ?? [])]) },
+        draft: given => draftPromotion(version, { ...this.terms({}), ...given }, knowledge)
       }
-      const draft = await draftRelease(sources, choices, this.knowledge(peer)).catch(messageOfError)
-      if (typeof draft !== 'string') {
-        this.sources.set(draft.descriptor.version, { format: code.format, run })
-        this.onRelease?.(draft.descriptor, run, options.supersedes !== undefined)
-        this.world.sign(peer, draft.descriptor)
-        return undefined
-      }
-      const more = withAdvice(options, draft)
-      if (JSON.stringify(more) === JSON.stringify(options)) return draft
-      options = more
-    }
+    })
   }
 
   /** Runs `instar revert`. Returns its error, if it has one. */
-  async revert(peer: SimulatedPeer, on: RevertData | undefined, channel?: string): Promise<string | undefined> {
-    const world = this.world
+  async revert(peer: SimulatedPeer, on: RevertData | undefined): Promise<string | undefined> {
+    for (const channel of channelsToRevert(this.#world.log)) {
+      const error = await this.#revertIn(channel, peer, on)
+      if (error !== undefined) return error
+    }
+    return undefined
+  }
+
+  async #revertIn(channel: string, peer: SimulatedPeer, on: RevertData | undefined): Promise<string | undefined> {
+    const world = this.#world
     try {
       const target = revertTargetOf(this.knowledge(peer), on, channel)
       const {
         version,
-        place: { mainBase }
+        place: { mainBase, supersedes }
       } = target
       const halt = (): void => {
         const unload = world.log[version - 1]!.descriptor.classes.some(each => each.future !== undefined)
@@ -151,45 +129,28 @@ export class Author {
       if (result.outcome === 'done' && !this.reverted.has(version)) halt()
       if (result.outcome !== 'publish')
         return result.outcome === 'stays' ? `${result.error}. ${result.next}` : undefined
-      this.sources.set(result.draft.descriptor.version, this.sourcesAt(mainBase))
+      // An earlier revert has the same code, so its word still holds.
+const accepted = supersedes.filter(each => on === 'current' || world.log[each - 1]!.descriptor.reverts)
+const reads = this.#readBy([mainBase, ...accepted])
+world.sources.set(result.draft.descriptor.version, { ...world.sourcesAt(mainBase), reads })
       world.sign(peer, result.draft.descriptor)
       return undefined
     } catch (thrown) {
-      return messageOfError(thrown)
+      return toRefusal(thrown).message
     }
   }
 
   /** Runs `instar release --instar`. */
   update(peer: SimulatedPeer, isBad: boolean): void {
-    const release = `0.3.${++this.lastId}`
-    if (isBad) this.world.badUpdates.add(release)
+    const release = `0.4.${++this.#lastId}`
+    if (isBad) this.#world.badUpdates.add(release)
     const { nowMs, deadline, deadlineSpread } = this.terms({})
     const schedule = {
       ...{ strategy: { type: 'waves' } as const, deadlineSpreadMs: deadlineSpread },
       deadline: new Date(nowMs + deadline).toISOString()
     }
     const instar = { release, files: { 'linux-x64': sha256Hex(release) }, schedule, stableMs: minuteMs }
-    this.world.sign(peer, descriptor(this.world.log, { classes: [], instar, createdAt: new Date(nowMs).toISOString() }))
-  }
-
-  /** Answers the question for each start truthfully, once the command has asked. */
-  #migrations({ format }: Code, change: Change, { from = [], migrates }: Advice): Migration[] {
-    const command = format === 0 ? undefined : ['./migrate', String(format)]
-    if (migrates === undefined) return change.migrates === true ? [{ command }] : []
-    const hasRun = (start: number) => this.sourcesAt(start).format >= format
-    return [
-      { command },
-      ...[...from, ...migrates].map(start => ({ from: start, command: hasRun(start) ? undefined : command }))
-    ]
-  }
-
-  /** Returns the sources of the code that a version runs. */
-  protected sourcesAt(version: number): Sources {
-    return this.#newestSources(version, new Set())
-  }
-
-  #newestSources(highest = Infinity, without = this.reverted): Sources {
-    return [...this.sources].findLast(([version]) => version <= highest && !without.has(version))![1]
+    this.#world.sign(peer, descriptor(this.#world.log, { classes: [], instar, createdAt: new Date(nowMs).toISOString() }))
   }
 
   terms({ back, schedule }: Change): ReleaseTerms {
@@ -200,90 +161,179 @@ export class Author {
     } as const
     const strategy: Strategy = schedule === undefined ? { type: 'waves' } : strategies[schedule]
     return {
-      ...{ title: 'storm', notes: '', nowMs: this.world.simulation.wallMs(), back },
+      ...{ title: 'storm', notes: '', nowMs: this.#world.simulation.wallMs(), back },
       ...{ schedule: { strategy, bundles: [], hints: [] }, deadline: 7 * dayMs, deadlineSpread: 10 * minuteMs },
       ...{ stable: minuteMs, probation: 20_000, retireAfter: dayMs }
     }
   }
 
   knowledge(peer: SimulatedPeer): Knowledge {
-    const { log } = this.world
+    const { log } = this.#world
     const at = (name: string, version: number) => Promise.resolve(this.#published(classesAt(log, version).get(name)!))
-    return this.distort({ log, status: this.world.status(peer), published: { at } })
+    return this.distort({ log, status: this.#world.status(peer), published: { at } })
+  }
+
+  /** Repeats a command with the options that its refusals ask for. */
+  async #publish(peer: SimulatedPeer, advice: Advice, write: (options: Advice) => Written): Promise<string | undefined> {
+    const tried = new Set<string>()
+    this.refusals = []
+    for (let options = advice; !tried.has(JSON.stringify(options)); ) {
+      tried.add(JSON.stringify(options))
+      let written: Written | undefined
+      try {
+        options = this.#truthful(options, write(options).sources)
+        written = write(options)
+        const { descriptor, hints } = await written.draft(options)
+        this.hints = hints
+        this.#world.sources.set(descriptor.version, written.sources)
+        const isChosen = options.supersedes !== undefined || (options.from ?? []).some(each => !each.entry)
+        this.onRelease?.(descriptor, written.sources.run, isChosen)
+        this.#world.sign(peer, descriptor)
+        return undefined
+      } catch (thrown) {
+        const refusal = toRefusal(thrown)
+        this.refusals.push(refusal)
+        const answers = refusal instanceof OpenQuestions ? refusal.questions.map(each => each.answer) : undefined
+        if (answers !== undefined) await assertYesIsEnough(written!, options, answers)
+        options = (answers ?? [adviceIn(refusal.message)]).reduce(withOptions, options)
+      }
+    }
+    return this.refusals.at(-1)!.message
+  }
+
+  /** Corrects the answers that are not true of this code. The author makes a program read any data, but gives a class a module. */
+  #truthful(options: Advice, sources: Sources): Advice {
+    if (this.#isProgram) return options.had === undefined ? options : { ...options, had: this.#earlierNames(sources) }
+    const { reads = [] } = options
+    const unread = reads.filter(each => this.#lackedAt(each, sources).length > 0 || this.#world.sourcesAt(each).format !== sources.format)
+    return withOptions(
+      { ...options, reads: reads.filter(each => !unread.includes(each)) },
+      { from: unread.map(version => ({ version, entry: '<module>' })) }
+    )
+  }
+
+  /** Returns the value of `--had`: the first name of each renamed step, or the version that had it as `--migrate`. */
+  #earlierNames({ folder }: Sources): Record<string, string> {
+    const names = folder.flatMap(({ id, name }) => {
+      const [version, first] = [...this.#world.sources].find(([, each]) => each.needs.includes(id)) ?? []
+      const isCommand = this.#world.log[(version ?? 1) - 1]!.descriptor.classes.some(each => each.program?.migrate)
+      const earlier = isCommand ? String(version) : (first?.folder.find(each => each.id === id)?.name ?? name)
+      return earlier === name ? [] : [[name, earlier] as const]
+    })
+    return Object.fromEntries(names)
+  }
+
+  /** Merges the newest sources of the release's channels, and makes the change. */
+  #write(id: number, change: Change, options: Advice, knowledge: Knowledge): Written {
+    const { log, status } = knowledge
+    const at = (version: number) => this.#world.sourcesAt(version)
+    const place = choosePlace(log, status, options)
+    const parents = parentsOfPlace(place)
+    const isKept = (version: number, channel: string) =>
+      belongsTo(log, version, channel) && !updateAt(log, version) && !this.reverted.has(version)
+    const lines = Object.entries(place.channels ?? { stable: place.mainBase }).map(
+      ([channel, base]) => log.findLast(({ version }) => isKept(version, channel))?.version ?? base
+    )
+    const isAgain = change.edit === 'again' && this.#isProgram
+    const base = merged([...(isAgain ? this.reverted : []), ...place.includes, ...lines.toReversed()].map(at))
+    const settled = parents.flatMap(each => at(each).needs)
+    const files = merged([...this.#world.sources.values(), base]).folder.filter(each => base.needs.includes(each.id))
+    const old = edited(options.hasAllFiles || isAgain ? { ...base, folder: files } : base, change.edit, id, settled)
+    const named = (options.from ?? []).filter(each => each.entry !== undefined).map(each => each.version)
+    const hasExtra = change.hasExtra === true && !this.#hasChannels
+    const sources: Sources = {
+      format: !this.#isProgram && change.migrates && (!this.#hasChannels || change.hasExtra) ? id : base.format,
+      run: hasExtra && this.#isProgram ? [...base.run, `--flag-${id}`] : base.run,
+      folder: [...old.folder, ...(change.migrates && this.#isProgram ? [{ id, name: `${id}-step`, text: `${id}` }] : [])],
+      needs: [...old.needs, ...(change.migrates ? [id] : [])],
+      reads: this.#readBy([...parents, ...named, ...(options.reads ?? [])])
+    }
+    const code = { id, format: sources.format, folder: sources.folder, flaw: change.flaw, flawAt: change.flawAt }
+    // The transform of a repair also does what only superseded versions did, unless it starts from a contract that came later.
+    const ofContract = [...this.#world.sources.values()].find(each => each.format === base.format)!.needs
+    const own = sources.needs.filter(each => change.migrates && ![...settled, ...ofContract].includes(each))
+    const modules = [undefined, ...named].map(from => {
+      if (this.#isProgram) return { ...this.#program(code, hasExtra ? sources.run : undefined), from }
+      const converts = from === undefined ? own : this.#lackedAt(from, sources)
+      return { ...this.#class({ ...code, converts }, (from === undefined ? base : at(from)).format, hasExtra), from }
+    })
+    return { sources, draft: given => draftRelease(modules, { ...this.terms(change), ...given }, knowledge) }
+  }
+
+  /** Returns the steps that the data of these versions can have had. */
+  #readBy(versions: readonly number[]): number[] {
+    const all = this.#isProgram ? versions.map(each => this.#world.sourcesAt(each)) : []
+    return [...new Set(all.flatMap(each => [...each.needs, ...each.reads]))]
+  }
+
+  /** Returns what a transform must do to the state of `start`; see `Code.converts`. */
+  #lackedAt(start: number, { needs }: Sources): number[] {
+    const had = this.#world.sourcesAt(start).needs
+    return [...had.filter(each => !needs.includes(each)).map(each => -each), ...needs.filter(each => !had.includes(each))]
   }
 
   #published({ bundle, program }: ClassUpgrade): BuiltClass {
-    if (program === undefined) return classOf(bundle, this.world.codes.get(bundle)!.format)
-    const { migrate: _, ...inherited } = program
+    if (program === undefined) return classOf(bundle, this.#world.codes.get(bundle)!.format)
     const { facts, ...module } = classOf(bundle, 0)
-    const builtProgram = { program: inherited, bundles: [], hints: [] }
-    return { ...module, facts: { ...facts, state: 'directory' }, builtProgram }
+    return withoutUpgrade({ ...module, facts: { ...facts, state: 'directory' }, builtProgram: programOf(program, []) })
   }
 
-  #source(code: Code, from: number | undefined, base: Sources, { hasExtra }: Change): Source {
-    const entry = `release-${code.id}`
-    if (this.isProgram) {
-      const files = { any: this.#bundle(code) }
-      const readFolder = (program: Program) =>
-        Promise.resolve({ program: { ...program, files }, bundles: [], hints: [] })
-      return { entry, from, readFolder }
+  #program(code: Code, run: readonly string[] | undefined): Source {
+    const changed = { files: { any: this.#bundle(code) }, ...(run && { run: [...run] }) }
+    return {
+      entry: `release-${code.id}`,
+      readProgram: earlier => Promise.resolve(programOf({ ...earlier!, ...changed }, code.folder!))
     }
-    const { log, codes } = this.world
-    const { format } = from === undefined ? base : codes.get(classesAt(log, from).get(className)!.bundle)!
-    const module = classOf(this.#bundle(code, format), code.format)
-    const ways =
-      hasExtra === true
-        ? ({ future: 'twin', past: 'twin', transform: 'mapping' } as const)
-        : ({ future: 'direct', past: 'direct', transform: 'whole' } as const)
-    const upgrade = { kind: 'upgrade', oldClass: className, oldContract: contractOf(format), ...ways } as const
-    const facts = format === code.format ? module.facts : { ...module.facts, ...upgrade }
-    return { entry, from, readModule: () => Promise.resolve({ ...module, facts }) }
   }
 
-  #bundle(code: Code, fromFormat = code.format): string {
-    const bundle = sha256Hex(`release ${code.id} from format ${fromFormat}`)
-    this.world.codes.set(bundle, code)
+  #class(code: Code, oldFormat: number, isTwin: boolean): Source {
+    const module = classOf(this.#bundle(code, oldFormat), code.format)
+    const upgrade = { kind: 'upgrade', oldClass: className, oldContract: contractOf(oldFormat), transform: 'whole' } as const
+    const ways = isTwin
+      ? ({ future: 'twin', past: 'twin', transform: 'mapping' } as const)
+      : ({ future: 'direct', past: 'direct' } as const)
+    const compatible = oldFormat === code.format
+    const isPatch = compatible && code.converts!.length === 0
+    const facts = isPatch ? module.facts : { ...module.facts, ...upgrade, ...(compatible ? { compatible } : ways) }
+    return { entry: `release-${code.id}`, readModule: () => Promise.resolve({ ...module, facts }) }
+  }
+
+  #bundle(code: Code, oldFormat = code.format): string {
+    const bundle = sha256Hex(JSON.stringify([code, oldFormat]))
+    this.#world.codes.set(bundle, code)
     return bundle
   }
 }
 
-/** Adds the first options that a message names. */
-export function withAdvice(advice: Advice, message: string): Advice {
-  const [supersedes, from, migrated] = [/--supersedes (\d+)/, /--from (\d+)=/, /--migrate "?(\d+)=/].map(
-    option => option.exec(message)?.[1]
-  )
-  const bare = /--from (\d+)(?![\d=])/.exec(message)?.[1]
-  if (bare !== undefined && !advice.builtOn?.includes(Number(bare)))
-    return { ...advice, builtOn: added(advice.builtOn, bare) }
+/** B: a refusal lists all its questions at once. So its command line works, unless the author must fill in a gap. */
+async function assertYesIsEnough({ draft }: Written, options: Advice, answers: readonly Advice[]): Promise<void> {
+  if (answers.some(each => Object.keys(each).length === 0 || JSON.stringify(each).includes('<'))) return
+  await draft(answers.reduce(withOptions, options)).catch((thrown: unknown) => {
+    throw new Breach('B', `the answers ${JSON.stringify(answers)} meet another refusal: ${toRefusal(thrown).message}`)
+  })
+}
+
+/** Returns the first options that a status or an error without questions names. */
+export function adviceIn(message: string): Advice {
+  const [supersedes, reads] = [/--supersedes (\d+)/, /--reads (\d+)/].map(each => each.exec(message)?.[1])
+  const [, from, hasModule] = /--from (\d+)(=?)/.exec(message) ?? []
   return {
-    ...advice,
-    ...(advice.builtOn && { builtOn: advice.builtOn.filter(each => each !== Number(from)) }),
-    ...(supersedes !== undefined && { supersedes: Number(supersedes) }),
-    ...(from !== undefined && { from: added(advice.from, from) }),
-    ...(message.includes('--migrate') && { migrates: added(advice.migrates, migrated) })
+    ...(supersedes && { supersedes: Number(supersedes) }),
+    ...(reads && { reads: [Number(reads)] }),
+    ...(from && { from: [{ version: Number(from), ...(hasModule && { entry: '<module>' }) }] })
   }
 }
 
-function added(versions: readonly number[] = [], version: string | undefined): readonly number[] {
-  return version === undefined ? versions : [...new Set([...versions, Number(version)])]
-}
-
-export function contractOf(format: number): BuiltClass['facts']['contract'] {
-  return { name: className, methods: [{ name: `get${format}`, kind: 'query' }] }
-}
-
-export function classOf(bundle: string, format: number): BuiltClass {
-  const facts = { kind: 'class', newClass: className, contract: contractOf(format), state: 'managed' } as const
-  return {
-    built: { bundle, entry: `${bundle.slice(0, 8)}.js` } as BuiltClass['built'],
-    facts: { ...facts, transform: 'none', compatible: false },
-    source: 'the module',
-    hints: []
-  }
+/** Adds options to a command line. A module or `--reads` replaces an earlier word on the same version. */
+export function withOptions(given: Advice, more: Advice): Advice {
+  const kept = (given.from ?? []).filter(each => each.entry !== undefined || !more.reads?.includes(each.version))
+  const from = [...new Map([...kept, ...(more.from ?? [])].map(each => [JSON.stringify(each), each])).values()]
+  const reads = [...new Set([...(given.reads ?? []), ...(more.reads ?? [])])]
+  return { ...given, ...more, from, reads: reads.filter(version => !from.some(each => each.version === version && each.entry)) }
 }
 
 /** A command may refuse the author. Any other exception is a fault of Instar. */
-export function messageOfError(thrown: unknown): string {
-  if (thrown instanceof InstarError) return thrown.message
+function toRefusal(thrown: unknown): InstarError {
+  if (thrown instanceof InstarError) return thrown
   throw thrown
 }

@@ -7,23 +7,12 @@ import {
   routesOf,
   type Descriptor
 } from '@instar/core'
-import { draftRelease, obstacleOf, pendingPeersOf, planWays, type ReleaseChoices } from '@instar/planner'
+import { obstacleOf, pendingPeersOf, planWays } from '@instar/planner'
 import { expect, it } from 'vitest'
-import { approvalText } from '../../packages/cli/src/output/approval-text.js'
-import { folder, type Change } from './author.js'
-import { Storm, type Scenario } from './storm.js'
-import type { Step } from './steps.js'
+import type { Scenario, Step } from './steps.js'
+import { after, folder, promote, release } from './stories.js'
+import { Storm } from './storm.js'
 import { minuteMs, stateOf } from './world.js'
-
-const release = (change: Change, thenMs = 8 * minuteMs): Step => ({ does: 'release', change, thenMs })
-
-/** Starts one peer for each of these channels, and takes the steps. */
-async function after(channels: readonly string[], steps: readonly Step[], isProgram = true) {
-  const storm = new Storm({ seed: 3, peersCount: channels.length, isProgram, channels, steps: [] })
-  for (const step of [{ does: 'return', thenMs: 10_000 } as const, ...steps]) await storm.take(step)
-  const { world } = storm
-  return { storm, world, running: () => world.peers.map(each => each.state.running), first: world.peers[0]! }
-}
 
 it('lets a version for all channels go on in one, although it has failed in the other', async () => {
   const { world, running, first } = await after(
@@ -47,18 +36,13 @@ it('neither supersedes nor reports a failed or halted beta in the stable channel
 })
 
 it('refuses to take the way from an absent member, and names the options', async () => {
-  const { storm, first } = await after(
+  const { draft } = await after(
     ['stable', 'beta'],
     [release({ channel: 'beta', migrates: true }), { does: 'leave', at: 1, thenMs: 3 * minuteMs }]
   )
-  const draft = (from: Array<{ version: number; entry: string }>) =>
-    draftRelease(
-      [folder],
-      { ...storm.author.terms({}), channel: ['beta'], supersedes: 2, migrate: [{}], from },
-      storm.author.knowledge(first)
-    )
-  await expect(draft([])).rejects.toThrow(/no way from version 2.*--from 2=<module or folder>.*--from 2=none/)
-  const { log } = await draft([{ version: 2, entry: 'none' }])
+  const options = { channel: ['beta'], supersedes: 2 }
+  await expect(draft(options)).rejects.toThrow(/no way from version 2.*--from 2=<module>.*--from 2=none/)
+  const { log } = await draft({ ...options, from: [{ version: 2, entry: 'none' }] })
   expect(planWays(log, [{ channel: 'beta', running: 2 }])).toContainEqual({
     channel: 'beta',
     running: 2,
@@ -80,7 +64,7 @@ it('lets a peer that has left the beta wait without blocking a fix, and takes it
   expect(running()).toEqual([3, 2])
   expect(world.status(world.peers[1]!).problems).toEqual([expect.stringContaining('--channel stable --from 2')])
   await storm.take({ does: 'promote', from: 'beta', to: 'stable', thenMs: 8 * minuteMs })
-  expect(storm.transcript.join('\n')).toContain('from 3+2, 2')
+  expect(storm.transcript.join('\n')).toContain('from 3, 2')
   expect(running()).toEqual([4, 4])
 })
 
@@ -123,7 +107,7 @@ it('refuses a new contract outside the stable channel, and needs Instar 0.3.0 fo
 })
 
 it('advises neither a revert nor a retry after a revert, and builds the first beta on the version before it', async () => {
-  const { storm, world, first } = await after(
+  const { world, draft } = await after(
     ['stable', 'stable', 'stable'],
     [release({}), release({ flaw: 'start' }), { does: 'revert', thenMs: minuteMs }]
   )
@@ -131,15 +115,11 @@ it('advises neither a revert nor a retry after a revert, and builds the first be
   expect(problems).toMatch(/Version 3 does not work here.*wait for their next release/)
   expect(problems).toMatch(/Version 3 has failed at.*The version is reverted/)
   expect(problems).not.toMatch(/instar revert|resume --local/)
-  const { descriptor } = await draftRelease(
-    [folder],
-    { ...storm.author.terms({}), channel: ['beta'] },
-    storm.author.knowledge(first)
-  )
+  const { descriptor } = await draft({ channel: ['beta'] })
   expect(descriptor.channels).toEqual({ beta: 2 })
 })
 
-it('shows an operator who is asked which migrations a promotion includes', async () => {
+it('shows an operator who is asked which steps a promotion runs', async () => {
   const { world } = await after(
     ['stable', 'stable', 'beta'],
     [
@@ -148,66 +128,24 @@ it('shows an operator who is asked which migrations a promotion includes', async
       { does: 'promote', from: 'beta', to: 'stable', thenMs: minuteMs }
     ]
   )
-  const lines = world.status(world.peers[1]!).versions.flatMap(each => approvalText(each))
-  expect(lines).toContain('  includes  the migration of version 2')
+  expect(world.status(world.peers[1]!).versions.at(-1)?.approval?.includes).toBe('the step 1-step')
 })
 
-it('asks before a promotion repeats a migration whose data a revert has kept', async () => {
-  const promote: Step = { does: 'promote', from: 'beta', to: 'stable', thenMs: 8 * minuteMs }
-  const { storm, running } = await after(
+it('repeats a promotion without its step, if a revert has kept the data', async () => {
+  const { running } = await after(
     ['stable', 'beta'],
-    [
-      release({ channel: 'beta', migrates: true }),
-      promote,
-      { does: 'revert', on: 'current', thenMs: 8 * minuteMs },
-      promote
-    ]
+    [release({ channel: 'beta', migrates: true }), promote, { does: 'revert', on: 'current', thenMs: 8 * minuteMs }, promote]
   )
-  expect(running()).toEqual([4, 2])
-  expect(storm.transcript.at(-1)).toMatch(/may have kept the data from the migration of version 2.*--migrate 4=none/)
-})
-
-it('runs a superseded migration in a channel that has started from before it', async () => {
-  const { storm, first } = await after(['stable'], [release({ migrates: true }), { does: 'halt' }, release({})], false)
-  await storm.author.release(first, { channel: 'v1' }, { builtOn: [1] })
-  await storm.take(release({ channel: 'all' }))
-  const fromOldLine = storm.world.log[4]!.descriptor.classes.find(each => each.from === undefined)
-  expect(fromOldLine).toMatchObject({ transform: 'whole' })
-})
-
-it('asks before a repair runs a superseded migration that an old line has included', async () => {
-  const { storm, first } = await after(['stable', 'v1'], [release({ migrates: true })])
-  await storm.author.release(first, { channel: 'v1' }, { builtOn: [1, 2] })
-  const draft = draftRelease(
-    [folder],
-    { ...storm.author.terms({}), channel: ['all'], supersedes: 2, migrate: [{ command: ['./mended'] }] },
-    storm.author.knowledge(first)
-  )
-  await expect(draft).rejects.toThrow('This release replaces the migration of version 2 in only some channels')
-})
-
-it('asks before an old line includes a version whose bases have different migrations', async () => {
-  const { storm, world, first } = await after(['stable', 'beta'], [release({ channel: 'beta' })])
-  const draft = (choices: Partial<ReleaseChoices>) =>
-    draftRelease([folder], { ...storm.author.terms({}), ...choices }, storm.author.knowledge(first))
-  const migrate = [1, 2].map(from => ({ from, command: [`./migrate-from-${from}`] }))
-  world.sign(first, (await draft({ channel: ['all'], migrate })).descriptor)
-  await expect(draft({ channel: ['v1'], from: [{ version: 1 }, { version: 3 }] })).rejects.toThrow(
-    'Version 3 has another migration for each of its channels'
-  )
+  expect(running()).toEqual([5, 2])
 })
 
 it('does not give the folder for one base to a superseded version because the other base has its own', async () => {
-  const { storm, first } = await after(
+  const { draft } = await after(
     ['stable', 'v1'],
     [release({ channel: 'v1' }), release({ channel: 'all' }), { does: 'halt' }]
   )
-  const draft = draftRelease(
-    [folder, { ...folder, entry: 'other', from: 1 }],
-    { ...storm.author.terms({}), channel: ['all'], from: [{ version: 1, entry: 'other' }] },
-    storm.author.knowledge(first)
-  )
-  await expect(draft).rejects.toThrow('This release has no way from version 3')
+  const sources = [folder, { ...folder, entry: 'other', from: 1 }]
+  await expect(draft({ channel: ['all'], from: [{ version: 1, entry: 'other' }] }, sources)).rejects.toThrow('This release has no way from version 3')
 })
 
 const story = (channels: readonly string[], isProgram: boolean, ...steps: Step[]): Scenario => ({
@@ -229,12 +167,12 @@ const stories = {
     false,
     release({ migrates: true }),
     { does: 'halt' },
-    release({ channel: 'beta', migrates: true })
+    release({ channel: 'beta' })
   ),
   'a repair with a new contract has a module for one of its two bases': story(
     ['v1', 'stable', 'stable'],
     false,
-    release({ channel: 'v1', migrates: true }),
+    release({ channel: 'v1' }),
     release({ channel: 'all', migrates: true }),
     { does: 'halt' },
     release({ channel: 'all', migrates: true, hasExtra: true })

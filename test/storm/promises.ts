@@ -15,6 +15,7 @@ import {
 } from '@instar/core'
 import type { PeerStatus } from '@instar/node/control'
 import type { SimulatedPeer } from '../../packages/core/test/simulation.js'
+import { dataAfter } from './data.js'
 import type { Observer, World } from './world.js'
 
 /** A broken promise. */
@@ -45,17 +46,17 @@ export class Operator {
 /** A further mistake that a test plants, to show that the storm notices it. */
 export interface Mistake {
   readonly fact?: (fact: Fact, peer: SimulatedPeer) => Fact | undefined
+  /** Changes what a switch does to the data. */
+  readonly plan?: (plan: HostPlan) => HostPlan
   readonly status?: (status: PeerStatus) => PeerStatus
 }
 
 export class Promises implements Observer {
-  readonly operators: readonly Operator[]
-  /** The versions for which the author has said what they replace or read. */
-  readonly chosen = new Set<number>()
+  readonly operators: Operator[]
   readonly #world: World
   readonly #mistake: Mistake
-  /** For each peer and version, the formats to which its data was converted. */
-  readonly #migrations: ReadonlyArray<Map<number, readonly number[]>>
+  /** For each peer, the plan of its last switch. */
+  readonly #plans = new Map<SimulatedPeer, HostPlan>()
   /** The versions that have failed or were in doubt since their last resume. */
   readonly #troubled = new Set<number>()
   /** The versions that a peer has committed, or that the authors have resumed. */
@@ -70,12 +71,10 @@ export class Promises implements Observer {
     this.#world = world
     this.#mistake = mistake
     this.operators = world.peers.map(() => new Operator())
-    this.#migrations = world.peers.map(() => new Map())
   }
 
   input(peer: SimulatedPeer, fact: Fact): Fact | undefined {
-    const { switching } = peer.state.host
-    if (fact.fact === 'done' && fact.id === switching?.effect && fact.outcome.ok) this.#checkData(peer, switching.plan)
+    if (peer.disk.meta?.current !== this.#world.machineOf(peer).data?.version) this.#checkData(peer)
     if (fact.fact === 'health' && fact.figures.errors > 0 && peer.state.versions.get(fact.version)?.phase === 'trial')
       this.#sawErrors.set(peer, fact.version)
     if (fact.fact === 'start' || fact.fact === 'resume' || fact.fact === 'operator') this.#sawErrors.delete(peer)
@@ -83,7 +82,7 @@ export class Promises implements Observer {
   }
 
   effect(peer: SimulatedPeer, effect: Effect): void {
-    if (effect.effect === 'switchHost') this.#convert(peer, effect.plan)
+    if (effect.effect === 'switchHost') this.#plans.set(peer, this.#mistake.plan?.(effect.plan) ?? effect.plan)
     if (effect.effect === 'updateInstar' && effect.task.step === 'restart') this.#checkNo(peer, effect.task.version)
     const loaded = versionsRunBy(effect).find(each => this.operators[peer.index]!.isUnanswered(each))
     if (loaded !== undefined)
@@ -105,6 +104,11 @@ export class Promises implements Observer {
     }
   }
 
+  /** A peer that is restored no longer knows what its replay has caught. */
+  restored(peer: SimulatedPeer): void {
+    this.#caught.delete(peer)
+  }
+
   resumed(version: number): void {
     this.#released.add(version)
     this.#resumed.add(version)
@@ -115,7 +119,6 @@ export class Promises implements Observer {
 
   /** A: a release has its author's command, and supersedes no version without a reason. */
   checkRelease({ classes, supersedes, version }: Descriptor, run: readonly string[], isChosen: boolean): void {
-    if (isChosen || supersedes.length > 0) this.chosen.add(version)
     for (const { program } of classes)
       if (program !== undefined && program.run.join() !== run.join())
         throw new Breach(
@@ -166,56 +169,18 @@ export class Promises implements Observer {
     return this.operators[peer.index]!.approved.size > 0
   }
 
-  #convert(peer: SimulatedPeer, { steps }: HostPlan): void {
-    const migrations = this.#migrations[peer.index]!
-    for (const step of steps) {
-      const { needs } = this.#world.codeOf(step)
-      if (needs !== undefined || peer.state.log[step.to - 1]!.descriptor.channels !== undefined) {
-        const ran = [
-          ...(step.included ?? []),
-          ...(step.transform === 'none' || step.isOnlyIncluded ? [] : [step])
-        ].flatMap(each => each.program?.migrate?.[1]?.split(',').map(Number) ?? this.#world.codeOf(each).converts ?? [])
-        // The author of a revert has said that the old code reads this data.
-        const isRevert = peer.state.log[step.to - 1]!.descriptor.reverts !== undefined
-        const had = [...(migrations.get(step.from) ?? []), ...ran].filter(each => each > 0 && !ran.includes(-each))
-        migrations.set(step.to, isRevert ? (needs ?? []) : had)
-        continue
-      }
-      const format =
-        step.program?.migrate?.[1] ?? (step.transform === 'none' ? undefined : this.#world.codeOf(step).format)
-      migrations.set(step.to, [...(migrations.get(step.from) ?? []), ...(format === undefined ? [] : [Number(format)])])
+  /** A: no step or transform runs twice, is skipped, or meets code that does not read it. */
+  #checkData(peer: SimulatedPeer): void {
+    const fail = (words: string): never => {
+      throw new Breach('A', `peer ${peer.index} ${words}`)
     }
-  }
-
-  /** A: no migration is skipped, and none runs twice. */
-  #checkData(peer: SimulatedPeer, { object }: HostPlan): void {
-    const { log, joinedAt } = peer.state
-    const { needs } = this.#world.codeOf(object)
-    if (needs !== undefined && joinedAt === 1) return this.#checkMigrations(peer, object.version, needs)
-    if (object.program === undefined || joinedAt > 1 || log[object.version - 1]?.descriptor.reverts !== undefined)
-      return
-    const formats = this.#migrations[peer.index]!.get(object.version) ?? []
-    if (Math.max(0, ...formats) < this.#world.codeOf(object).format)
-      throw new Breach('A', `peer ${peer.index} runs version ${object.version} on unconverted data`)
-    if (new Set(formats).size < formats.length)
-      throw new Breach('A', `peer ${peer.index} has run a migration twice for version ${object.version}`)
-  }
-
-  /** A, with channels: the data has had each migration that the code needs exactly once, and none of a channel that the code does not know. */
-  #checkMigrations(peer: SimulatedPeer, version: number, needs: readonly number[]): void {
-    const had = this.#migrations[peer.index]!.get(version) ?? []
-    const breach = (words: string) =>
-      new Breach(
-        'A',
-        `peer ${peer.index} runs version ${version}, which needs the migrations [${needs.join()}], ${words} [${had.join()}]`
-      )
-    if (needs.some(each => !had.includes(each))) throw breach('on unconverted data')
-    if (new Set(had).size < had.length) throw breach('and has run one twice')
-    const { log, lineage } = peer.state
-    const isChosen =
-      this.chosen.has(version) ||
-      lineage!.ran?.some(each => this.chosen.has(each) || log[each - 1]!.descriptor.supersedes.length > 0)
-    if (had.some(each => !needs.includes(each)) && !isChosen) throw breach('on newer data')
+    const machine = this.#world.machineOf(peer)
+    const { version, had } = (machine.data = dataAfter(machine.data, this.#plans.get(peer)!, this.#world, fail))
+    const { needs, reads } = this.#world.sourcesAt(version)
+    const facts = `version ${version} needs [${needs.join()}], and the data has had [${had.join()}]`
+    if (new Set(had).size < had.length) fail(`has run a step twice: ${facts}`)
+    if (needs.some(each => !had.includes(each))) fail(`has skipped a step: ${facts}`)
+    if (had.some(each => ![...needs, ...reads].includes(each))) fail(`runs code on a step that it does not read: ${facts}`)
   }
 
   /** D: a peer installs only the releases of its operator's channel, and those from which that channel has started. */

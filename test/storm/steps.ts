@@ -1,5 +1,8 @@
+// The steps of a storm, and the random scenarios that consist of them.
+import fc from 'fast-check'
 import type { Change } from './author.js'
-import type { troubles } from './world.js'
+import { edits } from './sources.js'
+import { flaws, minuteMs, troubles } from './world.js'
 
 /** One step of a storm. `at` selects a peer, and `back` counts versions back from the newest. Some time passes after each step. */
 export type Step = { readonly at?: number; readonly thenMs?: number } & (
@@ -9,17 +12,19 @@ export type Step = { readonly at?: number; readonly thenMs?: number } & (
   | { readonly does: 'promote'; readonly from: string; readonly to: string }
   | { readonly does: 'peer policy channel'; readonly channel: string }
   | { readonly does: (typeof orders)[number]; readonly back?: number }
+  | { readonly does: 'newcomer' | 'peer backup' | 'restore backup' }
+  | { readonly does: 'peer restore'; readonly back?: number }
   | { readonly does: (typeof events)[number] }
   | { readonly does: 'trouble'; readonly trouble: (typeof troubles)[number] | undefined }
 )
 
 /** The commands that name a version. */
-export const orders = [
+const orders = [
   ...(['halt', 'halt --unload', 'resume', 'resume', 'halt --local', 'resume --local'] as const),
   ...(['peer approve', 'peer approve --now', 'peer policy highest-version'] as const)
 ]
 /** What can happen to a peer or to the network. */
-export const events = [
+const events = [
   'crash',
   'crash soon',
   'leave',
@@ -44,5 +49,74 @@ export function isHarmless(given: Step): boolean {
   if (given.does === 'promote' || given.does === 'peer policy channel') return true
   return given.does === 'update'
     ? given.isBad !== true
-    : ['idle', 'crash', 'a week passes', 'return'].includes(given.does)
+    : ['idle', 'crash', 'a week passes', 'return', 'newcomer', 'peer backup'].includes(given.does)
 }
+
+export interface Scenario {
+  readonly seed: number
+  readonly peersCount: number
+  readonly isProgram: boolean
+  /** The channel that each peer follows at first. Without it, the network has no channels. */
+  readonly channels?: readonly string[]
+  readonly steps: readonly Step[]
+}
+
+const sometimes = <T>(value: fc.Arbitrary<T>, freq = 2) =>
+  fc.oneof({ weight: freq - 1, arbitrary: fc.constant(undefined) }, { weight: 1, arbitrary: value })
+const timed = { at: fc.nat(19), thenMs: fc.constantFrom(0, 100, 3000, 40_000, 70_000, 4 * minuteMs, 15 * minuteMs) }
+const step = (weight: number, fields: object) => ({
+  weight,
+  arbitrary: fc.record({ ...fields, ...timed }) as fc.Arbitrary<Step>
+})
+const changeFields = {
+  ...{ flaw: sometimes(fc.constantFrom(...flaws)), flawAt: sometimes(fc.nat(2)) },
+  ...{ migrates: fc.boolean(), hasExtra: fc.boolean(), back: sometimes(fc.constantFrom('exact', 'none'), 4) },
+  edit: sometimes(fc.constantFrom(...edits)),
+  schedule: sometimes(fc.constantFrom('eager', 'manual', 'rolling'), 4)
+}
+const change = fc.record(changeFields)
+
+const commonSteps = [
+  step(2, { does: fc.constant('revert'), on: sometimes(fc.constantFrom('current', 'snapshot')) }),
+  step(2, { does: fc.constant('update'), isBad: fc.boolean() }),
+  step(6, { does: fc.constantFrom(...orders), back: fc.constantFrom(0, 0, 0, 1, 2) }),
+  step(7, { does: fc.constantFrom(...events) }),
+  step(3, { does: fc.constantFrom('newcomer', 'peer backup', 'restore backup') }),
+  step(1, { does: fc.constant('peer restore'), back: fc.constantFrom(0, 0, 1) }),
+  step(1, { does: fc.constant('trouble'), trouble: fc.constantFrom(...troubles) })
+]
+const stepsOf = (...kinds: typeof commonSteps) =>
+  fc.array(fc.oneof(...kinds, ...commonSteps), { minLength: 1, maxLength: 14, size: 'max' })
+
+/** Most networks are small, because three peers are enough for most failures, and large networks take long. */
+const network = {
+  seed: fc.nat(),
+  peersCount: fc.oneof(
+    { weight: 80, arbitrary: fc.integer({ min: 3, max: 5 }) },
+    { weight: 1, arbitrary: fc.integer({ min: 6, max: 20 }) }
+  ),
+  isProgram: fc.boolean()
+}
+
+export const scenarios: fc.Arbitrary<Scenario> = fc.record({
+  ...network,
+  steps: stepsOf(step(7, { does: fc.constant('release'), change }))
+})
+
+const channel = fc.constantFrom('stable', 'stable', 'beta', 'beta', 'v1')
+const changeInChannel = fc.record({
+  ...changeFields,
+  flaw: sometimes(fc.constantFrom(...flaws), 4),
+  channel: fc.oneof(channel, channel, channel, fc.constant('all'))
+})
+
+export const scenariosWithChannels: fc.Arbitrary<Scenario> = fc.record({
+  ...network,
+  channels: fc.array(channel, { minLength: 5, maxLength: 5 }),
+  steps: stepsOf(
+    step(14, { does: fc.constant('release'), change: changeInChannel }),
+    step(4, { does: fc.constant('promote'), from: channel, to: channel }),
+    step(4, { does: fc.constant('peer policy channel'), channel })
+  )
+})
+

@@ -1,13 +1,12 @@
 // Searches for breaches of the promises in docs/internals/rules.md. A failure shrinks to a short transcript, and prints its seed.
-import { startOf, toReason } from '@instar/core'
-import { draftRelease, obstacleOf } from '@instar/planner'
+import { toReason, type UpgradeStep } from '@instar/core'
+import { obstacleOf } from '@instar/planner'
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { budget } from '../property-budget.js'
-import { folder } from './author.js'
 import type { Mistake } from './promises.js'
-import { scenarios, Storm, type Scenario, scenariosWithChannels } from './storm.js'
-import type { Step } from './steps.js'
+import { Storm } from './storm.js'
+import { scenarios, scenariosWithChannels, type Scenario, type Step } from './steps.js'
 import { minuteMs } from './world.js'
 
 /** Fails with the shortest scenario that it finds within three minutes of the first breach. */
@@ -230,29 +229,24 @@ it('lets release wait for a repair at a peer whose old code has long kept crashi
   expect(world.peers[1]!.isCommittedAt(3)).toBe(true)
 })
 
-it('keeps a superseded migration that all members have had, because a restored peer lacks it', async () => {
-  const storm = new Storm(ofProgram())
-  for (const step of [release({ migrates: true }), { does: 'halt' } as const, release({})]) await storm.take(step)
-  const { classes } = storm.world.log[2]!.descriptor
-  expect(Object.fromEntries(classes.map(each => [startOf(each, 3), each.program?.migrate]))).toEqual({
-    1: ['./migrate', '1'],
-    2: undefined
-  })
-})
-
-it('does not repeat a migration at a superseded version that only a backup still has', async () => {
-  const storm = new Storm(ofProgram())
-  for (const step of [release({ migrates: true }), release({})]) await storm.take(step)
-  const migrate = [{ command: ['./migrate', '1'] }, { from: 3 }]
-  const draft = draftRelease(
-    [undefined, 2, 3].map(from => ({ ...folder, from })),
-    { ...storm.author.terms({}), supersedes: 2, migrate },
-    storm.author.knowledge(storm.world.peers[0]!)
-  )
-  await expect(draft).rejects.toThrow('add --migrate 2=none')
-})
-
 describe('a planted mistake', () => {
+  const withMissing = (change: (missing: NonNullable<UpgradeStep['missing']>) => typeof missing): Mistake => ({
+    plan: plan => ({ ...plan, steps: plan.steps.map(each => ({ ...each, missing: change(each.missing ?? []) })) })
+  })
+
+  it.for<[breach: string, words: string, mistake: Mistake]>([
+    ['has run a step twice', 'a switch reports an empty record', {
+      fact: fact => fact.fact === 'done' && fact.outcome.of === 'switchHost' ? { ...fact, outcome: { ...fact.outcome, steps: [] } } : fact
+    }],
+    ['has skipped a step', 'a switch runs no steps', withMissing(() => [])],
+    ['with files that lack it', 'a step has the wrong name', withMissing(all => all.map(each => ({ ...each, name: 'other' })))],
+    ['on data that it does not read', 'each step comes from version 1', withMissing(all => all.map(each => ({ ...each, version: 1 })))],
+    ['runs code on a step that it does not read', 'a rollback keeps the data', { plan: plan => ({ ...plan, rollBack: 'exact' }) }]
+  ])('shows as "%s": %s', async ([breach, , mistake]) => {
+    const steps = [release({ migrates: true }, { thenMs: 4 * minuteMs }), release({ migrates: true, flaw: 'errors' })]
+    await expect(new Storm({ ...ofProgram(...steps), peersCount: 1 }, mistake).run()).rejects.toThrow(breach)
+  })
+
   it.for<[promise: string, words: string, story: keyof typeof stories, mistake: Mistake]>([
     [
       'A',

@@ -11,79 +11,13 @@ import {
   isOffWay,
   newestOf
 } from '@instar/core'
-import { obstacleOf } from '@instar/planner'
-import fc from 'fast-check'
+import { obstacleOf, OpenQuestions } from '@instar/planner'
 import type { SimulatedPeer } from '../../packages/core/test/simulation.js'
-import { Author, withAdvice, type Advice } from './author.js'
-import { Breach, Promises, type Mistake } from './promises.js'
-import { flaws, minuteMs, stateOf, troubles, World } from './world.js'
-import { ChannelAuthor } from './channel-author.js'
-import { events, isHarmless, isOrder, orders, type Step } from './steps.js'
-
-export interface Scenario {
-  readonly seed: number
-  readonly peersCount: number
-  readonly isProgram: boolean
-  /** The channel that each peer follows at first. Without it, the network has no channels. */
-  readonly channels?: readonly string[]
-  readonly steps: readonly Step[]
-}
-
-const sometimes = <T>(value: fc.Arbitrary<T>, freq = 2) =>
-  fc.oneof({ weight: freq - 1, arbitrary: fc.constant(undefined) }, { weight: 1, arbitrary: value })
-const timed = { at: fc.nat(19), thenMs: fc.constantFrom(0, 100, 3000, 40_000, 70_000, 4 * minuteMs, 15 * minuteMs) }
-const step = (weight: number, fields: object) => ({
-  weight,
-  arbitrary: fc.record({ ...fields, ...timed }) as fc.Arbitrary<Step>
-})
-const changeFields = {
-  ...{ flaw: sometimes(fc.constantFrom(...flaws)), flawAt: sometimes(fc.nat(2)) },
-  ...{ migrates: fc.boolean(), hasExtra: fc.boolean(), back: sometimes(fc.constantFrom('exact', 'none'), 4) },
-  schedule: sometimes(fc.constantFrom('eager', 'manual', 'rolling'), 4)
-}
-const change = fc.record(changeFields)
-
-const commonSteps = [
-  step(2, { does: fc.constant('revert'), on: sometimes(fc.constantFrom('current', 'snapshot')) }),
-  step(2, { does: fc.constant('update'), isBad: fc.boolean() }),
-  step(6, { does: fc.constantFrom(...orders), back: fc.constantFrom(0, 0, 0, 1, 2) }),
-  step(7, { does: fc.constantFrom(...events) }),
-  step(1, { does: fc.constant('trouble'), trouble: fc.constantFrom(...troubles) })
-]
-const stepsOf = (...kinds: typeof commonSteps) =>
-  fc.array(fc.oneof(...kinds, ...commonSteps), { minLength: 1, maxLength: 14, size: 'max' })
-
-/** Most networks are small, because three peers are enough for most failures, and large networks take long. */
-const network = {
-  seed: fc.nat(),
-  peersCount: fc.oneof(
-    { weight: 80, arbitrary: fc.integer({ min: 3, max: 5 }) },
-    { weight: 1, arbitrary: fc.integer({ min: 6, max: 20 }) }
-  ),
-  isProgram: fc.boolean()
-}
-
-export const scenarios: fc.Arbitrary<Scenario> = fc.record({
-  ...network,
-  steps: stepsOf(step(7, { does: fc.constant('release'), change }))
-})
-
-const channel = fc.constantFrom('stable', 'stable', 'beta', 'beta', 'v1')
-const changeInChannel = fc.record({
-  ...changeFields,
-  flaw: sometimes(fc.constantFrom(...flaws), 4),
-  channel: fc.oneof(channel, channel, channel, fc.constant('all'))
-})
-
-export const scenariosWithChannels: fc.Arbitrary<Scenario> = fc.record({
-  ...network,
-  channels: fc.array(channel, { minLength: 5, maxLength: 5 }),
-  steps: stepsOf(
-    step(14, { does: fc.constant('release'), change: changeInChannel }),
-    step(4, { does: fc.constant('promote'), from: channel, to: channel }),
-    step(4, { does: fc.constant('peer policy channel'), channel })
-  )
-})
+import { adviceIn, Author, withOptions, type Advice } from './author.js'
+import { Breach, Operator, Promises, type Mistake } from './promises.js'
+import { minuteMs, stateOf, World } from './world.js'
+import { backUp, restoreOldState } from './restores.js'
+import { isHarmless, isOrder, type Scenario, type Step } from './steps.js'
 
 /** After this time without a change of phase, each wait with a timeout below the deadline has ended. */
 const standstillMs = 62 * minuteMs
@@ -97,23 +31,27 @@ export class Storm {
   readonly #scenario: Scenario
   /** The peers that are switched off. Other peers restart by themselves. */
   readonly #absent = new Set<SimulatedPeer>()
+  /** For each peer, the function that restores its last backup. */
+  readonly #backups = new Map<SimulatedPeer, () => void>()
 
   constructor(scenario: Scenario, mistake: Mistake = {}) {
     const world = (this.world = new World(scenario.seed, scenario.peersCount))
     this.#scenario = scenario
     this.promises = world.observer = new Promises(world, mistake)
-    this.author = new (scenario.channels === undefined ? Author : ChannelAuthor)(world, scenario.isProgram)
+    this.author = new Author(world, scenario.isProgram, scenario.channels !== undefined)
     this.author.distort = ({ status, ...rest }) => ({ ...rest, status: mistake.status?.(status) ?? status })
     this.author.onRelease = (published, run, isChosen) => {
       const { version, supersedes } = published
-      const starts = published.classes.map(
-        ({ from = version - 1, migrations }) => `${from}${migrations ? `+${migrations.join('+')}` : ''}`
-      )
+      const starts = published.classes.map(({ from = version - 1 }) => from)
+      for (const each of this.author.refusals)
+        this.#say(`  refused: ${each instanceof OpenQuestions ? each.options.join(' ') : each.message}`)
       const ways =
         published.channels === undefined
           ? ''
           : ` for ${JSON.stringify(published.channels).replaceAll('"', '')} from ${starts.join(', ')}`
       this.#say(`  version ${version}${ways}${supersedes.length === 0 ? '' : ` supersedes ${supersedes.join(', ')}`}`)
+      for (const { files, className: _, ...rest } of published.steps ?? [])
+        this.#say(`  ${JSON.stringify({ files: Object.keys(files), ...rest }).replaceAll('"', '')}`)
       this.promises.checkRelease(published, run, isChosen)
     }
     for (const peer of world.peers) peer.boot()
@@ -121,6 +59,7 @@ export class Storm {
     world.pass(minuteMs, () => world.peers.every(peer => peer.state.host.status === 'up'))
     for (const peer of scenario.channels === undefined ? [] : world.peers)
       this.#choose(peer, scenario.channels![peer.index % scenario.channels!.length]!)
+    for (const peer of world.peers) this.#manageData(peer, { does: 'peer backup' })
   }
 
   /** Runs the steps and the recovery. @throws Error with the broken promise and the transcript */
@@ -161,8 +100,9 @@ export class Storm {
     if (needsKeys && (!author.canWorkAt(peer) || peer.state.forked.size > 0)) return 'skipped'
     if (given.does === 'release') return author.release(peer, given.change)
     if (given.does === 'revert') return author.revert(peer, given.on)
-    if (given.does === 'promote') return (author as ChannelAuthor).promote(peer, given.from, given.to)
+    if (given.does === 'promote') return author.promote(peer, given.from, given.to)
     if (given.does === 'peer policy channel') return this.#choose(peer, given.channel)
+    if (['peer backup', 'restore backup', 'peer restore'].includes(given.does)) return this.#manageData(peer, given)
     if (given.does === 'hold all') return this.#order(peer, 'halt --local', undefined)
     if (given.does === 'ask') return this.#order(peer, 'peer policy ask on', undefined)
     if (isOrder(given))
@@ -179,6 +119,26 @@ export class Storm {
     return undefined
   }
 
+  #manageData(peer: SimulatedPeer, given: Step): string | undefined {
+    const [machine, operator] = [this.world.machineOf(peer), this.promises.operators[peer.index]!]
+    if (!peer.isUp || machine.data === undefined || peer.state.host.switching !== undefined) return 'skipped'
+    peer.killAt = undefined
+    if (given.does === 'peer backup') this.#backups.set(peer, backUp(peer, machine, operator))
+    else this.promises.restored(peer)
+    if (given.does === 'restore backup') this.#backups.get(peer)?.()
+    return given.does === 'peer restore' ? restoreOldState(peer, machine, operator, given.back ?? 0) : undefined
+  }
+
+  /** Starts a new peer in the channel of another one. */
+  #join(beside: SimulatedPeer): void {
+    const { operators } = this.promises
+    const { channel } = operators[beside.index]!
+    operators.push(Object.assign(new Operator(), { channel }))
+    const peer = this.world.addPeer()
+    peer.disk.journal.push({ type: 'policy', set: { channel } })
+    peer.boot()
+  }
+
   #happen(peer: SimulatedPeer, given: Step): void {
     const { world } = this
     const machine = world.machineOf(peer)
@@ -188,6 +148,7 @@ export class Storm {
     if (does === 'fork' && world.log.length > 1) world.sign(peer, { fact: 'forked', version: world.log.length })
     if (does === 'leave') this.#absent.add(peer)
     if (does === 'leave' || does === 'crash') peer.kill()
+    if (does === 'newcomer') this.#join(peer)
     if (does === 'return') this.#bringBack(peer)
     if (does === 'cut off') world.move([peer], 1 + peer.index)
     if (does === 'split') world.move(world.peers.slice(peer.index), -1)
@@ -307,7 +268,7 @@ export class Storm {
     const { log, badUpdates } = this.world
     const { config, halted } = peer.state
     const update = log.findLast(({ version, descriptor }) => descriptor.instar && !supersederOf(log, version))
-    const release = update?.descriptor.instar?.release ?? '0.3.0'
+    const release = update?.descriptor.instar?.release ?? '0.4.0'
     const isWanted = config.updates !== undefined && !badUpdates.has(release) && !halted.has(update?.version ?? 0)
     const isUpdated = !isWanted || (canRun(`>=${release}`, config.instar) && peer.disk.launch?.trial === undefined)
     const { channel } = this.promises.operators[peer.index]!
@@ -447,11 +408,13 @@ export class Storm {
       this.#order(peer, command.replace(/ \d+$/, ''), next)
     }
     if (tried.size > size) return undefined
-    if (ending !== '') return withAdvice({}, ending)
+    const reasons = behind.flatMap(each => (each.isUp ? this.promises.status(each).problems : [])).join()
+    const hasAllFiles = /put that step into the folder|a step fails/.test(reasons)
+    if (ending !== '') return { ...adviceIn(ending), hasAllFiles }
     const missed = behind
       .filter(each => each.isUp)
       .flatMap(each => this.promises.status(each).problems.filter(problem => problem.includes('has caught up')))
-    if (missed.length > 0) return missed.reduce(withAdvice, {})
+    if (missed.length > 0) return missed.map(adviceIn).reduce(withOptions)
     this.#say('A week passes.')
     this.world.simulation.wallJumpMs += 8 * 1440 * minuteMs
     return undefined

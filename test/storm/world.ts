@@ -6,6 +6,7 @@ import {
   timeIn,
   toReason,
   updateAt,
+  versionBefore,
   type Descriptor,
   type Effect,
   type Fact,
@@ -17,27 +18,28 @@ import {
 import type { PeerStatus } from '@instar/node/control'
 import { evaluate } from '@instar/scheduler'
 import { certificate } from '../../packages/core/test/claims.js'
-import { Simulation, type SimulatedPeer, type SimulationOptions } from '../../packages/core/test/simulation.js'
+import { Simulation, SimulatedPeer, type SimulationOptions } from '../../packages/core/test/simulation.js'
 import { configProblems } from '../../packages/node/src/operator/settings/config-control.js'
 import { statusOf, type StatusSources } from '../../packages/node/src/operator/status/status.js'
+import type { Data } from './data.js'
+import type { Sources, StepFile } from './sources.js'
 
 export const minuteMs = 60_000
 
 /**
  * How code can be bad. `poison` converts a database that the release has not declared, so that earlier releases no longer start. With
- * `route`, one rare read fails, which a replay or a trial finds.
+ * `route`, one rare read fails, which a replay or a trial finds. With `step`, the step that the release adds fails.
  */
-export const flaws = ['load', 'start', 'crash', 'errors', 'refusals', 'poison', 'route'] as const
+export const flaws = ['load', 'start', 'crash', 'errors', 'refusals', 'poison', 'route', 'step'] as const
 
 const rareRead = { kind: 'error', route: 'GET /private', words: 'answers with status 500', isCaught: true } as const
 
 /** A release as its author has written it. */
 export interface Code {
   readonly id: number
-  /** The format of the data that the code expects. Only a migration changes the format. */
-  readonly format: number
-  /** With channels: the ids of all migrations that the code expects, and of those that its own transform does. */
-  readonly needs?: readonly number[]
+  readonly format: Sources['format']
+  readonly folder?: readonly StepFile[]
+  /** The ids of the changes that its transform makes. A negative id takes a change back. */
   readonly converts?: readonly number[]
   readonly flaw?: (typeof flaws)[number] | undefined
   /** The only peer at which the flaw shows. By default, it shows everywhere. */
@@ -52,6 +54,7 @@ type Document = Descriptor | Parameters<SimulatedPeer['trust']>[0]
 
 /** What the world knows about a peer's machine. */
 export class Machine {
+  data: Data | undefined
   side = 0
   isIdle = false
   trouble: (typeof troubles)[number] | undefined
@@ -81,9 +84,11 @@ export function stateOf(peer: SimulatedPeer): PeerState {
 export class World {
   readonly simulation: Simulation
   readonly peers: readonly SimulatedPeer[]
-  readonly machines: readonly Machine[]
+  readonly machines: Machine[]
   /** The code in each bundle. */
   readonly codes = new Map<string, Code>()
+  /** The sources of each version of the service. */
+  readonly sources = new Map<number, Sources>()
   /** The releases of Instar that do not start. */
   readonly badUpdates = new Set<string>()
   readonly documents: Document[] = []
@@ -100,7 +105,7 @@ export class World {
       timing: { retryMinMs: 5000, retryMaxMs: 5 * minuteMs, lookEveryMs: 5 * minuteMs },
       // Every fourth peer has not opted in to updates of Instar.
       config: ({ index, disk }) => ({
-        ...{ instar: disk.instar ?? '0.3.0', programs: platform, holdMs: 30_000 },
+        ...{ instar: disk.instar ?? '0.4.0', programs: platform, holdMs: 30_000 },
         ...(index % 4 < 3 && { updates: platform })
       }),
       evaluate: ({ schedule, inputs }) => evaluate(schedule.strategy, inputs, timeIn),
@@ -108,6 +113,20 @@ export class World {
     })
     this.peers = this.simulation.peers
     for (const peer of this.peers) this.#wire(peer)
+  }
+
+  /** Adds a machine whose peer has never started. */
+  addPeer(): SimulatedPeer {
+    const peer = new SimulatedPeer(this.simulation, this.peers.length)
+    this.simulation.peers.push(peer)
+    this.machines.push(new Machine())
+    this.#wire(peer)
+    return peer
+  }
+
+  /** Returns the sources of the code that a version runs. An update of Instar keeps the code before it. */
+  sourcesAt(version: number): Sources {
+    return this.sources.get(version) ?? this.sourcesAt(versionBefore(this.log, {}, version))
   }
 
   machineOf(peer: SimulatedPeer): Machine {
@@ -212,6 +231,9 @@ export class World {
       this.machineOf(peer).hasSample = false
       boot()
       this.#gossip()
+      // A newcomer waits for the peer that its operator has named.
+      for (const other of this.peers)
+ if (other.state.lineage === undefined && this.log.length > 0 && this.areConnected(other, peer)) this.#meet(other, peer)
       // The network may have split while the peer was down.
       for (const other of this.peers) if (other !== peer && !this.areConnected(other, peer)) this.#lose(other, peer)
     }
@@ -253,12 +275,19 @@ export class World {
     const { id } = this.codeOf(plan.object)
     const flaw = this.flawOf(peer, plan)
     const programFailed = plan.object.program !== undefined
+    const failsStep = plan.steps.some(step =>
+      step.missing?.some(({ name, program = step.program! }) => {
+        const code = this.codes.get(program.bundle)!
+        return code.flaw === 'step' && (code.flawAt ?? peer.index) === peer.index && name === `${code.id}-step`
+      })
+    )
+    const { host } = peer.state
+    const isRestored = () => host.status === 'up' && this.codeOf(host.plan!.object).id >= machine.poisonedBy
+    if (failsStep) return { cause: 'a step fails', stage: 'transforming', programFailed, restored: isRestored() } as const
     if (flaw === 'poison' && programFailed) machine.poisonedBy = Math.max(machine.poisonedBy, id)
     if (flaw !== 'start' && flaw !== 'poison' && id > machine.poisonedBy - 1) return undefined
-    const { host } = peer.state
-    const restored = host.status === 'up' && this.codeOf(host.plan!.object).id >= machine.poisonedBy
     const isTakenOver = host.switching?.purpose === 'commit' || plan.steps.some(each => each.transform === 'mapping')
-    return { cause: 'it exits', stage: isTakenOver ? 'activated' : 'opened', programFailed, restored } as const
+    return { cause: 'it exits', stage: isTakenOver ? 'activated' : 'opened', programFailed, restored: isRestored() } as const
   }
 
   /** Lets the code of a peer crash or answer calls. */

@@ -1,0 +1,51 @@
+// Follows what has really happened to the data of one peer. It never reads the record that Instar keeps.
+import type { HostPlan, UpgradeStep } from '@instar/core'
+import type { World } from './world.js'
+
+/** The ids of the steps or transforms that the current state and the old states have had. An id appears once for each run. */
+export interface Data {
+  readonly version: number
+  readonly had: readonly number[]
+  readonly old: Readonly<Record<number, readonly number[]>>
+}
+
+/** Returns the data after a return to the old state of a version. */
+export function restoredData(data: Data, version: number): Data {
+  return movedTo(data, version, data.old[version]!)
+}
+
+/** Returns the data after a host has stored the state for a plan. `onFault` learns of each step that cannot work. */
+export function dataAfter(
+  before: Data | undefined,
+  { object: { version, program }, steps, rollBack }: HostPlan,
+  world: World,
+  onFault: (words: string) => void
+): Data {
+  if (before === undefined) return { version, had: world.sourcesAt(version).needs, old: {} }
+  // A program that rolls back exactly keeps its files. A twin has a state of its own.
+  if (version < before.version)
+    return rollBack === 'exact' && program ? movedTo(before, version, before.had) : restoredData(before, version)
+  return steps
+    .filter(each => each.to > before.version)
+    .reduce((data, step) => movedTo(data, step.to, hadAfter(data.had, step, world, onFault)), before)
+}
+
+function movedTo(data: Data, version: number, had: readonly number[]): Data {
+  return { version, had, old: { ...data.old, [data.version]: data.had } }
+}
+
+function hadAfter(before: readonly number[], step: UpgradeStep, world: World, onFault: (words: string) => void) {
+  const transforms = [...(step.included ?? []), ...(step.transform === 'none' || step.isOnlyIncluded ? [] : [step])]
+  const ran = transforms.flatMap(each => world.codeOf(each).converts ?? [])
+  const had = [...before, ...ran].filter(each => each > 0 && !ran.includes(-each))
+  for (const { name, version, program = step.program! } of step.missing ?? []) {
+    const { folder, converts } = world.codes.get(program.bundle)!
+    const { needs, reads } = world.sourcesAt(version)
+    const id = folder?.find(each => each.name === name)?.id ?? (program.migrate && converts?.[0])
+    if (had.some(each => ![...needs, ...reads].includes(each)))
+      onFault(`runs ${name} of version ${version} on data that it does not read`)
+    if (id === undefined) onFault(`runs ${name} with files that lack it`)
+    else had.push(id)
+  }
+  return had
+}

@@ -1,0 +1,174 @@
+// Stories of steps and transforms. The storm's checker watches each of them, so no step runs twice, is skipped, or meets the wrong code.
+import { canRun, previewCleanUp, sha256Hex, withRuntime, type ClassUpgrade, type Descriptor } from '@instar/core'
+import { stepPlansOf } from '@instar/planner'
+import { describe, expect, it } from 'vitest'
+import { after, folder, promote, release, thenMs } from './stories.js'
+import { stateOf } from './world.js'
+
+describe('a step', () => {
+  it('runs once if the author releases it again after a revert on the current data', async () => {
+    const { had, asked, author } = await after(['stable', 'stable'], [
+      { does: 'leave', at: 1, thenMs }, release({ migrates: true }), { does: 'revert', on: 'current', thenMs },
+      { does: 'return', at: 1, thenMs }, release({ edit: 'again' })
+    ])
+    expect([had(), asked()]).toEqual([[[1], [1]], []])
+    expect(author.hints.filter(each => each.includes('runs the step 1-step'))).toHaveLength(1)
+  })
+
+  it('is mended under its name after it has failed in a promotion, and runs only where it is missing', async () => {
+    const { had, asked, author, running } = await after(['stable', 'beta'], [
+      release({ channel: 'beta', migrates: true, flaw: 'step', flawAt: 0 }), promote, release({ channel: 'all', edit: 'mend' })
+    ])
+    expect([running(), had(), asked()]).toEqual([[4, 4], [[1], [1]], []])
+    expect(author.hints.join()).toContain('has already had the step 1-step')
+  })
+
+  it('runs once on a backup that is restored after a repair, and not on the data of a newcomer', async () => {
+    const { had, running } = await after(['stable'], [
+      release({ migrates: true }), { does: 'halt' }, release({}), { does: 'restore backup', thenMs }, { does: 'newcomer', thenMs }
+    ])
+    expect([running(), had()]).toEqual([[3, 3], [[1], [1]]])
+  })
+
+  it('is no obstacle to a later release while a revert to the snapshot waits for its approval', async () => {
+    const { world, author, first, take, had, running } = await after(['stable'], [release({ migrates: true }), { does: 'revert', on: 'snapshot' }, release({})])
+    expect([...author.hints, ...world.status(first).problems].join()).not.toContain('does not read')
+    await take({ does: 'peer approve', back: 1, thenMs })
+    expect([running(), had()]).toEqual([[4], [[]]])
+  })
+
+  it('does not run again under a new name', async () => {
+    const { running, asked } = await after(['stable'], [release({ migrates: true }), release({ edit: 'rename' })])
+    expect([running(), asked()]).toEqual([[3], ['--had 1-renamed-2=1-step']])
+  })
+
+  it('keeps a peer from code that does not read it, and the plan names that peer', async () => {
+    const { world, first, draft, take, running } = await after(['stable'], [release({ migrates: true }), { does: 'halt' }, release({ edit: 'drop' })])
+    const { descriptor } = await draft({}, [{ ...folder, from: 3 }])
+    // The drafting would inherit the accepted step.
+    world.sign(first, { ...descriptor, steps: descriptor.steps!.map(each => ({ ...each, accepted: [] })) })
+    expect(stepPlansOf(world.log, world.status(first))[0]?.plan.obstacle).toContain('does not read the step 1-step')
+    await take({ does: 'return', thenMs })
+    expect(world.status(first).problems.join()).toContain('does not read the step 1-step')
+    expect(running()).toEqual([3])
+  })
+})
+
+describe('a step whose file is gone', () => {
+  const betas = [{ migrates: true }, { edit: 'mend' } as const, { edit: 'delete' } as const].map(each => release({ ...each, channel: 'beta' }, thenMs))
+
+  it('comes from the last release that has it, whose files the clean-up keeps', async () => {
+    const { world, author, first, take, had } = await after(['stable', 'beta'], betas)
+    const { bundles } = previewCleanUp(stateOf(first), first.now).bundles
+    const kept = world.log.filter(each => bundles === 'all' || bundles.has(each.descriptor.classes[0]!.program!.files['any']!))
+    expect(kept.map(each => each.version)).toEqual([1, 3, 4])
+    await take(promote)
+    expect(author.hints.join()).toContain('runs the step 1-step with the files of version 3')
+    expect(had()).toEqual([[1], [1]])
+  })
+
+  it('lets the peer wait while each release that has it is halted', async () => {
+    const { world, author, first, take, running } = await after(['stable', 'beta'], [...betas, { does: 'halt', back: 1 }, { does: 'halt', back: 2 }, promote])
+    expect(author.hints.join()).toContain('will WAIT, because the data lacks the step 1-step')
+    expect(world.status(first).problems.join()).toContain('the data lacks the step 1-step')
+    expect(running()).toEqual([1, 4])
+    await take({ does: 'resume', back: 2, thenMs })
+    expect(running()).toEqual([5, 4])
+  })
+
+  it('is still needed by a repair that supersedes each release that has it', async () => {
+    const { author, first, take, running } = await after(['stable', 'stable'], [
+      { does: 'leave', at: 1, thenMs }, release({ migrates: true }), release({ edit: 'delete' })
+    ])
+    await author.release(first, {}, { supersedes: 2 })
+    await take({ does: 'return', at: 1, thenMs })
+    expect(author.hints.join()).toContain('will WAIT, because the data lacks the step 1-step')
+    await author.release(first, {}, { supersedes: 4, hasAllFiles: true })
+    await take({ does: 'return', thenMs })
+    expect(running()).toEqual([5, 5])
+  })
+})
+
+describe('a migration of Instar 0.3.0', () => {
+  /** The id of the migration, which the author's own releases do not reach. */
+  const id = 100
+
+  /** Publishes version 2 with `--migrate`. `publish` adds a further version with its files. */
+  async function migrated(channel: string) {
+    const story = await after(['stable', channel], [])
+    const { world, first, draft } = story
+    const { descriptor: plain } = await draft({})
+    const files = { any: sha256Hex('files of 0.3.0') }
+    const program = { ...plain.classes[0]!.program!, files }
+    world.codes.set(files.any, { id: 0, format: 0, converts: [id] })
+    const publish = (fields: Partial<Descriptor>, ...upgrades: Array<Partial<ClassUpgrade>>): void => {
+      const [version, previous] = [world.log.length + 1, world.log.at(-1)!.chainId]
+      const classes = upgrades.map(each => ({ ...plain.classes[0]!, program, transform: 'whole' as const, ...each }))
+      world.sources.set(version, { ...world.sourcesAt(1), needs: [id] })
+      world.sign(first, withRuntime({ ...plain, version, previous, classes, ...fields }))
+      world.pass(thenMs)
+    }
+    publish(channel === 'stable' ? {} : { channels: { [channel]: 1 } }, { program: { ...program, migrate: ['./migrate'] } })
+    const isFor030 = () => canRun(world.log.at(-1)!.descriptor.runtime, '0.3.0')
+    return { ...story, publish, isFor030, records: () => world.peers.map(each => world.status(each).steps) }
+  }
+
+  it('counts as a step, and a plain release after it needs no newer Instar', async () => {
+    const { take, records, running, asked, isFor030 } = await migrated('stable')
+    await take(release({}))
+    expect([running(), records(), asked(), isFor030()]).toEqual([[3, 3], [['version 2'], ['version 2']], [], true])
+  })
+
+  it('lets the first release with steps ask which files the data has had', async () => {
+    const { world, take, records, asked } = await migrated('beta')
+    world.sources.set(2, { ...world.sourcesAt(2), folder: [{ id, name: '0-old', text: '' }] })
+    await take(release({ channel: 'all', migrates: true }))
+    expect(asked()).toEqual(['--had <file-of-2>=2'])
+    expect(records()).toEqual([['1-step', 'version 2'], ['1-step', 'version 2']])
+  })
+
+  it('runs in the promotion of its beta', async () => {
+    const { take, had, asked } = await migrated('beta')
+    await take(promote)
+    expect([had(), asked()]).toEqual([[[id], [id]], []])
+  })
+
+  it('does not run again after a promotion of Instar 0.3.0 has included it', async () => {
+    const { publish, take, had } = await migrated('beta')
+    publish({ channels: { stable: 1 }, includes: [2] }, { transform: 'none' }, { from: 1, migrations: [2] })
+    await take(release({ channel: 'all', migrates: true }))
+    expect(had()).toEqual([[id, 1], [id, 1]])
+  })
+
+  it('stays in the record after a revert on the current data', async () => {
+    const { take, records, isFor030 } = await migrated('stable')
+    await take({ does: 'revert', on: 'current', thenMs })
+    expect(isFor030()).toBe(true)
+    await take({ does: 'restore backup', at: 1, thenMs }, { does: 'crash', thenMs }, { does: 'crash', thenMs }, release({ migrates: true }))
+    expect(records()).toEqual([['1-step', 'version 2'], ['1-step']])
+  })
+})
+
+describe('a transform', () => {
+  const oldLine = [release({ channel: 'v1' }), release({ migrates: true })]
+
+  it('is refused in a beta', async () => {
+    const { asked } = await after(['beta'], [release({ channel: 'beta', migrates: true }, 0)], false)
+    expect(asked().at(-1)).toContain('add stable to --channel')
+  })
+
+  it('lets a repair ask for the state that lacks it', async () => {
+    const { asked, had } = await after(['stable'], [release({ migrates: true, flaw: 'start' }), release({})], false)
+    expect([asked(), had()]).toEqual([['--from 1=<module>'], [[1]]])
+  })
+
+  it('lets a release for all channels ask for the line that lacks it', async () => {
+    const { asked, had } = await after(['stable', 'v1'], [...oldLine, release({ channel: 'all' })], false)
+    expect([asked(), had()]).toEqual([['--from 2=<module>'], [[2], [2]]])
+  })
+
+  it('lets a promotion ask before it leaves the transform out', async () => {
+    const { author } = await after(['stable', 'v1'], [...oldLine, { does: 'promote', from: 'stable', to: 'v1' }], false)
+    expect(author.refusals[0]?.message).toContain('would leave that out at peers with version 2')
+  })
+})

@@ -1,0 +1,48 @@
+// What `instar promote` asks, shows and refuses, and what a halt of the promoted version concerns.
+import { pendingCopiesOf, type Source } from '@instar/planner'
+import { expect, it } from 'vitest'
+import { programOf } from './sources.js'
+import type { Step } from './steps.js'
+import { after, promote, release, thenMs } from './stories.js'
+
+const channels = ['stable', 'beta']
+const beta = release({ channel: 'beta' }, thenMs)
+
+it.for([['is a patch', false], ['has --back exact', true]] as const)('asks before it takes away a hotfix that %s', async ([, isProgram]) => {
+  const { draftPromotion } = await after(channels, [beta, release({ back: 'exact' })], isProgram)
+  await expect(draftPromotion(2)).rejects.toThrow('Version 2 was not built on version 3')
+})
+
+it('does not take an earlier promotion for a hotfix', async () => {
+  const { asked, running } = await after(channels, [beta, promote, beta, promote])
+  expect([asked(), running()]).toEqual([[], [5, 4]])
+})
+
+it('shows the changed settings, and warns that no peer has run the version', async () => {
+  const { world, first, draft, draftPromotion } = await after(['stable'], [])
+  const source: Source = { entry: 'folder', readProgram: earlier => Promise.resolve(programOf({ ...earlier!, ready: '/up' }, [])) }
+  world.sign(first, (await draft({ channel: ['beta'] }, [source])).descriptor)
+  const { hints } = await draftPromotion(2)
+  expect(hints).toContain('NO peer has run version 2 yet.')
+  expect(hints.join()).toContain('`ready` changes from "/" to "/up"')
+})
+
+it.for<[what: string, steps: Step[]]>([
+  ['whose calls fail after the commit', [{ does: 'idle', at: 1 }, release({ channel: 'beta', flaw: 'errors' }), { does: 'idle', at: 1, thenMs }]],
+  ['that is in doubt', [release({ channel: 'beta', flaw: 'refusals' })]]
+])('refuses a beta %s, until the authors resume it', async ([, steps]) => {
+  const { take, draftPromotion } = await after(channels, steps)
+  await expect(draftPromotion(2)).rejects.toThrow('first run instar resume 2')
+  await take({ does: 'resume', thenMs })
+  await expect(draftPromotion(2)).resolves.toBeDefined()
+})
+
+it('lets a halt find the waiting promotion of a beta, and the other pending releases with its step', async () => {
+  const { author, first, take } = await after(channels, [
+    { does: 'ask' }, release({ channel: 'beta', migrates: true }), promote, release({ channel: 'beta', schedule: 'manual' }, 0)
+  ])
+  const copies = () => pendingCopiesOf(2, author.knowledge(first))
+  expect(copies()).toEqual({ promotions: [3], others: [{ version: 4, steps: ['1-step'] }] })
+  await take({ does: 'peer approve', back: 1, thenMs })
+  expect(copies().promotions).toEqual([])
+})

@@ -1,0 +1,43 @@
+// The two ways in which an operator returns to older data.
+import { carriedStops, whyNotRestored } from '@instar/core'
+import type { SimulatedPeer } from '../../packages/core/test/simulation.js'
+import { restoredData } from './data.js'
+import type { Operator } from './promises.js'
+import { stateOf, type Machine } from './world.js'
+
+/** Runs `instar peer restore` with an old state, and releases the hold that follows. Returns why that is not possible, if so. */
+export function restoreOldState(peer: SimulatedPeer, machine: Machine, operator: Operator, back: number): string | undefined {
+  // The simulated disk has the contents of only the newest state of each version.
+  const states = [...new Map(peer.disk.old.map(each => [each.version, each])).values()]
+  const old = states.filter(each => each.version < machine.data!.version).at(-1 - back)
+  const obstacle = old === undefined ? 'skipped' : whyNotRestored(stateOf(peer), old)
+  if (old === undefined || obstacle !== undefined) return obstacle
+  peer.kill()
+  peer.restore(old, false)
+  peer.disk.futures.clear()
+  machine.data = restoredData(machine.data!, old.version)
+  peer.boot()
+  if (!operator.holdsAll) peer.input({ fact: 'policy', set: {}, unset: ['hold'] })
+  return undefined
+}
+
+/** Copies the journal and the state. Returns a function that restores the copy. The signed documents and the local stops stay. */
+export function backUp(peer: SimulatedPeer, machine: Machine, operator: Operator): () => void {
+  const { journal, meta, walkedTo, futures, twins, old, records } = peer.disk
+  const copy = structuredClone({ journal, meta, walkedTo, futures, twins, old, records })
+  const [{ data }, before] = [machine, structuredClone(operator)]
+  return () => {
+    peer.kill()
+    const stops = carriedStops({ journal: peer.disk.journal, policy: {} }, { journal: copy.journal, policy: {} })
+    Object.assign(peer.disk, structuredClone({ ...copy, journal: [...copy.journal, ...stops] }))
+    machine.data = data
+    Object.assign(operator, {
+      held: new Set([...before.held, ...operator.held]),
+      holdsAll: before.holdsAll || operator.holdsAll,
+      highest: Math.min(before.highest, operator.highest),
+      asks: before.asks || operator.asks,
+      approved: new Set(before.approved)
+    })
+    peer.boot()
+  }
+}

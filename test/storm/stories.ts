@@ -1,0 +1,38 @@
+// Lets a test tell a short story with the peers and the author of the storm.
+import { draftPromotion, draftRelease, OpenQuestions, type RepairOptions, type Source } from '@instar/planner'
+import type { Change } from './author.js'
+import { programOf } from './sources.js'
+import type { Step } from './steps.js'
+import { Storm } from './storm.js'
+import { minuteMs } from './world.js'
+
+/** The time in which a few peers commit a release. */
+export const thenMs = 4 * minuteMs
+
+export const release = (change: Change, waitMs = 2 * thenMs): Step => ({ does: 'release', change, thenMs: waitMs })
+
+export const promote: Step = { does: 'promote', from: 'beta', to: 'stable', thenMs }
+
+/** A folder with the files of the release before it, and without steps. */
+export const folder: Source = { entry: 'folder', readProgram: earlier => Promise.resolve(programOf(earlier!, [])) }
+
+/** Starts one peer for each of these channels, and takes the steps. */
+export async function after(channels: readonly string[], steps: readonly Step[], isProgram = true) {
+  const storm = new Storm({ seed: 3, peersCount: channels.length, isProgram, channels, steps: [] })
+  const { world, author } = storm
+  const first = world.peers[0]!
+  const take = async (...more: readonly Step[]) => {
+    for (const step of more) await storm.take(step)
+  }
+  await take({ does: 'return', thenMs: 10_000 }, ...steps)
+  return {
+    ...{ storm, world, author, first, take },
+    running: () => world.peers.map(each => each.state.running),
+    had: () => world.machines.map(each => each.data?.had),
+    /** Returns the options or the message of each refusal that the author's last command has met. */
+    asked: () => author.refusals.map(each => (each instanceof OpenQuestions ? each.options.join(' ') : each.message)),
+    draft: (options: RepairOptions, sources = [folder]) =>
+      draftRelease(sources, { ...author.terms({}), ...options }, author.knowledge(first)),
+    draftPromotion: (version: number) => draftPromotion(version, author.terms({}), author.knowledge(first))
+  }
+}
