@@ -11,12 +11,13 @@ import {
 } from '../descriptor/program.js'
 import { readyCheckMs } from '../health/policy.js'
 import type { HostPlan, ObjectPlan, UpgradeStep } from '../host-plan/host-plan.js'
-import { classAt, upgradeAt, type Lineage, type VersionLog } from '../version-log/version-log.js'
+import { classAt, upgradeAt, upgradePathTo, type Lineage, type VersionLog } from '../version-log/version-log.js'
 import type { PeerConfig, Timing } from '../config.js'
 import { isStopped } from '../phase.js'
 import { removedFeatureAt } from '../state/removed-features.js'
 import type { PeerState } from '../state/state.js'
 import { includedMigrations, migrationAt } from '../version-log/channels.js'
+import { lacksUpgrade } from '../version-log/layout.js'
 import { stepPlanOf } from '../state/step-record.js'
 
 /** Returns the code of a class upgrade for a host plan. Omits the external program if this peer may not or cannot run it. */
@@ -112,6 +113,15 @@ export function unavailableBundle(state: Readonly<PeerState>, upgrade: ClassUpgr
   return bundlesToRun(state, upgrade).find(id => (state.bundles.get(id)?.attempt ?? 0) > 0)
 }
 
+/** A peer that must roll back on its way to the version will have another record by then. */
+function stepObstacleOf(state: Readonly<PeerState>, lineage: Lineage, version: number): string | undefined {
+  const { log, running } = state
+  const obstacle = stepPlanOf(state, version)?.obstacle
+  return obstacle && upgradePathTo(log, lineage, version).some(each => lacksUpgrade(log, lineage, running, each))
+    ? undefined
+    : obstacle
+}
+
 /** Returns why this peer refuses to run a version: it needs a removed feature, or its program does not fit this machine or its data. */
 export function refusalOf(state: Readonly<PeerState>, version: number): string | undefined {
   const { config, log, lineage, running } = state
@@ -125,7 +135,7 @@ export function refusalOf(state: Readonly<PeerState>, version: number): string |
   const included = version > running ? earlierCodeOf(state, upgrade) : []
   const all = [upgrade, ...included].map(({ program }) => (program === undefined ? ['any'] : platformsOf(program)))
   const platforms = all.find(each => !each.includes('any') && !each.includes(programs.platform))
-  if (platforms === undefined) return stepPlanOf(state, version)?.obstacle
+  if (platforms === undefined) return stepObstacleOf(state, lineage, version)
   return `${platforms === all[0] ? 'its program' : 'a migration that it includes'} has files for ${platforms.join(', ')}, but this machine is ${programs.platform}: ask the authors to supersede the version with one for this platform`
 }
 

@@ -172,7 +172,8 @@ export function stepPlansOf(log: VersionLog, status: PeerStatus): MemberPlan[] {
     const { peer, running, extraSteps = [] } = member
     const lineage = findLineage(log, member.class, running)
     const way = wayOf(log, channelOf(member), running)
-    if (lineage === undefined || way.at(-1) !== log.length || isWithoutUpgrade(log, member, log.length)) return []
+    if (lineage === undefined || way.at(-1) !== log.length || way.some(each => isWithoutUpgrade(log, member, each)))
+      return []
     let record: readonly string[] = [...leastRecord(stepsAt(log, lineage, running)), ...extraSteps]
     const steps = stepsAt(log, lineage, log.length)
     const missing = missingSteps(steps, record)
