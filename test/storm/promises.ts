@@ -200,10 +200,12 @@ export class Promises implements Observer {
 
   #checkUpgrade(peer: SimulatedPeer, version: number): void {
     const { log, lineage, roster, running, halted, forked } = peer.state
-    const { channel } = this.operators[peer.index]!
+    const { channel, approved } = this.operators[peer.index]!
     this.#checkChannel(peer, version)
+    // The approval of a later version lets the peer skip one that its operator has not allowed.
+    const isSkipped = (passed: number) => peer.state.versions.get(passed)?.phase === 'superseded' && Math.max(...approved) > passed
     for (const passed of wayOf(log, channel, running))
-      if (passed <= version && updateAt(log, passed) === undefined) this.#checkNo(peer, passed)
+      if (passed <= version && updateAt(log, passed) === undefined && !isSkipped(passed)) this.#checkNo(peer, passed)
     if (
       supersederOf(log, version, channel) !== undefined ||
       halted.has(version) ||

@@ -293,7 +293,9 @@ export class Storm {
   #checkWaits(): void {
     const { world, promises } = this
     const waiting = world.peers.filter(peer => {
-      const { log, running } = peer.state
+      const { log, running, lineage } = peer.state
+      // A newcomer that reaches no member knows no version.
+      if (lineage === undefined && log.length === 0) return false
       const { channel } = promises.operators[peer.index]!
       const floor = peer.announced?.floor ?? Infinity
       if (!peer.isUp || !hasNoWay(log, { channel, running })) return peer.isUp && floor < (newestOf(log, channel) ?? 0)
