@@ -18,6 +18,8 @@ import { failureAt, haltOf, type PeerProgress } from './roll-out.js'
 export function canSkip(log: VersionLog, status: PeerStatus, at: PeerProgress, version: number): boolean {
   const found = findLineage(log, at.class, at.running)
   if (found === undefined || at.running >= version || !canRun('>=0.4.0', at.instar)) return false
+  // A peer whose old version does not start either keeps trying the new one.
+  if (at.versions.some(each => each.version === version && each.hasFailed)) return false
   const lineage = { ...found, ran: [at.running], channel: at.channel }
   const record = [...leastRecord(stepsAt(log, lineage, at.running)), ...(at.extraSteps ?? [])]
   const unusable = new Set(status.trust.halts.map(each => each.version))
