@@ -1,11 +1,35 @@
 // The author of the storm. It writes code, gives it to the real drafting of the commands, and answers their questions truthfully.
 import {
-  belongsTo, classesAt, InstarError, newestOf, revertMark, sha256Hex, updateAt,
-  type ClassUpgrade, type Descriptor, type Strategy
+  belongsTo,
+  classesAt,
+  InstarError,
+  newestOf,
+  revertMark,
+  sha256Hex,
+  updateAt,
+  type ClassUpgrade,
+  type Descriptor,
+  type Strategy
 } from '@instar/core'
 import {
-  channelsToRevert, choosePlace, contractHash, draftPromotion, draftRelease, draftRevert, haltOf, OpenQuestions, parentsOfPlace, revertTargetOf, withoutUpgrade,
-  type BuiltClass, type Draft, type Knowledge, type ReleaseTerms, type RepairOptions, type RevertData, type Source
+  channelsToRevert,
+  choosePlace,
+  contractHash,
+  draftPromotion,
+  draftRelease,
+  draftRevert,
+  haltOf,
+  OpenQuestions,
+  parentsOfPlace,
+  revertTargetOf,
+  withoutUpgrade,
+  type BuiltClass,
+  type Draft,
+  type Knowledge,
+  type ReleaseTerms,
+  type RepairOptions,
+  type RevertData,
+  type Source
 } from '@instar/planner'
 import { classUpgrade, descriptor } from '../../packages/core/test/descriptors.js'
 import type { SimulatedPeer } from '../../packages/core/test/simulation.js'
@@ -57,7 +81,7 @@ export class Author {
   constructor(world: World, isProgram: boolean, hasChannels: boolean) {
     this.#world = world
     this.#isProgram = isProgram
-this.#hasChannels = hasChannels
+    this.#hasChannels = hasChannels
   }
 
   /** Creates the network at a peer. */
@@ -85,7 +109,9 @@ this.#hasChannels = hasChannels
   release(peer: SimulatedPeer, change: Change, advice: Advice = {}): Promise<string | undefined> {
     const id = ++this.#lastId
     const channel = [change.channel ?? 'stable']
-    return this.#publish(peer, { channel, ...advice }, options => this.#write(id, change, options, this.knowledge(peer)))
+    return this.#publish(peer, { channel, ...advice }, options =>
+      this.#write(id, change, options, this.knowledge(peer))
+    )
   }
 
   /** Runs `instar promote` for the newest version of another channel. */
@@ -130,9 +156,9 @@ this.#hasChannels = hasChannels
       if (result.outcome !== 'publish')
         return result.outcome === 'stays' ? `${result.error}. ${result.next}` : undefined
       // An earlier revert has the same code, so its word still holds.
-const accepted = supersedes.filter(each => on === 'current' || world.log[each - 1]!.descriptor.reverts)
-const reads = this.#readBy([mainBase, ...accepted])
-world.sources.set(result.draft.descriptor.version, { ...world.sourcesAt(mainBase), reads })
+      const accepted = supersedes.filter(each => on === 'current' || world.log[each - 1]!.descriptor.reverts)
+      const reads = this.#readBy([mainBase, ...accepted])
+      world.sources.set(result.draft.descriptor.version, { ...world.sourcesAt(mainBase), reads })
       world.sign(peer, result.draft.descriptor)
       return undefined
     } catch (thrown) {
@@ -150,7 +176,10 @@ world.sources.set(result.draft.descriptor.version, { ...world.sourcesAt(mainBase
       deadline: new Date(nowMs + deadline).toISOString()
     }
     const instar = { release, files: { 'linux-x64': sha256Hex(release) }, schedule, stableMs: minuteMs }
-    this.#world.sign(peer, descriptor(this.#world.log, { classes: [], instar, createdAt: new Date(nowMs).toISOString() }))
+    this.#world.sign(
+      peer,
+      descriptor(this.#world.log, { classes: [], instar, createdAt: new Date(nowMs).toISOString() })
+    )
   }
 
   terms({ back, schedule }: Change): ReleaseTerms {
@@ -174,10 +203,14 @@ world.sources.set(result.draft.descriptor.version, { ...world.sourcesAt(mainBase
   }
 
   /** Repeats a command with the options that its refusals ask for. */
-  async #publish(peer: SimulatedPeer, advice: Advice, write: (options: Advice) => Written): Promise<string | undefined> {
+  async #publish(
+    peer: SimulatedPeer,
+    advice: Advice,
+    write: (options: Advice) => Written
+  ): Promise<string | undefined> {
     const tried = new Set<string>()
     this.refusals = []
-    for (let options = advice; !tried.has(JSON.stringify(options)); ) {
+    for (let options = advice; !tried.has(JSON.stringify(options));) {
       tried.add(JSON.stringify(options))
       let written: Written | undefined
       try {
@@ -205,7 +238,9 @@ world.sources.set(result.draft.descriptor.version, { ...world.sourcesAt(mainBase
   #truthful(options: Advice, sources: Sources): Advice {
     if (this.#isProgram) return options.had === undefined ? options : { ...options, had: this.#earlierNames(sources) }
     const { reads = [] } = options
-    const unread = reads.filter(each => this.#lackedAt(each, sources).length > 0 || this.#world.sourcesAt(each).format !== sources.format)
+    const unread = reads.filter(
+      each => this.#lackedAt(each, sources).length > 0 || this.#world.sourcesAt(each).format !== sources.format
+    )
     return withOptions(
       { ...options, reads: reads.filter(each => !unread.includes(each)) },
       { from: unread.map(version => ({ version, entry: '<module>' })) }
@@ -244,7 +279,10 @@ world.sources.set(result.draft.descriptor.version, { ...world.sourcesAt(mainBase
     const sources: Sources = {
       format: !this.#isProgram && change.migrates && (!this.#hasChannels || change.hasExtra) ? id : base.format,
       run: hasExtra && this.#isProgram ? [...base.run, `--flag-${id}`] : base.run,
-      folder: [...old.folder, ...(change.migrates && this.#isProgram ? [{ id, name: `${id}-step`, text: `${id}` }] : [])],
+      folder: [
+        ...old.folder,
+        ...(change.migrates && this.#isProgram ? [{ id, name: `${id}-step`, text: `${id}` }] : [])
+      ],
       needs: [...old.needs, ...(change.migrates ? [id] : [])],
       reads: this.#readBy([...parents, ...named, ...(options.reads ?? [])])
     }
@@ -269,7 +307,10 @@ world.sources.set(result.draft.descriptor.version, { ...world.sourcesAt(mainBase
   /** Returns what a transform must do to the state of `start`; see `Code.converts`. */
   #lackedAt(start: number, { needs }: Sources): number[] {
     const had = this.#world.sourcesAt(start).needs
-    return [...had.filter(each => !needs.includes(each)).map(each => -each), ...needs.filter(each => !had.includes(each))]
+    return [
+      ...had.filter(each => !needs.includes(each)).map(each => -each),
+      ...needs.filter(each => !had.includes(each))
+    ]
   }
 
   #published({ bundle, program }: ClassUpgrade): BuiltClass {
@@ -288,7 +329,12 @@ world.sources.set(result.draft.descriptor.version, { ...world.sourcesAt(mainBase
 
   #class(code: Code, oldFormat: number, isTwin: boolean): Source {
     const module = classOf(this.#bundle(code, oldFormat), code.format)
-    const upgrade = { kind: 'upgrade', oldClass: className, oldContract: contractOf(oldFormat), transform: 'whole' } as const
+    const upgrade = {
+      kind: 'upgrade',
+      oldClass: className,
+      oldContract: contractOf(oldFormat),
+      transform: 'whole'
+    } as const
     const ways = isTwin
       ? ({ future: 'twin', past: 'twin', transform: 'mapping' } as const)
       : ({ future: 'direct', past: 'direct' } as const)
@@ -329,7 +375,12 @@ export function withOptions(given: Advice, more: Advice): Advice {
   const kept = (given.from ?? []).filter(each => each.entry !== undefined || !more.reads?.includes(each.version))
   const from = [...new Map([...kept, ...(more.from ?? [])].map(each => [JSON.stringify(each), each])).values()]
   const reads = [...new Set([...(given.reads ?? []), ...(more.reads ?? [])])]
-  return { ...given, ...more, from, reads: reads.filter(version => !from.some(each => each.version === version && each.entry)) }
+  return {
+    ...given,
+    ...more,
+    from,
+    reads: reads.filter(version => !from.some(each => each.version === version && each.entry))
+  }
 }
 
 /** A command may refuse the author. Any other exception is a fault of Instar. */

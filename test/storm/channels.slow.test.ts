@@ -134,7 +134,12 @@ it('shows an operator who is asked which steps a promotion runs', async () => {
 it('repeats a promotion without its step, if a revert has kept the data', async () => {
   const { running } = await after(
     ['stable', 'beta'],
-    [release({ channel: 'beta', migrates: true }), promote, { does: 'revert', on: 'current', thenMs: 8 * minuteMs }, promote]
+    [
+      release({ channel: 'beta', migrates: true }),
+      promote,
+      { does: 'revert', on: 'current', thenMs: 8 * minuteMs },
+      promote
+    ]
   )
   expect(running()).toEqual([5, 2])
 })
@@ -145,7 +150,9 @@ it('does not give the folder for one base to a superseded version because the ot
     [release({ channel: 'v1' }), release({ channel: 'all' }), { does: 'halt' }]
   )
   const sources = [folder, { ...folder, entry: 'other', from: 1 }]
-  await expect(draft({ channel: ['all'], from: [{ version: 1, entry: 'other' }] }, sources)).rejects.toThrow('This release has no way from version 3')
+  await expect(draft({ channel: ['all'], from: [{ version: 1, entry: 'other' }] }, sources)).rejects.toThrow(
+    'This release has no way from version 3'
+  )
 })
 
 const story = (channels: readonly string[], isProgram: boolean, ...steps: Step[]): Scenario => ({

@@ -7,31 +7,55 @@ import { stateOf } from './world.js'
 
 describe('a step', () => {
   it('runs once if the author releases it again after a revert on the current data', async () => {
-    const { had, asked, author } = await after(['stable', 'stable'], [
-      { does: 'leave', at: 1, thenMs }, release({ migrates: true }), { does: 'revert', on: 'current', thenMs },
-      { does: 'return', at: 1, thenMs }, release({ edit: 'again' })
-    ])
+    const { had, asked, author } = await after(
+      ['stable', 'stable'],
+      [
+        { does: 'leave', at: 1, thenMs },
+        release({ migrates: true }),
+        { does: 'revert', on: 'current', thenMs },
+        { does: 'return', at: 1, thenMs },
+        release({ edit: 'again' })
+      ]
+    )
     expect([had(), asked()]).toEqual([[[1], [1]], []])
     expect(author.hints.filter(each => each.includes('runs the step 1-step'))).toHaveLength(1)
   })
 
   it('is mended under its name after it has failed in a promotion, and runs only where it is missing', async () => {
-    const { had, asked, author, running } = await after(['stable', 'beta'], [
-      release({ channel: 'beta', migrates: true, flaw: 'step', flawAt: 0 }), promote, release({ channel: 'all', edit: 'mend' })
-    ])
+    const { had, asked, author, running } = await after(
+      ['stable', 'beta'],
+      [
+        release({ channel: 'beta', migrates: true, flaw: 'step', flawAt: 0 }),
+        promote,
+        release({ channel: 'all', edit: 'mend' })
+      ]
+    )
     expect([running(), had(), asked()]).toEqual([[4, 4], [[1], [1]], []])
     expect(author.hints.join()).toContain('has already had the step 1-step')
   })
 
   it('runs once on a backup that is restored after a repair, and not on the data of a newcomer', async () => {
-    const { had, running } = await after(['stable'], [
-      release({ migrates: true }), { does: 'halt' }, release({}), { does: 'restore backup', thenMs }, { does: 'newcomer', thenMs }
+    const { had, running } = await after(
+      ['stable'],
+      [
+        release({ migrates: true }),
+        { does: 'halt' },
+        release({}),
+        { does: 'restore backup', thenMs },
+        { does: 'newcomer', thenMs }
+      ]
+    )
+    expect([running(), had()]).toEqual([
+      [3, 3],
+      [[1], [1]]
     ])
-    expect([running(), had()]).toEqual([[3, 3], [[1], [1]]])
   })
 
   it('is no obstacle to a later release while a revert to the snapshot waits for its approval', async () => {
-    const { world, author, first, take, had, running } = await after(['stable'], [release({ migrates: true }), { does: 'revert', on: 'snapshot' }, release({})])
+    const { world, author, first, take, had, running } = await after(
+      ['stable'],
+      [release({ migrates: true }), { does: 'revert', on: 'snapshot' }, release({})]
+    )
     expect([...author.hints, ...world.status(first).problems].join()).not.toContain('does not read')
     await take({ does: 'peer approve', back: 1, thenMs })
     expect([running(), had()]).toEqual([[4], [[]]])
@@ -43,7 +67,10 @@ describe('a step', () => {
   })
 
   it('keeps a peer from code that does not read it, and the plan names that peer', async () => {
-    const { world, first, draft, take, running } = await after(['stable'], [release({ migrates: true }), { does: 'halt' }, release({ edit: 'drop' })])
+    const { world, first, draft, take, running } = await after(
+      ['stable'],
+      [release({ migrates: true }), { does: 'halt' }, release({ edit: 'drop' })]
+    )
     const { descriptor } = await draft({}, [{ ...folder, from: 3 }])
     // The drafting would inherit the accepted step.
     world.sign(first, { ...descriptor, steps: descriptor.steps!.map(each => ({ ...each, accepted: [] })) })
@@ -55,12 +82,16 @@ describe('a step', () => {
 })
 
 describe('a step whose file is gone', () => {
-  const betas = [{ migrates: true }, { edit: 'mend' } as const, { edit: 'delete' } as const].map(each => release({ ...each, channel: 'beta' }, thenMs))
+  const betas = [{ migrates: true }, { edit: 'mend' } as const, { edit: 'delete' } as const].map(each =>
+    release({ ...each, channel: 'beta' }, thenMs)
+  )
 
   it('comes from the last release that has it, whose files the clean-up keeps', async () => {
     const { world, author, first, take, had } = await after(['stable', 'beta'], betas)
     const { bundles } = previewCleanUp(stateOf(first), first.now).bundles
-    const kept = world.log.filter(each => bundles === 'all' || bundles.has(each.descriptor.classes[0]!.program!.files['any']!))
+    const kept = world.log.filter(
+      each => bundles === 'all' || bundles.has(each.descriptor.classes[0]!.program!.files['any']!)
+    )
     expect(kept.map(each => each.version)).toEqual([1, 3, 4])
     await take(promote)
     expect(author.hints.join()).toContain('runs the step 1-step with the files of version 3')
@@ -68,7 +99,10 @@ describe('a step whose file is gone', () => {
   })
 
   it('lets the peer wait while each release that has it is halted', async () => {
-    const { world, author, first, take, running } = await after(['stable', 'beta'], [...betas, { does: 'halt', back: 1 }, { does: 'halt', back: 2 }, promote])
+    const { world, author, first, take, running } = await after(
+      ['stable', 'beta'],
+      [...betas, { does: 'halt', back: 1 }, { does: 'halt', back: 2 }, promote]
+    )
     expect(author.hints.join()).toContain('will WAIT, because the data lacks the step 1-step')
     expect(world.status(first).problems.join()).toContain('the data lacks the step 1-step')
     expect(running()).toEqual([1, 4])
@@ -77,9 +111,10 @@ describe('a step whose file is gone', () => {
   })
 
   it('is still needed by a repair that supersedes each release that has it', async () => {
-    const { author, first, take, running } = await after(['stable', 'stable'], [
-      { does: 'leave', at: 1, thenMs }, release({ migrates: true }), release({ edit: 'delete' })
-    ])
+    const { author, first, take, running } = await after(
+      ['stable', 'stable'],
+      [{ does: 'leave', at: 1, thenMs }, release({ migrates: true }), release({ edit: 'delete' })]
+    )
     await author.release(first, {}, { supersedes: 2 })
     await take({ does: 'return', at: 1, thenMs })
     expect(author.hints.join()).toContain('will WAIT, because the data lacks the step 1-step')
@@ -108,7 +143,9 @@ describe('a migration of Instar 0.3.0', () => {
       world.sign(first, withRuntime({ ...plain, version, previous, classes, ...fields }))
       world.pass(thenMs)
     }
-    publish(channel === 'stable' ? {} : { channels: { [channel]: 1 } }, { program: { ...program, migrate: ['./migrate'] } })
+    publish(channel === 'stable' ? {} : { channels: { [channel]: 1 } }, {
+      program: { ...program, migrate: ['./migrate'] }
+    })
     const isFor030 = () => canRun(world.log.at(-1)!.descriptor.runtime, '0.3.0')
     return { ...story, publish, isFor030, records: () => world.peers.map(each => world.status(each).steps) }
   }
@@ -124,7 +161,10 @@ describe('a migration of Instar 0.3.0', () => {
     world.sources.set(2, { ...world.sourcesAt(2), folder: [{ id, name: '0-old', text: '' }] })
     await take(release({ channel: 'all', migrates: true }))
     expect(asked()).toEqual(['--had <file-of-2>=2'])
-    expect(records()).toEqual([['1-step', 'version 2'], ['1-step', 'version 2']])
+    expect(records()).toEqual([
+      ['1-step', 'version 2'],
+      ['1-step', 'version 2']
+    ])
   })
 
   it('runs in the promotion of its beta', async () => {
@@ -137,14 +177,22 @@ describe('a migration of Instar 0.3.0', () => {
     const { publish, take, had } = await migrated('beta')
     publish({ channels: { stable: 1 }, includes: [2] }, { transform: 'none' }, { from: 1, migrations: [2] })
     await take(release({ channel: 'all', migrates: true }))
-    expect(had()).toEqual([[id, 1], [id, 1]])
+    expect(had()).toEqual([
+      [id, 1],
+      [id, 1]
+    ])
   })
 
   it('stays in the record after a revert on the current data', async () => {
     const { take, records, isFor030 } = await migrated('stable')
     await take({ does: 'revert', on: 'current', thenMs })
     expect(isFor030()).toBe(true)
-    await take({ does: 'restore backup', at: 1, thenMs }, { does: 'crash', thenMs }, { does: 'crash', thenMs }, release({ migrates: true }))
+    await take(
+      { does: 'restore backup', at: 1, thenMs },
+      { does: 'crash', thenMs },
+      { does: 'crash', thenMs },
+      release({ migrates: true })
+    )
     expect(records()).toEqual([['1-step', 'version 2'], ['1-step']])
   })
 })

@@ -180,7 +180,8 @@ export class Promises implements Observer {
     const facts = `version ${version} needs [${needs.join()}], and the data has had [${had.join()}]`
     if (new Set(had).size < had.length) fail(`has run a step twice: ${facts}`)
     if (needs.some(each => !had.includes(each))) fail(`has skipped a step: ${facts}`)
-    if (had.some(each => ![...needs, ...reads].includes(each))) fail(`runs code on a step that it does not read: ${facts}`)
+    if (had.some(each => ![...needs, ...reads].includes(each)))
+      fail(`runs code on a step that it does not read: ${facts}`)
   }
 
   /** D: a peer installs only the releases of its operator's channel, and those from which that channel has started. */
@@ -203,7 +204,8 @@ export class Promises implements Observer {
     const { channel, approved } = this.operators[peer.index]!
     this.#checkChannel(peer, version)
     // The approval of a later version lets the peer skip one that its operator has not allowed.
-    const isSkipped = (passed: number) => peer.state.versions.get(passed)?.phase === 'superseded' && Math.max(...approved) > passed
+    const isSkipped = (passed: number) =>
+      peer.state.versions.get(passed)?.phase === 'superseded' && Math.max(...approved) > passed
     for (const passed of wayOf(log, channel, running))
       if (passed <= version && updateAt(log, passed) === undefined && !isSkipped(passed)) this.#checkNo(peer, passed)
     if (

@@ -8,7 +8,10 @@ import { after, promote, release, thenMs } from './stories.js'
 const channels = ['stable', 'beta']
 const beta = release({ channel: 'beta' }, thenMs)
 
-it.for([['is a patch', false], ['has --back exact', true]] as const)('asks before it takes away a hotfix that %s', async ([, isProgram]) => {
+it.for([
+  ['is a patch', false],
+  ['has --back exact', true]
+] as const)('asks before it takes away a hotfix that %s', async ([, isProgram]) => {
   const { draftPromotion } = await after(channels, [beta, release({ back: 'exact' })], isProgram)
   await expect(draftPromotion(2)).rejects.toThrow('Version 2 was not built on version 3')
 })
@@ -20,7 +23,10 @@ it('does not take an earlier promotion for a hotfix', async () => {
 
 it('shows the changed settings, and warns that no peer has run the version', async () => {
   const { world, first, draft, draftPromotion } = await after(['stable'], [])
-  const source: Source = { entry: 'folder', readProgram: earlier => Promise.resolve(programOf({ ...earlier!, ready: '/up' }, [])) }
+  const source: Source = {
+    entry: 'folder',
+    readProgram: earlier => Promise.resolve(programOf({ ...earlier!, ready: '/up' }, []))
+  }
   world.sign(first, (await draft({ channel: ['beta'] }, [source])).descriptor)
   const { hints } = await draftPromotion(2)
   expect(hints).toContain('NO peer has run version 2 yet.')
@@ -28,7 +34,10 @@ it('shows the changed settings, and warns that no peer has run the version', asy
 })
 
 it.for<[what: string, steps: Step[]]>([
-  ['whose calls fail after the commit', [{ does: 'idle', at: 1 }, release({ channel: 'beta', flaw: 'errors' }), { does: 'idle', at: 1, thenMs }]],
+  [
+    'whose calls fail after the commit',
+    [{ does: 'idle', at: 1 }, release({ channel: 'beta', flaw: 'errors' }), { does: 'idle', at: 1, thenMs }]
+  ],
   ['that is in doubt', [release({ channel: 'beta', flaw: 'refusals' })]]
 ])('refuses a beta %s, until the authors resume it', async ([, steps]) => {
   const { take, draftPromotion } = await after(channels, steps)
@@ -39,7 +48,10 @@ it.for<[what: string, steps: Step[]]>([
 
 it('lets a halt find the waiting promotion of a beta, and the other pending releases with its step', async () => {
   const { author, first, take } = await after(channels, [
-    { does: 'ask' }, release({ channel: 'beta', migrates: true }), promote, release({ channel: 'beta', schedule: 'manual' }, 0)
+    { does: 'ask' },
+    release({ channel: 'beta', migrates: true }),
+    promote,
+    release({ channel: 'beta', schedule: 'manual' }, 0)
   ])
   const copies = () => pendingCopiesOf(2, author.knowledge(first))
   expect(copies()).toEqual({ promotions: [3], others: [{ version: 4, steps: ['1-step'] }] })

@@ -6,7 +6,12 @@ import type { Operator } from './promises.js'
 import { stateOf, type Machine } from './world.js'
 
 /** Runs `instar peer restore` with an old state, and releases the hold that follows. Returns why that is not possible, if so. */
-export function restoreOldState(peer: SimulatedPeer, machine: Machine, operator: Operator, back: number): string | undefined {
+export function restoreOldState(
+  peer: SimulatedPeer,
+  machine: Machine,
+  operator: Operator,
+  back: number
+): string | undefined {
   // The simulated disk has the contents of only the newest state of each version.
   const states = [...new Map(peer.disk.old.map(each => [each.version, each])).values()]
   const old = states.filter(each => each.version < machine.data!.version).at(-1 - back)

@@ -32,7 +32,11 @@ export const className = 'Counter1'
 /** Merges branches. The last one wins a conflict. */
 export function merged(branches: readonly Sources[]): Sources {
   const folder = new Map(branches.flatMap(each => each.folder).map(file => [file.id, file]))
-  return { ...branches.at(-1)!, folder: [...folder.values()], needs: [...new Set(branches.flatMap(each => each.needs))] }
+  return {
+    ...branches.at(-1)!,
+    folder: [...folder.values()],
+    needs: [...new Set(branches.flatMap(each => each.needs))]
+  }
 }
 
 /** Edits the steps for the release `id`. @param settled the steps of the releases that it does not supersede */

@@ -119,4 +119,3 @@ export const scenariosWithChannels: fc.Arbitrary<Scenario> = fc.record({
     step(4, { does: fc.constant('peer policy channel'), channel })
   )
 })
-

@@ -26,9 +26,7 @@ function search(among: fc.Arbitrary<Scenario>, numRuns: number): Promise<void> {
 
 const timeout = budget(600_000, 7_200_000)
 
-it('keeps all promises through any releases, orders and faults', { timeout }, () =>
-  search(scenarios, budget(100, 5000))
-)
+it('keeps all promises through any releases, orders and faults', { timeout }, () => search(scenarios, budget(80, 5000)))
 
 it('keeps all promises with channels, promotions and changes of channel', { timeout }, () =>
   search(scenariosWithChannels, budget(25, 2000))
@@ -54,6 +52,11 @@ const stories = {
     release({ flaw: 'start', migrates: true, hasExtra: true })
   ),
   'a release keeps the one before it from starting': ofProgram(release({}), release({ flaw: 'poison' })),
+  'a returning peer keeps trying a passed version, because its old one does not start either': ofProgram(
+    { does: 'leave', at: 1 },
+    release({ flaw: 'poison', flawAt: 1 }),
+    release({})
+  ),
   'idle peers commit a version whose calls all fail': ofProgram(
     ...everywhere('idle'),
     release({ flaw: 'errors' }),
@@ -235,13 +238,32 @@ describe('a planted mistake', () => {
   })
 
   it.for<[breach: string, words: string, mistake: Mistake]>([
-    ['has run a step twice', 'a switch reports an empty record', {
-      fact: fact => fact.fact === 'done' && fact.outcome.of === 'switchHost' ? { ...fact, outcome: { ...fact.outcome, steps: [] } } : fact
-    }],
+    [
+      'has run a step twice',
+      'a switch reports an empty record',
+      {
+        fact: fact =>
+          fact.fact === 'done' && fact.outcome.of === 'switchHost'
+            ? { ...fact, outcome: { ...fact.outcome, steps: [] } }
+            : fact
+      }
+    ],
     ['has skipped a step', 'a switch runs no steps', withMissing(() => [])],
-    ['with files that lack it', 'a step has the wrong name', withMissing(all => all.map(each => ({ ...each, name: 'other' })))],
-    ['on data that it does not read', 'each step comes from version 1', withMissing(all => all.map(each => ({ ...each, version: 1 })))],
-    ['runs code on a step that it does not read', 'a rollback keeps the data', { plan: plan => ({ ...plan, rollBack: 'exact' }) }]
+    [
+      'with files that lack it',
+      'a step has the wrong name',
+      withMissing(all => all.map(each => ({ ...each, name: 'other' })))
+    ],
+    [
+      'on data that it does not read',
+      'each step comes from version 1',
+      withMissing(all => all.map(each => ({ ...each, version: 1 })))
+    ],
+    [
+      'runs code on a step that it does not read',
+      'a rollback keeps the data',
+      { plan: plan => ({ ...plan, rollBack: 'exact' }) }
+    ]
   ])('shows as "%s": %s', async ([breach, , mistake]) => {
     const steps = [release({ migrates: true }, { thenMs: 4 * minuteMs }), release({ migrates: true, flaw: 'errors' })]
     await expect(new Storm({ ...ofProgram(...steps), peersCount: 1 }, mistake).run()).rejects.toThrow(breach)

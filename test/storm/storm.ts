@@ -3,6 +3,7 @@ import {
   canRun,
   obstacleToOrder,
   phaseWords,
+  shortPeer,
   supersederOf,
   updateAt,
   type OperatorOrder,
@@ -390,24 +391,28 @@ export class Storm {
     throw new Breach('B', 'the advice does not bring all peers to a good release')
   }
 
-  /** Gives the orders that the status of these peers names. If none is new, returns the options for a further release. */
+  /** Gives the orders that the ending or the status of these peers names. If none is new, returns the options for a further release. */
   #follow(ending: string, behind: readonly SimulatedPeer[], tried: Set<string>): Advice | undefined {
     const { size } = tried
     for (const peer of behind.filter(each => each.isUp)) {
       const { problems, versions } = this.promises.status(peer)
-      const words = [...problems, ...versions.map(each => each.reason)].join(' ')
+      const words = [
+        ...problems,
+        ...versions.map(each => each.reason),
+        ending.includes(shortPeer(peer.id)) ? ending : ''
+      ].join(' ')
       const { version: next = 0, phase } = this.#nextOf(peer) ?? {}
       // A person approves a version that waits, but does not keep one whose trial looks bad.
       const command =
         phase === 'trial'
           ? undefined
-          : [`peer approve ${next}`, `resume --local ${next}`].find(
+          : [`peer approve ${next}`, `peer approve ${this.world.log.length}`, `resume --local ${next}`].find(
               each => words.includes(`instar ${each}`) && !tried.has(`${peer.index} ${each}`)
             )
       if (command === undefined) continue
       tried.add(`${peer.index} ${command}`)
       this.#say(`peer ${peer.index}: ${command}`)
-      this.#order(peer, command.replace(/ \d+$/, ''), next)
+      this.#order(peer, command.replace(/ \d+$/, ''), Number(command.split(' ').at(-1)))
     }
     if (tried.size > size) return undefined
     const reasons = behind.flatMap(each => (each.isUp ? this.promises.status(each).problems : [])).join()

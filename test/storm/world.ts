@@ -233,7 +233,8 @@ export class World {
       this.#gossip()
       // A newcomer waits for the peer that its operator has named.
       for (const other of this.peers)
- if (other.state.lineage === undefined && this.log.length > 0 && this.areConnected(other, peer)) this.#meet(other, peer)
+        if (other.state.lineage === undefined && this.log.length > 0 && this.areConnected(other, peer))
+          this.#meet(other, peer)
       // The network may have split while the peer was down.
       for (const other of this.peers) if (other !== peer && !this.areConnected(other, peer)) this.#lose(other, peer)
     }
@@ -283,11 +284,17 @@ export class World {
     )
     const { host } = peer.state
     const isRestored = () => host.status === 'up' && this.codeOf(host.plan!.object).id >= machine.poisonedBy
-    if (failsStep) return { cause: 'a step fails', stage: 'transforming', programFailed, restored: isRestored() } as const
+    if (failsStep)
+      return { cause: 'a step fails', stage: 'transforming', programFailed, restored: isRestored() } as const
     if (flaw === 'poison' && programFailed) machine.poisonedBy = Math.max(machine.poisonedBy, id)
     if (flaw !== 'start' && flaw !== 'poison' && id > machine.poisonedBy - 1) return undefined
     const isTakenOver = host.switching?.purpose === 'commit' || plan.steps.some(each => each.transform === 'mapping')
-    return { cause: 'it exits', stage: isTakenOver ? 'activated' : 'opened', programFailed, restored: isRestored() } as const
+    return {
+      cause: 'it exits',
+      stage: isTakenOver ? 'activated' : 'opened',
+      programFailed,
+      restored: isRestored()
+    } as const
   }
 
   /** Lets the code of a peer crash or answer calls. */
