@@ -47,7 +47,7 @@ it('refuses to take the way from an absent member, and names the options', async
     channel: 'beta',
     running: 2,
     peersCount: 1,
-    steps: [],
+    versions: [],
     hasNoWay: true
   })
 })

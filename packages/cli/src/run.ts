@@ -1,5 +1,5 @@
 import { CallError, InstarError, messageOf, plural } from '@instar/core'
-import { OpenQuestions } from '@instar/planner'
+import type { OpenQuestions } from '@instar/planner'
 import { CommanderError } from 'commander'
 import { completionRequest, completionsOf } from './completion.js'
 import { exitCodeOf, Refused, CheckFailed, SignaturesNeeded } from './exit-code.js'

@@ -1,8 +1,8 @@
 export { assertCallsServed, callerWarnings, type ServingPeer } from './draft/affected-callers.js'
 export { assertNotBlocked } from './draft/channel-checks.js'
 export { assertStillSupported, type ClassChange } from './draft/class-change.js'
-export { draftPromotion, pendingCopiesOf } from './draft/draft-promotion.js'
-export { draftRelease, type ReleaseChoices, type Source } from './draft/draft-release.js'
+export { draftPromotion } from './draft/draft-promotion.js'
+export { draftRelease, type Source } from './draft/draft-release.js'
 export { channelsToRevert, draftRevert, revertData, revertTargetOf, type RevertData } from './draft/draft-revert.js'
 export { draftUpgrade, type Draft } from './draft/draft-upgrade.js'
 export {
@@ -22,10 +22,10 @@ export { channelsNamed, choosePlace, parentsOfPlace, placeAfter } from './draft/
 export { planWays, type WayPlan } from './draft/plan-ways.js'
 export { OpenQuestions } from './draft/questions.js'
 export { rollbackModeOf } from './draft/rollback-mode.js'
-export { stepPlansOf } from './draft/steps.js'
 export { assertNotForked, isFork } from './roll-out/forks.js'
 export { obstacleOf, pendingPeersOf, type Obstacle } from './roll-out/obstacle.js'
 export { assertPublishable, neededUpdates } from './roll-out/older-members.js'
+export { pendingCopiesOf, stepPlansOf } from './roll-out/predictions.js'
 export {
   admittedPeersOf,
   allMembersOf,

@@ -391,17 +391,12 @@ function range([low, high]: readonly [number, number]): string {
   return low === high ? `v${low}` : `v${low}–v${high}`
 }
 
-/** Formats the ways as a table, such as `v1 → v3 → v4 (migration of v2)`. */
+/** Formats the ways as a table, such as `v1 → v3 → v4`. */
 function waysText(ways: readonly WayPlan[], output: Output): Lines {
-  const wayWords = ({ running, steps, hasNoWay }: WayPlan): string => {
-    if (steps.length === 0) return `stays at v${running}${hasNoWay ? ': NO WAY leads on from there' : ''}`
-    const words = steps.map(({ version, migrations }) =>
-      migrations.length === 0
-        ? `v${version}`
-        : `v${version} (${migrations.length === 1 ? 'migration' : 'migrations'} of ${migrations.map(each => `v${each}`).join(', ')})`
-    )
-    return [`v${running}`, ...words].join(' → ')
-  }
+  const wayWords = ({ running, versions, hasNoWay }: WayPlan): string =>
+    versions.length === 0
+      ? `stays at v${running}${hasNoWay ? ': NO WAY leads on from there' : ''}`
+      : `v${[running, ...versions].join(' → v')}`
   return output.table(
     ['CHANNEL', 'PEERS', 'WAY'],
     ways.map(each => [each.channel, String(each.peersCount), wayWords(each)])

@@ -131,13 +131,17 @@ export function addRepairOptions(command: Command): Command {
     .option(
       '--reads <version>',
       'your code reads the data of this version, so its peers get the release; a superseded version stays superseded; may be repeated',
-      (text: string, before: readonly number[] = []) => [...before, parseVersion(text)]
+      collectVersion
     )
     .option(
       '--from <version>[=<module>]',
       'upgrade from this version; may be repeated. A version alone says that your code is built on it: the release supersedes later versions of its channel, and needs the steps of another channel. With a module or folder, its peers get that code, which must read or convert their state. With "none", they get no upgrade',
       collectStart
     )
+}
+
+function collectVersion(text: string, before: readonly number[] = []): readonly number[] {
+  return [...before, parseVersion(text)]
 }
 
 function collectStart(text: string, before: readonly NamedStart[] = []): readonly NamedStart[] {

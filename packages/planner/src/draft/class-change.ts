@@ -1,4 +1,5 @@
 import type { ModuleFacts } from '@instar/bundler'
+import { compareContracts } from '@instar/bundler/contracts'
 import { defined, InstarError, type ClassUpgrade, removedFeatureOf, type Health } from '@instar/core'
 import type { BuiltClass } from './inputs.js'
 
@@ -56,12 +57,11 @@ export function changeOf(
  * @param isRepair whether the patch may be meant for a superseded version, and not for `before`
  * @throws InstarError `BadInput` if the contract differs
  */
-export async function patchOf(
+export function patchOf(
   { facts, source, builtProgram }: BuiltClass,
   before: ModuleFacts & { readonly version: number },
   isRepair = false
-): Promise<ClassChange> {
-  const { compareContracts } = await import('@instar/bundler')
+): ClassChange {
   const { newClass, contract } = facts
   const { difference, uncompared } = compareContracts(before.contract, contract)
   if (difference !== undefined)

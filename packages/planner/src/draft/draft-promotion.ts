@@ -1,13 +1,11 @@
 // Decides what `instar promote` publishes: a new version with the bundles of an earlier one, for other channels (§4).
 import {
   ancestryOf,
-  baseOf,
   channelsOf,
   classesAt,
   entryOf,
   getsVersion,
   InstarError,
-  neededSteps,
   newestOf,
   promotedVersionOf,
   stableChannel,
@@ -15,14 +13,14 @@ import {
   updateAt,
   type VersionLog
 } from '@instar/core'
-import { canTakeOver, checkWays, furtherStartsOf, hasSameContracts, repairQuestions } from './channel-checks.js'
+import { canTakeOver, furtherStartsOf, hasSameContracts } from './channel-checks.js'
 import { builtOn, choosePlace, parentsOfPlace, type PlaceOnWay } from './place-on-way.js'
 import { draftUpgrade, type Draft } from './draft-upgrade.js'
 import type { StartModule } from './superseding.js'
 import { admittedPeersOf, badVersionsOf, haltOf, serviceVersionAt, troubleAt } from '../roll-out/roll-out.js'
 import type { Knowledge, ReleaseTerms, RepairOptions } from './inputs.js'
-import { withReleaseHints } from './draft-release.js'
-import { askAtOnce, assertAnswered, type Question } from './questions.js'
+import { checkDraft } from './draft-release.js'
+import { askAtOnce, type Question } from './questions.js'
 import { publishedCodeAt } from './steps.js'
 import { undecidedStarts } from './transforms.js'
 
@@ -40,18 +38,16 @@ export async function draftPromotion(promoted: number, given: PromotionChoices, 
     )
   return askAtOnce(given, async choices => {
     const { reads = [] } = choices
-    const { causes, ...place } = choosePlace(log, status, choices, promoted)
+    const { hints, ...place } = choosePlace(log, status, choices, promoted)
     const bases = [promoted, ...builtOn(choices)]
     const ofFixes = fixQuestions(promoted, place, [...builtOn(choices), ...reads], log)
     const draft = await draftWithCode(promoted, bases, place, choices, knowledge)
-    assertAnswered(repairQuestions(draft.log, status))
-    const ways = checkWays(draft.log, status, choices)
     const ofTransforms = undecidedStarts(draft.log, bases, reads).map(({ start, cause }) => ({
       text: `${cause} Does the code of version ${promoted} read their data as it is? If not, use instar release with --from ${start}=<module>.`,
       answer: { reads: [start] }
     }))
-    assertAnswered([...ofFixes, ...ofTransforms, ...ways.questions])
-    return withReleaseHints(draft, causes, [...untriedHints(promoted, knowledge), ...ways.hints], knowledge)
+    const notes = [...hints, ...untriedHints(promoted, knowledge), ...draft.hints]
+    return checkDraft({ ...draft, hints: notes }, [...ofFixes, ...ofTransforms], choices, status)
   })
 }
 
@@ -151,32 +147,4 @@ function fixQuestions(
       answer: { reads: [base] }
     }
   })
-}
-
-/**
- * Says what else a halt of a version concerns. `promotions` have the same code. `others` have one of its new steps. Both list only the
- * versions that are not halted, and that a member has yet to commit.
- */
-export function pendingCopiesOf(
-  version: number,
-  { log, status }: Pick<Knowledge, 'log' | 'status'>
-): { promotions: number[]; others: Array<{ version: number; steps: string[] }> } {
-  const pending = log
-    .map(each => each.version)
-    .filter(each => {
-      const members = admittedPeersOf(status).filter(member => getsVersion(log, member, each))
-      const isOpen = each !== version && supersederOf(log, each) === undefined && haltOf(status, each) === undefined
-      return isOpen && (members.length === 0 || members.some(member => member.floor < each))
-    })
-  const isCopy = (each: number | undefined): boolean =>
-    each !== undefined && (each === version || isCopy(promotedVersionOf(log, each)))
-  const stepsOf = (each: number): string[] => (log[each - 1]?.descriptor.steps ?? []).flatMap(neededSteps)
-  const { descriptor } = entryOf(log, version)
-  const added = stepsOf(version).filter(name =>
-    channelsOf(descriptor).some(each => !stepsOf(serviceVersionAt(log, baseOf(descriptor, each))).includes(name))
-  )
-  const others = pending
-    .filter(each => !isCopy(each))
-    .map(each => ({ version: each, steps: stepsOf(each).filter(name => added.includes(name)) }))
-  return { promotions: pending.filter(isCopy), others: others.filter(each => each.steps.length > 0) }
 }

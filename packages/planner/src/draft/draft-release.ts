@@ -16,16 +16,17 @@ import {
   type Program,
   type VersionLog
 } from '@instar/core'
+import type { PeerStatus } from '@instar/node/control'
 import { draftUpgrade, type Draft } from './draft-upgrade.js'
 import { type StartModule } from './superseding.js'
 import { builtOn, choosePlace, parentsOfPlace, type PlaceOnWay } from './place-on-way.js'
 import { baseQuestions, checkWays, furtherStartsOf, repairQuestions } from './channel-checks.js'
 import { badVersionsOf, isReverted, livePeersOf, failureAt, troubleAt } from '../roll-out/roll-out.js'
 import type { BuiltClass, BuiltProgram, Knowledge, ReleaseTerms, RepairOptions } from './inputs.js'
-import { askAtOnce, assertAnswered } from './questions.js'
+import { askAtOnce, assertAnswered, type Question } from './questions.js'
 import { renamingQuestions } from './steps.js'
 import { assertTransformIsForStable, undecidedStarts } from './transforms.js'
-import { canSkip } from '../roll-out/skips.js'
+import { canSkip } from '../roll-out/predictions.js'
 
 // Decides what `instar release` publishes (promise A). The result depends only on the arguments, which bring the functions that read code.
 
@@ -50,44 +51,35 @@ export function draftRelease(sources: readonly Source[], given: ReleaseChoices, 
   // Reading an image takes long, and an answer rarely changes what it inherits.
   const codeByBase = new Map<number, readonly StartModule[]>()
   return askAtOnce(given, async choices => {
-    const { reads = [] } = choices
-    const { causes, ...place } = choosePlace(log, status, choices)
+    const { hints, ...place } = choosePlace(log, status, choices)
     if (builtOn(choices).length === 0) assertAnswered(baseQuestions(log, place, status).slice(0, 1))
-    assertUsable(named, place, log.length)
     const lines = newestCodeOf(place, knowledge)
     const base = baseOfSettings(log, lines)
     const code = codeByBase.get(base) ?? (await readSources(sources, base, place, knowledge))
     codeByBase.set(base, code)
     const modules = withFurtherStarts(code, place, choices, knowledge)
-    const basis = { builtOn: [...parentsOfPlace(place), ...lines], reads: [...reads, ...named] }
+    const bases = [...parentsOfPlace(place), ...lines]
+    const decided = [...(choices.reads ?? []), ...named]
+    // With `--from`, the author says that the code does not continue a superseded release.
+    const basis = { reads: decided, ...(builtOn(choices).length === 0 && { builtOn: bases }) }
     const draft = await draftUpgrade({ ...choices, ...knowledge, ...basis, modules, place, base })
     assertTransformIsForStable(draft.log)
-    assertAnswered(repairQuestions(draft.log, status))
-    const ways = checkWays(draft.log, status, choices)
-    assertAnswered([
-      ...ways.questions,
-      ...undecidedStarts(draft.log, basis.builtOn, basis.reads).map(({ start, cause }) => ({
-        text: `${cause} Which module upgrades from version ${start}? If your code takes that data as it is, write --reads ${start} instead.`,
-        answer: { from: [{ version: start, entry: '<module>' }] }
-      })),
-      ...(choices.had === undefined ? renamingQuestions(draft.log) : [])
-    ])
-    return withReleaseHints(draft, causes, ways.hints, knowledge)
+    const ofTransforms = undecidedStarts(draft.log, bases, decided).map(({ start, cause }) => ({
+      text: `${cause} Which module upgrades from version ${start}? If your code takes that data as it is, write --reads ${start} instead.`,
+      answer: { from: [{ version: start, entry: '<module>' }] }
+    }))
+    const questions = [...ofTransforms, ...(choices.had === undefined ? renamingQuestions(draft.log) : [])]
+    return checkDraft({ ...draft, hints: [...hints, ...draft.hints] }, questions, choices, status)
   })
 }
 
-/** Adds the notes that a release and a promotion share. @param causes why the draft supersedes versions */
-export function withReleaseHints(
-  draft: Draft,
-  causes: readonly string[],
-  more: readonly string[],
-  knowledge: Knowledge
-): Draft {
-  const superseded = causes.map(cause => `${cause}. This release supersedes it.`)
-  return {
-    ...draft,
-    hints: [...superseded, ...more, ...leftOutHints(draft, knowledge), ...changeHints(draft, knowledge), ...draft.hints]
-  }
+/** Adds the questions and the notes that a release and a promotion share. @throws OpenQuestions */
+export function checkDraft(draft: Draft, own: readonly Question[], choices: RepairOptions, status: PeerStatus): Draft {
+  // The answer to this question changes all others.
+  assertAnswered(repairQuestions(draft.log, status))
+  const { questions, hints } = checkWays(draft.log, status, choices)
+  assertAnswered([...questions, ...own])
+  return { ...draft, hints: [...draft.hints, ...hints, ...leftOutHints(draft, status), ...changeHints(draft, status)] }
 }
 
 /** Builds the sources. A folder or an image inherits the module and the settings of version `base`. */
@@ -156,16 +148,6 @@ function baseOfSettings(log: VersionLog, lines: readonly number[]): number {
   return Math.max(...(changed.length === 0 ? lines : changed))
 }
 
-/** Checks that peers can upgrade from each version that `--from` gives a source. */
-function assertUsable(named: readonly number[], { mainBase, channels }: PlaceOnWay, newest: number): void {
-  for (const from of named)
-    if ((channels === undefined && from < mainBase) || from > newest)
-      throw new InstarError(
-        'BadInput',
-        `No peer upgrades from version ${from}, because this release starts from ${mainBase === newest ? `version ${mainBase}` : `the versions ${mainBase} to ${newest}`}: correct --from or --supersedes.`
-      )
-}
-
 /** Returns the module and the settings that a folder inherits. A folder cannot lead from one contract to another. */
 async function inheritedProgram(
   { log, published }: Knowledge,
@@ -188,7 +170,7 @@ async function inheritedProgram(
 }
 
 /** Names the live peers that will not get the release, because an earlier version has failed there and cannot be skipped. */
-function leftOutHints({ log, descriptor }: Draft, { status }: Knowledge): string[] {
+function leftOutHints({ log, descriptor }: Draft, status: PeerStatus): string[] {
   return channelsOf(descriptor)
     .flatMap(channel => badVersionsOf(log, status, channel))
     .flatMap(({ version, channel }) => {
@@ -203,7 +185,7 @@ function leftOutHints({ log, descriptor }: Draft, { status }: Knowledge): string
 }
 
 /** Lists the settings of a program that differ from what live peers run. Inherited settings are easy to overlook. */
-function changeHints({ descriptor, log }: Draft, { status }: Knowledge): string[] {
+function changeHints({ descriptor, log }: Draft, status: PeerStatus): string[] {
   const peers = livePeersOf(status).filter(
     each => each.running < descriptor.version && getsVersion(log, each, descriptor.version)
   )

@@ -28,7 +28,8 @@ import {
 } from '../roll-out/roll-out.js'
 import type { Knowledge, ReleaseTerms } from './inputs.js'
 import { assertNotBlocked } from './channel-checks.js'
-import { publishedCodeAt, stepHints } from './steps.js'
+import { publishedCodeAt } from './steps.js'
+import { stepHints } from '../roll-out/predictions.js'
 
 // Decides what `instar revert` does. The command halts the version of `revertTargetOf`, waits for the rollbacks, and then calls `draftRevert`.
 

@@ -1,4 +1,5 @@
 import type { BuiltBundle, ProgramFiles } from '@instar/bundler'
+import { compareContracts } from '@instar/bundler/contracts'
 import {
   appendVersion,
   builtRuntime,
@@ -45,7 +46,8 @@ import { parentsOfPlace } from './place-on-way.js'
 import { admittedPeersOf, livePeersOf, runsService } from '../roll-out/roll-out.js'
 import { routelessClass, withoutUpgrade, type Knowledge, type ReleaseTerms } from './inputs.js'
 import { rollbackModeOf } from './rollback-mode.js'
-import { draftSteps, stepHints, type StepSources } from './steps.js'
+import { draftSteps, type StepSources } from './steps.js'
+import { stepHints } from '../roll-out/predictions.js'
 
 // Turns built modules into the descriptor of the next version. Nothing here does I/O, reads a clock or needs a key.
 
@@ -78,7 +80,7 @@ export async function draftUpgrade(init: UpgradeInit): Promise<Draft> {
     const health = healthOf(module, change, init.health)
     return { ...change, hints: [...module.hints, ...change.hints], ...defined({ health }) }
   })
-  await assertOneContract(init.modules)
+  assertOneContract(init.modules)
   const built = withWholeStarts(assigned, init)
   const steps = stepsOfRelease(built, init)
   const missing = startsWithoutUpgrade(built, log, mainBase, supersedes)
@@ -209,8 +211,7 @@ function withContracts(draft: Descriptor, built: readonly BuiltStart[], { log, s
 }
 
 /** All peers must serve the same contract at the new version, whichever version they come from. */
-async function assertOneContract(modules: readonly StartModule[]): Promise<void> {
-  const { compareContracts } = await import('@instar/bundler')
+function assertOneContract(modules: readonly StartModule[]): void {
   for (const module of modules) {
     const first = modules.find(each => each.facts.newClass === module.facts.newClass) ?? module
     const { difference } = compareContracts(first.facts.contract, module.facts.contract)
@@ -230,11 +231,8 @@ async function changeAt(module: StartModule, start: number, init: UpgradeInit): 
   const isNamed = isChosen(module) || init.reads?.includes(start) === true
   const patch = async (code: StartModule): Promise<ClassChange> => {
     const before = { ...(await published.at(facts.newClass, start)).facts, version: start }
-    const change = await patchOf(
-      code,
-      before,
-      init.place.supersedes.length + parentsOfPlace(init.place).length > 1 && !isNamed
-    )
+    const hasOtherStarts = init.place.supersedes.length + parentsOfPlace(init.place).length > 1
+    const change = patchOf(code, before, hasOtherStarts && !isNamed)
     if (!isNamed) assertNotOlderCode(code, log, start)
     return change
   }
@@ -264,7 +262,6 @@ async function changeAt(module: StartModule, start: number, init: UpgradeInit): 
  * @throws InstarError BadInput if the version has neither contract
  */
 async function isInstalled(module: StartModule, start: number, { log, published }: UpgradeInit): Promise<boolean> {
-  const { compareContracts } = await import('@instar/bundler')
   const { facts, source } = module
   const { oldContract, contract } = facts
   const name = [oldContract?.name, contract.name].find(each => classesAt(log, start).has(each ?? ''))

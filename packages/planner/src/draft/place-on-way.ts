@@ -94,9 +94,9 @@ export function builtOn({ from = [] }: RepairOptions): readonly number[] {
   return from.filter(each => each.entry === undefined).map(each => each.version)
 }
 
-/** What the author's options and the bad versions make of a release. `causes` says why it supersedes versions by default. */
+/** What the author's options and the bad versions make of a release. `hints` say why it supersedes versions by default. */
 export interface ChosenPlace extends PlaceOnWay {
-  readonly causes: readonly string[]
+  readonly hints: readonly string[]
 }
 
 /**
@@ -115,7 +115,7 @@ export function choosePlace(
   const named = builtOn(options)
   const channels = channelsNamed(options.channel, log, status)
   assertVersionsExist(log, options, channels)
-  const causes = new Set<string>()
+  const hints = new Set<string>()
   const baseIn = (channel: string): number => {
     const way = wayOf(log, channel)
     const before = (version: number): number => way.findLast(each => each < version) ?? 1
@@ -131,11 +131,20 @@ export function choosePlace(
         ? badVersionsOf(log, status, channel).find(each => !each.isResumed)
         : undefined
     if (bad === undefined) return own ?? newest
-    causes.add(bad.cause)
+    hints.add(`${bad.cause}. This release supersedes it.`)
     return before(bad.version)
   }
   const bases = Object.fromEntries(channels.map(channel => [channel, baseIn(channel)]))
-  return { ...placeAfter(log, bases, [...named, ...(promoted === undefined ? [] : [promoted])]), causes: [...causes] }
+  const place = placeAfter(log, bases, [...named, ...(promoted === undefined ? [] : [promoted])])
+  const unused = options.from?.find(each => !place.channels && each.entry && each.version < place.mainBase)
+  if (unused === undefined) return { ...place, hints: [...hints] }
+  return refuse(
+    `No peer upgrades from version ${unused.version}, because this release follows version ${place.mainBase}: correct --from or --supersedes.`
+  )
+}
+
+function refuse(message: string): never {
+  throw new InstarError('BadInput', message)
 }
 
 function assertVersionsExist(
@@ -143,9 +152,6 @@ function assertVersionsExist(
   { supersedes, from = [], reads = [] }: RepairOptions,
   channels: readonly string[]
 ): void {
-  const refuse = (message: string): never => {
-    throw new InstarError('BadInput', message)
-  }
   if (typeof supersedes === 'number' && (supersedes < 2 || supersedes > log.length))
     refuse(
       `Version ${supersedes} cannot be superseded: the network has the versions 1 to ${log.length}, and version 1 can never be superseded.`
@@ -155,8 +161,6 @@ function assertVersionsExist(
   for (const version of reads)
     if (version > log.length) refuse(`The service has no version ${version}: correct --reads.`)
   for (const { version, entry } of from) {
-    // The drafting checks the versions of modules, and names the possible ones.
-    if (entry !== undefined && !hasChannels(log) && channels.join() === stableChannel) continue
     const isStart =
       version <= log.length && (updateAt(log, version) === undefined || belongsTo(log, version, stableChannel))
     if (!isStart) refuse(`The service has no version ${version}: correct --from.`)

@@ -3,17 +3,15 @@ import {
   channelOf,
   channelsOf,
   channelsOfLog,
+  classesAt,
   entryOf,
   findLineage,
   hasChannels,
   hasNoWay,
-  hasOwnMigration,
   lacksUpgrade,
   newestOf,
-  upgradeAt,
-  classesAt,
-  type VersionLog,
-  wayOf
+  wayOf,
+  type VersionLog
 } from '@instar/core'
 
 /** The way of the members of one channel that run the same version. A channel without members has the way of a newcomer. */
@@ -21,8 +19,8 @@ export interface WayPlan {
   readonly channel: string
   readonly running: number
   readonly peersCount: number
-  /** The versions to come, each with the versions whose migrations run on the way to it. */
-  readonly steps: ReadonlyArray<{ readonly version: number; readonly migrations: readonly number[] }>
+  /** The versions to come. */
+  readonly versions: readonly number[]
   /** Set if no upgrades lead to the newest version of the channel. */
   readonly hasNoWay?: true
 }
@@ -45,12 +43,12 @@ export function planWays(log: VersionLog, members: readonly Member[]): WayPlan[]
       channel,
       running,
       peersCount: own.filter(each => each.running === running).length,
-      ...stepsFrom(log, channel, running)
+      ...wayFrom(log, channel, running)
     }))
   })
 }
 
-function stepsFrom(log: VersionLog, channel: string, running: number): Pick<WayPlan, 'steps' | 'hasNoWay'> {
+function wayFrom(log: VersionLog, channel: string, running: number): Pick<WayPlan, 'versions' | 'hasNoWay'> {
   const lineages = [...classesAt(log, running).keys()]
     .flatMap(name => findLineage(log, name, running) ?? [])
     .map(each => ({ ...each, ran: [running], channel }))
@@ -61,10 +59,6 @@ function stepsFrom(log: VersionLog, channel: string, running: number): Pick<WayP
       lineages.some(each => lacksUpgrade(log, each, running, version))
   )
   if (isLeft || (newestOf(log, channel) !== undefined && hasNoWay(log, { channel, running })))
-    return { steps: [], hasNoWay: true }
-  const migrationsTo = (version: number): number[] =>
-    lineages
-      .flatMap(each => upgradeAt(log, each, version) ?? [])
-      .flatMap(upgrade => upgrade.migrations ?? (hasOwnMigration(upgrade, version) ? version : []))
-  return { steps: way.map(version => ({ version, migrations: [...new Set(migrationsTo(version))] })) }
+    return { versions: [], hasNoWay: true }
+  return { versions: way }
 }

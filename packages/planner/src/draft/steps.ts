@@ -1,31 +1,24 @@
 // Writes down which steps a release needs and reads. Each peer compares that with its own record, so nothing here guesses what has run where.
 
 import {
-  channelOf,
   entryOf,
   findLineage,
   InstarError,
   isStepFile,
   leastRecord,
-  missingSteps,
-  namePeers,
   neededSteps,
   parentsOf,
-  planSteps,
   readableSteps,
   recordedName,
   sortSteps,
   stepOfVersion,
   stepsAt,
   stepWords,
-  wayOf,
   type Lineage,
-  type StepPlan,
   type Steps,
   type VersionLog
 } from '@instar/core'
-import type { PeerStatus } from '@instar/node/control'
-import { admittedPeersOf, failureAt, isReverted, isWithoutUpgrade } from '../roll-out/roll-out.js'
+import { isReverted } from '../roll-out/roll-out.js'
 import type { BuiltClass, Knowledge, RepairOptions } from './inputs.js'
 import { parentsOfPlace, type PlaceOnWay } from './place-on-way.js'
 import type { Question } from './questions.js'
@@ -155,59 +148,4 @@ export function renamingQuestions(log: VersionLog): Question[] {
 function ownStepsOf(steps: Steps): string[] {
   const files = Object.keys(steps.files).filter(isStepFile)
   return files.length > 0 ? files : readableSteps(steps).filter(each => !isStepFile(each))
-}
-
-/** What the last version of a log does to the data of one member. */
-interface MemberPlan {
-  readonly peer: string
-  readonly plan: StepPlan
-  /** The steps that the data has had, and whose files the release changes. */
-  readonly changed: readonly string[]
-}
-
-/** Returns what the last version of the log does at each member that gets it, live or silent. */
-export function stepPlansOf(log: VersionLog, status: PeerStatus): MemberPlan[] {
-  const halted = new Set(status.trust.halts.map(each => each.version))
-  return (log.some(each => each.descriptor.steps) ? admittedPeersOf(status) : []).flatMap(member => {
-    const { peer, running, extraSteps = [] } = member
-    const lineage = findLineage(log, member.class, running)
-    const way = wayOf(log, channelOf(member), running)
-    if (lineage === undefined || way.at(-1) !== log.length || way.some(each => isWithoutUpgrade(log, member, each)))
-      return []
-    let record: readonly string[] = [...leastRecord(stepsAt(log, lineage, running)), ...extraSteps]
-    const steps = stepsAt(log, lineage, log.length)
-    const missing = missingSteps(steps, record)
-    const earlier = [...log.slice(0, running).reverse(), ...log.slice(running)].map(
-      each => stepsAt(log, lineage, each.version).files
-    )
-    const changed = Object.keys(steps.files).filter(
-      name => !missing.includes(name) && earlier.find(each => Object.hasOwn(each, name))?.[name] !== steps.files[name]
-    )
-    for (const version of way.slice(0, -1)) {
-      const passed = planSteps(log, lineage, version, record, halted)
-      if ((passed.obstacle ?? failureAt(member, version)) === undefined) record = passed.record
-    }
-    return { peer, plan: planSteps(log, lineage, log.length, record, halted), changed }
-  })
-}
-
-/** Says which steps run at which members, and which members will wait. @param log ends with the release */
-export function stepHints(log: VersionLog, status: PeerStatus): string[] {
-  const lines = stepPlansOf(log, status).flatMap(({ peer, plan: { run, obstacle }, changed }) =>
-    [
-      ...(obstacle === undefined ? [] : [`this release will WAIT, because ${obstacle}`]),
-      ...[...Map.groupBy(run, each => each.version)].map(
-        ([version, steps]) =>
-          `this release runs ${stepWords(steps.map(each => each.name))}${version < log.length ? ` with the files of version ${version}` : ''}`
-      ),
-      ...(changed.length === 0
-        ? []
-        : [
-            `the data has already had ${stepWords(changed)}, so your changes to that code do NOT run. To mend that data, add a step`
-          ])
-    ].map(words => ({ peer, words }))
-  )
-  return [...Map.groupBy(lines, each => each.words)].map(
-    ([words, same]) => `At ${namePeers(same.map(each => each.peer))}, ${words}.`
-  )
 }

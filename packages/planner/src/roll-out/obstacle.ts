@@ -31,7 +31,7 @@ import {
   type PeerProgress,
   peersGetting
 } from './roll-out.js'
-import { canSkip } from './skips.js'
+import { canSkip } from './predictions.js'
 
 /** Why a roll-out cannot finish without a person. `error` is a sentence without a full stop, and `next` has the remedy. */
 export interface Obstacle {

@@ -1,0 +1,141 @@
+// Predicts from the announcements what members will do with a release. Each peer decides by itself, from its own record.
+
+import {
+  baseOf,
+  canBeSkipped,
+  canFollowSkip,
+  canRun,
+  channelOf,
+  channelsOf,
+  entryOf,
+  findLineage,
+  getsVersion,
+  leastRecord,
+  missingSteps,
+  namePeers,
+  neededSteps,
+  planSteps,
+  promotedVersionOf,
+  stepsAt,
+  stepWords,
+  supersederOf,
+  upgradeAt,
+  wayOf,
+  type StepPlan,
+  type VersionLog
+} from '@instar/core'
+import type { PeerStatus } from '@instar/node/control'
+import {
+  admittedPeersOf,
+  failureAt,
+  haltOf,
+  isWithoutUpgrade,
+  serviceVersionAt,
+  type PeerProgress
+} from './roll-out.js'
+
+/** Predicts whether a peer can skip a version for a later one of the log (R4). The peer itself decides with `planSkips`. */
+export function canSkip(log: VersionLog, status: PeerStatus, at: PeerProgress, version: number): boolean {
+  const found = findLineage(log, at.class, at.running)
+  if (found === undefined || at.running >= version || !canRun('>=0.4.0', at.instar)) return false
+  // A peer whose old version does not start either keeps trying the new one.
+  if (at.versions.some(each => each.version === version && each.hasFailed)) return false
+  const lineage = { ...found, ran: [at.running], channel: at.channel }
+  const record = [...leastRecord(stepsAt(log, lineage, at.running)), ...(at.extraSteps ?? [])]
+  const unusable = new Set(status.trust.halts.map(each => each.version))
+  for (const each of wayOf(log, channelOf(at), at.running)) {
+    const upgrade = upgradeAt(log, lineage, each)
+    if (upgrade === undefined) continue
+    if (haltOf(status, each) !== undefined) return false
+    const obstacle = failureAt(at, each) ?? planSteps(log, lineage, each, record, unusable).obstacle
+    if (each === version || obstacle !== undefined) {
+      if (!canBeSkipped(upgrade)) return false
+      unusable.add(each)
+    } else if (each > version) return canFollowSkip(upgrade)
+  }
+  return false
+}
+
+/** What the last version of a log does to the data of one member. */
+interface MemberPlan {
+  readonly peer: string
+  readonly plan: StepPlan
+  /** The steps that the data has had, and whose files the release changes. */
+  readonly changed: readonly string[]
+}
+
+/** Returns what the last version of the log does at each member that gets it, live or silent. */
+export function stepPlansOf(log: VersionLog, status: PeerStatus): MemberPlan[] {
+  return (log.some(each => each.descriptor.steps) ? admittedPeersOf(status) : []).flatMap(member => {
+    const { peer, running, extraSteps = [] } = member
+    const lineage = findLineage(log, member.class, running)
+    const way = wayOf(log, channelOf(member), running)
+    if (lineage === undefined || way.at(-1) !== log.length || way.some(each => isWithoutUpgrade(log, member, each)))
+      return []
+    let record: readonly string[] = [...leastRecord(stepsAt(log, lineage, running)), ...extraSteps]
+    const steps = stepsAt(log, lineage, log.length)
+    const missing = missingSteps(steps, record)
+    const earlier = [...log.slice(0, running).reverse(), ...log.slice(running)].map(
+      each => stepsAt(log, lineage, each.version).files
+    )
+    const changed = Object.keys(steps.files).filter(
+      name => !missing.includes(name) && earlier.find(each => Object.hasOwn(each, name))?.[name] !== steps.files[name]
+    )
+    const unusable = new Set(status.trust.halts.map(each => each.version))
+    for (const version of way.slice(0, -1)) {
+      const passed = planSteps(log, lineage, version, record, unusable)
+      if ((passed.obstacle ?? failureAt(member, version)) === undefined) record = passed.record
+      else unusable.add(version)
+    }
+    return { peer, plan: planSteps(log, lineage, log.length, record, unusable), changed }
+  })
+}
+
+/** Says which steps run at which members, and which members will wait. @param log ends with the release */
+export function stepHints(log: VersionLog, status: PeerStatus): string[] {
+  const lines = stepPlansOf(log, status).flatMap(({ peer, plan: { run, obstacle }, changed }) =>
+    [
+      ...(obstacle === undefined ? [] : [`this release will WAIT, because ${obstacle}`]),
+      ...[...Map.groupBy(run, each => each.version)].map(
+        ([version, steps]) =>
+          `this release runs ${stepWords(steps.map(each => each.name))}${version < log.length ? ` with the files of version ${version}` : ''}`
+      ),
+      ...(changed.length === 0
+        ? []
+        : [
+            `the data has already had ${stepWords(changed)}, so your changes to that code do NOT run. To mend that data, add a step`
+          ])
+    ].map(words => ({ peer, words }))
+  )
+  return [...Map.groupBy(lines, each => each.words)].map(
+    ([words, same]) => `At ${namePeers(same.map(each => each.peer))}, ${words}.`
+  )
+}
+
+/**
+ * Says what else a halt of a version concerns. `promotions` have the same code. `others` have one of its new steps. Both list only the
+ * versions that are not halted, and that a member has yet to commit.
+ */
+export function pendingCopiesOf(
+  version: number,
+  { log, status }: { readonly log: VersionLog; readonly status: PeerStatus }
+): { promotions: number[]; others: Array<{ version: number; steps: string[] }> } {
+  const pending = log
+    .map(each => each.version)
+    .filter(each => {
+      const members = admittedPeersOf(status).filter(member => getsVersion(log, member, each))
+      const isOpen = each !== version && supersederOf(log, each) === undefined && haltOf(status, each) === undefined
+      return isOpen && (members.length === 0 || members.some(member => member.floor < each))
+    })
+  const isCopy = (each: number | undefined): boolean =>
+    each !== undefined && (each === version || isCopy(promotedVersionOf(log, each)))
+  const stepsOf = (each: number): string[] => (log[each - 1]?.descriptor.steps ?? []).flatMap(neededSteps)
+  const { descriptor } = entryOf(log, version)
+  const added = stepsOf(version).filter(name =>
+    channelsOf(descriptor).some(each => !stepsOf(serviceVersionAt(log, baseOf(descriptor, each))).includes(name))
+  )
+  const others = pending
+    .filter(each => !isCopy(each))
+    .map(each => ({ version: each, steps: stepsOf(each).filter(name => added.includes(name)) }))
+  return { promotions: pending.filter(isCopy), others: others.filter(each => each.steps.length > 0) }
+}
