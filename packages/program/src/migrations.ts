@@ -79,9 +79,12 @@ async function run({ job, words, step }: Migration, processes: ProgramProcesses 
   reportFailure(job, 'migration', exit)
   const how = describeProcessExit(exit)
   const subject = words === job.program.onUpgrade ? 'command of --on-upgrade' : step ? `step ${step}` : 'migration'
+  // Unlike a server, a migration gets no further try, because it may have done a part of its work.
+  const unsure = processes?.unsure
+  const advice = unsure === undefined ? '' : ` The process ${unsure} may not have been ready: give it a health check.`
   throw new InstarError(
     mentionsFullDisk(exit) ? 'DiskFull' : 'TransformFailed',
-    `The ${subject} of version ${job.version} failed: ${how}.${words === job.program.onUpgrade ? '' : ' Its changes are undone.'}`,
+    `The ${subject} of version ${job.version} failed: ${how}.${words === job.program.onUpgrade ? '' : ' Its changes are undone.'}${advice}`,
     { detail: { reason: 'migration', how } }
   )
 }

@@ -92,6 +92,11 @@ export class ProgramProcesses {
     return this.#ordered()
   }
 
+  /** The name of a young process without a check, which may still be starting. */
+  get unsure(): string | undefined {
+    return this.#ordered().find(each => performance.now() < each.unsureUntilMs)?.job.process.name
+  }
+
   /**
    * Starts those of `wanted` that do not run, and waits until they are ready. After a failure, the other processes keep running.
    *
