@@ -16,11 +16,15 @@ import { commandsOf, Terminal } from '../fixtures/terminal.js'
 const root = join(import.meta.dirname, '../..')
 const page = readFileSync(join(root, 'docs/start/jupyterhub.md'), 'utf8')
 const script = /^#!\/bin\/sh[^`]+/m.exec(page)![0]
+/** `Author` splits a line at spaces, so tabs replace the spaces inside quotes. */
 const command = (words: string): string =>
   commandsOf(page)
     .find(each => each.command.includes(words))!
     .command.replace('instar ', '')
     .replace('/var/lib/', '')
+    .replace(/'(.*)'/, (_, quoted: string) => quoted.replaceAll(' ', '\t'))
+/** Python starts twice in the pause, which takes long on a busy machine. */
+const release = `${command('release')} --needs pause=5m ${quickly}`
 const token = 'the-token-of-the-test'
 
 test(
@@ -49,10 +53,9 @@ test(
     expect(await hub()).toEqual(['4.1.6', 'ada'])
 
     const start = author.path('jupyterhub-5.4.6/start')
-    // This release passes its rehearsal, and fails only on the real database.
-    const failing = `${script.replace(/exec python.*--upgrade-db/, 'python -m jupyterhub upgrade-db')}exit 1`
-    await writeFile(start, `#!/bin/sh\nif [ "$INSTAR_REHEARSAL" ]; then\n${script}fi\n${failing}`)
-    expect(await author.fail(1, `${command('release')} ${quickly}`)).toContain('Version 2 failed')
+    // This release passes its rehearsal, migrates the real database, and then does not start.
+    await writeFile(start, `#!/bin/sh\n[ "$INSTAR_REHEARSAL$3" ] || exit 1\n${script}`)
+    expect(await author.fail(1, release)).toContain('Version 2 failed')
     await api('users/bob', 'POST')
     expect(await hub()).toEqual(['4.1.6', 'ada', 'bob'])
     const newColumn = 'managed_by_auth'
@@ -62,7 +65,7 @@ test(
     await writeFile(start, script)
     const terminal = new Terminal(author.path('.'), process.env)
     await visitJupyterHub(line => terminal.run(line), new URL('/', peer.httpUrl).origin, token)
-    await author.succeed(`${command('release')} ${quickly}`)
+    await author.succeed(release)
     await peer.until('has committed', ({ floor }) => floor === 3)
     await expectReplayed(() => peer.status(), 3, 10)
     await api('users/cy', 'POST')
