@@ -1,7 +1,7 @@
 // Runs the real last release beside this build. The last release is installed from its server archive, and its own command drives it.
 
 import { existsSync } from 'node:fs'
-import { readFile } from 'node:fs/promises'
+import { mkdir, readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { instarVersion } from '@instar/core'
 import { describe, expect, test } from 'vitest'
@@ -78,6 +78,34 @@ describe('the last release delivers this build', { timeout }, () => {
     await checkWrites()
     for (const line of dailyCommands) await last.run(a, ...line.split(' '))
     await expectNoBans(last, [a, b, c])
+  })
+
+  test('the first release with steps asks which of them an earlier --migrate has run', async () => {
+    const { home, last, current } = await createInstallations()
+    async function folderWith(version: number, ...steps: string[]): Promise<string> {
+      const folder = await notesFolder(last, version)
+      await mkdir(join(home, folder, 'steps'))
+      for (const step of steps) {
+        const script = `#!/bin/sh\necho ${step} >> "\${1:-$INSTAR_MEDIA}/ran"`
+        await writeFile(join(home, folder, 'steps', step), script, { mode: 0o755 })
+      }
+      return folder
+    }
+    await createNotes(last, a, '--volume', 'media:folder')
+    await last.start(a, undefined, optedIn)
+    await last.sign(a, 'release', await folderWith(2, '1-old'), '--migrate', './steps/1-old {media}', ...atOnce)
+    await last.sign(a, 'release', '--instar', await currentArchive(), '--stable', '1s')
+    await last.reaches(a, 3, 'committed', instarVersion)
+
+    const release = ['release', await folderWith(4, '1-old', '2-new'), '--migrations', 'steps', ...atOnce]
+    await expect(current.sign(a, ...release)).rejects.toThrow(/Version 2 converted the data.*--had <file-of-2>=2/s)
+    await current.sign(a, ...release, '--had', '1-old=2')
+    const ran = () => readFile(join(home, a, 'volumes/media/data/ran'), 'utf8')
+    expect(await ran()).toBe('1-old\n2-new\n')
+
+    // Later releases inherit the folder and the answer.
+    await current.sign(a, 'release', await folderWith(5, '1-old', '2-new', '3-next'), ...atOnce)
+    expect(await ran()).toBe('1-old\n2-new\n3-next\n')
   })
 })
 
