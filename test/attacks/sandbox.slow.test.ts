@@ -30,7 +30,8 @@ createServer(async (request, response) => {
 
 const releaseOf = (name: string) => ({
   [`${name}/main.mjs`]: server,
-  [`${name}/name`]: name
+  [`${name}/name`]: name,
+  [`${name}/steps/${name}`]: '#!/bin/sh\ncp -f "$INSTAR_PREVIOUS/name" "$INSTAR_DATA"'
 })
 
 type Shell = (script: string) => Promise<unknown>
@@ -125,7 +126,7 @@ test(
     const peer = author.network.addPeer('one')
     const shell: Shell = script => http(peer, '/', script)
     const release = async (name: string): Promise<string> => {
-      await author.succeed(`release ${name} ${quickly} --migrate cp\t-f\t{previous}/name\t{data}`)
+      await author.succeed(`release ${name} ${quickly} --migrations steps --had none`)
       return readFile(author.path('data/name'), 'utf8')
     }
     await start(peer)

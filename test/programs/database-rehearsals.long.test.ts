@@ -122,7 +122,7 @@ test.for(['the ordinary user', 'the user of the tests'])(
         set -- $(echo $url | sed -E 's,.*:([0-9]+)/,\1 ,')
         printf '\0\0\0\36\0\3\0\0user\0app\0database\0%s\0\0Q\0\0\0\14table t\0X\0\0\0\4' $2 | nc 127.0.0.1 $1 | grep -q "row of $2"
       done`
-    for (const name of ['one', 'two']) await writeShellImage(author, name, { migrate })
+    for (const name of ['one', 'two']) await writeShellImage(author, name, { 'steps/read-rows': migrate })
     await author.succeed(
       'network create --no-passphrase --program one.tar --volume aa:postgresql --volume bb:postgresql'
     )
@@ -134,7 +134,7 @@ test.for(['the ordinary user', 'the user of the tests'])(
     const peer = author.network.addPeer('first')
     await (user === 'the ordinary user' ? serve(peer) : peer.start())
     await peer.until('serves', ({ served }) => served !== undefined)
-    await author.succeed(`release two.tar --migrate /migrate ${quickly} --stable 1h --no-wait`)
+    await author.succeed(`release two.tar --migrations /steps ${quickly} --stable 1h --no-wait`)
     await runs(peer, 2)
     expect((await rehearsalOf(peer)).skipped).toBeUndefined()
   }

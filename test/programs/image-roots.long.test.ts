@@ -67,7 +67,7 @@ test('a failed migration and a kill leave the root as it was, and lost helpers c
   await serve(peer)
   const migration = `${change}; echo migrating; sleep 3; exit 1`
   await sh(peer, `echo old > /srv/note; echo '${migration}' > /data/migrate`)
-  await author.succeed('release one.tar --yes --no-wait --migrate sh\t/data/migrate')
+  await author.succeed('release one.tar --yes --no-wait --on-upgrade sh\t/data/migrate')
   await expect.poll(() => readFileSync(author.path('peer-1/log'), 'utf8'), patience).toContain('"msg":"migrating"')
   await peer.kill()
   await serve(peer)

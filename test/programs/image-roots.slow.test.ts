@@ -41,14 +41,19 @@ test('an image upgrades and rolls back at two peers, with its writes outside the
 
 test('the writes to an unchanged image follow its state through a rollback, a kill and a backup', options, async () => {
   const author = await Author.with({})
-  await writeShellImage(author, 'one', {}, { User: 'app' })
+  await writeShellImage(
+    author,
+    'one',
+    { 'steps/copy-note': '#!/bin/sh\ncat note >> "$INSTAR_DATA/note"' },
+    { User: 'app' }
+  )
   await author.succeed('network create --no-passphrase --program one.tar')
   const peer = author.network.addPeer('first')
   await serve(peer)
   expect(await sh(peer, 'rm /srv/sample; echo old > /srv/note; id -un')).toBe('app')
   await author.succeedAsOrdinaryUser('peer backup backup.tar.gz')
 
-  await author.succeed('release one.tar --yes --stable 1h --no-wait --migrate cp\t/srv/note\t{data}')
+  await author.succeed('release one.tar --yes --stable 1h --no-wait --migrations /steps')
   await runs(peer, 2)
   expect(await sh(peer, `${look}; echo trial > /srv/note`)).toBe('one\nnote\nold\nold')
   await peer.kill()

@@ -73,15 +73,16 @@ describe('the release of an image', () => {
     expect((await release(config, { volumes, run: ['run', '{more}'] })).program.volumes).toMatchObject(volumes)
   })
 
-  it('inherits what the author has chosen, but no migration', async () => {
+  it('inherits what the author has chosen, but no transform', async () => {
     const chosen: ProgramSettings = {
       ready: '/up',
       config: ['TOKEN'],
       endpoints: { port: { kind: 'http', port: 1 } },
+      onUpgrade: ['up'],
       stopMs: 5
     }
-    const earlier = await release(first, { ...chosen, run: ['work'], migrate: ['up'], settled: '/idle' })
-    const { program } = await release(second, {}, earlier.program)
+    const earlier = await release(first, { ...chosen, run: ['work'], settled: '/idle' })
+    const { program } = await release(second, {}, { ...earlier.program, migrate: ['convert'] })
     expect(program).toMatchObject({ ...chosen, run: ['init', 'work'], env: { TOKEN: '{TOKEN}' }, settled: '/idle' })
     expect(program.migrate).toBeUndefined()
   })

@@ -40,7 +40,8 @@ export async function startNotes(options?: Parameters<typeof startPostgresql>[0]
   const author = await Author.with({
     'one/main.mjs': program('one'),
     'two/main.mjs': program('two'),
-    'two/migrate': 'printf migrated >> "$1/file"; psql -Xq -v ON_ERROR_STOP=1 -d "$2" -f migration.sql'
+    'two/steps/migrate':
+      '#!/bin/sh\nprintf migrated >> "$INSTAR_DATA/file"; psql -Xq -v ON_ERROR_STOP=1 -d "$INSTAR_DB" -f migration.sql'
   })
   async function bind(use: 'own' | 'shared'): Promise<void> {
     await writeFile(author.path('value'), `${use}:${url}`)
@@ -62,7 +63,7 @@ export async function startNotes(options?: Parameters<typeof startPostgresql>[0]
     /** Publishes release two with this migration. */
     release: async (migration = `update notes set text = 'new'`, stable = '1h'): Promise<void> => {
       await writeFile(author.path('two/migration.sql'), migration)
-      await author.succeed(`release two --migrate sh\tmigrate\t{data}\t{db} ${quickly} --stable ${stable} --no-wait`)
+      await author.succeed(`release two --migrations steps ${quickly} --stable ${stable} --no-wait`)
     },
     reaches: (phase: string) =>
       peer.until(phase, ({ versions }) => versions.some(each => each.version === 2 && each.phase === phase), 300_000),

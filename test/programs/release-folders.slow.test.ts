@@ -50,7 +50,7 @@ test(
 
     expect(await author.fail(1, `revert ${quickly}`)).toContain('Version 2 stays')
     expect(await http(peer, '/')).toBe('two adopted hello')
-    await author.succeed(`release one --from 2=one ${quickly}`)
+    await author.succeed(`release one --reads 2 ${quickly}`)
     expect(await http(peer, '/')).toBe('one adopted')
   }
 )

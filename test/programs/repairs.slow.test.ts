@@ -18,36 +18,33 @@ createServer((request, response) => {
 }).listen(Number(port), '127.0.0.1')`
 
 test('a release after a resumed version keeps its command, and loses no migration', { timeout }, async () => {
-  const convert = `import { appendFileSync } from 'node:fs'; appendFileSync(process.argv[2] + '/text', 'converted')`
+  const convert = '#!/bin/sh\nprintf converted >> "$INSTAR_DATA/text"'
   const author = await Author.with({
     'one/main.mjs': server('one'),
     'two/main.mjs': server('two', `if (existsSync(data + '/unfit')) process.exit(1)`),
     ...Object.fromEntries(['three', 'four'].map(name => [`${name}/main.mjs`, server(name)])),
-    ...Object.fromEntries(['two', 'four'].map(name => [`${name}/convert.mjs`, convert]))
+    ...Object.fromEntries(['two', 'four'].map(name => [`${name}/steps/convert`, convert]))
   })
   const [first, unfit = first] = await author.start(`--program one --ready / ${command}`, 2)
   await unfit.until('serves', ({ served }) => served !== undefined)
   await http(unfit, '/unfit')
-  const migrate = '{node}\tconvert.mjs\t{data}'
-  await author.fail(1, `release two ${quickly} --schedule eager --migrate ${migrate} ${command} --require-login`)
+  await author.fail(1, `release two ${quickly} --schedule eager --migrations steps ${command} --require-login`)
   await author.succeed('resume 2 --yes')
   await first.until(
     'has committed without the other peer',
     ({ floor, peers }) => floor === 2 && peers[0]?.versions[0]?.isExcused === true
   )
 
-  const third = await author.run(`release three ${quickly} --back exact`)
+  // Only version 2 has the step, so the other peer cannot skip that version.
+  const third = await author.run(`release three ${quickly} --migrations none`)
   expect([third.code, third.err]).toEqual([1, expect.stringContaining('release again with --supersedes 2')])
   expect(third.out).toContain('this release waits behind it there')
   expect(await http(first, '/')).toBe('three converted --require-login')
   expect(await http(unfit, '/')).toBe('one old')
 
-  const repair = `release four ${quickly} --supersedes 2 --from 3=four`
-  expect(await author.fail(2, repair)).toContain('add --migrate "{node} convert.mjs {data}"')
-  expect(await author.fail(2, `${repair} --migrate 3=none`)).toContain('whose migration')
-  expect(await author.fail(2, `${repair} --migrate 3=`)).toContain('or the word none')
-  expect(await author.fail(2, `${repair} --migrate ${migrate}`)).toContain('add --migrate 3=none')
-  expect(await author.succeed(`${repair} --migrate ${migrate} --migrate 3=none`)).toMatch(
+  const repair = `release four ${quickly} --migrations steps --supersedes 2`
+  expect(await author.fail(2, repair)).toContain(`instar ${repair} --reads 3`)
+  expect(await author.succeed(`${repair} --reads 3`)).toMatch(
     /At 1 live peer with version 1, `run` changes from .* to .*--require-login/
   )
   for (const peer of [first, unfit]) expect(await http(peer, '/')).toBe('four converted --require-login')

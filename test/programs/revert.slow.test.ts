@@ -26,10 +26,9 @@ test(
       'one/main.mjs': server('one'),
       'one/old': '',
       'two/main.mjs': server('two'),
-      'two/migrate': '#!/bin/sh\nprintf M >> "$1/text"'
+      'two/steps/migrate': '#!/bin/sh\nprintf M >> "$INSTAR_DATA/text"'
     })
-    const pack =
-      'chmod +x two/migrate; for each in one two; do mkdir $each/empty; tar czf $each.tar.gz $each; rm -r $each; done'
+    const pack = 'for each in one two; do mkdir $each/empty; tar czf $each.tar.gz $each; rm -r $each; done'
     execFileSync('sh', ['-ec', pack], { cwd: author.path('.') })
     const [peer] = await author.start(
       '--program one.tar.gz --volume more:folder --volume db:postgresql -- {node} main.mjs {port} {data} {more}',
@@ -40,7 +39,7 @@ test(
     await http(peer, '/a')
 
     expect(await author.succeed(`release two.tar.gz ${quickly}`)).toContain(
-      '  added   migrate\n  changed main.mjs\n  removed old\n'
+      '  added   steps/migrate\n  changed main.mjs\n  removed old\n'
     )
     await http(peer, '/b')
     database.sql('notes', "create table notes as select 'old'")
@@ -48,7 +47,7 @@ test(
     await author.succeed(`revert --on current ${quickly}`)
     expect(await http(peer, '/')).toBe('one ab ab')
 
-    await author.succeed(`release two.tar.gz --migrate ./migrate\t{data} ${quickly}`)
+    await author.succeed(`release two.tar.gz --migrations steps ${quickly}`)
     expect(await http(peer, '/c')).toBe('two abMc abc')
     database.sql('notes', "insert into notes values ('newer')")
     expect(await author.fail(1, `revert --on current ${quickly}`)).toContain('try instar revert --on snapshot')

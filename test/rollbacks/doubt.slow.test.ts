@@ -59,7 +59,7 @@ test(
     await send(20)
     await expectAsks(/in doubt: it accepted only 0 of 20 calls \(before: 40 of 40\)/)
 
-    const repair = release('slow --from 2=slow')
+    const repair = release('slow --reads 2')
     await onTrial(3)
     await Promise.all([send(10), send(11, { signal: AbortSignal.timeout(4000) }, '/hang')])
     await expectAsks(/in doubt: its median call took/)

@@ -8,17 +8,18 @@ import { files } from './release.js'
 const timeout = 240_000
 const fast = `${quickly} --schedule eager`
 
-/** Answers with its release and its data. Each migration appends a word, so the data shows which ones have run, and how often. */
-const release = (name: string) => ({
+/** Answers with its release and its data. Each step appends a word, so the data shows which ones have run, and how often. */
+const release = (name: string, ...steps: string[]) => ({
   [`${name}/main.mjs`]: `
 import { existsSync, readFileSync } from 'node:fs'
 import { createServer } from 'node:http'
 const [data, port] = process.argv.slice(2)
 const text = existsSync(data + '/text') ? readFileSync(data + '/text', 'utf8') : ''
 createServer((_, response) => response.end(JSON.stringify('${name}:' + text))).listen(Number(port), '127.0.0.1')`,
-  [`${name}/${name}.mjs`]: `import { appendFileSync } from 'node:fs'; appendFileSync(process.argv[2] + '/text', ' ${name}')`
+  ...Object.fromEntries(
+    steps.map(step => [`${name}/steps/${step}`, `#!/bin/sh\nprintf ' ${step}' >> "$INSTAR_DATA/text"`])
+  )
 })
-const migrate = (name: string): string => `--migrate {node}\t${name}.mjs\t{data}`
 const bundlesAt = ({ dataDirectory }: LocalPeer) =>
   readdirSync(join(dataDirectory, 'bundles')).filter(each => /^[0-9a-f]{64}$/.test(each))
 
@@ -26,9 +27,14 @@ test(
   'a beta, a stable fix and a final release leave the right data at each peer, and a fix for an old line moves no other peer',
   { timeout },
   async () => {
-    const author = await Author.with(
-      Object.assign({}, ...['one', 'beta', 'fix', 'final', 'major', 'backport'].map(release)) as Record<string, string>
-    )
+    const author = await Author.with({
+      ...release('one'),
+      ...release('beta', 'beta'),
+      ...release('fix'),
+      ...release('final', 'beta', 'final'),
+      ...release('major', 'beta', 'final', 'major'),
+      ...release('backport', 'beta', 'final')
+    })
     const peers = await author.start('--program one --ready / -- {node} main.mjs {data} {port}', 3)
     const [first, tester = first, careful = first] = peers
     const read = () => Promise.all(peers.map(peer => http(peer, '/')))
@@ -41,11 +47,11 @@ test(
     for (const peer of peers) await peer.until('serves', ({ served }) => served !== undefined)
     await choose(tester, 'beta')
 
-    expect(await author.succeed(`release beta --channel beta ${migrate('beta')} ${fast}`)).toContain(
+    expect(await author.succeed(`release beta --channel beta --migrations steps ${fast}`)).toContain(
       'at 1 of 1 live peers in beta'
     )
     expect(await read()).toEqual(['one:', 'beta: beta', 'one:'])
-    expect(await author.succeed(`release fix ${fast}`)).toContain('does not run the migration of version 2 (beta)')
+    await author.succeed(`release fix ${fast}`)
     expect(await read()).toEqual(['fix:', 'beta: beta', 'fix:'])
     expect(await author.succeed('status --check')).toMatch(/runs +v3/)
 
@@ -54,17 +60,15 @@ test(
     expect((await tester.status()).channelWait).toContain('stays at version 2 until the channel stable has caught up')
     await choose(tester, 'beta')
     expect(await author.fail(2, `promote 3 beta ${fast}`)).toContain('was not built on version 2')
-    expect(await author.fail(2, `release final --channel all ${migrate('beta')} ${fast}`)).toContain(
-      'could run it twice'
-    )
 
-    const plan = await author.succeed(`release final --channel all ${migrate('final')} ${fast}`)
-    expect(plan).toMatch(/stable +2 +v3 → v4 \(migrations of v2, v4\)\s+beta +1 +v2 → v4 \(migration of v4\)/)
+    const plan = await author.succeed(`release final --channel all ${fast}`)
+    expect(plan).toMatch(/stable +2 +v3 → v4\s+beta +1 +v2 → v4/)
+    for (const words of ['runs the steps beta, final.', 'runs the step final.']) expect(plan).toContain(words)
     expect(await read()).toEqual(['final: beta final', 'final: beta final', 'final: beta final'])
 
     await choose(careful, 'v1')
-    await author.succeed(`release major --channel stable,beta ${migrate('major')} ${fast}`)
-    expect(await author.fail(2, `release backport --channel v1 ${fast}`)).toContain('add --from 4 or --from 5')
+    await author.succeed(`release major --channel stable,beta ${fast}`)
+    expect(await author.fail(2, `release backport --channel v1 ${fast}`)).toMatch(/built on version 5\?.*--from 4/)
     await author.succeed(`release backport --channel v1 --from 4 ${fast}`)
     expect(await read()).toEqual(['major: beta final major', 'major: beta final major', 'backport: beta final'])
     for (const peer of peers) expect((await peer.status()).problems).toEqual([])
@@ -72,41 +76,33 @@ test(
 )
 
 test(
-  'a ticket fixes the channel of a newcomer, and a promotion brings all migrations of a class',
+  'a ticket fixes the channel of a newcomer, and a beta of a class is promoted but cannot bring a transform',
   { timeout },
   async () => {
-    const double = `import { move, total } from './total.ts'
-export default move({ to: total('c', 'doubled'), verify: undefined, transform: { entries: ({ value }, { newState }) => newState.put('c', 2 * value) } })`
-    const author = await Author.with({
-      ...files,
-      'double.ts': double,
-      'next.ts': files['moved-patch.ts'].replace("'b'", "'c'")
-    })
+    const author = await Author.with({ ...files, 'next.ts': files['fixed.ts'].replace('fixed', 'next') })
     const [first] = await author.start('--class first.ts', 1)
     await first.until('serves', ({ served }) => served !== undefined)
     await http(first, '/add', [150])
-    await author.succeed(`release move.ts --channel beta ${fast}`)
-    await author.succeed(`release double.ts --channel beta ${fast}`)
+    expect(await author.fail(2, `release move.ts --channel beta ${fast}`)).toContain('add stable to --channel')
+    await author.succeed(`release fixed.ts --channel beta ${fast}`)
 
     const ticket = (await author.run('ticket --keys keys --channel beta')).out.trim()
     const tester = new LocalPeer('tester', author.path('tester'), () => Promise.resolve(ticket))
     onTestFinished(() => tester.stop())
     await tester.start({ words: ['--http', '0'] })
     await tester.until('serves', ({ served }) => served !== undefined)
-    expect([await http(first, '/read'), await http(tester, '/read')]).toEqual(['first 150', 'doubled 0'])
+    expect([await http(first, '/read'), await http(tester, '/read')]).toEqual(['first 150', 'fixed 0'])
     expect(bundlesAt(tester)).toHaveLength(1)
     expect(await author.fail(2, 'peer policy channel stable --data tester')).toContain('has fixed the channel beta')
 
-    expect(await author.succeed(`promote 3 stable ${fast}`)).toContain(
-      'lack the migration of version 2, so this release includes it'
-    )
-    expect(await http(first, '/read')).toBe('doubled 300')
+    await author.succeed(`promote 2 stable ${fast}`)
+    expect(await http(first, '/read')).toBe('fixed 150')
 
-    await first.until('sees the tester', ({ peers }) => peers[0]?.running === 3)
+    await first.until('sees the tester', ({ peers }) => peers[0]?.running === 2)
     await author.succeed(`release next.ts --channel beta ${fast}`)
-    expect(await http(tester, '/read')).toBe('patched 0')
+    expect(await http(tester, '/read')).toBe('next 0')
     await author.succeed(`revert ${fast}`)
-    expect([await http(first, '/read'), await http(tester, '/read')]).toEqual(['doubled 300', 'doubled 0'])
-    expect(await first.status()).toMatchObject({ running: { version: 4 }, newest: 6, problems: [] })
+    expect([await http(first, '/read'), await http(tester, '/read')]).toEqual(['fixed 150', 'fixed 0'])
+    expect(await first.status()).toMatchObject({ running: { version: 3 }, newest: 5, problems: [] })
   }
 )

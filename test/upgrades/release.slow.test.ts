@@ -42,7 +42,9 @@ test('no command runs old code on a newer layout with the same contract', { time
   await author.succeed(`release move.ts --back copy ${quickly}`)
   for (const command of ['upgrade build', 'release --yes']) {
     expect(await author.fail(2, `${command} first.ts`)).toContain('is the code of version 1')
-    expect(await author.fail(2, `${command} fixed.ts --supersedes 2`)).toMatch(/another layout.*--from 2=/)
+    expect(await author.fail(2, `${command} fixed.ts --supersedes 2`)).toMatch(
+      /read the data of version 2\?.*--from 2=/
+    )
   }
   expect(await author.fail(1, `revert ${quickly}`)).toMatch(/Version 2 stays.*Write an upgrade.*--from 2=/)
   expect(await read()).toEqual(['moved 150'])
@@ -83,8 +85,8 @@ test('a rollback by hand asks before it loses writes, and blocks the versions be
     'would wait behind it'
   )
   const repair = `release fixed.ts ${quickly} --stable 1h --no-wait`
-  expect(await author.fail(2, repair)).toContain('supersedes version 2, whose migration')
-  expect(await author.succeed(`${repair} --migrate none`)).toContain('REPAIRS versions 2, 3')
+  expect(await author.fail(2, repair)).toContain('Version 2 converts the data, but this release would leave that out')
+  expect(await author.succeed(`${repair} --reads 1`)).toContain('REPAIRS versions 2, 3')
   await reach(peers[0], 4, 'trial')
   expect(await author.succeed('revert --yes')).toContain('the halt is enough')
   expect(await read()).toEqual(['first 150'])
