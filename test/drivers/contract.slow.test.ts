@@ -1,7 +1,7 @@
 // The contract of `Driver`. Both drivers run the same tests, inside the test's process and without a peer.
 
 import { cpSync, mkdtempSync, readdirSync } from 'node:fs'
-import { rename, rm, symlink } from 'node:fs/promises'
+import { readFile, rename, rm, symlink } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { switchStages, type HostPlan, type SwitchStage } from '@instar/core'
@@ -174,6 +174,25 @@ describe.for(subjects)('the driver of $name', subject => {
       }
     }
   )
+
+  if (subject.name === 'programs')
+    it('runs `onUpgrade` of a replicated program on new data and at an upgrade, but at no restart or rollback', async () => {
+      const service = start()
+      const replicated = (plan: HostPlan): HostPlan => {
+        const { migrate: _migrate, reverse: _reverse, ...others } = plan.object.program!
+        const onUpgrade = ['sh', '-c', `printf ${plan.object.version} >> {data}/ran`]
+        const program = { ...others, replicated: true, onUpgrade }
+        const steps = plan.steps.map(step => ({ ...step, program, transform: 'none' as const }))
+        return { ...plan, object: { ...plan.object, program }, steps }
+      }
+      const upgrade: HostPlan = { ...plans.upgrade, rollback: { by: 'exact', object: replicated(plans.first).object } }
+      for (const plan of [plans.first, upgrade, { ...plans.toCopy, rollBack: 'exact' as const }].map(replicated)) {
+        await reach(service, plan)
+        await service.driver.stopService('the test restarts the program')
+        await reach(service, plan)
+      }
+      expect(await readFile(join(dataFolderOf(service.paths.state), 'ran'), 'utf8')).toBe('12')
+    })
 
   if (subject.name === 'programs')
     it('does not start while the data folder is missing, or is a link', async () => {

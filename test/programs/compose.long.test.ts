@@ -26,6 +26,9 @@ services:
     volumes: ['./db:/data']
 ${more}`
 
+/** A step gets no second try, so its database needs a check. */
+const databaseCheck = `    healthcheck: { test: 'wget -qO- db:5432/cgi-bin/sh --post-data=true' }`
+
 /** The migration adds a row, and then waits, so that the test can kill the peer. It runs at each start. */
 const migration = `
   migrate:
@@ -41,6 +44,8 @@ const migration = `
     depends_on: { migrate: { condition: service_completed_successfully } }`
 
 const inDatabase = (script: string) => `wget -qO- db:5432/cgi-bin/sh --post-data='${script}'`
+/** This step works only while the database runs. */
+const steps = { 'steps/add-row': `#!/bin/sh\n${inDatabase('echo step >> /data/rows')}` }
 const write = (peer: LocalPeer, word: string) =>
   sh(peer, `echo ${word} | tee /data/rows /srv/rows; ${inDatabase(`echo ${word} | tee /data/rows /srv/rows`)}`)
 /** Returns the image of the web server, and what each server finds in its volume and outside it. */
@@ -51,7 +56,8 @@ const look = async (peer: LocalPeer) => {
 
 async function startStack(): Promise<[Author, LocalPeer]> {
   const author = await Author.with({ 'compose.yaml': compose(1, ['./uploads:/data']) })
-  for (const name of ['1', '2']) await writeShellImage(author, name, {}, { Healthcheck: null, StopSignal: 'SIGTERM' })
+  for (const name of ['1', '2'])
+    await writeShellImage(author, name, steps, { Healthcheck: null, StopSignal: 'SIGTERM' })
   await author.succeed('network create --no-passphrase --program compose.yaml')
   const peer = author.network.addPeer('first')
   await serve(peer)
@@ -59,22 +65,33 @@ async function startStack(): Promise<[Author, LocalPeer]> {
   return [author, peer]
 }
 
-test('a kill undoes the migration of a stack, and a rollback covers all its processes', options, async () => {
-  const [author, peer] = await startStack()
-  writeFileSync(author.path('compose.yaml'), compose(2, ['./uploads:/data'], migration))
-  await author.succeed('release compose.yaml --yes --stable 1h --no-wait')
-  await expect.poll(() => readFileSync(author.path('peer-1/log'), 'utf8'), patience).toContain('migrate: migrating')
-  const database = (await findBelow(peer.pid!, 'httpd -f -p 5432'))!
-  await peer.kill()
-  await serve(peer)
-  await runs(peer, 2)
-  expect(await stateOf(database)).toBe('ended')
-  expect(await look(peer)).toBe('v2, web old -, db old migrated old')
+test(
+  'a kill undoes the step and the migration of a stack, and a rollback covers all its processes',
+  options,
+  async () => {
+    const [author, peer] = await startStack()
+    writeFileSync(author.path('compose.yaml'), compose(2, ['./uploads:/data'], databaseCheck + migration))
+    await author.succeed('release compose.yaml --migrations /steps --yes --stable 1h --no-wait')
+    await expect.poll(() => readFileSync(author.path('peer-1/log'), 'utf8'), patience).toContain('migrate: migrating')
+    const database = (await findBelow(peer.pid!, 'httpd -f -p 5432'))!
+    await peer.kill()
+    await serve(peer)
+    await runs(peer, 2)
+    expect(await stateOf(database)).toBe('ended')
+    expect(await look(peer)).toBe('v2, web old -, db old step migrated old')
 
-  await write(peer, 'trial')
-  await peer.control.rollBack(2)
-  await runs(peer, 1)
-  expect(await look(peer)).toBe('v1, web old old, db old old')
+    await write(peer, 'trial')
+    await peer.control.rollBack(2)
+    await runs(peer, 1)
+    expect(await look(peer)).toBe('v1, web old old, db old old')
+  }
+)
+
+test('a failed migration names the process without a check that it may have needed', options, async () => {
+  const [author] = await startStack()
+  expect(await author.fail(1, `release compose.yaml --on-upgrade false ${quickly}`)).toContain(
+    'The process db may not have been ready'
+  )
 })
 
 test('a renamed volume keeps its data, and a backup restores the volumes and roots of a stack', options, async () => {

@@ -131,6 +131,22 @@ test('an unsettled job outlasts the hand-over, and the next release waits for it
   expect([await http(peer, '/'), await isRunning(peer, 'one')]).toEqual(['three', false])
 })
 
+test('releases do not overlap while the data lacks a step', { timeout }, async () => {
+  const author = await Author.with({
+    ...Object.fromEntries(['one', 'two', 'three'].map(name => [`${name}/main.mjs`, server(name)])),
+    ...Object.fromEntries(['two', 'three'].map(name => [`${name}/steps/first`, '#!/bin/sh\nprintf once >> ~/ran']))
+  })
+  const [peer] = await author.start('--program one --overlap -- {node} main.mjs', 1)
+  expect(await http(peer, '/')).toBe('one')
+  await author.succeed(`release two --migrations steps ${quickly}`)
+  expect(await warnings(peer)).toContain('did not overlap the releases, because the data lacks a step')
+
+  const socket = await openWebSocket(peer)
+  await author.succeed(`release three ${quickly}`)
+  expect([await http(peer, '/'), await ask(socket)]).toEqual(['three', 'two'])
+  expect(readFileSync(author.path('peer-1/home/ran'), 'utf8')).toBe('once')
+})
+
 test('the plan and the status say why releases do not overlap', { timeout }, async () => {
   const { author, peer } = await start({ two: '', three: '', four: '' })
   expect(await author.fail(2, 'release --overlap two')).toContain('before --overlap')
