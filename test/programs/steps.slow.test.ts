@@ -90,11 +90,12 @@ test('rollbacks, old states and backups carry the record, so each of them gets a
 
   await writeRelease(author, 'repair', { '0-old': step, '1-renamed': step })
   const refusal = await author.fail(2, `release repair --supersedes 2 ${fast} -- {node} main.mjs {data} {port}`)
-  expect(refusal).toMatch(/2 questions[^]*1\. .*read the data of version 3[^]*2\. .*renamed 1-a to 1-renamed/)
+  expect(refusal).toMatch(/2 questions[^]*1\. .*read the data of version 3[^]*2\. .*1-renamed has the code of 1-a/)
   expect(offeredLine(refusal)).toContain("--reads 3 --had 1-renamed=1-a -- '{node}' main.mjs")
   await author.succeed(offeredLine(refusal).replaceAll("'", ''))
   expect(await read()).toEqual(['repair: 1-a/two', 'repair: 1-a/two'])
 
+  for (const each of peers) await each.until('sees the commit', status => status.peers[0]?.floor === 4)
   const newcomer = author.network.addPeer('newcomer')
   await newcomer.start({ words: [...words, '--allow-programs'] })
   await newcomer.until('serves', ({ served }) => served !== undefined)
@@ -158,4 +159,41 @@ appendFileSync(process.env.INSTAR_DATA + '/text', ' after-' + readFileSync(proce
   await author.succeed(`revert --on current ${fast}`)
   await author.succeed(`release one --on-upgrade none ${fast}`)
   expect(await read()).toEqual(['one: tool/one after-one tool/two'])
+})
+
+test(
+  'asks before a step runs under a second name, on data that has always had it, or for code that lacks it',
+  options,
+  async () => {
+    const { author, read } = await startPeers(['stable', 'beta'], '--ready /', { '0-old': `${step}# old\n` })
+    const answer = async (line: string, answers: string): Promise<void> => {
+      expect(offeredLine(await author.fail(2, `${line} ${fast}`))).toBe(`${line} ${fast} ${answers}`)
+      await author.succeed(`${line} ${fast} ${answers}`)
+    }
+    const old = { '0-old': `${step}# old\n` }
+    await writeRelease(author, 'beta', { ...old, '5-index': step })
+    await answer('release beta --channel beta --migrations migrations', '--had 0-old=1')
+    await writeRelease(author, 'hot', old)
+    await answer('release hot --channel all', '--reads 2')
+    expect(await read()).toEqual(['hot:', 'hot: 5-index/beta'])
+
+    await writeRelease(author, 'backport', { ...old, '4-index': step })
+    await answer('release backport --channel all', '--had 4-index=5-index')
+    expect(await read()).toEqual(['backport: 4-index/backport', 'backport: 5-index/beta'])
+  }
+)
+
+test('--on-upgrade runs at a revert to code that the peer has skipped', options, async () => {
+  const { author, peers, read } = await startPeers(['stable', 'stable'], '--ready / --on-upgrade ./tool\t{data}')
+  const [first, asked = first] = peers
+  await author.succeed(`peer policy ask on --data ${asked.dataDirectory}`)
+  for (const name of ['two', 'three']) {
+    await writeRelease(author, name)
+    await author.succeed(`release ${name} ${fast}`)
+  }
+  await author.succeed(`revert --on current ${fast}`)
+  await asked.until('knows the revert', ({ newest }) => newest === 4)
+  await author.succeed(`peer approve 4 --data ${asked.dataDirectory}`)
+  await asked.until('has the revert', ({ floor }) => floor === 4)
+  expect(await read()).toEqual(['two: tool/one tool/two tool/three', 'two: tool/one tool/two'])
 })

@@ -20,6 +20,7 @@ import {
   draftRevert,
   haltOf,
   OpenQuestions,
+  otherSteps,
   parentsOfPlace,
   revertTargetOf,
   withoutUpgrade,
@@ -236,7 +237,10 @@ export class Author {
 
   /** Corrects the answers that are not true of this code. The author makes a program read any data, but gives a class a module. */
   #truthful(options: Advice, sources: Sources): Advice {
-    if (this.#isProgram) return options.had === undefined ? options : { ...options, had: this.#earlierNames(sources) }
+    if (this.#isProgram)
+      return options.had === undefined
+        ? options
+        : { ...options, had: { ...this.#earlierNames(sources), [otherSteps]: 'none' } }
     const { reads = [] } = options
     const unread = reads.filter(
       each => this.#lackedAt(each, sources).length > 0 || this.#world.sourcesAt(each).format !== sources.format
@@ -273,7 +277,9 @@ export class Author {
     const base = merged([...(isAgain ? this.reverted : []), ...place.includes, ...lines.toReversed()].map(at))
     const settled = parents.flatMap(each => at(each).needs)
     const files = merged([...this.#world.sources.values(), base]).folder.filter(each => base.needs.includes(each.id))
-    const old = edited(options.hasAllFiles || isAgain ? { ...base, folder: files } : base, change.edit, id, settled)
+    // The code has the changes of all its channels, so the author answers that question by adding their files.
+    const hasAllFiles = options.hasAllFiles ?? options.reads?.some(each => parents.includes(each))
+    const old = edited(hasAllFiles || isAgain ? { ...base, folder: files } : base, change.edit, id, settled)
     const named = (options.from ?? []).filter(each => each.entry !== undefined).map(each => each.version)
     const hasExtra = change.hasExtra === true && !this.#hasChannels
     const sources: Sources = {

@@ -6,6 +6,7 @@ export { draftRelease, type Source } from './draft/draft-release.js'
 export { channelsToRevert, draftRevert, revertData, revertTargetOf, type RevertData } from './draft/draft-revert.js'
 export { draftUpgrade, type Draft } from './draft/draft-upgrade.js'
 export {
+  otherSteps,
   routelessClass,
   withoutUpgrade,
   type BuiltClass,

@@ -153,7 +153,8 @@ async function manifestBytesIn(folder: string, id: string): Promise<Buffer | und
   return bytes !== undefined && hash('sha256', bytes) === id ? bytes : undefined
 }
 
-async function manifestIn(folder: string, id: string): Promise<Manifest | undefined> {
+/** Returns the manifest in the folder of a bundle, if it has this id. */
+export async function manifestIn(folder: string, id: string): Promise<Manifest | undefined> {
   const bytes = await manifestBytesIn(folder, id)
   const parsed = bytes && parseManifest(bytes)
   return parsed?.verdict === 'accept' ? parsed.value : undefined

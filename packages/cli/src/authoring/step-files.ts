@@ -20,6 +20,8 @@ import {
   type VersionLog
 } from '@instar/core'
 import { serviceVersionAt, type BuiltProgram } from '@instar/planner'
+import { bundleFolderOf } from '@instar/node/control'
+import { manifestIn } from './file-changes.js'
 
 /** A file, folder or link of a bundle. Only an executable file has a hash. */
 interface Entry {
@@ -64,12 +66,12 @@ export function stepFilesOf(program: Program, bundles: readonly ProgramFiles[]):
 }
 
 /**
- * Refuses files that contain the steps of another channel or of a reverted release, if they do not inherit its `--migrations`. The code would
+ * Refuses files that contain the steps of a recent release, if they do not inherit its `--migrations`. The code would
  * start on unconverted data.
  *
  * @throws InstarError BadInput
  */
-export function assertStepsNotForgotten({ program, bundles }: BuiltProgram, log: VersionLog): void {
+export function assertStepsNotForgotten({ program, bundles }: BuiltProgram, log: VersionLog, module?: string): void {
   const newest = channelsOfLog(log).map(
     each => entryOf(log, serviceVersionAt(log, newestOf(log, each) ?? 1)).descriptor
   )
@@ -85,14 +87,31 @@ export function assertStepsNotForgotten({ program, bundles }: BuiltProgram, log:
     )
       throw new InstarError(
         'BadInput',
-        `Version ${version} has its steps in ${folder}. This release has that folder too, but does not inherit the option: add --migrations ${folder}, or --migrations none.`
+        `Version ${version} has its steps in ${folder}. This release has that folder too, but does not inherit the option: ${module === undefined ? `add --migrations ${folder}, or --migrations none` : `add \`migrations\` to ${module}, or remove the folder`}.`
       )
   }
 }
 
+/** Returns `BuiltProgram.shipped`, as far as the local peer has the files of the `earlier` release. */
+export async function shippedSteps(
+  { program, steps = {} }: BuiltProgram,
+  earlier: Program | undefined,
+  dataDirectory: string
+): Promise<string[]> {
+  if (program.migrations === undefined || earlier === undefined || earlier.migrations !== undefined) return []
+  const folder = folderInBundle(program.migrations, program)
+  const [id = ''] = Object.values(earlier.files)
+  const paths = new Set((await manifestIn(bundleFolderOf(dataDirectory, id), id))?.files.map(each => each.path))
+  return Object.keys(steps).filter(name => paths.has(folder + name))
+}
+
+function folderInBundle(path: string, { image }: Pick<Program, 'image'>): string {
+  return image === undefined ? posix.join(path, '/') : `${posix.resolve(image.cwd ?? '/', path).slice(1)}/`
+}
+
 /** Lists a folder of the main process, with relative paths, for each platform. */
 function entriesIn(path: string, { files, image }: Program, bundles: readonly ProgramFiles[]): Entry[][] {
-  const folder = image === undefined ? posix.join(path, '/') : `${posix.resolve(image.cwd ?? '/', path).slice(1)}/`
+  const folder = folderInBundle(path, { image })
   return bundles
     .filter(each => Object.values(files).includes(each.bundle))
     .map(bundle =>

@@ -28,7 +28,7 @@ import { fileChangesOf, fileChangesText } from './file-changes.js'
 import { assertOutside, programOf } from './program-folder.js'
 import { buildImages, sourceAt } from './program-images.js'
 import { functionsIn } from './schedule-code.js'
-import { assertStepsNotForgotten } from './step-files.js'
+import { assertStepsNotForgotten, shippedSteps } from './step-files.js'
 
 export interface BuildOptions extends UpgradeOptions, RepairOptions {
   readonly title: string
@@ -97,6 +97,7 @@ export async function buildNext(
     async function readModule(): Promise<BuiltClass> {
       const module = await buildClass(path)
       assertNoSecrets(module.builtProgram, options.public)
+      if (module.builtProgram !== undefined) assertStepsNotForgotten(module.builtProgram, view.log, entry)
       return module
     }
     async function readProgram(earlier: Program | undefined): Promise<BuiltProgram> {
@@ -105,7 +106,7 @@ export async function buildNext(
         : buildImages(source, { ...options, privateFolders, given, earlier }))
       assertNoSecrets(built, options.public)
       if (given.migrations === undefined) assertStepsNotForgotten(built, view.log)
-      return built
+      return { ...built, shipped: await shippedSteps(built, earlier, dataDirectoryOf(options, io)) }
     }
     if (kind === 'module' && from === undefined && Object.keys(given).length > 0)
       throw new InstarError(

@@ -1,6 +1,5 @@
 import { parse } from 'node:path'
 import type { RepairOptions } from '@instar/planner'
-import { InvalidArgumentError } from 'commander'
 import { buildUpdate } from '../authoring/build-update.js'
 import { sourceAt, withWorkplace } from '../authoring/program-images.js'
 import { buildNext, readNetwork, writeUpgrade } from '../authoring/write-upgrade.js'
@@ -104,19 +103,7 @@ function addSources(command: Command): Command {
       'the channels that get the release, such as beta, stable,beta or all (default: stable)',
       parseChannels
     )
-    .option(
-      '--had <file>=<earlier>',
-      'a step does not run on data that has had this earlier step, or the --migrate of this version; all data has had version 1; may be repeated, and later releases inherit it; "none" says that all added steps are new',
-      collectHad
-    )
   return addRepairOptions(addProgramOptions(command, 'as before'))
-}
-
-function collectHad(text: string, before: RepairOptions['had'] = {}): RepairOptions['had'] {
-  const [, file, earlier = ''] = /^([^=]+)=(.+)$/.exec(text) ?? []
-  if (file !== undefined) return { ...before, [parse(file).base]: parse(earlier).base }
-  if (text === 'none') return before
-  throw new InvalidArgumentError('Write <new name>=<old name> for a renamed step, <file>=<version>, or the word none.')
 }
 
 async function sourcesOf([first, ...rest]: Words, options: SourceOptions, io: Io) {

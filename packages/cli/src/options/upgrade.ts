@@ -1,5 +1,6 @@
+import { basename } from 'node:path'
 import { defined, flawOfHealth, type Health, type Needs, type ClassUpgrade } from '@instar/core'
-import type { NamedStart, UpgradeTerms } from '@instar/planner'
+import { otherSteps, type NamedStart, type RepairOptions, type UpgradeTerms } from '@instar/planner'
 import { Option, InvalidArgumentError } from 'commander'
 import type { Command } from '../command.js'
 import { addDryRunOption, type PeerOptions, type WriteOptions } from './global.js'
@@ -134,10 +135,22 @@ export function addRepairOptions(command: Command): Command {
       collectVersion
     )
     .option(
+      '--had <file>=<earlier>',
+      'a step does not run on data that has had this earlier step, or the --migrate of this version; all data has had version 1; may be repeated, and later releases inherit it; <file>=none takes that back, and "none" says that all other steps are new',
+      collectHad
+    )
+    .option(
       '--from <version>[=<module>]',
       'upgrade from this version; may be repeated. A version alone says that your code is built on it: the release supersedes later versions of its channel, and needs the steps of another channel. With a module or folder, its peers get that code, which must read or convert their state. With "none", they get no upgrade',
       collectStart
     )
+}
+
+function collectHad(text: string, before: RepairOptions['had'] = {}): RepairOptions['had'] {
+  const [, file, earlier = ''] = /^([^=]+)=(.+)$/.exec(text) ?? []
+  if (file !== undefined) return { ...before, [basename(file)]: basename(earlier) }
+  if (text === 'none') return { ...before, [otherSteps]: text }
+  throw new InvalidArgumentError('Write <new name>=<old name> for a renamed step, <file>=<version>, or the word none.')
 }
 
 function collectVersion(text: string, before: readonly number[] = []): readonly number[] {

@@ -23,6 +23,7 @@ import { checkDraft } from './draft-release.js'
 import { askAtOnce, type Question } from './questions.js'
 import { publishedCodeAt } from './steps.js'
 import { undecidedStarts } from './transforms.js'
+import { stepQuestions } from './step-questions.js'
 
 /** The author's choices for a promotion. */
 export type PromotionChoices = Omit<ReleaseTerms, 'title'> & RepairOptions
@@ -47,7 +48,12 @@ export async function draftPromotion(promoted: number, given: PromotionChoices, 
       answer: { reads: [start] }
     }))
     const notes = [...hints, ...untriedHints(promoted, knowledge), ...draft.hints]
-    return checkDraft({ ...draft, hints: notes }, [...ofFixes, ...ofTransforms], choices, status)
+    return checkDraft(
+      { ...draft, hints: notes },
+      [...ofFixes, ...ofTransforms, ...stepQuestions(draft.log, choices)],
+      choices,
+      status
+    )
   })
 }
 

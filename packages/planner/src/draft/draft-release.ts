@@ -24,9 +24,9 @@ import { baseQuestions, checkWays, furtherStartsOf, repairQuestions } from './ch
 import { badVersionsOf, isReverted, livePeersOf, failureAt, troubleAt } from '../roll-out/roll-out.js'
 import type { BuiltClass, BuiltProgram, Knowledge, ReleaseTerms, RepairOptions } from './inputs.js'
 import { askAtOnce, assertAnswered, type Question } from './questions.js'
-import { renamingQuestions } from './steps.js'
 import { assertTransformIsForStable, undecidedStarts } from './transforms.js'
 import { canSkip } from '../roll-out/predictions.js'
+import { stepQuestions } from './step-questions.js'
 
 // Decides what `instar release` publishes (promise A). The result depends only on the arguments, which bring the functions that read code.
 
@@ -68,7 +68,7 @@ export function draftRelease(sources: readonly Source[], given: ReleaseChoices, 
       text: `${cause} Which module upgrades from version ${start}? If your code takes that data as it is, write --reads ${start} instead.`,
       answer: { from: [{ version: start, entry: '<module>' }] }
     }))
-    const questions = [...ofTransforms, ...(choices.had === undefined ? renamingQuestions(draft.log) : [])]
+    const questions = [...ofTransforms, ...stepQuestions(draft.log, choices, code[0]?.builtProgram?.shipped)]
     return checkDraft({ ...draft, hints: [...hints, ...draft.hints] }, questions, choices, status)
   })
 }

@@ -30,6 +30,8 @@ export interface BuiltProgram {
   readonly bundles: readonly ProgramFiles[]
   /** The files in the folder `migrations`; see `Steps.files`. */
   readonly steps?: Steps['files'] | undefined
+  /** Those of them that the previous release had as plain files, without `migrations`. */
+  readonly shipped?: readonly string[]
   readonly hints: readonly string[]
 }
 
@@ -73,9 +75,12 @@ export interface RepairOptions {
   readonly channel?: readonly string[]
   /** The versions whose data the code reads. */
   readonly reads?: readonly number[]
-  /** For the file of a step: the earlier step or the number of the version that has done the same, or `none`. */
+  /** For the file of a step: the earlier step or the number of the version that has done the same, or `none`. See {@link otherSteps}. */
   readonly had?: Readonly<Record<string, string>>
 }
+
+/** The key in `had` for `--had none`, which says that all other steps are new. */
+export const otherSteps = '*'
 
 /** What the local peer knows about the versions and the members. */
 export interface Knowledge {

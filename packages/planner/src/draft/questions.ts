@@ -1,7 +1,7 @@
 // Instar cannot know from which sources an author has built a release, or which data that code reads. It asks, and it asks everything at once.
 
-import { InstarError } from '@instar/core'
-import type { RepairOptions } from './inputs.js'
+import { InstarError, isStepFile } from '@instar/core'
+import { otherSteps, type RepairOptions } from './inputs.js'
 
 /** Something that only the author can decide. */
 export interface Question {
@@ -64,22 +64,22 @@ export function assertAnswered(questions: readonly Question[]): void {
 /** Adds an answer to the author's options, apart from the values that the author must fill in. */
 function withAnswer<Choices extends RepairOptions>(
   choices: Choices,
-  { supersedes, from = [], reads = [] }: Question['answer']
+  { supersedes, from = [], reads = [], had = {} }: Question['answer']
 ): Choices {
   return {
     ...choices,
     supersedes: supersedes ?? choices.supersedes,
     from: [...(choices.from ?? []), ...from.filter(each => each.entry === undefined)],
-    reads: [...(choices.reads ?? []), ...reads]
+    reads: [...(choices.reads ?? []), ...reads],
+    had: { ...choices.had, ...(Object.keys(had).every(isStepFile) ? had : { [otherSteps]: 'none' }) }
   }
 }
 
-function optionsOf({ supersedes, from = [], reads = [], had }: Question['answer']): string[] {
-  const pairs = Object.entries(had ?? {}).map(([file, earlier]) => `--had ${file}=${earlier}`)
+function optionsOf({ supersedes, from = [], reads = [], had = {} }: Question['answer']): string[] {
   return [
     ...(supersedes === undefined ? [] : [`--supersedes ${supersedes}`]),
     ...from.map(({ version, entry }) => `--from ${version}${entry === undefined ? '' : `=${entry}`}`),
     ...reads.map(each => `--reads ${each}`),
-    ...(had !== undefined && pairs.length === 0 ? ['--had none'] : pairs)
+    ...Object.entries(had).map(([file, earlier]) => `--had ${file === otherSteps ? '' : `${file}=`}${earlier}`)
   ]
 }

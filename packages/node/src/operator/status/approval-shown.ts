@@ -45,7 +45,7 @@ export function awaitedApprovalOf(state: Readonly<PeerState>, progress: VersionP
   const back = here && upgradeWords(here, { old: 'the old version', new: `version ${version}` }).back
   const pause = pauseWords(state, progress, upgrade?.needs?.pauseMs)
   const earlier = upgrade?.migrations?.filter(each => each < version) ?? []
-  const steps = stepPlanOf(state, version)?.run.map(each => each.name) ?? []
+  const steps = stepPlanOf(state, version, each => skips.includes(each))?.run.map(each => each.name) ?? []
   const migrations = [
     ...earlier.map(each => `the migration of version ${each}`),
     ...(steps.length === 0 ? [] : [stepWords(steps)])
