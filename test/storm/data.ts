@@ -1,13 +1,6 @@
 // Follows what has really happened to the data of one peer. It never reads the record that Instar keeps.
 import type { HostPlan, UpgradeStep } from '@instar/core'
-import type { World } from './world.js'
-
-/** The ids of the steps or transforms that the current state and the old states have had. An id appears once for each run. */
-export interface Data {
-  readonly version: number
-  readonly had: readonly number[]
-  readonly old: Readonly<Record<number, readonly number[]>>
-}
+import type { Data, World } from './world.js'
 
 /** Returns the data after a return to the old state of a version. */
 export function restoredData(data: Data, version: number): Data {

@@ -21,7 +21,6 @@ import { certificate } from '../../packages/core/test/claims.js'
 import { Simulation, SimulatedPeer, type SimulationOptions } from '../../packages/core/test/simulation.js'
 import { configProblems } from '../../packages/node/src/operator/settings/config-control.js'
 import { statusOf, type StatusSources } from '../../packages/node/src/operator/status/status.js'
-import type { Data } from './data.js'
 import type { Sources, StepFile } from './sources.js'
 
 export const minuteMs = 60_000
@@ -51,6 +50,13 @@ export const troubles = ['fullDisk', 'noDownload', 'noRehearsal', 'slowMigration
 
 /** A signed document. All peers get the documents in the same order. */
 type Document = Descriptor | Parameters<SimulatedPeer['trust']>[0]
+
+/** The ids of the steps or transforms that the current state and the old states have had. An id appears once for each run. */
+export interface Data {
+  readonly version: number
+  readonly had: readonly number[]
+  readonly old: Readonly<Record<number, readonly number[]>>
+}
 
 /** What the world knows about a peer's machine. */
 export class Machine {

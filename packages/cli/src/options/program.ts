@@ -144,7 +144,7 @@ function parseReady(text: string): Program['ready'] {
 }
 
 /** Splits a command at spaces. A word in single or double quotes stays whole. */
-export function splitCommand(text: string): string[] {
+function splitCommand(text: string): string[] {
   return (text.match(/(?:"[^"]*"|'[^']*'|\S)+/g) ?? []).map(word => word.replace(/"([^"]*)"|'([^']*)'/g, '$1$2'))
 }
 

@@ -4,7 +4,7 @@ import type { HaltInit } from '@instar/signer'
 import { withPeer } from '../control/connect.js'
 import type { Io } from '../io.js'
 import type { PeerOptions } from '../options/global.js'
-import { readTrust } from '../trust/read-trust.js'
+import { readAnyTrust } from '../trust/read-trust.js'
 import type { MakeProposal } from './sign-and-publish.js'
 
 type Order = Omit<HaltInit, 'nowMs'>
@@ -22,7 +22,7 @@ export function proposeOrder(given: Order, options: PeerOptions, io: Io): MakePr
 async function withPromotions(given: Order, options: PeerOptions, io: Io): Promise<Order[]> {
   const { version, order, reason } = given
   const { log, status } = await withPeer(options, io, async client => ({
-    log: (await readTrust(client, io.now())).log,
+    log: (await readAnyTrust(client, io.now())).log,
     status: await client.wholeStatus()
   }))
   const { promotions = [], others = [] } =

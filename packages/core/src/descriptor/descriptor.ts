@@ -410,7 +410,7 @@ export function isSkippable(upgrade: ClassUpgrade): boolean {
   return canBeSkipped(upgrade) && !traitsOf(upgrade).convertsState
 }
 
-/** Whether a peer may leave out an upgrade that is bad for it (R4). Unlike {@link isSkippable}, this can hold for a program too. */
+/** Whether a peer may leave out an upgrade that is bad for it (R4). Unlike `isSkippable`, this can hold for a program too. */
 export function canBeSkipped(upgrade: ClassUpgrade): boolean {
   const { oldClass, newClass, simulations } = upgrade
   return isOnSameState(upgrade) && oldClass === newClass && simulations === undefined && !traitsOf(upgrade).isReplicated

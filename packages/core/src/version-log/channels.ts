@@ -63,7 +63,7 @@ export function ancestryOf(log: VersionLog, versions: readonly number[]): readon
 /** If a version is a promotion, returns the version of another channel whose code and settings it has. */
 export function promotedVersionOf(log: VersionLog, version: number): number | undefined {
   const { descriptor } = entryOf(log, version)
-  if (descriptor.channels === undefined || descriptor.reverts !== undefined) return undefined
+  if (descriptor.channels === undefined || (descriptor.reverts ?? descriptor.outlineOf) !== undefined) return undefined
   const codeAt = (each: number) =>
     Object.fromEntries(
       [...classesAt(log, each)].map(([name, { bundle, program }]) => [
