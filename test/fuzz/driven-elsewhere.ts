@@ -49,6 +49,7 @@ export const driven: Readonly<Record<string, string>> = {
   'core:judgeHealth': noBytes,
   'core:judgeRoutes': noBytes,
   'core:judgeSimulations': noBytes,
+  'core:judgeTrial': noBytes,
   'disk:parseBatch': ownLog,
   'disk:readLogRecords': ownLog,
   'disk:readManifest': 'CURRENT, then parseManifest',

@@ -1,3 +1,6 @@
+import { databasesOf, requiredConfigOf } from './descriptor/databases.js'
+import { readyMsDefault, type Program } from './descriptor/program.js'
+
 /** The ways in which the rules treat classes, programs and replicated programs differently. */
 export interface Traits {
   /**
@@ -20,6 +23,14 @@ export interface Traits {
   readonly isProbedByDefault: boolean
   /** A release can bring new files and keep the module. The descriptor then knows better than the module what runs. */
   readonly hasOwnRelease: boolean
+  /** The running code has a check that delays its upgrade while it has work in progress. */
+  readonly hasSettledCheck: boolean
+  /** A trial can fail through no fault of the code, because a database does not answer. */
+  readonly hasDatabases: boolean
+  /** The names of the values without which the service does not start. A class has its own validator instead. */
+  readonly requiredConfig: readonly string[]
+  /** How long the service may take to become ready. */
+  readonly readyMs: number
 }
 
 const ofClass: Traits = {
@@ -29,26 +40,34 @@ const ofClass: Traits = {
   restartsService: false,
   hasReadyCheck: false,
   isProbedByDefault: false,
-  hasOwnRelease: false
+  hasOwnRelease: false,
+  hasSettledCheck: false,
+  hasDatabases: false,
+  requiredConfig: [],
+  readyMs: readyMsDefault
 }
-const ofProgram: Traits = {
-  convertsState: true,
-  takesSnapshot: true,
-  isReplicated: false,
-  restartsService: true,
-  hasReadyCheck: true,
-  isProbedByDefault: true,
-  hasOwnRelease: true
-}
-const ofReplica: Traits = { ...ofProgram, isReplicated: true, takesSnapshot: false, isProbedByDefault: false }
 
 /** A class upgrade, or a part of a host plan. */
 export interface WithTraits {
-  readonly program?: { readonly replicated?: boolean | undefined } | undefined
+  readonly program?: Omit<Program, 'files' | 'processes'> | undefined
 }
 
 /** Returns the traits of the code to which an upgrade leads. Without an upgrade, all are false. */
 export function traitsOf(upgrade: WithTraits | undefined): Traits {
-  if (upgrade?.program === undefined) return ofClass
-  return upgrade.program.replicated === true ? ofReplica : ofProgram
+  const program = upgrade?.program
+  if (program === undefined) return ofClass
+  const isReplicated = program.replicated === true
+  return {
+    convertsState: true,
+    takesSnapshot: !isReplicated,
+    isReplicated,
+    restartsService: true,
+    hasReadyCheck: true,
+    isProbedByDefault: !isReplicated,
+    hasOwnRelease: true,
+    hasSettledCheck: program.settled !== undefined,
+    hasDatabases: databasesOf(program).length > 0,
+    requiredConfig: requiredConfigOf(program),
+    readyMs: program.readyMs ?? readyMsDefault
+  }
 }

@@ -227,7 +227,7 @@ describe('a peer that asks', () => {
     expect(obstacleToOrder(peer.state, 'approve', 2)).toBeUndefined()
     peer.input(order('approve', 2))
     // The answer must not allow a long pause that only the rehearsal will show.
-    expect(peer.state.versions.get(2)?.approved).toBe(false)
+    expect(peer.state.versions.get(2)?.approval.has('approve')).toBe(false)
     for (const _ of [1, 2]) restart(peer)
     wait(peer)
     expect([phaseOf(peer, 2), phaseOf(peer, 3)]).toEqual(['committed', 'halted'])

@@ -1,4 +1,3 @@
-import { traitsOf } from '../traits.js'
 import * as z from 'zod'
 import { defined } from '../primitives/defined.js'
 import { className, hexDigest, processName } from './fields.js'
@@ -357,7 +356,7 @@ export function bundleForPlatform({ files }: Pick<Program, 'files'>, platform: s
 
 /** Returns how long the checks of the service must pass before it counts as up in its group. */
 export function caughtUpMsOf(upgrade: { readonly program?: Omit<Program, 'files'> | undefined } | undefined): number {
-  return upgrade?.program?.caughtUpMs ?? (traitsOf(upgrade).isReplicated ? 10_000 : 0)
+  return upgrade?.program?.caughtUpMs ?? (upgrade?.program?.replicated === true ? 10_000 : 0)
 }
 
 /** Says what is wrong with the description of a program. Returns undefined if the description is valid. */
@@ -391,7 +390,7 @@ export function flawOfReplicated(upgrade: {
   readonly transform: string
   readonly back: string
 }): string | undefined {
-  if (!traitsOf(upgrade).isReplicated) return undefined
+  if (upgrade.program?.replicated !== true) return undefined
   if (upgrade.transform !== 'none') return 'a replicated program must convert its own files, so remove the transform'
   return upgrade.back === 'exact' || upgrade.back === 'none'
     ? undefined

@@ -12,6 +12,7 @@ import { supersederOf, updateAt, upgradeAt, type VersionLog } from '../version-l
 import { closed, namePeers, open, type GateState } from '../state/gate.js'
 import { inSentence } from '../reason.js'
 import { channelOf } from '../version-log/channels.js'
+import { isWaived } from '../state/approval.js'
 
 const untried: ReadonlySet<Phase> = new Set<Phase>([
   'known',
@@ -52,14 +53,14 @@ export function healthGate(state: PeerState, version: number, now: Now, own = st
       { kind: 'failures' }
     )
   }
-  if (own?.passesPause === true) return open
+  if (isWaived(own, 'pause')) return open
   const failed = tooMany(state, now, whoFailed(state, version))
   if (failed !== undefined) {
     const { peers, tried } = failed
     const reason = `version ${version} failed at ${peers.length} of ${tried} peers that tried it (${namePeers(peers)}): waiting for a repair or \`instar resume ${version}\``
     return closed('health', '§1', reason, peers, { kind: 'failures' })
   }
-  if (own?.isUpdate || version <= state.running || own?.goNow === true || state.resumedHere.has(version)) return open
+  if (own?.isUpdate || version <= state.running || isWaived(own, 'wait') || state.resumedHere.has(version)) return open
   const left = tooMany(state, now, whoLeft(state, version))
   if (left === undefined) return open
   const reason = `${left.peers.length} peers have given up version ${version}, or have moved to a version that this peer does not know (${namePeers(left.peers)}): waiting for newer trust documents`

@@ -17,6 +17,7 @@ import type { Turn } from '../state/turn.js'
 import { durationWords } from '../words.js'
 import { scheduleOf } from './schedule-gate.js'
 import { inSentence } from '../reason.js'
+import { isWaived } from '../state/approval.js'
 
 /** A peer uses no grants of an older request, because their members may have failed since. The limit itself needs no clock. */
 export const requestAgeMsMax = 15_000
@@ -126,8 +127,7 @@ export function membersBefore({ self, others }: SlotView, { members }: Group, ve
 
 /** Returns what the authors demand before the last member of a group upgrades. The operator's approval meets both kinds of demand. */
 export function beforeLastOf(state: Readonly<PeerState>, version: number): number | 'approval' | undefined {
-  const { approved, goNow } = state.versions.get(version) ?? {}
-  const demand = approved === true || goNow === true ? undefined : scheduleOf(state, version)?.beforeLast
+  const demand = isWaived(state.versions.get(version), 'risk') ? undefined : scheduleOf(state, version)?.beforeLast
   return demand === 'approval' && effectivePolicy(state).approve ? undefined : demand
 }
 

@@ -48,8 +48,8 @@ export function deadlineOf(state: Readonly<PeerState>, progress: VersionProgress
   const schedule = termsOf(state, progress)?.schedule
   if (!isAhead(state, progress) || schedule === undefined || comparePhases(phase, 'waiting') > 0) return undefined
   const atMs = overdueFromMs(state, schedule, version)
-  // Pass `goNow` to ignore the maintenance windows here. A closed window only postpones the upgrade, and does not prevent it.
-  const policy = policyGate(state, { ...progress, goNow: true }, schedule, now)
+  // Without a schedule, the gate ignores maintenance windows. A closed window only postpones the upgrade, and does not prevent it.
+  const policy = policyGate(state, progress, undefined, now)
   if (!policy.open) return { version, atMs, then: `nothing changes: ${policy.reason}`, needsApproval: false }
   if (isPaused(state, progress, now))
     return {

@@ -6,7 +6,7 @@ import { hasCededTurn, isLeftOutOfGroups } from '../hosting/standing.js'
 import { refusedVersion, unavailableBundle } from '../hosting/programs.js'
 import type { Now } from '../now.js'
 import { isStopped, isFailurePhase } from '../phase.js'
-import { localStopOf, serviceLocalStopOf, isApprovedHere } from '../state/local-stops.js'
+import { localStopOf, serviceLocalStopOf } from '../state/local-stops.js'
 import { effectivePolicy } from '../state/policy.js'
 import type { PeerState, VersionProgress } from '../state/state.js'
 import { announcesCrashLoop, isAdmitted, isBlockedAt, phaseAt, serves, type RosterEntry } from '../roster/entry.js'
@@ -25,6 +25,8 @@ import { inSentence, wholeWords, type Words, type Reason } from '../reason.js'
 import { installationOf, termsOf } from '../state/terms.js'
 import { keptOutReason } from '../state/stop.js'
 import { isOfOtherChannel } from '../state/way.js'
+import { isWaived } from '../state/approval.js'
+import { traitsOf } from '../traits.js'
 
 /**
  * Whether the schedule lets this peer upgrade now (§1). The operator's policy always applies. Normally, all other peers must also serve the
@@ -54,7 +56,7 @@ export function scheduleGate(state: PeerState, progress: VersionProgress, now: N
 
 /** Whether the upgrade may bypass the schedule's strategy, because the operator has forced it or the deadline has passed (R16). */
 export function mayBypassStrategy(state: PeerState, progress: VersionProgress, schedule: Schedule, now: Now): boolean {
-  if (progress.goNow || progress.passesPause || effectivePolicy(state).goNow) return true
+  if (isWaived(progress, 'turn') || effectivePolicy(state).goNow) return true
   if (!isPastDeadline(state, schedule, progress.version, now)) return false
   return !lacksApproval(state, progress, schedule) && !mayBePaused(state, progress, now)
 }
@@ -98,7 +100,7 @@ function isRetrying(state: PeerState, { version, phase, attempt }: VersionProgre
 /** Whether the schedule needs an approval that the operator of this peer has not given. */
 export function lacksApproval(state: PeerState, progress: VersionProgress, { strategy }: Schedule): boolean {
   const { approve, goNow } = effectivePolicy(state)
-  return needsApproval(strategy) && !(isApprovedHere(progress) || approve || goNow)
+  return needsApproval(strategy) && !(isWaived(progress, 'question') || approve || goNow)
 }
 
 function isPastDeadline(state: PeerState, schedule: Schedule, version: number, now: Now): boolean {
@@ -111,10 +113,11 @@ function isPastDeadline(state: PeerState, schedule: Schedule, version: number, n
  */
 export function policyGate(
   state: PeerState,
-  { version, goNow, isUpdate }: VersionProgress,
+  progress: VersionProgress,
   schedule: Schedule | undefined,
   now: Now
 ): GateState {
+  const { version, isUpdate } = progress
   const stop = isUpdate ? localStopOf(state, version) : serviceLocalStopOf(state, version)
   if (stop !== undefined) {
     const why: Words = stop.scope === 'unapproved' ? { code: 'approval', words: stop.reason } : stop.reason
@@ -122,7 +125,8 @@ export function policyGate(
   }
   const { windows } = effectivePolicy(state)
   // A version that does not change this peer's class causes no downtime, so it needs no maintenance window.
-  if (windows === undefined || schedule === undefined || goNow || isInWindow(windows, now.wallMs)) return open
+  if (windows === undefined || schedule === undefined || isWaived(progress, 'wait') || isInWindow(windows, now.wallMs))
+    return open
   const opensMs = nextOpeningMs(windows, now.wallMs)
   const opens =
     opensMs === undefined
@@ -138,11 +142,16 @@ export function policyGate(
  * Blocks an upgrade whose rehearsal predicts a longer pause than callers can wait. The author or the operator can allow that pause. A peer
  * with maintenance windows needs neither, because it upgrades only in a window.
  */
-export function downtimeGate(state: PeerState, { version, rehearsal, approved, goNow }: VersionProgress): GateState {
+export function downtimeGate(state: PeerState, progress: VersionProgress): GateState {
+  const { version, rehearsal } = progress
   const { holdMs = Infinity } = state.config
   const pauseMs = rehearsal.passed?.pauseMs ?? 0
   const allowedMs = (state.lineage && upgradeAt(state.log, state.lineage, version))?.needs?.pauseMs ?? 0
-  if (pauseMs <= Math.max(holdMs, allowedMs) || approved || goNow || effectivePolicy(state).windows !== undefined)
+  if (
+    pauseMs <= Math.max(holdMs, allowedMs) ||
+    isWaived(progress, 'risk') ||
+    effectivePolicy(state).windows !== undefined
+  )
     return open
   const reason = `the upgrade would take longer than the ${durationWords(holdMs)} that callers can wait; \`instar peer approve ${version}\` or a maintenance window allows it`
   return closed('schedule', '§8', reason, [], { kind: 'approval' })
@@ -161,7 +170,7 @@ export function settledGate(state: Readonly<PeerState>, progress: VersionProgres
 /** Whether the next step towards a version needs the running program's `settled` check. A program that does not work has no say. */
 export function mustSettle(state: Readonly<PeerState>, progress: VersionProgress, now: Now): boolean {
   const { host, settled, config } = state
-  if (host.plan?.object.program?.settled === undefined || progress.goNow) return false
+  if (!traitsOf(host.plan?.object).hasSettledCheck || isWaived(progress, 'wait')) return false
   if (host.status === 'down' || restartLoopOf(state, now.monoMs) !== undefined) return false
   if (hasLasted(settled.last, 'unready', config.timing.programSilenceMs) || isRepairHere(state, progress)) return false
   const schedule = termsOf(state, progress)?.schedule
@@ -185,16 +194,17 @@ export function isRepairHere(state: Readonly<PeerState>, { version }: VersionPro
  * all others for silent. A lapsed member waits too, because the schedules of the others no longer leave it a turn.
  * The only member of a network does not wait, and the operator can approve the upgrade.
  */
-export function contactGate(state: PeerState, { version, approved, goNow }: VersionProgress, now: Now): GateState {
+export function contactGate(state: PeerState, progress: VersionProgress, now: Now): GateState {
+  const { version } = progress
   const { neighbours, roster, lapsesAtMs = Infinity } = state
   const policy = effectivePolicy(state)
-  if (now.wallMs >= lapsesAtMs && roster.size > 0 && !goNow && !policy.goNow) {
+  if (now.wallMs >= lapsesAtMs && roster.size > 0 && !isWaived(progress, 'wait') && !policy.goNow) {
     const reason = `its membership has lapsed, so it has no turn in the schedule; it waits for a new certificate, or for \`instar peer approve ${version} --now\``
     return closed('schedule', 'R21', reason, [], { kind: 'approval' })
   }
   const isMember = (entry: RosterEntry | undefined) => entry !== undefined && isAdmitted(state, entry, now)
   if (neighbours === undefined || neighbours.some(peer => isMember(roster.get(peer)))) return open
-  if (approved || goNow || policy.approve || policy.goNow || ![...roster.values()].some(isMember)) return open
+  if (isWaived(progress, 'risk') || policy.approve || policy.goNow || ![...roster.values()].some(isMember)) return open
   const reason = `this peer reaches no other member, so it could miss a halt; it waits for a connection, or for \`instar peer approve ${version}\``
   return closed('schedule', '§1', reason, [], { kind: 'approval' })
 }

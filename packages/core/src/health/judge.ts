@@ -60,8 +60,6 @@ export interface TrialWatch extends HealthSignals {
   failure: Reason | undefined
   /** Describes a state entry that the previous version cannot read. While this is set, the peer does not roll back automatically (§8). */
   unreadable: Reason | undefined
-  /** Whether an operator has approved the version, which turns off the trial's health checks. */
-  approved: boolean
   /** Increases each time an operator restarts the trial's health check. Results from earlier rounds are ignored. */
   round: number
   /** The answers of the last version that was not in doubt. */
@@ -112,7 +110,6 @@ export function createTrialWatch({ wallMs, monoMs }: Now): TrialWatch {
     answered: 0,
     failure: undefined,
     unreadable: undefined,
-    approved: false,
     round: 0,
     answersBefore: undefined,
     doubt: undefined,
@@ -213,7 +210,7 @@ export function restartCallCounts(watch: TrialWatch): void {
 
 /** Returns what a trial that has not failed still lacks for its commit. The calling code checks the trial's minimum duration. */
 export function missingEvidence(watch: TrialWatch, policy: HealthPolicy, elapsedMs: number): Words | undefined {
-  if (policy.off || watch.approved) return undefined
+  if (policy.off) return undefined
   return missingProbe(watch, policy) ?? missingCalls(watch, policy, elapsedMs)
 }
 
@@ -238,7 +235,7 @@ function awaitsVerdict(signals: CallSignals, policy: HealthPolicy, elapsedMs: nu
 
 /** Whether so many calls of a trial have failed that it waits for more calls or an approval, however long that takes. */
 export function hasErrorsWithoutVerdict(watch: TrialWatch, policy: HealthPolicy): boolean {
-  if (policy.off || watch.approved || watch.failure !== undefined) return false
+  if (policy.off || watch.failure !== undefined) return false
   return [watch, watch.outgoing].some(signals => awaitsVerdict(signals, policy, Infinity))
 }
 

@@ -3,16 +3,14 @@ import { caughtBy } from '../health/replay.js'
 import type { PeerState, VersionProgress } from '../state/state.js'
 import { upgradeAt } from '../version-log/version-log.js'
 import { inSentence, reasonCodeOf, type Words } from '../reason.js'
+import { isWaived } from '../state/approval.js'
 
 /** Returns the evidence if a version's rehearsal or trial is in doubt, so that the peer waits for its operator. A failure comes first. */
-export function doubtOf({
-  phase,
-  trial,
-  rehearsal
-}: Pick<VersionProgress, 'phase' | 'trial' | 'rehearsal'>): Words | undefined {
+export function doubtOf(progress: VersionProgress): Words | undefined {
+  const { phase, trial, rehearsal } = progress
   if (phase === 'introduced' || phase === 'waiting') return caughtBy(rehearsal.passed?.replay) ?? rehearsal.doubt
-  return phase === 'trial' && trial?.failure === undefined && trial?.approved === false
-    ? trial.doubt && evidenceOf(trial.doubt)
+  return phase === 'trial' && trial?.failure === undefined && !isWaived(progress, 'health')
+    ? trial?.doubt && evidenceOf(trial.doubt)
     : undefined
 }
 

@@ -207,8 +207,8 @@ function unsettled(state: PeerState, now: Now, show: ShowWords): Announcement['v
       .sort((a, b) => a.version - b.version)
       .slice(0, versionsMax)
       .map(progress => {
-        const { version, phase, reason, cause, wait, trial, rehearsal } = progress
-        const doubt = doubtOf({ phase, trial, rehearsal })
+        const { version, phase, reason, cause, wait, trial } = progress
+        const doubt = doubtOf(progress)
         const hasFailed = trial?.failure !== undefined || isDownWithOld(state, version) || undefined
         const text =
           (isDownWithOld(state, version) ? cause : undefined) ??

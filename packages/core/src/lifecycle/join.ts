@@ -192,8 +192,8 @@ export function hasSyncedWithMember(state: Readonly<PeerState>, now: Now): boole
 /** How long a returning peer waits for fresh announcements before it relies on stored ones. */
 export const answerMs = 10_000
 
-/** Whether this peer has just started, and still waits for fresh announcements. */
-export function isStillAsking(turn: Turn): boolean {
+/** Lets a peer that has just started wait for fresh announcements. Returns whether it still waits. */
+export function awaitAnnouncements(turn: Turn): boolean {
   const { state, now } = turn
   // An untrusted neighbour could end the wait with an empty answer, before any fresh announcement arrives.
   if (now.monoMs - state.startedMonoMs >= answerMs || hasSyncedWithMember(state, now)) return false

@@ -18,6 +18,7 @@ import type { PeerState, VersionProgress } from '../state/state.js'
 import { stepPlanOf } from '../state/step-record.js'
 import { termsOf } from '../state/terms.js'
 import { entryOf, updateAt, upgradeAt, type VersionLog } from '../version-log/version-log.js'
+import { isWaived } from '../state/approval.js'
 
 /** What a person can do about each kind of wait. Each text is a sentence without a full stop, for the operator of the waiting peer. */
 const remedies = {
@@ -62,7 +63,9 @@ export function personNeededFor(state: PeerState, progress: VersionProgress, now
     return (
       neededByNetwork(state, progress, now) ??
       (trial.outage === undefined ? neededByHost(state) : neededByOutage(trial.outage.sinceMonoMs, now)) ??
-      (hasErrorsWithoutVerdict(trial, trialPolicy(state, version)) ? 'verdict' : undefined)
+      (hasErrorsWithoutVerdict(trial, trialPolicy(state, version)) && !isWaived(progress, 'health')
+        ? 'verdict'
+        : undefined)
     )
   if (version !== nextVersion(state) || isStopped(phase) || isFailurePhase(phase) || isSwitching(phase))
     return undefined

@@ -15,7 +15,7 @@ import {
 } from '../version-log/version-log.js'
 import { isSwitching, type Phase } from '../phase.js'
 import type { PeerState, VersionProgress } from './state.js'
-import { newProgress, setPhase, type Turn, newRehearsal, newWaited } from './turn.js'
+import { newProgress, setPhase, type Turn, forgetRehearsal, newWaited } from './turn.js'
 import { defined } from '../primitives/defined.js'
 import { channelField, isSkippedHere, usesChannels } from './way.js'
 
@@ -252,6 +252,6 @@ export function startAgain(turn: Turn, progress: VersionProgress): void {
   progress.attempt = 0
   progress.retryMonoMs = 0
   progress.cause = undefined
-  progress.rehearsal = { ...newRehearsal(progress.rehearsal), effect: progress.rehearsal.effect }
+  forgetRehearsal(progress)
   setPhase(turn, progress.version, 'known')
 }

@@ -10,10 +10,11 @@ import { chainIdPrefix, updateAt, upgradeAt } from '../version-log/version-log.j
 import { rollbackTargetOf } from './history.js'
 import type { JournalEntry } from './journal-entries.js'
 import { effectivePolicy } from './policy.js'
-import type { Hold, PeerState, VersionProgress } from './state.js'
+import type { Hold, PeerState } from './state.js'
 import { lacksUpgrade } from '../version-log/layout.js'
 import { isFailurePhase, occupiesLimit } from '../phase.js'
 import { isOffWay } from './way.js'
+import { isWaived } from './approval.js'
 
 /** The operator's no to one version. */
 export interface LocalStop {
@@ -61,17 +62,12 @@ export function lacksConsent(state: Readonly<PeerState>, version: number): boole
   const progress = (isUpdate ? state.update.versions : state.versions).get(version)
   const { phase = 'known' } = progress ?? {}
   // A failed version is stopped anyway. The peer asks when a resume has ended that.
-  if (isApprovedHere(progress) || isFailurePhase(phase)) return false
+  if (isWaived(progress, 'question') || isFailurePhase(phase)) return false
   if (isUpdate) return progress !== undefined && !occupiesLimit(phase)
   if (lineage === undefined) return !state.isWithoutService
   if (version <= running) return false
   const isRevert = log[version - 1]?.descriptor.reverts !== undefined && lacksUpgrade(log, lineage, running, version)
   return isRevert || upgradeAt(log, lineage, version) !== undefined
-}
-
-/** Whether the operator has approved this very version. The rules `approve` and `goNow` do not count. */
-export function isApprovedHere(progress: VersionProgress | undefined): boolean {
-  return progress !== undefined && (progress.consented === true || progress.approved || progress.goNow)
 }
 
 /** Like `localStopOf`, for the service. It passes the number of a held or unapproved update of Instar, which would otherwise block all later versions. */

@@ -8,7 +8,8 @@ import { caughtBy } from '../health/replay.js'
 import { isFailurePhase, isSwitching } from '../phase.js'
 import type { Reason } from '../reason.js'
 import { upgradeAt } from '../version-log/version-log.js'
-import { isApprovedHere, serviceLocalStopOf } from './local-stops.js'
+import { isWaived } from './approval.js'
+import { serviceLocalStopOf } from './local-stops.js'
 import type { PeerState, VersionProgress } from './state.js'
 import { stepPlanOf } from './step-record.js'
 import { haltOrForkOf, isLeftBehind } from './stop.js'
@@ -22,7 +23,10 @@ import { isOfOtherChannel, supersederHere } from './way.js'
 export function planSkips(state: Readonly<PeerState>, approved = 0): ReadonlyMap<number, number> {
   const { log, lineage, running, versions } = state
   const skips = new Map<number, number>()
-  const lastApproved = Math.max(approved, ...[...versions.values()].filter(isApprovedHere).map(each => each.version))
+  const lastApproved = Math.max(
+    approved,
+    ...[...versions.values()].filter(each => isWaived(each, 'question')).map(each => each.version)
+  )
   const passed: number[] = []
   for (const { version, descriptor } of log.slice(running)) {
     if (supersederHere(state, version) !== undefined || isOfOtherChannel(state, version)) continue

@@ -3,7 +3,7 @@ import { classAt, upgradeAt } from '../version-log/version-log.js'
 import { rollbackTargetOf } from './history.js'
 import { removedFeatureAt } from './removed-features.js'
 import type { PeerState } from './state.js'
-import { isApprovedHere } from './local-stops.js'
+import { isWaived } from './approval.js'
 import { isOfOtherChannel } from './way.js'
 
 /** A signed revert that asks this peer to return its program to the snapshot from before the running version (§4). */
@@ -28,7 +28,7 @@ export function snapshotRevertOf(state: Readonly<PeerState>, repair: number): Sn
   if (upgrade === undefined || !isRevertibleToSnapshot(upgrade)) return undefined
   const target = rollbackTargetOf(state, running)
   if (removedFeatureAt(state, running, target) !== undefined) return undefined
-  const isApproved = isApprovedHere(versions.get(repair))
+  const isApproved = isWaived(versions.get(repair), 'question')
   const { codeVersion } = classAt(log, lineage, target)
   const hasSnapshot = oldStates?.some(each => each.version === codeVersion)
   const effect = `it returns to the data from before version ${running}, and sets all newer writes aside`

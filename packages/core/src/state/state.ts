@@ -14,6 +14,7 @@ import type { RehearsedState } from './rehearsed-state.js'
 import type { RehearsalDoubt } from '../health/doubt.js'
 import type { Launch, UpdateBaseline, UpdateRecord, UpdateTask } from './update.js'
 import type { Reason, Words } from '../reason.js'
+import type { Approval } from './approval.js'
 
 /**
  * Everything that one peer knows and has decided. Only `step` changes it. `step` can modify this object in place, so callers must continue
@@ -214,12 +215,8 @@ export interface VersionProgress {
   retryMonoMs: number
   /** The id of the effect whose result this phase waits for. */
   effect: number | undefined
-  /** Whether the operator has answered the rule `ask`. Unlike `approved`, this passes no check that comes later, such as a long pause. */
-  consented?: true | undefined
-  approved: boolean
-  goNow: boolean
-  /** Whether the operator has approved the version while failures at other peers had paused its roll-out. */
-  passesPause: boolean
+  /** See `isWaived`. */
+  readonly approval: Approval
   /** The value of `rosterRevision` when the current evaluation of the schedule began. */
   evaluating: number
   /** The `counts` input of that evaluation. */
@@ -271,7 +268,7 @@ interface UpdateState {
 }
 
 /** The progress of one update of Instar. It has the form of a version's progress, so that the same gates apply. */
-export type UpdateProgress = VersionProgress & Omit<UpdateRecord, keyof VersionProgress | 'held'>
+export type UpdateProgress = VersionProgress & Pick<UpdateRecord, 'chainId' | 'afterResume' | 'isExcused' | 'before'>
 
 interface ScheduleAnswer {
   readonly decision: 'upgrade' | 'wait'
@@ -311,8 +308,6 @@ export interface StateRehearsal {
   passed: RehearsedState | undefined
   /** The evidence, while the rehearsal is in doubt. After a restart, the peer rehearses again. */
   doubt: Reason | undefined
-  /** Whether the operator has approved the version during such a doubt. */
-  passesDoubt: boolean
 }
 
 interface ProbeState {

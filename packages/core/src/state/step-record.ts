@@ -6,6 +6,7 @@ import { planSteps, stepsAt, type StepPlan } from '../version-log/steps.js'
 import { findLineage, upgradeAt, upgradePathTo, type VersionLog } from '../version-log/version-log.js'
 import type { PeerState } from './state.js'
 import { isSkippedHere } from './way.js'
+import { traitsOf } from '../traits.js'
 
 /** Returns the steps that the data has had. Until the first release with steps stores a record, they follow from the versions that ran here. */
 export function stepRecordOf({ log, lineage, host, joinedAt, running }: Readonly<PeerState>): readonly string[] {
@@ -27,7 +28,7 @@ export function stepPlanOf(
 ): StepPlan | undefined {
   const { log, lineage, host, running, halted } = state
   const from = host.stateVersion ?? running
-  if (lineage === undefined || version <= from || upgradeAt(log, lineage, version)?.program === undefined)
+  if (lineage === undefined || version <= from || !traitsOf(upgradeAt(log, lineage, version)).hasOwnRelease)
     return undefined
   let plan: StepPlan | undefined
   const ahead = upgradePathTo(log, lineage, version).filter(

@@ -79,9 +79,7 @@ export function newProgress(version: number, phase: Phase, wallMs: number): Vers
     attempt: 0,
     retryMonoMs: 0,
     effect: undefined,
-    approved: false,
-    goNow: false,
-    passesPause: false,
+    approval: new Set(),
     evaluating: 0,
     evaluatingCounts: [],
     schedule: undefined,
@@ -106,17 +104,15 @@ export function newWaited(): Waited {
   return { endedMs: new Map(), sinceMonoMs: new Map() }
 }
 
-/** Of an `earlier` rehearsal, only a catch stays, because the peer may no longer have the sample that would repeat it. */
-export function newRehearsal(earlier?: StateRehearsal): StateRehearsal {
-  return {
-    effect: undefined,
-    attempt: 0,
-    retryMonoMs: 0,
-    cause: undefined,
-    passed: caughtBy(earlier?.passed?.replay) && earlier?.passed,
-    doubt: undefined,
-    passesDoubt: false
-  }
+function newRehearsal(): StateRehearsal {
+  return { effect: undefined, attempt: 0, retryMonoMs: 0, cause: undefined, passed: undefined, doubt: undefined }
+}
+
+/** Forgets the result of a rehearsal, and its approval. A catch stays, because the peer may no longer have the sample that would repeat it. */
+export function forgetRehearsal(progress: VersionProgress): void {
+  const { effect, passed } = progress.rehearsal
+  progress.rehearsal = { ...newRehearsal(), effect, passed: caughtBy(passed?.replay) && passed }
+  progress.approval.delete('passDoubt')
 }
 
 /** Phases that the journal does not contain, because a restart can derive them from other records. */

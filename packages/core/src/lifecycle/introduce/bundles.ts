@@ -1,4 +1,3 @@
-import { filesOfProgram } from '../../descriptor/program.js'
 import { bundlesOfUpgrade, type ClassUpgrade } from '../../descriptor/descriptor.js'
 import { functionsOf, type Schedule } from '../../descriptor/schedule.js'
 import { backoffMs } from '../../config.js'
@@ -50,7 +49,7 @@ export function fillArchive(turn: Turn): void {
   if (!turn.state.config.archive && !turn.state.isWithoutService) return
   for (const bundle of neededReleases(turn.state)) ensureBundle(turn, bundle)
   for (const { upgrade } of currentAndPendingUpgrades(turn.state))
-    for (const { bundle } of filesOfProgram(upgrade.program)) ensureBundle(turn, bundle)
+    for (const bundle of bundlesOfUpgrade(upgrade)) ensureBundle(turn, bundle)
   const { log } = turn.state
   for (const channel of hasChannels(log) ? channelsOfLog(log) : [])
     for (const upgrade of classesAt(log, newestOf(log, channel) ?? 1).values())

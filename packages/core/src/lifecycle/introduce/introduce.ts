@@ -1,5 +1,4 @@
 import { traitsOf } from '../../traits.js'
-import { requiredConfigOf } from '../../descriptor/databases.js'
 import { waitsForMax } from '../../announcement/announcement.js'
 import { isOnSameState, type ClassUpgrade } from '../../descriptor/descriptor.js'
 import { durationWords } from '../../words.js'
@@ -94,7 +93,7 @@ function introduce(turn: Turn, progress: VersionProgress): void {
   const upgrade = upgradeAt(state.log, state.lineage, version)
   maybeServeAgain(turn, progress)
   if (progress.phase === 'known') {
-    if (!isClear(turn, progress, 'fetch')) return
+    if (!checkMachine(turn, progress, 'fetch')) return
     progress.isRehearsed = upgrade !== undefined && changesOnlyFiles(state, upgrade)
     progress.probation.crashesBefore = recentCrashes(state, now.monoMs).length
     setPhase(turn, version, upgrade === undefined ? 'introducing' : 'fetching')
@@ -142,10 +141,10 @@ function introduce(turn: Turn, progress: VersionProgress): void {
 /** Whether an upgrade only replaces a program's files or commands. The host already runs its module, so a test load would show nothing. */
 function changesOnlyFiles({ log, lineage, running }: PeerState, upgrade: ClassUpgrade): boolean {
   if (lineage === undefined || !traitsOf(upgrade).hasOwnRelease || !isOnSameState(upgrade)) return false
-  const { bundle, program } = classAt(log, lineage, running).upgrade
+  const before = classAt(log, lineage, running).upgrade
+  const { requiredConfig } = traitsOf(before)
   return (
-    upgrade.bundle === bundle &&
-    requiredConfigOf(upgrade.program).every(name => requiredConfigOf(program).includes(name))
+    upgrade.bundle === before.bundle && traitsOf(upgrade).requiredConfig.every(each => requiredConfig.includes(each))
   )
 }
 
@@ -175,7 +174,7 @@ function maybeBegin(turn: Turn, progress: VersionProgress, upgrade: ClassUpgrade
   progress.wait = wait && { kind: wait.kind, for: wait.waitsFor.slice(0, waitsForMax) }
   const reason = gate ?? wait?.reason
   if (reason !== undefined) progress.reason = inSentence(reason, clause => `its rehearsal passed: ${clause}`)
-  else if (isClear(turn, progress, 'introduce')) setPhase(turn, progress.version, 'introducing')
+  else if (checkMachine(turn, progress, 'introduce')) setPhase(turn, progress.version, 'introducing')
 }
 
 function closedGate({ state, now }: Turn, version: number): Words | undefined {
@@ -183,8 +182,8 @@ function closedGate({ state, now }: Turn, version: number): Words | undefined {
   return gates.find(each => !each.open)?.why
 }
 
-/** Whether the machine has enough resources for the next step. If not, records the shortage as the reason for the delay (R18). */
-function isClear(turn: Turn, progress: VersionProgress, step: PreflightStep): boolean {
+/** Measures the machine, and returns whether it suffices for the next step. If not, records the shortage as the reason for the delay (R18). */
+function checkMachine(turn: Turn, progress: VersionProgress, step: PreflightStep): boolean {
   const checked = preflight(turn, progress, step)
   if (typeof checked === 'object') progress.reason = checked.lacks
   return checked === 'clear'

@@ -27,6 +27,7 @@ import { doubtWords, isCaught } from '../../hosting/in-doubt.js'
 import { acceptReplay, keepRehearsed, whyNoReplay } from '../../state/replays.js'
 import { toReason, wholeWords, inSentence, type Words } from '../../reason.js'
 import { followsSkip, skipReason } from '../../state/skips.js'
+import { isWaived } from '../../state/approval.js'
 
 // A transform can fail on a single entry among a million. So the peer first rehearses the whole transform on a copy of its real state (R13,
 // P2), while the host keeps serving. The stored result stays valid until the state's version changes.
@@ -193,7 +194,7 @@ export function stateRehearsed(turn: Turn, progress: VersionProgress, outcome: R
     // Only a replay of the same routes can clear a release that was caught.
     if (isCaught(progress) && last?.differences.some(each => each.isCaught && !routes.includes(each.route)) === true)
       return
-    if (doubt !== undefined && doubt !== state.isolationCauses && !rehearsal.passesDoubt) {
+    if (doubt !== undefined && doubt !== state.isolationCauses && !isWaived(progress, 'rehearsal')) {
       const retryMonoMs = now.monoMs + backoffMs(doubtRetries, ++rehearsal.attempt)
       rehearsal.doubt = skipped === undefined ? undefined : toReason(doubt, skipped)
       Object.assign(rehearsal, { retryMonoMs, cause: undefined, passed: undefined })

@@ -18,6 +18,7 @@ import { newWaited, wakeAtMono, type Turn } from '../../state/turn.js'
 import { restMsOf, selfFacts } from '../schedule/schedule-inputs.js'
 import { schedulePeers } from '../schedule/schedule-peers.js'
 import { noteWaits, waitedMs } from '../schedule/wait-times.js'
+import { isWaived } from '../../state/approval.js'
 
 /**
  * Returns why this peer must not load a version yet, or undefined if its wave has begun (§2b). The waves are those of the upgrade, but
@@ -25,7 +26,7 @@ import { noteWaits, waitedMs } from '../schedule/wait-times.js'
  */
 export function waitToLoad(turn: Turn, progress: VersionProgress, upgrade: ClassUpgrade): WaveWait | undefined {
   const { state, now } = turn
-  if (!isIntroducedInWaves(upgrade) || progress.goNow || progress.passesPause) return undefined
+  if (!isIntroducedInWaves(upgrade) || isWaived(progress, 'turn')) return undefined
   const loading = (progress.loading ??= {
     sinceMs: now.wallMs,
     waited: newWaited(),

@@ -5,7 +5,7 @@ import { isFailurePhase, occupiesLimit } from '../../phase.js'
 import { isHeld, lacksConsent } from '../../state/local-stops.js'
 import { holdAll } from '../../state/policy.js'
 import { stopOf } from '../../state/stop.js'
-import { toUpdateEntry, updateProgressOf } from '../progress/update-progress.js'
+import { toUpdateEntry, ensureUpdateProgress } from '../progress/update-progress.js'
 import { recordResume } from './stops.js'
 import { approveTrial, operatorRollback, rollBack, restartTrialChecks } from '../trial/trial.js'
 import type { PeerState, VersionProgress } from '../../state/state.js'
@@ -33,7 +33,7 @@ export function applyOperatorOrder(turn: Turn, word: OperatorCommand, version: n
   if (word === 'hold') state.holds.set(version, { chainId: chainIdPrefix(state.log, version), isUpdate })
   if (word === 'resume') state.holds.delete(version)
   if (isUpdate) {
-    const update = updateProgressOf(turn, version)
+    const update = ensureUpdateProgress(turn, version)
     obey(turn, update, word, wasHeld)
     turn.entries.push(toUpdateEntry(state, update))
     return
@@ -84,12 +84,9 @@ export function foldOrder({ versions }: PeerState, version: number, word: Operat
 }
 
 function applyOrder(progress: VersionProgress, word: OperatorCommand): void {
-  if (word === 'consent') progress.consented = true
-  if (word === 'approve') progress.approved = true
-  if (word === 'goNow') progress.goNow = true
-  if (word === 'passPause') progress.passesPause = true
+  if (word !== 'hold' && word !== 'resume' && word !== 'rollBack') progress.approval.add(word)
   // The peer rehearses once more. The operator may have removed the cause, and the isolation must then not get the blame.
-  if (word === 'passDoubt') Object.assign(progress.rehearsal, { passesDoubt: true, doubt: undefined, retryMonoMs: 0 })
+  if (word === 'passDoubt') Object.assign(progress.rehearsal, { doubt: undefined, retryMonoMs: 0 })
 }
 
 /**

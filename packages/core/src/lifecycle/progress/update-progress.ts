@@ -16,9 +16,10 @@ import { cannotTakeTurn } from '../../gates/schedule-gate.js'
 import { doubtOf } from '../../hosting/in-doubt.js'
 import { isChangingVersion } from '../../hosting/standing.js'
 import type { Now } from '../../now.js'
+import { approvalWords } from '../../state/approval.js'
 
 /** Returns the progress of an update, and creates it if there is none. */
-export function updateProgressOf({ state, now }: Turn, version: number): UpdateProgress {
+export function ensureUpdateProgress({ state, now }: Turn, version: number): UpdateProgress {
   const prefix = chainIdPrefix(state.log, version) ?? ''
   const known = state.update.versions.get(version)
   if (known?.chainId === prefix) return known
@@ -39,13 +40,14 @@ export function moveUpdate(
   Object.assign(progress, { phase, cause, reason: cause, wait: undefined, sinceWallMs: now.wallMs })
   Object.assign(progress, { isRehearsed: false, schedule: undefined, freeSinceMs: undefined, waited: newWaited() })
   Object.assign(progress, { trial: undefined, standstill: undefined, retryMonoMs: 0 })
+  progress.approval.delete('keepTrial')
   progress.readyMs = phase === 'waiting' ? now.wallMs : undefined
   entries.push(toUpdateEntry(state, progress))
 }
 
 /** Tries a failed update again. Its record repeats the marks of the resume, because Instar 0.2.0 reads them there. */
 export function resumeUpdate(turn: Turn, version: number): void {
-  const progress = Object.assign(updateProgressOf(turn, version), resumeMarksOf(turn.state, version))
+  const progress = Object.assign(ensureUpdateProgress(turn, version), resumeMarksOf(turn.state, version))
   if (isFailurePhase(progress.phase)) moveUpdate(turn, progress, 'known')
   else turn.entries.push(toUpdateEntry(turn.state, progress))
 }
@@ -58,9 +60,9 @@ export function isUpdateBlocked(state: PeerState, progress: VersionProgress, now
 
 /** Returns the journal entry with all that a restart needs of an update. */
 export function toUpdateEntry(state: Readonly<PeerState>, progress: UpdateProgress): JournalEntry {
-  const { version, chainId, phase, approved, goNow, passesPause } = progress
+  const { version, chainId, phase, approval } = progress
   const held = isHeld(state, version)
-  const { cause, readyMs, afterResume, isExcused, before, consented } = progress
+  const { cause, readyMs, afterResume, isExcused, before } = progress
   const optional = defined({
     cause: wholeWords(cause),
     reason: toStoredReason(cause),
@@ -68,24 +70,41 @@ export function toUpdateEntry(state: Readonly<PeerState>, progress: UpdateProgre
     afterResume,
     isExcused,
     before,
-    consented
+    consented: approval.has('consent') || undefined
   })
-  return { type: 'update', version, chainId, phase, approved, held, goNow, passesPause, ...optional }
+  const flags = {
+    approved: approval.has('approve'),
+    goNow: approval.has('goNow'),
+    passesPause: approval.has('passPause')
+  }
+  return { type: 'update', version, chainId, phase, held, ...flags, ...optional }
 }
 
 /** Replays the journal, and compares it with what the launcher has done. An interrupted update starts over, and is no failure. */
 export function restoreUpdates(turn: Turn, entries: readonly JournalEntry[], launch: Launch = { bundles: [] }): void {
   const { update, log } = turn.state
   update.launch = launch
-  for (const { type: _, held: _held, ...record } of entries.filter(each => each.type === 'update')) {
+  for (const entry of entries.filter(each => each.type === 'update')) {
+    const {
+      type: _,
+      held: _held,
+      consented: consent,
+      approved: approve,
+      goNow,
+      passesPause: passPause,
+      ...record
+    } = entry
+    const approval = new Set(
+      approvalWords.filter(word => ({ consent, approve, goNow, passPause, passDoubt: false })[word])
+    )
     if (record.chainId !== chainIdPrefix(log, record.version)) continue
     const empty = newProgress(record.version, record.phase, turn.now.wallMs)
     const cause = fromStoredReason(record.cause, record.reason)
-    update.versions.set(record.version, { ...empty, ...record, cause, reason: cause, isUpdate: true })
+    update.versions.set(record.version, { ...empty, ...record, approval, cause, reason: cause, isUpdate: true })
   }
   if (launch.unstarted !== undefined && launch.unstarted <= log.length) {
     const words = `it was committed, but then failed to start twice, so the peer runs Instar ${turn.state.config.instar} again`
-    moveUpdate(turn, updateProgressOf(turn, launch.unstarted), 'rolledBack', { code: 'notStarted', words })
+    moveUpdate(turn, ensureUpdateProgress(turn, launch.unstarted), 'rolledBack', { code: 'notStarted', words })
   }
   for (const progress of update.versions.values()) {
     if (!occupiesLimit(progress.phase) || progress.version === launch.trial?.version) continue

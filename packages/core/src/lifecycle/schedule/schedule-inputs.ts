@@ -10,6 +10,7 @@ import { expandSamples, schedulePeers } from './schedule-peers.js'
 import { standstillMs } from './standstill.js'
 import { beginMs } from './wait-times.js'
 import { rollOutClassAt, termsOf, type Terms } from '../../state/terms.js'
+import { isWaived } from '../../state/approval.js'
 
 /** Collects everything that the schedule of a version may read (R15). Reads only its arguments. */
 export function scheduleInputs(
@@ -24,7 +25,7 @@ export function scheduleInputs(
   return {
     version,
     nowMs: now.wallMs,
-    approved: progress.approved || progress.consented === true || effectivePolicy(state).approve,
+    approved: isWaived(progress, 'question') || effectivePolicy(state).approve,
     stableMs,
     isWholeClass,
     ...schedulePeers(state, progress, { self, isWholeClass }, now)

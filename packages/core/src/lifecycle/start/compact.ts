@@ -8,6 +8,7 @@ import { compactTrial } from '../trial/trial-journal.js'
 import { defined } from '../../primitives/defined.js'
 import { toUpdateEntry } from '../progress/update-progress.js'
 import { wholeWords, toStoredReason } from '../../reason.js'
+import { approvalWords } from '../../state/approval.js'
 
 /** Returns the shortest journal that leads to the same state after a restart (§11). Compaction replaces the old journal with it. */
 export function compactEntries(state: Readonly<PeerState>, now: Now): readonly JournalEntry[] {
@@ -43,7 +44,7 @@ export function compactEntries(state: Readonly<PeerState>, now: Now): readonly J
     if (isByOperator) entries.push(resumed)
   }
   for (const progress of state.versions.values()) {
-    const { version, phase, cause, attempt, readyMs, missedProbation, approved, goNow, rehearsal } = progress
+    const { version, phase, cause, attempt, readyMs, missedProbation, rehearsal } = progress
     entries.push({
       type: 'phase',
       version,
@@ -55,12 +56,9 @@ export function compactEntries(state: Readonly<PeerState>, now: Now): readonly J
     })
     const of = { version, chainId: chainId(version) }
     if (rehearsal.passed !== undefined) entries.push({ type: 'rehearsed', ...of, ...rehearsal.passed })
-    if (progress.trial !== undefined) entries.push({ type: 'trial', ...of, ...compactTrial(progress.trial, now) })
-    if (progress.consented) entries.push({ type: 'operator', word: 'consent', ...of })
-    if (approved) entries.push({ type: 'operator', word: 'approve', ...of })
-    if (goNow) entries.push({ type: 'operator', word: 'goNow', ...of })
-    if (progress.passesPause) entries.push({ type: 'operator', word: 'passPause', ...of })
-    if (rehearsal.passesDoubt) entries.push({ type: 'operator', word: 'passDoubt', ...of })
+    if (progress.trial !== undefined)
+      entries.push({ type: 'trial', ...of, ...compactTrial(progress.trial, now, progress) })
+    for (const word of approvalWords) if (progress.approval.has(word)) entries.push({ type: 'operator', word, ...of })
   }
   const { tested, afterCommit } = state
   if (tested !== undefined)

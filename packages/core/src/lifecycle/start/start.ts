@@ -18,7 +18,7 @@ import type { PeerState, VersionProgress } from '../../state/state.js'
 import { foldResumed } from '../orders/stops.js'
 import { foldTrial } from '../trial/trial-journal.js'
 import { abortWalk, isWalkStopped, walkTo } from '../upgrade/multi-version-upgrade.js'
-import { endWalk, newProgress, newRehearsal, setPhase, type Turn } from '../../state/turn.js'
+import { endWalk, newProgress, forgetRehearsal, setPhase, type Turn } from '../../state/turn.js'
 import { fromStoredReason } from '../../reason.js'
 import { noClass } from '../../roster/admission.js'
 
@@ -136,7 +136,7 @@ function fold(state: PeerState, entry: Exclude<JournalEntry, { type: 'update' }>
       progress.missedProbation = entry.missedProbation
       endWalk(state, entry.version, entry.phase)
       // The upgrade has started over, possibly from a different running version, so any earlier rehearsal is invalid.
-      if (entry.phase === 'known') progress.rehearsal = newRehearsal(progress.rehearsal)
+      if (entry.phase === 'known') forgetRehearsal(progress)
       state.versions.set(entry.version, progress)
       if (entry.phase === 'retired') state.lowest = Math.max(state.lowest, entry.version + 1)
       break

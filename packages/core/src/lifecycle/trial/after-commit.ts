@@ -5,6 +5,7 @@ import { trialPolicy } from '../../state/policy.js'
 import type { Turn } from '../../state/turn.js'
 import { upgradeAt } from '../../version-log/version-log.js'
 import { applyVerdict, compactTrial, note } from './trial-journal.js'
+import { isWaived } from '../../state/approval.js'
 
 // An idle peer commits a version that no call has tested. It then keeps the watch of the trial, and goes on judging the calls (§15).
 // A good verdict ends this. A bad verdict is announced as a failure until the figures recover, and starts no rollback.
@@ -14,7 +15,7 @@ export function keepJudging(turn: Turn, version: number, watch: TrialWatch): voi
   const { state } = turn
   if (state.lineage === undefined || upgradeAt(state.log, state.lineage, version) === undefined) return
   const policy = trialPolicy(state, version)
-  if (policy.off || watch.approved) return stopJudging(turn)
+  if (policy.off || isWaived(state.versions.get(version), 'health')) return stopJudging(turn)
   const earlier = state.afterCommit
   if (earlier?.watch.failure !== undefined && earlier.version < version) {
     // The trial has only shown that the version is no worse than a bad one. That must not end the alarm.

@@ -8,6 +8,7 @@ import { trialPolicy } from '../../state/policy.js'
 import { wakeAtMono, type Turn } from '../../state/turn.js'
 import { defined } from '../../primitives/defined.js'
 import { toReason, wholeWords, toStoredReason, fromStoredReason } from '../../reason.js'
+import { isWaived } from '../../state/approval.js'
 
 // The journal stores when a trial began, its baseline, its crashes and all decisions (§11). It does not store the calls and probes during
 // the trial, so these are counted from zero after a restart.
@@ -30,7 +31,7 @@ export function note(turn: Turn, version: number, fields: TrialNote): void {
 
 /**
  * @param crashesBefore how often the previous version has crashed recently
- * @param replaced the trial that this version ends, if it is a repair
+ * @param replaced the trial that this version ends, if it is a repair and the operator has not kept that trial
  */
 export function beginTrial(turn: Turn, progress: VersionProgress, crashesBefore: number, replaced?: TrialWatch): void {
   const { state, now } = turn
@@ -38,6 +39,7 @@ export function beginTrial(turn: Turn, progress: VersionProgress, crashesBefore:
   if (state.lineage === undefined || progress.phase !== 'trial') return
   // If the old code was crashing already, the crashes of the probation may be its own. They must not fail a repair before its first call.
   const { crashes, lastCrash } = probation.crashesBefore === 0 ? probation : { crashes: 0, lastCrash: undefined }
+  progress.approval.delete('keepTrial')
   progress.trial = {
     ...createTrialWatch(now),
     crashes,
@@ -45,7 +47,7 @@ export function beginTrial(turn: Turn, progress: VersionProgress, crashesBefore:
     crashesBefore,
     missedBefore: probe.before === 'missed',
     // A repair must not pass just because it is no worse than the version in doubt.
-    answersBefore: replaced?.doubt && !replaced.approved ? replaced.answersBefore : undefined
+    answersBefore: replaced?.doubt && replaced.answersBefore
   }
   const upgrade = upgradeAt(state.log, state.lineage, version)
   // Discard any unanswered probe, because it was sent to the old version.
@@ -79,6 +81,7 @@ export function foldTrial(state: PeerState, entry: Extract<JournalEntry, { type:
   const { beganAtMs, lastedMs, before, failure } = entry
   if (beganAtMs !== undefined) {
     const { crashesBefore = 0, missedBefore = false } = entry
+    progress.approval.delete('keepTrial')
     progress.trial = { ...createTrialWatch({ wallMs: beganAtMs, monoMs }), crashesBefore, missedBefore }
   }
   const { trial } = progress
@@ -92,7 +95,7 @@ export function foldTrial(state: PeerState, entry: Extract<JournalEntry, { type:
   if (entry.crashes !== undefined) trial.crashes = entry.crashes
   if (failure !== undefined) trial.failure = failure === '' ? undefined : fromStoredReason(failure, entry.reason)
   if (entry.unreadable !== undefined) trial.unreadable = toReason('unreadable', entry.unreadable)
-  if (entry.approved === true) trial.approved = true
+  if (entry.approved === true) progress.approval.add('keepTrial')
   if (entry.doubt !== undefined) trial.doubt = entry.doubt || undefined
   const { answersBefore, doubtedMs, wasInTime, hadOutage } = entry
   Object.assign(trial, defined({ answersBefore, doubtedMs, wasInTime, hadOutage }))
@@ -136,7 +139,7 @@ function durationsOf({ begunMonoMs, doubtedMs }: TrialWatch, monoMs: number): Tr
 }
 
 /** Returns everything about a trial as a single journal entry, so that the journal can be shortened. */
-export function compactTrial(trial: TrialWatch, { monoMs }: Now): TrialNote {
+export function compactTrial(trial: TrialWatch, { monoMs }: Now, progress?: VersionProgress): TrialNote {
   return {
     ...beginningOf(trial),
     ...durationsOf(trial, monoMs),
@@ -144,6 +147,6 @@ export function compactTrial(trial: TrialWatch, { monoMs }: Now): TrialNote {
     ...(trial.hadOutage === true && { hadOutage: true }),
     ...callNoteOf(trial),
     ...defined({ failure: wholeWords(trial.failure), reason: toStoredReason(trial.failure) }),
-    ...defined({ unreadable: wholeWords(trial.unreadable), approved: trial.approved || undefined })
+    ...defined({ unreadable: wholeWords(trial.unreadable), approved: isWaived(progress, 'health') || undefined })
   }
 }

@@ -5,6 +5,7 @@ import type { PeerState } from '../../state/state.js'
 import { trialPolicy } from '../../state/policy.js'
 import { defined } from '../../primitives/defined.js'
 import { wholeWords } from '../../reason.js'
+import { isWaived } from '../../state/approval.js'
 
 /** Describes a trial to people (R18). */
 export interface TrialReport {
@@ -59,7 +60,9 @@ export function trialReport(state: Readonly<PeerState>, version: number, nowMono
       timeoutLeftMs: policy.timeoutMs === 0 ? undefined : left(trial.begunMonoMs + policy.timeoutMs),
       idleLeftMs: trial.answered >= policy.minCalls || idleLeftMs === 0 ? undefined : idleLeftMs
     }),
-    remarks: policy.off ? ['its authors have turned off the health checks'] : remarksOf(trial),
+    remarks: policy.off
+      ? ['its authors have turned off the health checks']
+      : remarksOf(trial, isWaived(progress, 'health')),
     ...defined({ failure: wholeWords(failure) })
   }
 }
@@ -68,9 +71,9 @@ function outgoingOf({ outgoing: { figures, lastError } }: TrialWatch): Pick<Tria
   return figures === undefined || figures.calls === 0 ? {} : { outgoing: { ...figures, ...defined({ lastError }) } }
 }
 
-function remarksOf(trial: TrialWatch): readonly string[] {
-  const { approved, missedBefore, unreadable } = trial
-  if (approved) return ['an operator has approved it, so its health is not checked']
+function remarksOf(trial: TrialWatch, isKept: boolean): readonly string[] {
+  const { missedBefore, unreadable } = trial
+  if (isKept) return ['an operator has approved it, so its health is not checked']
   return [
     ...(unreadable === undefined ? [] : [`it does not roll back by itself: ${wholeWords(unreadable)}`]),
     ...(keptCrashingBefore(trial) ? ['its crashes are ignored: the previous version kept crashing too'] : []),

@@ -1,6 +1,7 @@
 import { raiseWords } from '../../time-limits.js'
 import { durationWords, toClause } from '../../words.js'
-import { databasesOf } from '../../descriptor/databases.js'
+import type { Now } from '../../now.js'
+import { traitsOf } from '../../traits.js'
 import { healthGate } from '../../gates/health-gate.js'
 import { trustGate } from '../../gates/trust-gate.js'
 import { chainIdPrefix, upgradeAt } from '../../version-log/version-log.js'
@@ -25,7 +26,7 @@ import { callNoteOf, compactTrial, note, rememberTrial } from './trial-journal.j
 import { trialPolicy } from '../../state/policy.js'
 import { setPhase, wakeAtMono, type Turn } from '../../state/turn.js'
 import { defined } from '../../primitives/defined.js'
-import { doubtWords } from '../../hosting/in-doubt.js'
+import { doubtOf, doubtWords } from '../../hosting/in-doubt.js'
 import { badVerdictOf, judgedVersionOf } from '../../hosting/judged-version.js'
 import { judgeAfterCommit, judgeAgain, keepJudging, stopJudging } from './after-commit.js'
 import { countTimeInDoubt, endRouteDoubt, recordAnswers, whyRollbackNeedsPerson } from './trial-doubt.js'
@@ -40,6 +41,7 @@ import {
 } from '../../reason.js'
 import { judgingPolicy, termsOf } from '../../state/terms.js'
 import { moveUpdate } from '../progress/update-progress.js'
+import { isWaived } from '../../state/approval.js'
 
 /**
  * Decides the outcome of the current trial (§15).
@@ -54,10 +56,11 @@ export function endTrials(turn: Turn): void {
   const progress = state.versions.get(state.running)
   if (progress?.phase !== 'trial' || progress.trial === undefined || state.lineage === undefined) return
   if (isSwitchingToLater(state)) return
-  countTimeInDoubt(turn, progress.trial)
-  const missing = missingForCommit(turn, progress, progress.trial)
-  if (missing === '') return
   const { trial } = progress
+  countTimeInDoubt(turn, trial)
+  judgeTrial(turn, progress, trial)
+  if (progress.trial !== trial) return
+  const missing = missingForCommit(state, progress, trial, now)
   if (missing === undefined) {
     setPhase(turn, state.running, 'committed')
     return keepJudging(turn, state.running, trial)
@@ -79,40 +82,50 @@ function withObstacle(obstacle: Words, missing: Words): Words {
     : { code, words, withOutput: `${lead}: ${wholeWords(obstacle)}; ${wholeWords(missing)}` }
 }
 
-/** Explains why the version cannot be committed yet. Returns undefined if it is ready, or an empty string if the trial is over. */
-export function missingForCommit(turn: Turn, progress: VersionProgress, watch: TrialWatch): Words | undefined {
+/** Fails a trial that is unhealthy or has run out of time. That can start a rollback, so look at the phase afterwards. */
+export function judgeTrial(turn: Turn, progress: VersionProgress, watch: TrialWatch): void {
   const { state, now } = turn
-  const { version } = progress
-  const upgrade = termsOf(state, progress)
   const policy = judgingPolicy(state, progress)
-  const elapsedMs = now.monoMs - watch.begunMonoMs
+  const isKept = isWaived(progress, 'health')
   // A version that does not change the class cannot be unhealthy.
-  const cause = upgrade === undefined || watch.approved ? undefined : judgeHealth(watch, policy)
-  if (cause !== undefined) {
-    failTrial(turn, progress, cause)
-    if (progress.phase !== 'trial') return ''
-  }
-  if (watch.outage !== undefined) return outageWords(watch.outage.silent)
-  // A failed trial must not end in a commit, even if no rollback exists. Other peers would take that commit for a success.
-  if (watch.failure !== undefined && !rollsBackByItself(state, version, watch))
-    return heldWords(state, version, watch.failure)
-  const evidence = upgrade && missingEvidence(watch, policy, elapsedMs)
-  const missing =
-    missingHere(turn, progress, (upgrade?.stableMs ?? 0) + policy.waitMs) ??
-    (evidence && inSentence(evidence, clause => `not committed yet: ${clause}`))
-  const doubt = doubtWords(state, progress)
-  if (missing === undefined && doubt !== undefined && !watch.wasInTime) {
+  const cause = termsOf(state, progress) === undefined || isKept ? undefined : judgeHealth(watch, policy)
+  if (cause !== undefined) failTrial(turn, progress, cause)
+  if (progress.phase !== 'trial' || whyInterrupted(state, progress, watch) !== undefined) return
+  const stableMonoMs = progress.watchedMonoMs + stableMsOf(state, progress)
+  if (now.monoMs < stableMonoMs) wakeAtMono(turn, stableMonoMs)
+  const missing = missingHere(state, progress, watch, now)
+  if (missing === undefined && doubtOf(progress) !== undefined && !watch.wasInTime) {
     watch.wasInTime = true
-    note(turn, version, { wasInTime: true })
+    note(turn, progress.version, { wasInTime: true })
   }
-  const isInTime = policy.timeoutMs === 0 || elapsedMs < policy.timeoutMs || watch.approved || watch.wasInTime
-  if (missing === undefined || isInTime)
-    return doubt === undefined
-      ? (missing ?? missingWithoutTimeout(turn, progress))
-      : inSentence(doubt, clause => `it is ${clause}`)
+  const isLate = policy.timeoutMs > 0 && now.monoMs - watch.begunMonoMs >= policy.timeoutMs
+  if (missing === undefined || !isLate || isKept || watch.wasInTime) return
   const words = `it could not be committed within ${durationWords(policy.timeoutMs)} ${raiseWords('limitFactor', 'the timeout of --health')}`
   failTrial(turn, progress, { code: 'trialTimeout', words, withOutput: `${words}: ${wholeWords(missing)}` })
-  return progress.phase === 'trial' ? missing : ''
+}
+
+/** Explains why a version on trial cannot be committed yet. Returns undefined if it is ready. */
+export function missingForCommit(
+  state: PeerState,
+  progress: VersionProgress,
+  watch: TrialWatch,
+  now: Now
+): Words | undefined {
+  const doubt = doubtWords(state, progress)
+  return (
+    whyInterrupted(state, progress, watch) ??
+    (doubt && inSentence(doubt, clause => `it is ${clause}`)) ??
+    missingHere(state, progress, watch, now) ??
+    missingWithoutTimeout(state, progress, now)
+  )
+}
+
+/** A failed trial must not end in a commit, even if no rollback exists. Other peers would take that commit for a success. */
+function whyInterrupted(state: PeerState, { version }: VersionProgress, watch: TrialWatch): Words | undefined {
+  if (watch.outage !== undefined) return outageWords(watch.outage.silent)
+  return watch.failure === undefined || rollsBackByItself(state, version, watch)
+    ? undefined
+    : heldWords(state, version, watch.failure)
 }
 
 function outageWords(silent: string | undefined): string {
@@ -121,23 +134,28 @@ function outageWords(silent: string | undefined): string {
     : `it waits for its database ${silent}, which does not answer; its trial then begins afresh`
 }
 
-function missingHere(turn: Turn, progress: VersionProgress, stableMs: number): Words | undefined {
-  const { state, now } = turn
+/** Returns what the version itself has not shown yet. */
+function missingHere(state: PeerState, progress: VersionProgress, watch: TrialWatch, now: Now): Words | undefined {
   // An update of Instar need not mend a service that did not run before.
-  const isExcused = progress.isUpdate && progress.trial !== undefined && keptCrashingBefore(progress.trial)
-  if (state.host.status !== 'up' && !isExcused)
+  if (state.host.status !== 'up' && !(progress.isUpdate && keptCrashingBefore(watch)))
     return inSentence(state.host.lastError ?? 'it is starting', clause => `host process is down: ${clause}`)
-  const stableAt = progress.watchedMonoMs + stableMs
-  if (now.monoMs >= stableAt) return undefined
-  wakeAtMono(turn, stableAt)
-  return `its trial must last ${durationWords(stableMs)} before the commit`
+  const stableMs = stableMsOf(state, progress)
+  if (now.monoMs < progress.watchedMonoMs + stableMs)
+    return `its trial must last ${durationWords(stableMs)} before the commit`
+  if (termsOf(state, progress) === undefined || isWaived(progress, 'health')) return undefined
+  const evidence = missingEvidence(watch, judgingPolicy(state, progress), now.monoMs - watch.begunMonoMs)
+  return evidence && inSentence(evidence, clause => `not committed yet: ${clause}`)
+}
+
+function stableMsOf(state: PeerState, progress: VersionProgress): number {
+  return (termsOf(state, progress)?.stableMs ?? 0) + judgingPolicy(state, progress).waitMs
 }
 
 /**
  * Returns an obstacle to the commit that lies outside the version: a hold, expired trust metadata, or failures at other peers. These waits have no
  * timeout, because no peer rolls back because of a report.
  */
-function missingWithoutTimeout({ state, now }: Turn, progress: VersionProgress): string | undefined {
+function missingWithoutTimeout(state: PeerState, progress: VersionProgress, now: Now): string | undefined {
   const { version } = progress
   const held = heldOnTheWayTo(state, version)
   if (held !== undefined) {
@@ -157,8 +175,8 @@ export function failTrial(turn: Turn, progress: VersionProgress, cause: Reason, 
   const { log, lineage } = turn.state
   const { version, trial: watch } = progress
   if (watch === undefined || watch.outage !== undefined) return
-  const hasDatabases = databasesOf(lineage && upgradeAt(log, lineage, version)?.program).length > 0
-  if (!hasDatabases || watch.hadOutage === true || watch.approved || watch.failure !== undefined)
+  const { hasDatabases } = traitsOf(lineage && upgradeAt(log, lineage, version))
+  if (!hasDatabases || watch.hadOutage === true || isWaived(progress, 'health') || watch.failure !== undefined)
     return endFailedTrial(turn, progress, cause, isUnstarted)
   watch.outage = { cause, isUnstarted, sinceMonoMs: turn.now.monoMs, step: 'asking', effect: undefined, nextMonoMs: 0 }
 }
@@ -248,7 +266,7 @@ export function maybeReturnToTrial(turn: Turn): boolean {
   if (progress === undefined || trial === undefined || stopOf(state, state.running) !== undefined) return false
   setPhase(turn, state.running, 'trial')
   Object.assign(progress, { trial, cause: undefined, watchedMonoMs: now.monoMs })
-  note(turn, state.running, compactTrial(trial, now))
+  note(turn, state.running, compactTrial(trial, now, progress))
   state.host.startingMonoMs = now.monoMs
   state.host.downSince = state.running
   return true
@@ -325,7 +343,8 @@ function signalsOf<Call>({ figures, lastError, before = noCalls }: CallReport<Ca
 export function crashedOnTrial(turn: Turn, cause: Reason, call?: FailedCall): void {
   const { state } = turn
   const trial = state.versions.get(state.running)?.trial
-  if (trial === undefined || trial.approved || trial.failure !== undefined) return
+  if (trial === undefined || isWaived(state.versions.get(state.running), 'health') || trial.failure !== undefined)
+    return
   if (keptCrashingBefore(trial) || trialPolicy(state, state.running).off) return
   trial.lastCrash = { cause, call }
   note(turn, state.running, { crashes: ++trial.crashes })
@@ -357,7 +376,7 @@ export function approveTrial(turn: Turn, progress: VersionProgress): void {
   const { trial, version } = progress
   if (badVerdictOf(turn.state)?.version === version) stopJudging(turn)
   if (progress.phase !== 'trial' || trial === undefined) return
-  trial.approved = true
+  progress.approval.add('keepTrial')
   trial.failure = trial.outage = undefined
   progress.cause = undefined
   note(turn, version, { approved: true, failure: '' })

@@ -28,7 +28,7 @@ import { classesAt, updateAt } from '../../version-log/version-log.js'
 import { durationWords } from '../../words.js'
 import { ensureBundle } from '../introduce/bundles.js'
 import { announcedWait, maybeEvaluateSchedule } from '../upgrade/upgrade.js'
-import { maybeStartTask, moveUpdate, updateProgressOf } from '../progress/update-progress.js'
+import { maybeStartTask, moveUpdate, ensureUpdateProgress } from '../progress/update-progress.js'
 import { toReason, inSentence, reasonCodeOf, type Reason, type Words } from '../../reason.js'
 import { askSettled } from '../../gates/settled-check.js'
 import { raiseWords } from '../../time-limits.js'
@@ -38,7 +38,7 @@ import { scheduleOf } from '../../gates/schedule-gate.js'
 import { doubtOf } from '../../hosting/in-doubt.js'
 import { countStandstill } from '../schedule/standstill.js'
 import { lacksProbeBaseline } from '../trial/probe.js'
-import { missingForCommit, recordTrialCalls } from '../trial/trial.js'
+import { judgeTrial, missingForCommit, recordTrialCalls } from '../trial/trial.js'
 import { defined } from '../../primitives/defined.js'
 import { hasService } from '../../roster/admission.js'
 
@@ -46,14 +46,14 @@ import { hasService } from '../../roster/admission.js'
 export function driveUpdates(turn: Turn): void {
   const { state } = turn
   const { versions, launch } = state.update
-  if (launch.trial !== undefined) return judgeCandidate(turn, updateProgressOf(turn, launch.trial.version))
+  if (launch.trial !== undefined) return judgeCandidate(turn, ensureUpdateProgress(turn, launch.trial.version))
   const pending = pendingUpdates(state)
   for (const version of versions.keys()) if (!pending.some(each => each.version === version)) versions.delete(version)
   const { platform } = state.config.updates ?? {}
   if (platform === undefined || isUpdatingInstar(state)) return
   const next = pending.findLast(each => obstacleTo(state, each, platform) === undefined)
   for (const update of pending) {
-    const progress = updateProgressOf(turn, update.version)
+    const progress = ensureUpdateProgress(turn, update.version)
     if (isFailurePhase(progress.phase)) continue
     if (update === next) prepare(turn, progress, update, update.files[platform] ?? '')
     else {
@@ -184,7 +184,7 @@ function failureToStart(turn: Turn, { before }: UpdateProgress): Reason | undefi
 }
 
 /** Returns the evidence of the trial. All crashes since the start of this process belong to it. */
-function watchOf({ state: { host, startedMonoMs }, now }: Turn, progress: UpdateProgress): TrialWatch {
+function updateWatch({ state: { host, startedMonoMs }, now }: Turn, progress: UpdateProgress): TrialWatch {
   const { wasServing = false, hasAnsweredProbe = false, calls = noCalls, outgoing, answers } = progress.before ?? {}
   const watch = (progress.trial ??= {
     ...createTrialWatch(now),
@@ -225,9 +225,10 @@ const overtimeMs = 10 * 60_000
 function maybeCommit(turn: Turn, progress: UpdateProgress, stableMs: number): void {
   const { state, now } = turn
   const { version } = progress
-  const judged = missingForCommit(turn, progress, watchOf(turn, progress))
+  const watch = updateWatch(turn, progress)
+  judgeTrial(turn, progress, watch)
   if (progress.phase !== 'trial') return
-  const missing = missingProof(turn, progress) ?? judged
+  const missing = requestProof(turn, progress) ?? missingForCommit(state, progress, watch, now)
   if (missing === undefined) return maybeStartTask(turn, progress, { step: 'commit', version })
   progress.reason = missing
   // A trial in doubt or in a paused roll-out waits for a person, but no release may wait for it.
@@ -242,7 +243,7 @@ function maybeCommit(turn: Turn, progress: UpdateProgress, stableMs: number): vo
 }
 
 /** Starts the checks that only an update needs, and returns what they have not shown yet. */
-function missingProof(turn: Turn, progress: UpdateProgress): Words | undefined {
+function requestProof(turn: Turn, progress: UpdateProgress): Words | undefined {
   const { state } = turn
   const { version, before } = progress
   if (state.host.status === 'up' && !state.update.areListenersChecked) {
@@ -292,7 +293,7 @@ export function updateTaskDone(turn: Turn, id: number, outcome: LoadOutcome): vo
   const { update, config } = turn.state
   if (update.work?.id !== id) return
   const { task } = update.work
-  const progress = updateProgressOf(turn, task.version)
+  const progress = ensureUpdateProgress(turn, task.version)
   update.work = undefined
   if (outcome.ok) {
     if (task.step === 'rehearse') Object.assign(progress, { isRehearsed: true, cause: undefined })

@@ -14,7 +14,7 @@ import { goalAt, planOf, needsRoundTrip } from '../../hosting/goal.js'
 import type { Now } from '../../now.js'
 import { preflight } from '../introduce/preflight.js'
 import { comparePhases, isStopped, isSwitching, isFailurePhase } from '../../phase.js'
-import { answerMs, isAlone, isStillAsking } from '../join.js'
+import { answerMs, isAlone, awaitAnnouncements } from '../join.js'
 import { isLooping } from '../../hosting/supervise.js'
 import type { PeerState, VersionProgress, Walk } from '../../state/state.js'
 import { nextEffectId, progressOf, setPhase, wakeAtMono, type Turn } from '../../state/turn.js'
@@ -38,12 +38,12 @@ export function catchUp(turn: Turn): boolean {
   settlePassed(turn)
   if (state.oneByOne !== undefined && state.running >= state.oneByOne.last) state.oneByOne = undefined
   if (isUnderWay(state)) return state.walk?.isBegun === true && state.running === state.walk.from
-  const to = state.lineage === undefined ? undefined : walkDestination(turn)
+  const to = state.lineage === undefined ? undefined : chooseDestination(turn)
   if (to === undefined) {
     abandonWalk(turn)
     return false
   }
-  if (!isAlone(state) && isStillAsking(turn)) {
+  if (!isAlone(state) && awaitAnnouncements(turn)) {
     progressOf(state, to).reason = `it asks the other peers for their versions, for at most ${durationWords(answerMs)}`
     return true
   }
@@ -108,14 +108,14 @@ function stepsTo(state: PeerState, to: number): Step[] {
 }
 
 /** Returns the highest version that this peer can reach in one switch, or undefined if the switch would cover only one version. */
-function walkDestination(turn: Turn): number | undefined {
+function chooseDestination(turn: Turn): number | undefined {
   const { state } = turn
   if (state.log.length - state.running < 2) return undefined
   let end = state.running
   for (let version = state.running + 1; version <= state.log.length; version++) {
     const progress = state.versions.get(version)
     if (progress?.phase === 'superseded') continue
-    if (progress === undefined || !canBeWalked(turn, progress)) break
+    if (progress === undefined || !checkForWalk(turn, progress)) break
     end = version
   }
   // Do not add versions to an upgrade that is already rehearsed. Later versions can follow in a separate upgrade.
@@ -151,8 +151,8 @@ function keepsPromise(upgrades: readonly ClassUpgrade[]): boolean {
   }
 }
 
-/** Whether a multi-version upgrade can include this version. If not, the peer upgrades to the version separately. */
-function canBeWalked(turn: Turn, progress: VersionProgress): boolean {
+/** Starts the checks of a version, and returns whether a multi-version upgrade can include it. If not, the peer upgrades to the version separately. */
+function checkForWalk(turn: Turn, progress: VersionProgress): boolean {
   const { state, now } = turn
   const { version, phase } = progress
   const { oneByOne } = state
@@ -163,7 +163,7 @@ function canBeWalked(turn: Turn, progress: VersionProgress): boolean {
   const upgrade = state.lineage === undefined ? undefined : upgradeAt(state.log, state.lineage, version)
   if (traitsOf(upgrade).takesSnapshot) return false
   // Each version with a `settled` check must finish its work before the next one starts.
-  if ((upgrade?.program?.settled ?? state.host.plan?.object.program?.settled) !== undefined) return false
+  if ([upgrade, state.host.plan?.object].some(each => traitsOf(each).hasSettledCheck)) return false
   // The last member of a group must stop before this version.
   if (upgrade?.schedule.beforeLast !== undefined) return false
   const gates = [

@@ -12,6 +12,7 @@ import { heldOnTheWayTo } from '../../state/local-stops.js'
 import { beginTrial } from '../trial/trial-journal.js'
 import { newProgress, progressOf, setPhase, type Turn } from '../../state/turn.js'
 import type { Reason } from '../../reason.js'
+import { isWaived } from '../../state/approval.js'
 
 // These functions change the running version after an upgrade or after a rollback. They run when a host switch finishes, when a restart
 // finds a finished switch, or when a version needs no switch because the class is unchanged.
@@ -22,7 +23,8 @@ export function recordUpgradeTo(turn: Turn, version: number): void {
   inheritProbeBaseline(turn, version)
   // A fix can replace a version that is still on trial or stuck in its rollback (§4). Mark the replaced version as committed, because it is
   // now the target of any rollback from the fix.
-  const { phase: left, trial: replaced } = state.versions.get(state.running) ?? {}
+  const before = state.versions.get(state.running)
+  const [left, replaced] = [before?.phase, isWaived(before, 'health') ? undefined : before?.trial]
   if (left === 'trial' || left === 'rollingBack') setPhase(turn, state.running, 'committed')
   // A walk can pass a version whose probation has not ended. That version must not be blamed for the crashes of this trial.
   for (const { version: passed, phase } of state.versions.values())

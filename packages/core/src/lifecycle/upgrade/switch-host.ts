@@ -2,7 +2,7 @@ import { traitsOf } from '../../traits.js'
 import { durationWords } from '../../words.js'
 import { isSameJson } from '../../codec/json.js'
 import { defined } from '../../primitives/defined.js'
-import { mayBeWorker, readyMsDefault } from '../../descriptor/program.js'
+import { mayBeWorker } from '../../descriptor/program.js'
 import { healthGate } from '../../gates/health-gate.js'
 import { askForSlot } from '../../gates/limit-gate.js'
 import { patienceOf, recordSettledCheck } from '../../gates/settled-check.js'
@@ -306,7 +306,7 @@ const excusedPauseMsMax = 10_000
 /** After a start of the peer, a program has its whole start timeout for any number of tries. It may need a server that starts later. */
 function isStillStarting({ state: { host }, now }: Turn, { object }: HostPlan, outcome: SwitchFailure): boolean {
   if (outcome.programFailed !== true || host.startingMonoMs === undefined) return false
-  return now.monoMs < host.startingMonoMs + (object.program?.readyMs ?? readyMsDefault)
+  return now.monoMs < host.startingMonoMs + traitsOf(object).readyMs
 }
 
 /** Whether the old version is down too after a failed upgrade. A replicated program has no snapshot, so it may have caused that itself. */

@@ -12,7 +12,7 @@ import type { ScheduleDecision } from '../../state/schedule-inputs.js'
 import { firstOf } from '../../roster/sorted-list.js'
 import { entryOf } from '../../version-log/version-log.js'
 import { backoffMs } from '../../config.js'
-import { isStillAsking } from '../join.js'
+import { awaitAnnouncements } from '../join.js'
 import { retryReason } from './switch-host.js'
 import { nextVersion } from '../../hosting/goal.js'
 import type { ScheduleOutcome } from '../../state/input.js'
@@ -136,7 +136,7 @@ export function maybeEvaluateSchedule(turn: Turn, progress: VersionProgress): vo
   if (now.wallMs < overdueMs) wakeAtWall(turn, overdueMs)
   wakeAtWall(turn, nextWindowMs(state, now))
   // Stored announcements do not show that another peer has taken this peer's place.
-  if (hasWaves(schedule.strategy) && state.epoch > 1 && state.roster.size > 0 && isStillAsking(turn)) return
+  if (hasWaves(schedule.strategy) && state.epoch > 1 && state.roster.size > 0 && awaitAnnouncements(turn)) return
   const last = progress.schedule
   if (last !== undefined && last.rosterRevision === state.rosterRevision && isEarly(last, now)) {
     wakeAtWall(turn, last.lookAgainAtMs)

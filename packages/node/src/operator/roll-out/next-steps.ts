@@ -114,7 +114,7 @@ export function actionsFor(state: Readonly<PeerState>, version: number, now: Now
       })
     else if (progress.wait?.kind === 'approval' || (schedule !== undefined && lacksApproval(state, progress, schedule)))
       offer('Approve', 'approve', 'This peer upgrades when its other checks pass.', seen)
-    else if (!progress.goNow)
+    else if (!progress.approval.has('goNow'))
       offer('Upgrade now', 'approve', 'This peer waits neither for the schedule nor for a maintenance window.', skip)
     offer('Hold', 'hold', 'This peer does not upgrade until you resume it, even after the deadline.')
   }
