@@ -47,7 +47,8 @@ import { databasesOf, withPort, type ProgramRunner, type RunningProgram } from '
 import { rehearseProgram } from './rehearse-program.js'
 import type { SampledRead } from './replay/answer.js'
 import { hasTranslators, StateRecord, type RecordPlace } from './state-record.js'
-import { jobOf, switchProgram, type ProgramSwitch } from './switch-program.js'
+import { switchProgram } from './switch-program.js'
+import { jobOf, type ProgramSwitch } from './switch-steps.js'
 
 /** Runs the code in a program's module. The driver of classes can do that. It reports the exits of its host itself. */
 interface ModuleHost extends Driver {

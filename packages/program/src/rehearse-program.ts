@@ -55,7 +55,8 @@ import type { Baseline } from './replay/differences.js'
 import { defaultPace, learnBaseline, replayReads, skippedReplay } from './replay/replay.js'
 import { makeRoundTrip, nothingCompared, type WithProgram } from './round-trip.js'
 import { hasTranslators, StateRecord } from './state-record.js'
-import { jobOf, switchProgram } from './switch-program.js'
+import { switchProgram } from './switch-program.js'
+import { jobOf } from './switch-steps.js'
 
 interface ProgramRehearsal extends StateRehearsal {
   /** The runner of the real program. */

@@ -11,7 +11,7 @@ import { expect, it, onTestFinished } from 'vitest'
 import { Launcher } from '@instar/sandbox'
 import { databasesOf, ProgramRunner } from '../src/program-runner.js'
 import { commandOf } from '../src/migrations.js'
-import { snapshotAndMigrate } from '../src/switch-program.js'
+import { snapshotAndMigrate } from '../src/switch-steps.js'
 
 const node = (code: string) => ['{node}', '-e', `const [, url, file] = process.argv; ${code}`, '{db}', '{file}']
 const db = {

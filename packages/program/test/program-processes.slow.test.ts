@@ -9,7 +9,7 @@ import type { ProgramOutput } from '../src/program-commands.js'
 import { ProgramRunner } from '../src/program-runner.js'
 import { Watchdog } from '../src/program-watchdog.js'
 import { commandOf } from '../src/migrations.js'
-import { snapshotAndMigrate } from '../src/switch-program.js'
+import { snapshotAndMigrate } from '../src/switch-steps.js'
 
 /** Notes its start and its end in `{data}/order`. It is ready a moment after its start, and does not start while its file `broken` exists. */
 const script = `cd "$0"; echo "hello from $NAME"; [ ! -e "$NAME.broken" ] || exit 3

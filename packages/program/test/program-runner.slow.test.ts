@@ -12,7 +12,7 @@ import type { ProgramLease } from '../src/program-gate.js'
 import { ProgramRunner } from '../src/program-runner.js'
 import type { ProgramJob } from '../src/program-commands.js'
 import { commandOf } from '../src/migrations.js'
-import { snapshotAndMigrate } from '../src/switch-program.js'
+import { snapshotAndMigrate } from '../src/switch-steps.js'
 import { needs } from '../../../test/fixtures/needs.js'
 
 const server = `require('node:http').createServer((_, response) =>
