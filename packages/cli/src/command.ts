@@ -1,5 +1,5 @@
 import { InstarError } from '@instar/core'
-import { Command as Commander, Option } from 'commander'
+import { Command as Commander, Help, Option } from 'commander'
 import { type Io, keysDefault, keysDirectoryOf } from './io.js'
 import { parseDuration } from './options/values.js'
 import { createOutput } from './output/output.js'
@@ -71,6 +71,19 @@ export class Command extends Commander {
 
   #isGiven(flag: string): boolean {
     return this.getOptionValueSourceWithGlobals(new Option(flag).attributeName()) === 'cli'
+  }
+
+  /** Shows these options only with `--help --all`, under their headings. Call it after the last of them is added. */
+  rareOptions(headings: Readonly<Record<string, readonly string[]>>): this {
+    for (const [heading, names] of Object.entries(headings))
+      for (const option of this.options) if (names.includes(option.name())) option.helpGroup(heading)
+    this.option('--all', 'with --help: also show the rarer options').onlyWith('--help', ['--all'])
+    const rankOf = ({ helpGroupHeading = '' }: Option): number => Object.keys(headings).indexOf(helpGroupHeading)
+    const visibleOptions = (): Option[] =>
+      new Help().visibleOptions(this).filter(each => rankOf(each) < 0 || this.getOptionValue('all') === true)
+    this.configureHelp({ ...this.configureHelp(), visibleOptions })
+    // Commander prints the headings in the order of their first options.
+    return Object.assign(this, { options: this.options.toSorted((a, b) => rankOf(a) - rankOf(b)) })
   }
 
   /** Ends the help with these command lines. */

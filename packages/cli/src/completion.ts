@@ -46,7 +46,7 @@ export function completionsOf(program: Command, words: readonly string[]): reado
     awaitsValue = options.find(({ required, long, short }) => required && (word === long || word === short))
   }
   const names = last.startsWith('-')
-    ? [...options.flatMap(each => each.long ?? []), '--help']
+    ? [...options.flatMap(each => (each.hidden ? [] : (each.long ?? []))), '--help']
     : command.commands.map(each => each.name())
   return (awaitsValue === undefined ? names : (awaitsValue.argChoices ?? [])).filter(each => each.startsWith(last))
 }

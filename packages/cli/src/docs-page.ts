@@ -38,8 +38,10 @@ export function pathOf(command: Command): string {
   return command.parent === null ? command.name() : `${pathOf(command.parent)} ${command.name()}`
 }
 
-export function helpOf(command: Command): string {
+/** Returns the text of `--help --all`, or of `--help` alone. */
+export function helpOf(command: Command, all = true): string {
   let text = ''
+  command.setOptionValue('all', all)
   command.configureOutput({
     writeOut: part => (text += part),
     getOutHasColors: () => false,

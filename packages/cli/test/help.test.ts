@@ -29,11 +29,14 @@ describe('help', () => {
     expect(lines.filter(line => line.length > 90)).toEqual([])
   })
 
-  it.each(['release', 'revert', 'build'])('of %s shows at most ten options before the first other heading', name => {
-    const sections = helpOf(commands.find(each => each.name() === name)!).split('\n\n')
-    const first = sections.find(each => /^ {2}-/m.test(each))!
-    expect(first).toMatch(/^Options:.*--schedule/s)
-    expect(first.match(/^ {2}-/gm)!.length).toBeLessThanOrEqual(10)
+  it.each(['release', 'promote', 'revert', 'build'])('of %s shows a dozen options, and the rest with --all', name => {
+    const command = commands.find(each => each.name() === name)!
+    const flagsIn = (help: string) => [...help.matchAll(/^ {2}(?:-\w, )?(--[\w-]+)/gm)].map(([, flag]) => flag!)
+    const usual = flagsIn(helpOf(command, false))
+    expect(usual).toEqual(expect.arrayContaining(['--schedule', '--all', '--help']))
+    expect(usual.length - 2).toBeLessThanOrEqual(12)
+    const all = command.options.filter(each => !each.hidden).map(each => each.long!)
+    expect(new Set(flagsIn(helpOf(command)))).toEqual(new Set([...all, '--help']))
   })
 
   it('contains an example for every command', () => {

@@ -75,19 +75,16 @@ export function addUpgradeOptions(command: Command): Command {
       ).choices(rollbackModes)
     )
     .option('-o, --out <dir>', 'the folder for proposal.json, descriptor.json and bundles/', 'upgrade')
-  return groupOptions(addDryRunOption(command))
+  return addDryRunOption(command).rareOptions(headings)
 }
 
-/** The rarer options of a release, under their headings in the help. The common options come first, under "Options:". */
+/** The rarer options of a release, under their headings in `--help --all`. */
 const headings: Readonly<Record<string, readonly string[]>> = {
-  'Roll-out:': ['channel', 'deadline', 'deadline-spread', 'before-last', 'needs'],
-  'Health and data:': ['on', 'health', 'probation', 'durability', 'irreversible'],
+  'Roll-out:': ['deadline', 'deadline-spread', 'before-last', 'needs'],
+  'Health and data:': ['health', 'probation', 'durability', 'irreversible'],
   'Older versions:': ['supersedes', 'reads', 'from', 'retire-after', 'retire-by'],
   'Programs:': [
-    'migrations',
     'had',
-    'on-upgrade',
-    'ready',
     'settled',
     'overlap',
     'config',
@@ -97,15 +94,7 @@ const headings: Readonly<Record<string, readonly string[]>> = {
     'start-timeout',
     'stop-timeout'
   ],
-  'Signing and publishing:': ['instar', 'public', 'ticket', 'passphrase-file', 'trust-clock', 'out']
-}
-
-function groupOptions(command: Command): Command {
-  for (const [heading, names] of Object.entries(headings))
-    for (const option of command.options) if (names.includes(option.name())) option.helpGroup(heading)
-  // Commander prints the headings in the order of their first options.
-  const rankOf = ({ helpGroupHeading = '' }: Option): number => Object.keys(headings).indexOf(helpGroupHeading)
-  return Object.assign(command, { options: command.options.toSorted((a, b) => rankOf(a) - rankOf(b)) })
+  'Signing and publishing:': ['notes', 'instar', 'public', 'ticket', 'passphrase-file', 'trust-clock', 'out']
 }
 
 /** The options that `release` and `revert` share. */
