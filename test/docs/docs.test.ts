@@ -132,8 +132,8 @@ describe('size', () => {
     expect(handWritten.reduce((sum, page) => sum + wordsOf(page), 0)).toBeLessThanOrEqual(70_000)
   })
 
-  test('the glossary has at most 88 terms', () => {
-    expect(read('docs/concepts/glossary.md').match(/^[-|] \*\*/gm)!.length).toBeLessThanOrEqual(88)
+  test('the glossary has at most 88 terms, also counting those inside a definition', () => {
+    expect(read('docs/concepts/glossary.md').match(/\*+[^*]+\*+/g)!.length).toBeLessThanOrEqual(88)
   })
 
   test('all commands together have at most 115 different flags', () => {
