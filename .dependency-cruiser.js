@@ -13,9 +13,10 @@ const arrows = {
   network: ['core', 'disk', 'signer', 'rpc'],
   sandbox: ['core', 'disk', 'simulator-runtime'],
   driver: ['core', 'disk', 'simulator-runtime', 'rpc'],
-  // The two drivers never import each other. Only `node` knows both.
+  // The two drivers never import each other. Only `gateway` and `node` know both.
   host: ['core', 'disk', 'simulator-runtime', 'rpc', 'sandbox', 'driver'],
   program: ['core', 'disk', 'simulator-runtime', 'sandbox', 'driver'],
+  gateway: ['core', 'disk', 'signer', 'simulator-runtime', 'rpc', 'network', 'driver', 'host', 'program'],
   node: [
     'core',
     'disk',
@@ -27,7 +28,8 @@ const arrows = {
     'sandbox',
     'driver',
     'host',
-    'program'
+    'program',
+    'gateway'
   ],
   client: ['core', 'rpc', 'simulator-runtime'],
   dashboard: ['core', 'node'],

@@ -9,7 +9,7 @@ import {
 import { encodeValue } from '@instar/simulator-runtime/codec'
 import { describe, expect, test } from 'vitest'
 import { asPatch, classUpgrade, gateway, logOf, patchOf2, twinUpgrade } from '../../packages/core/test/descriptors.js'
-import { Outgoing, type CallOut, type OutgoingInit } from '../../packages/node/src/calls/rpc/outgoing.js'
+import { Outgoing, type CallOut, type OutgoingInit } from '../../packages/gateway/src/rpc/outgoing.js'
 
 interface Receiver extends Partial<CallErrorDetail> {
   /** What the caller has last heard. Default: nothing. */

@@ -33,7 +33,7 @@ export const driven: Readonly<Record<string, string>> = {
   'node:readOfflineFile': 'parseOfflineHeader over a file; its own tests truncate and change that file everywhere',
   'node:readControlAccess': 'the secret that this peer wrote, in a file that only its user can read',
   'node:readConfig': "the operator's own config.json",
-  'node:parseListenAddress': 'what the operator typed; options.test.ts has the mistakes',
+  'gateway:parseListenAddress': 'what the operator typed; options.test.ts has the mistakes',
   'program:openDirectory': opens,
   'program:openNetwork': 'creates namespaces; reads no bytes',
   'program:openNetworkOfCommand': 'openNetwork, for one command',

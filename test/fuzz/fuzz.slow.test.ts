@@ -37,6 +37,7 @@ describe('the registry', () => {
     'driver',
     'host',
     'program',
+    'gateway',
     'node',
     'simulator-runtime',
     'client'

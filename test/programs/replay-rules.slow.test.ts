@@ -7,9 +7,9 @@ import { inspect } from 'node:util'
 import { toPattern } from '@instar/driver'
 import { describe, expect, it, onTestFinished } from 'vitest'
 import { learnBaseline, replayReads } from '../../packages/program/src/replay/replay.js'
-import type { AdmittedRequest } from '../../packages/node/src/calls/http/admitted-request.js'
-import { parseRequestHead } from '../../packages/node/src/calls/http/request-head.js'
-import { ReadSample } from '../../packages/node/src/calls/replay/read-sample.js'
+import type { AdmittedRequest } from '../../packages/gateway/src/http/admitted-request.js'
+import { parseRequestHead } from '../../packages/gateway/src/http/request-head.js'
+import { ReadSample } from '../../packages/gateway/src/replay/read-sample.js'
 
 /** A status, a page, a JSON value, or what else the server does. */
 type Reply = number | string | unknown[] | Record<string, unknown> | typeof hangs | typeof blocks | typeof isSlow

@@ -10,7 +10,7 @@ import { decodeContainer } from '../../packages/network/dist/overlay/container.j
 import { readHeadMessage } from '../../packages/network/dist/overlay/head-message.js'
 import { decodeMessage } from '../../packages/network/dist/sync/messages.js'
 import { decodeRollCall } from '../../packages/network/dist/liveness/roll-call-streams.js'
-import { parseLabel } from '../../packages/node/dist/calls/members/label.js'
+import { parseLabel } from '../../packages/gateway/dist/members/label.js'
 import { decodeCallHeader } from '../../packages/rpc/dist/call/call-header.js'
 import { decodeFailure } from '../../packages/rpc/dist/call/failure.js'
 import { parseHello } from '../../packages/rpc/dist/hello/hello.js'

@@ -2,7 +2,7 @@ import { routesOf } from '../../packages/core/src/index.js'
 import { expect, it } from 'vitest'
 import { repair } from '../../packages/core/test/descriptors.js'
 import { onePeer, phaseOf } from '../../packages/core/test/one-peer.js'
-import { routeOf } from '../../packages/node/src/calls/timer-runner.js'
+import { routeOf } from '../../packages/gateway/src/timer-runner.js'
 
 it.each([
   [true, 3],

@@ -2,7 +2,7 @@
 import type { PeerState } from '@instar/core'
 import type { Hello } from '@instar/rpc'
 import { expect, it } from 'vitest'
-import { refuseUndeclared } from '../../packages/node/src/calls/access/declared-calls.js'
+import { refuseUndeclared } from '../../packages/gateway/src/access/declared-calls.js'
 import { heldBackProblems } from '../../packages/node/src/operator/status/held-back.js'
 import { stopProblems } from '../../packages/node/src/operator/status/stops-shown.js'
 import { className } from './sources.js'

@@ -76,5 +76,5 @@ export {
   toPathError
 } from '@instar/disk'
 export { instarVersion } from '@instar/core'
-export { toJsonText } from './calls/http/reply.js'
+export { toJsonText } from '@instar/gateway/control'
 export type { PeerCopy } from './backup/copy-peer.js'

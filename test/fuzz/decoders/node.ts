@@ -5,8 +5,8 @@ import { headsOf } from '@instar/signer'
 import { fromHttpRequest, pathPattern } from '@instar/simulator-runtime/codec'
 import { readLine } from '../../../packages/network/dist/store/audit-line.js'
 import { parseFaults } from '../../../packages/node/dist/engine/faults.js'
-import { parseRequestHead } from '../../../packages/node/dist/calls/http/request-head.js'
-import { encodeLabel, parseLabel } from '../../../packages/node/dist/calls/members/label.js'
+import { parseRequestHead } from '../../../packages/gateway/dist/http/request-head.js'
+import { encodeLabel, parseLabel } from '../../../packages/gateway/dist/members/label.js'
 import { parseReport } from '../../../packages/host/dist/protocol/watch-report.js'
 import {
   completeEnvelope,
@@ -85,7 +85,7 @@ export async function nodeDecoders(net: FuzzedNetwork): Promise<readonly Decoder
     },
     {
       name: 'label of a connection in a tunnel',
-      covers: ['node:parseLabel'],
+      covers: ['gateway:parseLabel'],
       seeds: [encodeLabel({ endpoint: 'port', className: 'Set', contractId: '0123456789abcdef' })],
       decode: parseLabel
     },
@@ -208,7 +208,7 @@ function diskDecoders(heads: object): readonly Decoder[] {
     },
     {
       name: 'URL and token of an HTTP request',
-      covers: ['node:parseRequestHead'],
+      covers: ['gateway:parseRequestHead'],
       seeds: [seed('/notes/a%20b?tag=1&tag=2&instar-version=2\nBearer instar_secret')],
       decode(bytes) {
         const [url, authorization] = Buffer.from(bytes).toString('latin1').split('\n')

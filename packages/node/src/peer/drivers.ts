@@ -2,6 +2,7 @@
 
 import type { HostPlan } from '@instar/core'
 import type { Driver } from '@instar/driver'
+import { ReadSample } from '@instar/gateway'
 import type { ClassDriver } from '@instar/host'
 import {
   DatabaseWatch,
@@ -15,7 +16,6 @@ import {
   type ProgramOutput
 } from '@instar/program'
 import { Launcher } from '@instar/sandbox'
-import { ReadSample } from '../calls/replay/read-sample.js'
 import { monoMs, wallMs } from '../clock.js'
 import type { Foundation } from './foundation.js'
 

@@ -1,14 +1,17 @@
 import { mainEndpoint, messageOf } from '@instar/core'
 import { onDisk } from '@instar/disk'
+import type { MemberProtocol, RunningListener } from '@instar/gateway'
+import type { HttpSettings } from '@instar/gateway/control'
+import {
+  createRefuser,
+  defaultHttpLimits as limits,
+  GrpcConnection,
+  KeyStore,
+  Listener,
+  refuseGrpc,
+  type ListenerInit
+} from '@instar/gateway/http'
 import { breakpointMsMax } from '@instar/host'
-import type { RunningListener } from '../calls/endpoint-listeners.js'
-import { GrpcConnection, refuseGrpc } from '../calls/grpc/grpc-connection.js'
-import { KeyStore } from '../calls/http/key-store.js'
-import { defaultHttpLimits as limits } from '../calls/http/limits.js'
-import { Listener, type ListenerInit } from '../calls/http/listener.js'
-import { createRefuser } from '../calls/http/member-requests.js'
-import type { HttpSettings } from '../calls/http/settings.js'
-import type { MemberProtocol } from '../calls/member-connection.js'
 import { monoMs } from '../clock.js'
 import type { Foundation } from './foundation.js'
 import type { NetworkParts } from './network-parts.js'

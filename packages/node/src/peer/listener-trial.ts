@@ -1,10 +1,13 @@
 import { CallError, classAt, endpointsOf, healthPolicyOf, mainEndpoint, readyCheckMs } from '@instar/core'
+import {
+  callHeader,
+  checkListener,
+  ContractRoutes,
+  type CheckedListener,
+  type EndpointListeners
+} from '@instar/gateway'
 import { proveToken } from '@instar/rpc/token'
 import { contractMethod, encodeValue } from '@instar/simulator-runtime/codec'
-import { ContractRoutes } from '../calls/access/contract-routes.js'
-import { checkListener, type CheckedListener } from '../calls/check-listeners.js'
-import type { EndpointListeners } from '../calls/endpoint-listeners.js'
-import { callHeader } from '../calls/http/route-request.js'
 import type { Foundation } from './foundation.js'
 import type { ObjectParts } from './object-parts.js'
 
@@ -85,7 +88,7 @@ async function targetsOfClass(parts: ListenerParts, at: RunningClass): Promise<T
   // The HTTP code is loaded only by peers that have a listener.
   const urls = [...endpoints.mainUrls, ...endpoints.versionUrls].filter(url => url.startsWith('http'))
   if (urls.length === 0) return []
-  const { openApiPath } = await import('../calls/http/openapi.js')
+  const { openApiPath } = await import('@instar/gateway/http')
   const { method, args, path } =
     probe !== undefined && route?.kind === 'query' && route.http === undefined
       ? { ...probe, path: `${route.path}?args=${encodeURIComponent(probe.args)}` }

@@ -1,10 +1,7 @@
 import { classAt, invariant, isAdmitted } from '@instar/core'
 import type { HealthWatch } from '@instar/driver'
+import { MemberCalls, type MemberProtocol, type MemberWatch, type ProxiedKind } from '@instar/gateway'
 import type { ProgramGate } from '@instar/program'
-import type { MemberProtocol } from '../calls/member-connection.js'
-import type { MemberWatch } from '../calls/member-watch.js'
-import type { ProxiedKind } from '../calls/members/label.js'
-import { MemberCalls } from '../calls/members/member-calls.js'
 import { readNow } from '../clock.js'
 import type { Foundation } from './foundation.js'
 

@@ -1,11 +1,10 @@
 import type { IncomingMessage } from 'node:http'
 import { timingSafeEqual } from 'node:crypto'
 import { instarVersion } from '@instar/core'
+import { boundConnections, crossSiteReason } from '@instar/gateway'
 import type { FastifyInstance } from 'fastify'
-import { boundConnections } from '../../calls/http/bound-connections.js'
 import { releaseHeader, releaseMismatch } from './control-access.js'
 import { answer } from './error-answer.js'
-import { crossSiteReason } from '../../calls/http/cross-site-request.js'
 
 const unauthorizedMax = 64
 

@@ -1,11 +1,11 @@
 import { CallError, InstarError, isAdmitted, noClass, type Json } from '@instar/core'
+import type { Rpc } from '@instar/gateway'
+import { toJsonText } from '@instar/gateway/control'
 import type { Overlay } from '@instar/network'
 import { callWithValues, contractMethod, parseServedContract } from '@instar/simulator-runtime/codec'
 import type { CallAnswer, CallRequest, ContractRequest, DescribedContract } from '../schema/control-types.js'
 import type { Engine } from '../../engine/engine.js'
-import type { Rpc } from '../../calls/rpc/rpc.js'
 import { monoMs, readNow } from '../../clock.js'
-import { toJsonText } from '../../calls/http/reply.js'
 
 export interface OperatorCallInit {
   readonly engine: Engine

@@ -1,4 +1,5 @@
 import { downloadWords, encodeTicket } from '@instar/core'
+import type { Rpc } from '@instar/gateway'
 import type { ClassDriver, FaultRecord } from '@instar/host'
 import type { ProgramOutput } from '@instar/program'
 import {
@@ -23,7 +24,6 @@ import { type PeerConfiguration, fixedChannelError } from '../settings/options.j
 import { rehearseForOperator, type StateRehearsals, type RehearsalReport } from '../../engine/state-rehearsals.js'
 import { toOverrides } from '../schema/policy-schema.js'
 import { shownPolicy, type ShownRule } from '../settings/shown-policy.js'
-import type { Rpc } from '../../calls/rpc/rpc.js'
 import { ConfigControl, type ConfigControlInit } from '../settings/config-control.js'
 import { pageOfPeers, shownNames, withNames } from '../status/known-peers.js'
 import type { StatusReporter } from '../status/status-reporter.js'

@@ -2,10 +2,9 @@ import { once } from 'node:events'
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { defined, messageOf } from '@instar/core'
+import { boundConnections, crossSiteReason } from '@instar/gateway'
+import { isLoopback, listenAt, type ListenAddress } from '@instar/gateway/control'
 import type { Logger } from 'pino'
-import { boundConnections } from '../../calls/http/bound-connections.js'
-import { crossSiteReason } from '../../calls/http/cross-site-request.js'
-import { isLoopback, listenAt, type ListenAddress } from '../../calls/http/listen-address.js'
 
 /** The text format of Prometheus. */
 export const metricsType = 'text/plain; version=0.0.4; charset=utf-8'

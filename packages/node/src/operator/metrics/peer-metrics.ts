@@ -1,11 +1,11 @@
 import { divergedAt, servedRange, type PeerState, type Routes } from '@instar/core'
+import type { CallRecord } from '@instar/gateway'
 import type { Fault, HostStats } from '@instar/host'
 import type { Refusal } from '@instar/network'
 import type { RetryCounters } from '@instar/rpc'
 import { committedMethod, contractMethod, openSessionMethod } from '@instar/simulator-runtime/codec'
 import type { FacadeDescription } from '@instar/simulator-runtime/host'
 import type * as Prometheus from '@prometheus-io/client'
-import type { CallRecord } from '../../calls/rpc/call-record.js'
 import type { ExpiryStatus, PeerCounts } from '../schema/status.js'
 
 export interface MetricsInit {

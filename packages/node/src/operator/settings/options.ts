@@ -16,14 +16,19 @@ import {
   type Timing
 } from '@instar/core'
 import { dataPaths } from '@instar/disk'
+import {
+  assertHttp,
+  assertTcp,
+  parseListenAddress,
+  type HttpSettings,
+  type ListenAddress,
+  type TcpSettings
+} from '@instar/gateway/control'
 import { defaultHoldLimits, type HoldLimits } from '@instar/host'
 import type { ProgramLimits } from '@instar/sandbox'
 import { assertAddresses, isBootstrapAddress, type OnlineKeysOptions } from '@instar/network'
 import { parseInvitation, type BearerInvitation, type Invitation } from '@instar/signer'
 import type { Logger } from 'pino'
-import { assertHttp, type HttpSettings } from '../../calls/http/settings.js'
-import { assertTcp, type TcpSettings } from '../../calls/tcp-listener.js'
-import { parseListenAddress, type ListenAddress } from '../../calls/http/listen-address.js'
 import { deliveredIn } from '../../storage/launcher-files.js'
 import {
   assertKnownToPrevious,

@@ -13,10 +13,9 @@ import {
   channelName
 } from '@instar/core'
 import { onDisk, replaceFile, toPathError } from '@instar/disk'
+import { httpSettingsSchema, tcpSettingsSchema } from '@instar/gateway/control'
 import { limitsSchema, sandboxSchema } from '@instar/sandbox'
 import * as z from 'zod'
-import { httpSettingsSchema } from '../../calls/http/settings.js'
-import { tcpSettingsSchema } from '../../calls/tcp-listener.js'
 import { policyFileSchema } from '../schema/policy-schema.js'
 
 /** The settings of earlier releases, each with the reason why it is gone. A peer ignores them, so that an update does not keep it from starting. */

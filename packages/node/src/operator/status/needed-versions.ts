@@ -1,6 +1,6 @@
 import { defined, toIsoEnd, type Need, type Now, type PeerState } from '@instar/core'
+import type { CallRecord } from '@instar/gateway'
 import type { NeededVersion } from '../schema/status.js'
-import type { CallRecord } from '../../calls/rpc/call-record.js'
 
 const shownMax = 10
 

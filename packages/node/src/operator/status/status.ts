@@ -53,6 +53,7 @@ import {
   ownChannel,
   skipReason
 } from '@instar/core'
+import type { CallRecord } from '@instar/gateway'
 import { fallbackProblems } from '@instar/program'
 import type { FetchProgress, BannedPeer, Contacts } from '@instar/network'
 import type { AuditHead } from '@instar/network/store'
@@ -65,7 +66,6 @@ import type {
   TrustStatus,
   VersionStatus
 } from '../schema/status.js'
-import type { CallRecord } from '../../calls/rpc/call-record.js'
 import { groupProblems, limitsOf } from './group-status.js'
 import { bundleProblems, heldBackProblems, stuckPeerProblems } from './held-back.js'
 import { marksOf, surveyPeers } from './known-peers.js'

@@ -1,8 +1,8 @@
 import { defined } from '@instar/core'
+import { routeOf } from '@instar/gateway'
 import { anyRevision, type TimerInfo } from '@instar/simulator-runtime/host'
 import type { ShownTimer } from '../schema/timers.js'
 import type { Engine } from '../../engine/engine.js'
-import { routeOf } from '../../calls/timer-runner.js'
 
 /** Converts a timer to the form that `instar service timers` shows. */
 export function toShownTimer({ revision, nextMs, everyMs, name, method, attempts }: TimerInfo): ShownTimer {

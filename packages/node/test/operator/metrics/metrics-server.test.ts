@@ -2,9 +2,9 @@ import { createServer, request, type IncomingMessage } from 'node:http'
 import { once } from 'node:events'
 import type { AddressInfo } from 'node:net'
 import { text } from 'node:stream/consumers'
+import { parseListenAddress } from '@instar/gateway/control'
 import { pino } from 'pino'
 import { afterEach, expect, it } from 'vitest'
-import { parseListenAddress } from '../../../src/calls/http/listen-address.js'
 import { MetricsServer } from '../../../src/operator/metrics/metrics-server.js'
 
 const servers: MetricsServer[] = []

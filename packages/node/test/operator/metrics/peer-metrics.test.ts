@@ -1,8 +1,8 @@
 import { createPeerState, defaultPolicy, defaultTiming, type Routes } from '@instar/core'
+import { CallRecord } from '@instar/gateway'
 import type { HostStats } from '@instar/host'
 import { createRetryCounters, type CallHeader } from '@instar/rpc'
 import { describe, expect, it } from 'vitest'
-import { CallRecord } from '../../../src/calls/rpc/call-record.js'
 import { PeerMetrics } from '../../../src/operator/metrics/peer-metrics.js'
 
 const routes: Routes = {

@@ -1,0 +1,248 @@
+import { defined, CallError, InstarError, messageOf, type Routes, type VersionLog } from '@instar/core'
+import type { CallPort } from '@instar/driver'
+import type { Overlay, Refusals } from '@instar/network'
+import {
+  CallerQuotas,
+  ChannelPool,
+  createTransportPair,
+  encodeHello,
+  Libp2pTransport,
+  greet,
+  rpcProtocol,
+  type CallerLimits,
+  type ChannelLimits,
+  type FrameTransport,
+  type Greeted,
+  type Hello,
+  type RetryCounters
+} from '@instar/rpc'
+import type { Stream } from '@libp2p/interface'
+import type { Logger } from 'pino'
+import type { Access } from '../access/access.js'
+import { CallRecord, type CallRecordInit } from './call-record.js'
+import { Outgoing, type CallOut } from './outgoing.js'
+import { createRouter, type Router, type RouterInit } from './router.js'
+
+/** Returns the part of this peer's hello that another peer or a client may get, if any. `theirs` is its hello, if that has arrived. */
+export type HelloFilter = (own: Hello, peer: string, theirs: Hello | undefined) => Hello | undefined
+
+export interface RpcInit
+  extends Pick<RouterInit, 'facadeOf' | 'onHigherVersion' | 'notYetRetryAfterMs'>, Pick<CallRecordInit, 'onUse'> {
+  readonly overlay: Pick<Overlay, 'peerId' | 'openStream' | 'handle'>
+  /** Returns this peer's current hello, the first message on each connection. The remote hello must have the same network id. */
+  readonly hello: () => Hello
+  /**
+   * Returns the filter for the hellos of a private network. Undefined means that all may get the whole hello.
+   */
+  readonly helloFilter?: () => HelloFilter | undefined
+  readonly access: Pick<Access, 'guard'>
+  readonly routes: () => Routes
+  readonly versionLog: () => VersionLog
+  /** Returns the versions that a peer serves, according to its last announcement. */
+  readonly servedBy?: (peer: string) => readonly [number, number] | undefined
+  readonly host: Pick<CallPort, 'call'>
+  /** Runs when another peer or client sends its hello: once after connecting, and again after each change. */
+  readonly onHello?: (peer: string, hello: Hello) => void
+  readonly onOtherHistory?: (peer: string) => void
+  readonly limits?: Partial<ChannelLimits>
+  readonly callerLimits?: Partial<CallerLimits>
+  readonly refusals?: Refusals
+  /** Returns monotonic milliseconds. */
+  readonly now: () => number
+  readonly log: Pick<Logger, 'debug' | 'info'>
+}
+
+/** Two peers need only one stream. There can be more if both connect at the same time, or if a broken connection is still undetected. */
+const streamsPerConnectionMax = 8
+const channelsMax = 4096
+const helloSpanMs = 100
+
+/** Sends and receives calls. Two peers use one stream for the calls in both directions. */
+export class Rpc {
+  readonly received: CallRecord
+  /** Handles a call that did not arrive over a libp2p stream, such as an HTTP call. */
+  readonly router: Router
+  readonly counters: Readonly<RetryCounters>
+  readonly #init: RpcInit
+  readonly #quotas: CallerQuotas
+  readonly #pool: ChannelPool
+  readonly #outgoing: Outgoing
+  readonly #peerOf = new WeakMap<Greeted, string>()
+  #helloTimer: NodeJS.Timeout | undefined
+  #sentHello = ''
+
+  constructor(init: RpcInit) {
+    this.#init = init
+    const { overlay } = init
+    this.#quotas = new CallerQuotas({
+      ...defined({ limits: init.callerLimits }),
+      onRefused: (caller, reason) => init.refusals?.count('call', reason, caller)
+    })
+    this.received = new CallRecord({
+      newest: () => init.routes().newest,
+      onUse: init.onUse,
+      monoMs: init.now,
+      wallMs: () => Date.now()
+    })
+    this.router = createRouter({ ...init, record: this.received })
+    this.#pool = new ChannelPool({
+      open: async (peer, signal) =>
+        this.#greet(new Libp2pTransport(await overlay.openStream(peer, rpcProtocol, { signal })), peer, { signal })
+    })
+    this.#outgoing = new Outgoing({
+      self: overlay.peerId,
+      pool: this.#pool,
+      router: this.router,
+      routes: init.routes,
+      versionLog: init.versionLog,
+      ...defined({ onOtherHistory: init.onOtherHistory, servedBy: init.servedBy })
+    })
+    this.counters = this.#outgoing.counters
+  }
+
+  /** See `Outgoing.call`. */
+  call(call: CallOut): Promise<Uint8Array> {
+    return this.#outgoing.call(call)
+  }
+
+  /** Call it before the overlay starts. */
+  start(): Promise<void> {
+    return this.#init.overlay.handle(rpcProtocol, (stream, peer) => this.#accept(stream, peer), {
+      maxInboundStreams: streamsPerConnectionMax
+    })
+  }
+
+  /** Closes all connections for calls. Running calls get a short time to finish. */
+  async stop(): Promise<void> {
+    clearTimeout(this.#helloTimer)
+    await this.#pool.close()
+  }
+
+  /** Resends this peer's hello to all connected peers if the hello has changed. Calls in quick succession cause only one resend. */
+  helloChanged(): void {
+    this.#helloTimer ??= setTimeout(() => this.sendHello(), helloSpanMs).unref()
+  }
+
+  /** Resends the hello to all connected peers. Call it when the hello's list of other peers' addresses has a new entry. */
+  addressesChanged(): void {
+    this.#sentHello = ''
+    this.helloChanged()
+  }
+
+  /** Returns the hello of a peer. Connects to it first if needed. @throws CallError Unreachable */
+  async helloOf(peer: string, options?: { signal?: AbortSignal }): Promise<Hello> {
+    if (peer === this.#init.overlay.peerId) return this.#init.hello()
+    const greeted = await this.#pool.get(peer, options)
+    if (!greeted.channel.open) throw new CallError('Unreachable', { message: `${peer} has just disconnected` })
+    return greeted.hello
+  }
+
+  connected(): readonly string[] {
+    return this.#pool.peers()
+  }
+
+  /** Connects a client within this process. It passes the same checks as one that libp2p has authenticated with this id. */
+  async connectClient(id: string, credential: Pick<Hello, 'token'>): Promise<Greeted> {
+    const [transport, accepted] = createTransportPair()
+    const { format, network, instar } = this.#init.hello()
+    const hello: Hello = { format, network, instar, role: 'client', versions: [], ...credential }
+    return (await Promise.all([greet({ transport, hello }), this.#greet(accepted, id, { isAsked: true })]))[0]
+  }
+
+  #greet(
+    transport: FrameTransport,
+    peer: string,
+    { signal, isAsked }: { signal?: AbortSignal; isAsked?: true }
+  ): Promise<Greeted> {
+    let hello = this.#helloFor(peer, undefined)
+    // The other end's credential decides what it gets, so wait for that.
+    const waits = isAsked && this.#init.helloFilter?.() !== undefined
+    const identify = this.#init.access.guard(peer)
+    return greet({
+      transport,
+      name: peer,
+      quotas: this.#quotas,
+      hello,
+      ...(waits && { answer: theirs => (hello = this.#helloFor(peer, theirs)) }),
+      now: this.#init.now,
+      // `peer` is the connection's authenticated identity. The caller named in the header can be forged.
+      onCall: (header, body, { cancellation, remainingMs }, theirs) => {
+        const who = identify(theirs)
+        if (!(who instanceof CallError))
+          return this.router(who.caller, header, body, {
+            from: who.kind,
+            signal: cancellation,
+            remainingMs,
+            token: who.token
+          })
+        this.#init.refusals?.count('call', who.code, peer, who.message)
+        return Promise.reject(who)
+      },
+      onUpdate: hello => this.#init.onHello?.(peer, hello),
+      ...defined({ limits: this.#init.limits, signal })
+    }).then(greeted => {
+      this.#noteFaults(peer, greeted)
+      // Resend the hello if it changed while the connection was being opened.
+      this.#peerOf.set(greeted, peer)
+      const newest = this.#helloFor(peer, greeted.hello)
+      if (withoutAddresses(newest) !== withoutAddresses(hello)) greeted.channel.sendHello(encodeHello(newest))
+      this.#init.onHello?.(peer, greeted.hello)
+      return greeted
+    })
+  }
+
+  #helloFor(peer: string, theirs: Hello | undefined): Hello {
+    const own = this.#init.hello()
+    const filter = this.#init.helloFilter?.()
+    if (filter === undefined) return own
+    // The other end needs a hello before it can call, and so learn why it is refused.
+    return (
+      filter(own, peer, theirs) ?? { format: own.format, network: own.network, role: 'peer', versions: [], instar: '' }
+    )
+  }
+
+  #noteFaults(peer: string, { channel }: Greeted): void {
+    void channel.closed.then(({ code, message }) => {
+      if (code === 'protocol' || code === 'silent' || code === 'stalled')
+        this.#init.refusals?.count('call', code, peer, message)
+    })
+  }
+
+  async #accept(stream: Stream, peer: string): Promise<void> {
+    if (this.#pool.all().length >= channelsMax) {
+      this.#init.refusals?.count('call', 'TooManyChannels', peer)
+      stream.abort(new Error('too many connections'))
+      return
+    }
+    try {
+      this.#pool.add(peer, await this.#greet(new Libp2pTransport(stream), peer, { isAsked: true }))
+    } catch (thrown) {
+      // The remote end has already received the error. Tell the local operator only if the remote peer belongs to another network.
+      const level = thrown instanceof InstarError && thrown.code === 'WrongNetwork' ? 'info' : 'debug'
+      this.#init.log[level]({ peer, cause: messageOf(thrown) }, 'refused a connection for calls')
+    }
+  }
+
+  /** Like `helloChanged`, but sends at once, so that the next call finds the new hello at the receiver. */
+  sendHello(): void {
+    clearTimeout(this.#helloTimer)
+    this.#helloTimer = undefined
+    const hello = this.#init.hello()
+    const content = withoutAddresses(hello)
+    // Send nothing if only the addresses in the hello have changed, which happens often.
+    if (content === this.#sentHello) return
+    this.#sentHello = content
+    const payload = encodeHello(hello)
+    const filter = this.#init.helloFilter?.()
+    for (const greeted of this.#pool.all()) {
+      const filtered = filter?.(hello, this.#peerOf.get(greeted) ?? '', greeted.hello)
+      if (filter === undefined) greeted.channel.sendHello(payload)
+      else if (filtered !== undefined) greeted.channel.sendHello(encodeHello(filtered))
+    }
+  }
+}
+
+/** Leaves out the addresses, because every hello contains a new random selection of them. */
+function withoutAddresses({ addresses: _, strangers: __, ...rest }: Hello): string {
+  return JSON.stringify(rest)
+}

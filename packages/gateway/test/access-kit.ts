@@ -1,0 +1,38 @@
+import type { Token } from '@instar/core'
+import { AdmissionChecker } from '@instar/network'
+import { createTokenSecret, tokenKeyOf } from '@instar/rpc/token'
+import { restoreTrust, type AdmissionChange } from '@instar/signer'
+import { makeNetwork } from '../../network/test/authors.js'
+import { Access } from '../src/access/access.js'
+
+/** Creates the access rules of a peer in a new network, with really signed admission documents and a clock that the test can move. */
+export async function createAccess(isPublic = false) {
+  const network = await makeNetwork()
+  const documents = [...network.documents]
+  let trusted = restoreTrust(network.network, documents)
+  const clock = { aheadMs: 0 }
+  const checker = new AdmissionChecker(() => trusted)
+  const access = new Access({
+    trusted: () => trusted,
+    judge: announcer => checker.judge(announcer),
+    isPublic,
+    wallMs: () => Date.now() + clock.aheadMs
+  })
+  async function change(next: AdmissionChange): Promise<void> {
+    documents.push(await network.admission(next))
+    trusted = restoreTrust(network.network, documents)
+  }
+  const tokens = {
+    /** The token is valid for an hour. */
+    async create(terms: Omit<Token, 'key' | 'expires'>) {
+      const secret = createTokenSecret()
+      const expires = new Date(Date.now() + 3_600_000).toISOString()
+      await change({
+        tokens: [{ ...(terms.methods === undefined && { scope: 'write' }), ...terms, key: tokenKeyOf(secret), expires }]
+      })
+      return { secret }
+    },
+    revoke: (name: string) => change({ revokeTokens: [name] })
+  }
+  return { network, access, clock, change, tokens }
+}

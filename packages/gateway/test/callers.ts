@@ -1,0 +1,111 @@
+// Peers that only make and answer calls. They use real connections and a fake host. The test defines the host's answers.
+
+import type { Routes, VersionLog } from '@instar/core'
+import type { HostCallHeader, CallPort } from '@instar/driver'
+import { connectionParts, type Hello } from '@instar/rpc'
+import { encodeValue, openSessionMethod } from '@instar/simulator-runtime/codec'
+import { peerIdFromString } from '@libp2p/peer-id'
+import { createLibp2p, type Libp2p } from 'libp2p'
+import { Rpc, type RpcInit } from '../src/rpc/rpc.js'
+
+export const network = 'ab'.repeat(32)
+export const chainId = 'c'.repeat(16)
+
+export interface Caller {
+  readonly node: Libp2p
+  readonly rpc: Rpc
+  readonly id: string
+  /** All calls that reached the host, except those that open sessions. */
+  readonly seen: HostCallHeader[]
+  readonly hellos: [peer: string, served: readonly number[] | undefined][]
+  routes: Routes
+}
+
+const started: Caller[] = []
+
+/** Stops all callers. Call it in `afterEach`. */
+export async function stopCallers(): Promise<void> {
+  for (const { rpc, node } of started.splice(0)) {
+    await rpc.stop()
+    await node.stop()
+  }
+}
+
+/** Starts a caller. All callers know each other's addresses. */
+export async function startCaller(init: Partial<RpcInit> & { network?: string } = {}): Promise<Caller> {
+  const node = await createLibp2p({
+    addresses: { listen: ['/ip4/127.0.0.1/tcp/0'] },
+    ...connectionParts(),
+    connectionMonitor: { enabled: false }
+  })
+  const id = node.peerId.toString()
+  const seen: HostCallHeader[] = []
+  const hellos: Caller['hellos'] = []
+  const hello = (): Hello => ({
+    format: { min: 1, max: 1 },
+    network: init.network ?? network,
+    role: 'peer',
+    versions: [],
+    instar: '0.0.0',
+    ...(peer.routes.served && { served: [...peer.routes.served] })
+  })
+  const answer: CallPort['call'] = async (header, body, signal) => {
+    if (header.method === openSessionMethod) return encodeValue('ef'.repeat(16))
+    if (init.host !== undefined) return init.host.call(header, body, signal)
+    seen.push(header)
+    return body
+  }
+  const rpc = new Rpc({
+    access: { guard: caller => () => ({ caller, kind: 'member' }) },
+    versionLog: () => [{ version: 1, chainId } as VersionLog[number]],
+    overlay: {
+      peerId: id,
+      openStream: async (to, protocol) => node.dialProtocol(peerIdFromString(to), protocol),
+      handle: (protocol, handler, options) =>
+        node.handle(
+          protocol,
+          (stream, connection) => handler(stream, connection.remotePeer.toString(), connection),
+          options
+        )
+    },
+    hello,
+    routes: () => peer.routes,
+    onHello: (from, { served }) => void hellos.push([from, served]),
+    now: () => performance.now(),
+    log: { debug: () => undefined, info: () => undefined },
+    ...init,
+    host: { call: answer }
+  })
+  const peer: Caller = {
+    node,
+    rpc,
+    id,
+    seen,
+    hellos,
+    routes: {
+      entries: [{ version: 1, chainId, className: 'set', state: 'served', revision: 1 }],
+      served: [1, 1],
+      newest: 1
+    }
+  }
+  await rpc.start()
+  // Exchange all addresses, as the overlay would.
+  for (const other of started) {
+    await node.peerStore.merge(other.node.peerId, { multiaddrs: other.node.getMultiaddrs() })
+    await other.node.peerStore.merge(node.peerId, { multiaddrs: node.getMultiaddrs() })
+  }
+  started.push(peer)
+  return peer
+}
+
+export const call = (peer: string, args: Uint8Array = Buffer.from('x'), remainingMs = 5_000) => ({
+  peer,
+  className: 'set',
+  version: 1,
+  method: 'insert',
+  args,
+  remainingMs,
+  hops: 1,
+  trail: 'set.ask',
+  signal: new AbortController().signal
+})

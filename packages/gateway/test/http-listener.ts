@@ -1,0 +1,118 @@
+import { once } from 'node:events'
+import { mkdtemp, rm } from 'node:fs/promises'
+import { createServer, request, type IncomingMessage, type RequestListener } from 'node:http'
+import { connect, type AddressInfo, type Socket } from 'node:net'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { text } from 'node:stream/consumers'
+import type { CallError } from '@instar/core'
+import { ProgramGate } from '@instar/program'
+import { openDataDirectory } from '@instar/network/store'
+import { pino } from 'pino'
+import { onTestFinished } from 'vitest'
+import { GrpcConnection } from '../src/grpc/grpc-connection.js'
+import { KeyStore } from '../src/http/key-store.js'
+import { defaultHttpLimits, type HttpLimits } from '../src/http/limits.js'
+import { Listener } from '../src/http/listener.js'
+import type { Served } from '../src/http/route-request.js'
+import type { HttpSettings } from '../src/http/settings.js'
+import type { Router } from '../src/rpc/router.js'
+import { createAccess } from './access-kit.js'
+
+interface Options extends Partial<HttpLimits> {
+  readonly settings?: Partial<HttpSettings>
+  readonly holdMs?: number
+  readonly refusal?: CallError
+  /** Default: the program answers with the request's URL and headers. */
+  readonly program?: RequestListener
+  /** The port of a gRPC server that acts as the program instead. */
+  readonly grpcPort?: number
+  /** Default: version 1, with two routes. */
+  readonly serving?: Served
+  /** Acts as the host. */
+  readonly router?: Router
+}
+
+const methods = [
+  { name: 'read', kind: 'query', http: { verb: 'GET', path: '/notes/{id}' } },
+  { name: 'secrets', kind: 'query', http: { verb: 'GET', path: '/notes/secrets' } }
+] as const
+const served: Served = {
+  running: 1,
+  routes: {
+    entries: [{ version: 1, revision: 1, className: 'Notes', chainId: '', state: 'served' }],
+    served: [1, 1],
+    newest: 1
+  },
+  facades: [{ revision: 1, role: 'object', className: 'Notes', implementation: '', methods }]
+}
+
+const echo: RequestListener = ({ url, headers }, response) =>
+  response.setHeader('access-control-allow-origin', '*').end(JSON.stringify({ url, headers }))
+
+/** Starts a listener in front of an HTTP server that acts as the program. Both stop when the test ends. */
+export async function startListener({
+  settings,
+  holdMs = 60_000,
+  refusal,
+  program = echo,
+  grpcPort,
+  serving = served,
+  router = () => Promise.reject(new Error('this test has no host')),
+  ...given
+}: Options = {}) {
+  const root = await mkdtemp(join(tmpdir(), 'instar-http-'))
+  const directory = await openDataDirectory(root)
+  const limits = { ...defaultHttpLimits, stopMs: 0, ...given }
+  const keys = await KeyStore.open(directory.paths.httpKeys, limits.keysMax, () => 1)
+  const { access, tokens, clock } = await createAccess()
+  const server = createServer(program).listen(0, '127.0.0.1')
+  await once(server, 'listening')
+  const gate = new ProgramGate()
+  const open = () =>
+    gate.open({ revision: 1, ports: new Map([['port', grpcPort ?? (server.address() as AddressInfo).port]]) })
+  open()
+  const outcomes: string[] = []
+  const listener = new Listener({
+    ...{ limits, holdMs, keys, access, programGate: gate, log: pino({ enabled: false }) },
+    settings: { address: '0', ...settings },
+    served: () => serving,
+    isProgram: () => true,
+    isGrpc: () => grpcPort !== undefined,
+    http2: { isExpected: () => grpcPort !== undefined, serve: (...given) => new GrpcConnection(...given) },
+    rpc: {
+      router,
+      received: { add: (_caller, _header, outcome) => void outcomes.push(outcome) }
+    },
+    health: { windowOf: () => undefined, answered: () => undefined, abandoned: () => undefined },
+    refuseCommands: () => refusal,
+    now: () => performance.now()
+  })
+  const at = { host: '127.0.0.1', port: Number(new URL(await listener.start()).port) }
+  onTestFinished(async () => {
+    await listener.stop()
+    server.close().closeAllConnections()
+    await Promise.all([keys.close(), directory.close()])
+    await rm(root, { recursive: true })
+  })
+
+  function begin(line: string, headers: Record<string, string> = {}, body?: string): Promise<IncomingMessage> {
+    const [method, path] = line.split(' ')
+    return new Promise((resolve, reject) =>
+      request({ ...at, method, path, headers }, resolve)
+        .on('error', reject)
+        .end(body)
+    )
+  }
+  async function ask(...args: Parameters<typeof begin>) {
+    const answer = await begin(...args)
+    const body = JSON.parse((await text(answer)) || 'null') as unknown
+    return { status: answer.statusCode, headers: answer.headers, body }
+  }
+  function raw(bytes: string, localAddress = '127.0.0.1'): Socket {
+    const socket = connect({ ...at, localAddress }).on('error', () => socket.destroy())
+    socket.write(bytes)
+    return socket
+  }
+  return { ...at, begin, ask, raw, gate, open, server, listener, tokens, clock, outcomes }
+}

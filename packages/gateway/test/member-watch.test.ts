@@ -1,0 +1,61 @@
+import { createPeerState, defaultPolicy, defaultTiming, type Admission, type Announcement } from '@instar/core'
+import { MemberList } from '@instar/simulator-runtime/internal'
+import { expect, onTestFinished, test } from 'vitest'
+import { certificate, claim, stranger } from '../../core/test/claims.js'
+import { classUpgrade, gateway, logOf } from '../../core/test/descriptors.js'
+import { MemberWatch } from '../src/member-watch.js'
+
+/** Watches a network with two classes. Version 2 renames `Counter1` to `Counter2`. Certificates allow the groups `g` and `h`. */
+function watchAs(own: Admission) {
+  const state = createPeerState({
+    ...{
+      peer: 'self',
+      className: 'Counter1',
+      groups: ['g', 'x'],
+      labels: {},
+      instar: '',
+      alone: false,
+      archive: false
+    },
+    ...{ timing: defaultTiming, policy: defaultPolicy, namedPeers: new Set<string>() }
+  })
+  state.log = logOf([classUpgrade(1), gateway(1, 1)], [classUpgrade(2)])
+  const now = { wallMs: 1, monoMs: 0 }
+  const stopping = new AbortController()
+  onTestFinished(() => stopping.abort())
+  const watch = new MemberWatch({
+    ...{ state: () => state, ownAdmission: () => own },
+    ...{ now: () => now, onChange: () => undefined, signal: stopping.signal }
+  })
+  const hear = (peer: string, admission: object, said: Partial<Announcement> = {}): void => {
+    const announcement = { ...claim({ state } as never, peer, 2, 'committed'), peer, ...said }
+    state.roster.observe({ announcement, admission: { ...certificate, ...admission }, heardMonoMs: 0 }, false, 0)
+  }
+  const ids = (className: string, group?: string) =>
+    new MemberList(watch.current()).select(className, group).map(each => each.id)
+  return { now, hear, ids }
+}
+
+test('lists members under every name of their class, with the class and groups that their certificates allow', () => {
+  const { hear, ids } = watchAs(certificate)
+  hear('new', { class: 'Counter2' }, { groups: ['g', 'x'] })
+  hear('old', {})
+  hear('door', { class: 'Gateway' }, { class: 'Gateway' })
+  hear('impostor', { class: 'Gateway' })
+  hear('stranger', stranger)
+  for (const name of ['Counter1', 'Counter2']) expect(ids(name)).toEqual(['new', 'old', 'self'])
+  expect([ids('Gateway'), ids('Counter1', 'g'), ids('Counter1', 'x'), ids('None')]).toEqual([
+    ['door'],
+    ['new', 'self'],
+    [],
+    []
+  ])
+})
+
+test('drops a member whose certificate expires without any event, and lists this peer only if it is admitted', async () => {
+  const { now, hear, ids } = watchAs(stranger)
+  hear('brief', { untilMs: 2 })
+  expect(ids('Counter1')).toEqual(['brief'])
+  now.wallMs = 2
+  await expect.poll(() => ids('Counter1'), { timeout: 20_000 }).toEqual([])
+})

@@ -1,0 +1,85 @@
+import { randomUUID } from 'node:crypto'
+import { once } from 'node:events'
+import { mkdtempSync, rmSync } from 'node:fs'
+import { connect, createServer } from 'node:net'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { text } from 'node:stream/consumers'
+import { expect, onTestFinished, test } from 'vitest'
+import { needs } from '../../../../test/fixtures/needs.js'
+import { MemberAddresses } from '../../src/members/addresses.js'
+import { parseListenAddress } from '../../src/http/listen-address.js'
+
+/** Returns a function that starts a peer of one network on this machine. Each address answers with its peer and its target. */
+function createMachine(network: string = randomUUID(), hasManyHosts = true) {
+  const folder = mkdtempSync(join(tmpdir(), 'instar-addresses-'))
+  onTestFinished(() => rmSync(folder, { recursive: true }))
+  return (self: string) => {
+    const addresses = new MemberAddresses({
+      ...{ path: join(folder, self), network, self, hasManyHosts, log: { warn: () => undefined } },
+      onConnection: ({ peer, endpoint }, socket) => socket.resume().end(`${self} to ${peer} ${endpoint}`)
+    })
+    onTestFinished(() => addresses.stop())
+    return addresses
+  }
+}
+
+const ann = { peer: 'ann', endpoint: 'port' }
+const many = Array.from({ length: 600 }, (_, i) => ({ peer: `member-${i >> 1}`, endpoint: i % 2 ? 'port' : 'raft' }))
+const ask = (address = '') => text(connect(parseListenAddress(address)))
+
+test('300 members get the same addresses at two peers, in whatever order they join', needs('Linux'), async () => {
+  const start = createMachine()
+  const lists = []
+  // One peer runs at a time, as if each had its own machine.
+  for (const [self, wanted] of Object.entries({ one: many, two: many.toReversed() })) {
+    const addresses = start(self)
+    await addresses.keep(wanted)
+    lists.push(many.map(each => addresses.of(each)))
+    await addresses.stop()
+  }
+  expect([new Set(lists[0]).size, lists[1]]).toEqual([600, lists[0]])
+})
+
+test('later releases of Instar must derive this address', needs('Linux'), async () => {
+  const addresses = createMachine('a network')('one')
+  await addresses.keep([ann])
+  expect(addresses.of(ann)).toMatchInlineSnapshot(`"127.43.123.192:63214"`)
+})
+
+test.for([true, false])(
+  'peers on one machine each keep their own addresses (many hosts: %s)',
+  needs('Linux'),
+  async hasManyHosts => {
+    const start = createMachine(randomUUID(), hasManyHosts)
+    const [one, two] = [start('one'), start('two')]
+    for (const each of [one, two]) await each.keep([ann])
+    const before = [one.of(ann), two.of(ann)]
+    await Promise.all([one.stop(), two.stop()])
+    for (const self of ['two', 'one']) await start(self).keep([ann])
+    expect(await Promise.all(before.map(ask))).toEqual(['one to ann port', 'two to ann port'])
+    expect(before.map(each => each?.startsWith('127.0.0.1:'))).toEqual([!hasManyHosts, !hasManyHosts])
+  }
+)
+
+test(
+  'an address that another server has taken is reported if it was given out, and else avoided',
+  needs('Linux'),
+  async () => {
+    const start = createMachine()
+    const one = start('one')
+    await one.keep([ann])
+    const address = one.of(ann)!
+    await one.keep([])
+    await expect(ask(address)).rejects.toThrow('ECONNREFUSED')
+    const other = createServer().listen(parseListenAddress(address))
+    onTestFinished(() => void other.close())
+    await once(other, 'listening')
+    await expect(one.keep([ann, many[0]!])).rejects.toThrow(/address of the endpoint port of …ann: .*EADDRINUSE/)
+    expect(one.all()).toHaveLength(1)
+    await one.stop()
+    const two = start('two')
+    await two.keep([ann])
+    expect(await ask(two.of(ann))).toBe('two to ann port')
+  }
+)

@@ -1,0 +1,145 @@
+import { CallError } from '@instar/core'
+import { Channel, Libp2pTransport, rpcProtocol, type CallHandler, type Hello } from '@instar/rpc'
+import { afterEach, describe, expect, it, vi } from 'vitest'
+import { call, chainId, network, startCaller as start, stopCallers } from '../callers.js'
+
+afterEach(stopCallers)
+
+describe('calls between peers', () => {
+  it('pass the version and the authenticated caller to the host of the other peer', async () => {
+    const [a, b] = [await start(), await start()]
+    expect(Buffer.from(await a.rpc.call(call(b.id))).toString()).toBe('x')
+    expect(b.seen).toMatchObject([{ version: 1, chainId, revision: 1, className: 'set', caller: a.id, seq: 1 }])
+    expect(b.seen).toMatchObject([{ hops: 1, trail: `set.ask at …${a.id.slice(-8)}` }])
+    // Two calls are counted, because the first call also opened a session.
+    expect(b.rpc.received.perVersion()).toEqual({ 1: { calls: 2, disallowed: 0, errors: 0 } })
+  })
+
+  it('use one stream for each pair of peers, in both directions', async () => {
+    const [a, b] = [await start(), await start()]
+    await a.rpc.call(call(b.id))
+    await b.rpc.call(call(a.id))
+    const streams = a.node
+      .getConnections()
+      .flatMap(({ streams }) => streams.filter(({ protocol }) => protocol === rpcProtocol))
+    expect(streams).toHaveLength(1)
+  })
+
+  it('work if both peers connect at the same time', async () => {
+    const [a, b] = [await start(), await start()]
+    const both = Array.from({ length: 20 }, () => [a.rpc.call(call(b.id)), b.rpc.call(call(a.id))]).flat()
+    expect(await Promise.all(both)).toHaveLength(40)
+  })
+
+  it('do not use the network if a peer calls itself', async () => {
+    const a = await start()
+    await a.rpc.call(call(a.id))
+    expect(a.seen).toMatchObject([{ caller: a.id, revision: 1 }])
+    expect(a.node.getConnections()).toEqual([])
+  })
+
+  it('are retried until the other peer has introduced the version, and make that peer fetch it', async () => {
+    const onHigherVersion = vi.fn(() => {
+      b.routes = a.routes
+    })
+    const [a, b] = [await start(), await start({ onHigherVersion, notYetRetryAfterMs: 10 })]
+    b.routes = { entries: [], served: undefined, newest: 0 }
+    await a.rpc.call(call(b.id))
+    expect(onHigherVersion).toHaveBeenCalledExactlyOnceWith(a.id, 1)
+    expect(a.rpc.counters).toMatchObject({ retries: 1, byCode: { NotYet: 1 } })
+  })
+
+  it('are not retried if they open a session, because the outbox has its own pace', async () => {
+    const [a, b] = [await start(), await start({ notYetRetryAfterMs: 10 })]
+    b.routes = { entries: [], served: undefined, newest: 0 }
+    const opening = a.rpc.call({ ...call(b.id), method: '$open', kind: 'query' })
+    await expect(opening).rejects.toMatchObject({ code: 'NotYet' })
+    expect(a.rpc.counters.retries).toBe(0)
+  })
+
+  it('send a new hello after the served versions have changed', async () => {
+    const [a, b] = [await start(), await start()]
+    expect(await a.rpc.helloOf(b.id)).toMatchObject({ served: [1, 1] })
+    b.routes = { ...b.routes, served: [1, 2] }
+    b.rpc.helloChanged()
+    b.rpc.helloChanged()
+    await vi.waitFor(() =>
+      expect(a.hellos).toEqual([
+        [b.id, [1, 1]],
+        [b.id, [1, 2]]
+      ])
+    )
+    expect(await a.rpc.helloOf(b.id)).toMatchObject({ served: [1, 2] })
+  })
+
+  it('send no new hello if its content has not changed', async () => {
+    const hello = vi.fn((): Hello => ({
+      format: { min: 1, max: 1 },
+      network,
+      role: 'peer',
+      versions: [],
+      instar: release
+    }))
+    let release = 'one'
+    const [a, b] = [await start(), await start({ hello })]
+    await a.rpc.helloOf(b.id)
+    await vi.waitFor(() => expect(b.rpc.connected()).toEqual([a.id]))
+    for (const word of ['two', 'two', 'two', 'three']) {
+      release = word
+      hello.mockClear()
+      b.rpc.helloChanged()
+      await vi.waitFor(() => expect(hello).toHaveBeenCalled())
+    }
+    await vi.waitFor(async () => expect(await a.rpc.helloOf(b.id)).toMatchObject({ instar: 'three' }))
+    expect(a.hellos).toHaveLength(3)
+  })
+
+  it('are refused between peers of different networks', async () => {
+    const [a, b] = [await start(), await start({ network: 'cd'.repeat(32) })]
+    await expect(a.rpc.call(call(b.id, Buffer.alloc(1), 300))).rejects.toMatchObject({
+      code: 'Unreachable',
+      detail: { executed: 'no' },
+      message: expect.stringContaining('network') as string
+    })
+    expect(b.seen).toEqual([])
+  })
+
+  it('fail with the error of the host, and are not retried if that cannot help', async () => {
+    const host = {
+      call: vi.fn(async () => Promise.reject(new CallError('Disallowed', { message: 'no', reason: 'red' })))
+    }
+    const [a, b] = [await start(), await start({ host })]
+    await expect(a.rpc.call(call(b.id))).rejects.toMatchObject({ code: 'Disallowed', detail: { reason: 'red' } })
+    expect(host.call).toHaveBeenCalledOnce()
+  })
+})
+
+describe('a channel over libp2p', () => {
+  it('limits the buffered bytes for a slow reader, and loses nothing', async () => {
+    const [a, b] = [await start(), await start()]
+    const resultBytes = 400_000
+    const limits = { queuedBytesMax: 1_000_000 }
+    const accepted = Promise.withResolvers<Channel>()
+    await b.node.handle('/slow/1', stream => {
+      const onCall: CallHandler = async () => Buffer.alloc(resultBytes)
+      accepted.resolve(new Channel({ transport: new Libp2pTransport(stream), limits, onCall }))
+    })
+    const stream = await a.node.dialProtocol(b.node.getMultiaddrs(), '/slow/1')
+    const transport = new Libp2pTransport(stream)
+    const caller = new Channel({ transport, limits: { queuedBytesMax: 100_000_000 } })
+    const header = { version: 1, className: 'set', method: 'get', seq: 0, doneBelow: 0, remainingMs: 20_000 }
+    await caller.request(header, new Uint8Array(0))
+    transport.pause()
+    const server = await accepted.promise
+    const calls = Array.from({ length: 100 }, () => caller.request(header, new Uint8Array(200_000)))
+    // The answers total 40 MB. Once the server's send queue is full, the server stops reading requests, which blocks the caller too.
+    await vi.waitFor(() => expect(server.counters().bytesQueued).toBeGreaterThan(limits.queuedBytesMax), patience)
+    expect(server.counters().bytesQueued).toBeLessThan(5_000_000)
+    expect(caller.counters().bytesQueued).toBeGreaterThan(1_000_000)
+    transport.resume()
+    for (const result of await Promise.all(calls)) expect(result.byteLength).toBe(resultBytes)
+    await caller.close()
+  })
+})
+
+const patience = { timeout: 10_000, interval: 10 }
