@@ -1,3 +1,4 @@
+import { cachedDataVersionTag } from 'node:v8'
 import { CallError, encodeTicket } from '@instar/core'
 import { command, defineContract, flow, query, type StubOf } from '@instar/simulator-runtime'
 import { generateKeyPair } from '@libp2p/crypto/keys'
@@ -38,6 +39,17 @@ async function knowsAll(client: Client, count: number): Promise<void> {
 }
 
 describe('a client', () => {
+  it("leaves V8's flags unchanged while many megabytes flow", async () => {
+    const flags = cachedDataVersionTag()
+    const client = await clientOf([await peer()])
+    const kept: Buffer[] = []
+    for (let i = 0; i < 40; i++) {
+      kept.push(Buffer.alloc(1024 * 1024))
+      await client.call(client.peers()[0]!.peer, { version: 1, method: 'contains', args: [kept[i]] })
+      expect(cachedDataVersionTag()).toBe(flags)
+    }
+  })
+
   it('connects with a ticket and calls an object through its contract', async () => {
     const one = await peer()
     const client = await connect({ ticket: encodeTicket({ network, addresses: [one.address] }) })

@@ -9,7 +9,7 @@ import {
   type StateMeta,
   isHttpCaller
 } from '@instar/core'
-import { Channel, SocketTransport, type CallHandler } from '@instar/rpc/channel'
+import { Channel, enableBufferCollection, SocketTransport, type CallHandler } from '@instar/rpc/channel'
 import { refuseNetwork, traceSources } from '@instar/simulator-runtime/confinement'
 import {
   type CopiedState,
@@ -53,6 +53,7 @@ let redact: Redact | undefined
 
 const crashExitCode = 70
 
+enableBufferCollection()
 const [stallMs = 0, memoryMiB = 0, heapMiB = 0] = process.argv.slice(2).map(Number)
 const watch = new Watch({ stallMs, memoryMiB, heapMiB }, () => (channel?.counters().serving ?? 0) > 0)
 

@@ -9,6 +9,7 @@ import { openOnlineSigner } from '@instar/network'
 import { assertKnownFormat, assertNotRestoring, openDataDirectory, toStartError } from '@instar/network/store'
 import { dataPaths, noLinks, removeDirectory } from '@instar/disk'
 import { assertNotMixed, storeOf } from '@instar/program'
+import { enableBufferCollection } from '@instar/rpc'
 import { toEntries } from '../engine/engine.js'
 import { parseFaults } from '../engine/faults.js'
 import { readGenesisSeed, type GenesisSeed } from '../storage/genesis-seed.js'
@@ -31,6 +32,7 @@ const releaseMs = 10_000
  * OtherRelease
  */
 export async function createPeer(options: PeerOptions): Promise<Peer> {
+  enableBufferCollection()
   try {
     return await assemblePeer(options)
   } catch (thrown) {

@@ -4,7 +4,7 @@
 //
 // This file does two things while many bytes flow. It starts minor collections, which free most buffers. It also lets the heap grow further
 // before a major collection, because the buffers of running calls survive the minor ones. Node offers both only through V8's flags.
-// The process may be the program of a client, so no flag stays changed after the traffic has ended.
+// Flags apply to a whole process, so only peers and hosts enable this. The client library runs in its user's process, and never does.
 
 import { getHeapStatistics, setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
@@ -26,17 +26,23 @@ const growthInHeapsMax = 10
 /** V8 decides again after this time without such growth. */
 const quietMs = 1000
 
+let isEnabled = false
 let uncheckedBytes = 0
 /** The lowest size of all buffers since the last collection from here. V8's own collections lower it too. */
 let lowestBytes = Infinity
-let collect: NodeJS.GCFunction | null | undefined
+let collect: NodeJS.GCFunction | undefined
 let growthPercent = 0
 let quiet: NodeJS.Timeout | undefined
+
+/** Lets {@link maybeCollectBuffers} change V8's flags in this process. */
+export function enableBufferCollection(): void {
+  isEnabled = true
+}
 
 /** Counts bytes that a transport has sent or received, and frees dead buffers if many were allocated. Never throws. */
 export function maybeCollectBuffers(bytes: number, priority: Priority = 'speed'): void {
   uncheckedBytes += bytes
-  if (uncheckedBytes < checkEveryBytes || collect === null) return
+  if (uncheckedBytes < checkEveryBytes || !isEnabled) return
   uncheckedBytes = 0
   try {
     const { external_memory: nowBytes, used_heap_size: heapBytes } = getHeapStatistics()
@@ -48,7 +54,7 @@ export function maybeCollectBuffers(bytes: number, priority: Priority = 'speed')
     collect({ type: 'minor' })
   } catch {
     // A confined process or another runtime refuses these functions. Its calls are only slower.
-    collect = null
+    isEnabled = false
   }
 }
 

@@ -18,8 +18,9 @@ function allocate(priority: string, prepare = ''): Outcome {
     import { syncBuiltinESMExports } from 'node:module'
     import v8 from 'node:v8'
     import { runInNewContext } from 'node:vm'
-    import { maybeCollectBuffers } from '${module}'
+    import { enableBufferCollection, maybeCollectBuffers } from '${module}'
     ${prepare}
+    enableBufferCollection()
     const flags = v8.cachedDataVersionTag()
     const profiler = new v8.GCProfiler()
     profiler.start()
@@ -46,7 +47,8 @@ test('collects more often to save memory, and then postpones no major collection
 }, 60_000)
 
 test('leaves no flag changed when a worker thread ends during the traffic', () => {
-  const inWorker = `import('${module}').then(({ maybeCollectBuffers }) => {
+  const inWorker = `import('${module}').then(({ enableBufferCollection, maybeCollectBuffers }) => {
+    enableBufferCollection()
     for (let i = 0; i < 1024; i++) maybeCollectBuffers(Buffer.allocUnsafeSlow(65536).byteLength)
   })`
   const script = `
