@@ -1,6 +1,7 @@
 import { CallError, InstarError, messageOf, plural } from '@instar/core'
 import type { OpenQuestions } from '@instar/planner'
 import { CommanderError } from 'commander'
+import { quote } from 'shlex'
 import { completionRequest, completionsOf } from './completion.js'
 import { exitCodeOf, Refused, CheckFailed, SignaturesNeeded } from './exit-code.js'
 import type { Io, ProcessIo } from './io.js'
@@ -57,7 +58,7 @@ function questionsText({ questions, options, code }: OpenQuestions, argv: readon
   const words = argv.map((word, i) => {
     if (argv[i - 1] === '--ticket' || word.startsWith('--ticket='))
       return word.replace(/^(--ticket=)?.*/s, '$1<ticket>')
-    return /^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", `'\\''`)}'`
+    return quote(word)
   })
   const line = words.toSpliced(argv.includes('--') ? argv.indexOf('--') : argv.length, 0, ...options).join(' ')
   return [

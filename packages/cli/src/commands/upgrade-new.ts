@@ -2,6 +2,7 @@ import { cp, mkdir, readdir, writeFile } from 'node:fs/promises'
 import { basename, join, resolve } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { InstarError } from '@instar/core'
+import { quote } from 'shlex'
 import type { Command } from '../command.js'
 import { addDryRunOption, type JsonOptions, type WriteOptions } from '../options/global.js'
 import { findPackage, packPackage, type InstalledPackage } from '../project/pack-package.js'
@@ -57,12 +58,11 @@ async function assertEmpty(folder: string): Promise<void> {
 }
 
 function nextSteps(folder: string): readonly string[] {
-  const quoted = /^[\w./-]+$/.test(folder) ? folder : `'${folder.replaceAll("'", String.raw`'\''`)}'`
   return [
     'Read counter.ts, then counter-with-history.ts and its specification.',
     '',
     'Install the packages, check the types, and run the test:',
-    `  cd ${quoted}`,
+    `  cd ${quote(folder)}`,
     '  npm install',
     '  npm run check',
     '  npm test',

@@ -2,6 +2,7 @@ import { posix, resolve } from 'node:path'
 import { defined, InstarError, type Program } from '@instar/core'
 import { dataPaths } from '@instar/node/control'
 import { InvalidArgumentError, Option } from 'commander'
+import { split } from 'shlex'
 import type { Command } from '../command.js'
 import type { Io } from '../io.js'
 import { parseDuration, collect } from './values.js'
@@ -60,7 +61,7 @@ export function addProgramOptions(command: Command, readyDefault: string): Comma
     .option(
       '--after-restore <command>',
       'for a folder or an image: a command in quotes that runs on restored data, before the program starts (default: as before)',
-      splitCommand
+      parseCommand
     )
     .option(
       '--start-timeout <duration>',
@@ -90,7 +91,7 @@ function addMigrationOptions(command: Command): Command {
     .option(
       '--on-upgrade <command>',
       'for a folder or an image: a command in quotes that runs at every upgrade after the steps, and before the first start on new data; for a tool that keeps its own record (default: as before, or "none")',
-      splitCommand
+      parseCommand
     )
     .addOption(new Option('--migrate [command]').preset('').argParser(refuse).hideHelp())
 }
@@ -140,12 +141,21 @@ function parseOverlap(text: string): false {
 
 function parseReady(text: string): Program['ready'] {
   if (/^(port|grpc|\/\S*)$/.test(text)) return text
-  return splitCommand(text)
+  return parseCommand(text)
 }
 
-/** Splits a command at spaces. A word in single or double quotes stays whole. */
-function splitCommand(text: string): string[] {
-  return (text.match(/(?:"[^"]*"|'[^']*'|\S)+/g) ?? []).map(word => word.replace(/"([^"]*)"|'([^']*)'/g, '$1$2'))
+/** Splits a command into words, and expands nothing. @throws InvalidArgumentError */
+export function parseCommand(text: string): string[] {
+  let words: string[]
+  try {
+    words = split(text)
+  } catch {
+    throw new InvalidArgumentError('The command has an unclosed quote, or ends with a backslash.')
+  }
+  // Like a shell, shlex turns \d into d, and $'x' into x. The author may have meant these characters for the program.
+  const marksIn = (part: string): string => part.replace(/[^\\$]/g, '')
+  if (marksIn(words.join('')) === marksIn(text)) return words
+  throw new InvalidArgumentError('The command would lose a backslash or a $: put that word between single quotes.')
 }
 
 interface Adopted {

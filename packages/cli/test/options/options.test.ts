@@ -1,6 +1,7 @@
 import { durationWords } from '@instar/core'
 import { InvalidArgumentError } from 'commander'
 import { describe, expect, it } from 'vitest'
+import { parseCommand } from '../../src/options/program.js'
 import { parseStrategy } from '../../src/options/schedule.js'
 import { healthExample, parseHealth, needsExample, parseNeeds } from '../../src/options/upgrade.js'
 import { parseDuration, parseMoment, parseVersion } from '../../src/options/values.js'
@@ -139,5 +140,21 @@ describe('the requirements for a machine', () => {
   it.each(['', 'disk', 'disk=4', 'disk=4GB', 'node=>=24', 'platform=linux', 'gpu=1', 'disk=1GiB,'])(
     '"%s" is refused',
     text => expect(() => parseNeeds(text)).toThrow(/ha(s|ve) the form/)
+  )
+})
+
+describe('a command in an option', () => {
+  it.each([
+    ['a\t{data} $VAR *.js #b c#d e;f', ['a', '{data}', '$VAR', '*.js', '#b', 'c#d', 'e;f']],
+    [`a --b="c d" '' "it's"`, ['a', '--b=c d', '', "it's"]],
+    [String.raw`a '\d\\' "\d$"`, ['a', '\\d\\\\', '\\d$']]
+  ])('%s keeps its words', (text, words) => expect(parseCommand(text)).toEqual(words))
+
+  it.each(['a "b', "a it's"])('%s has an unclosed quote', text =>
+    expect(() => parseCommand(text)).toThrow('unclosed quote')
+  )
+
+  it.each(['a \\d', 'a "\\\\"', "a b$'c'"])('%s is refused, because it would lose a character', text =>
+    expect(() => parseCommand(text)).toThrow('single quotes')
   )
 })
