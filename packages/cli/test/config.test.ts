@@ -29,25 +29,33 @@ it('changes the values of a stopped peer', { timeout: 60_000 }, async () => {
 })
 
 it('imports comments, empty values and values of several lines', async () => {
-  await writeFile(join(directory, 'env'), '  # X=1\r\n\r\nexport A = "a#\nb" # note\nB=\nC=c=d # note')
+  await writeFile(join(directory, 'env'), '  # X=1\r\n\r\nexport A = "a#\nb" # note\nB=\nD=$a"b\\c\nC=c=d # note')
   await config('--file', 'env')
   expect(JSON.parse(await readFile(join(directory, 'service-config.json'), 'utf8'))).toEqual({
     A: 'a#\nb',
     B: '',
-    C: 'c=d'
+    C: 'c=d',
+    D: '$a"b\\c'
   })
 })
 
-it.each(['sesame', 'KEY: sesame', '=sesame', '1sesame=', 'KEY="sesame', 'KEY="open"sesame'])(
-  'imports nothing from a file with the line `%s`',
-  async line => {
-    await writeFile(join(directory, 'env'), `A="one\ntwo"\n${line}\nB=2\n`)
-    const { err } = await config('--file', 'env')
-    expect(err).toContain('line 3 is malformed')
-    expect(err).not.toContain('sesame')
-    expect((await config()).out).toBe('No value is set.\n')
-  }
-)
+it.each([
+  'sesame',
+  'KEY: sesame',
+  '=sesame',
+  '1sesame=',
+  'KEY="sesame',
+  'KEY="open"sesame',
+  'KEY=open#sesame',
+  'KEY=#sesame',
+  'KEY="open\\"#sesame"'
+])('imports nothing from a file with the line `%s`', async line => {
+  await writeFile(join(directory, 'env'), `A="one\ntwo"\n${line}\nB=2\n`)
+  const { err } = await config('--file', 'env')
+  expect(err).toContain('line 3 is malformed')
+  expect(err).not.toContain('sesame')
+  expect((await config()).out).toBe('No value is set.\n')
+})
 
 it.each([
   ['--set KEY sesame', 'pass the value on standard input'],

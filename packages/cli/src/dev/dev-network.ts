@@ -3,17 +3,17 @@
 //
 // After a save, the upgraded peers roll back, a new base supersedes the upgrade, the new upgrade follows, and the same peers upgrade again.
 import { once } from 'node:events'
-import { mkdir, readFile, rm, writeFile } from 'node:fs/promises'
+import { mkdir, rm, writeFile } from 'node:fs/promises'
 import { createServer } from 'node:net'
 import { basename, join, resolve } from 'node:path'
 import { compareContracts } from '@instar/bundler'
-import { InstarError, invariant, messageOf, toPeerName } from '@instar/core'
+import { InstarError, invariant, toPeerName } from '@instar/core'
 import { dataPaths } from '@instar/node/control'
 import type { BuiltClass } from '@instar/planner'
 import { buildGenesis } from '../authoring/build-genesis.js'
 import type { Io } from '../io.js'
 import { runInstar } from '../local/run-instar.js'
-import { parseEnvFile } from '../options/env-file.js'
+import { parseEnvFile, readText } from '../options/env-file.js'
 import { DevPeer, type PeerPlace } from './dev-peer.js'
 import { followLog, type PeerOutput } from './follow-log.js'
 import { Publisher } from './publisher.js'
@@ -64,7 +64,7 @@ export class DevNetwork {
   async start(): Promise<void> {
     const { directory, io, signal, config, onOutput } = this.#init
     const { classes } = this.#code
-    if (config !== undefined) this.#config = await readConfig(resolve(io.cwd, config))
+    if (config !== undefined) this.#config = parseEnvFile(await readText(io, resolve(io.cwd, config)))
     this.#assertConfig(classes)
     const modules = classes.map(module => ({ name: undefined, module }))
     const genesis = buildGenesis({ modules, title: titleOf(classes), durability: 'os', nowMs: io.now() })
@@ -210,13 +210,6 @@ async function forAll(peers: readonly DevPeer[], work: (peer: DevPeer) => Promis
   const all = peers.map(work)
   await Promise.allSettled(all)
   await Promise.all(all)
-}
-
-async function readConfig(path: string): Promise<Record<string, string>> {
-  const text = await readFile(path, 'utf8').catch((cause: unknown) => {
-    throw new InstarError('BadInput', `The file of --config cannot be read: ${messageOf(cause)}.`, { cause })
-  })
-  return parseEnvFile(text)
 }
 
 function titleOf(modules: readonly BuiltClass[]): string {

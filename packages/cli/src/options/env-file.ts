@@ -5,12 +5,12 @@ import { InstarError, messageOf } from '@instar/core'
 import { configCharactersMax, configNamePattern } from '@instar/node/control'
 import type { Io } from '../io.js'
 
-/** Matches an empty line, a comment or NAME=value. A quoted value can span several lines. */
+/** Matches an empty line, a comment or NAME=value. A quoted value can span several lines. A `#` inside a word starts no comment. */
 const entryPattern =
-  /[ \t]*(?:(?:export )?([\w.]+)[ \t]*=[ \t]*(?:(?:"[^"]*"|'[^']*'|`[^`]*`)[ \t]*|[^\s"'`#][^\n#]*)?)?(?:#[^\n]*)?\n/gy
+  /[ \t]*(?:(?:export )?([\w.]+)[ \t]*=[ \t]*(?:(?:"[^"]*"|'[^']*'|`[^`]*`)[ \t]*|[^\s"'`#][^\n#]*)?)?(?:(?<!\S)#[^\n]*)?\n/gy
 
 /**
- * Parses a .env file. Checks each entry first, because Node's `parseEnv` silently skips malformed lines.
+ * Parses a .env file. Checks each entry first, because Node's `parseEnv` silently skips malformed lines, and cuts a password at `#`.
  *
  * @throws InstarError BadInput, with the number of the first malformed line. The error omits the line's text, which may be a secret.
  */
@@ -29,7 +29,7 @@ export function parseEnvFile(content: string): Record<string, string> {
   const line = text.slice(0, parsedLength).split('\n').length
   throw new InstarError(
     'BadInput',
-    `Nothing was changed, because line ${line} is malformed: write NAME=value, and close any quotes. A name begins with a letter, and has at most 64 letters, digits and underscores.`
+    `Nothing was changed, because line ${line} is malformed: write NAME=value, put a value with # between quotes, and close any quotes. A name begins with a letter, and has at most 64 letters, digits and underscores.`
   )
 }
 
