@@ -40,6 +40,8 @@ test('the repair of a promoted step runs the mended file, and only where the ste
   await writeRelease(author, 'next', { '1-a': step })
   await author.succeed(`release next --channel all ${fast}`)
   expect(await read()).toEqual(['next: odd 1-a/mended', 'next: 1-a/beta'])
+  // These releases are all patches, so the callers of version 1 need no attention.
+  expect((await peers[0].status()).needed[0]).toMatchObject({ version: 1, callersCount: 1, hasRunningContract: true })
 })
 
 test(

@@ -62,7 +62,15 @@ describe('the state of a running peer', () => {
     const changes: Partial<PeerStatus> = {
       running: { ...running, version: 90 },
       versions: numbers.map(version => ({ ...some[0]!, version, phase: version > 90 ? 'waiting' : 'committed' })),
-      needed: numbers.map(version => ({ version, reason: 'used', peers: [], peersCount: 0, callers, callersCount: 1 })),
+      needed: numbers.map(version => ({
+        version,
+        reason: 'used',
+        peers: [],
+        peersCount: 0,
+        callers,
+        callersCount: 1,
+        hasRunningContract: version > 80
+      })),
       callsPerVersion: Object.fromEntries(numbers.map(version => [version, { calls: 1, disallowed: 0, errors: 0 }]))
     }
     Object.assign(peer.changes, changes)
@@ -71,7 +79,8 @@ describe('the state of a running peer', () => {
     expect(short.match(/^v\d+/gm)).toEqual(['v90', 'v91', 'v98', 'v99', 'v100'])
     expect(short).toContain('and 95 more: instar status --history')
     expect(short.match(/.{1,120}|^$/gm)!.length).toBeLessThanOrEqual(40)
-    for (const rows of [/^v\d+/gm, /^keeps/gm]) expect(all.match(rows)).toHaveLength(100)
+    expect(all.match(/^v\d+/gm)).toHaveLength(100)
+    expect(all.match(/^keeps/gm)).toHaveLength(80)
   })
 
   it('status --json prints one object on one line', async () => {

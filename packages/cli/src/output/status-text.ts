@@ -101,6 +101,8 @@ function peerLines(status: PeerStatus, output: Output, historyMax: number): Line
   const calls = Object.entries(status.callsPerVersion).map(
     ([version, count]) => `v${version} ${count.calls} (${count.disallowed} disallowed, ${count.errors} errors)`
   )
+  // The callers of a patched version need not change, so the status does not list them.
+  const kept = status.needed.filter(each => each.callers.length > 0 && each.hasRunningContract !== true)
   return [
     `peer     ${status.name === undefined ? '' : `${status.name}  `}${status.peer}  ${status.class}${groups}${labels.join('')}`,
     `network  ${status.network.slice(0, 16)}…  newest v${status.newest}  trust ${freshness}`,
@@ -117,7 +119,7 @@ function peerLines(status: PeerStatus, output: Output, historyMax: number): Line
           `calls    ${shortened(calls.toReversed(), historyMax, '').join('; ') || 'none yet'}`
         ]
       : []),
-    ...shortened(status.needed.filter(({ callers }) => callers.length > 0).map(keptLine), historyMax),
+    ...shortened(kept.map(keptLine), historyMax),
     `peers    ${countsText(status.peerCounts, output)}`,
     ...(status.limits ?? []).map(
       ({ group, limit, membersCount, down }) =>

@@ -131,6 +131,7 @@ const versionStatusSchema = z.object({
 const neededVersionSchema = z.object({
   version,
   reason: z.string().describe('Why the version is still served, and when it will be retired.'),
+  hasRunningContract: z.boolean().optional().describe('Whether the running version has the same contract.'),
   peersCount: count,
   peers: z
     .array(

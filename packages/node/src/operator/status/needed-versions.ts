@@ -1,4 +1,4 @@
-import { defined, toIsoEnd, type Need, type Now, type PeerState } from '@instar/core'
+import { classAt, defined, toIsoEnd, type Need, type Now, type PeerState } from '@instar/core'
 import type { CallRecord } from '@instar/gateway'
 import type { NeededVersion } from '../schema/status.js'
 
@@ -16,6 +16,7 @@ export function neededVersions(
 
 function neededVersion(state: Readonly<PeerState>, now: Now, record: CallRecord, need: Need): NeededVersion {
   const { version, reason, peers, usedAtMs, quietLeftMs, notAfterMs } = need
+  const { log, lineage, running } = state
   const callers = record.callersOf(version)
   const classOf = (peer: string): { class?: string } => {
     const known = state.roster.get(peer)?.announcement.class
@@ -24,6 +25,10 @@ function neededVersion(state: Readonly<PeerState>, now: Now, record: CallRecord,
   return {
     version,
     reason: reason ?? 'no peer or caller needs it any more, so it is being retired',
+    hasRunningContract:
+      lineage !== undefined &&
+      version >= lineage.since &&
+      classAt(log, lineage, version).revision === classAt(log, lineage, running).revision,
     peersCount: peers.length,
     peers: peers.slice(0, shownMax).map(({ peer, floor, countsUntilMs }) => ({
       peer,
