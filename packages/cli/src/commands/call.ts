@@ -1,9 +1,9 @@
-import { readFile } from 'node:fs/promises'
 import { resolve } from 'node:path'
 import { inspect } from 'node:util'
-import { durationWords, defined, InstarError, messageOf, shortPeer, noClass, type Json } from '@instar/core'
+import { durationWords, defined, InstarError, shortPeer, noClass, type Json } from '@instar/core'
 import { toJsonText, type ContractRequest, type DescribedContract } from '@instar/node/control'
 import type { Client } from '@instar/client'
+import { readInputFile } from '../files.js'
 import type { Command } from '../command.js'
 import { withPeer } from '../control/connect.js'
 import type { ControlClient } from '../control/control-client.js'
@@ -118,9 +118,7 @@ async function readTicket(file: string, io: Io): Promise<string> {
       'BadInput',
       'Other users of this machine can read command lines: give --ticket a file with the ticket, or - for standard input.'
     )
-  return readFile(resolve(io.cwd, file), 'utf8').catch((thrown: unknown) => {
-    throw new InstarError('BadInput', `The ticket cannot be read: ${messageOf(thrown)}.`, { cause: thrown })
-  })
+  return (await readInputFile(resolve(io.cwd, file))).toString()
 }
 
 /** Returns the first reachable member that fits the options, or without options the ticket's own peer. */

@@ -1,8 +1,8 @@
-import { InvalidArgumentError, Option } from 'commander'
+import { Option } from 'commander'
 import type { Command } from '../command.js'
 import type { DevOptions } from '../dev/dev-network.js'
 import { DevSession } from '../dev/dev-session.js'
-import { collect } from '../options/values.js'
+import { between, collect } from '../options/values.js'
 
 export function addDev(program: Command): void {
   program
@@ -31,10 +31,3 @@ export function addDev(program: Command): void {
 }
 
 const parsePort = between(1024, 65_000)
-
-function between(min: number, max: number): (text: string) => number {
-  return text => {
-    if (/^\d+$/.test(text) && Number(text) >= min && Number(text) <= max) return Number(text)
-    throw new InvalidArgumentError(`The value must be a number from ${min} to ${max}.`)
-  }
-}

@@ -1,6 +1,5 @@
-import { readFile } from 'node:fs/promises'
 import { resolve } from 'node:path'
-import { InstarError, defined, messageOf } from '@instar/core'
+import { InstarError, defined } from '@instar/core'
 import type {
   MetadataRole,
   Proposal,
@@ -11,6 +10,7 @@ import type {
   TrustState
 } from '@instar/signer'
 import { InvalidArgumentError } from 'commander'
+import { readInputFile } from '../files.js'
 import type { Command } from '../command.js'
 import type { Io } from '../io.js'
 import { parseRole } from '../options/keystore.js'
@@ -52,15 +52,8 @@ async function rotation(init: ProposeInit, options: Options, io: Io): Promise<Pr
       `The keys of ${roles.join(', ')} are listed in two documents. Create a first proposal without ${delegated.join(' and ')}, and then a second one for ${delegated.join(' and ')} with --after.`
     )
   return delegated.length > 0
-    ? propose('targets', { roles: pick(changes, ['halt', 'admission']) }, init)
-    : propose('root', { roles: pick(changes, ['root', 'targets', 'snapshot', 'timestamp']), decisions: [] }, init)
-}
-
-function pick<Role extends MetadataRole>(changes: RoleChanges, roles: readonly Role[]): Pick<RoleChanges, Role> {
-  return Object.fromEntries(Object.entries(changes).filter(([role]) => roles.includes(role as Role))) as Pick<
-    RoleChanges,
-    Role
-  >
+    ? propose('targets', { roles: changes }, init)
+    : propose('root', { roles: changes, decisions: [] }, init)
 }
 
 export interface RotationOptions {
@@ -71,8 +64,6 @@ export interface RotationOptions {
 }
 
 export type RoleChanges = Readonly<Partial<Record<MetadataRole, RoleChange>>>
-
-const bytesMax = 64 * 1024
 
 /** Returns the keys to add and remove, and the new threshold, for each role that changes. @throws InstarError BadInput */
 async function roleChangesOf(words: RotationOptions, trusted: TrustState, io: Io): Promise<RoleChanges> {
@@ -129,10 +120,8 @@ function keyMeant(
 /** Reads the output of `instar keys export`, which has one key per line. */
 async function readExportedKeys(path: string): Promise<readonly ExportedKey[]> {
   const { parseExportedKey } = await import('@instar/signer')
-  const text = await readFile(path, 'utf8').catch((cause: unknown) => {
-    throw new InstarError('BadInput', `The public key ${path} cannot be read: ${messageOf(cause)}.`, { cause })
-  })
-  const lines = text.length > bytesMax ? [''] : text.split('\n').filter(line => line.trim() !== '')
+  const text = (await readInputFile(path)).toString()
+  const lines = text.split('\n').filter(line => line.trim() !== '')
   if (lines.length === 0) throw new InstarError('BadInput', `${path} contains no key.`)
   return lines.map(parseExportedKey)
 }

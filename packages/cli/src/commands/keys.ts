@@ -1,14 +1,14 @@
-import { readFile, stat } from 'node:fs/promises'
 import { resolve } from 'node:path'
-import { InstarError, messageOf, plural } from '@instar/core'
+import { InstarError, plural } from '@instar/core'
 import type { MetadataRole, Scheme, KeyProtection, NewKey, KeyPair, PublicKey } from '@instar/signer'
+import { readInputFile } from '../files.js'
 import type { Command } from '../command.js'
 import type { Io } from '../io.js'
 import { addDryRunOption, type JsonOptions, type WriteOptions } from '../options/global.js'
 import {
   collectRole,
   parseScheme,
-  roleWords,
+  rolesHelp,
   parseRole,
   addNewPassphraseOptions,
   newProtectionOf,
@@ -38,15 +38,10 @@ function addKeysCreate(keys: Command): void {
     .requiredOption('--role <role>', 'the role of the key; repeat the option to create several keys', collectRole)
     .option('--scheme <scheme>', 'ed25519, or ecdsa-sha2-nistp256 for hardware without ed25519', parseScheme, 'ed25519')
     .without('--data', '--timeout')
-    .addHelpText(
-      'after',
-      `
-Roles:
-${roleWords}
-
-Examples:
-  $ instar keys create --keys ./keys --role targets
-  $ instar keys create --keys ./online --role snapshot --role timestamp --passphrase-file ./secret`
+    .addHelpText('after', rolesHelp)
+    .examples(
+      'instar keys create --keys ./keys --role targets',
+      'instar keys create --keys ./online --role snapshot --role timestamp --passphrase-file ./secret'
     )
     .run(async (io, options: CreateOptions) => {
       const directory = resolve(io.cwd, options.keys)
@@ -144,16 +139,11 @@ function addKeysImport(keys: Command): void {
     )
     .timeout('1m')
     .without('--data')
-    .addHelpText(
-      'after',
-      `
-Roles:
-${roleWords}
-
-Examples:
-  $ instar keys import ./old-key.pem --role targets --keys ./keys
-  $ instar keys import ./token.pub.pem --role targets --keys ./keys -- sign-with-token --slot 2
-  $ instar keys import ./alice.json --keys ./keys`
+    .addHelpText('after', rolesHelp)
+    .examples(
+      'instar keys import ./old-key.pem --role targets --keys ./keys',
+      'instar keys import ./token.pub.pem --role targets --keys ./keys -- sign-with-token --slot 2',
+      'instar keys import ./alice.json --keys ./keys'
     )
     .run(async (io, file: string, program: readonly string[], options: ImportOptions) => {
       const material = await readKeyMaterial(resolve(io.cwd, file), options, io)
@@ -243,8 +233,6 @@ interface Options {
   readonly oldPassphraseFile?: string
 }
 
-const bytesMax = 16 * 1024
-
 /**
  * Reads a private key (PEM), a public key (PEM) or an exported key (JSON).
  *
@@ -252,7 +240,7 @@ const bytesMax = 16 * 1024
  */
 async function readKeyMaterial(path: string, options: Options, io: Io): Promise<KeyMaterial> {
   const { assertPrivate, importPublicKey, parseExportedKey } = await import('@instar/signer')
-  const text = await readText(path)
+  const text = (await readInputFile(path)).toString()
   if (text.trimStart().startsWith('{')) return parseExportedKey(text)
   if (!/-----BEGIN [A-Z0-9 ]*PRIVATE KEY-----/.test(text)) {
     try {
@@ -290,14 +278,4 @@ async function oldPassphrase(path: string, { oldPassphraseFile }: Options, io: I
     'KeyLocked',
     `${path} is encrypted, and there is no terminal to ask for its passphrase: use --old-passphrase-file <file>.`
   )
-}
-
-async function readText(path: string): Promise<string> {
-  try {
-    const { size } = await stat(path)
-    if (size > bytesMax) throw new RangeError(`it has ${size} bytes, and no key has more than ${bytesMax}`)
-    return await readFile(path, 'utf8')
-  } catch (cause) {
-    throw new InstarError('BadInput', `${path} cannot be read: ${messageOf(cause)}.`, { detail: { path }, cause })
-  }
 }

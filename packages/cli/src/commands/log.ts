@@ -1,6 +1,6 @@
 import { InstarError, plural } from '@instar/core'
-import type { AuditHead } from '@instar/node/control'
-import { InvalidArgumentError } from 'commander'
+import { auditTail, checkAudit, type AuditHead } from '@instar/node/control'
+import { between } from '../options/values.js'
 import type { Command } from '../command.js'
 import { withPeer } from '../control/connect.js'
 import type { Io } from '../io.js'
@@ -18,7 +18,7 @@ export function addLog(program: Command): void {
     .description(
       'Prints the last lines of the log of a running peer, oldest first. With --audit, it prints the audit log instead, which records what the peer trusted, refused and signed. The audit log can also be read while the peer is stopped.'
     )
-    .option('-n, --limit <count>', 'number of lines', parseLines, 50)
+    .option('-n, --limit <count>', 'number of lines', between(1, 9999), 50)
     .option('--audit', 'print the audit log')
     .option(
       '--check',
@@ -33,14 +33,13 @@ export function addLog(program: Command): void {
       }
       const lines =
         options.audit === true
-          ? await auditLines(dataDirectoryOf(options, io), options.limit)
+          ? await auditTail(dataDirectoryOf(options, io), options.limit)
           : await withPeer(options, io, async client => client.log(options.limit))
       for (const line of lines) io.result({ line }, () => line)
     })
 }
 
 async function checkLog(options: PeerOptions, io: Io): Promise<void> {
-  const { checkAudit } = await import('@instar/node/control')
   const directory = dataDirectoryOf(options, io)
   const { flaw, head, ...check } = await checkAudit(directory, await runningHead(options, io))
   if (flaw !== undefined) {
@@ -61,11 +60,6 @@ async function checkLog(options: PeerOptions, io: Io): Promise<void> {
   ])
 }
 
-async function auditLines(directory: string, linesMax: number): Promise<readonly string[]> {
-  const { auditTail } = await import('@instar/node/control')
-  return auditTail(directory, linesMax)
-}
-
 /** Returns a running peer's last audit log line. Call this before reading the log files, so that they already contain that line. */
 async function runningHead(options: PeerOptions, io: Io): Promise<AuditHead | undefined> {
   try {
@@ -75,9 +69,4 @@ async function runningHead(options: PeerOptions, io: Io): Promise<AuditHead | un
     if (thrown instanceof InstarError && thrown.code === 'PeerNotRunning') return undefined
     throw thrown
   }
-}
-
-function parseLines(text: string): number {
-  if (!/^[1-9]\d{0,3}$/.test(text)) throw new InvalidArgumentError('The number of lines must be between 1 and 9999.')
-  return Number(text)
 }

@@ -171,15 +171,17 @@ async function create(run: readonly string[], options: BuildOptions, io: Io): Pr
   const genesis = buildGenesis({ ...options, token: first?.token, modules, nowMs: io.now() })
   for (const line of fileChangesText(genesis.files, io)) io.line(line)
   for (const hint of genesis.hints) io.line(io.style('yellow', `Note: ${hint}`))
+  const record = {
+    classes: genesis.classes,
+    files: genesis.files,
+    data: directory,
+    keys: resolve(io.cwd, options.keys)
+  }
   if (options.dryRun === true) {
-    const record = {
-      dryRun: true,
-      classes: genesis.classes,
-      files: genesis.files,
-      data: directory,
-      keys: resolve(io.cwd, options.keys)
-    }
-    io.result(record, () => `Would create a network with ${genesis.classes.join(', ')} in ${directory}.`)
+    io.result(
+      { dryRun: true, ...record },
+      () => `Would create a network with ${genesis.classes.join(', ')} in ${directory}.`
+    )
     return install?.()
   }
   const network = await maybeAdopt(options, directory, io)
@@ -201,14 +203,7 @@ async function create(run: readonly string[], options: BuildOptions, io: Io): Pr
   })
   if (Object.keys(config).length > 0)
     await writeFile(join(directory, 'config.json'), `${JSON.stringify(config)}\n`, { mode: 0o600 })
-  const record = {
-    network,
-    classes: genesis.classes,
-    files: genesis.files,
-    data: directory,
-    keys: resolve(io.cwd, options.keys)
-  }
-  io.result({ ...record, ...defined({ secret: first?.secret }) }, () => [
+  io.result({ network, ...record, ...defined({ secret: first?.secret }) }, () => [
     `Created the network ${network}.`,
     `Its private keys are in ${options.keys}. Keep them safe: their holder decides which code all peers run.`,
     ...(protection === 'unencrypted' ? [io.style('yellow', unencryptedWords)] : []),

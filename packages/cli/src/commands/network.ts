@@ -1,12 +1,11 @@
 import { defined, sha256Hex, InstarError } from '@instar/core'
 import type { TrustState } from '@instar/signer'
-import { InvalidArgumentError } from 'commander'
 import type { Command } from '../command.js'
 import { withPeer } from '../control/connect.js'
 import type { PeerOptions } from '../options/global.js'
 import { keystoreFlags } from '../options/keystore.js'
 import { addOfferOptions, addWaitOption, addYesOption, type OfferOptions } from '../options/proposal.js'
-import { parseVersion } from '../options/values.js'
+import { oneOf, parseVersion } from '../options/values.js'
 import { proposeRenewal, renewedRoles as roles, renewEverything, type RenewedRole } from '../signing/renew.js'
 import { offerProposal, type MakeProposal, type SignAndPublishOptions } from '../signing/sign-and-publish.js'
 import { readAnyTrust } from '../trust/read-trust.js'
@@ -92,7 +91,7 @@ function addNetworkRenew(network: Command): void {
       'Renews the timestamp, and all trust documents, tokens and memberships that expire within 400 days. Run it when instar status asks for it. The command signs what the keystore can sign, and writes a proposal if more signatures are needed. It exits with 5 if anything is left for other signers; with only the online keys, not before that is due. Tokens that have expired, or have a shorter life than the default, need `instar service token renew`.\n\nWith --role, the command only writes a proposal that renews one trust document. Use this when a key rotation invalidates a document. To keep the document valid throughout a rotation, prepare the renewal before you publish the rotation. Pass the rotation proposal to --after, then publish the two proposals together.'
     )
     .keys('the keystore to sign with')
-    .option('--role <role>', `the document to renew: ${roles.join(', ')}`, parseRenewedRole)
+    .option('--role <role>', `the document to renew: ${roles.join(', ')}`, oneOf('role', roles))
     .option(
       '--to <version>',
       'with --role targets, after a key rotation: drop all versions above this one',
@@ -111,12 +110,6 @@ function addNetworkRenew(network: Command): void {
       return renewEverything(options, io)
     })
   addOfferOptions(addWaitOption(addYesOption(command), 'until other peers have received the change'), 'renewal.json')
-}
-
-function parseRenewedRole(text: string): RenewedRole {
-  const role = roles.find(each => each === text)
-  if (role === undefined) throw new InvalidArgumentError(`The role must be one of ${roles.join(', ')}.`)
-  return role
 }
 
 function addNetworkResolve(network: Command): void {

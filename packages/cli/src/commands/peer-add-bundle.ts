@@ -1,6 +1,5 @@
 import { existsSync } from 'node:fs'
-import { mkdtemp, readdir, rm } from 'node:fs/promises'
-import { tmpdir } from 'node:os'
+import { mkdir, readdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import { InstarError, bundlesOfVersion } from '@instar/core'
 import type { Workplace } from '@instar/images'
@@ -33,11 +32,8 @@ export function addPeerAddBundle(peer: Command): void {
 async function addBundle(io: Io, path: string, options: PeerOptions & WriteOptions): Promise<void> {
   const { log } = await withPeer(options, io, client => readTrust(client, io.now()))
   const dryRun = options.dryRun === true
-  const scratch = await mkdtemp(join(tmpdir(), 'instar-bundle-'))
-  try {
-    const folder = await withWorkplace(io, async workplace =>
-      bundlesIn(await sourceAt(path, io.cwd), scratch, workplace)
-    )
+  await withWorkplace(io, async workplace => {
+    const folder = await bundlesIn(await sourceAt(path, io.cwd), workplace)
     const bundles = (await readdir(folder)).flatMap(bundle => {
       const user = log.find(({ descriptor }) => bundlesOfVersion(descriptor).includes(bundle))
       return user === undefined ? [] : [{ bundle, version: user.version }]
@@ -54,16 +50,16 @@ async function addBundle(io: Io, path: string, options: PeerOptions & WriteOptio
         each => `${dryRun ? 'Would add' : 'Added'} the bundle ${each.bundle.slice(0, 12)}… of version ${each.version}.`
       )
     )
-  } finally {
-    await rm(scratch, { recursive: true, force: true })
-  }
+  })
 }
 
 /** Returns a folder with all bundles of a path, each under its id. Bundles that must be built go to `scratch`. */
-async function bundlesIn(source: NamedSource, scratch: string, workplace: Workplace): Promise<string> {
+async function bundlesIn(source: NamedSource, workplace: Workplace): Promise<string> {
   const { kind, path } = source
   if (existsSync(join(path, 'descriptor.json')) && isFolder(join(path, 'bundles'))) return join(path, 'bundles')
   const { writeBundle, writeProgramFiles } = await import('@instar/bundler')
+  const scratch = workplace.newPath()
+  await mkdir(scratch)
   const module = kind === 'module' ? await buildClass(path) : undefined
   if (module !== undefined) await writeBundle(join(scratch, module.built.bundle), module.built)
   const programs = module === undefined ? await programFilesAt(source, workplace) : (module.builtProgram?.bundles ?? [])

@@ -90,8 +90,7 @@ export function createControlClient(access: ControlAccess, signal?: AbortSignal)
     }),
     overview: (): Promise<Overview> => ask('GET', '/v1/overview'),
     rollOut: (version?: number): Promise<RollOut> => ask('GET', `/v1/roll-out?${toQuery({ version })}`),
-    why: (peer?: string, limit = 20): Promise<Why> =>
-      ask('GET', `/v1/why?limit=${limit}${peer === undefined ? '' : `&peer=${encodeURIComponent(peer)}`}`),
+    why: (peer?: string, limit = 20): Promise<Why> => ask('GET', `/v1/why?${toQuery({ limit, peer })}`),
     names: async () => (await ask<{ names: Record<string, string> }>('GET', '/v1/names')).names,
     ticket: async (): Promise<string> => (await ask<{ ticket: string }>('GET', '/v1/ticket')).ticket,
     log: async (linesMax: number): Promise<readonly string[]> =>
@@ -157,12 +156,7 @@ export function createControlClient(access: ControlAccess, signal?: AbortSignal)
     makeDeltas: async (id: string, base: string): Promise<number> =>
       (await ask<{ bytes: number }>('POST', `/v1/bundles/${id}/deltas?base=${base}`)).bytes,
     copies: async (id: string, keeper?: string): Promise<readonly BundleCopy[]> =>
-      (
-        await ask<{ copies: BundleCopy[] }>(
-          'POST',
-          `/v1/bundles/${id}/copies${keeper === undefined ? '' : `?keeper=${keeper}`}`
-        )
-      ).copies,
+      (await ask<{ copies: BundleCopy[] }>('POST', `/v1/bundles/${id}/copies?${toQuery({ keeper })}`)).copies,
     /** Stops the peer. Resolves when the process of the peer has ended. */
     stop: (): Promise<void> => ask('POST', '/v1/stop'),
     /** Yields the status of the peer, and then all later events. Ends when the peer stops. */

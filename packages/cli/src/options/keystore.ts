@@ -1,7 +1,7 @@
 import { resolve } from 'node:path'
 import { InstarError } from '@instar/core'
 import type { Keystore, NewProtection, PassphraseSource, MetadataRole, Scheme } from '@instar/signer'
-import { InvalidArgumentError } from 'commander'
+import { oneOf } from './values.js'
 import type { Command } from '../command.js'
 import { type Io, passphraseVariable } from '../io.js'
 import type { PeerOptions } from './global.js'
@@ -120,20 +120,16 @@ const roles: Readonly<Record<MetadataRole, string>> = {
 }
 const schemes: Readonly<Record<Scheme, true>> = { ed25519: true, 'ecdsa-sha2-nistp256': true }
 
-export const roleWords = Object.entries(roles)
-  .map(([role, words]) => `  ${role.padEnd(11)}${words}`)
-  .join('\n')
+export const rolesHelp = [
+  '',
+  'Roles:',
+  ...Object.entries(roles).map(([role, words]) => `  ${role.padEnd(11)}${words}`)
+].join('\n')
 
-export function parseRole(text: string): MetadataRole {
-  if (Object.hasOwn(roles, text)) return text as MetadataRole
-  throw new InvalidArgumentError(`The role must be one of ${Object.keys(roles).join(', ')}.`)
-}
+export const parseRole = oneOf('role', Object.keys(roles) as MetadataRole[])
 
 export function collectRole(text: string, before: readonly MetadataRole[] = []): readonly MetadataRole[] {
   return [...before, parseRole(text)]
 }
 
-export function parseScheme(text: string): Scheme {
-  if (Object.hasOwn(schemes, text)) return text as Scheme
-  throw new InvalidArgumentError(`The scheme must be one of ${Object.keys(schemes).join(', ')}.`)
-}
+export const parseScheme = oneOf('scheme', Object.keys(schemes) as Scheme[])

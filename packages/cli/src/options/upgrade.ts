@@ -6,7 +6,7 @@ import type { Command } from '../command.js'
 import { addDryRunOption, type PeerOptions, type WriteOptions } from './global.js'
 import { addYesOption, type SigningOptions } from './proposal.js'
 import { parseStrategy, type WrittenStrategy } from './schedule.js'
-import { parseVersion, parseCount, parseDuration } from './values.js'
+import { oneOf, parseCount, parseDuration, parseVersion } from './values.js'
 
 export interface UpgradeOptions extends PeerOptions, WriteOptions, UpgradeTerms {
   readonly schedule: WrittenStrategy
@@ -164,13 +164,13 @@ type Words = { -readonly [W in keyof Health]: Health[W] }
 const words: Readonly<Record<string, (text: string) => Words>> = {
   wait: text => ({ waitMs: parseDuration(text) }),
   timeout: text => ({ timeoutMs: parseDuration(text) }),
-  'on-failure': text => ({ onFailure: parseChoice('on-failure', text, ['back', 'hold']) }),
+  'on-failure': text => ({ onFailure: oneOf('value of on-failure', ['back', 'hold'])(text) }),
   'min-calls': text => ({ minCalls: parseCount(text) }),
   errors: text => ({ errorPercent: parsePercent(text) }),
   'idle-commit': text => ({ idleCommitMs: parseDuration(text) }),
   abort: text => ({ abortPercent: parsePercent(text) }),
   probe: text => ({ probe: parseProbe(text) }),
-  replay: text => ({ replay: parseChoice('replay', text, ['on', 'off']) === 'on' })
+  replay: text => ({ replay: oneOf('value of replay', ['on', 'off'])(text) === 'on' })
 }
 
 export const healthExample = 'wait:10s,errors:2%,min-calls:100,idle-commit:1h,probe:size/5s,timeout:6h,on-failure:back'
@@ -211,12 +211,6 @@ function parseProbe(text: string): NonNullable<Health['probe']> {
       missesMax: misses === undefined ? undefined : parseCount(misses)
     })
   }
-}
-
-function parseChoice<Choice extends string>(field: string, text: string, choices: readonly Choice[]): Choice {
-  const choice = choices.find(each => each === text)
-  if (choice !== undefined) return choice
-  throw new InvalidArgumentError(`The value of ${field} must be ${choices.join(' or ')}.`)
 }
 
 function parsePercent(text: string): number {

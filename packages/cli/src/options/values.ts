@@ -55,3 +55,19 @@ export function parseChannel(text: string): string {
 export function parseChannels(text: string, before: readonly string[] = []): readonly string[] {
   return [...before, ...text.split(',').map(each => (each === 'all' ? each : parseChannel(each)))]
 }
+
+/** Creates a parser for whole numbers in a range. */
+export function between(min: number, max: number): (text: string) => number {
+  return text => {
+    if (/^\d+$/.test(text) && Number(text) >= min && Number(text) <= max) return Number(text)
+    throw new InvalidArgumentError(`The value must be a number from ${min} to ${max}.`)
+  }
+}
+
+/** Creates a parser that accepts only these words. */
+export function oneOf<Choice extends string>(what: string, choices: readonly Choice[]): (text: string) => Choice {
+  return text => {
+    if (choices.includes(text as Choice)) return text as Choice
+    throw new InvalidArgumentError(`The ${what} must be one of ${choices.join(', ')}.`)
+  }
+}

@@ -1,11 +1,11 @@
 import { mkdir, readdir, readFile } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
-import { durationWords, certificateBytesMax, InstarError, messageOf, toIsoEnd } from '@instar/core'
+import { durationWords, certificateBytesMax, toIsoEnd } from '@instar/core'
 import type { CertificateAnswer } from '@instar/node/control'
 import type { Certificate, TrustState } from '@instar/signer'
 import { withPeer } from '../control/connect.js'
 import { SignaturesNeeded } from '../exit-code.js'
-import { writeAtomically, isFolder } from '../files.js'
+import { isFolder, readInputFile, writeAtomically } from '../files.js'
 import type { Io } from '../io.js'
 import type { PeerOptions, WriteOptions } from '../options/global.js'
 import { signCertificate, type AdmissionKeys, admissionKeysOf, recordCertificate } from '../trust/keystore.js'
@@ -118,7 +118,7 @@ export async function deliverCertificates(path: string, options: PeerOptions & W
   const { signatureCount } = await import('@instar/signer')
   const trusted = await withPeer(options, io, readTrustState)
   for (const file of await filesIn(path, io)) {
-    const bytes = await readCertificateFile(file, io)
+    const bytes = await readInputFile(resolve(io.cwd, file), certificateBytesMax)
     const count = signatureCount(trusted, bytes)
     // A certificate without any known signature may belong to a key rotation that is not published yet.
     if (count.signed > 0) assertEnough(file, count)
@@ -148,7 +148,7 @@ export async function readCertificates(path: string, network: string, io: Io): P
   const { parseCertificate } = await import('@instar/signer')
   const read: CertificateFile[] = []
   for (const file of await filesIn(path, io)) {
-    const bytes = await readCertificateFile(file, io)
+    const bytes = await readInputFile(resolve(io.cwd, file), certificateBytesMax)
     const certificate = parseCertificate(bytes, network)
     const { peer, class: name, groups, expiresMs } = certificate
     const words = `${file} admits ${peer} as ${name}${groups.length > 0 ? ` in ${groups.join(', ')}` : ''} until ${toIsoEnd(expiresMs) ?? 'it is revoked'}.`
@@ -201,18 +201,6 @@ async function signFile(
 async function filesIn(path: string, io: Io): Promise<readonly string[]> {
   const at = resolve(io.cwd, path)
   return isFolder(at) ? (await readdir(at)).sort().map(name => join(path, name)) : [path]
-}
-
-async function readCertificateFile(file: string, io: Io): Promise<Uint8Array> {
-  const path = resolve(io.cwd, file)
-  let bytes: Uint8Array
-  try {
-    bytes = new Uint8Array(await readFile(path))
-  } catch (cause) {
-    throw new InstarError('BadInput', `${path} cannot be read: ${messageOf(cause)}.`, { cause })
-  }
-  if (bytes.byteLength <= certificateBytesMax) return bytes
-  throw new InstarError('BadInput', `${path} is larger than any certificate.`)
 }
 
 function deliveryWords(outcome: CertificateAnswer['outcome']): string {

@@ -3,18 +3,19 @@ import { dirname, join } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
 import {
   appendVersion,
+  bundlesOfVersion,
   canRun,
+  durationWords,
+  errorCodeOf,
+  InstarError,
   partsOf,
   shortPeer,
   toClause,
-  type Descriptor,
-  durationWords,
-  InstarError,
-  bundlesOfVersion
+  type Descriptor
 } from '@instar/core'
 import type { DocumentVerdict, Submission, PeerStatus } from '@instar/node/control'
 import { assertNotForked, assertPublishable } from '@instar/planner'
-import type { FinishedProposals, OnlineKeys, Proposal, TrustState } from '@instar/signer'
+import type { FinishedProposals, Proposal, TrustState } from '@instar/signer'
 import { askIfIrreversible } from '../authoring/rollback.js'
 import { basesOf, newBundlesOf, uploadBundles } from '../authoring/upload-bundles.js'
 import { handOverBundle, maybeFetchBundle } from '../control/bundle-copies.js'
@@ -115,7 +116,7 @@ async function awaitDelivery(state: TrustState, options: PeerOptions, io: Io): P
       await pause(250)
     }
   }).catch((thrown: unknown) => {
-    if ((thrown as { code?: unknown }).code !== 'Timeout') throw thrown
+    if (errorCodeOf(thrown) !== 'Timeout') throw thrown
     const message = `No member has confirmed the signed documents within ${durationWords(options.timeout)}: try again with instar proposal publish.`
     throw new InstarError('Unreachable', message, { cause: thrown })
   })
@@ -140,7 +141,8 @@ async function finish(
   const trusted = await readTrustState(client)
   const signed = await finishProposals(proposals, trusted, undefined, io.now()).catch(rethrowUnsigned)
   // Apply all proposals before searching the keystore for the snapshot and timestamp keys, because a proposal can replace those keys.
-  const onlineKeys = await onlineKeysAt(options, signed, io)
+  const keystore = await maybeOpenKeystore(options, io)
+  const onlineKeys = keystore && (await maybeOnlineKeysOf(keystore, signed.state))
   if (onlineKeys === undefined) return { ...signed, joined: false }
   const joined = await finishProposals(proposals, trusted, onlineKeys, io.now())
   return { ...joined, joined: joined.state.targets !== undefined }
@@ -155,15 +157,6 @@ function rethrowUnsigned(thrown: unknown): never {
 export interface Finished extends FinishedProposals {
   /** Whether this command signed the new timestamp itself. If false, the command waits for a peer to sign the timestamp. */
   readonly joined: boolean
-}
-
-async function onlineKeysAt(
-  options: PublishOptions,
-  { state }: FinishedProposals,
-  io: Io
-): Promise<OnlineKeys | undefined> {
-  const keystore = await maybeOpenKeystore(options, io)
-  return keystore && maybeOnlineKeysOf(keystore, state)
 }
 
 /** Uploads the bundles of all upgrades. `--timeout` does not limit the upload, because the files of a program can take minutes. */
@@ -316,7 +309,13 @@ export async function awaitTimestamp(
 }
 
 async function tellWhoKnows(version: number, options: PublishOptions, io: Io): Promise<void> {
-  const { known, peers } = await watchSpread(options, io, version, options.wait)
+  let [known, peers] = [0, 0]
+  await awaitStatus({ ...options, timeout: options.wait }, io, status => {
+    assertNotForked(status)
+    peers = status.peerCounts.admitted - status.peerCounts.silent
+    known = status.versions.find(each => each.version === version)?.spread.known ?? peers
+    return known === peers
+  })
   io.result({ version, known, peers }, () =>
     known === peers
       ? `${peers === 0 ? 'This peer knows no other peers' : `All ${peers} other peers know the version`}. To follow the upgrade: instar status --watch`
@@ -358,56 +357,26 @@ function verdictWords({ document, verdict, code, detail }: DocumentVerdict): str
 }
 
 /** Waits until a fresh signed timestamp confirms the peer's trust documents. Returns false if that takes longer than `waitMs`. */
-async function watchJoin(options: PeerOptions, io: Io, waitMs: number, isUpgrade: boolean): Promise<boolean> {
+function watchJoin(options: PeerOptions, io: Io, waitMs: number, isUpgrade: boolean): Promise<boolean> {
   let isWaiting = false
-  try {
-    return await withPeer({ ...options, timeout: waitMs }, io, async client => {
-      for await (const event of client.events()) {
-        if (event.type !== 'status') continue
-        if (isUpgrade) assertNotForked(event.status)
-        const { freshUntil } = event.status.trust
-        if (freshUntil !== undefined) {
-          io.result({ freshUntil }, () => `The trust documents are fresh until ${freshUntil}.`)
-          return true
-        }
-        if (!isWaiting) io.line(`Waiting up to ${durationWords(waitMs)} for a timestamp from a peer with online keys …`)
-        isWaiting = true
-      }
-      return false
-    })
-  } catch (thrown) {
-    if ((thrown as { code?: unknown }).code === 'Timeout') return false
-    throw thrown
-  }
+  return awaitStatus({ ...options, timeout: waitMs }, io, status => {
+    if (isUpgrade) assertNotForked(status)
+    const { freshUntil } = status.trust
+    if (freshUntil !== undefined) io.result({ freshUntil }, () => `The trust documents are fresh until ${freshUntil}.`)
+    else if (!isWaiting)
+      io.line(`Waiting up to ${durationWords(waitMs)} for a timestamp from a peer with online keys …`)
+    isWaiting = true
+    return freshUntil !== undefined
+  })
 }
 
-interface Spread {
-  /** How many of the reachable admitted peers (`peers`) have learned of the version. */
-  readonly known: number
-  readonly peers: number
-}
-
-/** Waits until all reachable admitted peers know a version, or until `waitMs` is over. */
-async function watchSpread(options: PeerOptions, io: Io, version: number, waitMs: number): Promise<Spread> {
-  let spread: Spread = { known: 0, peers: 0 }
-  try {
-    await withPeer({ ...options, timeout: waitMs }, io, async client => {
-      for await (const event of client.events()) {
-        if (event.type !== 'status') continue
-        assertNotForked(event.status)
-        spread = spreadOf(event.status, version)
-        if (spread.known === spread.peers) return
-      }
-    })
-  } catch (thrown) {
-    // On timeout, return the most recent peer counts.
-    if ((thrown as { code?: unknown }).code !== 'Timeout') throw thrown
-  }
-  return spread
-}
-
-function spreadOf({ peerCounts, versions }: PeerStatus, version: number): Spread {
-  const peers = peerCounts.admitted - peerCounts.silent
-  // The status omits retired versions. Treat such a version as known to all peers.
-  return { known: versions.find(each => each.version === version)?.spread.known ?? peers, peers }
+/** Follows the peer's status until it meets a condition. Returns false if the timeout passes, or the peer stops first. */
+function awaitStatus(options: PeerOptions, io: Io, isMet: (status: PeerStatus) => boolean): Promise<boolean> {
+  return withPeer(options, io, async client => {
+    for await (const event of client.events()) if (event.type === 'status' && isMet(event.status)) return true
+    return false
+  }).catch((thrown: unknown) => {
+    if (errorCodeOf(thrown) !== 'Timeout') throw thrown
+    return false
+  })
 }

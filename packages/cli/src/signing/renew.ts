@@ -3,7 +3,7 @@ import type { Keystore, Proposal, ProposeInit, TrustState } from '@instar/signer
 import { withPeer } from '../control/connect.js'
 import { SignaturesNeeded } from '../exit-code.js'
 import type { Io } from '../io.js'
-import { admissionKeysOf, maybeOnlineKeysOf, onlineKeysOf, withKeystore } from '../trust/keystore.js'
+import { admissionKeysOf, maybeOnlineKeysOf, onlineKeysOf, signersAmong, withKeystore } from '../trust/keystore.js'
 import { withLife } from '../trust/new-token.js'
 import { readTrustState } from '../trust/read-trust.js'
 import { isRenewed, membersWith, type Admittee } from './admittees.js'
@@ -107,9 +107,8 @@ export async function renewMembers(
   return true
 }
 
-async function countKeys(role: RenewedRole, trusted: TrustState, { keys }: Keystore): Promise<number> {
-  const holders = (await import('@instar/signer')).authorizedKeys(trusted, role)
-  return keys.filter(({ key, signer }) => signer !== undefined && holders.includes(key.keyId)).length
+async function countKeys(role: RenewedRole, trusted: TrustState, keystore: Keystore): Promise<number> {
+  return signersAmong((await import('@instar/signer')).authorizedKeys(trusted, role), keystore).length
 }
 
 async function renewTimestamp(

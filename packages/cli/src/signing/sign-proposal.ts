@@ -15,7 +15,7 @@ import { confirm, type ConfirmOptions } from '../options/confirm.js'
 import type { WriteOptions, PeerOptions } from '../options/global.js'
 import type { SigningOptions } from '../options/proposal.js'
 import type { IrreversibleOptions } from '../options/upgrade.js'
-import { openKeystore } from '../trust/keystore.js'
+import { openKeystore, signersAmong } from '../trust/keystore.js'
 import { readProposal, writeProposal, readAnyTrust } from '../trust/read-trust.js'
 import { missedStarts, readNewestTrust } from './publish-proposals.js'
 
@@ -123,8 +123,7 @@ export async function availableSigners(
   keystore: Keystore
 ): Promise<readonly Signer[]> {
   const { signersOf } = await import('@instar/signer')
-  const named = signersOf(proposal, trusted)
-  return keystore.keys.flatMap(({ key, signer }) => (signer !== undefined && named.includes(key.keyId) ? [signer] : []))
+  return signersAmong(signersOf(proposal, trusted), keystore)
 }
 
 /** Asks before a command signs. See {@link confirm}. */

@@ -11,7 +11,7 @@ import { interruptedExitCode } from '../exit-code.js'
 import type { Io } from '../io.js'
 import type { PeerOptions } from '../options/global.js'
 import type { KeystoreOptions } from '../options/keystore.js'
-import { withKeystore, type OpenKeys } from '../trust/keystore.js'
+import { signersAmong, withKeystore, type OpenKeys } from '../trust/keystore.js'
 import { readTrustState } from '../trust/read-trust.js'
 
 export interface TicketOptions {
@@ -106,10 +106,12 @@ async function awaitMember(
   )
 }
 
-async function passFor(peer: string, trusted: TrustState, { keys, directory }: Keystore): Promise<string> {
+async function passFor(peer: string, trusted: TrustState, keystore: Keystore): Promise<string> {
   const { authorizedKeys, createAuthorPass } = await import('@instar/signer')
-  const authors = authorizedKeys(trusted, 'targets')
-  const signer = keys.find(each => each.signer !== undefined && authors.includes(each.key.keyId))?.signer
+  const [signer] = signersAmong(authorizedKeys(trusted, 'targets'), keystore)
   if (signer !== undefined) return createAuthorPass(signer, trusted.network, peer)
-  throw new InstarError('KeyNotAuthorized', `${directory} has no targets key of the ticket's network: correct --keys.`)
+  throw new InstarError(
+    'KeyNotAuthorized',
+    `${keystore.directory} has no targets key of the ticket's network: correct --keys.`
+  )
 }

@@ -119,9 +119,7 @@ export async function admissionKeysOf(options: KeystoreOptions, trusted: TrustSt
   const keystore = await openKeystore(options, io)
   const holders = authorizedKeys(trusted, 'admission')
   const threshold = thresholdOf(trusted, 'admission')
-  const signers = keystore.keys.flatMap(({ key, signer }) =>
-    signer !== undefined && holders.includes(key.keyId) ? [signer] : []
-  )
+  const signers = signersAmong(holders, keystore)
   if (signers.length === 0)
     throw new InstarError(
       'KeyNotAuthorized',
@@ -175,4 +173,9 @@ export function assertClassIsKnown(
   const known = [...new Set(upgrades.flatMap(({ descriptor }) => descriptor.classes.map(each => each.newClass)))]
   if (known.includes(className)) return
   throw new InstarError('BadInput', `The network has no class ${className}. Its classes are ${known.join(', ')}.`)
+}
+
+/** Returns the signers of those keys that the keystore can sign with. */
+export function signersAmong(keyIds: readonly string[], { keys }: Keystore): Signer[] {
+  return keys.flatMap(({ key, signer }) => (signer !== undefined && keyIds.includes(key.keyId) ? [signer] : []))
 }
