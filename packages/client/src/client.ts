@@ -5,6 +5,7 @@ import {
   greet,
   relayAddressOf,
   relayedAddress,
+  withTimeout,
   type Call,
   type Greeted,
   type Hello,
@@ -257,8 +258,7 @@ export class Client {
       this.#book.admit(peer)
       return peer
     })
-    const timeout = AbortSignal.timeout(this.#timeouts.connectMs)
-    const limit = signal === undefined ? timeout : AbortSignal.any([signal, timeout])
+    const limit = withTimeout(signal, this.#timeouts.connectMs)
     try {
       await Promise.any([...new Set(peers)].map(peer => this.#pool.get(peer, { signal: limit })))
     } catch (thrown) {

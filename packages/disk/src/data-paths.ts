@@ -78,6 +78,7 @@ export function stateFolderOf(dataDirectory: string): string {
   return dataPaths(dataDirectory).state
 }
 
-function realPathOf(path: string): string {
+/** Resolves the links in a path, whose end need not exist. */
+export function realPathOf(path: string): string {
   return existsSync(path) ? realpathSync.native(path) : join(realPathOf(dirname(path)), basename(path))
 }

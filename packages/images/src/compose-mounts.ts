@@ -2,9 +2,9 @@
 // bundle. All other mounts become volumes, and nothing of their content leaves the author's machine.
 
 import { copyFileSync, existsSync, readdirSync, realpathSync, statSync } from 'node:fs'
-import { basename, dirname, join, posix, relative, resolve } from 'node:path'
+import { basename, join, posix, relative, resolve } from 'node:path'
 import { isEnvironmentFile, readProgramFiles } from '@instar/bundler'
-import { isInside } from '@instar/disk'
+import { isInside, realPathOf } from '@instar/disk'
 import { volumeName, type Mounts, type Service } from './build-service.js'
 import type { ComposeFile, ComposeMount, ReadService } from './compose-file.js'
 import { createFolder, makeFolder, put, type Content, type Folder } from './file-tree.js'
@@ -176,9 +176,4 @@ function mayHoldValues(path: string): boolean {
 
 function isFile(path: string): boolean {
   return existsSync(path) && statSync(path).isFile()
-}
-
-/** Resolves the links in a path, whose end need not exist. */
-function realPathOf(path: string): string {
-  return existsSync(path) ? realpathSync(path) : join(realPathOf(dirname(path)), basename(path))
 }

@@ -53,7 +53,7 @@ async function addBundle(io: Io, path: string, options: PeerOptions & WriteOptio
   })
 }
 
-/** Returns a folder with all bundles of a path, each under its id. Bundles that must be built go to `scratch`. */
+/** Returns a folder with all bundles of a path, each under its id. Bundles that must be built go to the workplace. */
 async function bundlesIn(source: NamedSource, workplace: Workplace): Promise<string> {
   const { kind, path } = source
   if (existsSync(join(path, 'descriptor.json')) && isFolder(join(path, 'bundles'))) return join(path, 'bundles')

@@ -309,10 +309,12 @@ export async function awaitTimestamp(
 }
 
 async function tellWhoKnows(version: number, options: PublishOptions, io: Io): Promise<void> {
+  // Wait until all reachable admitted peers know the version. On timeout, show the most recent counts.
   let [known, peers] = [0, 0]
   await awaitStatus({ ...options, timeout: options.wait }, io, status => {
     assertNotForked(status)
     peers = status.peerCounts.admitted - status.peerCounts.silent
+    // The status omits retired versions. Treat such a version as known to all peers.
     known = status.versions.find(each => each.version === version)?.spread.known ?? peers
     return known === peers
   })

@@ -8,6 +8,7 @@ import {
   roundTrip,
   scopeOf,
   widestFirst,
+  withTimeout,
   type AddressFailure
 } from '@instar/rpc'
 import type { Connection, Stream } from '@libp2p/interface'
@@ -237,7 +238,7 @@ export class Overlay {
   /** Connects to an address and returns the id of the peer there. @throws InstarError Unreachable */
   async connect(address: string, { signal }: { signal?: AbortSignal } = {}): Promise<string> {
     try {
-      const connection = await this.#node.dial(multiaddr(address), { signal: boundedBy(signal) })
+      const connection = await this.#node.dial(multiaddr(address), { signal: withTimeout(signal, openTimeoutMs) })
       return connection.remotePeer.toString()
     } catch (thrown) {
       throw unreachable(address, thrown)
@@ -246,7 +247,7 @@ export class Overlay {
 
   /** Opens a stream to a peer. Connects to it first if needed. @throws InstarError Unreachable */
   async openStream(peer: string, protocol: string, { signal }: { signal?: AbortSignal } = {}): Promise<Stream> {
-    const bounded = boundedBy(signal)
+    const bounded = withTimeout(signal, openTimeoutMs)
     try {
       const connection = await unlessAborted(this.#connectTo(peer), bounded)
       return await connection.newStream(protocol, { signal: bounded })
@@ -266,7 +267,9 @@ export class Overlay {
   ): Promise<readonly Stream[]> {
     try {
       const connections = this.#node.getConnections(peerIdFromString(peer)).filter(({ status }) => status === 'open')
-      return await Promise.all(connections.map(each => each.newStream(protocol, { signal: boundedBy(signal) })))
+      return await Promise.all(
+        connections.map(each => each.newStream(protocol, { signal: withTimeout(signal, openTimeoutMs) }))
+      )
     } catch (thrown) {
       throw unreachable(`peer ${shortPeer(peer)}`, thrown)
     }
@@ -446,9 +449,4 @@ function isBeyondMachine(address: string): boolean {
 function worthShowing(errors: readonly AddressFailure[]): readonly AddressFailure[] {
   const remote = errors.filter(({ address }) => isBeyondMachine(address))
   return remote.length > 0 ? remote : errors
-}
-
-function boundedBy(signal: AbortSignal | undefined): AbortSignal {
-  const timeout = AbortSignal.timeout(openTimeoutMs)
-  return signal === undefined ? timeout : AbortSignal.any([signal, timeout])
 }

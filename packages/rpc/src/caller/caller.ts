@@ -1,3 +1,4 @@
+import { withTimeout } from './with-timeout.js'
 import type { CallHeader, CallKind } from '../call/call-header.js'
 import type { Channel } from '../channel/channel.js'
 import { CallerSessions, type RequestId, type OpenSession, type Session, type SessionRequest } from './session.js'
@@ -231,7 +232,7 @@ class RetriedCall<T> {
   }
 
   #begin({ session, open }: Numbering): Promise<SessionRequest> {
-    const signal = limited(this.#init.signal, this.#leftMs)
+    const signal = withTimeout(this.#init.signal, this.#leftMs)
     return session.begin(() => open(Math.max(1, this.#leftMs)), { signal })
   }
 
@@ -313,11 +314,6 @@ function delayBefore(retry: number, error: CallError, remainingMs: number, rando
   if (wantedMs + attemptMsMin <= remainingMs) return wantedMs
   // The pause would end after the deadline. Make one last attempt just before the deadline, because it is cheap and often succeeds.
   return remainingMs > 2 * attemptMsMin ? remainingMs - attemptMsMin : undefined
-}
-
-function limited(signal: AbortSignal | undefined, ms: number): AbortSignal {
-  const timeout = AbortSignal.timeout(Math.max(1, Math.ceil(ms)))
-  return signal === undefined ? timeout : AbortSignal.any([signal, timeout])
 }
 
 /** Waits for `ms`. Returns false if the signal ended the pause early. */

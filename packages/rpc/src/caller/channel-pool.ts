@@ -1,4 +1,5 @@
 import { CallError, messageOf, shortPeer, unlessAborted } from '@instar/core'
+import { withTimeout } from './with-timeout.js'
 import type { Greeted } from '../hello/hello.js'
 
 export interface ChannelPoolInit {
@@ -49,7 +50,7 @@ export class ChannelPool {
     if (live !== undefined) return live
     if (this.#stopping.signal.aborted) throw new CallError('Unreachable', { message: 'this process is stopping' })
     const attempt = this.#openOnce(peer)
-    const limit = limitOf(signal, withinMs)
+    const limit = withinMs === undefined ? signal : withTimeout(signal, withinMs)
     const late = () => new CallError('DeadlineExceeded', { message: `the deadline passed while ${peer} was dialled` })
     return limit === undefined ? attempt : unlessAborted(attempt, limit, late)
   }
@@ -119,10 +120,4 @@ async function inTime(
     clearTimeout(timer)
     stop.removeEventListener('abort', onStop)
   }
-}
-
-function limitOf(signal: AbortSignal | undefined, withinMs: number | undefined): AbortSignal | undefined {
-  if (withinMs === undefined) return signal
-  const timeout = AbortSignal.timeout(Math.max(0, Math.ceil(withinMs)))
-  return signal === undefined ? timeout : AbortSignal.any([signal, timeout])
 }
