@@ -39,13 +39,13 @@ async function knowsAll(client: Client, count: number): Promise<void> {
 }
 
 describe('a client', () => {
-  it("leaves V8's flags unchanged while many megabytes flow", async () => {
+  it("leaves V8's flags unchanged while bytes flow and buffers grow", async () => {
     const flags = cachedDataVersionTag()
     const client = await clientOf([await peer()])
     const kept: Buffer[] = []
-    for (let i = 0; i < 40; i++) {
-      kept.push(Buffer.alloc(1024 * 1024))
-      await client.call(client.peers()[0]!.peer, { version: 1, method: 'contains', args: [kept[i]] })
+    for (let i = 0; i < 8; i++) {
+      kept.push(Buffer.alloc(8 * 1024 * 1024))
+      await client.call(client.peers()[0]!.peer, { version: 1, method: 'contains', args: [Buffer.alloc(262_144)] })
       expect(cachedDataVersionTag()).toBe(flags)
     }
   })
