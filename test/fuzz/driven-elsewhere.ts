@@ -37,6 +37,7 @@ export const driven: Readonly<Record<string, string>> = {
   'program:openDirectory': opens,
   'program:openNetwork': 'creates namespaces; reads no bytes',
   'program:openNetworkOfCommand': 'openNetwork, for one command',
+  'program:openRecord': opens,
   'simulator-runtime:openDatabase': opens,
   'simulator-runtime:readMeta': "the host's own record, in its own database",
   'simulator-runtime:readRecord': "the host's own record, in its own database",
