@@ -9,8 +9,10 @@ const endToEnd = 'test/*/**/*.test.ts'
 // These tests depend on the timing of many peers, or measure processor time, so no other test runs beside them.
 const alone = ['test/docs/demo.slow.test.ts', 'test/peers/many-*.test.ts']
 // These files take minutes, which their amount of code does not show.
-const longest =
-  /\/((first-steps|storm|update|page|recipes|database|revert|repairs|machine-samples|corrected)\.slow|upgrade-scenarios\.long)\./
+const longest = /\/(first-steps|storm|update|page|recipes|database|revert|repairs|machine-samples|corrected)\.slow\./
+// These files are the longest of `.ci/long`.
+const longestOfLong =
+  /\/((limit-under-faults|slots)\.slow|(upgrade-scenarios|recipes|etcd.*|last-release|bad-lines|outages|one-order|five-years|jupyterhub|broken-releases)\.long)\./
 
 // A file's name says which job runs it. `--mode` names the job; without it, vitest runs the files of all jobs.
 const jobs = { quick: '**/!(*.slow|*.long).test.ts', slow: '**/*.slow.test.ts', long: '**/*.long.test.ts' }
@@ -20,13 +22,14 @@ const fast = 'packages/{core,disk,rpc,scheduler,signer}/test/**/*.test.ts'
 
 /**
  * Returns the files that a mode leaves out. The mode `properties` repeats the searches of the main job with the large budget. The mode
- * `large` has these searches and the long files, and is what `.ci/long` runs.
+ * `large` has these searches and the long files, and is what `.ci/long --full` runs. The mode `drawn` has the same files
+ * with fewer cases, and is what `.ci/long` runs.
  */
 function leftOutIn(mode: string): string[] {
   if (mode === 'fast') return leftOutIn('quick')
   if (mode in jobs) return Object.entries(jobs).flatMap(([job, files]) => (job === mode ? [] : files))
   if (mode === 'properties') return [jobs.long, ...leftOutIn('large')]
-  if (mode !== 'large') return []
+  if (mode !== 'large' && mode !== 'drawn') return []
   const cwd = import.meta.dirname
   const searches = (file: string) => /from '(fast-check|.*property-budget.js)'/.test(codeOf(join(cwd, file)))
   return globSync([unit, endToEnd], { cwd }).filter(file => !file.endsWith('.long.test.ts') && !searches(file))
@@ -78,7 +81,8 @@ const builtModules: Plugin = {
  */
 class LongestFirst extends BaseSequencer {
   override async sort(files: TestSpecification[]): Promise<TestSpecification[]> {
-    const sizeOf = (path: string) => (longest.test(path) ? Number.MAX_SAFE_INTEGER : codeOf(path).length)
+    const sizeOf = (path: string) =>
+      longest.test(path) || longestOfLong.test(path) ? Number.MAX_SAFE_INTEGER : codeOf(path).length
     const sized = files.map(file => ({ file, size: sizeOf(file.moduleId) }))
     return sized.sort((a, b) => b.size - a.size).map(({ file }) => file)
   }
@@ -87,13 +91,13 @@ class LongestFirst extends BaseSequencer {
 export default defineConfig(({ mode }) => {
   const exclude = [...defaultExclude, ...leftOutIn(mode)]
   // The large budget has 20 times as many cases (test/property-budget.ts), so the time limits grow by the same factor.
-  const isLarge = ['properties', 'long', 'large'].includes(mode)
+  const isLarge = ['properties', 'long', 'large', 'drawn'].includes(mode)
   const timeouts = (ms: number) => ({ testTimeout: isLarge ? 20 * ms : ms, hookTimeout: ms })
   const shared = {
     exclude,
     setupFiles: ['test/set-up-file.ts'],
     env: {
-      INSTAR_BUDGET: isLarge ? 'large' : 'normal',
+      INSTAR_BUDGET: mode === 'drawn' ? mode : isLarge ? 'large' : 'normal',
       // Let Node cache compiled code, because the processes of all tests load the same modules.
       NODE_COMPILE_CACHE: join(import.meta.dirname, 'node_modules/.cache/compiled'),
       // Let esbuild, which is written in Go, collect its garbage less often.
@@ -122,7 +126,7 @@ export default defineConfig(({ mode }) => {
       // Test networks create their keys and upgrades without starting a process for each command.
       env: { ...shared.env, INSTAR_SET_UP_IN_PROCESS: '1' },
       // These tests mostly wait for their peers, and each has a folder and ports of its own, so several files run at the same time.
-      maxWorkers: Math.min(mode === 'slow' ? 4 : 3, 2 * availableParallelism())
+      maxWorkers: Math.min({ slow: 4, drawn: 5 }[mode] ?? 3, Math.floor(2.5 * availableParallelism()))
     },
     { ...timeouts(300_000), name: 'alone', include: alone, fileParallelism: false }
   ]

@@ -4,6 +4,7 @@
 //   node scripts/shards.mjs list            prints each shard with its subject
 //   node scripts/shards.mjs files WORD …    prints the files of a shard, or the files that these arguments of vitest select
 //   node scripts/shards.mjs code FILE …     prints these test files, and the test modules that they import
+//   node scripts/shards.mjs times FILE      prints the slowest files and the time of each shard, from a file of record-file-times.mjs
 //   node scripts/shards.mjs check [folder]  fails if a file has no shard, or a path is listed twice or has no file
 
 import { execFileSync } from 'node:child_process'
@@ -20,7 +21,7 @@ const entries = Object.entries(shards)
   .sort((a, b) => b.path.length - a.path.length)
 const entryOf = file => entries.find(({ path }) => relative(root, file).startsWith(path))
 
-const actions = { list, files, code, check }
+const actions = { list, files, code, times, check }
 if (!Object.hasOwn(actions, action)) {
   console.error(`unknown action: ${action}; choose from ${Object.keys(actions).join(', ')}`)
   process.exit(2)
@@ -49,6 +50,43 @@ function code() {
       if (existsSync(path) && !/\/src\/|\/needs\.ts$/.test(relative(root, path))) found.add(path)
     }
   return [...found]
+}
+
+function times() {
+  const all = readTimes(words[0])
+  const sum = (files, key) => files.reduce((ms, each) => ms + each[key], 0)
+  const row = (name, files) =>
+    `${['ranMs', 'shareMs'].map(key => `${Math.round(sum(files, key) / 1000)} s`.padStart(9)).join('')}  ${name}`
+  const slowest = nameOf =>
+    [...Map.groupBy(all, nameOf)]
+      .sort(([, a], [, b]) => sum(b, 'shareMs') - sum(a, 'shareMs'))
+      .map(([name, files]) => row(name, files))
+  const searches = all.filter(({ file }) => !file.endsWith('.long.test.ts'))
+  return [
+    '      ran    share  (files that run together share that time, so the shares add up to the time of the tests)',
+    ...slowest(({ file, isRunning }) => `${relative(root, file)}${isRunning ? ' (did not end)' : ''}`).slice(0, 30),
+    ...slowest(({ file }) => `shard ${entryOf(file)?.shard}`),
+    row('all searches', searches),
+    row('total', all)
+  ]
+}
+
+function readTimes(path) {
+  const events = readFileSync(path, 'utf8')
+    .split('\n')
+    .filter(Boolean)
+    .map(line => JSON.parse(line))
+  const files = new Map()
+  for (const [i, { event, file, atMs }] of events.entries()) {
+    files.set(file, { file, ranMs: 0, shareMs: 0, ...files.get(file), isRunning: event === 'start' })
+    const running = [...files.values()].filter(each => each.isRunning)
+    const spanMs = (events[i + 1]?.atMs ?? Date.now()) - atMs
+    for (const each of running) {
+      each.ranMs += spanMs
+      each.shareMs += spanMs / running.length
+    }
+  }
+  return [...files.values()]
 }
 
 function check() {

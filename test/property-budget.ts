@@ -1,18 +1,33 @@
 import { createHash } from 'node:crypto'
 import fc from 'fast-check'
 
-// vitest.config.ts sets this variable for `.ci/long`, `npm run test:properties` and `npm run test:long`.
-const isLarge = process.env['INSTAR_BUDGET'] === 'large'
+/**
+ * How long all searches take together on two cores, with each budget. `normal` and `large` are estimates, and `drawn` is the time that
+ * `.ci/long` grants. That job prints the time that they took; if it is too long, raise `large`.
+ */
+export const searchMinutes = { normal: 5, drawn: 20, large: 130 }
+type Budget = keyof typeof searchMinutes
 
-/** How many random cases a property test tries. The large budget has 20 times as many. */
-export function propertyRuns(normal: number): number {
-  return budget(normal, 20 * normal)
+// vitest.config.ts sets this variable by its mode.
+const current = (process.env['INSTAR_BUDGET'] ?? 'normal') as Budget
+const isLarge = current !== 'normal'
+
+/**
+ * Returns how many cases a search tries. Every search gets the same share of the cases that the large budget adds, so that all fit into
+ * the minutes of the budget. No clock ends a search, because a seed must repeat the same cases on any machine.
+ */
+export function propertyRuns(normal: number, large = 20 * normal, within = current): number {
+  const share = (searchMinutes[within] - searchMinutes.normal) / (searchMinutes.large - searchMinutes.normal)
+  return Math.round(normal + share * (large - normal))
 }
 
-/** Returns the time limit of a test that uses {@link propertyRuns}. It grows with the number of cases. */
-export const propertyTimeout = (normalMs: number): number => propertyRuns(normalMs)
+/** Returns the time limit of a test that uses {@link propertyRuns}. */
+export const propertyTimeout = (normalMs: number): number => budget(normalMs, 20 * normalMs)
 
-/** Returns how far a search goes, such as its number of moments or peers. The large budget must not change what the test asserts. */
+/**
+ * Returns how far a search goes, such as its number of peers. `.ci/long` always takes `large`, so use {@link propertyRuns} for a number of
+ * cases. The large budget must not change what the test asserts.
+ */
 export function budget<T>(normal: T, large: T): T {
   return isLarge ? large : normal
 }

@@ -50,4 +50,4 @@ jobs:
           init-shell: none
       - name: Give the clone to the container's user
         run: chown -R root:root .
-      - run: .ci/long "$SHARD"
+      - run: .ci/long --full "$SHARD"

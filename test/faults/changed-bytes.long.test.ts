@@ -5,8 +5,8 @@ import { cp, readdir, readFile, rm, writeFile } from 'node:fs/promises'
 import { join, relative } from 'node:path'
 import { createLocalNetwork, type LocalNetwork, type LocalPeer } from '@instar/local-network'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { randomOf, seed } from '../draw.js'
 import { fixtureModule } from '../fixtures/modules.js'
-import { randomOf, seed } from './seed.js'
 
 describe('a peer whose file has changed', () => {
   let network: LocalNetwork

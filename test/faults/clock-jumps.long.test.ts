@@ -4,6 +4,7 @@
 // - A clock jump must not change how long a trial lasts, or when an old version is retired.
 
 import { describe, expect, it } from 'vitest'
+import { draw } from '../draw.js'
 import { createCallers } from '../fixtures/ledger/callers.js'
 import { needs } from '../fixtures/needs.js'
 import {
@@ -35,8 +36,8 @@ const span = `${spanMs / 1000}s`
 describe('a clock that jumps a day', needs('faketime'), () => {
   useFakedClock()
 
-  it.each(modules)('in each phase of the upgrade to %s does not stop it, and no acknowledged call is lost', module =>
-    jumpDuring(module, inPhases, directions)
+  it.each(modules)('during the upgrade to %s does not stop it, and no acknowledged call is lost', module =>
+    jumpDuring(module, draw(`clock jumps, ${module}`, inPhases), directions)
   )
 
   it.each(directions)(

@@ -5,6 +5,7 @@
 import { cp } from 'node:fs/promises'
 import type { LocalNetwork, LocalPeer } from '@instar/local-network'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
+import { draw } from '../draw.js'
 import { needs } from '../fixtures/needs.js'
 import { mountSmallDisk } from '../fixtures/small-disk.js'
 import { reaches } from './moments.js'
@@ -21,8 +22,9 @@ const saysSo: Goal = ({ problems, versions }) =>
 const hasRolledBack: Goal = status => phaseOf(status) === 'rolledBack' && isServing(status)
 const afterSwitch = new Set(['trial', 'rollingBack', 'rolledBack'])
 
-/** Declares a test for each of these phases of the upgrade to a module. With `back`, the peer also rolls back. */
-export function describeFullDisk(module: string, moments: readonly string[], back = false): void {
+/** Declares a test for each drawn phase of the upgrade to a module. With `back`, the peer also rolls back. */
+export function describeFullDisk(module: string, all: readonly string[], back = false): void {
+  const moments = draw(`full disk, ${module}, ${back}`, all)
   describe(`the disk is full on the way to ${module}, and back: ${back}`, needs('root'), () => {
     const service = serviceOf(module)
     let network: LocalNetwork

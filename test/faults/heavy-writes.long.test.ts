@@ -6,6 +6,7 @@ import { setTimeout as wait } from 'node:timers/promises'
 import { connect } from '@instar/client'
 import { closing } from '@instar/core'
 import { describe, expect, it } from 'vitest'
+import { isDrawn, randomOf, seed } from '../draw.js'
 import { heavyWriter } from '../fixtures/heavy-writer.js'
 import { fixtureModule } from '../fixtures/modules.js'
 import { needs } from '../fixtures/needs.js'
@@ -13,9 +14,8 @@ import { createNetwork } from '../fixtures/network.js'
 import { hostsOf, killNow } from '../fixtures/processes.js'
 import { mountLoopDisk } from './loop-disk.js'
 import { isServing } from './recover.js'
-import { randomOf, seed } from './seed.js'
 
-const cutsCount = Number(process.env['INSTAR_POWER_CUTS'] ?? '200')
+const cutsCount = Number(process.env['INSTAR_POWER_CUTS'] ?? (isDrawn ? 15 : 200))
 
 describe('a peer under heavy writes', needs('root', 'e2fsprogs', 'loop devices'), () => {
   it.for([

@@ -7,6 +7,7 @@
 import type { LocalPeer } from '@instar/local-network'
 import type { PeerStatus } from '@instar/node/control'
 import { afterEach, describe, expect, it } from 'vitest'
+import { draw } from '../draw.js'
 import type { Callers } from '../fixtures/ledger/callers.js'
 import { misbehaviours } from '../fixtures/ledger/misbehaviour.js'
 import { fixtureModule } from '../fixtures/modules.js'
@@ -196,7 +197,17 @@ const transforms = [
   { module: 'ledger/v2-entries-misbehave', when: 'for real' },
   { module: 'ledger/v2-twin-misbehaves', when: 'beside calls' }
 ]
-for (const { module, when } of transforms) describeBadTransform(module, when, misbehaviours)
+const matrix = transforms.flatMap(transform => misbehaviours.map(fault => ({ transform, fault })))
+const drawn = draw(
+  'faulty transforms',
+  matrix,
+  each => each.transform,
+  each => each.fault
+)
+for (const transform of transforms) {
+  const faults = drawn.filter(each => each.transform === transform).map(each => each.fault)
+  describeBadTransform(transform.module, transform.when, faults)
+}
 
 /** Triggers a fault in the future simulation object, and asserts that callers of version 1 see no error. */
 async function failInFuture(suite: ReturnType<typeof useStage>, each: Cell): Promise<void> {

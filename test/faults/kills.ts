@@ -3,11 +3,11 @@
 // each step in turn.
 
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
+import { draw, isDrawn, randomOf, seed } from '../draw.js'
 import type { Callers } from '../fixtures/ledger/callers.js'
 import { hostsOf, killNow } from '../fixtures/processes.js'
 import { planFault } from './planned-fault.js'
 import { recover, hasUpgraded } from './recover.js'
-import { randomOf, seed } from './seed.js'
 import { serviceOf } from './services.js'
 import { createStage, linesBefore, type Stage } from './stage.js'
 import { openAndRecover, type Window } from './windows.js'
@@ -26,24 +26,30 @@ interface Kill {
   readonly victim: Victim
 }
 
-/** If this value is n, only every n-th kill is tested. */
-const every = Number(process.env['INSTAR_KILLS_EVERY'] ?? '1')
-
 /** Lists the kills of each victim, before and after each of these steps. */
 export function killsAt(moments: readonly string[]): Kill[] {
-  return moments
-    .flatMap(moment =>
-      sides
-        .filter(side => side === 'before' || !moment.startsWith('stage-'))
-        .flatMap(side => (Object.keys(victims) as Victim[]).map(victim => ({ moment, side, victim })))
-    )
-    .filter((_, i) => (i + Math.floor(i / 3)) % every === 0)
+  return moments.flatMap(moment =>
+    sides
+      .filter(side => side === 'before' || !moment.startsWith('stage-'))
+      .flatMap(side => (Object.keys(victims) as Victim[]).map(victim => ({ moment, side, victim })))
+  )
+}
+
+/** Returns the kills that this run tests. They have each victim and each side. */
+export function drawKills(name: string, kills: readonly Kill[]): readonly Kill[] {
+  return draw(
+    `kills in ${name}`,
+    kills,
+    each => each.victim,
+    each => each.side
+  )
 }
 
 /** Declares the tests of all kills in one part of an upgrade. */
 export function describeAllKills(name: string, window: Window): void {
   const hasVictim = ({ moment, victim }: Kill) => victim !== 'kill-hosts' || window.alone?.includes(moment) !== true
-  describeKills(name, window, killsAt(window.moments).filter(hasVictim), Number(process.env['INSTAR_KILLS'] ?? '6'))
+  const cells = drawKills(name, killsAt(window.moments).filter(hasVictim))
+  describeKills(name, window, cells, Number(process.env['INSTAR_KILLS'] ?? (isDrawn ? 1 : 6)))
 }
 
 /** Declares a test for each of these kills in one part of an upgrade, and for some kills at random times. */

@@ -9,6 +9,7 @@ import { dirname, join, resolve } from 'node:path'
 import { instarPath, type LocalPeer } from '@instar/local-network'
 import type { PeerStatus } from '@instar/node/control'
 import { expect, onTestFinished, test } from 'vitest'
+import { draw } from '../draw.js'
 import { Author, http } from '../fixtures/releases.js'
 
 type Moment = 'a start' | 'a release' | 'a switch' | 'a restart on trial'
@@ -140,11 +141,13 @@ const faults: readonly Fault[] = [
 
 /** Defines the tests of the cells that belong to one job. */
 export function testCells(job: 'slow' | 'long'): void {
-  for (const fault of faults)
-    for (const [moment] of Object.entries(fault.at).filter(([, each]) => each === job))
+  for (const fault of faults) {
+    const moments = Object.entries(fault.at).filter(([, each]) => each === job)
+    for (const [moment] of draw(fault.name, moments))
       test(`the peer waits and goes on if ${fault.name} at ${moment}`, { timeout: 300_000 }, () =>
         runCell(fault, moment as Moment)
       )
+  }
 }
 
 async function runCell({ setting = {}, strike, says, stops, total }: Fault, moment: Moment): Promise<void> {

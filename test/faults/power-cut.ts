@@ -8,6 +8,7 @@ import { inspect } from 'node:util'
 import { unlessAborted } from '@instar/core'
 import type { LocalNetwork, LocalPeer } from '@instar/local-network'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
+import { draw, randomOf, seed } from '../draw.js'
 import { needs } from '../fixtures/needs.js'
 import { hostsOf, killNow } from '../fixtures/processes.js'
 import { mountLoopDisk } from './loop-disk.js'
@@ -15,7 +16,6 @@ import { reaches } from './moments.js'
 import { planFault } from './planned-fault.js'
 import { propose } from './proposed.js'
 import { approveAgain, recover, hasUpgraded, isServing, phaseOf, type Goal } from './recover.js'
-import { randomOf, seed } from './seed.js'
 import { serviceOf } from './services.js'
 import { rehearsalMs } from './stage.js'
 
@@ -30,14 +30,18 @@ export const randomMoments = Array.from(
 const laterMsMax = 30
 const momentMsMax = 6000
 
-/** Declares a test for each of these moments of the upgrade to a module. With `back`, the peer also rolls back. */
+/** Tells a random time, an exact step, a delay and a plain phase apart. */
+const kindOf = (moment: string) => /^moment|:|\+/.exec(moment)?.[0]
+
+/** Declares a test for each drawn moment of the upgrade to a module. With `back`, the peer also rolls back. */
 export function describePowerCuts(
   durability: 'disk' | 'os',
   module: string,
-  moments: readonly string[],
+  all: readonly string[],
   back = false
 ): void {
   const name = `${back ? 'rolling back from' : 'the way to'} ${module}, durability ${durability}`
+  const moments = draw(`power cuts on ${name}`, all, kindOf)
   describe(`the power is cut on ${name}:`, needs('root', 'e2fsprogs', 'loop devices'), () => {
     const service = serviceOf(module)
     let network: LocalNetwork
@@ -45,7 +49,6 @@ export function describePowerCuts(
     let proposal: string
     let template: string
     const results: string[] = []
-    const random = randomOf(name)
 
     beforeAll(async () => {
       ;({ network, peer, proposal, template } = await propose(module, { stays: back, durability }))
@@ -71,7 +74,7 @@ export function describePowerCuts(
         for (let i = 0; i < 10; i++) await callers.add(peer)
         const load = callers.start(peer, 3)
         const cut = disk.prepareCut()
-        const isDue = step?.within(rehearsalMs) ?? momentOf(peer, moment, random)
+        const isDue = step?.within(rehearsalMs) ?? momentOf(peer, moment, randomOf(`${name} ${moment}`))
         // The power cut can interrupt these commands, so ignore their errors.
         const published = publishAndApprove().catch((thrown: unknown) => thrown)
         await isDue.catch(async (cause: unknown) => {

@@ -6,6 +6,7 @@ import { join } from 'node:path'
 import { decodeJournal } from '@instar/core'
 import { runInstar } from '@instar/local-network'
 import { describe, expect, it, onTestFinished } from 'vitest'
+import { draw } from '../draw.js'
 import { needs } from '../fixtures/needs.js'
 import { killNow } from '../fixtures/processes.js'
 import { mountSmallDisk } from '../fixtures/small-disk.js'
@@ -15,7 +16,7 @@ import { planFault } from './planned-fault.js'
 import { begin, callers, peer, stage, upgrade, useNotes } from './programs.js'
 import { isServing, phaseOf } from './recover.js'
 
-const languages = ['Node', 'Python']
+const languages = draw('languages of the notes service', ['Node', 'Python'])
 
 const hang = 'struck; exec sleep 600'
 const misbehaviours = [

@@ -7,6 +7,7 @@
 import { join } from 'node:path'
 import { createLocalNetwork, type LocalNetwork } from '@instar/local-network'
 import { afterEach, describe, expect, it } from 'vitest'
+import { draw } from '../draw.js'
 import { createCallers } from '../fixtures/ledger/callers.js'
 import { fixtureModule } from '../fixtures/modules.js'
 import { isServing, phaseOf } from './recover.js'
@@ -30,9 +31,9 @@ const all = Object.keys(phases) as Phase[]
 describe('version 2,', () => {
   useRepairedLedger()
 
-  it.each(all)('halted while it is %s', haltIn)
+  it.each(draw('halts', all))('halted while it is %s', haltIn)
 
-  it.each(all)('superseded while it is %s', async phase => {
+  it.each(draw('repairs', all))('superseded while it is %s', async phase => {
     await holdIn(phase)
     await network.publish(peer, version3)
     const status = await peer.until(

@@ -6,9 +6,9 @@ import { join } from 'node:path'
 import { defined, decodeJournal } from '@instar/core'
 import type { LocalPeer } from '@instar/local-network'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
+import { drawEachKind, isDrawn, randomOf, seed } from '../draw.js'
 import { needs } from '../fixtures/needs.js'
 import { hostsOf } from '../fixtures/processes.js'
-import { randomOf, seed } from './seed.js'
 import { serviceOf } from './services.js'
 import { createStage, rehearsalMs, type Stage } from './stage.js'
 import { inject, trace, type Injection, type TracedCall } from './strace.js'
@@ -51,9 +51,11 @@ const nthOfFilesMax = 12
 
 /**
  * The number of system calls to fail in each part of the upgrade. The seed selects them. `INSTAR_FAULTS_PER_WINDOW=all` selects all of
- * them.
+ * them. A run that draws adds one case for each error.
  */
-const perWindow = process.env['INSTAR_FAULTS_PER_WINDOW'] ?? '40'
+const perWindow = process.env['INSTAR_FAULTS_PER_WINDOW'] ?? (isDrawn ? '6' : '40')
+/** With fewer spare cases, a small sample could miss too often by chance. */
+const sparesMin = 40
 /** A regular expression that selects the failures to inject, matched against their printed descriptions. The default matches all. */
 const only = new RegExp(process.env['INSTAR_FAULTS_ONLY'] ?? '')
 const timeout = 3_600_000
@@ -126,12 +128,13 @@ export function describeFailingCalls(name: string, window: Window, select = (row
 
     it('loses no acknowledged call, and the upgrade continues', { timeout }, async () => {
       const rows = select((await enumerate()).filter(row => only.test(JSON.stringify(row))))
-      const chosen = perWindow === 'all' ? rows : sample(rows, Number(perWindow), randomOf(name))
+      const sampled = perWindow === 'all' ? rows : sample(rows, Number(perWindow), randomOf(name))
+      const chosen = isDrawn ? [...new Set([...sampled, ...drawEachKind(name, rows, row => row.error)])] : sampled
       console.log(`${name}: ${chosen.length} of ${rows.length} injections, seed ${seed}`)
       // LevelDB numbers its files differently in each run, so many injections miss. Spare cases replace them until enough have struck.
       const spares = sample(
         rows.filter(row => !chosen.includes(row)),
-        chosen.length,
+        Math.max(chosen.length, sparesMin),
         randomOf(`${name}, spares`)
       )
       for (const row of [...chosen, ...spares]) {

@@ -8,7 +8,7 @@ import { decodeJournal } from '@instar/core'
 import { createLocalNetwork, runInstar, type LocalNetwork, type LocalPeer } from '@instar/local-network'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { fixtureModule } from '../fixtures/modules.js'
-import { killsAt, victims } from './kills.js'
+import { drawKills, killsAt, victims } from './kills.js'
 import { planFault } from './planned-fault.js'
 import { recover, isServing, phaseOf, type Goal } from './recover.js'
 import { rehearsalMs } from './stage.js'
@@ -34,7 +34,10 @@ const momentsAlone = ['rehearse@3', 'walk', 'preparing@3', 'switchHost@3', 'tran
 const strikeMs = 60_000
 
 const cellsOf = (names: readonly string[]) =>
-  killsAt(names).map(({ victim, side, moment }) => ({ word: `${victim}:${side}:${moment}`, who: victims[victim] }))
+  drawKills(names.join(), killsAt(names)).map(({ victim, side, moment }) => ({
+    word: `${victim}:${side}:${moment}`,
+    who: victims[victim]
+  }))
 
 const hasArrived: Goal = status =>
   status.running.version === 3 && phaseOf(status, 3) === 'committed' && isServing(status) && status.served?.[0] === 1

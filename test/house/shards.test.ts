@@ -22,3 +22,21 @@ test('the check of the shards finds a file without a shard, and paths that are u
     ]
   ])
 })
+
+test('the report divides the time among the files that ran together', async () => {
+  const [kills, storm] = ['test/faults/kills.long.test.ts', 'test/storm/storm.slow.test.ts']
+  const line = (event: string, file: string, atMs: number) =>
+    `${JSON.stringify({ event, file: join(repository, file), atMs })}\n`
+  const folder = folderWith({
+    times: line('start', kills, 0) + line('start', storm, 0) + line('end', kills, 20_000) + line('end', storm, 50_000)
+  })
+  const { output } = await runScript([script, 'times', 'times'], folder)
+  expect(output.replace(/ +/g, ' ').match(/\d+ s.*/g)).toEqual([
+    `50 s 40 s ${storm}`,
+    `20 s 10 s ${kills}`,
+    '50 s 40 s shard storm',
+    '20 s 10 s shard kills',
+    '50 s 40 s all searches',
+    '70 s 50 s total'
+  ])
+})

@@ -4,7 +4,7 @@ import { claim, hear } from '../../packages/core/test/claims.js'
 import { asPatch } from '../../packages/core/test/descriptors.js'
 import { phaseOf } from '../../packages/core/test/one-peer.js'
 import type { SimulatedPeer } from '../../packages/core/test/simulation.js'
-import { budget } from '../property-budget.js'
+import { propertyRuns } from '../property-budget.js'
 import { labelled, minute, RollOut, testOneOrder, waves } from './one-order.js'
 
 describe.each([5, 20])('among %i peers', testOneOrder)
@@ -139,7 +139,7 @@ it.each([[[10]], [[10, 50]]])(
   percents => {
     const stages = percents.map(percent => ({ percent }))
     // Another trial length changes the version's hash, and so the places.
-    for (let stableMs = minute; stableMs < minute + budget(3, 12); stableMs++) {
+    for (let stableMs = minute; stableMs < minute + propertyRuns(3, 12); stableMs++) {
       const strategy: Strategy = {
         type: 'all',
         of: [

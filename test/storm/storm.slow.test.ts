@@ -3,7 +3,7 @@ import { toReason, type UpgradeStep } from '@instar/core'
 import { obstacleOf } from '@instar/planner'
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import { budget } from '../property-budget.js'
+import { budget, propertyRuns } from '../property-budget.js'
 import type { Mistake } from './promises.js'
 import { Storm } from './storm.js'
 import { scenarios, scenariosWithChannels, type Scenario, type Step } from './steps.js'
@@ -26,10 +26,12 @@ function search(among: fc.Arbitrary<Scenario>, numRuns: number): Promise<void> {
 
 const timeout = budget(600_000, 7_200_000)
 
-it('keeps all promises through any releases, orders and faults', { timeout }, () => search(scenarios, budget(80, 5000)))
+it('keeps all promises through any releases, orders and faults', { timeout }, () =>
+  search(scenarios, propertyRuns(80, 5000))
+)
 
 it('keeps all promises with channels, promotions and changes of channel', { timeout }, () =>
-  search(scenariosWithChannels, budget(25, 2000))
+  search(scenariosWithChannels, propertyRuns(25, 2000))
 )
 
 const settles = { thenMs: 15 * minuteMs }

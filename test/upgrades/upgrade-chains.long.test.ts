@@ -9,6 +9,7 @@ import { createLocalNetwork, runInstar, type LocalNetwork, type LocalPeer } from
 import type { PeerStatus } from '@instar/node/control'
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
+import { propertyRuns } from '../property-budget.js'
 import { marks, newContractKinds, type Kind, type Shape } from '../fixtures/marks/marks.js'
 import { fixtureModule } from '../fixtures/modules.js'
 
@@ -190,7 +191,7 @@ describe('no acknowledged command is lost', () => {
       { weight: 1, arbitrary: fc.tuple(newContract, newContract).map(repair => ({ repair })) }
     )
     const chains = fc.array(step, { minLength: 14, maxLength: 14 })
-    await fc.assert(fc.asyncProperty(chains, expectNothingLost), { numRuns: 20, endOnFailure: true })
+    await fc.assert(fc.asyncProperty(chains, expectNothingLost), { numRuns: propertyRuns(1, 20), endOnFailure: true })
   })
 })
 

@@ -7,7 +7,7 @@ import { decodeValue, encodeValue, openSession, openSessionMethod } from '@insta
 import { createTestObject, type TestObject } from '@instar/simulator-runtime/testing'
 import fc from 'fast-check'
 import { expect, it } from 'vitest'
-import { budget, propertyTimeout } from '../../../test/property-budget.js'
+import { propertyRuns, propertyTimeout } from '../../../test/property-budget.js'
 import { copy, tally, tallyV1, twin } from './tally.js'
 
 // These tests connect real callers to a real object. Only the network is simulated: fast-check chooses which requests and answers get lost.
@@ -247,7 +247,7 @@ it.each([
           await rm(directory, { recursive: true })
         }
       }),
-      { numRuns: budget(15, 600) }
+      { numRuns: propertyRuns(15, 600) }
     )
   },
   propertyTimeout(120_000)

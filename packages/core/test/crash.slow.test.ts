@@ -1,6 +1,6 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import { budget } from '../../../test/property-budget.js'
+import { propertyRuns } from '../../../test/property-budget.js'
 import { type Effect, type HostPlan, wholeWords } from '../src/index.js'
 import { versions } from './descriptors.js'
 import { crashHost } from './one-peer.js'
@@ -106,7 +106,7 @@ describe('a process that crashes', () => {
           expectInOrder(peer, joined?.type === 'joined' ? joined.version : 0, 3)
         }
       }),
-      { numRuns: budget(40, 2000) }
+      { numRuns: propertyRuns(40, 2000) }
     )
   })
 

@@ -1,6 +1,6 @@
 import fc from 'fast-check'
 import { expect, it } from 'vitest'
-import { budget } from '../../../test/property-budget.js'
+import { budget, propertyRuns } from '../../../test/property-budget.js'
 import type { Fact } from '../src/index.js'
 import { Cluster, replicated } from './cluster.js'
 import { classUpgrade } from './descriptors.js'
@@ -114,7 +114,7 @@ it(
   () => {
     fc.assert(
       fc.property(fc.noBias(fc.nat()), seed => runStorm(seed)),
-      { numRuns: budget(100, 10_000), endOnFailure: true }
+      { numRuns: propertyRuns(100, 10_000), endOnFailure: true }
     )
   }
 )

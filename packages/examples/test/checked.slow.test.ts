@@ -1,7 +1,8 @@
 import type { SimulationDefinition, UpgradeDefinition } from '@instar/simulator-runtime'
 import { checkUpgrade, describeReport, type CheckUpgradeInit } from '@instar/check'
 import { describe, expect, it } from 'vitest'
-import { propertyTimeout, budget } from '../../../test/property-budget.js'
+import { randomOf } from '../../../test/draw.js'
+import { budget, propertyRuns, propertyTimeout } from '../../../test/property-budget.js'
 import fileAccessSpecification from '../src/file-access/v2.specification.js'
 import {
   colorSetV2,
@@ -65,14 +66,14 @@ const examples: Readonly<Record<string, Checked>> = {
 }
 
 /** The main CI job uses a fixed seed, so that its result depends only on the commit. */
-const seed = budget<{ seed?: number }>({ seed: 1 }, {})
+const seed = budget(1, Math.floor(randomOf('upgrade check')() * 2 ** 31))
 
 describe('upgrade check finds no mistake in', () => {
   it.each(Object.keys(examples))('%s', { timeout: propertyTimeout(120_000) }, async name => {
     const report = await checkUpgrade({
       ...(examples[name] as Checked),
-      ...seed,
-      budget: { histories: budget(4, 200) }
+      seed,
+      budget: { histories: propertyRuns(4, 200) }
     })
     expect(report.passed, describeReport(report)).toBe(true)
     expect(report.unspecified).toEqual([])

@@ -10,7 +10,7 @@ import {
 } from '@instar/simulator-runtime'
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import { budget, propertyTimeout } from '../../../test/property-budget.js'
+import { propertyRuns, propertyTimeout } from '../../../test/property-budget.js'
 import {
   type fileAccess,
   colorSet,
@@ -59,7 +59,7 @@ describe('every sequence of calls and events', () => {
         fc.asyncProperty(histories(example, lengths), async history => {
           expect(await flawOf(example, history)).toBeUndefined()
         }),
-        { numRuns: budget(15, 800) }
+        { numRuns: propertyRuns(15, 800) }
       )
     }
   )

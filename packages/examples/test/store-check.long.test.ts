@@ -3,6 +3,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { checkUpgrade, describeReport, type CheckBudget, type CheckReport } from '@instar/check'
 import { describe, expect, it, onTestFinished } from 'vitest'
+import { draw } from '../../../test/draw.js'
 
 // The author of these mistakes had seen neither the checker nor the store's specification. Each replaces a text in one file of the store.
 const mistakes = JSON.parse(await readFile(join(import.meta.dirname, 'store-mistakes.json'), 'utf8')) as ReadonlyArray<
@@ -22,20 +23,24 @@ async function check(folder: string, seed: number, budget: CheckBudget = {}): Pr
 }
 
 describe('upgrade check', { timeout: 600_000 }, () => {
-  it.each(Array.from({ length: 20 }, (_, i) => i + 1))('passes the store with seed %i', async seed => {
+  const seeds = Array.from({ length: 20 }, (_, i) => i + 1)
+  it.each(draw('seeds of the store', seeds))('passes the store with seed %i', async seed => {
     const report = await check(source, seed, { histories: 40 })
     expect(report.passed, describeReport(report)).toBe(true)
   })
 
-  it.each(mistakes)('finds that $name', async ({ file, from, to }) => {
-    const folder = await mkdtemp(join(tmpdir(), 'instar-planted-'))
-    onTestFinished(() => rm(folder, { recursive: true }))
-    await cp(source, folder, { recursive: true })
-    await symlink(join(import.meta.dirname, '../../../node_modules'), join(folder, 'node_modules'))
-    const text = await readFile(join(folder, file), 'utf8')
-    expect(text).toContain(from)
-    await writeFile(join(folder, file), text.replace(from, to))
-    const report = await check(folder, 1)
-    expect(['answer', 'rest', 'type', 'specification'], describeReport(report)).toContain(report.failure?.kind)
-  })
+  it.each(draw('mistakes in the store', mistakes, each => each.file))(
+    'finds that $name',
+    async ({ file, from, to }) => {
+      const folder = await mkdtemp(join(tmpdir(), 'instar-planted-'))
+      onTestFinished(() => rm(folder, { recursive: true }))
+      await cp(source, folder, { recursive: true })
+      await symlink(join(import.meta.dirname, '../../../node_modules'), join(folder, 'node_modules'))
+      const text = await readFile(join(folder, file), 'utf8')
+      expect(text).toContain(from)
+      await writeFile(join(folder, file), text.replace(from, to))
+      const report = await check(folder, 1)
+      expect(['answer', 'rest', 'type', 'specification'], describeReport(report)).toContain(report.failure?.kind)
+    }
+  )
 })

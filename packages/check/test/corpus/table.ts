@@ -2,6 +2,7 @@ import { checkUpgrade, describeReport } from '@instar/check'
 import { readdir } from 'node:fs/promises'
 import { describe, expect, it } from 'vitest'
 import type { Checked, Mistake } from './mistake.js'
+import { draw } from '../../../../test/draw.js'
 import { budget } from '../../../../test/property-budget.js'
 
 const folder = new URL('mistakes/', import.meta.url)
@@ -20,7 +21,7 @@ const kindOf = ({ found }: Mistake) => [found.kind].flat()[0]
 /** The normal budget checks one plain mistake for each kind of finding. */
 const selected = budget(
   plain.filter(mistake => mistake === plain.find(each => kindOf(each) === kindOf(mistake))),
-  mistakes
+  draw('planted mistakes', mistakes, kindOf, each => each.needs)
 )
 
 /** With the default time limit, the result would depend on the speed of the machine. */

@@ -2,6 +2,7 @@
 // made, or none. That covers every loss, duplication, reordering and partition. A member can also crash and forget its request and grants.
 
 import { describe, expect, it } from 'vitest'
+import { draw } from '../../../../test/draw.js'
 import { budget } from '../../../../test/property-budget.js'
 import type { AnnouncedSlot } from '../../src/announcement/announcement.js'
 import { groupWithoutSlot, listIdOf, nextSlot, type Group, type Member, type SlotView } from '../../src/roster/slots.js'
@@ -140,7 +141,7 @@ const cases = {
 } satisfies Record<string, Case>
 
 // The main job has time only for the first cases.
-it.for(Object.entries(cases).slice(0, budget(2, Infinity)))(
+it.for(budget(Object.entries(cases).slice(0, 2), [...draw('slots', Object.entries(cases))]))(
   'the members use all slots and no more, with %s',
   ([name, searched]) => {
     const { count, ...found } = search(shipped, searched)

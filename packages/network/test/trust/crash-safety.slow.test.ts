@@ -12,7 +12,7 @@ import { makeNetwork } from '../authors.js'
 import { stopPeers, temporaryDirectory } from '../peers.js'
 import { openDataDirectory } from '../../src/store/data-directory.js'
 import { TrustService } from '../../src/trust/trust-service.js'
-import { budget } from '../../../../test/property-budget.js'
+import { budget, propertyRuns } from '../../../../test/property-budget.js'
 
 afterEach(stopPeers)
 
@@ -83,7 +83,7 @@ async function feedAndKill(root: string, file: string, afterCount: number, delay
 test('after a kill at any moment, a peer trusts all acknowledged documents and at most one more', async () => {
   const { network, all, prints, file } = await makeHistory(budget(6, 24))
   const root = join(await temporaryDirectory(), 'peer')
-  const kills = budget(4, 100)
+  const kills = propertyRuns(4, 100)
   let acknowledged = 0
   for (let i = 1; i <= kills; i++) {
     // Each process resubmits all documents from the start, so it may be killed with less progress than an earlier process.
@@ -154,6 +154,6 @@ test('a damaged, missing or older file is detected, and never leads to an older 
 /** Returns evenly spaced byte positions in a file. A long test run uses many more positions than a normal run. */
 function placesIn(length: number): readonly number[] {
   if (length === 0) return []
-  const count = Math.min(length, budget(3, 60))
+  const count = Math.min(length, propertyRuns(3, 60))
   return Array.from({ length: count }, (_, i) => Math.round((i * (length - 1)) / Math.max(1, count - 1)))
 }

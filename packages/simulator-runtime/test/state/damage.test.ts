@@ -5,7 +5,7 @@ import { afterEach, beforeEach, expect, it } from 'vitest'
 import { z } from 'zod'
 import { command, defineClass, defineContract, query, type ObjectContext } from '../../src/index.js'
 import { createTestObject } from '../../src/testing/index.js'
-import { budget } from '../../../../test/property-budget.js'
+import { propertyRuns } from '../../../../test/property-budget.js'
 
 const contract = defineContract('Log', {
   add: command(z.tuple([z.string()]), z.int()),
@@ -76,7 +76,7 @@ it('is detected when one byte of the log or manifest has changed, and is never m
   expect(names).toHaveLength(3)
   for (const name of names) {
     const bytes = await readFile(join(state, name))
-    const count = Math.min(bytes.length, budget(12, 500))
+    const count = Math.min(bytes.length, propertyRuns(12, 500))
     // Also corrupt the last record, including its header and length. Such damage must not be mistaken for an interrupted write.
     const places = Array.from({ length: count }, (_, i) => Math.floor((i * (bytes.length - 1)) / (count - 1)))
     for (const at of new Set([...places, 4, 5, 6])) {
