@@ -117,11 +117,9 @@ export function describeWalk(
   })
 }
 
-type Dying = 'the new host dies' | 'both hosts die' | 'the hosts and the peer die'
-
-/** Declares tests that kill the processes of one peer from outside, in each of these phases. */
-export function describeCrashes(stages: readonly string[], dying: readonly Dying[]): void {
-  describe('a peer whose processes are killed', () => {
+/** Declares tests that kill only the newest host of one peer, in each of these phases. kills.ts kills all hosts, and the peer. */
+export function describeCrashes(stages: readonly string[]): void {
+  describe('a peer whose host is killed', () => {
     let network: LocalNetwork
     let peer: LocalPeer
     let witness: Witness
@@ -165,27 +163,20 @@ export function describeCrashes(stages: readonly string[], dying: readonly Dying
       await witness.checkAll(peer)
     })
 
-    it.each(stages.flatMap(stage => dying.map(who => ({ stage, who }))))(
-      'while version 2 is $stage ($who) still has the old or the new version, with all data',
-      async ({ stage, who }) => {
-        // If the last kill came too late, version 2 already runs. In this case, kill the processes that run version 2.
-        if ((await peer.status()).running.version === 1) {
-          const seen = reached(stage)
-          await goOn()
-          await seen
-        }
-        const hosts = await hostsOf(peer.pid!)
-        killNow(who === 'the new host dies' ? hosts.slice(-1) : hosts)
-        if (stage === 'preparing') await peer.control.hold('all')
-        if (who === 'the hosts and the peer die') {
-          await peer.kill()
-          await peer.start()
-        }
-        await peer.until('serves', ({ served, host }) => served !== undefined && host.pid !== undefined)
-        await witness.write(peer)
-        await witness.checkAll(peer)
+    it.each(stages)('while version 2 is %s still has the old or the new version, with all data', async stage => {
+      // If the last kill came too late, version 2 already runs. In this case, kill the processes that run version 2.
+      if ((await peer.status()).running.version === 1) {
+        const seen = reached(stage)
+        await goOn()
+        await seen
       }
-    )
+      const hosts = await hostsOf(peer.pid!)
+      killNow(hosts.slice(-1))
+      if (stage === 'preparing') await peer.control.hold('all')
+      await peer.until('serves', ({ served, host }) => served !== undefined && host.pid !== undefined)
+      await witness.write(peer)
+      await witness.checkAll(peer)
+    })
 
     it('completes the upgrade in the end, with every acknowledged element', async () => {
       await goOn()

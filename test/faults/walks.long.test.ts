@@ -14,10 +14,12 @@ import { recover, isServing, phaseOf, type Goal } from './recover.js'
 import { rehearsalMs } from './stage.js'
 import { keepTemplate } from './template.js'
 
-/** The upgrade steps at which the test kills processes. Version 2 has no steps of its own, because the peer goes straight to version 3. */
+/**
+ * The upgrade steps at which the test kills processes. Version 2 has no steps of its own, because the peer goes straight to version 3.
+ * The peer writes `walk` together with `preparing`, and `trial` together with `running`.
+ */
 const moments = [
   'rehearse@3',
-  'walk',
   'preparing@3',
   'switchHost@3',
   'draining@3',
@@ -26,11 +28,10 @@ const moments = [
   'transforming@3',
   'activating@3',
   'running@3',
-  'trial@3',
   'committed@3'
 ]
 /** The steps that are tested for a peer without neighbours. */
-const momentsAlone = ['rehearse@3', 'walk', 'preparing@3', 'switchHost@3', 'transforming@3', 'running@3', 'committed@3']
+const momentsAlone = ['rehearse@3', 'preparing@3', 'switchHost@3', 'transforming@3', 'running@3', 'committed@3']
 const strikeMs = 60_000
 
 const cellsOf = (names: readonly string[]) =>

@@ -8,7 +8,10 @@ import { situations, type Setting, type Stage } from './stage.js'
 export interface Window extends Setting {
   readonly open: (peer: LocalPeer, publish: () => Promise<void>) => Promise<unknown>
   readonly closed: Goal
-  /** The steps in this part of the upgrade, named as in `INSTAR_FAULTS`. */
+  /**
+   * The steps in this part of the upgrade, named as in `INSTAR_FAULTS`. The peer writes `trial` or `rolledBack` together with `running`,
+   * so a kill at `running` covers them.
+   */
   readonly moments: readonly string[]
   /** The steps at which the peer may have no process of the service that a test could kill. */
   readonly alone?: readonly string[]
@@ -33,7 +36,6 @@ export const windows: Readonly<Record<string, Window>> = {
       'transforming@2',
       'activating@2',
       'running@2',
-      'trial@2',
       'committed@2'
     ]
   },
@@ -43,7 +45,7 @@ export const windows: Readonly<Record<string, Window>> = {
     from: 'waiting',
     open: peer => peer.control.approve(2),
     closed: hasCommitted,
-    moments: ['preparing@2', 'switchHost@2', 'draining@2', 'activating@2', 'running@2', 'trial@2', 'committed@2']
+    moments: ['preparing@2', 'switchHost@2', 'draining@2', 'activating@2', 'running@2', 'committed@2']
   },
   'the introduction of a twin': {
     module: 'ledger/v2-twin',
@@ -59,7 +61,7 @@ export const windows: Readonly<Record<string, Window>> = {
     from: 'waiting',
     open: peer => peer.control.approve(2),
     closed: hasCommitted,
-    moments: ['preparing@2', 'switchHost@2', 'running@2', 'trial@2', 'committed@2']
+    moments: ['preparing@2', 'switchHost@2', 'running@2', 'committed@2']
   },
   'rolling back from a twin': {
     module: 'ledger/v2-twin',
@@ -67,18 +69,11 @@ export const windows: Readonly<Record<string, Window>> = {
     from: 'trial',
     open: rollBackFrom,
     closed: rolledBack,
-    moments: ['rollingBack@2', 'running@1', 'rolledBack@2']
+    moments: ['rollingBack@2', 'running@1']
   }
 }
 
-const switchBack = [
-  'rollingBack@2',
-  'switchHost@2',
-  'stage-transforming',
-  'stage-transformed',
-  'running@1',
-  'rolledBack@2'
-]
+const switchBack = ['rollingBack@2', 'switchHost@2', 'stage-transforming', 'stage-transformed', 'running@1']
 
 /**
  * The rollback modes that start a new host process (§8). `copy` loses the ledger lines written during the trial. The other modes keep all
@@ -157,7 +152,7 @@ export const overlapWindows: Readonly<Record<string, Window>> = {
     from: 'trial',
     open: peer => peer.control.rollBack(2),
     closed: rolledBack,
-    moments: ['rollingBack@2', 'switchHost@2', ...whileBothRun, 'running@1', 'rolledBack@2']
+    moments: ['rollingBack@2', 'switchHost@2', ...whileBothRun, 'running@1']
   }
 }
 
