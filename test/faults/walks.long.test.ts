@@ -141,7 +141,7 @@ describe('a peer that is two versions behind', () => {
 
   describe('and has only an offline bundle', () => {
     beforeAll(async () => {
-      const file = join(network.directory, 'network.instar')
+      const file = join(network.directory, 'network.tar')
       await instar('network', 'export', file, '--data', inTime.dataDirectory)
       await inTime.stop()
       await startLate()

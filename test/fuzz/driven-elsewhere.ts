@@ -30,7 +30,6 @@ export const driven: Readonly<Record<string, string>> = {
   'node:readRepository': 'tuf-js parses files of bounded size; the peer then reads them as trust documents',
   'rpc:replacePacketDecoder': 'installs createPacketDecoder, and reads no bytes itself',
   'node:openMirror': 'selects a fetcher by the form of an address; it fetches repository documents',
-  'node:readOfflineFile': 'parseOfflineHeader over a file; its own tests truncate and change that file everywhere',
   'node:readControlAccess': 'the secret that this peer wrote, in a file that only its user can read',
   'node:readConfig': "the operator's own config.json",
   'gateway:parseListenAddress': 'what the operator typed; options.test.ts has the mistakes',

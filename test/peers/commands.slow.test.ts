@@ -178,7 +178,7 @@ const rows: readonly Row[] = [
     before: async () => expect((await run('peer approve 1')).err).toContain('needs no approval'),
     effect: prints(/Approved/)
   },
-  { line: 'network export all.instar', before: reach('trial'), effect: writes('all.instar'), refuses: [timeout] },
+  { line: 'network export all.tar', before: reach('trial'), effect: writes('all.tar'), refuses: [timeout] },
   { line: 'revert', kind: 'order', effect: isHalted },
   { line: 'promote 1 beta --no-wait', kind: 'order', effect: inStatus(/"newest":3/) },
 
@@ -196,9 +196,9 @@ const rows: readonly Row[] = [
     refuses: [timeout]
   },
   {
-    line: 'network import all.instar --data restored',
+    line: 'network import all.tar --data restored',
     effect: shows('network export x --dry-run --data restored', /1 to 2/),
-    refuses: [timeout, '--no-bundles']
+    refuses: [timeout]
   },
   { line: 'service config --set KEY --file key.json', effect: shows('service config', /KEY/) },
   {

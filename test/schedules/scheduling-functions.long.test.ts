@@ -110,7 +110,7 @@ test('peers in three time zones obtain a function in three different ways, and m
   const reason = 'Thu Jan 01 1970 00:00:00 GMT+0000'
   await network.upgrade(one, { modules: [twinModule], schedule })
   await waits(one, reason)
-  const [file, mirror] = [join(folder, 'network.instar'), join(folder, 'mirror')]
+  const [file, mirror] = [join(folder, 'network.tar'), join(folder, 'mirror')]
   await instar('peer', 'gc', '--data', one.dataDirectory)
   await instar('network', 'export', file, '--data', one.dataDirectory)
   await instar('network', 'export', '--mirror', mirror, '--data', one.dataDirectory)

@@ -15,9 +15,9 @@ test('a disconnected peer gets an upgrade offline: from a file while it is stopp
   }
   await network.upgrade(one!, { modules: [fixtureModule('counter-by-ten')] })
   await one!.until('serves version 2', status => status.served?.[1] === 2)
-  const [file, mirror] = [join(network.directory, 'network.instar'), join(network.directory, 'mirror')]
+  const [file, mirror] = [join(network.directory, 'network.tar'), join(network.directory, 'mirror')]
   expect(await instar('network', 'export', file, '--from', '2', '--data', one!.dataDirectory)).toMatchObject({
-    descriptors: 1
+    bundles: [expect.any(String)]
   })
   expect(await instar('network', 'export', '--mirror', mirror, '--data', one!.dataDirectory)).toMatchObject({
     kept: 0,
@@ -46,10 +46,10 @@ test('a network can be exported from a peer and imported again, whether the peer
   network = await createLocalNetwork({ classes: [fixtureModule('counter')] })
   const [one] = await network.startPeers(['one'])
   const data = ['--data', one!.dataDirectory]
-  const [file, mirror] = [join(network.directory, 'network.instar'), join(network.directory, 'mirror')]
+  const [file, mirror] = [join(network.directory, 'network.tar'), join(network.directory, 'mirror')]
   for (const running of [true, false]) {
     if (!running) await one!.stop()
-    expect(await instar('network', 'export', file, ...data)).toMatchObject({ from: 1, to: 1, missingBundles: [] })
+    expect(await instar('network', 'export', file, ...data)).toMatchObject({ to: 1, missingBundles: [] })
     expect(await instar('network', 'export', '--mirror', mirror, ...data)).toMatchObject({
       bundles: [expect.any(String)]
     })

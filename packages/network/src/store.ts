@@ -1,5 +1,5 @@
 /** The exports of `@instar/network/store`: the documents and bundles on disk. Importing them does not load libp2p. */
-export { firstFlaw, pathInside, chunksOf, readChunkAt, sha256, type ChunkRef } from './bundles/bundle-folder.js'
+export { firstFlaw, pathInside, chunksOf, sha256, type ChunkRef } from './bundles/bundle-folder.js'
 export { BundleStore } from './bundles/bundle-store.js'
 export type { PartialBundle } from './bundles/partial-bundle.js'
 export type { AuditHead, AuditEntry } from './store/audit-line.js'

@@ -17,7 +17,6 @@ import {
 } from '../../../packages/network/dist/overlay/announcement-envelope.js'
 import { compress, decompress } from '../../../packages/network/dist/overlay/compression.js'
 import { decodeContainer, encodeContainer } from '../../../packages/network/dist/overlay/container.js'
-import { parseOfflineHeader } from '../../../packages/node/dist/transfer/offline-record.js'
 import { composeHeadMessage, readHeadMessage } from '../../../packages/network/dist/overlay/head-message.js'
 import { decodeRecord, encodeRecord } from '../../../packages/network/dist/store/stored-record.js'
 import { decodeMessage, encodeMessage } from '../../../packages/network/dist/sync/messages.js'
@@ -71,18 +70,6 @@ export async function nodeDecoders(net: FuzzedNetwork): Promise<readonly Decoder
     readStoredAnnouncement(bytes)
   ]
   return [
-    {
-      name: 'header in an offline file',
-      covers: ['node:parseOfflineHeader'],
-      seeds: [
-        { kind: 'index', network, from: 1, to: 2, made: '2030-01-01T00:00:00.000Z', bundles: [network] },
-        { kind: 'document' },
-        { kind: 'manifest', bundle: network },
-        { kind: 'chunk', bundle: network, path: 'a/b.js', chunk: 0 },
-        { kind: 'end', records: 4, sha256: network }
-      ].map(seed),
-      decode: parseOfflineHeader
-    },
     {
       name: 'label of a connection in a tunnel',
       covers: ['gateway:parseLabel'],

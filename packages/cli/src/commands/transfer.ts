@@ -1,12 +1,10 @@
 import { resolve } from 'node:path'
-import { closing, InstarError, sizeWords, plural } from '@instar/core'
+import { closing, InstarError, plural } from '@instar/core'
 import { bundlesFolderOf } from '@instar/node/control'
 import type { Carried, CarriedPeer } from '@instar/node/mirror'
-import { Option } from 'commander'
 import type { Command } from '../command.js'
 import { withPeer } from '../control/connect.js'
 import { CheckFailed } from '../exit-code.js'
-import { isFolder } from '../files.js'
 import type { Io } from '../io.js'
 import { addDryRunOption, type PeerOptions, type WriteOptions, dataDirectoryOf } from '../options/global.js'
 import { asPeerUser } from '../options/installed-peer.js'
@@ -20,7 +18,6 @@ export function addTransferCommands(network: Command): void {
 interface ExportOptions extends PeerOptions, WriteOptions {
   readonly mirror?: true
   readonly from?: number
-  readonly to?: number
   readonly bundles: boolean
 }
 
@@ -30,63 +27,33 @@ function addExport(network: Command): void {
     .argument('<path>', 'the file to write, or the folder of the mirror; it may exist already')
     .summary('write the upgrades to one file or a mirror, for offline peers')
     .description(
-      'Writes one file with the upgrades that the local peer knows, and with the status of other peers. A peer without a connection reads the file with instar network import. The local peer may be running or stopped. If it is stopped, its own status is missing from the file.\n\nWith --mirror, the command writes a static TUF repository that any web server can serve. Export it regularly, because readers reject a mirror whose timestamp has expired.'
+      'Writes one tar file with the upgrades that the local peer knows, and with the status of other peers. A peer without a connection reads the file with instar network import. The local peer may be running or stopped. If it is stopped, its own status is missing from the file.\n\nWith --mirror, the command writes a static TUF repository that any web server can serve. Readers reject a file or a mirror whose timestamp has expired.'
     )
-    .addOption(new Option('--mirror', 'write a folder for a web server').conflicts(['from', 'to']))
-    .option('--from <version>', 'first version to export (default: 1)', parseVersion)
-    .option('--to <version>', 'last version to export (default: the newest that the peer knows)', parseVersion)
+    .option('--mirror', 'write a folder for a web server')
+    .option('--from <version>', 'leave out the code of earlier versions', parseVersion)
     .option('--no-bundles', 'leave out the code')
     .without('--timeout')
-    .examples('instar network export network.instar --from 7', 'instar network export --mirror /srv/www/upgrades')
-    .run((io, path: string, options: ExportOptions) =>
-      (options.mirror === true ? writeMirror : writeOneFile)(path, options, io)
-    )
+    .examples('instar network export network.tar --from 7', 'instar network export --mirror /srv/www/upgrades')
+    .run(writeMirror)
   addDryRunOption(command)
 }
 
-async function writeOneFile(file: string, options: ExportOptions, io: Io): Promise<void> {
-  const { exportOffline } = await import('@instar/node/mirror')
-  const exported = await withAnyPeer(options, io, async peer =>
-    exportOffline({
-      network: peer.network,
-      trusted: await peer.trustDocuments(),
-      announcements: await peer.announcements(),
-      file: resolve(io.cwd, file),
-      from: options.from,
-      to: options.to,
-      bundles: options.bundles ? bundlesFolderOf(dataDirectoryOf(options, io)) : undefined,
-      now: io.now,
-      dryRun: options.dryRun === true,
-      onStep: step => io.line(`  ${step}`)
-    })
-  )
-  io.result({ file, ...exported }, () => [
-    `${options.dryRun === true ? 'Would write' : 'Wrote'} ${file}: versions ${exported.from} to ${exported.to}, ${plural(exported.documents, 'trust document')}, ${plural(exported.announcements, 'announcement')}, ${plural(exported.bundles.length, 'bundle')}${exported.bytes === 0 ? '' : `, ${sizeWords(exported.bytes)}`}.`,
-    ...exported.missingBundles.map(
-      id => `The file lacks the bundle ${id.slice(0, 16)}, because this peer does not have it.`
-    )
-  ])
-}
-
-async function writeMirror(directory: string, options: ExportOptions, io: Io): Promise<void> {
-  const { exportMirror } = await import('@instar/node/mirror')
-  const exported = await withAnyPeer(options, io, async peer =>
-    exportMirror({
-      network: peer.network,
-      trusted: await peer.trustDocuments(),
-      directory: resolve(io.cwd, directory),
+async function writeMirror(io: Io, path: string, options: ExportOptions): Promise<void> {
+  const { exportMirror, exportTar } = await import('@instar/node/mirror')
+  const exported = await withAnyPeer(options, io, peer =>
+    (options.mirror ? exportMirror : exportTar)({
+      peer,
+      path: resolve(io.cwd, path),
       nowMs: io.now(),
       bundles: options.bundles ? bundlesFolderOf(dataDirectoryOf(options, io)) : undefined,
+      from: options.from,
       dryRun: options.dryRun === true
     })
   )
-  const until = new Date(exported.freshUntilMs).toISOString()
-  io.result({ directory, ...exported }, () => [
-    `${options.dryRun === true ? 'Would write' : 'Wrote'} ${plural(exported.written, 'file')} to ${directory}; ${exported.kept} stay as they are. ${plural(exported.bundles.length, 'bundle')}.`,
-    `The mirror is valid until ${until}: export it again before then.`,
-    ...exported.missingBundles.map(
-      id => `The mirror lacks the bundle ${id.slice(0, 16)}, because this peer does not have it.`
-    )
+  io.result({ [options.mirror ? 'directory' : 'file']: path, ...exported }, () => [
+    `${options.dryRun === true ? 'Would write' : 'Wrote'} ${path}: versions 1 to ${exported.to}, ${plural(exported.bundles.length, 'bundle')}.`,
+    `Peers can import it until ${new Date(exported.freshUntilMs).toISOString()}. Export it again for a later import.`,
+    ...exported.missingBundles.map(id => `It lacks the bundle ${id.slice(0, 16)}, because this peer does not have it.`)
   ])
 }
 
@@ -100,38 +67,14 @@ function addImport(network: Command): void {
     .description(
       'Imports what instar network export wrote. The peer may be running or stopped. Imported data is verified as strictly as data from the network, and the peer keeps its newer documents. If a file shows that enough other peers have committed a version, the peer upgrades directly to that version. You can interrupt the command and run it again. It trusts the certificates of the system, and obeys HTTPS_PROXY, HTTP_PROXY and NO_PROXY.'
     )
-    .option('--no-bundles', 'for a mirror: leave out the code')
+    .option('--no-bundles', 'leave out the code')
     .without('--timeout')
-    .examples('instar network import network.instar', 'instar network import https://upgrades.example.org/')
-    .run((io, source: string, options: ImportOptions) => {
-      const isMirror = /^\w+:\/\//.test(source) || isFolder(resolve(io.cwd, source))
-      if (!isMirror) command.refuse(['--no-bundles'], 'on a file')
-      return (isMirror ? readMirror : readOneFile)(source, options, io)
-    })
+    .examples('instar network import network.tar', 'instar network import https://upgrades.example.org/')
+    .run(readMirror)
   addDryRunOption(command)
 }
 
-async function readOneFile(file: string, options: ImportOptions, io: Io): Promise<void> {
-  const { importOffline } = await import('@instar/node/mirror')
-  const dryRun = options.dryRun === true
-  const imported = await withAnyPeer(options, io, peer =>
-    importOffline({
-      peer,
-      file: resolve(io.cwd, file),
-      nowMs: io.now(),
-      dryRun,
-      onStep: step => io.line(`  ${step}`)
-    })
-  )
-  const { index, descriptors, announcements, bytes, ...changes } = imported
-  io.result({ file, network: index.network, from: index.from, to: index.to, ...changes }, () => [
-    `${file}, made ${index.made}: versions ${index.from} to ${index.to}, ${plural(descriptors, 'descriptor')}, ${plural(announcements, 'announcement')}, ${plural(index.bundles.length, 'bundle')}, ${sizeWords(bytes)}.`,
-    importText(changes, dryRun)
-  ])
-  assertUsed(changes)
-}
-
-async function readMirror(source: string, options: ImportOptions, io: Io): Promise<void> {
+async function readMirror(io: Io, source: string, options: ImportOptions): Promise<void> {
   const { importMirror, openMirror } = await import('@instar/node/mirror')
   const dryRun = options.dryRun === true
   const changes = await withAnyPeer(options, io, peer =>
@@ -151,9 +94,7 @@ async function readMirror(source: string, options: ImportOptions, io: Io): Promi
 /** @throws CheckFailed if the source has new documents, and the peer could use nothing of it */
 function assertUsed({ documents, unused, bundles }: Carried): void {
   if (unused > 0 && documents + bundles.length === 0)
-    throw new CheckFailed(
-      'Nothing was imported, because the peer cannot verify the new documents: export all versions again.'
-    )
+    throw new CheckFailed('Nothing was imported, because the peer cannot verify the new documents: export them again.')
 }
 
 function importText({ documents, known, unused, heard, bundles, missingBundles }: Carried, dryRun = false): Lines {
@@ -167,7 +108,7 @@ function importText({ documents, known, unused, heard, bundles, missingBundles }
     ...(bundles.length === 0
       ? []
       : [`It ${dryRun ? 'would receive' : 'received'} ${plural(bundles.length, 'bundle')}.`]),
-    ...missingBundles.map(id => `The bundle ${id.slice(0, 16)} is missing, so the peer will fetch it from other peers.`)
+    ...missingBundles.map(id => `The bundle ${id.slice(0, 16)} is missing. If the peer needs it, it asks other peers.`)
   ]
 }
 

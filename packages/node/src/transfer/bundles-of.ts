@@ -1,13 +1,11 @@
 import { parseDescriptor, bundlesOfVersion } from '@instar/core'
 
-/** Maps the id of each bundle in the descriptors to the first version that uses the bundle. */
-export function bundlesOf(descriptors: Iterable<Uint8Array>): ReadonlyMap<string, number> {
-  const bundles = new Map<string, number>()
-  for (const bytes of descriptors) {
-    const parsed = parseDescriptor(bytes)
-    if (parsed.verdict !== 'accept') continue
-    for (const bundle of bundlesOfVersion(parsed.value))
-      if (!bundles.has(bundle)) bundles.set(bundle, parsed.value.version)
-  }
-  return bundles
+/** Returns the ids of the bundles that the descriptors use, from the version `from` on. */
+export function bundlesOf(descriptors: readonly Uint8Array[], from = 1): ReadonlySet<string> {
+  return new Set(
+    descriptors.flatMap(bytes => {
+      const parsed = parseDescriptor(bytes)
+      return parsed.verdict === 'accept' && parsed.value.version >= from ? bundlesOfVersion(parsed.value) : []
+    })
+  )
 }

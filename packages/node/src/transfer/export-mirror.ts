@@ -2,27 +2,31 @@ import { constants } from 'node:fs'
 import { chmod, copyFile, mkdir, readFile, rename, rm } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
-import { InstarError, maybeParseJson, parseManifest } from '@instar/core'
+import { InstarError, maybeParseJson, parseManifest, type Manifest } from '@instar/core'
 import { onDisk, replaceFile, syncPath } from '@instar/disk'
 import { firstFlaw, pathInside } from '@instar/network/store'
 import { repositoryOf, restoreTrust, type TrustState } from '@instar/signer'
-import type { TrustDocuments } from '../operator/schema/control-types.js'
 import { bundlesOf } from './bundles-of.js'
+import type { CarriedPeer } from './carried-peer.js'
 import { createDirectoryFetcher } from './mirror-fetcher.js'
+import { writeTar } from './mirror-tar.js'
 import { readRepository } from './read-repository.js'
 
 export interface ExportMirrorInit {
-  readonly network: string
-  readonly trusted: TrustDocuments
-  /** The directory of the mirror, created if missing. Files from earlier exports are kept, because readers may still need them. */
-  readonly directory: string
+  readonly peer: CarriedPeer
+  /** The tar file, or the directory. A directory keeps the files of earlier exports, because readers may still need them. */
+  readonly path: string
   readonly nowMs: number
   /** The folder with the bundles of the peer. Without it, the mirror contains no bundles. */
   readonly bundles?: string | undefined
+  /** The first version whose bundles are exported. Default: 1. */
+  readonly from?: number | undefined
   readonly dryRun?: boolean
 }
 
 export interface ExportedMirror {
+  /** The newest version in the mirror. */
+  readonly to: number
   readonly written: number
   readonly kept: number
   /** When the mirror expires. Export again before this time to keep the mirror usable. */
@@ -41,8 +45,44 @@ export interface ExportedMirror {
  *   with the same number, DiskFull
  */
 export async function exportMirror(init: ExportMirrorInit): Promise<ExportedMirror> {
-  const { network, trusted, directory, nowMs, dryRun = false } = init
-  const state = restoreTrust(network, [...trusted.documents, ...trusted.descriptors])
+  const { path: directory, dryRun = false } = init
+  const { state, constant, timestamp, held, summary } = await contentOf(init)
+  let written = 0
+  for (const [path, bytes] of constant) if (await writeConstant(directory, path, bytes, dryRun)) written++
+  if (!dryRun) {
+    for (const [id, bundle] of held) await copyBundle(bundle, join(directory, 'bundles', id), id)
+    await readAsNewClient(directory, timestamp, state)
+  }
+  if (await writeChanged(join(directory, 'metadata', 'timestamp.json'), timestamp, dryRun)) written++
+  return { ...summary, written, kept: constant.size + 1 - written }
+}
+
+/**
+ * Writes the mirror as one tar file, and adds the announcements that the peer knows. They tell a peer without a connection which versions
+ * other peers have committed (§14). A directory gets none, because a web server would publish them.
+ *
+ * @throws InstarError NotTrusted, DiskFull
+ */
+export async function exportTar(init: ExportMirrorInit): Promise<ExportedMirror> {
+  const { constant, timestamp, held, summary } = await contentOf(init)
+  const entries = new Map<string, Uint8Array | string>(constant)
+  for (const [id, { folder, bytes, manifest }] of held) {
+    entries.set(`bundles/${id}/manifest.json`, bytes)
+    for (const { path } of manifest.files) entries.set(`bundles/${id}/files/${path}`, pathInside(folder, path))
+  }
+  const announcements = (await init.peer.announcements()).map(({ envelope, ageMs }) => ({
+    envelope: Buffer.from(envelope).toString('base64'),
+    ageMs
+  }))
+  entries.set('metadata/announcements.json', Buffer.from(JSON.stringify({ madeMs: init.nowMs, announcements })))
+  entries.set('metadata/timestamp.json', timestamp)
+  if (init.dryRun !== true) await writeTar(init.path, entries)
+  return { ...summary, written: entries.size, kept: 0 }
+}
+
+async function contentOf({ peer, nowMs, bundles, from = 1 }: ExportMirrorInit) {
+  const { documents, descriptors } = await peer.trustDocuments()
+  const state = restoreTrust(peer.network, [...documents, ...descriptors])
   const repository = repositoryOf(state, nowMs)
   if (repository.verdict !== 'accept') {
     throw new InstarError(
@@ -50,13 +90,18 @@ export async function exportMirror(init: ExportMirrorInit): Promise<ExportedMirr
       `This peer cannot write a mirror now: ${repository.detail}. Try again when instar status shows that its trust is fresh.`
     )
   }
+  const to = state.named.run.length
+  if (from > to) throw new InstarError('BadInput', `This peer knows versions 1 to ${to}, but not version ${from}.`)
+  const held = new Map<string, WholeBundle>()
+  const missingBundles: string[] = []
+  if (bundles !== undefined)
+    for (const id of bundlesOf(descriptors, from)) {
+      const bundle = await wholeBundleIn(join(bundles, id), id)
+      if (bundle === undefined) missingBundles.push(id)
+      else held.set(id, bundle)
+    }
   const { constant, timestamp, freshUntilMs } = repository.value
-  let written = 0
-  for (const [path, bytes] of constant) if (await writeConstant(directory, path, bytes, dryRun)) written++
-  const bundles = await exportBundles(init)
-  if (!dryRun) await readAsNewClient(directory, timestamp, state)
-  if (await writeChanged(join(directory, 'metadata', 'timestamp.json'), timestamp, dryRun)) written++
-  return { written, kept: constant.size + 1 - written, freshUntilMs, ...bundles }
+  return { state, constant, timestamp, held, summary: { to, freshUntilMs, bundles: [...held.keys()], missingBundles } }
 }
 
 /**
@@ -90,43 +135,38 @@ async function writeChanged(path: string, bytes: Uint8Array, dryRun: boolean): P
   return true
 }
 
-async function exportBundles(init: ExportMirrorInit): Promise<Pick<ExportedMirror, 'bundles' | 'missingBundles'>> {
-  const bundles: string[] = []
-  const missingBundles: string[] = []
-  if (init.bundles === undefined) return { bundles, missingBundles }
-  for (const id of bundlesOf(init.trusted.descriptors).keys()) {
-    const isThere = await exportBundle(join(init.bundles, id), join(init.directory, 'bundles', id), id, init.dryRun)
-    ;(isThere ? bundles : missingBundles).push(id)
-  }
-  return { bundles, missingBundles }
+interface WholeBundle {
+  readonly folder: string
+  readonly manifest: Manifest
+  /** The encoded manifest. */
+  readonly bytes: Uint8Array
 }
 
-/** Copies a bundle. Its folder appears only when it is complete. Returns false if the bundle is missing or damaged on this peer. */
-async function exportBundle(from: string, to: string, id: string, dryRun = false): Promise<boolean> {
-  const bytes = await readFile(join(from, 'manifest.json')).catch(() => undefined)
-  const manifest = bytes && parseManifest(bytes, id)
-  if (manifest?.verdict !== 'accept' || (await firstFlaw(from, manifest.value)) !== undefined) return false
-  const there = await readFile(join(to, 'manifest.json')).catch(() => undefined)
-  if (
-    dryRun ||
-    (there?.equals(bytes ?? Buffer.alloc(0)) === true && (await firstFlaw(to, manifest.value)) === undefined)
-  )
-    return true
+/** Returns undefined if the bundle is missing or damaged. */
+async function wholeBundleIn(folder: string, id: string): Promise<WholeBundle | undefined> {
+  const bytes = await readFile(join(folder, 'manifest.json')).catch(() => new Uint8Array())
+  const manifest = parseManifest(bytes, id)
+  if (manifest.verdict !== 'accept' || (await firstFlaw(folder, manifest.value)) !== undefined) return undefined
+  return { folder, manifest: manifest.value, bytes }
+}
+
+/** Copies a bundle. Its folder appears only when it is complete. */
+async function copyBundle({ folder, manifest, bytes }: WholeBundle, to: string, id: string): Promise<void> {
+  if ((await wholeBundleIn(to, id)) !== undefined) return
   const aside = `${to}.new`
   await onDisk(to, async () => {
     await rm(aside, { recursive: true, force: true })
-    for (const { path } of manifest.value.files) {
+    for (const { path } of manifest.files) {
       await mkdir(dirname(pathInside(aside, path)), { recursive: true })
-      await copyFile(pathInside(from, path), pathInside(aside, path), constants.COPYFILE_FICLONE)
+      await copyFile(pathInside(folder, path), pathInside(aside, path), constants.COPYFILE_FICLONE)
       // Make the file readable by all, because a web server usually runs as another user. Never make it executable.
       await chmod(pathInside(aside, path), 0o644)
     }
-    await replaceFile(join(aside, 'manifest.json'), bytes ?? new Uint8Array(), 0o644)
+    await replaceFile(join(aside, 'manifest.json'), bytes, 0o644)
     await rm(to, { recursive: true, force: true })
     await rename(aside, to)
     await syncPath(dirname(to))
   })
-  return true
 }
 
 /**

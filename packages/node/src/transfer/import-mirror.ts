@@ -1,9 +1,12 @@
-import { InstarError, manifestBytesMax, parseManifest } from '@instar/core'
+import { InstarError, manifestBytesMax, maybeParseJson, parseManifest } from '@instar/core'
 import { documentBytesMax, emptyTrust, restoreTrust, trust } from '@instar/signer'
+import * as z from 'zod'
+import { carriedAnnouncementsMax } from '../operator/control/carried-announcements.js'
+import { toDocumentVerdict } from '../operator/control/trust-documents.js'
+import type { DocumentVerdict } from '../operator/schema/control-types.js'
 import { bundlesOf } from './bundles-of.js'
-import { Carrier, type Carried } from './carrier.js'
 import type { CarriedPeer } from './carried-peer.js'
-import type { MirrorFetcher } from './mirror-fetcher.js'
+import { fileRefused, type MirrorFetcher } from './mirror-fetcher.js'
 import { readRepository } from './read-repository.js'
 
 export interface ImportMirrorInit {
@@ -15,33 +18,101 @@ export interface ImportMirrorInit {
   readonly onStep?: (step: string) => void
 }
 
+/** What an import has sent to a peer. */
+export interface Carried {
+  readonly documents: number
+  /** The number of documents that were not new: the peer already had the same or a newer version. */
+  readonly known: number
+  /** The number of documents that the peer ignored because it lacks the documents that authorize them. */
+  readonly unused: number
+  readonly heard: number
+  readonly bundles: readonly string[]
+  /** The bundles that are missing both at the peer and in the mirror. */
+  readonly missingBundles: readonly string[]
+}
+
+const batchBytesMax = 512 * 1024
+const batchMax = 100
+const announcementsBytesMax = 32 * 1024 * 1024
+const announcementsSchema = z.object({
+  madeMs: z.number().min(0),
+  announcements: z.array(z.object({ envelope: z.string(), ageMs: z.int().min(0) })).max(carriedAnnouncementsMax)
+})
+
 /**
  * Reads a mirror as the TUF standard describes, starting from the newest root document that the peer trusts. Then sends the verified
  * documents to the peer. The peer checks them as if a neighbour had sent them, so an outdated mirror does no harm.
  *
- * @throws InstarError MirrorRefused, Unreachable, Timeout, or an error of the peer
+ * Trust documents come first, because they can contain a halt (P1). Descriptors come last, because the peer starts upgrading as soon as it
+ * has one. By then the peer has the code, and knows which versions other peers have committed (§14).
+ *
+ * @throws InstarError MirrorRefused, OfflineFileInvalid, NotTrusted, Unreachable, Timeout, or an error of the peer
  */
 export async function importMirror(init: ImportMirrorInit): Promise<Carried> {
-  const { peer, mirror, nowMs } = init
+  const { peer, mirror, nowMs, onStep, dryRun = false } = init
   const trusted = await peer.trustDocuments()
-  const state = restoreTrust(peer.network, [...trusted.documents, ...trusted.descriptors])
+  let state = restoreTrust(peer.network, [...trusted.documents, ...trusted.descriptors])
   const root = state.roots.at(-1)?.bytes ?? (await fetchFirstRoot(mirror, peer.network, nowMs))
-  const { metadata, descriptors } = await readRepository({
-    mirror,
-    root,
-    known: state.descriptors,
-    onStep: init.onStep
-  })
-  const carrier = new Carrier(peer, state, nowMs, init.dryRun)
-  for (const bytes of [...metadata, ...descriptors]) await carrier.carry(bytes)
-  await carrier.end()
-  if (init.withBundles === true) {
-    for (const id of bundlesOf(descriptors).keys()) {
-      init.onStep?.(`bundle ${id.slice(0, 16)}`)
-      await carryBundle(mirror, carrier, id)
-    }
+  const { metadata, descriptors } = await readRepository({ mirror, root, known: state.descriptors, onStep })
+  const judge = (document: Uint8Array): DocumentVerdict => {
+    const judged = trust(state, document, nowMs)
+    state = judged.state
+    return toDocumentVerdict(judged.verdict, ({ role }) => role, 'a document')
   }
-  return carrier.carried
+  const counts = { documents: 0, known: 0, unused: 0 }
+  const submit = async (all: readonly Uint8Array[]): Promise<void> => {
+    for (const documents of batchesOf(all, each => each.byteLength))
+      for (const verdict of dryRun ? documents.map(judge) : await peer.submit({ documents })) counts[kindOf(verdict)]++
+  }
+
+  await submit(metadata)
+  const bundles: string[] = []
+  const missingBundles: string[] = []
+  for (const id of init.withBundles === true ? bundlesOf(descriptors) : []) {
+    if ((await peer.bundle(id)).complete) continue
+    if (await carryBundle(init, id)) bundles.push(id)
+    else missingBundles.push(id)
+  }
+  // Only the peer can tell which announcements are new.
+  const heard = dryRun ? 0 : await carryAnnouncements(init)
+  await submit(descriptors)
+  return { ...counts, heard, bundles, missingBundles }
+}
+
+/** @throws InstarError NotTrusted for a document that can never become valid */
+function kindOf({ document, verdict, code, detail }: DocumentVerdict): 'documents' | 'known' | 'unused' {
+  if (verdict === 'accept') return 'documents'
+  if (verdict === 'ignore') return code === 'Known' || code === 'Older' ? 'known' : 'unused'
+  const message = `The peer refused ${document}: ${detail ?? code ?? 'it gave no reason'}.`
+  throw new InstarError('NotTrusted', message, { detail: { code } })
+}
+
+/** Splits items into batches that fit into one request to the peer. */
+function* batchesOf<T>(items: readonly T[], bytesOf: (item: T) => number): Generator<T[]> {
+  const batch: T[] = []
+  for (const item of items) {
+    const bytes = batch.reduce((sum, each) => sum + bytesOf(each), bytesOf(item))
+    if (batch.length === batchMax || (batch.length > 0 && bytes > batchBytesMax)) yield batch.splice(0)
+    batch.push(item)
+  }
+  if (batch.length > 0) yield batch
+}
+
+/** Returns how many announcements the peer has accepted. A refusal is no error, because an announcement may be old, or its peer revoked. */
+async function carryAnnouncements({ peer, mirror, nowMs }: ImportMirrorInit): Promise<number> {
+  const bytes = await mirror.fetch('metadata', ['announcements.json'], announcementsBytesMax)
+  if (bytes === undefined) return 0
+  const { data } = announcementsSchema.safeParse(maybeParseJson(Buffer.from(bytes).toString()))
+  if (data === undefined)
+    throw fileRefused('announcements.json', `it is no list of at most ${carriedAnnouncementsMax} announcements`)
+  const aged = data.announcements.map(({ envelope, ageMs }) => ({
+    envelope: new Uint8Array(Buffer.from(envelope, 'base64')),
+    ageMs: ageMs + Math.max(0, Math.round(nowMs - data.madeMs))
+  }))
+  let heard = 0
+  for (const batch of batchesOf(aged, each => each.envelope.byteLength))
+    heard += (await peer.hear(batch)).filter(each => each.verdict === 'accept').length
+  return heard
 }
 
 /** Fetches the first root document for a peer that has none. Every peer knows the network id, which is the hash of this document. */
@@ -53,23 +124,23 @@ async function fetchFirstRoot(mirror: MirrorFetcher, network: string, nowMs: num
   throw new InstarError('MirrorRefused', `The mirror does not belong to network ${network.slice(0, 16)}…: ${flaw}.`)
 }
 
-async function carryBundle(mirror: MirrorFetcher, carrier: Carrier, id: string): Promise<void> {
-  if (await carrier.hasBundle(id)) return
+/** Sends the files of a bundle that the peer lacks. Returns false if the mirror does not have the bundle. */
+async function carryBundle({ peer, mirror, dryRun, onStep }: ImportMirrorInit, id: string): Promise<boolean> {
   const bytes = await mirror.fetch('bundles', [id, 'manifest.json'], manifestBytesMax)
-  if (bytes === undefined) {
-    carrier.missingBundle(id)
-    return
-  }
+  if (bytes === undefined) return false
+  onStep?.(`bundle ${id.slice(0, 16)}`)
   const manifest = parseManifest(bytes, id)
   if (manifest.verdict !== 'accept') throw refused(id, manifest.detail)
-  const missing = await carrier.beginBundle(id, bytes)
+  if (dryRun === true) return true
+  const missing = new Set((await peer.putManifest(id, bytes)).missing)
   for (const { path, bytes: bytesMax } of manifest.value.files) {
     if (!missing.has(path)) continue
-    const carry = (parts: AsyncIterable<Uint8Array>) => carrier.carryFile(id, path, parts).then(() => true)
+    const carry = (parts: AsyncIterable<Uint8Array>) => peer.putFile(id, path, parts).then(() => true)
     const isCarried = await mirror.stream('bundles', [id, 'files', ...path.split('/')], bytesMax, carry)
     if (isCarried === undefined) throw refused(id, `${path} is missing`)
   }
-  await carrier.endBundle(id)
+  if ((await peer.bundle(id)).complete) return true
+  throw new InstarError('BundleInvalid', `The peer did not complete the bundle ${id}; see its log.`)
 }
 
 function refused(id: string, flaw: string): InstarError {

@@ -1,9 +1,10 @@
-import { constants } from 'node:fs'
+import { constants, existsSync, statSync } from 'node:fs'
 import { open, realpath, type FileHandle } from 'node:fs/promises'
 import type { IncomingMessage } from 'node:http'
 import { resolve, join, sep } from 'node:path'
 import { buffer } from 'node:stream/consumers'
 import { InstarError, chunkBytes, closing, errorCodeOf, messageOf } from '@instar/core'
+import { listTar, type Extent } from './mirror-tar.js'
 import { createWebClient, type Environment } from './web-client.js'
 
 /**
@@ -33,11 +34,21 @@ export function fileRefused(file: string, flaw: string): InstarError {
   return new InstarError('MirrorRefused', `The file ${file} of the mirror was refused: ${flaw}.`, { detail: { file } })
 }
 
-/** Opens a mirror. `source` is its http address or its directory. @throws InstarError BadInput */
+/** Opens a mirror. `source` is its http address, its directory or its tar file. @throws InstarError BadInput */
 export function openMirror(source: string, options: HttpOptions & { readonly cwd: string }): MirrorFetcher {
-  return /^https?:\/\//i.test(source)
-    ? createHttpFetcher(source, options)
-    : createDirectoryFetcher(resolve(options.cwd, source))
+  if (/^https?:\/\//i.test(source)) return createHttpFetcher(source, options)
+  const path = resolve(options.cwd, source)
+  if (!existsSync(path)) throw new InstarError('BadInput', `${path} does not exist, or this user may not read it.`)
+  return statSync(path).isFile() ? createTarFetcher(path) : createDirectoryFetcher(path)
+}
+
+function createTarFetcher(tar: string): MirrorFetcher {
+  let listing: ReturnType<typeof listTar> | undefined
+  return toMirrorFetcher(async (place, path, bytesMax, use) => {
+    const name = [place, ...path].join('/')
+    const extent = (await (listing ??= listTar(tar))).get(name)
+    return extent && closing(await open(tar), file => use(readExtent(file, extent, name, bytesMax)))
+  })
 }
 
 /**
@@ -51,10 +62,7 @@ export function createDirectoryFetcher(mirror: string): MirrorFetcher {
     if (path.some(name => name === '' || name === '.' || name === '..' || /[/\\\0]/.test(name))) {
       throw fileRefused(shown, 'its path is not valid')
     }
-    const fail = (cause: unknown): never => {
-      if (cause instanceof InstarError) throw cause
-      throw new InstarError('Unreachable', `The mirror's file ${shown} cannot be read: ${messageOf(cause)}.`, { cause })
-    }
+    const fail = (cause: unknown): never => failToRead(shown, cause)
     const file = await openInside(directory, path).catch((thrown: unknown) =>
       ['ENOENT', 'ENOTDIR'].includes(errorCodeOf(thrown)) ? undefined : fail(thrown)
     )
@@ -62,8 +70,7 @@ export function createDirectoryFetcher(mirror: string): MirrorFetcher {
     return closing(file, async () => {
       const stat = await file.stat().catch(fail)
       if (!stat.isFile()) throw fileRefused(shown, 'it is not an ordinary file')
-      if (stat.size > bytesMax) throw fileRefused(shown, `it is longer than the ${bytesMax} bytes that are allowed`)
-      return await use(readAtMost(file, stat.size, fail))
+      return await use(readExtent(file, { start: 0, size: stat.size }, shown, bytesMax))
     })
   })
 }
@@ -76,14 +83,24 @@ async function openInside(directory: string, path: readonly string[]): Promise<F
   return open(found, constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK)
 }
 
-async function* readAtMost(
+function failToRead(shown: string, cause: unknown): never {
+  if (cause instanceof InstarError) throw cause
+  throw new InstarError('Unreachable', `The mirror's file ${shown} cannot be read: ${messageOf(cause)}.`, { cause })
+}
+
+async function* readExtent(
   file: FileHandle,
-  size: number,
-  fail: (cause: unknown) => never
+  extent: Extent,
+  shown: string,
+  bytesMax: number
 ): AsyncGenerator<Uint8Array> {
+  const { start, size } = extent
+  if (size > bytesMax) throw fileRefused(shown, `it is longer than the ${bytesMax} bytes that are allowed`)
   for (let at = 0; at < size;) {
     const part = new Uint8Array(Math.min(chunkBytes, size - at))
-    const { bytesRead } = await file.read(part, 0, part.byteLength, at).catch(fail)
+    const { bytesRead } = await file
+      .read(part, { position: start + at })
+      .catch((cause: unknown) => failToRead(shown, cause))
     if (bytesRead === 0) return
     at += bytesRead
     yield part.subarray(0, bytesRead)

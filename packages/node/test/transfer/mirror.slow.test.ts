@@ -42,9 +42,8 @@ afterEach(async () => {
 function exportFrom(directory: string, to: string): Promise<ExportedMirror> {
   return within(directory, async peer =>
     exportMirror({
-      network: peer.network,
-      trusted: await peer.trustDocuments(),
-      directory: to,
+      peer,
+      path: to,
       nowMs: Date.now(),
       bundles: dataPaths(directory).bundles
     })

@@ -1,6 +1,7 @@
-import { readFile, stat, symlink, writeFile } from 'node:fs/promises'
+import { execFileSync } from 'node:child_process'
+import { readdir, readFile, rm, symlink, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { bundleId, chunkBytes, encodeManifest, sha256Hex, toCanonicalJson, type Manifest } from '@instar/core'
+import { bundleId, chunkBytes, encodeManifest, sha256Hex, type Manifest } from '@instar/core'
 import { dataPaths } from '@instar/disk'
 import { readStoredAnnouncement, sealAnnouncement } from '@instar/network'
 import { BundleStore } from '@instar/network/store'
@@ -11,71 +12,61 @@ import { peerIdFromPrivateKey } from '@libp2p/peer-id'
 import fc from 'fast-check'
 import { beforeAll, describe, expect, it } from 'vitest'
 import { propertyRuns } from '../../../../test/property-budget.js'
-import { descriptorOf, makeNetwork, manifest, type TestNetwork } from '../../../network/test/authors.js'
+import { descriptorOf, makeNetwork, type TestNetwork } from '../../../network/test/authors.js'
 import { knows, stoppedPeer, theBundle, within } from '../carried.js'
 import { contentAt, temporaryDirectory } from '../../../network/test/peers.js'
 import type { CarriedPeer } from '../../src/transfer/carried-peer.js'
-import { exportOffline, type ExportedOffline } from '../../src/transfer/export-offline.js'
-import { importOffline } from '../../src/transfer/import-offline.js'
-import { inspectOfflineFile } from '../../src/transfer/offline-inspect.js'
-import { encodeOfflineRecord, offlineMagic, type OfflineHeader } from '../../src/transfer/offline-record.js'
+import { exportTar, type ExportedMirror, type ExportMirrorInit } from '../../src/transfer/export-mirror.js'
+import { importMirror } from '../../src/transfer/import-mirror.js'
+import { openMirror } from '../../src/transfer/mirror-fetcher.js'
 
 let net: TestNetwork
 /** The data directory of a stopped peer with three versions and their bundle. */
 let author: string
 let file: string
-let exported: ExportedOffline
+let exported: ExportedMirror
 
 beforeAll(async () => {
   net = await makeNetwork()
   const documents = [...net.documents, ...(await net.next()), ...(await net.next())]
   author = await stoppedPeer(net.network, documents, true)
-  file = join(await temporaryDirectory(), 'network.instar')
+  file = join(await temporaryDirectory(), 'network.tar')
   exported = await exportFrom(author, file)
 })
 
-function exportFrom(
-  directory: string,
-  to: string,
-  span: { from?: number; to?: number } = {}
-): Promise<ExportedOffline> {
-  return within(directory, async peer =>
-    exportOffline({
-      network: peer.network,
-      trusted: await peer.trustDocuments(),
-      announcements: await peer.announcements(),
-      file: to,
-      ...span,
-      bundles: dataPaths(directory).bundles,
-      now: () => Date.now()
-    })
-  )
+function exportFrom(directory: string, path: string, more: Partial<ExportMirrorInit> = {}): Promise<ExportedMirror> {
+  const { bundles } = dataPaths(directory)
+  return within(directory, peer => exportTar({ peer, path, bundles, nowMs: Date.now(), ...more }))
+}
+
+function importAt(peer: CarriedPeer, from: string, dryRun = false) {
+  return importMirror({ peer, mirror: openMirror(from, { cwd: '/' }), nowMs: Date.now(), withBundles: true, dryRun })
 }
 
 function importTo(directory: string, from: string, dryRun = false) {
-  return within(directory, peer => importOffline({ peer, file: from, nowMs: Date.now(), dryRun }))
+  return within(directory, peer => importAt(peer, from, dryRun))
 }
 
-/** A peer that must not be used. Any use makes the test fail. */
-const untouched = new Proxy({} as CarriedPeer, {
-  get(_, name) {
-    if (name === 'network') return net.network
-    throw new Error(`the peer was asked for ${String(name)}`)
-  }
-})
+async function fileWith(content: Uint8Array | string): Promise<string> {
+  const path = join(await temporaryDirectory(), 'altered.tar')
+  await writeFile(path, content)
+  return path
+}
 
-async function importNothing(bytes: Uint8Array): Promise<unknown> {
-  const path = join(await temporaryDirectory(), 'altered.instar')
-  await writeFile(path, bytes)
-  return importOffline({ peer: untouched, file: path, nowMs: Date.now() }).catch((thrown: unknown) => thrown)
+/** Unpacks the exported file with the system's tar, changes its content, and packs it again. */
+async function repacked(change: (folder: string) => Promise<unknown>, ...options: string[]): Promise<string> {
+  const [folder, path] = [await temporaryDirectory(), await fileWith('')]
+  execFileSync('tar', ['-xf', file, '-C', folder])
+  await change(folder)
+  execFileSync('tar', ['-cf', path, ...options, '-C', folder, '.'])
+  return path
 }
 
 describe('a network exported to one file', () => {
   it('is imported completely, with code, and a second import changes nothing', async () => {
-    expect(exported).toMatchObject({ from: 1, to: 3, descriptors: 3, bundles: [theBundle], missingBundles: [] })
-    expect((await stat(file)).size).toBe(exported.bytes)
+    expect(exported).toMatchObject({ to: 3, bundles: [theBundle], missingBundles: [] })
     const other = await stoppedPeer(net.network)
-    const { documents, descriptors } = exported
+    const { documents, descriptors } = await knows(author)
     expect(await importTo(other, file, true)).toMatchObject({
       documents: documents + descriptors,
       bundles: [theBundle]
@@ -95,7 +86,7 @@ describe('a network exported to one file', () => {
     old.pass(yearMs)
     news.push(...(await old.next()))
     const awake = await stoppedPeer(old.network, news, true)
-    const fresh = join(await temporaryDirectory(), 'year.instar')
+    const fresh = join(await temporaryDirectory(), 'year.tar')
     await exportFrom(awake, fresh)
     const freshOf = (directory: string) =>
       within(directory, async peer => {
@@ -108,25 +99,33 @@ describe('a network exported to one file', () => {
     expect(await knows(sleeper)).toMatchObject({ descriptors: 3 })
   })
 
-  it('can contain a range of versions, for peers that know the earlier ones', async () => {
-    const span = join(await temporaryDirectory(), 'span.instar')
-    expect(await exportFrom(author, span, { from: 2, to: 2 })).toMatchObject({ from: 2, to: 2, descriptors: 1 })
-    await expect(exportFrom(author, span, { from: 4 })).rejects.toThrow('This peer knows versions 1 to 3')
-    const other = await stoppedPeer(net.network, net.documents)
-    await importTo(other, span)
-    expect(await knows(other)).toMatchObject({ descriptors: 2 })
+  it('can leave out the code of earlier versions', async () => {
+    const [base] = descriptorOf('', 1, '').classes
+    const first = 'ab'.repeat(32)
+    const of = await makeNetwork({ classes: [{ ...base!, bundle: first }] })
+    const from = await stoppedPeer(of.network, [...of.documents, ...(await of.next())], true)
+    const path = await fileWith('')
+    expect(await exportFrom(from, path)).toMatchObject({ missingBundles: [first] })
+    expect(await exportFrom(from, path, { from: 2 })).toMatchObject({ bundles: [theBundle], missingBundles: [] })
+    await expect(exportFrom(from, path, { from: 3 })).rejects.toThrow('This peer knows versions 1 to 2')
+  })
+
+  it('is a mirror when it is unpacked, and can be packed again by tar', async () => {
+    const expectWhole = async (source: string) =>
+      expect(await importTo(await stoppedPeer(net.network), source)).toMatchObject({ unused: 0, bundles: [theBundle] })
+    await expectWhole(await repacked(expectWhole))
   })
 
   it('continues an interrupted import', async () => {
     const other = await stoppedPeer(net.network)
     await within(other, async peer => {
       const failing: CarriedPeer = { ...peer, putFile: () => Promise.reject(new Error('the cable was pulled')) }
-      await expect(importOffline({ peer: failing, file, nowMs: Date.now() })).rejects.toThrow('cable')
+      await expect(importAt(failing, file)).rejects.toThrow('cable')
       expect(await peer.bundle(theBundle)).toMatchObject({ complete: false, missing: ['int-set.js'] })
-      expect(await importOffline({ peer, file, nowMs: Date.now() })).toMatchObject({
+      expect(await importAt(peer, file)).toMatchObject({
         bundles: [theBundle],
         // The descriptors are imported last, after the code.
-        documents: exported.descriptors
+        documents: 3
       })
     })
   })
@@ -154,7 +153,7 @@ describe('a network exported to one file', () => {
     const store = new BundleStore({ directory: dataPaths(from).bundles })
     await store.start()
     await store.put(encodeManifest(large), files)
-    const path = join(await temporaryDirectory(), 'large.instar')
+    const path = join(await temporaryDirectory(), 'large.tar')
     await exportFrom(from, path)
     const to = await stoppedPeer(of.network)
     expect(await importTo(to, path)).toMatchObject({ bundles: [bundleId(large)] })
@@ -163,20 +162,9 @@ describe('a network exported to one file', () => {
 
   it('is refused by a peer of another network', async () => {
     const other = await stoppedPeer('ab'.repeat(32))
-    await expect(importTo(other, file)).rejects.toMatchObject({ code: 'WrongNetwork' })
+    await expect(importTo(other, file)).rejects.toMatchObject({ code: 'MirrorRefused' })
   })
 })
-
-type Part = readonly [OfflineHeader, Uint8Array?]
-
-/** Writes a file with these records and a valid last record. */
-async function crafted(...records: readonly Part[]): Promise<string> {
-  const body = Buffer.concat([offlineMagic, ...records.map(([header, bytes]) => encodeOfflineRecord(header, bytes))])
-  const end = encodeOfflineRecord({ kind: 'end', records: records.length, sha256: sha256Hex(body) })
-  const path = join(await temporaryDirectory(), 'crafted.instar')
-  await writeFile(path, Buffer.concat([body, end]))
-  return path
-}
 
 describe('announcements in an offline file', () => {
   const hourMs = 3_600_000
@@ -209,22 +197,12 @@ describe('announcements in an offline file', () => {
     const other = await announce(7)
     const exporter = await stoppedPeer(net.network, net.documents)
     await within(exporter, peer => peer.hear([old, other].map(({ envelope }) => ({ envelope, ageMs: 5 * hourMs }))))
-    const path = join(await temporaryDirectory(), 'announced.instar')
-    const made = Date.now() - 10 * hourMs
-    const result = await within(exporter, async peer =>
-      exportOffline({
-        network: peer.network,
-        trusted: await peer.trustDocuments(),
-        announcements: await peer.announcements(),
-        file: path,
-        now: () => made
-      })
-    )
-    expect(result).toMatchObject({ announcements: 2 })
+    const path = join(await temporaryDirectory(), 'announced.tar')
+    await exportFrom(exporter, path, { nowMs: Date.now() - 10 * hourMs })
     const importer = await stoppedPeer(net.network, net.documents)
     const newer = await announce(2, {}, old.key)
     await within(importer, peer => peer.hear([{ envelope: newer.envelope, ageMs: hourMs }]))
-    expect(await importTo(importer, path)).toMatchObject({ announcements: 2, heard: 1 })
+    expect(await importTo(importer, path)).toMatchObject({ heard: 1 })
     expect(await heardBy(importer)).toEqual([
       { who: old.peer, seq: 2, floor: 3, hours: 1 },
       { who: other.peer, seq: 7, floor: 3, hours: 15 }
@@ -264,179 +242,76 @@ describe('announcements in an offline file', () => {
           return peer.putFile(...args)
         }
       }
-      const path = join(await temporaryDirectory(), 'order.instar')
-      await within(author, async from =>
-        exportOffline({
-          network: net.network,
-          trusted: await from.trustDocuments(),
-          announcements: [{ envelope, ageMs: 0 }],
-          file: path,
-          bundles: dataPaths(author).bundles,
-          now: () => Date.now()
-        })
-      )
-      await importOffline({ peer: noting, file: path, nowMs: Date.now() })
+      const path = join(await temporaryDirectory(), 'order.tar')
+      const announcements = async () => [{ envelope, ageMs: 0 }]
+      const { bundles } = dataPaths(author)
+      await within(author, from => exportTar({ peer: { ...from, announcements }, path, bundles, nowMs: Date.now() }))
+      await importAt(noting, path)
     })
-    expect(asked).toEqual([`${exported.documents} documents`, 'a file', '1 announcements', '3 documents'])
+    expect(asked).toEqual([`${(await knows(author)).documents} documents`, 'a file', '1 announcements', '3 documents'])
   })
 
   it('are limited: a file with more than 1000 is refused', async () => {
-    const one: Part = [{ kind: 'announcement', ageMs: 0 }, new Uint8Array(3)]
-    const index: OfflineHeader = {
-      kind: 'index',
-      network: net.network,
-      from: 1,
-      to: 1,
-      made: '2030-01-01T00:00:00Z',
-      bundles: []
-    }
-    const many = await crafted([index], ...Array.from({ length: 1001 }, () => one))
-    await expect(inspectOfflineFile(many)).rejects.toThrow('more than 1000 announcements')
+    const announcements = Array.from({ length: 1001 }, () => ({ envelope: 'AAAA', ageMs: 0 }))
+    const many = await repacked(folder =>
+      writeFile(join(folder, 'metadata/announcements.json'), JSON.stringify({ madeMs: 0, announcements }))
+    )
+    await expect(importTo(await stoppedPeer(net.network), many)).rejects.toThrow('at most 1000 announcements')
   })
 })
 
 describe('a damaged offline file', () => {
-  it('is refused before the import begins, wherever it is truncated', async () => {
-    const bytes = await readFile(file)
-    await fc.assert(
-      fc.asyncProperty(fc.nat(bytes.byteLength - 1), async length => {
-        expect(await importNothing(bytes.subarray(0, length))).toMatchObject({ code: 'OfflineFileInvalid' })
-      }),
-      { numRuns: propertyRuns(40) }
+  it('is refused before the import begins, wherever its entries are truncated', async () => {
+    const bytes = (await readFile(file)).subarray(0, -1024)
+    const other = await stoppedPeer(net.network)
+    await within(other, peer =>
+      fc.assert(
+        fc.asyncProperty(fc.nat(bytes.byteLength - 1), fc.constantFrom(1, 512), async (length, unit) => {
+          const cut = await fileWith(bytes.subarray(0, length - (length % unit)))
+          await expect(importAt(peer, cut)).rejects.toMatchObject({ code: 'OfflineFileInvalid' })
+        }),
+        { numRuns: propertyRuns(40) }
+      )
     )
+    expect(await knows(other)).toEqual({ documents: 0, descriptors: 0 })
   })
 
-  it('is refused before the import begins if any bit was changed', async () => {
-    const bytes = await readFile(file)
-    await fc.assert(
-      fc.asyncProperty(fc.nat(bytes.byteLength - 1), fc.nat(7), async (at, bit) => {
-        const changed = Uint8Array.from(bytes)
-        changed[at] = (changed[at] ?? 0) ^ (1 << bit)
-        expect(await importNothing(changed)).toMatchObject({ code: 'OfflineFileInvalid' })
-      }),
-      { numRuns: propertyRuns(60) }
-    )
-  })
-
-  it('is refused if data follow its end, or if it is another kind of file', async () => {
-    const bytes = await readFile(file)
-    const longer = (await importNothing(Buffer.concat([bytes, Buffer.from('x')]))) as Error
-    expect(longer.message).toContain(`something follows its end at byte ${bytes.byteLength}`)
-    expect(((await importNothing(Buffer.from('PK\u0003\u0004 and so on'))) as Error).message).toContain(
-      'not written by instar'
-    )
-    const newer = Buffer.from('instar-offline 4\n')
-    expect(((await importNothing(newer)) as Error).message).toContain('update Instar')
-    expect(((await importNothing(Buffer.from('instar-offline 2\n'))) as Error).message).toContain('older format')
-  })
-
-  it('endless data: a false length allocates no memory', async () => {
-    const lengths = Buffer.alloc(8, 0xff)
-    expect(await importNothing(Buffer.concat([offlineMagic, lengths]))).toMatchObject({ code: 'OfflineFileInvalid' })
-    expect(
-      await importOffline({ peer: untouched, file: '/dev/zero', nowMs: 0 }).catch((e: unknown) => e)
-    ).toMatchObject({
-      code: 'OfflineFileInvalid'
-    })
+  it.each([
+    ['instar-offline 3\n', 'has the format of Instar 0.3 or older: export it again with this release.'],
+    ['PK and so on', 'cannot be read as an export']
+  ])('is refused if it begins with %j', async (start, words) => {
+    const other = await stoppedPeer(net.network, net.documents)
+    await expect(importTo(other, await fileWith(start.repeat(100)))).rejects.toThrow(words)
   })
 })
 
 describe('a malicious offline file', () => {
-  const index: OfflineHeader = { kind: 'index', network: '', from: 1, to: 1, made: '2030-01-01T00:00:00Z', bundles: [] }
-  const craft = (...parts: readonly Part[]): Promise<string> => crafted([{ ...index, network: net.network }], ...parts)
-  const whole = encodeManifest(manifest)
-  const code = new TextEncoder().encode('export default {}')
-  const begun: Part = [{ kind: 'manifest', bundle: theBundle }, whole]
-  const chunk = (path: string, bundle = theBundle): Part => [{ kind: 'chunk', bundle, path, chunk: 0 }, code]
+  const code = `bundles/${theBundle}/files/int-set.js`
+  const link = async (path: string) => {
+    await rm(path)
+    await symlink(join(author, code), path)
+  }
 
-  it('passes the inspection if its content is valid', async () => {
-    expect(await inspectOfflineFile(await craft(begun, chunk('int-set.js')))).toMatchObject({ documents: 0 })
+  it.each<[string, (path: string) => Promise<void>, RegExp]>([
+    ['other code', path => writeFile(path, 'export default []'), /int-set.js/],
+    ['endless data', path => writeFile(path, Buffer.alloc(1e6)), /longer than/],
+    ['a link to the right code', link, /int-set.js is missing/]
+  ])('brings no bundle and no version with %s', async (_, change, words) => {
+    const other = await stoppedPeer(net.network)
+    await expect(importTo(other, await repacked(folder => change(join(folder, code))))).rejects.toThrow(words)
+    expect(await within(other, peer => peer.bundle(theBundle))).toMatchObject({ complete: false })
+    expect(await knows(other)).toMatchObject({ descriptors: 0 })
   })
 
-  it.each(['../../config.json', '/etc/passwd', 'int-set.js\0', 'INT-SET.JS', './int-set.js', 'x/../int-set.js'])(
-    'path traversal: a chunk for %j matches no file',
-    async path => {
-      await expect(inspectOfflineFile(await craft(begun, chunk(path)))).rejects.toThrow('is not expected at its place')
-    }
-  )
-
-  it.each([
-    ['..', '../up'],
-    ['a slash at the start', '/etc/x'],
-    ['a back slash', 'a\\b'],
-    ['NUL', 'a\0b'],
-    ['a drive', 'c:x'],
-    ['a device', 'lib/NUL.js'],
-    ['a dot at the end', 'lib./x']
-  ])('path traversal: refuses a manifest whose path has %s', async (_, path) => {
-    const bytes = toCanonicalJson({ format: 1, files: [{ path, bytes: 0, sha256: sha256Hex(''), chunks: [] }] })
-    const id = sha256Hex(bytes)
-    await expect(inspectOfflineFile(await craft([{ kind: 'manifest', bundle: id }, bytes]))).rejects.toThrow(id)
+  it('path traversal: an entry outside the mirror is not written', async () => {
+    const outside = await temporaryDirectory()
+    const rename = `--transform=s,^./evil,../../../..${outside}/evil,`
+    const evil = await repacked(folder => writeFile(join(folder, 'evil'), 'x'), '--absolute-names', rename)
+    await importTo(await stoppedPeer(net.network), evil)
+    expect(await readdir(outside)).toEqual([])
   })
 
-  it.each([[['A.js', 'a.js']], [['LIB/a.js', 'lib/b.js']], [['a', 'a/b']]])(
-    'refuses names that clash on some file systems: %j',
-    async paths => {
-      const files = paths.map(path => ({ path, bytes: 0, sha256: sha256Hex(''), chunks: [] }))
-      const bytes = encodeManifest({ format: 1, files } satisfies Manifest)
-      const id = sha256Hex(bytes)
-      await expect(inspectOfflineFile(await craft([{ kind: 'manifest', bundle: id }, bytes]))).rejects.toThrow(
-        'cannot both be stored'
-      )
-    }
-  )
-
-  it('chunk poisoning: wrong, missing and additional chunks are refused, and so are misplaced documents', async () => {
-    const flaws: string[] = []
-    for (const parts of [
-      [begun, [{ ...chunk('int-set.js')[0] }, new Uint8Array(code.byteLength)]] as const,
-      [begun, chunk('int-set.js', 'ab'.repeat(32))],
-      [begun],
-      [begun, chunk('int-set.js'), chunk('int-set.js')],
-      [[{ kind: 'manifest', bundle: 'ab'.repeat(32) }, whole]] as const,
-      [begun, chunk('int-set.js'), [{ kind: 'document' }, code]] as const,
-      [[{ ...index, network: net.network }]] as const
-    ] as readonly (readonly Part[])[]) {
-      const thrown = await inspectOfflineFile(await craft(...parts)).catch((each: unknown) => each)
-      expect(thrown).toMatchObject({ code: 'OfflineFileInvalid' })
-      flaws.push((thrown as Error).message.replace(/^.*cannot be used: /, '').slice(0, 30))
-    }
-    expect(flaws).toEqual(
-      [
-        'chunk 0 of int-set.js does not match its manifest',
-        'a chunk of "int-set.js" is not expected at its place',
-        `bundle ${theBundle.slice(0, 23)}`,
-        'a chunk of "int-set.js" is not expected at its place',
-        `bundle ${'ab'.repeat(32).slice(0, 23)}`,
-        'it has a document after a bundle',
-        'it does not begin with exactly one index'
-      ].map(each => each.slice(0, 30))
-    )
-  })
-
-  it('arbitrary software: unauthorized documents change nothing, and a wrong signature ends the import', async () => {
-    const other = await makeNetwork()
-    const strange = await craft(...other.documents.map(bytes => [{ kind: 'document' }, bytes] as Part))
-    const peer = await stoppedPeer(net.network, net.documents)
-    const before = await knows(peer)
-    await expect(importTo(peer, strange)).rejects.toMatchObject({ code: 'NotTrusted' })
-    const targets = net.documents.find(each => Buffer.from(each).includes('"_type":"targets"')) ?? new Uint8Array()
-    const forged = Buffer.from(
-      Buffer.from(targets)
-        .toString()
-        .replace(/"version":\d+/, '"version":9')
-    )
-    await expect(importTo(peer, await craft([{ kind: 'document' }, forged]))).rejects.toMatchObject({
-      code: 'NotTrusted'
-    })
-    expect(await knows(peer)).toEqual(before)
-  })
-
-  it('a link is followed, and the file behind it is checked', async () => {
-    const link = join(await temporaryDirectory(), 'link.instar')
-    await symlink('/etc/passwd', link)
-    expect(await importOffline({ peer: untouched, file: link, nowMs: 0 }).catch((e: unknown) => e)).toMatchObject({
-      code: 'OfflineFileInvalid'
-    })
+  it('endless data: a device is not read', async () => {
+    await expect(importTo(await stoppedPeer(net.network), '/dev/zero')).rejects.toMatchObject({ code: 'MirrorRefused' })
   })
 })

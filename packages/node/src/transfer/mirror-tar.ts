@@ -1,0 +1,66 @@
+// A mirror as one plain tar file. The reader never unpacks it, so no link or path in it can reach another file.
+
+import { createReadStream } from 'node:fs'
+import { stat, writeFile } from 'node:fs/promises'
+import { text } from 'node:stream/consumers'
+import { pipeline } from 'node:stream/promises'
+import { InstarError, messageOf } from '@instar/core'
+import { onDisk, replaceFile } from '@instar/disk'
+import { extract, pack, type Header } from 'tar-stream'
+
+/** Where the content of a file lies in a tar file. */
+export interface Extent {
+  readonly start: number
+  readonly size: number
+}
+
+/** Bounds the memory for the list of files. Each entry counts with its name and `entryBytes`, which allows about a million files. */
+const listBytesMax = 256 * 1024 * 1024
+const entryBytes = 128
+const oldMagic = 'instar-offline '
+
+/** Writes a tar file, which gets its name only when it is complete. Each entry has its content, or the path of a file with that content. */
+export function writeTar(file: string, entries: ReadonlyMap<string, Uint8Array | string>): Promise<void> {
+  const archive = pack()
+  const addAll = async (): Promise<void> => {
+    for (const [name, source] of entries) {
+      const size = typeof source === 'string' ? (await stat(source)).size : source.byteLength
+      await pipeline(typeof source === 'string' ? createReadStream(source) : [source], archive.entry({ name, size }))
+    }
+    archive.finalize()
+  }
+  const write: Parameters<typeof replaceFile>[1] = handle => {
+    addAll().catch((thrown: unknown) => archive.destroy(thrown as Error))
+    return pipeline(archive, chunks => writeFile(handle, chunks))
+  }
+  return onDisk(file, () => replaceFile(file, write, 0o644))
+}
+
+/** Lists the ordinary files of an untrusted tar file by name. @throws InstarError OfflineFileInvalid */
+export async function listTar(file: string): Promise<ReadonlyMap<string, Extent>> {
+  const files = new Map<string, Extent>()
+  try {
+    if ((await text(createReadStream(file, { end: oldMagic.length - 1 }))) === oldMagic)
+      throw new InstarError(
+        'OfflineFileInvalid',
+        `${file} has the format of Instar 0.3 or older: export it again with this release.`
+      )
+    const archive = extract()
+    // The loop below gets the same error.
+    pipeline(createReadStream(file), archive).catch(() => undefined)
+    let listBytes = 0
+    for await (const content of archive) {
+      const { name, type, size, byteOffset } = content.header as Header & { readonly byteOffset: number }
+      if ((listBytes += entryBytes + name.length) > listBytesMax) throw new Error('it has too many entries')
+      if (type === 'file') files.set(name.replace(/^\.\//, ''), { start: byteOffset, size })
+      content.resume()
+    }
+    // An export writes the timestamp last, so this also detects a file that ends between two entries.
+    if (!files.has('metadata/timestamp.json')) throw new Error('it has no timestamp')
+    return files
+  } catch (cause) {
+    if (cause instanceof InstarError) throw cause
+    const message = `${file} cannot be read as an export (${messageOf(cause)}): copy or export it again.`
+    throw new InstarError('OfflineFileInvalid', message, { detail: { path: file }, cause })
+  }
+}
