@@ -203,8 +203,7 @@ test('a folder gets addresses by naming them, and is the only member in its rehe
   // Only the first peer upgrades. Its program starts only if it can read itself from the file, also in the rehearsal.
   const check = `if (!JSON.parse((await import('node:fs')).readFileSync(process.argv[4])).some(each => each.isSelf)) process.exit(1)`
   await writeFile(author.path('app/main.mjs'), `${check}\n${server}`)
-  const plan = await author.succeed(`release app ${quickly} --schedule manual --no-wait ${command} {members}`)
-  expect(plan).toContain('Instar >=0.3.0')
+  await author.succeed(`release app ${quickly} --schedule manual --no-wait ${command} {members}`)
   await second!.until('serves version 2', ({ served }) => served?.[1] === 2)
   await author.succeed('peer approve 2')
   await first.until('runs version 2', ({ running }) => running.version === 2)

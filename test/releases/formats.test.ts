@@ -1,4 +1,4 @@
-// Instar 0.2.0 refuses unknown fields and values in these documents (§16). `fields-of-0.2.0.json` lists all that it reads. Never change
+// Instar 0.3.0 refuses unknown fields and values in these documents (§16). `fields-of-0.3.0.json` lists all that it reads. Never change
 // that file.
 
 import { readFileSync } from 'node:fs'
@@ -43,12 +43,12 @@ function linesOf(schema: Schema, path: readonly string[]): string[] {
   ]
 }
 
-const ofOldest = JSON.parse(readFileSync(join(import.meta.dirname, 'fields-of-0.2.0.json'), 'utf8')) as Record<
+const ofOldest = JSON.parse(readFileSync(join(import.meta.dirname, 'fields-of-0.3.0.json'), 'utf8')) as Record<
   string,
   string[]
 >
 
-/** Returns the fields and values that 0.2.0 does not know, and that no feature covers. */
+/** Returns the fields and values that 0.3.0 does not know, and that no feature covers. */
 function undecided(schema: z.ZodType, known: readonly Feature[], form = 'descriptor'): string[] {
   return fieldsOf(schema).filter(line => !ofOldest[form]!.includes(line) && !known.some(each => covers(each, line)))
 }
@@ -109,8 +109,8 @@ const frozen = {
   manifest: manifestSchema
 }
 
-test.each(Object.entries(frozen))('the form "%s" is the one that 0.2.0 reads', (name, schema) => {
+test.each(Object.entries(frozen))('the form "%s" is the one that 0.3.0 reads', (name, schema) => {
   const rule =
-    'A peer of 0.2.0 would refuse the whole document. See §16 in docs/internals/formats.md for where new data can go.'
+    'A peer of 0.3.0 would refuse the whole document. See §16 in docs/internals/formats.md for where new data can go.'
   expect(fieldsOf(schema), rule).toEqual(ofOldest[name])
 })

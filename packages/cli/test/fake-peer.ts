@@ -265,7 +265,7 @@ export async function startFakePeer(
         }
     }),
     dataDirectory,
-    instar: '0.2.0',
+    instar: '0.3.0',
     log: pino({ enabled: false }),
     now: Date.now
   })
@@ -295,7 +295,7 @@ function someStatus(network: string): PeerStatus {
     class: 'int-set',
     groups: ['north'],
     labels: { region: 'eu' },
-    instar: '0.2.0',
+    instar: '0.3.0',
     epoch: 1,
     joined: true,
     addresses: ['/ip4/127.0.0.1/tcp/4001'],
@@ -354,7 +354,7 @@ function someStatus(network: string): PeerStatus {
         class: 'int-set',
         groups: [],
         labels: {},
-        instar: '0.2.0',
+        instar: '0.3.0',
         epoch: 3,
         running: 1,
         floor: 1,

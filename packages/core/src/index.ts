@@ -11,7 +11,6 @@ export {
   epochMax,
   parseAnnouncement,
   decisivePartOf,
-  announcedCodeOf,
   reportsFailure,
   reportsTrouble,
   type Announcement,
@@ -165,7 +164,7 @@ export {
 } from './descriptor/schedule.js'
 export { fillMembers, membersPlaceholdersOf } from './descriptor/member-placeholders.js'
 export { usedFeatures, withRuntime, type Feature } from './descriptor/features.js'
-export { firstTooNew, needsNewerInstar } from './version-log/needed-instar.js'
+export { firstTooNew } from './version-log/needed-instar.js'
 export type { Needs } from './descriptor/needs.js'
 export {
   canRun,
@@ -181,7 +180,6 @@ export { getsDataFolder, obstacleToOverlap } from './descriptor/overlap.js'
 export { coverageWords, foldersOf } from './descriptor/volumes.js'
 export { removedFeatureOf } from './descriptor/removed.js'
 export { traitsOf } from './traits.js'
-export { neededRemovedFeature } from './state/removed-features.js'
 export { stateWords, upgradeWords, type UpgradeWords, updateWords } from './descriptor/upgrade-words.js'
 export {
   errorCodeOf,

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import { announcedCodeOf, InstarError, reasonOfError, routesOf, toReason, wholeWords } from '../src/index.js'
+import { InstarError, reasonOfError, routesOf, toReason, wholeWords } from '../src/index.js'
 import { classUpgrade, versions } from './descriptors.js'
 import { phaseOf } from './one-peer.js'
 import { Simulation, type SimulatedPeer, type SimulationOptions } from './simulation.js'
@@ -116,12 +116,4 @@ it('takes the code of an error from its fields, and never from its message', () 
   expect(codeOf('BundleLoadFailed', {})).toBe('notLoaded')
   // The author's code runs in the process that sends the details.
   for (const reason of [output, 'constructor']) expect(codeOf('HostFailed', { reason })).toBe('failed')
-})
-
-it('reads the words of a reason only if a peer sends no code, as Instar 0.2.0 does', () => {
-  const reason = 'it was halted; the rollback failed'
-  expect([announcedCodeOf({ reason }), announcedCodeOf({ reason, code: 'halted' })]).toEqual([
-    'rollbackFailed',
-    'halted'
-  ])
 })

@@ -1,5 +1,6 @@
 import { describe, expect, it } from 'vitest'
-import { neededRemovedFeature, refusedVersion, wholeWords, type ClassUpgrade, type Phase } from '../src/index.js'
+import { refusedVersion, wholeWords, type ClassUpgrade, type Phase } from '../src/index.js'
+import { refusalOf } from '../src/hosting/programs.js'
 import { classUpgrade, repair, versions } from './descriptors.js'
 import { Simulation } from './simulation.js'
 
@@ -50,7 +51,7 @@ describe('a peer of this release', () => {
       const whole = repair(peer.state.log, 1)
       simulation.publish({ ...whole, classes: [{ ...whole.classes[1]!, ...first }], withoutUpgradeFrom: [2] })
       passMinute()
-      expect([peer.isCommittedAt(3), neededRemovedFeature(peer.state)]).toEqual([true, undefined])
+      expect(peer.isCommittedAt(3)).toBe(true)
     }
   )
 })
@@ -64,14 +65,11 @@ describe('a peer that Instar 0.2.0 has left', () => {
   }
 
   it.each([
-    ['runs a class with files', [{}, files], 2, 'committed', /^2: use Instar 0.2.0 to upgrade that class/],
-    ['can roll back to one', [files, {}], 2, 'trial', /^2: .*until this peer has committed version 2/],
-    ['rolls back from a program to a class', [{}, program], 2, 'rollingBack', /^2: .*committed version 2/],
-    ['must still pass a class with files', [{}, files, {}, {}], 1, 'committed', /^3: .*committed version 3/],
-    ['must still become a program', [{}, program, program], 1, 'committed', /^2: .*committed version 2/]
-  ] as const)('needs that release if it %s', (_, history, running, phase, words) => {
-    const needed = neededRemovedFeature(left(history, running, phase))
-    expect(`${needed?.version}: ${needed?.instead}`).toMatch(words)
+    ['runs a class with files', [{}, files], 2, 'committed'],
+    ['can roll back to one', [files, {}], 2, 'trial'],
+    ['rolls back from a program to a class', [{}, program], 2, 'rollingBack']
+  ] as const)('refuses its version if it %s', (_, history, running, phase) => {
+    expect(refusalOf(left(history, running, phase), running)).toContain('run this peer with that release')
   })
 
   it.each([
@@ -80,6 +78,6 @@ describe('a peer that Instar 0.2.0 has left', () => {
     ['tries a later release of that program', [{}, program, program], 3, 'trial']
   ] as const)('does not need that release if it %s', (_, history, running, phase) => {
     const state = left(history, running, phase)
-    expect([neededRemovedFeature(state), refusedVersion(state)]).toEqual([undefined, undefined])
+    expect(refusedVersion(state)).toBeUndefined()
   })
 })

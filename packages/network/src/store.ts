@@ -8,10 +8,9 @@ export { auditTail, checkAudit } from './store/check-audit.js'
 export {
   assertNotRestoring,
   type DataDirectory,
-  type FoundDirectory,
   openDataDirectory,
   ownCertificatesKey
 } from './store/data-directory.js'
 export { readOrMakeIdentity } from './store/identity.js'
 export { Store, type StoredAnnouncement } from './store/store.js'
-export { assertKnownFormat, markedRelease, markRelease, toStartError } from './store/release-mark.js'
+export { assertKnownFormat, markRelease, toStartError } from './store/release-mark.js'

@@ -222,17 +222,6 @@ export function reportsTrouble(
   )
 }
 
-/** Instar 0.2.0 sends no codes. It marks the two cases that an author's command must recognise with these fixed words. */
-const codesOfOldWords = [
-  ['; the rollback failed', 'rollbackFailed'],
-  ['instar peer approve', 'approval']
-] as const
-
-/** Returns the code of the reason that a peer gives for a version. */
-export function announcedCodeOf(why: Pick<Announcement['versions'][number], 'code' | 'reason'>): string | undefined {
-  return why.code ?? codesOfOldWords.find(([words]) => why.reason?.includes(words) === true)?.[1]
-}
-
 /** The length limit of an announced `reason` or `doubt`. */
 export const reasonCharactersMax = 300
 

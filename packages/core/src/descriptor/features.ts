@@ -1,5 +1,4 @@
 import type { Descriptor } from './descriptor.js'
-import { membersPattern } from './member-placeholders.js'
 import { canRun } from './runtime.js'
 
 /** A field of descriptors or of `config.json`, or some of its values, that older releases of Instar cannot read. */
@@ -12,28 +11,8 @@ export interface Feature {
   readonly since: string
 }
 
-/** Everything that descriptors have gained since 0.2.0 (§16). `test/releases/formats.test.ts` fails if a line is missing. */
+/** Everything that descriptors have gained since 0.3.0 (§16). `test/releases/formats.test.ts` fails if a line is missing. */
 export const features: readonly Feature[] = [
-  { field: 'channels', since: '0.3.0' },
-  { field: 'includes', since: '0.3.0' },
-  { field: 'classes.migrations', since: '0.3.0' },
-  { field: 'classes.program.settled', since: '0.3.0' },
-  { field: 'classes.program.overlap', since: '0.3.0' },
-  { field: 'classes.program.endpoints.*.openTo', since: '0.3.0' },
-  { field: 'classes.program', value: membersPattern, since: '0.3.0' },
-  { field: 'classes.program.endpoints.*.kind', value: /^grpc$/, since: '0.3.0' },
-  { field: 'classes.program.endpoints.*.ready', value: /^grpc$/, since: '0.3.0' },
-  { field: 'classes.program.ready', value: /^grpc$/, since: '0.3.0' },
-  { field: 'classes.program.env', since: '0.3.0' },
-  { field: 'classes.program.image', since: '0.3.0' },
-  { field: 'classes.program.chosen', since: '0.3.0' },
-  { field: 'classes.program.optionalConfig', since: '0.3.0' },
-  { field: 'classes.program.aliases', since: '0.3.0' },
-  { field: 'classes.program.after', since: '0.3.0' },
-  { field: 'classes.program.name', since: '0.3.0' },
-  { field: 'classes.program.processes', since: '0.3.0' },
-  { field: 'classes.program.privateNetwork', since: '0.3.0' },
-  { field: 'classes.program.endpoints.*.process', since: '0.3.0' },
   { field: 'classes.health.replay', since: '0.4.0' },
   { field: 'steps', since: '0.4.0' },
   { field: 'classes.program.migrations', since: '0.4.0' },

@@ -8,7 +8,7 @@
 import type { Program } from './program.js'
 
 /** Matches a placeholder for members. It does not have the flag `g`. */
-export const membersPattern = /(?<!\$)\{members(?:(\.self)?\.([a-z][a-z0-9_]*)(?::([^{}]+))?)?\}/
+const membersPattern = /(?<!\$)\{members(?:(\.self)?\.([a-z][a-z0-9_]*)(?::([^{}]+))?)?\}/
 
 /** One placeholder for members. Without an endpoint, it stands for the file. */
 export interface MembersPlaceholder {

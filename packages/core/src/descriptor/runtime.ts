@@ -10,7 +10,7 @@ export function seriesOf(release: string): string {
  * The releases that can run a descriptor of this release, unless it uses one of the `features`. Peers that have not updated must keep
  * getting the service's releases. So raise this only if bundles need a newer host, and never above the series before this one.
  */
-export const builtRuntime = '>=0.2.0'
+export const builtRuntime = '>=0.3.0'
 
 /** Whether a release comes after another one. False if either text is not a release. */
 export function isLaterRelease(release: string, other: string): boolean {

@@ -34,9 +34,6 @@ export interface DataDirectory {
   close(): Promise<void>
 }
 
-/** A locked data directory that this release has not changed yet. */
-export type FoundDirectory = Pick<DataDirectory, 'paths' | 'store' | 'audit'>
-
 /** The key under which the store keeps the certificates of this peer. */
 export const ownCertificatesKey = 'own-certificates'
 const bootEpochKey = 'boot-epoch'
@@ -47,12 +44,11 @@ const bootEpochKey = 'boot-epoch'
  * The lock is an operating system lock on `store/LOCK`, so it is released when the process is killed. The pid file is used only to identify
  * the process in error messages.
  *
- * @param options `check` can refuse the directory before this release marks it
  * @throws InstarError DataDirectoryInUse, DataDirectoryDamaged, KeyUnsafe, DiskFull, AccessDenied, OtherRelease
  */
 export async function openDataDirectory(
   root: string,
-  options: { readonly now?: () => number; readonly check?: (found: FoundDirectory) => Promise<void> } = {}
+  options: { readonly now?: () => number } = {}
 ): Promise<DataDirectory> {
   const paths = dataPaths(root)
   await onDisk(root, () => makeDirectory(root))
@@ -66,7 +62,6 @@ export async function openDataDirectory(
     await onDisk(pidPath(paths), () => writeFile(pidPath(paths), `${process.pid}\n`, { mode: 0o600 }))
     const identity = await readOrMakeIdentity(paths.identityKey)
     const audit = (opened = await AuditLog.open({ directory: paths.audit, store, now: options.now ?? Date.now }))
-    await options.check?.({ paths, store, audit })
     await markRelease(root)
     const bootEpoch = await nextBootEpoch(store)
     return {

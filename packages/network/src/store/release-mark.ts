@@ -47,11 +47,6 @@ export async function markRelease(root: string): Promise<void> {
   await onDisk(path, () => replaceFile(path, bytes, 0o600))
 }
 
-/** Returns the newest release that has used the directory, if it is known. */
-export async function markedRelease(root: string): Promise<string | undefined> {
-  return (await markOf(root))?.instar
-}
-
 const unreadable: ReadonlySet<ErrorCode> = new Set([
   'BadConfig',
   'DataDirectoryDamaged',

@@ -78,7 +78,6 @@ interface AskOutput {
 
 /** What a peer gives only to marked members and to authors. All others get neither field. */
 export interface Details {
-  /** Instar 0.2.0 sends no name. */
   readonly name?: string | undefined
   /** Absent if the peer's operator does not share its output. */
   readonly shared?: SharedOutput | undefined

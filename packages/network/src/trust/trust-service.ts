@@ -100,7 +100,7 @@ export class TrustService {
     return this.#inTurn(() => this.#judge(documents, from))
   }
 
-  /** Whether a document is a descriptor that needs more than the previous release. 0.2.0 would not start with it in the store (§16). */
+  /** Whether a document is a descriptor that needs more than the previous release, which may still return (§16). */
   awaitsCommit(document: Uint8Array): boolean {
     const previous = this.#init.previousRelease?.()
     if (previous === undefined) return false

@@ -18,7 +18,6 @@ import { openLog } from '../operator/control/log.js'
 import { keyFoldersOf } from '../operator/settings/key-folders.js'
 import { settleConfig, type PeerOptions } from '../operator/settings/options.js'
 import { createParts, type Parts } from './parts.js'
-import { assertNoRemovedFeature } from './refuse-removed.js'
 import { assertSameClass } from './same-class.js'
 import { sandboxWarnings } from '../operator/status/upgrade-warnings.js'
 
@@ -53,9 +52,7 @@ async function assemblePeer(options: PeerOptions): Promise<Peer> {
   const seed = await readGenesisSeed(options.dataDirectory)
   const config = await settleConfig(options, seed?.network)
   const signer = options.onlineKeys === undefined ? undefined : await openOnlineSigner(options.onlineKeys)
-  const directory = await openDataDirectory(options.dataDirectory, {
-    check: found => assertNoRemovedFeature(found, config, options.runsAs)
-  })
+  const directory = await openDataDirectory(options.dataDirectory)
   try {
     const keys = keyFoldersOf(directory.paths.root, options.onlineKeys?.directory)
     const found =

@@ -1,6 +1,5 @@
 // Says when `instar release` stops following a roll-out, and what it advises then (promises B and C). Nothing here does I/O.
 import {
-  announcedCodeOf,
   channelOf,
   channelsOf,
   entryOf,
@@ -19,7 +18,6 @@ import {
 } from '@instar/core'
 import type { PeerStatus } from '@instar/node/control'
 import { forkWords } from './forks.js'
-import { neededUpdateAt, readsOutlines } from './older-members.js'
 import {
   allMembersOf,
   doubtAt,
@@ -132,21 +130,7 @@ function obstacleAt(log: VersionLog, status: PeerStatus, at: PeerProgress): Obst
     const wait = waitObstacle(log, at, version)
     if (wait !== undefined) return wait
   }
-  return olderInstarObstacle(log, status, at)
-}
-
-/** Describes a member whose Instar cannot even announce that it is too old. It is no obstacle while it installs an update. */
-function olderInstarObstacle(log: VersionLog, status: PeerStatus, at: PeerProgress): Obstacle | undefined {
-  if (readsOutlines(at.instar) || isBusy(at)) return undefined
-  const needed = neededUpdateAt(
-    at,
-    log,
-    status.trust.halts.map(each => each.version)
-  )
-  if (needed === undefined) return undefined
-  const error = `Peer ${shortPeer(at.peer)} stays behind, because ${needed.cause}`
-  const next = `${needed.remedy} The roll-out then continues.`
-  return { peer: at.peer, error, next, patience: at.selfUpdate ? longPatience : 0, isLocal: true }
+  return undefined
 }
 
 /** Describes a wait that the peer has announced as needing a person. */
@@ -230,7 +214,7 @@ function leftBehind(log: VersionLog, { peer, running, versions }: PeerProgress, 
   const rest = { peer, patience: 1, isLocal: true }
   if (descriptor.reverts === 'snapshot' && version === log.length) {
     // An operator may take any time to approve, as with a manual schedule.
-    if (announcedCodeOf(there ?? {}) === 'approval') return undefined
+    if (there?.code === 'approval') return undefined
     const next = repairWords(descriptor)
     return { ...rest, error: `${stays}: ${there?.reason ?? 'it has not answered'}`, next }
   }

@@ -1,5 +1,4 @@
 import {
-  announcedCodeOf,
   channelOf,
   findLineage,
   getsVersion,
@@ -107,7 +106,7 @@ export function awaitsConsent(log: VersionLog, { asks, versions }: PeerProgress,
 
 /** Whether a peer is rolling back, and no attempt has failed so far. */
 export function isRollingBack({ versions }: PeerProgress): boolean {
-  return versions.some(each => each.phase === 'rollingBack' && announcedCodeOf(each) !== 'rollbackFailed')
+  return versions.some(each => each.phase === 'rollingBack' && each.code !== 'rollbackFailed')
 }
 
 /** Describes the halt of a version, or returns undefined. */

@@ -99,7 +99,7 @@ export function readAdmission(signed: JsonObject): AdmissionMetadata {
   }
 }
 
-/** The list lies in `signed.instar`, because 0.2.0 would refuse a further value (§16). */
+/** The list lies in `signed.instar`, because older releases would refuse a further value (§16). */
 function readMarked(signed: JsonObject): ReadonlySet<string> {
   const parsed = markedSchema.safeParse(field(field(signed, 'instar'), 'marked'))
   if (!parsed.success) throw new TypeError('its list of marked members is malformed')

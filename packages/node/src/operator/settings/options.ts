@@ -30,14 +30,7 @@ import { assertAddresses, isBootstrapAddress, type OnlineKeysOptions } from '@in
 import { parseInvitation, type BearerInvitation, type Invitation } from '@instar/signer'
 import type { Logger } from 'pino'
 import { deliveredIn } from '../../storage/launcher-files.js'
-import {
-  assertKnownToPrevious,
-  readConfig,
-  settingUnknownTo,
-  withSettings,
-  writeConfig,
-  type StoredConfig
-} from './stored-config.js'
+import { assertKnownToPrevious, readConfig, withSettings, writeConfig, type StoredConfig } from './stored-config.js'
 
 /**
  * The options for starting a peer. Most are saved in `config.json`. An omitted option keeps its saved value, if any, or uses its default.
@@ -179,7 +172,7 @@ export async function settleConfig(options: PeerOptions, seed: string | undefine
   const given = defined({
     ...withOptions(stored ?? {}, options),
     ...({ format: 1, network, className } as const),
-    channel: channelOf(ticket, previous) ?? stored?.channel,
+    channel: ticket?.channel ?? stored?.channel,
     groups: [...(options.groups ?? stored?.groups ?? invited?.terms.groups ?? [])],
     labels: Object.keys(labels).length === 0 ? undefined : labels,
     bootstrap: invitedBy.length > 0 ? [] : stored?.bootstrap
@@ -273,12 +266,6 @@ function withOptions(stored: StoredConfig, options: PeerOptions): StoredConfig {
     http: http === false ? undefined : { ...defined({ ...stored.http, public: undefined }), ...http },
     tcp: tcp === false ? undefined : tcp
   }
-}
-
-/** Returns the channel of a ticket. If the previous release has ignored it, a candidate does so too, because a refusal would fail the update. */
-function channelOf(ticket: Ticket | undefined, previous: string | undefined): string | undefined {
-  const channel = ticket?.channel
-  return previous === undefined || settingUnknownTo(previous, { channel }) === undefined ? channel : undefined
 }
 
 /** Returns the addresses of a ticket that this release can connect to. @throws InstarError BadTicket */

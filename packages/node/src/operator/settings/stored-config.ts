@@ -21,14 +21,13 @@ import { policyFileSchema } from '../schema/policy-schema.js'
 /** The settings of earlier releases, each with the reason why it is gone. A peer ignores them, so that an update does not keep it from starting. */
 const removedSettings = new Map([['timing.hostIdleMs', 'a program needs no host process of its own']])
 
-/** Everything that `config.json` has gained since 0.2.0. `test/releases/formats.test.ts` fails if a line is missing. */
+/**
+ * Everything that `config.json` has gained since 0.3.0. `test/releases/formats.test.ts` fails if a line is missing. Rules of the policy stay
+ * listed for ever, because `rulesFor` hides them from older commands.
+ */
 export const addedSettings: readonly Feature[] = [
-  { field: 'channel', since: '0.3.0' },
-  { field: 'http.versions', since: '0.3.0' },
-  { field: 'notify', since: '0.3.0' },
   { field: 'policy.ask', since: '0.3.0' },
   { field: 'policy.channel', since: '0.3.0' },
-  { field: 'timing.limitFactor', since: '0.3.0' },
   { field: 'replay', since: '0.4.0' }
 ]
 

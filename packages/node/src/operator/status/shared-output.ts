@@ -1,4 +1,4 @@
-import { canRun, defined, isLive, reportsFailure, type Announcement, type PeerState } from '@instar/core'
+import { defined, isLive, reportsFailure, type PeerState } from '@instar/core'
 import type { Details, SharedOutput } from '@instar/network'
 import type { Why } from '../schema/why.js'
 import type { MemberDetails } from './member-details.js'
@@ -41,7 +41,7 @@ export async function withSharedOutput(
   const shared = details?.shared
   if (shared === undefined) {
     if (!hasTrouble) return why
-    const noOutput = noOutputWords(members.mayRead(), details, announcement)
+    const noOutput = noOutputWords(members.mayRead(), details)
     return { ...why, summary: `${why.summary} ${noOutput}`, noOutput }
   }
   const versions = why.versions.map(each => ({
@@ -52,12 +52,12 @@ export async function withSharedOutput(
   return { ...why, versions, sharesOutput: true, ...defined({ output, exceptions, differences }) }
 }
 
-function noOutputWords(mayRead: boolean, details: Details | undefined, { instar }: Announcement): string {
+function noOutputWords(mayRead: boolean, details: Details | undefined): string {
   const where = 'For the whole error, run `instar why` at that peer'
   if (!mayRead) return `Only marked members may read the output of other peers. ${where}.`
   if (details === undefined) return `That peer does not answer now. ${where}, or ask here again when it is back.`
-  // A peer gives its name to every marked member, from 0.3.0 on.
-  if (details.name === undefined && canRun('>=0.3.0', instar))
+  // A peer gives its name to every marked member.
+  if (details.name === undefined)
     return `That peer does not know yet that this one is marked. ${where}, or ask here again later.`
   return `That peer does not share its output. ${where}, or restart it with --set shareOutput=true.`
 }

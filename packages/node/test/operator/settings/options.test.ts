@@ -141,24 +141,16 @@ test.each([
   await expect(set('mdns=true', setting)).rejects.toThrow(reason)
 })
 
-test.each(['notify=true', 'policy.ask=true', 'timing.limitFactor=2'])(
+test.each(['replay=false'])(
   'a candidate refuses %s only while a release may return that does not know it',
   async setting => {
     await mkdir(join(directory, 'launcher'))
     const startBefore = async (previous: string) => {
-      await writeFile(join(directory, 'launcher/candidate'), `bundle 120 0.3.1 linux-x64 2 ${previous}\n`)
+      await writeFile(join(directory, 'launcher/candidate'), `bundle 120 0.4.1 linux-x64 2 ${previous}\n`)
       return startWith({ runsAs: 'candidate', settings: [setting] })
     }
-    await expect(startBefore('0.2.0')).rejects.toThrow('may still return')
+    await expect(startBefore('0.3.0')).rejects.toThrow('may still return')
     expect(await readdir(directory)).toEqual(['launcher'])
-    await startBefore('0.3.0')
+    await startBefore('0.4.0')
   }
 )
-
-test('a candidate starts with the ticket whose channel 0.2.0 has ignored, and stores that channel only after its trial', async () => {
-  const ticket = encodeTicket({ network, addresses: [], channel: 'beta' })
-  await mkdir(join(directory, 'launcher'))
-  await writeFile(join(directory, 'launcher/candidate'), 'bundle 120 0.3.0 linux-x64 2 0.2.0\n')
-  expect((await startWith({ runsAs: 'candidate', ticket })).fixedChannel).toBeUndefined()
-  expect((await startWith({ runsAs: 'current', ticket })).fixedChannel).toBe('beta')
-})
