@@ -1,7 +1,7 @@
 import { defined, sha256Hex, type Announcement, type Phase, type VersionRef } from '@instar/core'
 
-/** The phases that a peer announces during one upgrade. */
-export const wholeUpgrade: readonly Phase[] = [
+/** The phases that a peer announces during one upgrade. Each simulated peer cycles through them. */
+const phases: readonly Phase[] = [
   'fetching',
   'rehearsing',
   'introducing',
@@ -19,17 +19,15 @@ export interface Crowd {
   readonly from: VersionRef
   readonly to: VersionRef
   readonly peers: readonly string[]
-  /** The phases that each simulated peer cycles through, so that every announcement reports a phase change. */
-  readonly phases: readonly Phase[]
 }
 
 /** Generates the announcement with this index. The senders are chosen round-robin. */
-export function announcementOf({ network, className, from, to, peers, phases }: Crowd, index: number): Announcement {
+export function announcementOf({ network, className, from, to, peers }: Crowd, index: number): Announcement {
   const member = index % peers.length
   const round = Math.floor(index / peers.length)
   const peer = peers[member] ?? ''
   const phase = phases[(member + round) % phases.length] ?? 'known'
-  const isServed = wholeUpgrade.indexOf(phase) >= wholeUpgrade.indexOf('probation')
+  const isServed = phases.indexOf(phase) >= phases.indexOf('probation')
   // Make each reason for waiting unique, as with real peers, whose reasons name other peers.
   const reason =
     phase === 'waiting'

@@ -7,7 +7,7 @@ import type { PrivateKey } from '@libp2p/interface'
 import { peerIdFromPrivateKey } from '@libp2p/peer-id'
 import { fixture } from '../fixture.js'
 import { cpuTimeMs } from '../processes/usage.js'
-import { announcementOf, wholeUpgrade } from './crowd.js'
+import { announcementOf } from './crowd.js'
 
 /** The number of announcements in one request to the control API. */
 const batchLength = 100
@@ -30,7 +30,7 @@ export async function measurePeer(size: number, count: number, signal: AbortSign
     invariant(announced !== undefined, 'the peer has announced version 2')
     const from = { version: 1, chainId: running.chainId.slice(0, chainIdPrefixLength) }
     const to = { version: 2, chainId: announced.chainId }
-    const crowd = { network, className, from, to, peers: members.map(({ id }) => id), phases: wholeUpgrade }
+    const crowd = { network, className, from, to, peers: members.map(({ id }) => id) }
     let index = 0
     const next = async () => {
       const { key, certificate } = members[index % size] as Member
